@@ -39,8 +39,8 @@ mod succession;
 mod support;
 #[path = "../texts/mod.rs"]
 mod texts;
-#[cfg(feature = "otel")]
 mod tokens;
+#[cfg(feature = "otel")]
 mod traces;
 mod upgrade;
 mod validation;
