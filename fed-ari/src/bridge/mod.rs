@@ -1,86 +1,42 @@
 //! The bridge: a level-triggered reconciler between the map and one Asterisk, in both directions.
 //!
-//! *Apply*: what the map means is rendered, planned and written. *Observe*: registrations become bindings, superseded bindings take
-//! their stale contacts away. Events are hints; after every connect the whole is compared. The node's session is open
-//! while Asterisk is healthy, from that comparison on; those of single devices later leave it open.
+//! `provision` writes the map's objects to Asterisk. `registration` turns contacts into bindings and deletes the
+//! contacts of superseded bindings. `calls` reroutes calls that went to the wrong place. `supervisor` runs all three.
+//! Events are hints: every connect is followed by a full resync, which opens the node's session. The session stays
+//! open while Asterisk is healthy.
 
-mod apply;
-mod applying;
-mod compare;
-mod differences;
-mod drift;
-mod follow;
-mod health;
-mod heard;
-mod hearing;
-mod lanes;
-mod legs;
-mod link;
-mod look;
-mod look_again;
-mod names;
-mod objects;
-mod observe;
-mod order;
-mod owner;
-mod pulse;
-mod recall;
-mod resync;
-mod returns;
-mod seen;
-mod settled;
-mod silence;
-mod stale;
+mod calls;
+mod config;
+mod provision;
+mod registration;
 mod status;
-mod stranded;
-mod swept;
-mod unheard;
-mod withdraw;
+mod supervisor;
 
-use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use fed_core::ids::{DeviceId, Revision};
 use tokio::{sync::watch, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
-pub use drift::{Drift, DriftError, check_drift, drift};
-pub use health::Rhythm;
-pub use heard::Heard;
-pub use objects::{Compared, ObjectDrift, check_objects};
-pub use owner::owner_of;
+pub use config::{BridgeConfig, Rhythm};
+pub use provision::{
+    drift::{Compared, ObjectDrift, check_objects},
+    owner::owner_of,
+};
+pub use registration::{
+    drift::{Drift, DriftError, check_drift, drift},
+    heard::Heard,
+};
 pub use status::{BridgeCounts, BridgeFault, BridgeStatus, Phase};
 
-use self::observe::Observer;
+use self::{
+    registration::Registrations,
+    supervisor::{link, withdraw},
+};
 use crate::{client::AriClient, port::MapPort, router::Router};
 
 /// How long a bridge may take to stop.
 const STOPPING: Duration = Duration::from_secs(2);
-
-/// What a bridge has to know besides its Asterisk and the map.
-#[derive(Clone, Debug)]
-pub struct BridgeConfig {
-    /// `host:port` of the redirect server as Asterisk reaches it, with URI parameters such as `;transport=tcp` behind it.
-    pub redirect: String,
-    /// Who this is, the same after every start and unlike any other node of any federation: `<cluster id>/<node id>`, say.
-    pub identity: String,
-    /// Where the bridge notes up to where Asterisk and map agreed, for the next process of this node; `None`: nowhere. Registrations that
-    /// began while no bridge ran then give way to whatever the map has.
-    pub settled_file: Option<PathBuf>,
-    /// Rhythm and patience.
-    pub rhythm: Rhythm,
-}
-
-impl BridgeConfig {
-    /// With the default rhythm.
-    pub fn new(redirect: impl Into<String>, identity: impl Into<String>) -> Self {
-        Self {
-            redirect: redirect.into(),
-            identity: identity.into(),
-            settled_file: None,
-            rhythm: Rhythm::default(),
-        }
-    }
-}
 
 /// A running bridge.
 pub struct Bridge {
@@ -96,7 +52,7 @@ pub struct Bridge {
 
 /// Has a bridge compare devices that somebody found to differ. Clones ask the same one.
 #[derive(Clone)]
-pub struct Comparing(Arc<Observer>);
+pub struct Comparing(Arc<Registrations>);
 
 impl Comparing {
     /// Compares the registrations of these devices with their bindings, as soon as there is a link, and mends what differs.
@@ -113,8 +69,8 @@ impl Bridge {
         let (written_sender, written) = watch::channel(None);
         let (own_client, identity) = (client.clone(), config.identity.clone());
         let life = link::Life::new(client, port, router, config, sender, written_sender);
-        let (stop, heard) = (CancellationToken::new(), Arc::clone(&life.observer.heard));
-        let comparing = Comparing(Arc::clone(&life.observer));
+        let (stop, heard) = (CancellationToken::new(), Arc::clone(&life.registrations.heard));
+        let comparing = Comparing(Arc::clone(&life.registrations));
         let task = tokio::spawn(link::run(life, stop.clone()));
         Self {
             client: own_client,

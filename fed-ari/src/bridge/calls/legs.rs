@@ -1,0 +1,42 @@
+//! Finds and cancels call legs to another node that have had no response.
+
+use fed_core::ids::{DeviceId, NodeId};
+
+use super::moved::{MOVED, dial_again, own_caller};
+use crate::{
+    client::{AriClient, AriError, Channel, LegState},
+    render::trunk,
+    router::Router,
+};
+
+/// The legs to a node that are silent: over its trunk, and those of devices that the redirect server sent there.
+pub(crate) async fn silent(client: &AriClient, router: &Router, node: NodeId) -> Result<Vec<Channel>, AriError> {
+    let mut silent = Vec::new();
+    let over_trunk = trunk(node);
+    for name in router.endpoints_to(node) {
+        let endpoint = client.endpoint("PJSIP", &name).await?;
+        for leg in endpoint.map(|endpoint| endpoint.channel_ids).unwrap_or_default() {
+            if let Some(channel) = client.channel(&leg).await?
+                && channel.leg() == Some(LegState::Silent)
+                // A device's endpoint has legs to its phones here as well.
+                && (name == over_trunk || router.was_redirected(&channel.protocol_id))
+            {
+                silent.push(channel);
+            }
+        }
+    }
+    Ok(silent)
+}
+
+/// Ends one: the generated dialplan asks again, and one of the customer's own dials once more.
+pub(crate) async fn take_back(client: &AriClient, router: &Router, leg: &Channel) -> Result<(), AriError> {
+    let device = leg.name.strip_prefix("PJSIP/").and_then(|name| name.rsplit_once('-'));
+    if let Some(device) = device.and_then(|(endpoint, _)| DeviceId::new(endpoint).ok())
+        && router.was_redirected(&leg.protocol_id)
+        && let Some(caller) = own_caller(client, &device, leg).await?
+    {
+        return dial_again(client, &caller, &leg.id).await.map(drop);
+    }
+    router.recalling(&leg.dialplan.exten);
+    client.hangup(&leg.id, MOVED).await.map(drop)
+}

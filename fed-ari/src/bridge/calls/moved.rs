@@ -1,0 +1,216 @@
+//! Reroutes calls that ring a phone which has just registered at another node.
+
+use std::{collections::HashSet, sync::Arc, time::Duration};
+
+use fed_core::ids::{DeviceId, Number};
+
+use crate::{
+    client::{AriClient, AriError, Channel, Dialplan, HangupReason, LegState},
+    port::MapPort,
+    render::{ASKING_CONTEXT, PUT_EXTEN},
+    router::Router,
+};
+
+/// The generated dialplan takes this cause as the wish to be asked again.
+pub(crate) const MOVED: HangupReason = HangupReason::Unspecified;
+
+/// Pauses before each look for calls that still ring a phone that has moved.
+const RECALLS: [Duration; 6] = [
+    Duration::ZERO,
+    Duration::from_millis(10),
+    Duration::from_millis(20),
+    Duration::from_millis(60),
+    Duration::from_millis(150),
+    Duration::from_millis(300),
+];
+
+/// Takes back the calls that ring a device's phone here although it has just registered elsewhere: whoever dialled it dials again.
+///
+/// They were sent here before the move was known. A leg may appear a little later than the answer that sent it, so they are looked for more than
+/// once; and one that does not ring yet is left until the next look, because `Dial` forgets the cause of a channel that ends before it has called
+/// it. Where another phone of the device is registered here, nothing is taken back: it may be the one that rings.
+pub(crate) async fn recall(client: AriClient, port: Arc<dyn MapPort>, router: Arc<Router>, device: DeviceId) {
+    let mut silent: HashSet<String> = HashSet::new();
+    // Of others only a dialplan of the customer's own can have sent one, which had it before the contact ended.
+    let was_sent = router.rang_here(&device);
+    for (look, pause) in RECALLS.into_iter().enumerate() {
+        tokio::time::sleep(pause).await;
+        let bound = port.local().view().bindings_of(&device).unwrap_or_default();
+        if bound.iter().any(|binding| binding.value.node == port.here()) {
+            return;
+        }
+        let legs = match client.endpoint("PJSIP", device.as_str()).await {
+            Ok(endpoint) => endpoint.map(|endpoint| endpoint.channel_ids).unwrap_or_default(),
+            Err(error) => {
+                tracing::debug!(%device, %error, "calls to a phone that moved could not be looked for");
+                continue;
+            }
+        };
+        if look == 0 && legs.is_empty() && !was_sent {
+            return;
+        }
+        for leg in legs {
+            match take_back(&client, &*port, &router, &device, &leg, &mut silent).await {
+                Ok(true) => tracing::debug!(%device, leg, "a call to the phone that moved was taken back"),
+                Ok(false) => {}
+                Err(error) => {
+                    tracing::debug!(%device, leg, %error, "a call to the phone that moved could not be taken back")
+                }
+            }
+        }
+    }
+}
+
+/// True where the leg was one to take back, and was.
+async fn take_back(
+    client: &AriClient,
+    port: &dyn MapPort,
+    router: &Router,
+    device: &DeviceId,
+    leg: &str,
+    silent: &mut HashSet<String>,
+) -> Result<bool, AriError> {
+    let Some(channel) = client.channel(leg).await? else {
+        return Ok(false);
+    };
+    // On the right way: the redirect server has sent it where the device is now. It remembers that where Asterisk tells a leg's Call-ID (16.27).
+    if channel.leg().is_none() || router.was_redirected(&channel.protocol_id) {
+        return Ok(false);
+    }
+    if channel.leg() == Some(LegState::Silent) && silent.insert(leg.to_owned()) {
+        return Ok(false);
+    }
+    if !is_capability(&channel.dialplan.exten, device)
+        && let Some(caller) = own_caller(client, device, &channel).await?
+    {
+        // Without its Call-ID it may be on the right way as well.
+        return match channel.protocol_id.as_str() {
+            "" => Ok(false),
+            _ => dial_again(client, &caller, leg).await,
+        };
+    }
+    if !sent_here(port, device, &channel.dialplan.exten) {
+        return Ok(false);
+    }
+    router.recalling(&channel.dialplan.exten);
+    client.hangup(leg, MOVED).await
+}
+
+/// The channel that a dialplan of the customer's own has call the device by this leg; `None` where the generated one does, or nobody can be found.
+pub(crate) async fn own_caller(
+    client: &AriClient,
+    device: &DeviceId,
+    leg: &Channel,
+) -> Result<Option<Channel>, AriError> {
+    let linked = "CHANNEL(linkedid)";
+    let Some(call) = client.channel_variable(&leg.id, linked).await? else {
+        return Ok(None);
+    };
+    // Mostly the call is named after its caller. After a transfer, or through a Local channel, it is another's.
+    let caller = match client.channel(&call).await? {
+        Some(caller) if calls(&caller, device) => Some(caller),
+        _ => {
+            let mut found = None;
+            for channel in client
+                .channels()
+                .await?
+                .into_iter()
+                .filter(|channel| calls(channel, device))
+            {
+                if client.channel_variable(&channel.id, linked).await?.as_deref() == Some(call.as_str()) {
+                    found = Some(channel);
+                    break;
+                }
+            }
+            found
+        }
+    };
+    let Some(caller) = caller else { return Ok(None) };
+    // What the generated contexts set first.
+    let name = client.channel_variable(&caller.id, "FED_NAME").await?;
+    Ok(name.is_none_or(|name| name.is_empty()).then_some(caller))
+}
+
+/// Whether the channel waits for an answer of the device, or in a queue, whose members it does not tell.
+fn calls(channel: &Channel, device: &DeviceId) -> bool {
+    match channel.dialplan.app_name.as_str() {
+        "Queue" => true,
+        "Dial" => {
+            let dialled = channel.dialplan.app_data.split([',', '&']);
+            let endpoint = |dialled: &str| dialled.strip_prefix("PJSIP/")?.split('/').next().map(str::to_owned);
+            dialled.filter_map(endpoint).any(|id| id == device.as_str())
+        }
+        _ => false,
+    }
+}
+
+/// Has the caller's dialplan run the same `Dial` once more, which finds the device where it is. A queue calls its members again by itself.
+pub(crate) async fn dial_again(client: &AriClient, caller: &Channel, leg: &str) -> Result<bool, AriError> {
+    if caller.dialplan.app_name == "Queue" {
+        return client.hangup(leg, HangupReason::Normal).await;
+    }
+    let Dialplan {
+        context,
+        exten,
+        priority,
+        ..
+    } = &caller.dialplan;
+    let place = format!("{context},{exten},{priority}");
+    let variables = [("FED_CHANNEL", caller.name.as_str()), ("FED_PLACE", &place)];
+    client.run_extension(ASKING_CONTEXT, PUT_EXTEN, &variables).await?;
+    Ok(true)
+}
+
+/// Whether a call came with a target that another node gave for the device.
+fn is_capability(exten: &str, device: &DeviceId) -> bool {
+    exten.split_once('~').is_some_and(|(name, _)| name == device.as_str())
+}
+
+/// Whether a leg to the device was dialled by the generated dialplan: `Dial` gives it the extension of the caller, which is a target of another
+/// node, or a name of the device's user.
+fn sent_here(port: &dyn MapPort, device: &DeviceId, exten: &str) -> bool {
+    if exten.contains('~') {
+        return is_capability(exten, device);
+    }
+    let snapshot = port.local();
+    let view = snapshot.view();
+    let Ok(Some(record)) = view.device(device) else {
+        return false;
+    };
+    let user = record.value.user;
+    let number = Number::new(exten)
+        .ok()
+        .and_then(|number| view.number(&number).ok().flatten());
+    exten == device.as_str() || exten == user.as_str() || number.as_ref() == Some(&user)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn who_waits_for_the_device_is_known_by_what_it_dials() {
+        const TABLE: &[(&str, &str, bool)] = &[
+            ("Dial", "PJSIP/alice", true),
+            ("Dial", "PJSIP/alice,30,tT", true),
+            ("Dial", "PJSIP/bob&PJSIP/alice/sip:alice@10.0.0.1:5060,30", true),
+            ("Dial", "PJSIP/alice2,30", false),
+            ("Dial", "PJSIP/bob,30,L(PJSIP/x)", false),
+            ("Queue", "support,,,,30", true),
+            ("Wait", "PJSIP/alice", false),
+        ];
+        let alice = DeviceId::new("alice").expect("an id");
+        for (app_name, app_data, expected) in TABLE {
+            let dialplan = Dialplan {
+                app_name: (*app_name).to_owned(),
+                app_data: (*app_data).to_owned(),
+                ..Dialplan::default()
+            };
+            let channel = Channel {
+                dialplan,
+                ..Channel::default()
+            };
+            assert_eq!(calls(&channel, &alice), *expected, "{app_name}({app_data})");
+        }
+    }
+}

@@ -1,0 +1,9 @@
+//! Provisioning: keeps Asterisk's PJSIP objects and global variables in line with the map.
+
+pub(super) mod apply;
+pub(super) mod backpressure;
+pub(super) mod dns;
+pub(super) mod drift;
+pub(super) mod owner;
+pub(super) mod verify;
+pub(super) mod worker;

@@ -1,0 +1,257 @@
+//! The task that applies map changes to Asterisk for the lifetime of a link, with debouncing and retries.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use fed_core::ids::{DeviceId, Revision};
+use tokio::{
+    sync::{mpsc, watch},
+    time::{Instant, sleep_until},
+};
+
+use super::apply::{Applied, Applier, ApplyError, Waits};
+use crate::{
+    bridge::{BridgeFault, BridgeStatus, registration::Registrations},
+    client::{AriClient, ObjectType, patiently},
+    port::MapSnapshot,
+    render::{Key, Scope},
+};
+
+/// Pause before objects that could not be written are tried again.
+const RETRY: Duration = Duration::from_secs(5);
+
+/// First and longest pause before all of it is tried again where nothing could be; doubles in between. What a node that has just joined lacks
+/// comes within a moment.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(50), RETRY);
+
+/// What is written at once belongs together: a user comes with devices.
+const BREATH: Duration = Duration::from_millis(1);
+
+/// More than so many parts of the map at once are an import, whose rest is waited for until nothing has come for [`CALM`], and no longer than
+/// [`CALM_WITHIN`].
+const CROWD: usize = 50;
+const CALM: Duration = Duration::from_millis(250);
+const CALM_WITHIN: Duration = Duration::from_secs(15);
+
+/// How often the endpoints of an import are put off for what has come since: changes that never end must not keep them away.
+const MOST_PORTIONS: usize = 10;
+
+/// What applies changes, and whom it tells.
+pub(crate) struct Applying {
+    pub(crate) applier: Applier,
+    pub(crate) debounce: Duration,
+    pub(crate) status: watch::Sender<BridgeStatus>,
+    /// Up to which revision everything is in Asterisk.
+    pub(crate) written: watch::Sender<Option<Revision>>,
+    pub(crate) registrations: Arc<Registrations>,
+}
+
+impl Applying {
+    /// Applies what changes in the map: the first change at once, those that follow it closely a little later, so that many make one
+    /// plan. `snapshot` was applied already. A revision comes through `followed` after the scopes that it changed.
+    pub(crate) async fn keep_applied(
+        self,
+        snapshot: MapSnapshot,
+        mut scopes: mpsc::UnboundedReceiver<Scope>,
+        again: mpsc::UnboundedSender<Scope>,
+        mut followed: watch::Receiver<Revision>,
+    ) {
+        let mut applied = Applied::default();
+        let mut behind = Behind::default();
+        if let Err(error) = self.applier.apply_globals(&snapshot, &mut applied).await {
+            tracing::warn!(%error, "the numbers for the time without fed-node could not be written");
+            behind.put_off(&BTreeSet::from([Scope::All]), &again);
+        } else {
+            self.written.send_replace(Some(snapshot.revision));
+        }
+        let mut ready_at = Instant::now();
+        let (mut unfinished, mut portions) = (BTreeSet::new(), 0);
+        loop {
+            let mut wanted = std::mem::take(&mut unfinished);
+            tokio::select! {
+                biased;
+                scope = scopes.recv() => match scope {
+                    Some(scope) => drop(wanted.insert(scope)),
+                    None => return,
+                },
+                changed = followed.changed() => if changed.is_err() { return },
+            }
+            if !wanted.is_empty() {
+                sleep_until(ready_at.max(Instant::now() + BREATH)).await;
+                gather(&mut wanted, &mut scopes).await;
+            }
+            // Before the scopes are taken: those of this revision were sent before it.
+            let revision = *followed.borrow_and_update();
+            while let Ok(scope) = scopes.try_recv() {
+                wanted.insert(scope);
+            }
+            if !wanted.is_empty() {
+                let waits = |kind| !scopes.is_empty() && (kind == ObjectType::Aor || portions < MOST_PORTIONS);
+                if self.apply(&wanted, &mut behind, &again, &waits).await {
+                    portions += 1;
+                    unfinished = wanted;
+                    continue;
+                }
+                portions = 0;
+                ready_at = Instant::now() + self.debounce;
+            }
+            if behind.not_written.is_empty() {
+                self.written.send_replace(Some(revision));
+            }
+        }
+    }
+
+    /// Applies these; true if their endpoints wait for what `waits` told of, and these have to be applied again.
+    async fn apply(
+        &self,
+        wanted: &BTreeSet<Scope>,
+        behind: &mut Behind,
+        again: &mpsc::UnboundedSender<Scope>,
+        waits: Waits<'_>,
+    ) -> bool {
+        match self.write(wanted, waits).await {
+            Ok(applied) => {
+                let waited: BTreeSet<Key> = self.status.borrow().postponed.iter().cloned().collect();
+                report(&self.status, &self.registrations, &self.applier, &applied);
+                let new = applied.postponed.iter().filter(|key| !waited.contains(key)).cloned();
+                tokio::spawn(write_if_free(self.applier.client.clone(), new.collect(), again.clone()));
+                if applied.interrupted {
+                    return true;
+                }
+                behind.written(wanted);
+                let is_of_a_kind = |fault: &BridgeFault| matches!(fault, BridgeFault::MissingMapping { .. });
+                if applied.faults.iter().any(is_of_a_kind) {
+                    // Asterisk takes none of them, so whoever waits for these must not hear that they are there.
+                    behind.not_written.extend(wanted.iter().cloned());
+                }
+                if !applied.faults.is_empty() {
+                    wanted.iter().for_each(|scope| retry_later(again, scope.clone()));
+                }
+            }
+            Err(error) => {
+                tracing::warn!(%error, "a change could not be applied yet");
+                behind.put_off(wanted, again);
+            }
+        }
+        false
+    }
+
+    /// Writes these, and sees to it that this bridge is told of what registers with them.
+    async fn write(&self, wanted: &BTreeSet<Scope>, waits: Waits<'_>) -> Result<Applied, ApplyError> {
+        let applied = self.applier.apply(wanted, waits).await?;
+        for aor in &applied.aors {
+            if let Ok(device) = DeviceId::new(aor.as_str()) {
+                self.registrations.check_later(&device);
+            }
+        }
+        if self
+            .registrations
+            .subscribe_pending(self.applier.has_endpoints())
+            .await?
+        {
+            self.registrations.request_resync();
+        }
+        Ok(applied)
+    }
+}
+
+/// Takes what has come, and of a crowd the rest as well.
+async fn gather(wanted: &mut BTreeSet<Scope>, scopes: &mut mpsc::UnboundedReceiver<Scope>) {
+    let until = Instant::now() + CALM_WITHIN;
+    loop {
+        let mut calm = true;
+        while let Ok(scope) = scopes.try_recv() {
+            wanted.insert(scope);
+            calm = false;
+        }
+        if wanted.len() <= CROWD || calm || Instant::now() >= until {
+            return;
+        }
+        tokio::time::sleep(CALM).await;
+    }
+}
+
+/// What could not be applied at all, and comes again.
+#[derive(Default)]
+struct Behind {
+    not_written: BTreeSet<Scope>,
+    /// Before the next attempt.
+    pause: Duration,
+}
+
+impl Behind {
+    fn written(&mut self, scopes: &BTreeSet<Scope>) {
+        self.not_written
+            .retain(|scope| !scopes.contains(scope) && !scopes.contains(&Scope::All));
+        self.pause = Duration::ZERO;
+    }
+
+    fn put_off(&mut self, scopes: &BTreeSet<Scope>, again: &mpsc::UnboundedSender<Scope>) {
+        self.not_written.extend(scopes.iter().cloned());
+        self.pause = (self.pause * 2).clamp(PAUSES.0, PAUSES.1);
+        for scope in scopes {
+            send_after(again, scope.clone(), self.pause);
+        }
+    }
+}
+
+/// A registration may have ended after it was seen and before anybody knew that something waits for its end.
+async fn write_if_free(client: AriClient, postponed: Vec<Key>, scopes: mpsc::UnboundedSender<Scope>) {
+    for (_, aor) in postponed {
+        // Where Asterisk does not answer, everything is looked at again.
+        let Ok(contacts) = patiently(|| client.contact_uris(&aor)).await else {
+            return;
+        };
+        if contacts.is_none_or(|contacts| contacts.is_empty())
+            && let Ok(device) = DeviceId::new(aor.as_str())
+        {
+            send(&scopes, Scope::Device(device));
+        }
+    }
+}
+
+/// Tells the status what was applied.
+pub(crate) fn report(
+    status: &watch::Sender<BridgeStatus>,
+    registrations: &Registrations,
+    applier: &Applier,
+    applied: &Applied,
+) {
+    registrations.count(|counts| {
+        counts.written += applied.written;
+        counts.deleted += applied.deleted;
+    });
+    status.send_modify(|status| {
+        let again = |kind: &str, id: &str| applied.covers(kind, id);
+        status.postponed.retain(|(kind, id)| !again(kind.as_str(), id));
+        status.postponed.extend(applied.postponed.iter().cloned());
+        status
+            .faults
+            .retain(|fault| !fault.object().is_some_and(|(kind, id)| again(kind, id)));
+        for fault in &applied.faults {
+            status.add_fault(fault.clone());
+        }
+        let unsettled = status.faults.iter().filter(|fault| fault.object().is_some()).count();
+        status.verified = applier.verified();
+        status.desired = status.verified + status.postponed.len() + unsettled;
+        status.counts = registrations.counts();
+    });
+}
+
+/// Has this applied.
+pub(crate) fn send(scopes: &mpsc::UnboundedSender<Scope>, scope: Scope) {
+    // The applier ends only with the link, and then everything is looked at again.
+    let _ = scopes.send(scope);
+}
+
+/// Has this applied again, in a while.
+pub(crate) fn retry_later(scopes: &mpsc::UnboundedSender<Scope>, scope: Scope) {
+    send_after(scopes, scope, RETRY);
+}
+
+fn send_after(scopes: &mpsc::UnboundedSender<Scope>, scope: Scope, pause: Duration) {
+    let scopes = scopes.clone();
+    tokio::spawn(async move {
+        tokio::time::sleep(pause).await;
+        send(&scopes, scope);
+    });
+}

@@ -1,0 +1,118 @@
+//! Removes the federation's objects from the Asterisk of a node that has left, so that phones register elsewhere.
+
+use std::{
+    collections::BTreeSet,
+    convert::Infallible,
+    time::{Duration, Instant},
+};
+
+use futures::{StreamExt, TryStreamExt, stream};
+
+use crate::{
+    bridge::{
+        BridgeFault,
+        provision::{
+            apply::{keys_of_endpoint, told},
+            owner::{Owner, REFRESH},
+        },
+    },
+    client::{AriClient, AriError, IN_BULK, ObjectType, patiently},
+    render::is_ours,
+};
+
+/// How long an Asterisk that does not answer is asked again, and how often.
+const PATIENCE: Duration = Duration::from_secs(60);
+const PAUSE: Duration = Duration::from_secs(1);
+
+const TAKING_OUT: [ObjectType; 4] = [
+    ObjectType::Identify,
+    ObjectType::Aor,
+    ObjectType::Endpoint,
+    ObjectType::Auth,
+];
+
+/// As [`Bridge::withdraw`](crate::bridge::Bridge::withdraw) says, which has stopped.
+async fn withdraw(client: &AriClient, identity: &str) -> Result<usize, BridgeFault> {
+    let owner = Owner::new(identity);
+    owner
+        .claim(client)
+        .await
+        .map_err(|error| BridgeFault::of_error(&error))??;
+    tokio::select! {
+        done = take_out(client) => {
+            let endpoints = done.map_err(|error| BridgeFault::of_error(&error))?;
+            owner.forget(client).await.map_err(|error| BridgeFault::of_error(&error))?;
+            Ok(endpoints)
+        }
+        Err(fault) = keep(&owner, client) => Err(fault),
+    }
+}
+
+/// The same, again while Asterisk does not answer: it may only be busy, and one that is restarted meanwhile has nothing of it left.
+pub(crate) async fn withdraw_patiently(client: &AriClient, identity: &str) -> Result<usize, BridgeFault> {
+    let end = Instant::now() + PATIENCE;
+    loop {
+        match withdraw(client, identity).await {
+            Err(BridgeFault::NoAri(why)) if Instant::now() < end => {
+                tracing::debug!(why, "Asterisk does not answer: tried again");
+                tokio::time::sleep(PAUSE).await;
+            }
+            done => return done,
+        }
+    }
+}
+
+/// Nobody else takes this Asterisk before everything is out.
+async fn keep(owner: &Owner, client: &AriClient) -> Result<Infallible, BridgeFault> {
+    loop {
+        tokio::time::sleep(REFRESH).await;
+        // An Asterisk that does not answer is noticed by whoever deletes.
+        if let Ok(Err(fault)) = owner.claim(client).await {
+            return Err(fault);
+        }
+    }
+}
+
+async fn take_out(client: &AriClient) -> Result<usize, AriError> {
+    let listed = client.endpoints("PJSIP").await?;
+    let ours: Vec<String> = stream::iter(listed)
+        .map(|endpoint| async move {
+            let id = endpoint.resource;
+            let fields = patiently(|| client.get_object(ObjectType::Endpoint, &id)).await?;
+            let ours = fields.is_some_and(|fields| is_ours(&id, fields.get("aors").unwrap_or_default()));
+            Ok::<_, AriError>(ours.then_some(id))
+        })
+        .buffer_unordered(IN_BULK)
+        .try_filter_map(|id| std::future::ready(Ok(id)))
+        .try_collect()
+        .await?;
+    stream::iter(&ours)
+        .map(Ok)
+        .try_for_each_concurrent(IN_BULK, |id| take_out_endpoint(client, id))
+        .await?;
+    let lists = told::read(client).await?;
+    let numbers: BTreeSet<String> = told::names(&lists);
+    stream::iter(&numbers)
+        .map(Ok)
+        .try_for_each_concurrent(IN_BULK, |name| client.set_global(name, ""))
+        .await?;
+    stream::iter(lists.into_keys())
+        .map(Ok)
+        .try_for_each_concurrent(IN_BULK, |list| told::write(client, list, ""))
+        .await?;
+    Ok(ours.len())
+}
+
+/// The endpoint goes late, as it is what the rest is found by, and its auth last: nobody is to call from it without a password.
+async fn take_out_endpoint(client: &AriClient, id: &str) -> Result<(), AriError> {
+    let mut keys = keys_of_endpoint(id);
+    keys.sort_by_key(|(kind, _)| TAKING_OUT.iter().position(|other| other == kind));
+    for (kind, id) in keys {
+        match patiently(|| client.delete_object(kind, &id)).await {
+            // It stands in Asterisk's own files.
+            Err(AriError::Refused { status: 403, .. }) => {}
+            deleted => drop(deleted?),
+        }
+    }
+    Ok(())
+}
