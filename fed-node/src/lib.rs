@@ -9,32 +9,23 @@
     reason = "a stderr that cannot be written would be a panic: talk! bears it"
 )]
 
-pub mod address;
-pub mod api;
 pub mod backup;
+mod base;
 pub mod cli;
+mod compat;
 pub mod config;
-pub mod dev;
-pub mod diary;
-pub mod doctor;
-pub mod explain;
-pub mod founding;
+mod datadir;
 pub mod install;
-mod leftovers;
-pub mod membership;
-pub mod metrics;
-pub mod owner;
-pub mod recovery;
-pub mod redirect;
-pub mod roster;
 pub mod run;
 pub mod security;
-pub mod talk;
-#[cfg(feature = "otel")]
-mod traces;
-mod workplace;
+mod server;
+mod service;
+mod telemetry;
 
-pub use leftovers::give_way_to_an_interruption;
+pub use compat::{
+    address, api, dev, diary, doctor, explain, founding, membership, metrics, owner, recovery, redirect, roster, talk,
+};
+pub use datadir::temporary::give_way_to_an_interruption;
 
 #[cfg(test)]
 #[allow(clippy::print_stderr, reason = "how much was tried is for whoever runs them")]

@@ -13,20 +13,21 @@ use super::archive::Unpacker;
 use super::head::{self, Head};
 use super::scratch::Scratch;
 use super::seal::{Sealing, Unsealing};
-use crate::cli::{Exit, Failure, Outcome};
+use crate::base::codes::Code;
+use crate::base::{Exit, Failure, Outcome};
 use crate::config::Secret;
-use crate::explain::Code;
-use crate::{leftovers, talk};
+use crate::datadir::temporary;
+use crate::talk;
 
 /// The first file in it: a [`Head`] as JSON.
-pub(super) const HEAD: &str = "head.json";
+pub(crate) const HEAD: &str = "head.json";
 /// The federation's key that seals credentials.
-pub(super) const CLUSTER_KEY: &str = "cluster.key";
+pub(crate) const CLUSTER_KEY: &str = "cluster.key";
 /// Longest head and key that are read into memory.
 const SMALL: u64 = 64 << 10;
 
 /// A backup on its way to the disk.
-pub(super) struct Writing {
+pub(crate) struct Writing {
     temporary: PathBuf,
     out: GzEncoder<Sealing<BufWriter<File>>>,
 }
@@ -36,7 +37,7 @@ impl Writing {
     ///
     /// # Errors
     /// When something is there already, or the folder for it is not.
-    pub(super) fn may_begin(path: &Path) -> Outcome {
+    pub(crate) fn may_begin(path: &Path) -> Outcome {
         if path.exists() {
             return Err(Failure::usage(format!(
                 "{} exists already: choose another name, or remove it first",
@@ -55,13 +56,13 @@ impl Writing {
     }
 
     /// Begins a file that will be `path`, which must not be there.
-    pub(super) fn begin(path: &Path, key: &Secret) -> Outcome<Self> {
+    pub(crate) fn begin(path: &Path, key: &Secret) -> Outcome<Self> {
         use std::os::unix::fs::OpenOptionsExt;
         Self::may_begin(path)?;
         let mut temporary = path.as_os_str().to_owned();
         temporary.push(".part");
         let temporary = PathBuf::from(temporary);
-        leftovers::note(&temporary);
+        temporary::note(&temporary);
         let file = OpenOptions::new()
             .write(true)
             .create(true)
@@ -69,7 +70,7 @@ impl Writing {
             .mode(0o600)
             .open(&temporary);
         let file = file.map_err(|error| {
-            leftovers::forget(&temporary);
+            temporary::forget(&temporary);
             at(&temporary, &error)
         })?;
         let sealing = Sealing::new(BufWriter::new(file), key).map_err(|error| at(&temporary, &error))?;
@@ -80,7 +81,7 @@ impl Writing {
     }
 
     /// Ends the file, reads all of it again, opens the state in it and compares hash and counts; then it gets its name.
-    pub(super) fn keep(self, path: &Path, key: &Secret) -> Outcome<Head> {
+    pub(crate) fn keep(self, path: &Path, key: &Secret) -> Outcome<Head> {
         let written = self.out.finish().and_then(Sealing::finish);
         let synced = written
             .and_then(|buffer| buffer.into_inner().map_err(io::IntoInnerError::into_error))
@@ -95,14 +96,14 @@ impl Writing {
             rename.map(|()| head).map_err(|error| at(path, &error))
         });
         match &named {
-            Ok(_) => leftovers::forget(&self.temporary),
+            Ok(_) => temporary::forget(&self.temporary),
             Err(_) => discard(&self.temporary),
         }
         named
     }
 
     /// Gives it up.
-    pub(super) fn discard(self) {
+    pub(crate) fn discard(self) {
         discard(&self.temporary);
     }
 }
@@ -118,20 +119,20 @@ impl Write for Writing {
 }
 
 fn discard(temporary: &Path) {
-    leftovers::forget(temporary);
+    temporary::forget(temporary);
     if let Err(error) = std::fs::remove_file(temporary) {
         talk!("{}: {error}; remove it, it is no backup", temporary.display());
     }
 }
 
 /// The folder that a file is in.
-pub(super) fn folder_of(path: &Path) -> &Path {
+pub(crate) fn folder_of(path: &Path) -> &Path {
     path.parent()
         .filter(|above| !above.as_os_str().is_empty())
         .unwrap_or(Path::new("."))
 }
 
-pub(super) fn at(path: &Path, error: &dyn std::fmt::Display) -> Failure {
+pub(crate) fn at(path: &Path, error: &dyn std::fmt::Display) -> Failure {
     Failure::new(Exit::Failed, format!("{}: {error}", path.display()))
 }
 
@@ -168,7 +169,7 @@ fn begin(file: File, path: &Path, key: &Secret) -> Outcome<(Head, Contents)> {
 }
 
 /// What is said in the first file of what was packed.
-pub(super) fn read_head(contents: &mut Unpacker<impl Read>) -> io::Result<Head> {
+pub(crate) fn read_head(contents: &mut Unpacker<impl Read>) -> io::Result<Head> {
     let strange = || {
         io::Error::new(
             io::ErrorKind::InvalidData,
@@ -201,21 +202,21 @@ fn not_whole(path: &Path, why: &dyn std::fmt::Display) -> Failure {
 }
 
 /// What the file says that is in it; the rest is neither read nor checked.
-pub(super) fn head_of(path: &Path, key: &Secret) -> Outcome<Head> {
+pub(crate) fn head_of(path: &Path, key: &Secret) -> Outcome<Head> {
     Ok(begin(at_path(path)?, path, key)?.0)
 }
 
 /// A backup, unpacked into a folder that goes with it.
-pub(super) struct Opened {
-    pub(super) head: Head,
-    pub(super) cluster_key: Option<Vec<u8>>,
-    pub(super) backup: Backup,
+pub(crate) struct Opened {
+    pub(crate) head: Head,
+    pub(crate) cluster_key: Option<Vec<u8>>,
+    pub(crate) backup: Backup,
     _scratch: Scratch,
 }
 
 impl Opened {
     /// Reads the whole file, which is the one at this path, and puts what is in it into a folder inside `parent`.
-    pub(super) fn unpack(file: File, path: &Path, key: &Secret, parent: &Path) -> Outcome<Self> {
+    pub(crate) fn unpack(file: File, path: &Path, key: &Secret, parent: &Path) -> Outcome<Self> {
         let (head, mut contents) = begin(file, path, key)?;
         let scratch = Scratch::new(parent).map_err(|error| at(parent, &error))?;
         let mut cluster_key = None;
@@ -242,7 +243,7 @@ impl Opened {
     }
 
     /// Reads every row; the hash of all of them, and how many there are, must be what the head says.
-    pub(super) fn verify(&self, path: &Path) -> Outcome {
+    pub(crate) fn verify(&self, path: &Path) -> Outcome {
         self.backup.verify().map_err(|error| not_whole(path, &error))?;
         let head = &self.head;
         let found = Head::of(&self.backup, &head.node_name, head.complete, self.cluster_key.is_some());

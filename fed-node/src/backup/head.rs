@@ -5,10 +5,11 @@ use fed_core::map::MapView;
 use fed_raft::Backup;
 use serde::{Deserialize, Serialize};
 
-use crate::cli::{Show, clock};
+use crate::base::time;
+use crate::cli::Show;
 
 /// The newest contents that this program reads and those it writes.
-pub(super) const FORMAT: u32 = 1;
+pub(crate) const FORMAT: u32 = 1;
 
 /// What a backup holds. Fields are only ever added.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,13 +53,13 @@ impl Head {
     ///
     /// # Errors
     /// When its state cannot be read.
-    pub(super) fn of(backup: &Backup, node_name: &str, complete: bool, cluster_key: bool) -> Result<Self, StoreError> {
+    pub(crate) fn of(backup: &Backup, node_name: &str, complete: bool, cluster_key: bool) -> Result<Self, StoreError> {
         let (info, view) = (backup.info(), MapView::new(backup));
         let counts = view.counts()?;
         Ok(Self {
             format: FORMAT,
             program: env!("CARGO_PKG_VERSION").to_owned(),
-            made_at: clock::utc(clock::unix_now()),
+            made_at: time::utc(time::unix_now()),
             federation: info.cluster.to_string(),
             node: info.node.0,
             node_name: node_name.to_owned(),
@@ -123,7 +124,7 @@ impl Show for Head {
 }
 
 /// `10,000`
-pub(super) fn grouped(number: u64) -> String {
+pub(crate) fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::new();
     for (index, digit) in digits.chars().enumerate() {

@@ -17,9 +17,9 @@ use tokio_util::sync::CancellationToken;
 use super::file::Writing;
 use super::head::Head;
 use super::source::Source;
-use crate::cli::clock::unix_now;
+use crate::base::codes::Code;
+use crate::base::time::unix_now;
 use crate::config::BackupConfig;
-use crate::explain::Code;
 
 const PREFIX: &str = "federation-";
 const SUFFIX: &str = ".fedbackup";

@@ -9,10 +9,9 @@ use tokio::net::TcpStream;
 
 use super::bearer::Bearer;
 use super::client::{CONNECT_WITHIN, Client};
-use super::exit::{Failure, Outcome};
-use crate::address::Address;
+use crate::base::address::Address;
+use crate::base::{Failure, Outcome, codes};
 use crate::config::Config;
-use crate::explain;
 use crate::security::SecurityFolder;
 
 /// Where the client API of a node on this machine is, when nothing says otherwise.
@@ -77,7 +76,7 @@ impl FromStr for Server {
         let address: Address = rest
             .trim_end_matches('/')
             .parse()
-            .map_err(|error: crate::address::BadAddress| error.to_string())?;
+            .map_err(|error: crate::base::address::BadAddress| error.to_string())?;
         if plain && !address.is_loopback() {
             return Err(format!(
                 "{address} is another machine, and clear text is spoken on this one alone: leave http:// out"
@@ -139,7 +138,7 @@ impl Access {
             Failure::usage(format!(
                 "{why}; by that certificate a node is told from somebody else: run this on a node as root or as its user, or name a copy with --ca (a node with security.plaintext, such as those of `fed-node dev`: --server http://{address})"
             ))
-            .coded(explain::Code::NodeNotBelieved)
+            .coded(codes::Code::NodeNotBelieved)
         };
         let built_in = |config: &Config| SecurityFolder::of(&config.data_dir).authority();
         let configured = config.map(|config| config.tls.ca.clone().unwrap_or_else(|| built_in(config)));

@@ -4,6 +4,7 @@ mod device;
 mod map;
 mod member;
 mod operations;
+mod plan;
 mod rights;
 mod user;
 
@@ -12,8 +13,7 @@ use std::path::PathBuf;
 use clap::{Parser, Subcommand, ValueEnum};
 
 use super::access::Access;
-use crate::backup::BackupCommand;
-use crate::membership::PlanCommand;
+use crate::cli::commands::backup::BackupCommand;
 
 pub(super) use device::{DeviceAddArgs, DeviceCommand, DeviceFields, DeviceSetArgs};
 pub(super) use map::{DriftArgs, NodeCommand, RouteArgs, SettingCommand, WatchArgs};
@@ -22,13 +22,14 @@ pub use member::{AsteriskConfigArgs, DevArgs, InitArgs, JoinArgs, RecoverArgs, R
 pub use operations::{
     BundleArgs, CheckCommand, DebugCommand, DoctorArgs, EventsArgs, ExplainArgs, LogsArgs, PerfArgs, TopArgs,
 };
+pub use plan::PlanCommand;
 pub(super) use rights::{AuditCommand, TokenCommand, TokenCreateArgs};
 pub use user::ImportArgs;
 pub(super) use user::{PasswordArgs, UserAddArgs, UserCommand, UserFields, UserSetArgs};
 
 /// One telephone system out of many Asterisk servers: the node beside each of them, and the command line to all.
 #[derive(Debug, Parser)]
-#[command(name = "fed-node", version, after_help = super::exit::EXIT_CODES)]
+#[command(name = "fed-node", version, after_help = crate::base::EXIT_CODES)]
 pub struct Cli {
     /// Configuration file [default: /etc/fed-node/fed-node.toml, where it exists]
     #[arg(long, global = true, env = "FED_CONFIG", hide_env_values = true, value_name = "FILE")]

@@ -8,8 +8,8 @@ use tonic::service::Interceptor;
 use tonic::{Request, Status};
 
 use super::access::is_here;
-use super::exit::{Failure, Outcome};
-use crate::address::Address;
+use crate::base::address::Address;
+use crate::base::{Failure, Outcome};
 use crate::config::Config;
 use crate::security::{LocalToken, TokenFile};
 

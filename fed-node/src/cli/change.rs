@@ -9,11 +9,11 @@ use serde::Serialize;
 
 use super::args::Output;
 use super::client::Client;
-use super::exit::{Failure, Outcome};
 use super::output::{Show, print};
 use super::ready::{changed, reaches_asterisk, wait_for_asterisks};
 use super::views::Done;
-use crate::explain::Code;
+use crate::base::codes::Code;
+use crate::base::{Failure, Outcome};
 use crate::talk;
 
 /// How a command that changes something goes about it.
@@ -40,7 +40,7 @@ impl Intent {
             let text = "this cannot be undone: repeat the command with --yes to do it without being asked, or with --dry-run to see what it would do";
             return Err(Failure::usage(text).coded(Code::ConfirmationMissing));
         }
-        talk::ask(format_args!("{question} [y/N] "));
+        crate::base::terminal::ask(format_args!("{question} [y/N] "));
         let mut answer = String::new();
         std::io::stdin().lock().read_line(&mut answer)?;
         if matches!(answer.trim(), "y" | "Y" | "yes") {

@@ -14,9 +14,8 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Response, Status};
 
 use super::bearer::Bearer;
-use super::exit::{Exit, Failure, Outcome};
-use crate::address::Address;
-use crate::explain;
+use crate::base::address::Address;
+use crate::base::{Exit, Failure, Outcome, codes};
 use crate::talk;
 
 /// The calls of a node.
@@ -70,7 +69,7 @@ impl Client {
                 .map_or_else(|| error.to_string(), ToString::to_string);
             match NotBelieved::behind(&error) {
                 Some(why) => {
-                    Failure::new(Exit::Unavailable, not_believed(address, why)).coded(explain::Code::NodeNotBelieved)
+                    Failure::new(Exit::Unavailable, not_believed(address, why)).coded(codes::Code::NodeNotBelieved)
                 }
                 None => Failure::unreachable(address, why),
             }
@@ -102,7 +101,7 @@ impl Client {
                     "no quorum at {}, nothing was changed; is a majority of the nodes up and reachable?",
                     self.address
                 );
-                Err(Failure::new(Exit::Unavailable, text).coded(explain::Code::NoLeader))
+                Err(Failure::new(Exit::Unavailable, text).coded(codes::Code::NoLeader))
             }
             Err(status) => Err(Failure::of_read(status)),
         }

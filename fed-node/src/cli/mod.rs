@@ -1,14 +1,11 @@
-//! The command line. [`args`] parses, [`commands`] act through the client API with the token that [`bearer`] found, [`output`] prints, [`exit`] says how it ended.
+//! The command line. [`args`] parses, [`commands`] act through the client API with the token that [`bearer`] found, [`output`] prints, [`crate::base::failure`] says how it ended.
 
 mod access;
-mod args;
+pub(crate) mod args;
 mod bearer;
 mod change;
 mod client;
-pub(crate) mod clock;
-pub(crate) mod colour;
-mod commands;
-mod exit;
+pub(crate) mod commands;
 mod nodes;
 mod output;
 mod pages;
@@ -17,6 +14,7 @@ mod ready;
 mod reference;
 mod views;
 
+pub use crate::compat::in_cli::*;
 pub(crate) use access::default_server;
 pub use access::{Access, Server};
 pub use args::{
@@ -31,7 +29,6 @@ pub use client::{Api, Client};
 pub(crate) use commands::status_fixture;
 pub use commands::{Compared, dispatch};
 pub(crate) use commands::{all_devices, all_nodes, all_users, compare, leads_somewhere, realm};
-pub use exit::{EXIT_CODES, Exit, Failure, Outcome};
 #[cfg(test)]
 pub(crate) use nodes::tests as testing;
 pub(crate) use nodes::{id_of_node, name_of_node};

@@ -4,8 +4,7 @@ use comfy_table::{Cell, ColumnConstraint, ContentArrangement, Table, Width, pres
 use serde::Serialize;
 
 use super::args::Output;
-use super::colour;
-use super::exit::{Failure, Outcome};
+use crate::base::{Failure, Outcome, colour};
 
 /// Something that can be shown both ways.
 pub trait Show: Serialize {

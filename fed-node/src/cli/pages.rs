@@ -6,7 +6,7 @@ use fed_proto::client as pb;
 use tonic::{Response, Status};
 
 use super::client::{Api, Client};
-use super::exit::Outcome;
+use crate::base::Outcome;
 
 /// One page.
 pub(super) trait Page {

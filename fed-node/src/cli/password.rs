@@ -6,9 +6,9 @@ use data_encoding::HEXLOWER;
 use md5::{Digest, Md5};
 
 use super::args::PasswordArgs;
-use super::exit::{Failure, Outcome};
+use crate::base::codes::Code;
+use crate::base::{Failure, Outcome};
 use crate::config::{Secret, read_secret_file};
-use crate::explain::Code;
 
 /// The SIP digest HA1: `MD5(device:realm:password)`, 32 lower-case hex digits.
 #[must_use]

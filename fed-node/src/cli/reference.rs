@@ -8,7 +8,7 @@ use clap::{Args, CommandFactory, ValueEnum};
 use clap_complete::Shell;
 
 use super::args::Cli;
-use super::exit::Outcome;
+use crate::base::Outcome;
 use crate::config::{FLAGS_HEADING, KEYS, Key};
 
 /// `generate`

@@ -8,7 +8,7 @@ use super::types::{
     PeerConfig, RaftConfig, RedirectConfig, RedirectTransport, SecurityConfig, SipConfig, TlsConfig,
 };
 use super::{AsteriskUser, Config, ConfigError, ConfigErrors, ConfigFlags, KEYS, Origin, Secret, whole};
-use crate::address::Address;
+use crate::base::address::Address;
 
 /// Read when it exists and no other file is named.
 pub const DEFAULT_FILE: &str = "/etc/fed-node/fed-node.toml";

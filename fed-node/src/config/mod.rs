@@ -9,6 +9,7 @@ mod file;
 mod flags;
 mod keys;
 mod load;
+pub(crate) mod paths;
 mod secret;
 mod types;
 mod value;

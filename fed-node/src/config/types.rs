@@ -9,7 +9,7 @@ use fed_ari::client::{AriConfig, PasswordNow};
 use ipnet::IpNet;
 
 use super::{AsteriskUser, Secret, read_secret_file};
-use crate::address::Address;
+use crate::base::address::Address;
 
 /// Everything a node needs to know before it has read the map.
 #[derive(Debug, Clone)]

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use ipnet::{IpNet, Ipv6Net};
 
-use crate::address::Address;
+use crate::base::address::Address;
 
 pub(super) fn set<T: FromStr<Err: Display>>(place: &mut T, value: &str) -> Result<(), String> {
     if value.is_empty() {

@@ -2,10 +2,10 @@
 
 use super::file::Found;
 use super::load::GENERATED_PASSWORD;
+use super::paths::has_older_ports;
 use super::secret::refuse_open_file;
 use super::{Config, ConfigError, Origin, read_secret_file};
-use crate::address::Address;
-use crate::founding::has_older_ports;
+use crate::base::address::Address;
 
 /// Everything that does not fit together; reads the files of secrets on the way.
 pub(super) fn check(config: &mut Config, found: &[Found]) -> Vec<ConfigError> {

@@ -4,9 +4,9 @@
 //! a second run with the same answer changes nothing; before a change the file is copied beside itself; a file is whole or
 //! as before, also after a crash.
 
-mod anothers;
 mod files;
 mod options;
+mod second_node;
 mod staged;
 mod text;
 mod transport;
@@ -15,7 +15,8 @@ mod version;
 use fed_ari::stanzas::{OpenLine, OwnTrunk, Refreshes, http_warning, open_lines, own_trunks};
 use serde::Serialize;
 
-use crate::cli::{AsteriskConfigArgs, Exit, Failure, Outcome, Output, Show, emit, print};
+use crate::base::{Exit, Failure, Outcome};
+use crate::cli::{AsteriskConfigArgs, Output, Show, emit, print};
 use crate::config::{Config, RedirectTransport};
 use crate::talk;
 
@@ -49,7 +50,7 @@ pub async fn command(config: &Config, args: &AsteriskConfigArgs, output: Output)
             emit(shown(&plan, config).trim_end())
         };
     }
-    anothers::refuse(config, &plan, &options.stanzas).await?;
+    second_node::refuse(config, &plan, &options.stanzas).await?;
     let failed = |error| Failure::of(Exit::Failed, &error);
     let staged = plan.stage().map_err(failed)?;
     options.keep_password()?;

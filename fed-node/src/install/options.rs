@@ -8,10 +8,11 @@ use std::path::PathBuf;
 use fed_ari::stanzas::StanzaOptions;
 
 use super::version;
-use crate::address::Address;
-use crate::cli::{AsteriskConfigArgs, Failure, Outcome};
+use crate::base::address::Address;
+use crate::base::{Failure, Outcome};
+use crate::cli::AsteriskConfigArgs;
 use crate::config::{Config, GENERATED_PASSWORD};
-use crate::owner;
+use crate::datadir::owner;
 use crate::talk;
 
 /// The options, and the password file that is still to be written.

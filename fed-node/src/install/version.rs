@@ -6,7 +6,8 @@ use std::time::Duration;
 use fed_ari::client::{AriClient, AsteriskVersion, Capabilities, Feature};
 use fed_ari::stanzas::Asking;
 
-use crate::cli::{AsteriskConfigArgs, Failure, Outcome};
+use crate::base::{Failure, Outcome};
+use crate::cli::AsteriskConfigArgs;
 use crate::config::Config;
 
 /// Longest wait for an Asterisk to tell its version.

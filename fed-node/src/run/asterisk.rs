@@ -15,8 +15,8 @@ use fed_proto::client as pb;
 use tokio::sync::watch;
 
 use super::record::Told;
-use crate::api::{AsteriskSide, Drift};
-use crate::explain::Coded;
+use crate::base::codes::Coded;
+use crate::service::{AsteriskSide, Drift};
 
 /// An Asterisk with its bridge.
 pub(super) struct Bridged {

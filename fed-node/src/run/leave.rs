@@ -13,9 +13,10 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use crate::api::{Leave, Removal, about, failure};
-use crate::explain::{Code, attach};
+use crate::base::codes::{Code, attach};
 use crate::security::{self, Vault};
+use crate::service::diagnostics::node_info;
+use crate::service::{Leave, Removal, error};
 
 /// Longest wait for the newest state, before what this node has is believed.
 const NEWEST_WITHIN: Duration = Duration::from_secs(1);
@@ -53,7 +54,7 @@ impl Leave for Leaver {
             self.must_be_gone(node, &view).await?;
         }
         // One that a recovery gave up is in the map only.
-        let known = view.node(node).map_err(|error| failure::damaged(&error))?.is_some();
+        let known = view.node(node).map_err(|error| error::damaged(&error))?.is_some();
         if !known && !members.iter().any(|member| member.id == node) {
             let text = format!("there is no node {node} in the cluster; `fed-node node list` shows them");
             return Err(attach(Status::not_found(text), Code::NoMember));
@@ -61,7 +62,7 @@ impl Leave for Leaver {
         // Before the map is touched: what is registered there must not end for a leaving that is refused.
         if !how.lose_quorum {
             let kept = self.cluster.check_removal(node, ANSWERING_WITHIN).await;
-            kept.map_err(|error| failure::not_changed(&error))?;
+            kept.map_err(|error| error::not_changed(&error))?;
         }
         if !own {
             return self.take_out(who, node, how).await;
@@ -93,13 +94,16 @@ impl Leaver {
     /// Refuses to take out a node that runs. Without a quorum its session in the map is of the past: only an answer of its own
     /// shows that it does.
     async fn must_be_gone(&self, node: NodeId, view: &MapView<'_>) -> Result<(), Status> {
-        if about::ask(&self.cluster, node, about::ANSWER_WITHIN).await.heard() {
+        if node_info::ask(&self.cluster, node, node_info::ANSWER_WITHIN)
+            .await
+            .heard()
+        {
             let text = format!(
                 "node {node} is up, it answers: run `fed-node leave` there, or stop it first (one that somebody else controls: --cut-off)"
             );
             return Err(attach(Status::failed_precondition(text), Code::NodeStillUp));
         }
-        let session = view.session_of(node).map_err(|error| failure::damaged(&error))?;
+        let session = view.session_of(node).map_err(|error| error::damaged(&error))?;
         if session.is_some() && self.cluster.status().quorum {
             let text = format!(
                 "node {node} does not answer here, but its session is open: if it has just died, repeat this in a few seconds; if it runs and only this node cannot reach it, run `fed-node leave` there, or stop it first (one that somebody else controls: --cut-off)"
@@ -114,15 +118,15 @@ impl Leaver {
     async fn take_out(&self, who: Actor, node: NodeId, how: Removal) -> Result<u64, Status> {
         let record = MapView::new(&self.cluster.local())
             .node(node)
-            .map_err(|error| failure::damaged(&error))?;
+            .map_err(|error| error::damaged(&error))?;
         let named = |command| security::in_the_name_of(who.clone(), &self.cluster, &self.vault, command);
         let delete = named(Command::DeleteNode { id: node });
         let proposed = self.cluster.propose(delete.clone()).await;
-        let proposed = proposed.map_err(|error| failure::not_proposed(&error))?;
+        let proposed = proposed.map_err(|error| error::not_proposed(&error))?;
         if let Reply::Refused(why) = &proposed.reply
             && !matches!(why, Refusal::NotFound { .. })
         {
-            return Err(failure::refused(why));
+            return Err(error::refused(why));
         }
         match self.remove_member(&who, node, how).await {
             // It can write no more.
@@ -130,7 +134,7 @@ impl Leaver {
             // One that ran until now may have put its record there again in between.
             Ok(()) => {
                 let again = self.cluster.propose(delete).await;
-                let again = again.map_err(|error| failure::not_proposed(&error))?;
+                let again = again.map_err(|error| error::not_proposed(&error))?;
                 Ok(match again.reply {
                     Reply::Refused(_) => proposed.revision.0,
                     _ => again.revision.0,
@@ -142,7 +146,7 @@ impl Leaver {
                     let node = record.value;
                     self.put_back(named(Command::PutNode { node, expect })).await;
                 }
-                Err(failure::not_changed(&error))
+                Err(error::not_changed(&error))
             }
             Err(error) => Err(attach(
                 Status::deadline_exceeded(half_done(node, &error)),

@@ -6,9 +6,9 @@ use tracing_subscriber::fmt::layer;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
-use crate::cli::colour;
+use crate::base::colour;
 use crate::config::{LogConfig, LogFormat};
-use crate::diary::LineLayer;
+use crate::telemetry::event_log::LineLayer;
 
 /// Starts logging; a second call changes nothing. The last lines are also kept in memory, for `fed-node logs`.
 pub(super) fn start(config: &LogConfig) {

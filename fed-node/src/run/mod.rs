@@ -1,9 +1,9 @@
 //! `run`: everything a node is, started in order and stopped in the reverse.
 
 mod asterisk;
-mod entrances;
-mod founder;
+mod bootstrap;
 mod leave;
+mod listeners;
 mod logging;
 mod node;
 mod observer;
@@ -18,9 +18,9 @@ pub use port::RaftPort;
 use fed_raft::StartError;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::cli::{Exit, Failure, Outcome};
+use crate::base::codes::Code;
+use crate::base::{Exit, Failure, Outcome};
 use crate::config::Config;
-use crate::explain::Code;
 
 /// Where a node that has left is ended before its Asterisk has forgotten the federation.
 const LEFT_BEHIND: &str = "some of the federation's users are still in this Asterisk: restart it, or run this node once more, which goes on taking them out";

@@ -17,20 +17,22 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 
 use super::asterisk::{self, Bridged, NoAsterisk};
-use super::entrances::{agi_failed, bind_agi, own_address, redirect_reached, start_redirect};
 use super::leave::Leaver;
+use super::listeners::{agi_failed, bind_agi, own_address, redirect_reached, start_redirect};
 use super::observer::Observer;
 use super::record::{self, Told};
-use super::{RaftPort, founder, session};
-use crate::address::remedy;
-use crate::api::{self, ApiService, Asked, AsteriskSide, Crowds, Door, Guard, Limits, NodeView, Refusals, ServeError};
+use super::{RaftPort, bootstrap, session};
 use crate::backup::{Schedule, Scheduled, Source};
+use crate::base::address::remedy;
+use crate::base::codes::Code;
 use crate::config::Config;
-use crate::diary::Diary;
-use crate::explain::Code;
-use crate::redirect::{self, RedirectServer};
-use crate::security::{self, Admission, FileError, LocalToken, Vault};
-use crate::{founding, metrics, workplace};
+use crate::datadir::{self, staging};
+use crate::security::{self, Admission, FileError, LocalToken, Refusals, Vault};
+use crate::server::grpc::ServeError;
+use crate::server::http::metrics;
+use crate::server::sip::{self, RedirectServer};
+use crate::service::{self, ApiService, Asked, AsteriskSide, Crowds, Door, Guard, Limits, NodeView};
+use crate::telemetry::event_log::Diary;
 
 /// Longest wait for the parts to end; with the cluster's own, a stop takes 5 s at most.
 const STOPPING: Duration = Duration::from_secs(2);
@@ -46,7 +48,7 @@ pub enum RunError {
     Api(#[from] ServeError),
     /// The redirect server's address.
     #[error(transparent)]
-    Redirect(#[from] redirect::StartError),
+    Redirect(#[from] sip::StartError),
     /// The FastAGI server's address.
     #[error(
         "cannot serve FastAGI on {address}: {source}; {}, or set another address with agi.listen",
@@ -119,20 +121,20 @@ impl Running {
     /// [`RunError`] naming what is in the way and the remedy; nothing is left running.
     pub async fn start(config: Config) -> Result<Self, RunError> {
         let client = ari_client(&config)?;
-        let realm = founding::founding_realm(&config.data_dir).map_err(|source| RunError::File {
+        let realm = datadir::founding_realm(&config.data_dir).map_err(|source| RunError::File {
             path: config.data_dir.display().to_string(),
             source,
         })?;
         // Before anything is asked of a folder that holds no node.
-        let cluster_dir = founding::cluster_dir(&config.data_dir);
+        let cluster_dir = datadir::cluster_dir(&config.data_dir);
         if fed_raft::inspect(&cluster_dir)?.is_none() {
             return Err(StartError::Empty(cluster_dir).into());
         }
-        if let Err(error) = workplace::sweep(&config.data_dir) {
+        if let Err(error) = staging::sweep(&config.data_dir) {
             tracing::warn!(folder = %config.data_dir.display(), %error, "what an interrupted command left there cannot be removed");
         }
         let vault = Arc::new(Vault::open(&config.data_dir).map_err(RunError::Secret)?);
-        let mut raft = founding::raft_config(&config);
+        let mut raft = datadir::raft_config(&config);
         raft.security = security::security(&config)?;
         let protection = raft.security.clone();
         let cluster = Cluster::start(raft, FederationMap).await?;
@@ -156,11 +158,11 @@ impl Running {
         cluster.write_with(Arc::new(security::MembersLog(cluster.clone())));
         let port: Arc<dyn MapPort> = Arc::new(RaftPort::new(cluster.clone(), vault.clone()));
         #[cfg(feature = "otel")]
-        let port = crate::traces::around(port, &cluster, &config.node.name);
+        let port = crate::telemetry::traces::around(port, &cluster, &config.node.name);
         let (refusals, refused) = Refusals::channel();
         let refusals = Arc::new(refusals);
         let door = Arc::new(door(config, &cluster, refusals.clone())?);
-        let used = founding::used_capabilities(&config.data_dir);
+        let used = datadir::used_capabilities(&config.data_dir);
         let router = Arc::new(Router::remembering(port.clone(), used));
         let agi = bind_agi(config).await?;
         let agi_address = agi.local_addr().map_err(|source| agi_failed(config, source))?;
@@ -258,7 +260,8 @@ impl Running {
         };
         let service = ApiService::new(view);
         service.answer_members();
-        let (client_address, api) = api::serve(&config.client.listen, service, protection, stop.clone()).await?;
+        let (client_address, api) =
+            crate::server::grpc::serve(&config.client.listen, service, protection, stop.clone()).await?;
         let scheduled = Scheduled::of(&config.backup);
         let metrics = match &config.metrics.listen {
             Some(listen) => {
@@ -298,7 +301,7 @@ impl Running {
             record::keep_while_staying(&*port, &wanted, &telling, is_leaving).await;
         });
         if let Some(realm) = realm {
-            tasks.spawn(async move { founder::found(&*founding, &vault, realm).await });
+            tasks.spawn(async move { bootstrap::found(&*founding, &vault, realm).await });
         }
         if !config.backup.every.is_zero() {
             let schedule = Schedule {
@@ -423,7 +426,7 @@ fn start_bridge(
 ) -> Bridge {
     let identity = format!("{}/{}", cluster.identity().cluster, cluster.id());
     let mut bridge = BridgeConfig::new(redirect, identity);
-    bridge.settled_file = Some(founding::settled(&config.data_dir));
+    bridge.settled_file = Some(datadir::settled(&config.data_dir));
     bridge.rhythm.keep_alive = session::rhythm(Duration::from_millis(config.raft.session_ttl_ms));
     Bridge::start(client.clone(), port.clone(), router.clone(), bridge)
 }
@@ -432,7 +435,7 @@ fn start_bridge(
 fn node_record(config: &Config, cluster: &Cluster<FederationMap>, addresses: &Addresses) -> Node {
     let peer = config.peer_advertised();
     let client = config.client_advertised();
-    let bound = |address: crate::address::Address, port| {
+    let bound = |address: crate::base::address::Address, port| {
         if address.port() == 0 {
             address.with_port(port)
         } else {

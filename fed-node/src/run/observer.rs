@@ -11,8 +11,9 @@ use fed_core::map::{FederationMap, MapView};
 use fed_raft::{Cluster, Role, WatchItem};
 use futures::FutureExt;
 
-use crate::api::{AsteriskSide, about};
-use crate::diary::{AsteriskSeen, Diary, Happening, Seen, Sight};
+use crate::service::AsteriskSide;
+use crate::service::diagnostics::node_info;
+use crate::telemetry::event_log::{AsteriskSeen, Diary, Happening, Seen, Sight};
 
 /// Between two looks; a new leader is seen at once.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -84,10 +85,10 @@ impl Observer {
             return;
         }
         answers.occasion = Some(occasion);
-        for answer in about::ask_others(&self.cluster, ANSWER_WITHIN).await {
+        for answer in node_info::ask_others(&self.cluster, ANSWER_WITHIN).await {
             let asterisk = answer.about.as_ref().ok().and_then(|about| about.asterisk.as_ref());
             let before = answers.by.remove(&answer.id).and_then(|(_, asterisk)| asterisk);
-            let asterisk = asterisk.map(about::asterisk_seen).or(before);
+            let asterisk = asterisk.map(node_info::asterisk_seen).or(before);
             answers.by.insert(answer.id, (answer.heard(), asterisk));
         }
         answers.asked = Some(Instant::now());
@@ -119,7 +120,7 @@ impl Observer {
                 voter: member.role != Role::Learner,
                 session: view.session_of(id)?.is_some(),
                 heard: own,
-                asterisk: own.then(|| about::asterisk_seen(&self.asterisk.status())),
+                asterisk: own.then(|| node_info::asterisk_seen(&self.asterisk.status())),
             };
             members.insert(id, seen);
         }

@@ -12,8 +12,8 @@ use fed_core::ids::{NodeId, Revision, SessionId};
 use fed_core::map::{FederationMap, MapView};
 use fed_raft::{Cluster, Consistency, KeepAliveError, ProposeError, ReadError, Snapshot, Watch, WatchItem};
 
-use crate::api::heard;
 use crate::security::{SameDigest, Vault, in_the_name_of};
+use crate::service::cluster::registration_age;
 
 /// [`MapPort`] over the cluster.
 #[derive(Clone)]
@@ -114,7 +114,7 @@ impl MapPort for RaftPort {
     }
 
     async fn heard(&self, node: NodeId, registrations: &[Registration], within: Duration) -> Option<Heard> {
-        heard::ask(&self.cluster, node, registrations, within).await
+        registration_age::ask(&self.cluster, node, registrations, within).await
     }
 
     fn watch(&self, from: Revision) -> Box<dyn MapWatch> {

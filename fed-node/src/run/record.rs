@@ -10,7 +10,7 @@ use fed_core::records::{Node, NodeState};
 use fed_raft::Member;
 use tokio::sync::watch;
 
-use crate::explain::Code;
+use crate::base::codes::Code;
 
 /// What only the Asterisk can tell; `None` before it has told.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use fed_core::sealing::SealKey;
 /// The file of the key that seals the map's secrets: 64 hexadecimal digits. Further lines are keys that open and do not seal.
 pub const CLUSTER_KEY: &str = "cluster.key";
 /// Whoever makes a file of this name, at the node that leads, has a new key made.
-pub(super) const NEW_KEY_WANTED: &str = "new-cluster-key";
+pub(crate) const NEW_KEY_WANTED: &str = "new-cluster-key";
 
 /// The folder of secrets, made if it is not there; nobody but its owner may look into it, nor change what is beside it.
 ///
@@ -39,7 +39,7 @@ pub fn folder(data_dir: &Path) -> Result<PathBuf, String> {
 ///
 /// # Errors
 /// When it cannot be read, or others may read or change it: the text says what to do, and nothing of what is in it.
-pub(super) fn read_private(file: &Path) -> Result<Option<String>, String> {
+pub(crate) fn read_private(file: &Path) -> Result<Option<String>, String> {
     let shown = file.display();
     let text = match std::fs::read_to_string(file) {
         Ok(text) => text,
@@ -83,7 +83,7 @@ pub fn make_cluster_key(data_dir: &Path) -> Result<String, String> {
 }
 
 /// The key in that file, if there is one.
-pub(super) fn read_key(file: &Path) -> Result<Option<SealKey>, String> {
+pub(crate) fn read_key(file: &Path) -> Result<Option<SealKey>, String> {
     let Some(text) = read_private(file)? else {
         return Ok(None);
     };
@@ -98,7 +98,7 @@ pub(super) fn read_key(file: &Path) -> Result<Option<SealKey>, String> {
 }
 
 /// Refuses what has one of the `forbidden` permissions.
-pub(super) fn refuse_loose(path: &Path, forbidden: u32) -> Result<(), String> {
+pub(crate) fn refuse_loose(path: &Path, forbidden: u32) -> Result<(), String> {
     let (shown, right) = (path.display(), if path.is_dir() { "700" } else { "600" });
     let mode = std::fs::metadata(path)
         .map_err(|why| format!("{shown}: {why}"))?
@@ -114,7 +114,7 @@ pub(super) fn refuse_loose(path: &Path, forbidden: u32) -> Result<(), String> {
 
 /// Refuses what belongs neither to this process's user, nor to the owner of the folder that it is in, nor to root: whatever its permissions are, its
 /// owner may read and change it. Root asks about the folder of the node's user as well.
-pub(super) fn refuse_anothers(path: &Path) -> Result<(), String> {
+pub(crate) fn refuse_anothers(path: &Path) -> Result<(), String> {
     let owner = |path: &Path| std::fs::metadata(path).map(|found| found.uid());
     let shown = path.display();
     let found = owner(path).map_err(|why| format!("{shown}: {why}"))?;

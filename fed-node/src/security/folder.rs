@@ -12,10 +12,10 @@ pub struct SecurityFolder(PathBuf);
 /// A file that cannot be used: which, and the remedy.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct FileError(pub(super) String);
+pub struct FileError(pub(crate) String);
 
 impl FileError {
-    pub(super) fn at(path: &Path, why: impl fmt::Display) -> Self {
+    pub(crate) fn at(path: &Path, why: impl fmt::Display) -> Self {
         Self(format!("{}: {why}", path.display()))
     }
 }
@@ -77,12 +77,12 @@ impl SecurityFolder {
 }
 
 /// Puts a file of this folder there, whole or not at all, also when the power goes; readable by its owner alone.
-pub(super) fn write(path: &Path, text: &str) -> Result<(), FileError> {
+pub(crate) fn write(path: &Path, text: &str) -> Result<(), FileError> {
     files::write_private(path, text).map_err(|error| FileError::at(path, error))
 }
 
 /// Gives a file that must not count any more another name, if it is there: `ca.key.old`.
-pub(super) fn set_aside(path: &Path) -> Result<(), FileError> {
+pub(crate) fn set_aside(path: &Path) -> Result<(), FileError> {
     let mut aside = path.as_os_str().to_owned();
     aside.push(".old");
     match std::fs::rename(path, aside) {
@@ -92,19 +92,19 @@ pub(super) fn set_aside(path: &Path) -> Result<(), FileError> {
 }
 
 /// A text file that is no secret.
-pub(super) fn read(path: &Path) -> Result<String, FileError> {
+pub(crate) fn read(path: &Path) -> Result<String, FileError> {
     std::fs::read_to_string(path).map_err(|error| FileError::at(path, error))
 }
 
 /// A key in this folder: refused when others than the node may read or change it.
-pub(super) fn read_secret(path: &Path) -> Result<String, FileError> {
+pub(crate) fn read_secret(path: &Path) -> Result<String, FileError> {
     files::refuse_loose(path, 0o077).map_err(FileError)?;
     files::refuse_anothers(path).map_err(FileError)?;
     read(path)
 }
 
 /// A key that somebody else's program put somewhere: its group may read it too.
-pub(super) fn read_foreign_secret(path: &Path) -> Result<String, FileError> {
+pub(crate) fn read_foreign_secret(path: &Path) -> Result<String, FileError> {
     files::refuse_loose(path, 0o027).map_err(FileError)?;
     read(path)
 }

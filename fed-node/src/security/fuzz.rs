@@ -13,9 +13,9 @@ use pb::member_question::What;
 use prost::Message;
 
 use super::JoinToken;
-use super::admission::lets_in;
-use crate::api::heard::registrations;
+use super::pki::admission::lets_in;
 use crate::fuzzing::fuzz;
+use crate::service::cluster::registration_age::registrations;
 
 const SECRET: &str = "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";
 const PEM: [&str; 3] = ["-----BEGIN PUBLIC KEY-----\n", "-----END CERTIFICATE-----\n", "="];

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 
+use crate::base::codes::Code;
 use crate::config::ConfigFlags;
-use crate::explain::Code;
 
 /// `explain`
 #[derive(Debug, Args)]

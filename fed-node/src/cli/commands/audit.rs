@@ -7,10 +7,9 @@ use fed_core::ids::{NodeId, Revision, TokenId};
 use fed_proto::client as pb;
 use serde::Serialize;
 
+use crate::base::{Exit, Failure, Outcome, time};
 use crate::cli::args::{AuditCommand, Output};
 use crate::cli::client::{Api, Client};
-use crate::cli::clock;
-use crate::cli::exit::{Exit, Failure, Outcome};
 use crate::cli::output::{Show, print, table};
 
 pub(super) async fn audit(client: &Client, command: AuditCommand, output: Output) -> Outcome {
@@ -210,7 +209,7 @@ impl Show for Entries {
                 [
                     entry.sequence.to_string(),
                     entry.revision.to_string(),
-                    clock::utc(entry.at_unix),
+                    time::utc(entry.at_unix),
                     entry.who.clone(),
                     entry.via.to_string(),
                     entry.result.clone(),

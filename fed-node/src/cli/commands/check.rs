@@ -8,7 +8,7 @@ pub(crate) use replicas::compare;
 
 use super::super::args::{CheckCommand, Output};
 use super::super::client::Client;
-use super::super::exit::Outcome;
+use crate::base::Outcome;
 
 pub(super) async fn check(client: &Client, command: &CheckCommand, output: Output) -> Outcome {
     match command {

@@ -17,18 +17,18 @@ use tonic::codegen::Service;
 use super::events::EventView;
 use super::logs::LineView;
 use super::status::StatusView;
-use crate::address::Address;
+use crate::base::address::Address;
+use crate::base::codes::Code;
+use crate::base::{Failure, Outcome, time};
 use crate::cli::access::Access;
 use crate::cli::args::BundleArgs;
 use crate::cli::bearer::Bearer;
 use crate::cli::change::{Intent, tell_made};
 use crate::cli::client::Client;
-use crate::cli::exit::{Failure, Outcome};
+use crate::cli::commands::doctor;
+use crate::cli::default_server;
 use crate::cli::output::{Show, print};
-use crate::cli::{clock, default_server};
 use crate::config::{self, Config};
-use crate::doctor;
-use crate::explain::Code;
 use crate::talk;
 
 /// Longest wait for one part.
@@ -97,7 +97,7 @@ impl Show for Written {
 fn default_name() -> PathBuf {
     PathBuf::from(format!(
         "fed-node-bundle-{}.tar.gz",
-        clock::unix_seconds(SystemTime::now())
+        time::unix_seconds(SystemTime::now())
     ))
 }
 
@@ -168,7 +168,7 @@ impl Bundle {
             let mut header = tar::Header::new_gnu();
             header.set_size(text.len() as u64);
             header.set_mode(0o600);
-            header.set_mtime(clock::unix_seconds(SystemTime::now()));
+            header.set_mtime(time::unix_seconds(SystemTime::now()));
             archive.append_data(&mut header, format!("fed-node-bundle/{name}"), text.as_bytes())?;
         }
         archive.finish()?;

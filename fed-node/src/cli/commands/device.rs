@@ -4,15 +4,14 @@ use fed_proto::client as pb;
 use pb::change::What;
 
 use super::{edit, user};
-use crate::api::reserved;
+use crate::base::{Failure, Outcome};
 use crate::cli::args::{DeviceAddArgs, DeviceCommand, DeviceFields, DeviceSetArgs, PasswordArgs};
 use crate::cli::change::{Intent, change};
 use crate::cli::client::{Api, Client};
-use crate::cli::exit::{Failure, Outcome};
 use crate::cli::output::print;
-use crate::cli::pages;
-use crate::cli::password;
 use crate::cli::views::{DeviceView, Devices};
+use crate::cli::{pages, password};
+use crate::service::records::reserved;
 
 pub(super) async fn device(client: &Client, command: DeviceCommand, intent: Intent) -> Outcome {
     let output = intent.output;

@@ -4,9 +4,9 @@ use fed_proto::client as pb;
 use serde::Serialize;
 
 use super::node::all_nodes;
+use crate::base::{Exit, Failure, Outcome};
 use crate::cli::args::{DriftArgs, Output};
 use crate::cli::client::Client;
-use crate::cli::exit::{Exit, Failure, Outcome};
 use crate::cli::output::{Show, print, table};
 
 #[derive(Serialize)]

@@ -3,8 +3,8 @@
 use clap::CommandFactory;
 use fed_proto::client as pb;
 
+use crate::base::Failure;
 use crate::cli::args::{Cli, DeviceFields, UserFields};
-use crate::cli::exit::Failure;
 
 /// An empty text clears an optional field.
 fn optional(place: &mut Option<String>, given: Option<String>) {

@@ -6,12 +6,11 @@ use fed_proto::client as pb;
 use serde::Serialize;
 
 use super::node::id_of;
+use crate::base::codes::Code;
+use crate::base::{Exit, Failure, Outcome, time};
 use crate::cli::args::{EventsArgs, Output};
 use crate::cli::client::Client;
-use crate::cli::clock;
-use crate::cli::exit::{Exit, Failure, Outcome};
 use crate::cli::output::{emit, print_line};
-use crate::explain::Code;
 
 /// One thing that happened.
 #[derive(Debug, Clone, Serialize)]
@@ -60,11 +59,11 @@ pub(super) fn ended(follow: bool) -> Outcome {
 
 impl From<pb::Happening> for EventView {
     fn from(happening: pb::Happening) -> Self {
-        let at = clock::ago(Duration::from_millis(happening.ago_ms));
+        let at = time::ago(Duration::from_millis(happening.ago_ms));
         Self {
             sequence: happening.sequence,
-            at_unix_s: clock::unix_seconds(at),
-            at: clock::stamp(at),
+            at_unix_s: time::unix_seconds(at),
+            at: time::stamp(at),
             event: happening.kind,
             subject: happening.subject,
             text: happening.text,

@@ -2,10 +2,10 @@
 
 use serde::Serialize;
 
+use crate::base::Outcome;
+use crate::base::codes::{Explanation, explanations};
 use crate::cli::args::{ExplainArgs, Output};
-use crate::cli::exit::Outcome;
 use crate::cli::output::{Show, print, table};
-use crate::explain::{Explanation, explanations};
 
 #[derive(Serialize)]
 struct View {
@@ -64,7 +64,7 @@ impl Show for Views {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::explain::Code;
+    use crate::base::codes::Code;
     use crate::texts::are_committed;
 
     #[test]

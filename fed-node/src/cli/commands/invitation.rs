@@ -6,12 +6,12 @@ use serde::Serialize;
 
 use super::plan::{PlanView, planned};
 use super::token::all_tokens;
-use crate::api::check_join_ttl;
+use crate::base::codes::Code;
+use crate::base::{Failure, Outcome};
 use crate::cli::change::{Intent, Would, made};
 use crate::cli::client::Client;
-use crate::cli::exit::{Failure, Outcome};
 use crate::cli::output::{Show, print};
-use crate::explain::Code;
+use crate::service::check_join_ttl;
 use crate::talk;
 
 #[derive(Serialize)]

@@ -7,10 +7,9 @@ use serde::Serialize;
 
 use super::events::ended;
 use super::node::id_of;
+use crate::base::{Failure, Outcome, time};
 use crate::cli::args::{LogsArgs, Output};
 use crate::cli::client::Client;
-use crate::cli::clock;
-use crate::cli::exit::{Failure, Outcome};
 use crate::cli::output::{emit, print_line};
 
 /// One log line.
@@ -45,11 +44,11 @@ pub(super) async fn logs(client: &Client, args: &LogsArgs, output: Output) -> Ou
 
 impl From<pb::LogLine> for LineView {
     fn from(line: pb::LogLine) -> Self {
-        let at = clock::ago(Duration::from_millis(line.ago_ms));
+        let at = time::ago(Duration::from_millis(line.ago_ms));
         Self {
             sequence: line.sequence,
-            at_unix_s: clock::unix_seconds(at),
-            at: clock::stamp(at),
+            at_unix_s: time::unix_seconds(at),
+            at: time::stamp(at),
             level: line.level,
             target: line.target,
             text: line.text,

@@ -1,17 +1,23 @@
 //! The commands, one file each by the object they are about.
 
 mod audit;
+pub(crate) mod backup;
 mod check;
 mod debug;
+pub mod dev;
 mod device;
+pub mod doctor;
 mod drift;
 mod edit;
 mod events;
 mod explain;
+pub(crate) mod init;
 mod invitation;
 mod logs;
 mod node;
 mod plan;
+pub mod recover;
+pub mod roster;
 mod route;
 mod setting;
 mod status;
@@ -34,11 +40,12 @@ use super::access::Access;
 use super::args::{CheckCommand, Cli, Command, DebugCommand, Output};
 use super::change::Intent;
 use super::client::Client;
-use super::exit::{Exit, Failure, Outcome};
 use super::output::emit;
-use crate::backup::{BackupArgs, BackupCommand};
+use crate::base::{Exit, Failure, Outcome};
 use crate::config::{self, Config, ConfigFlags, Secret};
-use crate::{backup, dev, doctor, founding, install, leftovers, owner, recovery, roster, run, talk};
+use crate::datadir::{owner, temporary};
+use crate::{install, run, talk};
+use backup::{BackupArgs, BackupCommand};
 
 /// Does what was asked.
 ///
@@ -61,7 +68,7 @@ pub async fn dispatch(cli: Cli) -> Outcome {
         Ok::<_, Failure>(config)
     };
     if matches!(cli.command, Command::Init(_) | Command::Backup(_)) {
-        leftovers::clear_when_interrupted()?;
+        temporary::clear_when_interrupted()?;
     }
     match cli.command {
         Command::Generate(_) | Command::Check(CheckCommand::Perf(_)) if intent.dry_run => Err(Failure::usage(
@@ -73,16 +80,16 @@ pub async fn dispatch(cli: Cli) -> Outcome {
         )),
         Command::ExampleConfig => emit(config::example().trim_end()),
         Command::Init(args) if intent.dry_run => {
-            crate::api::check_realm(&args.realm).map_err(Failure::usage)?;
-            founding::would_make(&config(&args.flags)?, "a new federation, with its first node,", output)
+            crate::service::check_realm(&args.realm).map_err(Failure::usage)?;
+            init::would_make(&config(&args.flags)?, "a new federation, with its first node,", output)
         }
         Command::Join(args) if intent.dry_run => {
-            founding::check_invitation(&config(&args.flags)?, &args.with)?;
+            init::check_invitation(&config(&args.flags)?, &args.with)?;
             let what = "a further node, with an id from the federation,";
-            founding::would_make(&config(&args.flags)?, what, output)
+            init::would_make(&config(&args.flags)?, what, output)
         }
-        Command::Init(args) => founding::init(&owned(&args.flags)?, &args.realm, output),
-        Command::Join(args) => founding::join(&owned(&args.flags)?, &args.with, output).await,
+        Command::Init(args) => init::init(&owned(&args.flags)?, &args.realm, output),
+        Command::Join(args) => init::join(&owned(&args.flags)?, &args.with, output).await,
         Command::Run(_) | Command::Dev(_) if intent.dry_run => Err(Failure::usage(
             "this serves until it is stopped, it changes nothing by itself: leave --dry-run out",
         )),
@@ -91,7 +98,7 @@ pub async fn dispatch(cli: Cli) -> Outcome {
             owner::refuse_root(&config.data_dir)?;
             run::run(config).await
         }
-        Command::Recover(args) => recovery::recover(&owned(&args.flags)?, intent),
+        Command::Recover(args) => recover::recover(&owned(&args.flags)?, intent),
         Command::AsteriskConfig(mut args) => {
             let only_told = args.write && intent.dry_run;
             args.write &= !intent.dry_run;
@@ -110,7 +117,7 @@ pub async fn dispatch(cli: Cli) -> Outcome {
         Command::Backup(BackupCommand::Restore(args)) => {
             let configured = config(&args.flags)?.backup.key_file;
             let key = backup::key_of(args.key_file.as_deref(), configured.as_deref(), false)?;
-            let (config, file) = (config(&args.flags)?, backup::at_path(&args.file)?);
+            let (config, file) = (config(&args.flags)?, crate::backup::at_path(&args.file)?);
             // Root's are the key and often the backup; what is made of them is the node's.
             owner::as_owner(&config.data_dir, || {
                 backup::restore(&config, file, &args.file, &key, intent)

@@ -4,10 +4,10 @@ use fed_proto::client as pb;
 use pb::plan_members_request::Action;
 
 use super::plan;
+use crate::base::{Exit, Failure, Outcome};
 use crate::cli::args::{LeaveArgs, NodeCommand};
 use crate::cli::change::Intent;
 use crate::cli::client::{Api, Client};
-use crate::cli::exit::{Exit, Failure, Outcome};
 use crate::cli::output::print;
 use crate::cli::views::{Done, NodeView, Nodes};
 

@@ -6,14 +6,13 @@ use serde::Serialize;
 use tonic::Status;
 
 use super::node::{leaving, named};
-use crate::cli::args::Output;
+use crate::base::codes::Code;
+use crate::base::{Exit, Failure, Outcome};
+use crate::cli::args::{Output, PlanCommand};
 use crate::cli::change::Intent;
 use crate::cli::client::Client;
-use crate::cli::exit::{Exit, Failure, Outcome};
 use crate::cli::output::{Show, print, table};
 use crate::cli::views::Done;
-use crate::explain::Code;
-use crate::membership::PlanCommand;
 use crate::talk;
 
 pub(super) async fn plan(client: &Client, command: PlanCommand, output: Output) -> Outcome {

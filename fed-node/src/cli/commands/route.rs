@@ -5,9 +5,9 @@ use std::fmt::Write;
 use fed_proto::client as pb;
 use serde::Serialize;
 
+use crate::base::{Failure, Outcome};
 use crate::cli::args::{Output, RouteArgs};
 use crate::cli::client::Client;
-use crate::cli::exit::{Failure, Outcome};
 use crate::cli::output::{Show, print};
 
 #[derive(Serialize)]

@@ -7,14 +7,14 @@ use fed_core::records::setting;
 use fed_proto::client as pb;
 use pb::change::What;
 
-use crate::api::settings::known;
+use crate::base::{Failure, Outcome};
 use crate::cli::args::SettingCommand;
 use crate::cli::change::{Intent, change};
 use crate::cli::client::{Api, Client};
-use crate::cli::exit::{Failure, Outcome};
 use crate::cli::output::print;
 use crate::cli::views::{SettingView, Settings};
 use crate::config::read_secret_file;
+use crate::service::records::settings::known;
 
 pub(super) async fn setting(client: &Client, command: SettingCommand, intent: Intent) -> Outcome {
     let output = intent.output;

@@ -11,10 +11,9 @@ use fed_core::ids::NodeId;
 use fed_proto::client as pb;
 use serde::Serialize;
 
+use crate::base::{Failure, Outcome, time};
 use crate::cli::args::Output;
 use crate::cli::client::Client;
-use crate::cli::clock;
-use crate::cli::exit::{Failure, Outcome};
 use crate::cli::output::{Show, print, table};
 
 #[derive(Debug, Clone, Serialize)]
@@ -91,7 +90,7 @@ pub(super) async fn status(client: &Client, output: Output) -> Outcome {
 
 impl From<pb::StatusReply> for StatusView {
     fn from(reply: pb::StatusReply) -> Self {
-        let voter_groups = crate::membership::voters(&reply);
+        let voter_groups = crate::service::cluster::membership::voters(&reply);
         let counts = reply.counts.unwrap_or_default();
         let member = |member: pb::Member| MemberView {
             id: member.id,
@@ -155,7 +154,7 @@ impl From<pb::Since> for SinceView {
         Self {
             seconds: time.as_secs(),
             at_least: since.at_least,
-            since_unix_s: clock::unix_seconds(clock::ago(time)),
+            since_unix_s: time::unix_seconds(time::ago(time)),
         }
     }
 }

@@ -6,16 +6,15 @@ use serde::Serialize;
 
 use super::invitation;
 use super::node::named;
-use crate::api::check_token;
+use crate::base::codes::Code;
+use crate::base::{Exit, Failure, Outcome, time};
 use crate::cli::args::{TokenCommand, TokenCreateArgs};
 use crate::cli::change::{Intent, tell, tell_made};
 use crate::cli::client::Client;
-use crate::cli::clock;
-use crate::cli::exit::{Exit, Failure, Outcome};
 use crate::cli::output::{Show, print, table};
 use crate::cli::pages;
 use crate::cli::views::Done;
-use crate::explain::Code;
+use crate::service::check_token;
 use crate::talk;
 
 pub(super) async fn token(client: &Client, command: TokenCommand, intent: Intent) -> Outcome {
@@ -198,7 +197,7 @@ struct TokenView {
 
 impl From<pb::Token> for TokenView {
     fn from(token: pb::Token) -> Self {
-        let now = clock::unix_now();
+        let now = time::unix_now();
         Self {
             id: token.id,
             name: token.name,

@@ -10,10 +10,9 @@ use serde::Serialize;
 
 use super::events::EventView;
 use super::status::StatusView;
+use crate::base::{Exit, Failure, Outcome, colour};
 use crate::cli::args::{Output, TopArgs};
 use crate::cli::client::Client;
-use crate::cli::colour;
-use crate::cli::exit::{Exit, Failure, Outcome};
 use crate::cli::output::{Show, print};
 
 /// Events that are asked for; the page shows as many as fit.

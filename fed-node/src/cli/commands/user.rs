@@ -5,17 +5,16 @@ use fed_proto::client as pb;
 
 use super::edit;
 use super::node::all_nodes;
-use crate::api::{convert, reserved};
+use crate::base::{Exit, Failure, Outcome};
 use crate::cli::args::{DeviceFields, Output, PasswordArgs, UserAddArgs, UserCommand, UserFields, UserSetArgs};
 use crate::cli::change::{Intent, change};
 use crate::cli::client::{Api, Client};
-use crate::cli::exit::{Exit, Failure, Outcome};
 use crate::cli::nodes::{id_of_node, name_of_node};
 use crate::cli::output::print;
-use crate::cli::pages;
-use crate::cli::password;
 use crate::cli::views::{DeviceView, UserDetail, UserView, Users, WhereView};
+use crate::cli::{pages, password};
 use crate::config::Secret;
+use crate::service::records::{convert, reserved};
 use crate::talk;
 
 pub(super) async fn user(client: &Client, command: UserCommand, intent: Intent) -> Outcome {

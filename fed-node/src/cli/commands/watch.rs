@@ -4,12 +4,12 @@ use fed_proto::client as pb;
 use pb::watch_item::What;
 use serde::Serialize;
 
+use crate::base::codes::Code;
+use crate::base::{Exit, Failure, Outcome};
 use crate::cli::args::{Output, WatchArgs};
 use crate::cli::client::Client;
-use crate::cli::exit::{Exit, Failure, Outcome};
 use crate::cli::output::{emit, print_line};
 use crate::cli::views::BindingView;
-use crate::explain::Code;
 use crate::talk;
 
 #[derive(Serialize)]

@@ -5,9 +5,9 @@ use std::time::Duration;
 use fed_proto::client as pb;
 use serde::Serialize;
 
+use crate::base::{Exit, Failure, Outcome};
 use crate::cli::args::{Output, PerfArgs};
 use crate::cli::client::Client;
-use crate::cli::exit::{Exit, Failure, Outcome};
 use crate::cli::output::{Show, print, table};
 
 #[derive(Serialize)]

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use fed_proto::client as pb;
 use serde::Serialize;
 
+use crate::base::{Exit, Failure, Outcome};
 use crate::cli::args::Output;
 use crate::cli::client::Client;
-use crate::cli::exit::{Exit, Failure, Outcome};
 use crate::cli::output::{Show, print, table};
 
 /// Looks until all nodes have been seen at one revision.

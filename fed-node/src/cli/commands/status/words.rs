@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use fed_core::ids::NodeId;
 
 use super::{MemberView, SinceView, StatusView};
-use crate::cli::clock;
+use crate::base::time;
 
 impl StatusView {
     /// How the federation is, in words.
@@ -155,14 +155,14 @@ impl SinceView {
     /// `for 4 h`
     fn lasting(&self) -> String {
         let least = if self.at_least { "at least " } else { "" };
-        format!("for {least}{}", clock::duration(self.time()))
+        format!("for {least}{}", time::duration(self.time()))
     }
 
     /// `since 12:04`
     pub(super) fn began(&self, now: SystemTime) -> String {
         let at = now.checked_sub(self.time()).unwrap_or(now);
         let before = if self.at_least { "before " } else { "" };
-        format!("since {before}{}", clock::moment(at, now))
+        format!("since {before}{}", time::moment(at, now))
     }
 }
 
@@ -199,7 +199,7 @@ mod tests {
     #[test]
     fn what_may_still_be_lost_counts_what_is_lost_already() {
         let text = words(reply(["up", "up", "down"]));
-        let now = clock::moment(SystemTime::now(), SystemTime::now());
+        let now = time::moment(SystemTime::now(), SystemTime::now());
         assert!(
             text.starts_with("2 of 3 nodes up, leader n2 for 4 h, none more can be lost; n3 is down since "),
             "{text} at {now}"
@@ -284,7 +284,7 @@ mod tests {
     fn the_whole_text_is_the_committed_one() {
         let shown = |reply: pb::StatusReply| {
             let cluster = "0123456789abcdef".to_owned();
-            clock::timeless(&StatusView::from(pb::StatusReply { cluster, ..reply }).text())
+            time::timeless(&StatusView::from(pb::StatusReply { cluster, ..reply }).text())
         };
         let lost = pb::StatusReply {
             quorum: false,

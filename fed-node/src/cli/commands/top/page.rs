@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{Look, NodeLook};
-use crate::cli::clock;
+use crate::base::time;
 
 const HEAD: [&str; 10] = [
     "NODE",
@@ -61,7 +61,7 @@ fn columns(nodes: &[NodeLook], width: usize) -> Vec<String> {
             node.queued.to_string(),
             format!("{} MiB", node.resident_mib),
             node.leaders_last_hour.to_string(),
-            clock::duration(Duration::from_secs(node.uptime_s)),
+            time::duration(Duration::from_secs(node.uptime_s)),
         ]
     });
     let rows: Vec<[String; 10]> = std::iter::once(HEAD.map(str::to_owned)).chain(rows).collect();
@@ -210,6 +210,6 @@ mod tests {
     #[test]
     fn the_page_is_the_committed_one() {
         let page = page(&look(2), 100, 20).join("\n");
-        are_committed("top", &[("top", clock::timeless(&page))]);
+        are_committed("top", &[("top", time::timeless(&page))]);
     }
 }

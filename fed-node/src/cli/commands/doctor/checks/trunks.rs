@@ -1,0 +1,125 @@
+//! Trunks of the administrator's own: between the servers of the federation, and out of it.
+
+use fed_ari::stanzas::{OpenLine, OwnTrunk};
+use fed_core::records::setting;
+
+use super::super::{Facts, Finding, fail, ok, warn};
+use super::asterisk::asterisk;
+use crate::base::address::Address;
+
+/// Whether one of them takes the federation's calls.
+pub(super) fn own(facts: &Facts) -> Finding {
+    let asterisk = match asterisk(facts) {
+        Ok(asterisk) => asterisk,
+        Err(why) => return why,
+    };
+    let nodes = facts.node.as_ref().map_or(&[][..], |node| &node.sip_addresses);
+    let host = |address: &str| address.parse::<Address>().map(|address| address.host().to_owned());
+    let from = |trunk: &&OwnTrunk| {
+        let takes = |(_, address): &&(String, String)| host(address).is_ok_and(|host| trunk.takes.contains(&host));
+        nodes.iter().find(takes)
+    };
+    let found = asterisk
+        .own_trunks
+        .iter()
+        .find_map(|trunk| Some((trunk, from(&trunk)?)));
+    let Some((OwnTrunk { endpoint, context, .. }, (node, _))) = found else {
+        return ok("none takes calls of the federation");
+    };
+    fail(
+        format!(
+            "{endpoint} takes what comes from {node}, also the federation's calls, which end with 404 in [{context}]"
+        ),
+        format!("add `include => fed-trunk` to [{context}] in extensions.conf; then: asterisk -rx 'dialplan reload'"),
+    )
+}
+
+/// Whether a phone's redirect could go out by one of them.
+pub(super) fn open(facts: &Facts) -> Finding {
+    let asterisk = match asterisk(facts) {
+        Ok(asterisk) => asterisk,
+        Err(why) => return why,
+    };
+    let (settings, nodes) = facts
+        .node
+        .as_ref()
+        .map_or((&[][..], &[][..]), |node| (&node.settings[..], &node.sip_addresses[..]));
+    if settings
+        .iter()
+        .any(|known| known.key == setting::LOCATE && known.value == setting::LOCATE_BY_ASKING)
+    {
+        return ok("redirects of phones lead nowhere");
+    }
+    let between_servers = |line: &&OpenLine| {
+        let hosts = nodes.iter().filter_map(|(_, address)| address.parse::<Address>().ok());
+        hosts
+            .map(|address| address.host().to_owned())
+            .any(|host| line.to.contains(&host))
+    };
+    match asterisk.open_lines.iter().find(|line| !between_servers(line)) {
+        None => ok("there is none"),
+        Some(OpenLine { endpoint, to }) => warn(
+            format!(
+                "{endpoint} ({to}) goes by this server's address: whoever has a phone's password could call over it"
+            ),
+            "have it ask for a password (outbound_auth); or, where your dialplans ask fed-users, `fed-node setting set locate ask`; the book has more under Security, Redirects",
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::super::Grade;
+    use super::super::super::facts::testing::facts;
+    use super::*;
+
+    #[test]
+    fn a_trunk_that_takes_the_federations_calls_is_named() {
+        let mut facts = facts();
+        let trunk = |from: &str| OwnTrunk {
+            endpoint: "pbx2".to_owned(),
+            context: "from-pbx".to_owned(),
+            takes: vec![from.to_owned()],
+        };
+        facts.asterisk.as_mut().unwrap().own_trunks = vec![trunk("192.0.2.99")];
+        assert_eq!(own(&facts).grade, Grade::Ok);
+        facts.asterisk.as_mut().unwrap().own_trunks.push(trunk("192.0.2.2"));
+        let found = own(&facts);
+        assert_eq!(found.grade, Grade::Fail);
+        assert!(
+            found.mend.contains("include => fed-trunk") && found.mend.contains("[from-pbx]"),
+            "{found:?}"
+        );
+    }
+
+    #[test]
+    fn a_line_that_goes_by_the_address_is_told_of_unless_no_redirect_is_followed() {
+        let mut facts = facts();
+        let line = |to: &str| OpenLine {
+            endpoint: "carrier".to_owned(),
+            to: to.to_owned(),
+        };
+        facts.asterisk.as_mut().unwrap().open_lines = vec![line("sip:192.0.2.2:5060")];
+        assert_eq!(open(&facts).grade, Grade::Ok, "another server of the federation");
+        facts
+            .asterisk
+            .as_mut()
+            .unwrap()
+            .open_lines
+            .push(line("sip:carrier.example"));
+        let found = open(&facts);
+        assert_eq!(found.grade, Grade::Warn);
+        assert!(found.mend.contains("outbound_auth"), "{found:?}");
+        facts
+            .node
+            .as_mut()
+            .unwrap()
+            .settings
+            .push(fed_proto::client::SettingRecord {
+                key: "locate".to_owned(),
+                value: "ask".to_owned(),
+                ..Default::default()
+            });
+        assert_eq!(open(&facts).grade, Grade::Ok);
+    }
+}

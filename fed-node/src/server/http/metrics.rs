@@ -1,0 +1,194 @@
+//! Metrics over HTTP, in the text format that Prometheus reads: `GET /metrics`. They hold no user's data, and are given to whoever shows a token
+//! and its certificate, as at the client API; to everybody where `metrics.open` says so, in clear text then on loopback only.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::connect_info::Connected;
+use axum::extract::{ConnectInfo, State};
+use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use axum::serve::IncomingStream;
+use fed_ari::router::FastAgiStats;
+use fed_core::map::FederationMap;
+use fed_raft::Cluster;
+use fed_raft::security::{self, Connection, Security};
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+use crate::backup::Scheduled;
+use crate::base::address::Address;
+use crate::base::codes::Code;
+use crate::security::{Refusals, Validity};
+use crate::server::sip;
+use crate::service::{self, Limits, METRICS, Shown};
+
+const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+
+/// Who has metrics to tell.
+pub struct Sources {
+    /// This node's member.
+    pub cluster: Cluster<FederationMap>,
+    /// The scheduled backups.
+    pub backups: Scheduled,
+    /// The client API's.
+    pub limits: Arc<Limits>,
+    /// What is told of those who may not.
+    pub refusals: Arc<Refusals>,
+    /// The redirect server.
+    pub redirect: Arc<sip::Stats>,
+    /// The FastAGI server.
+    pub agi: Arc<FastAgiStats>,
+    /// The node's certificate, where it has one.
+    pub(crate) certificate: Option<Validity>,
+}
+
+impl Sources {
+    fn page(&self) -> String {
+        let here = [
+            self.limits.metrics(),
+            self.refusals.metrics(),
+            self.redirect.metrics(),
+            self.agi.metrics(),
+            self.backups.metrics(),
+            self.certificate.as_ref().map(Validity::metrics).unwrap_or_default(),
+        ];
+        self.cluster.metrics() + &here.concat() + "# EOF\n"
+    }
+}
+
+/// How they are reached.
+pub(crate) struct Entrance<'node> {
+    /// Where.
+    pub(crate) listen: &'node Address,
+    /// Who decides about who comes in; none: everybody may.
+    pub(crate) door: Option<Arc<service::Door>>,
+    /// How connections are protected.
+    pub(crate) security: &'node Security,
+}
+
+/// Serves in the background until `stop`; returns the address really bound. A node whose port for metrics is taken
+/// serves calls all the same: it says so, and goes on without (monitoring notices that it is not answered).
+pub(crate) async fn serve(
+    entrance: Entrance<'_>,
+    sources: Sources,
+    tasks: &mut JoinSet<()>,
+    stop: CancellationToken,
+) -> Option<SocketAddr> {
+    let Entrance { listen, door, security } = entrance;
+    let members = sources.cluster.clone();
+    let gone = Arc::new(move |node| members.was_removed(node));
+    let security = if door.is_none() && listen.is_loopback() {
+        &Security::Plaintext
+    } else {
+        security
+    };
+    let bound = async {
+        let at = listen.resolve_one().await?.to_string();
+        let listener = security::Door::open(&at, security, &[b"http/1.1"], limits(), gone).await?;
+        let address = listener.local_addr()?;
+        io::Result::Ok((Listener(listener), address))
+    };
+    let (listener, address) = match bound.await {
+        Ok(bound) => bound,
+        Err(error) => {
+            tracing::error!(address = %listen, %error, "metrics are not served: change metrics.listen or stop what uses it [{}]", Code::MetricsNotServed);
+            return None;
+        }
+    };
+    let page = Arc::new(Page { sources, door });
+    let router = Router::new().route(METRICS.0, get(Page::answer)).with_state(page);
+    let router = router.into_make_service_with_connect_info::<From>();
+    tasks.spawn(async move {
+        let served = axum::serve(listener, router).with_graceful_shutdown(stop.cancelled_owned());
+        if let Err(error) = served.await {
+            tracing::error!(%error, "metrics are no longer served");
+        }
+    });
+    Some(address)
+}
+
+/// The page, and who may read it.
+struct Page {
+    sources: Sources,
+    door: Option<Arc<service::Door>>,
+}
+
+impl Page {
+    async fn answer(State(page): State<Arc<Self>>, from: ConnectInfo<From>, headers: HeaderMap) -> Response {
+        let authorization = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
+        let shown = Shown {
+            authorization,
+            certificate: from.0.0.certificate,
+            source: from.0.0.address.ip(),
+        };
+        let admitted = match &page.door {
+            Some(door) => door.admit(METRICS.0, shown).await.map(Some),
+            None => Ok(None),
+        };
+        match admitted {
+            // Whoever was let in has a place until the page is made.
+            Ok(_caller) => ([(CONTENT_TYPE, OPEN_METRICS)], page.sources.page()).into_response(),
+            Err(refused) => (status_of(refused.code()), format!("{}\n", refused.message())).into_response(),
+        }
+    }
+}
+
+/// What HTTP calls a refusal of the door.
+fn status_of(code: tonic::Code) -> StatusCode {
+    match code {
+        tonic::Code::Unauthenticated => StatusCode::UNAUTHORIZED,
+        tonic::Code::PermissionDenied => StatusCode::FORBIDDEN,
+        tonic::Code::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
+        _ => StatusCode::INTERNAL_SERVER_ERROR,
+    }
+}
+
+/// Longest life of a connection. Who fetches metrics makes another one without noticing.
+const STAY: Duration = Duration::from_secs(30);
+
+/// Nobody is known for longer than one page, so everybody gives way to newer ones, and is let go after a while. Certificates are those of
+/// tokens, which their owners made themselves.
+fn limits() -> security::Limits {
+    security::Limits {
+        connections: 64,
+        strangers_per_network: 16,
+        unknown_per_network: 16,
+        stranger: Some((64 << 10, STAY)),
+        self_signed: true,
+        ..security::Limits::default()
+    }
+}
+
+/// Who is at the other end of a connection.
+#[derive(Debug, Clone, Copy)]
+struct From(security::Caller);
+
+impl Connected<IncomingStream<'_, Listener>> for From {
+    fn connect_info(stream: IncomingStream<'_, Listener>) -> Self {
+        Self(stream.io().caller())
+    }
+}
+
+/// The listener, as axum serves it.
+struct Listener(security::Door);
+
+impl axum::serve::Listener for Listener {
+    type Io = Connection;
+    type Addr = SocketAddr;
+
+    async fn accept(&mut self) -> (Connection, SocketAddr) {
+        let connection = self.0.accept().await;
+        let from = connection.caller().address;
+        (connection, from)
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.0.local_addr()
+    }
+}

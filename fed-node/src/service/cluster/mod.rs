@@ -1,0 +1,7 @@
+//! Membership changes, backups and requests between members.
+
+pub(crate) mod backup;
+pub(crate) mod members;
+pub(crate) mod membership;
+pub(crate) mod ready;
+pub(crate) mod registration_age;

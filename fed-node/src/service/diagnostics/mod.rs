@@ -1,0 +1,9 @@
+//! Status, logs, the audit log and consistency checks.
+
+pub(crate) mod audit;
+pub(crate) mod drift;
+pub(crate) mod history;
+pub(crate) mod node_info;
+pub(crate) mod perf;
+pub(crate) mod replicas;
+pub(crate) mod status;

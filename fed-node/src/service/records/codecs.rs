@@ -1,0 +1,61 @@
+//! The names that Asterisk has for codecs: a wrong one would be accepted by the map and refused by every Asterisk later.
+
+/// Names in any Asterisk from 16 on (`core show codecs`): one that a module adds on some server would break the device at the others.
+const KNOWN: &[&str] = &[
+    "adpcm", "alaw", "codec2", "g719", "g722", "g723", "g726", "g726aal2", "g729", "gsm", "h261", "h263", "h263p",
+    "h264", "h265", "ilbc", "jpeg", "lpc10", "mpeg4", "opus", "png", "red", "silk12", "silk16", "silk24", "silk8",
+    "siren14", "siren7", "slin", "slin12", "slin16", "slin192", "slin24", "slin32", "slin44", "slin48", "slin96",
+    "speex", "speex16", "speex32", "t140", "testlaw", "ulaw", "vp8", "vp9",
+];
+
+/// Those of them that carry no speech.
+const WITHOUT_SPEECH: &[&str] = &[
+    "h261", "h263", "h263p", "h264", "h265", "jpeg", "mpeg4", "png", "red", "t140", "vp8", "vp9",
+];
+
+/// Whether one of them carries speech.
+pub(crate) fn speak(codecs: &[String]) -> bool {
+    codecs.iter().any(|codec| !WITHOUT_SPEECH.contains(&codec.as_str()))
+}
+
+/// What is wrong with the first name that no Asterisk knows, or that comes twice; `None` where all are fine.
+pub(crate) fn wrong(codecs: &[String]) -> Option<String> {
+    let twice = codecs
+        .iter()
+        .enumerate()
+        .find(|(at, codec)| codecs[..*at].contains(codec));
+    if let Some((_, codec)) = twice {
+        return Some(format!("{} is named twice", codec.escape_debug()));
+    }
+    let wrong = codecs.iter().find(|codec| !KNOWN.contains(&codec.as_str()))?;
+    let nearest = KNOWN
+        .iter()
+        .map(|known| (strsim::damerau_levenshtein(known, wrong), known))
+        .min()
+        .filter(|(distance, _)| *distance <= 2)
+        .map(|(_, known)| format!("; did you mean {known}?"));
+    Some(format!(
+        "Asterisk has no codec {}{}",
+        wrong.escape_debug(),
+        nearest.unwrap_or_else(|| "; `asterisk -rx 'core show codecs'` lists them".to_owned())
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_codec_that_no_asterisk_knows_is_named_with_its_neighbour() {
+        assert_eq!(wrong(&["alaw".into(), "opus".into()]), None);
+        assert_eq!(
+            wrong(&["alaw".into(), "ulwa".into()]).as_deref(),
+            Some("Asterisk has no codec ulwa; did you mean ulaw?")
+        );
+        assert_eq!(
+            wrong(&["alaw".into(), "ulaw".into(), "alaw".into()]).as_deref(),
+            Some("alaw is named twice")
+        );
+        assert!(wrong(&["nonexistent".into()]).is_some_and(|why| why.contains("core show codecs")));
+    }
+}

@@ -1,0 +1,20 @@
+//! Reads and writes of the map: users, devices, settings and bindings.
+
+pub(crate) mod audit_trail;
+pub(crate) mod batch;
+pub(crate) mod bind;
+pub(crate) mod changes;
+pub(crate) mod codecs;
+pub mod convert;
+pub(crate) mod diff;
+pub(crate) mod dry_run;
+pub(crate) mod events;
+pub(crate) mod lookup;
+pub(crate) mod merge;
+pub(crate) mod pipeline;
+pub(crate) mod read;
+pub(crate) mod reserved;
+pub(crate) mod route;
+pub mod settings;
+pub(crate) mod watch;
+pub(crate) mod write;
