@@ -254,7 +254,7 @@ mod tests {
         let behind = TcpListener::bind(proxies.places[0].0.peer).unwrap();
         let own = TcpStream::connect(proxies.places[0].1).unwrap();
         let (behind, _) = behind.accept().unwrap();
-        behind.set_read_timeout(Some(Duration::from_millis(300))).unwrap();
+        behind.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
         (proxies, own, behind)
     }
 
@@ -273,6 +273,7 @@ mod tests {
         proxies.learn_process(OWN, Some(std::process::id()));
         cut(&mut proxies);
         own.write_all(b"b").unwrap();
+        behind.set_read_timeout(Some(Duration::from_millis(300))).unwrap();
         assert!(behind.read_exact(&mut one).is_err(), "it passed a wire that is cut");
         proxies.set(&Wires::whole(2));
         behind.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
