@@ -2,8 +2,10 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 ENV := . scripts/env.sh
+# The commit whose public API and stored data every later one supports.
+RELEASED := 8f4c0ed9010bfa2b6f71fff2e5d98c43ba0a4b5b
 
-.PHONY: help prerequisites lint-prerequisites lab-prerequisites build test test-fast test-lab lint doc traces demo bench bench-calls bench-check bench-import chaos chaos-ci chaos-prerequisites sim exam fuzz package package-prerequisites test-package test-containers upgrade-test deny book clean
+.PHONY: help prerequisites lint-prerequisites lab-prerequisites build test test-fast test-lab lint doc traces demo bench bench-calls bench-check bench-import chaos chaos-ci chaos-prerequisites sim exam fuzz package package-prerequisites test-package test-containers upgrade-test semver deny book clean
 
 help: ## list the targets
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "%-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -37,10 +39,15 @@ test-lab: lab-prerequisites ## real Asterisk 16 and 22 in network namespaces
 	$(ENV); cargo build --workspace --bins --locked
 	$(ENV); cargo test --workspace --locked --no-fail-fast --test 'lab_*'
 
+# These predate the shellcheck step.
+UNCHECKED_SCRIPTS := $(addprefix scripts/,env.sh etcd lab-roots package prerequisites promtool rocksdb test-containers)
+
 # With the features that only add code, so that nothing is compiled twice.
-lint: lint-prerequisites ## rustfmt, clippy and rustdoc, each without a warning
+lint: lint-prerequisites ## rustfmt, shellcheck, clippy and rustdoc, each without a warning
+	shellcheck .ci/run $(filter-out $(UNCHECKED_SCRIPTS),$(wildcard scripts/*))
 	$(ENV); cargo fmt --all --check
 	$(ENV); cargo clippy --workspace --all-targets --test lab_storm --features fed-node/otel --locked -- -D warnings
+	$(ENV); cargo check -p fed-chaos --features simulation --locked
 	$(ENV); RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked
 
 doc: prerequisites ## the crates' documentation
@@ -50,8 +57,9 @@ doc: prerequisites ## the crates' documentation
 traces: prerequisites ## OpenTelemetry (feature otel): one trace from Asterisk's event to every node that applies it
 	$(ENV); cargo test --workspace --features fed-node/otel --locked --test node -- traces::
 
+# Without the `faults` feature of fed-tests, which would compile the chaos crate.
 demo: lab-prerequisites ## three real Asterisks, phones, calls, a move, a dead host (WAIT=0 ends it at once)
-	$(ENV); cargo build --workspace --bins --locked
+	$(ENV); cargo build --workspace --bin fed-node --bin demo --no-default-features --features fed-raft/default --locked
 	$(ENV); WAIT=$${WAIT:-1} "$$CARGO_TARGET_DIR/debug/demo"
 
 # ROWS=writes,reads SECONDS=3 ROUNDS=1 shorten it; TLS=1 measures with certificates; OUT=file.json also writes the figures; DIR= is a folder on the disk to measure.
@@ -75,11 +83,11 @@ bench-check: prerequisites ## how long the checker of histories takes, as a tabl
 	$(ENV); "$$CARGO_TARGET_DIR/release/chaos" bench-check
 
 # What fails does not keep the rest from running, and a lab that cannot run is a failure (CI=true). PLANS=file.. runs others; OUT= keeps what was recorded of all runs, otherwise of those that do not pass.
-chaos: chaos-prerequisites lab-prerequisites ## real nodes and real Asterisks under every fault, each with its bar; 40 minutes (PLANS=, OUT=)
+chaos: chaos-prerequisites lab-prerequisites ## real nodes and real Asterisks under every fault, then the simulation; about an hour (PLANS=, OUT=)
 	$(ENV); cargo build --workspace --bins --locked
 	$(ENV); failed=; "$$CARGO_TARGET_DIR/debug/chaos" run --quiet $(if $(OUT),--out $(OUT)) $(or $(PLANS),chaos/plans/*.toml) || failed="$$failed plans"; \
 	  $(if $(PLANS),,for lab in lab_partitions lab_storm; do CI=true cargo test --workspace --locked --test $$lab || failed="$$failed $$lab"; done; \
-	  $(MAKE) upgrade-test || failed="$$failed upgrade-test";) \
+	  $(MAKE) sim || failed="$$failed sim";) \
 	  [ -z "$$failed" ] || { echo "chaos: failed:$$failed" >&2; exit 1; }
 
 chaos-ci: chaos-prerequisites ## the core of it in four minutes: partitions, kill -9, power cuts with their control
@@ -129,20 +137,20 @@ test-package: lab-prerequisites package-prerequisites ## install, run, upgrade a
 test-containers: package ## the image and compose.yml of packaging/docker run with podman: installed, elected, killed, back (root)
 	scripts/test-containers "$$($(ENV); ls -t $(if $(OUT),$(OUT),"$$CARGO_TARGET_DIR/release")/fed-node_*.deb | head -1)"
 
-# OLD=path/to/fed-node is another program, REV=commit another commit than the one before the newest.
+# Starts from the released commit; REV=commit or OLD=path/to/fed-node selects another version.
 upgrade-test: prerequisites ## three nodes of an older program replaced one by one under writes (OLD=, REV=, FEATURES=)
-	$(ENV); old=$(if $(OLD),$(abspath $(OLD)),$$(scripts/older $(REV))); \
+	$(ENV); old=$(if $(OLD),$(abspath $(OLD)),$$(scripts/older $(or $(REV),$(RELEASED)))); \
 	  test -x "$$old" || { echo "upgrade-test: OLD=$$old is no program" >&2; exit 2; }; \
-	  cargo build --workspace --bins --locked $(if $(FEATURES),--features $(FEATURES)); \
 	  FED_OLD_BINARY="$$old" cargo test --workspace --locked $(if $(FEATURES),--features $(FEATURES)) --test node -- upgrade:: --ignored --nocapture
 
-# The first time it compiles cargo-deny into the cache, if none is installed.
-deny: prerequisites ## what may come into the program (deny.toml): bans, licences, sources, known holes; part of .ci/run
+semver: prerequisites ## check the public API of the library crates against the released commit
+	$(ENV); scripts/semver $(RELEASED)
+
+deny: prerequisites ## check dependencies against deny.toml: bans, licences, sources, advisories
 	$(ENV); scripts/deny
 
-# The first time it compiles mdbook into the cache, if none is installed.
 book: prerequisites ## the book of docs/, as HTML; part of .ci/run
-	$(ENV); scripts/book
+	$(ENV); "$$(scripts/tool mdbook)" build docs --dest-dir "$$CARGO_TARGET_DIR/book"
 
 clean: ## remove build products (what they depend on takes minutes to come back)
 	$(ENV); cargo clean
