@@ -55,13 +55,18 @@ const fn row(feature: Feature, name: &'static str, since: &'static [AsteriskVers
     }
 }
 
-/// The whole knowledge about versions. Sources: runs of 16.28 and 22.10, and the release notes for what lies between.
+/// Checked against the source of every minor release from 16.0 to 23.4, except `RedirectHeaders`, which depends on
+/// pjproject and was only observed on 16.28 and 22.10. Profile options are not listed: they are probed.
 const ROWS: &[Row] = &[
-    row(Feature::QuickStasis, "quick-stasis", &[v(18, 0, 0)]),
+    row(
+        Feature::QuickStasis,
+        "quick-stasis",
+        &[v(18, 25, 0), v(20, 10, 0), v(21, 5, 0)],
+    ),
     row(
         Feature::RedirectMethodReadable,
         "redirect-method-readable",
-        &[v(18, 0, 0)],
+        &[v(20, 13, 0), v(21, 8, 0), v(22, 3, 0)],
     ),
     row(
         Feature::Qualify2xxOnly,
@@ -77,23 +82,23 @@ const ROWS: &[Row] = &[
     row(
         Feature::ChannelProtocolId,
         "channel-protocol-id",
-        &[v(16, 27, 0), v(18, 13, 0)],
+        &[v(16, 27, 0), v(18, 13, 0), v(19, 5, 0)],
     ),
     row(Feature::RefreshEvents, "refresh-events", &[v(16, 2, 0)]),
     row(
         Feature::RestOverWebSocket,
         "rest-over-websocket",
-        &[v(20, 14, 0), v(22, 4, 0)],
+        &[v(20, 14, 0), v(21, 9, 0), v(22, 4, 0)],
     ),
     row(
         Feature::OutboundWebSocket,
         "outbound-websocket",
-        &[v(20, 15, 0), v(22, 5, 0)],
+        &[v(20, 15, 0), v(21, 10, 0), v(22, 5, 0)],
     ),
     row(
         Feature::EndpointMaintenance,
         "endpoint-maintenance",
-        &[v(20, 20, 0), v(22, 10, 0)],
+        &[v(20, 20, 0), v(22, 10, 0), v(23, 4, 0)],
     ),
     row(Feature::CallOfferPreference, "call-offer-preference", &[v(18, 0, 0)]),
     row(Feature::RedirectHeaders, "redirect-headers", &[v(22, 0, 0)]),
@@ -106,15 +111,29 @@ const ROWS: &[Row] = &[
 ];
 
 impl Row {
-    /// On a branch that is listed, from its release on; between two listed branches, as the lower one never got it, no; after the last, yes.
     fn holds(&self, version: AsteriskVersion) -> bool {
-        if self.gone_in.is_some_and(|major| version.major >= major) {
-            return false;
-        }
-        match self.since.iter().find(|s| s.major == version.major) {
-            Some(since) => version >= *since,
-            None => self.since.last().is_some_and(|last| version > *last),
-        }
+        self.gone_in.is_none_or(|major| version.major < major) && is_since(self.since, version)
+    }
+}
+
+/// True from the listed release of each listed branch, and on all branches after the last one.
+fn is_since(releases: &[AsteriskVersion], version: AsteriskVersion) -> bool {
+    match releases.iter().find(|release| release.major == version.major) {
+        Some(release) => version >= *release,
+        None => releases.last().is_some_and(|last| version > *last),
+    }
+}
+
+/// Differences that only the configuration files depend on.
+impl AsteriskVersion {
+    /// Knows `taskprocessor_overload_trigger`.
+    pub(crate) fn has_overload_trigger(self) -> bool {
+        is_since(&[v(16, 3, 0)], self)
+    }
+
+    /// Keeps the objects of `pjsip_wizard.conf` in a read-only store of their own.
+    pub(crate) fn has_separate_wizard_store(self) -> bool {
+        is_since(&[v(18, 25, 0), v(20, 10, 0), v(21, 5, 0)], self)
     }
 }
 
@@ -191,8 +210,16 @@ mod tests {
 
     #[test]
     fn a_branch_without_the_backport_does_not_have_it() {
-        assert!(!has(v(21, 9, 0), Feature::RestOverWebSocket));
-        assert!(has(v(20, 14, 0), Feature::RestOverWebSocket));
+        for (feature, without, with) in [
+            (Feature::RedirectMethodReadable, v(18, 26, 4), v(20, 13, 0)),
+            (Feature::RedirectMethodReadable, v(22, 2, 0), v(23, 0, 0)),
+            (Feature::QuickStasis, v(19, 8, 0), v(18, 25, 0)),
+            (Feature::RestOverWebSocket, v(21, 8, 0), v(21, 9, 0)),
+            (Feature::EndpointMaintenance, v(21, 12, 0), v(20, 20, 0)),
+            (Feature::EndpointMaintenance, v(23, 3, 0), v(23, 4, 0)),
+        ] {
+            assert!(!has(without, feature) && has(with, feature), "{feature:?}");
+        }
     }
 
     #[test]

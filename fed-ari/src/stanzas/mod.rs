@@ -9,6 +9,7 @@ mod comment;
 mod dialplan;
 mod file;
 mod refreshes;
+mod sorcery;
 mod trunks;
 
 use std::net::SocketAddr;
@@ -18,7 +19,7 @@ pub use file::{ConfigFile, ConfigObject};
 pub use refreshes::{REFRESH_OPTION, Refreshes};
 pub use trunks::{OpenLine, OwnTrunk, open_lines, own_trunks};
 
-use crate::client::{Capabilities, Feature};
+use crate::client::{AsteriskVersion, Capabilities, Feature};
 
 /// How the dialplan asks fed-node where a call goes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -31,7 +32,8 @@ pub enum Asking {
 }
 
 impl Asking {
-    /// False where every call would wait: an unanswered channel in Stasis is polled every 200 ms before Asterisk 18.
+    /// False where every call would wait: an unanswered channel in Stasis is polled every 200 ms before 18.25, 20.10
+    /// and 21.5.
     pub fn suits(self, capabilities: &Capabilities) -> bool {
         self == Self::FastAgi || capabilities.has(Feature::QuickStasis)
     }
@@ -60,6 +62,9 @@ pub struct StanzaOptions {
 
 /// The files that stanzas go into.
 pub const FILES: [&str; 5] = ["http.conf", "ari.conf", "pjsip.conf", "sorcery.conf", "extensions.conf"];
+
+/// The file whose objects decide how `sorcery.conf` is extended on older versions. It is read, never written.
+pub const WIZARD_FILE: &str = "pjsip_wizard.conf";
 
 /// What one file needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -126,6 +131,25 @@ pub enum StanzaError {
 /// # Errors
 /// [`StanzaError`] where a file cannot be extended without changing what it means.
 pub fn stanzas(options: &StanzaOptions, read: impl Fn(&'static str) -> ConfigFile) -> Result<Vec<Stanza>, StanzaError> {
+    stanzas_for_version(options, None, read)
+}
+
+/// As [`stanzas`], for the given version of Asterisk; `None` assumes a current one. `read` may also be asked for
+/// [`WIZARD_FILE`].
+///
+/// # Errors
+/// As [`stanzas`].
+pub fn stanzas_for_version(
+    options: &StanzaOptions,
+    version: Option<AsteriskVersion>,
+    read: impl Fn(&'static str) -> ConfigFile,
+) -> Result<Vec<Stanza>, StanzaError> {
+    // Only where necessary: the shared form has to be rewritten when Asterisk is upgraded.
+    let share_wizard_store = version.is_some_and(|version| !version.has_separate_wizard_store()) && {
+        let wizards = read(WIZARD_FILE);
+        wizards.runs_programs() || wizards.objects().next().is_some()
+    };
+    let overload_trigger = version.is_none_or(AsteriskVersion::has_overload_trigger);
     safe("the ARI user", &options.ari_user)?;
     safe("the application name", &options.app)?;
     safe("the ARI password", &options.ari_password).map_err(|_| StanzaError::Unsafe {
@@ -149,14 +173,14 @@ pub fn stanzas(options: &StanzaOptions, read: impl Fn(&'static str) -> ConfigFil
         Stanza {
             file: "pjsip.conf",
             text: match options.refresh_events {
-                true => Refreshes::of(&read("pjsip.conf")).block(),
+                true => Refreshes::with(&read("pjsip.conf"), overload_trigger).block(),
                 false => String::new(),
             },
             reload: Some("res_pjsip.so"),
         },
         Stanza {
             file: "sorcery.conf",
-            text: sorcery(&read("sorcery.conf"))?,
+            text: sorcery::mappings(&read("sorcery.conf"), share_wizard_store)?,
             reload: None,
         },
         Stanza {
@@ -315,42 +339,4 @@ fn header(file: &ConfigFile, section: &str) -> String {
     } else {
         format!("[{section}]\n")
     }
-}
-
-const MAPPINGS: [(&str, &str); 4] = [
-    ("res_pjsip", "endpoint"),
-    ("res_pjsip", "auth"),
-    ("res_pjsip", "aor"),
-    ("res_pjsip_endpoint_identifier_ip", "identify"),
-];
-
-/// A writable wizard after the one of the files, for each type that is pushed.
-fn sorcery(file: &ConfigFile) -> Result<String, StanzaError> {
-    let mut text = String::new();
-    let mut open = "";
-    for (section, object) in MAPPINGS {
-        let there = file.options(section, object);
-        let is_memory = |wizard: &String| wizard.split(',').next() == Some("memory");
-        // Asterisk asks them in turn and writes to the first that can be written to.
-        let mut before_memory = there.iter().take_while(|wizard| !is_memory(wizard));
-        if let Some(wizard) = before_memory.find(|w| w.starts_with("realtime") || w.starts_with("astdb")) {
-            return Err(StanzaError::MappedElsewhere {
-                file: "sorcery.conf",
-                object,
-                wizard: wizard.clone(),
-            });
-        }
-        if there.iter().any(is_memory) {
-            continue;
-        }
-        if open != section {
-            text.push_str(&header(file, section));
-            open = section;
-        }
-        if there.is_empty() {
-            text.push_str(&format!("{object}=config,pjsip.conf,criteria=type={object}\n"));
-        }
-        text.push_str(&format!("{object}=memory\n"));
-    }
-    Ok(text)
 }

@@ -10,7 +10,7 @@ use crate::render::{Meaning, same_meaning};
 pub const REFRESH_OPTION: &str = "send_contact_status_on_update_registration";
 
 /// By default Asterisk drops new SIP requests while any of its queues is long, and thirty calls at once are enough for the one of the events that fed-node
-/// subscribes to: of a call it queues some fifty, whatever is listened to. Its SIP queues alone say whether it can take more. As old as [`REFRESH_OPTION`].
+/// subscribes to: of a call it queues some fifty, whatever is listened to. Its SIP queues alone say whether it can take more. Exists from 16.3.
 const OVERLOAD: (&str, &str) = ("taskprocessor_overload_trigger", "pjsip_only");
 
 /// How a `pjsip.conf` stands to it.
@@ -46,6 +46,11 @@ pub enum Refreshes {
 impl Refreshes {
     /// Looks at the file as its administrator wrote it.
     pub fn of(file: &ConfigFile) -> Self {
+        Self::with(file, true)
+    }
+
+    /// As [`Refreshes::of`]. An Asterisk without `overload_trigger` would drop a `global` object that sets it.
+    pub(super) fn with(file: &ConfigFile, overload_trigger: bool) -> Self {
         // A section of that name is one without saying so.
         let is_global = |object: &ConfigObject<'_>| match object.option("type") {
             Some(type_) => type_ == "global",
@@ -62,7 +67,9 @@ impl Refreshes {
             [] => None,
         };
         let section = global.map_or("global", ConfigObject::name).to_owned();
-        let missing = [(REFRESH_OPTION, "yes"), OVERLOAD].into_iter();
+        let missing = [(REFRESH_OPTION, "yes")]
+            .into_iter()
+            .chain(overload_trigger.then_some(OVERLOAD));
         let lines: String = missing
             .filter(|(name, _)| global.is_none_or(|global| global.option(name).is_none()))
             .map(|(name, value)| format!("{name}={value}\n"))

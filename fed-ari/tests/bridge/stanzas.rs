@@ -2,7 +2,9 @@
 
 use fed_ari::{
     sim::SimVersion,
-    stanzas::{ConfigFile, FILES, StanzaError, StanzaOptions, http_warning, install, stanzas},
+    stanzas::{
+        ConfigFile, FILES, StanzaError, StanzaOptions, WIZARD_FILE, http_warning, install, stanzas, stanzas_for_version,
+    },
 };
 
 use crate::site::options;
@@ -286,5 +288,27 @@ fn each_version_is_asked_to_ask_its_own_way() {
             all.iter().all(|stanza| !left(&stanza.text)),
             "nothing is left to fill in"
         );
+    }
+}
+
+#[test]
+fn stanzas_follow_the_version() {
+    const WIZARD: &str = "[carrier]\ntype=wizard\n";
+    for (version, wizards, shares_store, sets_trigger) in [
+        ("16.2.1", "", false, false),
+        ("16.3.0", "[template](!)\ntype=wizard\n", false, true),
+        ("16.28.0", WIZARD, true, true),
+        ("18.24.0", "#exec wizards\n", true, true),
+        ("18.25.0", WIZARD, false, true),
+        ("20.9.0", WIZARD, true, true),
+        ("23.0.0", WIZARD, false, true),
+    ] {
+        let read =
+            |name: &'static str| ConfigFile::parse(if name == WIZARD_FILE { wizards } else { "" }, |_| Vec::new());
+        let all = stanzas_for_version(&given(), version.parse().ok(), read).expect("extends");
+        let has = |text: &str| all.iter().any(|stanza| stanza.text.contains(text));
+        assert_eq!(has("endpoint=memory,pjsip_wizard"), shares_store, "{version}");
+        assert_eq!(has("[res_pjsip]"), !shares_store, "{version}");
+        assert_eq!(has("taskprocessor_overload_trigger"), sets_trigger, "{version}");
     }
 }
