@@ -5,6 +5,7 @@ pub mod client;
 #[cfg(test)]
 #[path = "../../tests/fuzz/mod.rs"]
 mod fuzzing;
+mod limits;
 pub mod plan;
 pub mod port;
 pub mod render;

@@ -85,7 +85,7 @@ impl AriClient {
     pub(crate) async fn fetch<T: DeserializeOwned>(&self, call: Call<'_>) -> Result<T, AriError> {
         let object = call.object.clone();
         let body = self.send(call).await?;
-        serde_json::from_slice(&body).map_err(|e| AriError::Malformed {
+        serde_json::from_str(&String::from_utf8_lossy(&body)).map_err(|e| AriError::Malformed {
             object,
             why: e.to_string(),
         })

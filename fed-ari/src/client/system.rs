@@ -155,15 +155,17 @@ impl AriClient {
     /// # Errors
     /// As every call.
     pub async fn set_global(&self, name: &str, value: &str) -> Result<(), AriError> {
-        self.perform(
-            Call::new(
-                Method::POST,
-                "asterisk/variable".to_owned(),
-                format!("global variable {name}"),
-            )
-            .query("variable", name)
-            .query("value", value),
-        )
+        let call = Call::new(
+            Method::POST,
+            "asterisk/variable".to_owned(),
+            format!("global variable {name}"),
+        );
+        let call = call.query("variable", name);
+        // A request line holds 4 KB, a body 40 KB.
+        self.perform(match encode(value).len() > crate::limits::QUERY_VALUE {
+            true => call.body(serde_json::json!({ "value": value })),
+            false => call.query("value", value),
+        })
         .await
     }
 

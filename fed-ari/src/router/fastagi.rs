@@ -12,7 +12,7 @@ use tokio::{
 };
 
 use super::places::{FastAgiStats, Place, Places};
-use super::{Ask, Decision, Question, Router, Told, Turn, at_once, devices, in_vain, question, told};
+use super::{Ask, Decision, Question, Router, Told, Turn, at_once, devices, in_vain, told, variables::questions};
 use crate::render::device_of_channel;
 
 /// Calls asking at the same time; for further ones others give way.
@@ -81,6 +81,9 @@ impl FastAgi {
                 let answered = timeout(DEADLINE, answer(stream, &router, &place));
                 match place.cut.run_until_cancelled(answered).await {
                     Some(Ok(Ok(()))) => {}
+                    Some(Ok(Err(error))) if error.kind() == io::ErrorKind::InvalidData => {
+                        tracing::warn!(%error, "FastAGI command failed; the call falls back to local routing");
+                    }
                     Some(Ok(Err(error))) => tracing::debug!(%error, "a FastAGI call ended early"),
                     Some(Err(_)) => tracing::warn!("a FastAGI call took longer than {DEADLINE:?}"),
                     None => tracing::debug!("a FastAGI connection gave way to a newer one"),
@@ -98,7 +101,7 @@ const SCRIPT: &str = "agi_network_script";
 
 /// One call's conversation.
 struct Talk {
-    input: tokio::io::Lines<BufReader<tokio::io::Take<OwnedReadHalf>>>,
+    input: tokio::io::Split<BufReader<tokio::io::Take<OwnedReadHalf>>>,
     output: OwnedWriteHalf,
 }
 
@@ -106,7 +109,7 @@ async fn answer(stream: TcpStream, router: &Router, place: &Place) -> io::Result
     stream.set_nodelay(true)?;
     let (input, output) = stream.into_split();
     let mut talk = Talk {
-        input: BufReader::new(input.take(LONGEST_TALK)).lines(),
+        input: BufReader::new(input.take(LONGEST_TALK)).split(b'\n'),
         output,
     };
     let mut environment = HashMap::new();
@@ -146,11 +149,10 @@ async fn answer(stream: TcpStream, router: &Router, place: &Place) -> io::Result
 impl Talk {
     async fn tell(&mut self, decision: &Decision) -> io::Result<Told> {
         let devices = devices(decision);
-        let registered = if devices.is_empty() {
-            String::new()
-        } else {
-            self.evaluate(&question(&devices)).await?
-        };
+        let mut registered = String::new();
+        for question in questions(&devices) {
+            registered += &self.evaluate(&question).await?;
+        }
         Ok(told(decision, &devices, &registered))
     }
 
@@ -172,7 +174,7 @@ impl Talk {
 
     /// Reads one line; false for the empty one that ends the environment. The first of a name counts: what the caller can choose comes late.
     async fn line(&mut self, environment: &mut Environment) -> io::Result<bool> {
-        let line = self.input.next_line().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
+        let line = self.read_line().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
         if let Some((name, value)) = line.split_once(':') {
             environment
                 .entry(name.to_owned())
@@ -181,17 +183,29 @@ impl Talk {
         Ok(!line.is_empty())
     }
 
+    /// Asterisk passes on the caller's bytes in whatever encoding they arrived. Routing needs only the ASCII parts.
+    async fn read_line(&mut self) -> io::Result<Option<String>> {
+        let line = self.input.next_segment().await?;
+        Ok(line.map(|line| String::from_utf8_lossy(line.strip_suffix(b"\r").unwrap_or(&line)).into_owned()))
+    }
+
     async fn write(&mut self, command: &str) -> io::Result<()> {
         self.output.write_all(format!("{command}\n").as_bytes()).await
     }
 
     async fn answered(&mut self) -> io::Result<String> {
         loop {
-            match self.input.next_line().await? {
+            match self.read_line().await? {
                 Some(line) if line == "HANGUP" => return Err(io::Error::other("the caller hung up")),
+                Some(line) if line.starts_with("511 ") => return Err(io::Error::other("the channel is gone")),
                 Some(line) if line.starts_with("200 ") => return Ok(line),
                 Some(line) if line.starts_with("100 ") => {}
-                Some(line) => return Err(io::Error::other(format!("Asterisk answered {line:?}"))),
+                Some(line) => {
+                    return Err(io::Error::new(
+                        io::ErrorKind::InvalidData,
+                        format!("Asterisk answered {line:?}"),
+                    ));
+                }
                 None => return Err(io::ErrorKind::UnexpectedEof.into()),
             }
         }

@@ -1,6 +1,6 @@
 //! The Stasis shell: a call enters the application, its variables are set, and it goes on in the dialplan.
 
-use super::{Ask, Question, Router, Told, Turn, at_once, devices, in_vain, question, told};
+use super::{Ask, Question, Router, Told, Turn, at_once, devices, in_vain, told, variables::questions};
 use crate::{
     client::{AriClient, AriError, Channel},
     render::device_of_channel,
@@ -54,15 +54,11 @@ async fn tell(client: &AriClient, router: &Router, channel: &Channel, ask: Ask) 
 async fn answer(client: &AriClient, router: &Router, channel: &Channel, ask: &Ask) -> Result<Told, AriError> {
     let decision = router.ask(ask).await;
     let devices = devices(&decision);
-    let registered = if devices.is_empty() {
-        String::new()
-    } else {
+    let mut registered = String::new();
+    for question in questions(&devices) {
         // EVAL evaluates what a plain variable name cannot hold.
-        let expression = format!("EVAL({})", question(&devices));
-        client
-            .channel_variable(&channel.id, &expression)
-            .await?
-            .unwrap_or_default()
-    };
+        let expression = format!("EVAL({question})");
+        registered.extend(client.channel_variable(&channel.id, &expression).await?);
+    }
     Ok(told(&decision, &devices, &registered))
 }

@@ -9,13 +9,13 @@ use fed_core::ids::{ContactUri, DeviceId, Number};
 use fed_core::route::StageCondition;
 
 use super::{Decision, Leg, decide::Stage};
-use crate::client::harmless;
+use crate::{
+    client::harmless,
+    limits::{COMMAND_VALUE, DEVICES_PER_QUERY, VARIABLE, split_list},
+};
 
 /// Stands between the answers to one combined question; no contact that is dialled holds it.
 const SEPARATOR: char = '|';
-
-/// Characters that one assignment may have; Asterisk cuts AGI commands at 2,047.
-const LONGEST_ASSIGNMENT: usize = 1_500;
 
 /// Variables to set, in order.
 pub type Variables = Vec<(String, String)>;
@@ -42,6 +42,12 @@ pub fn question(devices: &[DeviceId]) -> String {
         .map(|d| format!("${{PJSIP_DIAL_CONTACTS({d},{d})}}"))
         .collect();
     each.join(&SEPARATOR.to_string())
+}
+
+/// [`question`] in parts that each fit into one command. Their answers, concatenated, answer the whole.
+pub(super) fn questions(devices: &[DeviceId]) -> Vec<String> {
+    let parts = devices.chunks(DEVICES_PER_QUERY);
+    parts.map(|part| format!("{}{SEPARATOR}", question(part))).collect()
 }
 
 /// The answer to [`question`], by device; a device with nothing to dial is left out. So is one that registered with something that
@@ -140,7 +146,7 @@ fn dialling(stages: &[Stage], contacts: &HashMap<&DeviceId, String>, cause: u8) 
         }
         written += 1;
         fates.push(Fate::Written(written));
-        set.push((format!("FED_DIAL_{written}"), legs.join("&")));
+        set.push((format!("FED_DIAL_{written}"), dial_string(&legs)));
         set.push((format!("FED_TIMEOUT_{written}"), stage.timeout_s.to_string()));
         set.push((format!("FED_WHO_{written}"), who(stage)));
         if let Some(after) = after {
@@ -189,6 +195,20 @@ fn legs<'a>(stage: &'a Stage, contacts: &'a HashMap<&DeviceId, String>) -> Vec<&
         .collect()
 }
 
+/// As many whole legs as the dialplan can expand. Asterisk would cut the last one short and dial what is left of it.
+fn dial_string(legs: &[&str]) -> String {
+    let all = legs.join("&");
+    let (fitting, rest) = split_list(&all, VARIABLE);
+    if !rest.is_empty() {
+        let dropped = rest.split('&').count();
+        tracing::warn!(
+            dropped,
+            "dial string exceeds Asterisk's {VARIABLE} bytes; the last legs do not ring"
+        );
+    }
+    fitting.to_owned()
+}
+
 /// Who rings in a stage, wherever they are.
 fn who(stage: &Stage) -> String {
     let whom: Vec<&str> = stage.legs.iter().map(Leg::whom).collect();
@@ -203,18 +223,29 @@ fn outside(stages: &[Stage]) -> Option<(&str, &str)> {
     })
 }
 
-/// The same in one assignment, where the values allow it: each assignment is a round trip of its own.
+/// The same in one assignment, where the values allow it: each assignment is a round trip of its own. A list
+/// that is too long for one command is sent in pieces.
 pub fn at_once(set: Variables) -> Variables {
     let plain = |value: &str| {
         !value.is_empty() && !value.contains([',', '"', '\\']) && value.trim() == value && closes_what_it_opens(value)
     };
     let length: usize = set.iter().map(|(name, value)| name.len() + value.len() + 2).sum();
-    if length > LONGEST_ASSIGNMENT || !set.iter().all(|(_, value)| plain(value)) {
-        return set;
+    if length > COMMAND_VALUE || !set.iter().all(|(_, value)| plain(value)) {
+        return set.iter().flat_map(|(name, value)| in_pieces(name, value)).collect();
     }
     let names: Vec<&str> = set.iter().map(|(name, _)| name.as_str()).collect();
     let values: Vec<&str> = set.iter().map(|(_, value)| value.as_str()).collect();
     vec![(format!("ARRAY({})", names.join(",")), values.join(","))]
+}
+
+fn in_pieces(name: &str, list: &str) -> Variables {
+    let (mut piece, mut rest) = split_list(list, COMMAND_VALUE);
+    let mut set = vec![(name.to_owned(), piece.to_owned())];
+    while !rest.is_empty() {
+        (piece, rest) = split_list(rest, COMMAND_VALUE);
+        set.push((format!("PUSH({name},&)"), piece.to_owned()));
+    }
+    set
 }
 
 /// Whether Asterisk is outside of all brackets after this value: to it no comma within one ends a value.
@@ -410,5 +441,23 @@ mod tests {
         );
         assert_eq!(get(&set, "FED_STAGES"), Some("2"));
         assert_eq!((get(&set, "FED_WHO_1"), get(&set, "FED_WHO_2")), (Some("b"), Some("c")));
+    }
+
+    #[test]
+    fn many_legs_are_sent_whole_in_commands_that_fit() {
+        let leg = "x".repeat(99);
+        let dial = dial_string(&[leg.as_str(); 50]);
+        assert_eq!(dial, [leg.as_str(); 40].join("&"));
+        let (names, pieces): (Vec<_>, Vec<_>) = at_once(vec![("A".into(), dial.clone())]).into_iter().unzip();
+        assert_eq!(names, ["A", "PUSH(A,&)", "PUSH(A,&)", "PUSH(A,&)"]);
+        assert_eq!(pieces.join("&"), dial);
+        let devices = vec![device(&"d".repeat(40)); 50];
+        assert_eq!(questions(&devices).concat(), question(&devices) + "|");
+        assert!(
+            questions(&devices)
+                .iter()
+                .chain(&pieces)
+                .all(|value| value.len() < 2_000)
+        );
     }
 }
