@@ -233,60 +233,41 @@ fn beside_own_trunks(lab: &mut Lab) -> Result<()> {
     Ok(())
 }
 
-/// What keeps the way to a phone open whose router forgets it. A phone has what was set when its registration began.
+/// `qualify_frequency` keeps NAT bindings open. A change reaches a registered phone without a new REGISTER.
 fn asked(lab: &mut Lab) -> Result<()> {
-    let set = |lab: &Lab, seconds: &str| {
-        let node = lab.hosts[0].node()?;
-        node.run(&["setting", "set", "qualify_frequency", seconds]).map(drop)
-    };
-    for at in 0..lab.hosts.len() {
-        let (name, server) = (lab.hosts[at].name.clone(), lab.hosts[at].sip());
-        let ann = lab.registered("ann", Transport::Udp, at)?;
-        let mallory = lab.registered("mallory", Transport::Udp, at)?;
-        ensure!(mallory.questions() == 0, "asked without being told to, at {name}");
-        set(lab, "1")?;
-        mallory.unregister(server)?;
-        let frequency = |seconds: &str| {
+    for (at, host) in lab.hosts.iter().enumerate() {
+        let set = |seconds: &str| {
+            host.node()?.run(&["setting", "set", "qualify_frequency", seconds])?;
             eventually(PATIENCE, || {
-                let aor = lab.hosts[at].asterisk.cli("pjsip show aor mallory")?;
+                let aor = host.asterisk.cli("pjsip show aor mallory")?;
                 let line = aor.lines().find(|line| line.contains("qualify_frequency"));
                 let value = line.and_then(|line| line.split(':').nth(1)).map(str::trim);
-                ensure!(value == Some(seconds), "{value:?} instead of {seconds} at {name}");
+                ensure!(
+                    value == Some(seconds),
+                    "{value:?} instead of {seconds} at {}",
+                    host.name
+                );
                 Ok(())
             })
         };
-        frequency("1")?;
-        lab.register(&mallory, at)?;
-        rings(lab, at, &ann, "1002", &mallory).with_context(|| format!("called at {name}"))?;
+        set("0")?;
+        let ann = lab.registered("ann", Transport::Udp, at)?;
+        let mallory = lab.registered("mallory", Transport::Udp, at)?;
+        ensure!(mallory.questions() == 0, "OPTIONS without qualify at {}", host.name);
+        set("1")?;
         eventually(PATIENCE, || {
-            ensure!(mallory.questions() >= 3, "{} questions at {name}", mallory.questions());
+            ensure!(
+                mallory.questions() >= 3,
+                "{} OPTIONS at {}",
+                mallory.questions(),
+                host.name
+            );
             Ok(())
         })?;
-        rings(lab, at, &ann, "1002", &mallory).with_context(|| format!("called at {name} after questions"))?;
-        set(lab, "0")?;
-        mallory.unregister(server)?;
-        frequency("0")?;
-        ann.unregister(server)?;
-        // One that stays registered has it once its Asterisk was restarted; until then that waits, and is no drift.
-        lab.register(&mallory, at)?;
-        set(lab, "2")?;
-        let found = lab.hosts[at].node()?.try_run(&["-o", "json", "drift", "--here"])?;
-        let found = String::from_utf8_lossy(&found.stdout).into_owned();
-        ensure!(
-            found.contains("compared") && !found.contains("object_differs"),
-            "{found}"
-        );
-        lab.hosts[at].asterisk.kill()?;
-        lab.hosts[at].restart_asterisk()?;
-        lab.wait_healthy(PATIENCE)?;
-        let before = mallory.questions();
-        lab.register(&mallory, at)?;
-        eventually(PATIENCE, || {
-            ensure!(mallory.questions() > before + 1, "not asked after a restart of {name}");
-            Ok(())
-        })?;
-        set(lab, "0")?;
-        mallory.unregister(server)?;
+        rings(lab, at, &ann, "1002", &mallory).with_context(|| format!("called at {}", host.name))?;
+        mallory.unregister(host.sip())?;
+        ann.unregister(host.sip())?;
+        set("0")?;
     }
     Ok(())
 }

@@ -103,6 +103,11 @@ impl AriError {
         }
     }
 
+    /// True if Asterisk answered and the failure is specific to the request, so that other objects may still work.
+    pub(crate) fn concerns_one_object(&self) -> bool {
+        matches!(self, Self::Refused { .. } | Self::Malformed { .. }) && !self.is_transient()
+    }
+
     /// True for [`AriError::NotFound`].
     pub fn is_not_found(&self) -> bool {
         matches!(self, Self::NotFound { .. })

@@ -52,6 +52,16 @@ impl fmt::Display for ObjectType {
 pub struct Fields(pub Vec<(String, String)>);
 
 impl Fields {
+    /// All values of a field, separated by commas.
+    pub(crate) fn joined(&self, attribute: &str) -> String {
+        self.all(attribute).collect::<Vec<_>>().join(",")
+    }
+
+    /// True for the stand-in of an object that Asterisk cannot return. A readable object always has fields.
+    pub(crate) fn is_unreadable(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// The first value of a field.
     pub fn get(&self, attribute: &str) -> Option<&str> {
         self.0

@@ -1,14 +1,19 @@
 //! Planning: from what Asterisk should hold and what it holds to ordered actions. Pure.
 //!
 //! Order decides everything: making an aor makes Asterisk fetch every endpoint there is, so all auths come first, then all aors, then all
-//! endpoints, and each phase is finished before the next. An aor that phones are registered on is never written: the
-//! live contacts would be copied into its static ones.
+//! endpoints, and each phase is finished before the next.
+
+pub(crate) mod payload;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
-    client::{Capabilities, Feature, Fields, ObjectType},
-    render::{Key, Object, attribute, is_redirect_aor, redirect_aor, same_meaning},
+    client::{Capabilities, Fields, ObjectType},
+    render::{
+        Key, Object,
+        annotation::{Outcome, WRITTEN},
+        attribute, is_redirect_aor, same_meaning,
+    },
 };
 
 /// What Asterisk holds, as far as it was asked.
@@ -16,7 +21,7 @@ use crate::{
 pub struct Actual {
     /// Objects read back; one that is not here does not exist.
     pub objects: BTreeMap<Key, Fields>,
-    /// Aors that somebody is registered on.
+    /// Aors with registrations that must not be disturbed now.
     pub registered: BTreeSet<String>,
 }
 
@@ -46,7 +51,7 @@ impl Action {
 pub struct Plan {
     /// The phases, none empty.
     pub phases: Vec<Vec<Action>>,
-    /// Aors that must change but that somebody is registered on: to be looked at again when the registration ends.
+    /// Aors that must change but are in [`Actual::registered`].
     pub postponed: Vec<Key>,
 }
 
@@ -87,13 +92,12 @@ pub fn plan(desired: &BTreeMap<Key, Object>, actual: &Actual, capabilities: &Cap
             .collect());
     }
     let mut postponed = Vec::new();
-    let mut written = BTreeSet::new();
     for kind in MAKING {
         let mut phase = Vec::new();
         for (key, object) in desired.iter().filter(|(key, _)| key.0 == kind) {
             match actual.objects.get(key) {
                 None => phase.push(Action::Put(object.clone())),
-                Some(fields) if holds(object, fields, capabilities) && !follows(object, &written, capabilities) => {}
+                Some(fields) if holds(object, fields, capabilities) => {}
                 Some(_) if kind == ObjectType::Aor && actual.registered.contains(&key.1) => postponed.push(key.clone()),
                 // The static contacts of an aor and the addresses of an identify add up in a merge.
                 Some(_) if matches!(kind, ObjectType::Aor | ObjectType::Identify) => {
@@ -102,23 +106,10 @@ pub fn plan(desired: &BTreeMap<Key, Object>, actual: &Actual, capabilities: &Cap
                 Some(_) => phase.push(Action::Put(object.clone())),
             }
         }
-        written.extend(phase.iter().map(Action::key));
         add(phase);
     }
     plan.postponed = postponed;
     plan
-}
-
-/// Whether an endpoint is written because its redirect aor is. What says whether Asterisk goes after redirects changes with that aor's
-/// contact, and where it cannot be read back nothing else would tell that it has changed.
-fn follows(object: &Object, written: &BTreeSet<Key>, capabilities: &Capabilities) -> bool {
-    object.kind == ObjectType::Endpoint
-        && !capabilities.has(Feature::RedirectMethodReadable)
-        // Rather once too often: what was written before a failure, or before this rule, may go after redirects still.
-        && (written.contains(&(ObjectType::Aor, redirect_aor(&object.id)))
-            || object.get("redirect_method") == Some("user")
-            // A browser's redirect aor never has a contact.
-            || object.get("webrtc") == Some("yes"))
 }
 
 /// True where everything the object wants is there, by meaning; what this version cannot read back is taken as there.
@@ -126,8 +117,9 @@ pub fn holds(object: &Object, fields: &Fields, capabilities: &Capabilities) -> b
     differing(object, fields, capabilities).is_none()
 }
 
-/// The first attribute that Asterisk holds otherwise than wanted.
-pub fn differing(object: &Object, fields: &Fields, capabilities: &Capabilities) -> Option<&'static str> {
+/// The first attribute that Asterisk holds otherwise than wanted. The answer itself shows which attributes this
+/// Asterisk reads back, whatever version it reports.
+pub fn differing(object: &Object, fields: &Fields, _capabilities: &Capabilities) -> Option<&'static str> {
     // Nobody registers on it: a contact that is not wanted was written when it was.
     let of_redirects = object.kind == ObjectType::Aor && is_redirect_aor(&object.id);
     if of_redirects
@@ -136,14 +128,29 @@ pub fn differing(object: &Object, fields: &Fields, capabilities: &Capabilities) 
     {
         return Some("contact");
     }
-    object.fields.iter().find_map(|(name, wanted)| {
-        let known = attribute(object.kind, name)?;
-        if known.readable_with.is_some_and(|feature| !capabilities.has(feature)) {
-            return None;
-        }
-        let actual: Vec<&str> = fields.all(name).collect();
-        (!same_meaning(known.meaning, wanted, &actual.join(","))).then_some(*name)
-    })
+    let (base, options) = object.base_and_options();
+    let outcome = Outcome::of(fields);
+    let own = base.iter().filter(|(name, wanted)| {
+        let Some(known) = attribute(object.kind, name) else {
+            return false;
+        };
+        let is_hidden = known.readable_with.is_some() && fields.get(name).is_none();
+        let is_overridden = options.iter().any(|(option, _)| option == name);
+        !is_hidden && !is_overridden && !same_meaning(known.meaning, wanted, &fields.joined(name))
+    });
+    let changed = options
+        .iter()
+        .filter(|(name, _)| outcome.read_back.get(*name) != Some(&fields.joined(name)));
+    let is_outdated = object.get(WRITTEN).unwrap_or_default() != fields.get(WRITTEN).unwrap_or_default();
+    let first = own.chain(changed).map(|(name, _)| *name).next();
+    first.or(is_outdated.then_some(WRITTEN))
+}
+
+/// The object's profile options that Asterisk rejected when it was written.
+pub(crate) fn left_out(object: &Object, fields: &Fields) -> Vec<&'static str> {
+    let rejected = Outcome::of(fields).rejected;
+    let options = object.base_and_options().1.iter().map(|(name, _)| *name);
+    options.filter(|name| rejected.contains(*name)).collect()
 }
 
 #[cfg(test)]
@@ -255,23 +262,25 @@ mod tests {
             .expect("written")
             .0
             .retain(|(name, _)| name != "redirect_method");
-        assert!(plan(&desired(objects.clone()), &actual, &capabilities(16)).is_empty());
-        assert_eq!(plan(&desired(objects), &actual, &capabilities(22)).len(), 1);
+        for major in [16, 18, 22] {
+            assert!(plan(&desired(objects.clone()), &actual, &capabilities(major)).is_empty());
+        }
     }
 
     #[test]
     fn a_redirect_aor_loses_its_contact_and_its_endpoint_is_written_where_it_cannot_be_read() {
         let (contact, none) = (&[("contact", "sip:alice@127.0.0.1:5070")], &[]);
-        let endpoint = object(ObjectType::Endpoint, "alice", &[("redirect_method", "user")]);
-        let wanted = desired(vec![object(ObjectType::Aor, "alice-fed", none), endpoint.clone()]);
-        let there = written(&[object(ObjectType::Aor, "alice-fed", contact), endpoint]);
-        let kinds = |version| {
-            let plan = plan(&wanted, &there, &capabilities(version));
-            let actions = plan.phases.iter().flatten().map(|action| action.key().0);
-            actions.collect::<Vec<_>>()
-        };
-        assert_eq!(kinds(16), [ObjectType::Aor, ObjectType::Endpoint]);
-        assert_eq!(kinds(22), [ObjectType::Aor]);
+        let endpoint = |method| object(ObjectType::Endpoint, "alice", &[("redirect_method", method)]).stamped();
+        let wanted = desired(vec![object(ObjectType::Aor, "alice-fed", none), endpoint("user")]);
+        for (before, expected) in [
+            ("uri_pjsip", vec![ObjectType::Aor, ObjectType::Endpoint]),
+            ("user", vec![ObjectType::Aor]),
+        ] {
+            let mut held = endpoint(before);
+            held.fields.retain(|(name, _)| *name != "redirect_method");
+            let there = written(&[object(ObjectType::Aor, "alice-fed", contact), held]);
+            assert_eq!(kinds(&plan(&wanted, &there, &capabilities(16))), expected);
+        }
     }
 
     #[test]

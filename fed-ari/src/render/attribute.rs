@@ -1,4 +1,6 @@
-//! Every attribute the federation writes, as data: how its value is compared, which versions know it and which read it back.
+//! How the federation's own attributes are compared with their read-back, and which versions know them.
+//!
+//! An attribute needs no row to be written. Without one, a change made directly in Asterisk goes unnoticed.
 
 use crate::client::{Feature, ObjectType};
 

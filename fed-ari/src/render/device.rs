@@ -7,7 +7,7 @@ use fed_core::{
     records::{Device, Technology, TransportProfile, User},
 };
 
-use super::{Desired, Global, NO_MESSAGES, Object, Target, devices_variable, redirect_aor};
+use super::{Desired, Global, NO_MESSAGES, Object, Target, caller_id::caller_id, devices_variable, redirect_aor};
 use crate::client::ObjectType;
 
 /// Codecs of a device that names none.
@@ -169,60 +169,4 @@ fn codecs(device: &Device) -> String {
         return format!("!all,{CODECS}");
     }
     format!("!all,{}", device.codecs.join(","))
-}
-
-/// `"Name" <number>` without anything that means something to a dialplan, a header or a configuration line.
-fn caller_id(user: &User) -> String {
-    let name: String = user
-        .display_name
-        .chars()
-        .map(|c| {
-            if c.is_control() || "\"<>\\${}[];,&|()".contains(c) {
-                ' '
-            } else {
-                c
-            }
-        })
-        .collect();
-    let number = user.numbers.first().map_or(user.id.as_str(), |n| n.as_str());
-    match name.split_whitespace().collect::<Vec<_>>().join(" ") {
-        name if name.is_empty() => format!("<{number}>"),
-        name => format!("\"{name}\" <{number}>"),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use fed_core::ids::{Number, UserId};
-
-    fn named(name: &str) -> String {
-        let mut user = User::new(UserId::new("alice").expect("an id"));
-        user.display_name = name.to_owned();
-        user.numbers = vec![Number::new("1001").expect("a number")];
-        caller_id(&user)
-    }
-
-    #[test]
-    fn a_display_name_says_nothing_to_a_dialplan_a_header_or_a_line() {
-        // Every character, printable or not, of the first planes that phones show.
-        for c in (0..=0x2fff).filter_map(char::from_u32) {
-            let shown = named(&format!("A{c}{c}B"));
-            let name = shown.strip_suffix(" <1001>").expect("the number is last");
-            let name = name.strip_prefix('"').and_then(|name| name.strip_suffix('"'));
-            let name = name.expect("the name is quoted");
-            let harmless = !name.chars().any(|c| c.is_control() || "\"<>\\${}[];,&|()".contains(c));
-            assert!(
-                harmless && name.starts_with('A') && name.ends_with('B'),
-                "{c:?}: {shown}"
-            );
-        }
-    }
-
-    #[test]
-    fn a_name_of_nothing_else_leaves_the_number() {
-        for name in ["", "  ", "${}", "\n\t"] {
-            assert_eq!(named(name), "<1001>", "{name:?}");
-        }
-    }
 }

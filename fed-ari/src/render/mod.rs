@@ -2,7 +2,9 @@
 //!
 //! Pure: the same map, node and capabilities give the same objects. Whole objects always, because a PUT on an existing object merges.
 
+pub(crate) mod annotation;
 mod attribute;
+mod caller_id;
 mod device;
 mod meaning;
 mod name;
@@ -22,6 +24,7 @@ use crate::client::{Capabilities, ObjectType};
 pub use attribute::{Attribute, Meaning, attribute};
 pub(crate) use meaning::one_address;
 pub use meaning::same_meaning;
+pub(crate) use name::PROBE;
 pub use name::{
     ASKING_CONTEXT, DEVICES_CONTEXT, NO_MESSAGES, OUTSIDE_CONTEXT, PEERS, PULSE, PUT_EXTEN, TRUNK_CONTEXT,
     device_of_channel, devices_variable, identify, is_ours, is_redirect_aor, redirect_aor, trunk,
@@ -48,9 +51,9 @@ impl Object {
         (self.kind, self.id.clone())
     }
 
-    /// A field's value.
+    /// A field's value. As in Asterisk, the last occurrence wins.
     pub fn get(&self, name: &str) -> Option<&str> {
-        self.fields.iter().find(|(n, _)| *n == name).map(|(_, v)| v.as_str())
+        self.fields.iter().rfind(|(n, _)| *n == name).map(|(_, v)| v.as_str())
     }
 }
 
@@ -73,6 +76,11 @@ pub struct Global {
 }
 
 impl Global {
+    /// The variable's value: as many whole devices as the dialplan can expand.
+    pub(crate) fn value(&self) -> &str {
+        crate::limits::split_list(&self.devices, crate::limits::VARIABLE).0
+    }
+
     /// Whether it lists the device.
     pub fn names(&self, device: &DeviceId) -> bool {
         self.devices.split('&').any(|id| id == device.as_str())
@@ -110,7 +118,7 @@ impl Target {
 impl Desired {
     fn add(&mut self, objects: impl IntoIterator<Item = Object>) {
         self.objects
-            .extend(objects.into_iter().map(|object| (object.key(), object)));
+            .extend(objects.into_iter().map(|object| (object.key(), object.stamped())));
     }
 }
 

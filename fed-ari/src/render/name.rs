@@ -27,6 +27,9 @@ pub const PEERS: &str = "fed-peers";
 /// Endpoint and aor by which it is told whether Asterisk keeps up with a crowd of new devices; there only meanwhile.
 pub const PULSE: &str = "fed-pulse";
 
+/// The scratch endpoint and aor on which profile options are tried. They exist only during a probe.
+pub(crate) const PROBE: &str = "fed-probe";
+
 const REDIRECT_SUFFIX: &str = "-fed";
 const TRUNK_PREFIX: &str = "fed-node-";
 
@@ -37,7 +40,7 @@ pub fn redirect_aor(device: &str) -> String {
 
 /// True for an aor whose contacts are the federation's own static ones, not registrations.
 pub fn is_redirect_aor(aor: &str) -> bool {
-    aor.ends_with(REDIRECT_SUFFIX) || aor.starts_with(TRUNK_PREFIX) || [PEERS, PULSE].contains(&aor)
+    aor.ends_with(REDIRECT_SUFFIX) || aor.starts_with(TRUNK_PREFIX) || [PEERS, PULSE, PROBE].contains(&aor)
 }
 
 /// Endpoint, aor and identify of the trunk to a node.
@@ -55,7 +58,7 @@ pub fn identify(trunk: &str) -> String {
 /// restart of fed-node, as Asterisk does not tell a pushed endpoint from one of its files.
 pub fn is_ours(endpoint: &str, aors: &str) -> bool {
     let redirect = redirect_aor(endpoint);
-    [PEERS, PULSE].contains(&endpoint)
+    [PEERS, PULSE, PROBE].contains(&endpoint)
         || endpoint.starts_with(TRUNK_PREFIX)
         || aors.split(',').any(|aor| aor.trim() == redirect)
 }

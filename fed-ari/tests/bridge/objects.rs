@@ -16,7 +16,7 @@ use fed_core::{
 
 use tokio::time::timeout;
 
-use crate::site::{PATIENCE, Site, add_user, device, done, map_with, pair, put_node, until};
+use crate::site::{PATIENCE, Site, add_user, device, done, map_with, pair, placed, put_node, until};
 
 fn field(site: &Site, kind: &str, id: &str, name: &str) -> Option<String> {
     site.sim
@@ -161,10 +161,12 @@ async fn a_user_added_or_removed_while_up_is_followed_and_others_are_not_touched
 }
 
 #[tokio::test]
-async fn an_aor_is_not_touched_while_a_phone_is_registered_on_it() {
+async fn an_aor_changes_under_a_registered_phone() {
+    const CONTACT: &str = "sip:alice@127.0.0.1:6001";
     let map = map_with(&["alice"]);
     let (a, _b) = pair(&map).await;
-    a.register("alice", "sip:alice@127.0.0.1:6001");
+    a.register("alice", CONTACT);
+    placed(&map, "alice", 1, CONTACT).await;
     let mut wider = device("alice");
     wider.max_contacts = 3;
     done(
@@ -174,18 +176,49 @@ async fn an_aor_is_not_touched_while_a_phone_is_registered_on_it() {
             expect: Expect::Any,
         },
     );
-    a.when("the change is postponed", |s| {
-        s.postponed.iter().any(|(_, id)| id == "alice")
+    until("the change is made and the phone is registered", || {
+        field(&a, "aor", "alice", "max_contacts").as_deref() == Some("3") && a.sim.registrations("alice") == [CONTACT]
     })
     .await;
-    assert_eq!(field(&a, "aor", "alice", "max_contacts").as_deref(), Some("1"));
-    assert_eq!(a.sim.registrations("alice"), ["sip:alice@127.0.0.1:6001"]);
-    a.sim.unregister("alice", "sip:alice@127.0.0.1:6001");
-    until("the change is made", || {
-        field(&a, "aor", "alice", "max_contacts").as_deref() == Some("3")
+    placed(&map, "alice", 1, CONTACT).await;
+    a.sim.unregister("alice", CONTACT);
+    assert_eq!(
+        field(&a, "aor", "alice", "contact").as_deref(),
+        Some(""),
+        "a static contact remains"
+    );
+}
+
+#[tokio::test]
+async fn changing_an_aor_does_not_revive_a_stale_contact() {
+    const OLD: &str = "sip:alice@127.0.0.1:6001";
+    const NEW: &str = "sip:alice@127.0.0.1:6002";
+    let map = map_with(&["alice"]);
+    let (mut a, b) = pair(&map).await;
+    a.register("alice", OLD);
+    placed(&map, "alice", 1, OLD).await;
+    a.stop().await;
+    b.register("alice", NEW);
+    placed(&map, "alice", 2, NEW).await;
+    done(
+        &map,
+        Command::PutSetting {
+            key: "qualify_frequency".into(),
+            value: "30".into(),
+            expect: Expect::Any,
+        },
+    );
+    let is_changed = |site: &Site| field(site, "aor", "alice", "qualify_frequency").as_deref() == Some("30");
+    until("the change at b", || {
+        is_changed(&b) && b.sim.registrations("alice") == [NEW]
     })
     .await;
+    placed(&map, "alice", 2, NEW).await;
+    a.start();
+    until("the change at a", || is_changed(&a)).await;
     a.when("nothing is postponed", |s| s.postponed.is_empty()).await;
+    assert!(a.sim.registrations("alice").is_empty());
+    placed(&map, "alice", 2, NEW).await;
 }
 
 #[tokio::test]

@@ -76,7 +76,7 @@ async fn what_could_not_be_applied_at_all_is_soon_tried_again() {
     a.up().await;
     for _ in 0..5 {
         a.sim
-            .fail_next_of("GET /asterisk/config/dynamic/res_pjsip/auth/alice", 500);
+            .fail_next_of("GET /asterisk/config/dynamic/res_pjsip/auth/alice", 503);
     }
     add_user(&map, "alice", "1001");
     until("alice is written", || a.sim.object("endpoint", "alice").is_some()).await;

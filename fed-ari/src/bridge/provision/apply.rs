@@ -1,12 +1,14 @@
 //! Writes rendered objects to Asterisk and verifies each against what Asterisk reads back.
 
+mod aor;
 mod globals;
 mod known;
+mod probe;
 pub(crate) mod told;
+mod write;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    hash::{DefaultHasher, Hash, Hasher},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -16,15 +18,14 @@ use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 
 pub(crate) use self::known::Known;
-use super::{backpressure::Pulse, owner::Before};
+use self::{probe::Probes, write::Done};
+use super::{backpressure::Pulse, owner::Before, read};
 use crate::{
     bridge::BridgeFault,
-    client::{AriClient, AriError, Fields, IN_BULK, ObjectType, patiently},
-    plan::{Action, Actual, Plan, differing, plan},
+    client::{AriClient, AriError, Fields, IN_BULK, ObjectType},
+    plan::{Action, Actual, Plan, holds, plan},
     port::{MapPort, MapSnapshot},
-    render::{
-        Desired, Key, Object, Scope, Target, identify, is_ours, is_redirect_aor, redirect_aor, render, render_scope,
-    },
+    render::{Desired, Key, Object, Scope, Target, identify, is_redirect_aor, redirect_aor, render, render_scope},
 };
 
 /// Parts of the map that are cheaper to look at one by one than all together.
@@ -32,6 +33,9 @@ const MANY_SCOPES: usize = 100;
 
 /// So long many aors are written before what waits has its turn: somebody may have changed a password.
 const TURN: Duration = Duration::from_secs(10);
+
+/// How long the cluster may take to confirm that the local replica is current.
+const READ_BUDGET: Duration = Duration::from_secs(1);
 
 /// Whether something waits that should come before many objects of this kind.
 pub(crate) type Waits<'a> = &'a (dyn Fn(ObjectType) -> bool + Sync);
@@ -72,10 +76,11 @@ impl Applied {
 
 /// Writes to one Asterisk.
 pub(crate) struct Applier {
-    pub(crate) client: AriClient,
+    client: AriClient,
     port: Arc<dyn MapPort>,
     target: Target,
     known: Arc<Mutex<Known>>,
+    probes: Probes,
 }
 
 impl Applier {
@@ -101,6 +106,7 @@ impl Applier {
             port,
             target,
             known,
+            probes: Probes::default(),
         }
     }
 
@@ -113,6 +119,11 @@ impl Applier {
     /// How many objects are known to be as wanted.
     pub(crate) fn verified(&self) -> usize {
         self.known.lock().objects.len()
+    }
+
+    /// The faults that last until the map changes, such as options that this Asterisk lacks.
+    pub(crate) fn standing_faults(&self) -> Vec<BridgeFault> {
+        self.known.lock().standing_faults()
     }
 
     /// Makes everything as wanted. What is known to be so is not looked at again.
@@ -134,6 +145,10 @@ impl Applier {
             .map(|e| e.resource)
             .collect();
         self.known.lock().forget_deleted(&listed);
+        self.known
+            .lock()
+            .deviations
+            .retain(|key, _| desired.objects.contains_key(key));
         let mut look = Vec::new();
         for (key, object) in &desired.objects {
             // Asterisk forgot everything when it restarted; only what has an endpoint (of a file, say) can be there.
@@ -152,8 +167,7 @@ impl Applier {
             .iter()
             .filter(|id| !desired.objects.contains_key(&(ObjectType::Endpoint, (*id).clone())))
         {
-            let there = self.client.get_object(ObjectType::Endpoint, id).await?;
-            if there.is_some_and(|fields| is_ours(id, fields.get("aors").unwrap_or_default())) {
+            if read::is_federation_endpoint(&self.client, id).await? {
                 look.extend(keys_of_endpoint(id));
             }
         }
@@ -235,42 +249,41 @@ impl Applier {
         look: impl IntoIterator<Item = Key>,
         waits: Waits<'_>,
     ) -> Result<Applied, AriError> {
-        let actual = self.read(look).await?;
-        let plan = plan(&desired, &actual, &self.target.capabilities);
-        let to_do: BTreeSet<Key> = plan.phases.iter().flatten().map(Action::key).collect();
+        let look: BTreeSet<Key> = look.into_iter().collect();
+        self.known.lock().deviations.retain(|key, _| !look.contains(key));
+        let mut actual = self.read(look).await?;
         for (key, fields) in &actual.objects {
-            if let Some(object) = desired.get(key)
-                && !to_do.contains(key)
-                && differing(object, fields, &self.target.capabilities).is_none()
-            {
-                self.remember(object);
+            let Some(object) = desired.get(key) else { continue };
+            if holds(object, fields, &self.target.capabilities) {
+                self.known.lock().remember(object, fields);
+            } else if key.0 == ObjectType::Aor && !is_redirect_aor(&key.1) && !fields.joined("contact").is_empty() {
+                actual.registered.insert(key.1.clone());
             }
         }
-        Ok(self.execute(plan, waits).await)
+        // Registrations are carried over only if the local replica is current enough to recognise stale ones.
+        if !actual.registered.is_empty() && self.port.linearizable(READ_BUDGET).await.is_ok() {
+            actual.registered.clear();
+        }
+        let plan = plan(&desired, &actual, &self.target.capabilities);
+        Ok(self.execute(plan, &actual, waits).await)
     }
 
-    async fn read(&self, keys: impl IntoIterator<Item = Key>) -> Result<Actual, AriError> {
-        let read: Vec<(Key, Option<Fields>)> = stream::iter(keys)
+    async fn read(&self, keys: BTreeSet<Key>) -> Result<Actual, AriError> {
+        let found: Vec<Option<(Key, Fields)>> = stream::iter(keys)
             .map(|key| async move {
-                let fields = self.client.get_object(key.0, &key.1).await?;
-                Ok::<_, AriError>((key, fields))
+                let fields = read::object(&self.client, key.0, &key.1).await?;
+                Ok::<_, AriError>(fields.map(|fields| (key, fields)))
             })
             .buffer_unordered(IN_BULK)
             .try_collect()
             .await?;
-        let mut actual = Actual::default();
-        for (key, fields) in read {
-            let Some(fields) = fields else { continue };
-            let contacts = fields.get("contact").unwrap_or_default();
-            if key.0 == ObjectType::Aor && !is_redirect_aor(&key.1) && !contacts.is_empty() {
-                actual.registered.insert(key.1.clone());
-            }
-            actual.objects.insert(key, fields);
-        }
-        Ok(actual)
+        Ok(Actual {
+            objects: found.into_iter().flatten().collect(),
+            ..Actual::default()
+        })
     }
 
-    async fn execute(&self, plan: Plan, waits: Waits<'_>) -> Applied {
+    async fn execute(&self, plan: Plan, actual: &Actual, waits: Waits<'_>) -> Applied {
         let mut applied = Applied {
             postponed: plan.postponed,
             ..Applied::default()
@@ -283,14 +296,14 @@ impl Applier {
                 break;
             }
             let results = if many > MANY_SCOPES && kind == ObjectType::Aor {
-                let (results, rest) = self.perform_in_steps(phase, waits).await;
+                let (results, rest) = self.perform_in_steps(phase, actual, waits).await;
                 applied.interrupted = rest > 0;
                 results
             } else {
-                self.perform_all(phase).await
+                self.perform_all(phase, actual).await
             };
             if many > MANY_SCOPES {
-                tracing::info!(objects = results.len(), %kind, took = ?began.elapsed(), "written into Asterisk");
+                tracing::info!(objects = results.len(), %kind, took = ?began.elapsed(), "wrote objects to Asterisk");
             }
             for ((kind, id), result) in results {
                 match result {
@@ -322,9 +335,13 @@ impl Applier {
         applied
     }
 
-    async fn perform_all(&self, actions: Vec<Action>) -> Vec<(Key, Done)> {
+    async fn perform_all(&self, actions: Vec<Action>, actual: &Actual) -> Vec<(Key, Done)> {
         stream::iter(actions)
-            .map(|action| async move { (action.key(), self.perform(action).await) })
+            .map(|action| async move {
+                let key = action.key();
+                let done = self.perform(action, actual.objects.get(&key)).await;
+                (key, done)
+            })
             .buffer_unordered(IN_BULK)
             .collect()
             .await
@@ -332,13 +349,18 @@ impl Applier {
 
     /// The same, not faster than Asterisk can follow.
     /// After a while whatever else waits comes first; what is left then.
-    async fn perform_in_steps(&self, mut actions: Vec<Action>, waits: Waits<'_>) -> (Vec<(Key, Done)>, usize) {
+    async fn perform_in_steps(
+        &self,
+        mut actions: Vec<Action>,
+        actual: &Actual,
+        waits: Waits<'_>,
+    ) -> (Vec<(Key, Done)>, usize) {
         let began = Instant::now();
         let mut pulse = Pulse::begin(&self.client).await;
         let mut results = Vec::with_capacity(actions.len());
         while !actions.is_empty() {
             let later = actions.split_off(pulse.next().min(actions.len()));
-            results.extend(self.perform_all(std::mem::replace(&mut actions, later)).await);
+            results.extend(self.perform_all(std::mem::replace(&mut actions, later), actual).await);
             pulse.beat().await;
             if began.elapsed() >= TURN && waits(ObjectType::Aor) {
                 break;
@@ -348,94 +370,9 @@ impl Applier {
         (results, actions.len())
     }
 
-    async fn perform(&self, action: Action) -> Done {
-        let key = action.key();
-        let result = match &action {
-            Action::Put(object) => self.put(object).await,
-            Action::Replace(object) => self.replace(object).await,
-            Action::Delete(_) => {
-                self.known.lock().objects.remove(&key);
-                match patiently(|| self.client.delete_object(key.0, &key.1)).await {
-                    // It stands in Asterisk's own files, was never written by this bridge, and stays.
-                    Err(AriError::Refused { status: 403, .. }) => Ok(Done::NotOurs),
-                    deleted => deleted.map(|_| Done::Deleted),
-                }
-            }
-        };
-        result.unwrap_or_else(|error| {
-            tracing::warn!(object = %key.0, id = key.1, %error, "an object could not be written");
-            Done::Failed(BridgeFault::of_write(&key, &error))
-        })
-    }
-
-    async fn put(&self, object: &Object) -> Result<Done, AriError> {
-        let fields = patiently(|| self.client.put_object(object.kind, &object.id, &object.fields)).await?;
-        if let Some(attribute) = differing(object, &fields, &self.target.capabilities) {
-            let wanted = object.get(attribute).unwrap_or_default();
-            let why = format!(
-                "{attribute} reads back as {:?} instead of {wanted:?}",
-                fields.get(attribute).unwrap_or_default()
-            );
-            return Ok(Done::Failed(BridgeFault::Object {
-                object: object.kind.as_str(),
-                id: object.id.clone(),
-                why,
-            }));
-        }
-        self.remember(object);
-        Ok(Done::Written)
-    }
-
-    async fn replace(&self, object: &Object) -> Result<Done, AriError> {
-        let device = object.kind == ObjectType::Aor && !is_redirect_aor(&object.id);
-        if device
-            && self
-                .client
-                .contact_uris(&object.id)
-                .await?
-                .is_some_and(|uris| !uris.is_empty())
-        {
-            return Ok(Done::Postponed(object.key()));
-        }
-        let before = patiently(|| self.client.get_object(object.kind, &object.id)).await?;
-        patiently(|| self.client.delete_object(object.kind, &object.id)).await?;
-        let put = self.put(object).await;
-        if let (Err(_), Some(before)) = (&put, before) {
-            self.put_back(object, &before).await;
-        }
-        put
-    }
-
-    /// What was there before serves until what is wanted is taken: a wrong entry takes no right one with it.
-    async fn put_back(&self, object: &Object, before: &Fields) {
-        let ours: Vec<_> = before.iter().filter(|(name, _)| object.get(name).is_some()).collect();
-        let put = self.client.put_object(object.kind, &object.id, &ours).await;
-        if let Err(error) = put {
-            tracing::warn!(object = %object.kind, id = object.id, %error, "what was there before could not be put back");
-        }
-    }
-
     fn is_known(&self, object: &Object) -> bool {
-        self.known.lock().objects.get(&object.key()) == Some(&digest(object))
+        self.known.lock().holds(object)
     }
-
-    fn remember(&self, object: &Object) {
-        self.known.lock().objects.insert(object.key(), digest(object));
-    }
-}
-
-enum Done {
-    Written,
-    Deleted,
-    NotOurs,
-    Postponed(Key),
-    Failed(BridgeFault),
-}
-
-fn digest(object: &Object) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    object.fields.hash(&mut hasher);
-    hasher.finish()
 }
 
 /// Every object that belongs to an endpoint of ours.

@@ -35,7 +35,7 @@ impl<'a> Pulse<'a> {
         let fields = [("aors", PULSE), ("context", PULSE), ("allow", "!all,ulaw")];
         let made = patiently(|| client.put_object(ObjectType::Endpoint, PULSE, &fields)).await;
         if let Err(error) = &made {
-            tracing::debug!(%error, "whether Asterisk keeps up cannot be told");
+            tracing::debug!(%error, "backpressure probe failed");
         }
         Self { client, next: FEW }
     }
@@ -51,13 +51,13 @@ impl<'a> Pulse<'a> {
         self.next = match tokio::time::timeout(PATIENCE, self.seen()).await {
             Ok(Ok(())) => after(self.next, began.elapsed()),
             Ok(Err(error)) => {
-                tracing::debug!(%error, "whether Asterisk keeps up cannot be told");
+                tracing::debug!(%error, "backpressure probe failed");
                 tokio::time::sleep(STEP).await;
                 FEW
             }
             Err(_) => {
                 tracing::warn!(
-                    "Asterisk has not done in {} s what {} new aors cost it",
+                    "Asterisk needed more than {} s to process {} new aors",
                     PATIENCE.as_secs(),
                     self.next
                 );

@@ -70,7 +70,7 @@ impl Names {
             for name in &names {
                 now.extend(led_to(name).await);
             }
-            let Some(fields) = client.get_object(key.0, &key.1).await? else {
+            let Some(fields) = super::read::object(client, key.0, &key.1).await? else {
                 continue;
             };
             let held = fields
@@ -82,7 +82,7 @@ impl Names {
                 continue;
             }
             tracing::info!(
-                "{} leads to {} by now, and {} {} in Asterisk to something else: it is written anew",
+                "{} now resolves to {}; rewriting {} {}",
                 names.join(" and "),
                 now.iter().map(IpAddr::to_string).collect::<Vec<_>>().join(", "),
                 key.0,
@@ -142,7 +142,7 @@ async fn led_to(name: &str) -> Addresses {
     match timeout(PATIENCE, lookup_host((name, 0))).await {
         Ok(Ok(found)) => found.map(|address| address.ip()).collect(),
         Ok(Err(error)) => {
-            tracing::debug!(name, %error, "a trunk's name leads nowhere now");
+            tracing::debug!(name, %error, "failed to resolve a trunk's host name");
             Addresses::new()
         }
         Err(_) => Addresses::new(),

@@ -4,13 +4,17 @@ use std::collections::BTreeSet;
 
 use futures::{StreamExt, TryStreamExt, stream};
 
+use super::read;
 use crate::{
     bridge::registration::drift::DriftError,
     client::{AriClient, Capabilities, Fields, IN_BULK, ObjectType},
-    plan::differing,
+    plan::{differing, left_out},
     port::MapPort,
-    render::{Desired, Key, Object, PULSE, Target, is_ours, render},
+    render::{Desired, Key, Object, PROBE, PULSE, Target, annotation::WRITTEN, render},
 };
+
+/// The `attribute` of the drift of an object that Asterisk cannot return.
+const UNREADABLE: &str = "*";
 
 /// How an object is not as the map wants it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,7 +25,7 @@ pub enum ObjectDrift {
     Differs {
         /// The object.
         key: Key,
-        /// Its attribute.
+        /// Its attribute; `*` if the whole object is unreadable.
         attribute: &'static str,
     },
     /// An endpoint of the federation's that the map does not want.
@@ -44,6 +48,14 @@ impl std::fmt::Display for ObjectDrift {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Missing((kind, id)) => write!(f, "{kind} {id} is not in Asterisk"),
+            Self::Differs {
+                key: (kind, id),
+                attribute: UNREADABLE,
+            } => write!(f, "{kind} {id} cannot be read from Asterisk"),
+            Self::Differs {
+                key: (kind, id),
+                attribute: WRITTEN,
+            } => write!(f, "{kind} {id} has outdated options"),
             Self::Differs {
                 key: (kind, id),
                 attribute,
@@ -92,7 +104,7 @@ pub async fn check_objects(
     let waits = |drift: &ObjectDrift| drift.key().is_some_and(|key| postponed.contains(key));
     second
         .drift
-        .retain(|drift| first.drift.contains(drift) && !waits(drift));
+        .retain(|drift| first.drift.binary_search(drift).is_ok() && !waits(drift));
     Ok(second)
 }
 
@@ -106,18 +118,15 @@ async fn once(port: &dyn MapPort, client: &AriClient, target: &Target) -> Result
     let wanted = objects.len() + globals.len();
     let read = stream::iter(objects.into_values())
         .map(|object| async move {
-            let fields = client.get_object(object.kind, &object.id).await?;
+            let fields = read::object(client, object.kind, &object.id).await?;
             Ok::<_, DriftError>(compare(&object, fields.as_ref(), &target.capabilities))
         })
         .buffer_unordered(IN_BULK);
-    let mut drift: Vec<ObjectDrift> = read
-        .try_filter_map(|found| async move { Ok(found) })
-        .try_collect()
-        .await?;
+    let mut drift: Vec<ObjectDrift> = read.try_concat().await?;
     let read = stream::iter(globals)
         .map(|(name, global)| async move {
-            let there = client.get_global(&name).await?;
-            Ok::<_, DriftError>((there != global.devices).then_some(ObjectDrift::Global(name)))
+            let there = read::global(client, &name).await?;
+            Ok::<_, DriftError>((there != global.value()).then_some(ObjectDrift::Global(name)))
         })
         .buffer_unordered(IN_BULK);
     let changed: Vec<ObjectDrift> = read
@@ -127,12 +136,11 @@ async fn once(port: &dyn MapPort, client: &AriClient, target: &Target) -> Result
     drift.extend(changed);
     for endpoint in client.endpoints("PJSIP").await? {
         let key = (ObjectType::Endpoint, endpoint.resource);
-        // There while many devices are written.
-        if endpoints.contains(&key) || key.1 == PULSE {
+        // Scratch endpoints exist only during a write.
+        if endpoints.contains(&key) || key.1 == PULSE || key.1 == PROBE {
             continue;
         }
-        let there = client.get_object(ObjectType::Endpoint, &key.1).await?;
-        if there.is_some_and(|fields| is_ours(&key.1, fields.get("aors").unwrap_or_default())) {
+        if read::is_federation_endpoint(client, &key.1).await? {
             drift.push(ObjectDrift::Unknown(key));
         }
     }
@@ -140,10 +148,17 @@ async fn once(port: &dyn MapPort, client: &AriClient, target: &Target) -> Result
     Ok(Compared { wanted, drift })
 }
 
-fn compare(object: &Object, fields: Option<&Fields>, capabilities: &Capabilities) -> Option<ObjectDrift> {
-    let key = object.key();
-    let Some(fields) = fields else {
-        return Some(ObjectDrift::Missing(key));
+fn compare(object: &Object, fields: Option<&Fields>, capabilities: &Capabilities) -> Vec<ObjectDrift> {
+    let attributes = match fields {
+        None => return vec![ObjectDrift::Missing(object.key())],
+        Some(fields) if fields.is_unreadable() => vec![UNREADABLE],
+        Some(fields) => {
+            differing(object, fields, capabilities).map_or_else(|| left_out(object, fields), |one| vec![one])
+        }
     };
-    differing(object, fields, capabilities).map(|attribute| ObjectDrift::Differs { key, attribute })
+    let differs = |attribute| ObjectDrift::Differs {
+        key: object.key(),
+        attribute,
+    };
+    attributes.into_iter().map(differs).collect()
 }

@@ -28,8 +28,8 @@ pub(crate) async fn write_again(cleared: Arc<Notify>, known: Arc<Mutex<Known>>, 
     }
 }
 
-/// Compares every object with the map in each round of `every`; what is not as it should be is forgotten, so that the next application,
-/// which is asked for through `scopes`, looks at it and mends it. Trunks whose names lead elsewhere by now are written anew. What waits for a registration to end is left waiting.
+/// Compares all objects with the map once per `every`. Those that differ, and trunks whose host names resolve to new
+/// addresses, are marked unknown, and a reconciliation is requested through `scopes`.
 pub(crate) async fn look_again(
     client: AriClient,
     port: Arc<dyn MapPort>,
@@ -52,30 +52,31 @@ pub(crate) async fn look_again(
                 // As below.
                 let _ = scopes.send(Scope::All);
             }
-            Err(error) => tracing::debug!(%error, "the names of trunks could not be looked up again"),
+            Err(error) => tracing::debug!(%error, "failed to re-resolve trunk host names"),
         }
         let compared = match check_objects(&*port, &client, &redirect, || status.borrow().postponed.clone()).await {
             Ok(compared) => compared,
             Err(error) => {
-                tracing::debug!(%error, "the objects in Asterisk could not be looked at again");
+                tracing::debug!(%error, "periodic verification failed");
                 continue;
             }
         };
-        // What is not written yet, nobody has changed.
-        let is_to_come = |drift: &ObjectDrift| match drift {
+        // Objects that are not written yet, and reported deviations, are not changes made in Asterisk.
+        let is_expected = |drift: &ObjectDrift| match drift {
+            ObjectDrift::Differs { key, attribute } if known.lock().deviates(key, attribute) => true,
             ObjectDrift::Missing(key) | ObjectDrift::Differs { key, .. } => !known.lock().has(key),
             ObjectDrift::Unknown(_) | ObjectDrift::Global(_) => false,
         };
         let mut changed = compared.drift;
-        changed.retain(|drift| !is_to_come(drift));
+        changed.retain(|drift| !is_expected(drift));
         if changed.is_empty() {
             continue;
         }
         for drift in changed.iter().take(NAMED) {
-            tracing::warn!("somebody changed an object of the federation in Asterisk: {drift}; it is put right");
+            tracing::warn!("reverting a change made directly in Asterisk: {drift}");
         }
         if changed.len() > NAMED {
-            tracing::warn!("and {} objects more", changed.len() - NAMED);
+            tracing::warn!("and {} more objects", changed.len() - NAMED);
         }
         known.lock().forget(&changed);
         // The applier ends only with the link, and this with it.

@@ -11,9 +11,9 @@ use tokio::{
 use super::apply::{Applied, Applier, ApplyError, Waits};
 use crate::{
     bridge::{BridgeFault, BridgeStatus, registration::Registrations},
-    client::{AriClient, ObjectType, patiently},
+    client::ObjectType,
     port::MapSnapshot,
-    render::{Key, Scope},
+    render::Scope,
 };
 
 /// Pause before objects that could not be written are tried again.
@@ -58,10 +58,13 @@ impl Applying {
         let mut applied = Applied::default();
         let mut behind = Behind::default();
         if let Err(error) = self.applier.apply_globals(&snapshot, &mut applied).await {
-            tracing::warn!(%error, "the numbers for the time without fed-node could not be written");
+            tracing::warn!(%error, "failed to write fallback routing variables");
             behind.put_off(&BTreeSet::from([Scope::All]), &again);
         } else {
             self.written.send_replace(Some(snapshot.revision));
+        }
+        if !self.status.borrow().postponed.is_empty() {
+            retry_later(&again, Scope::All);
         }
         let mut ready_at = Instant::now();
         let (mut unfinished, mut portions) = (BTreeSet::new(), 0);
@@ -110,10 +113,7 @@ impl Applying {
     ) -> bool {
         match self.write(wanted, waits).await {
             Ok(applied) => {
-                let waited: BTreeSet<Key> = self.status.borrow().postponed.iter().cloned().collect();
                 report(&self.status, &self.registrations, &self.applier, &applied);
-                let new = applied.postponed.iter().filter(|key| !waited.contains(key)).cloned();
-                tokio::spawn(write_if_free(self.applier.client.clone(), new.collect(), again.clone()));
                 if applied.interrupted {
                     return true;
                 }
@@ -123,12 +123,12 @@ impl Applying {
                     // Asterisk takes none of them, so whoever waits for these must not hear that they are there.
                     behind.not_written.extend(wanted.iter().cloned());
                 }
-                if !applied.faults.is_empty() {
+                if !applied.faults.is_empty() || !applied.postponed.is_empty() {
                     wanted.iter().for_each(|scope| retry_later(again, scope.clone()));
                 }
             }
             Err(error) => {
-                tracing::warn!(%error, "a change could not be applied yet");
+                tracing::warn!(%error, "failed to apply a change; retrying");
                 behind.put_off(wanted, again);
             }
         }
@@ -194,21 +194,6 @@ impl Behind {
     }
 }
 
-/// A registration may have ended after it was seen and before anybody knew that something waits for its end.
-async fn write_if_free(client: AriClient, postponed: Vec<Key>, scopes: mpsc::UnboundedSender<Scope>) {
-    for (_, aor) in postponed {
-        // Where Asterisk does not answer, everything is looked at again.
-        let Ok(contacts) = patiently(|| client.contact_uris(&aor)).await else {
-            return;
-        };
-        if contacts.is_none_or(|contacts| contacts.is_empty())
-            && let Ok(device) = DeviceId::new(aor.as_str())
-        {
-            send(&scopes, Scope::Device(device));
-        }
-    }
-}
-
 /// Tells the status what was applied.
 pub(crate) fn report(
     status: &watch::Sender<BridgeStatus>,
@@ -226,11 +211,14 @@ pub(crate) fn report(
         status.postponed.extend(applied.postponed.iter().cloned());
         status
             .faults
-            .retain(|fault| !fault.object().is_some_and(|(kind, id)| again(kind, id)));
+            .retain(|fault| fault.profile().is_none() && !fault.object().is_some_and(|(kind, id)| again(kind, id)));
         for fault in &applied.faults {
             status.add_fault(fault.clone());
         }
         let unsettled = status.faults.iter().filter(|fault| fault.object().is_some()).count();
+        for fault in applier.standing_faults() {
+            status.add_fault(fault);
+        }
         status.verified = applier.verified();
         status.desired = status.verified + status.postponed.len() + unsettled;
         status.counts = registrations.counts();

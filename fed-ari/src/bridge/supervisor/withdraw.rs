@@ -14,10 +14,10 @@ use crate::{
         provision::{
             apply::{keys_of_endpoint, told},
             owner::{Owner, REFRESH},
+            read::is_federation_endpoint,
         },
     },
     client::{AriClient, AriError, IN_BULK, ObjectType, patiently},
-    render::is_ours,
 };
 
 /// How long an Asterisk that does not answer is asked again, and how often.
@@ -78,8 +78,7 @@ async fn take_out(client: &AriClient) -> Result<usize, AriError> {
     let ours: Vec<String> = stream::iter(listed)
         .map(|endpoint| async move {
             let id = endpoint.resource;
-            let fields = patiently(|| client.get_object(ObjectType::Endpoint, &id)).await?;
-            let ours = fields.is_some_and(|fields| is_ours(&id, fields.get("aors").unwrap_or_default()));
+            let ours = patiently(|| is_federation_endpoint(client, &id)).await?;
             Ok::<_, AriError>(ours.then_some(id))
         })
         .buffer_unordered(IN_BULK)

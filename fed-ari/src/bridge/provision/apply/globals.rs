@@ -66,7 +66,11 @@ impl Applier {
         stream::iter(&set)
             .map(Ok)
             .try_for_each_concurrent(IN_BULK, |(name, global)| async move {
-                self.client.set_global(name, &global.devices).await?;
+                match self.client.set_global(name, global.value()).await {
+                    // Periodic verification finds the difference and retries.
+                    Err(error) if error.concerns_one_object() => tracing::warn!(%error, "failed to write a variable"),
+                    written => written?,
+                }
                 self.known.lock().globals.insert(name.clone(), global.clone());
                 Ok(())
             })

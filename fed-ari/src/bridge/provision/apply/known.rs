@@ -1,13 +1,55 @@
 //! What is known to be in Asterisk.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+    hash::{DefaultHasher, Hash, Hasher},
+};
 
 use super::{endpoint_of, told::Lists};
 use crate::{
-    bridge::ObjectDrift,
-    client::ObjectType,
-    render::{Global, Key},
+    bridge::{BridgeFault, ObjectDrift},
+    client::{Fields, ObjectType},
+    plan::left_out,
+    render::{Global, Key, Object, annotation::PROFILE},
 };
+
+/// The `object` of a fault that concerns a profile, and so all of its devices.
+const PROFILE_OPTION: &str = "option of profile";
+
+impl BridgeFault {
+    /// The profile that the fault is about, if it reports an option that this Asterisk rejects.
+    pub fn profile(&self) -> Option<&str> {
+        self.object()
+            .filter(|(object, _)| *object == PROFILE_OPTION)
+            .map(|(_, profile)| profile)
+    }
+}
+
+/// An attribute that this Asterisk does not hold as the map wants it, and that writing again would not fix.
+pub(super) struct Deviation {
+    pub(super) attribute: &'static str,
+    pub(super) fault: BridgeFault,
+}
+
+impl Deviation {
+    /// A rejected security option, without which the object is not written.
+    pub(super) fn blocked(object: &Object, option: &'static str) -> Self {
+        let effect = "it is a security option, so on this server existing endpoints stay unchanged and new ones are not \
+                      created until the profile is corrected";
+        Self::rejected(object, option, effect)
+    }
+
+    fn rejected(object: &Object, attribute: &'static str, effect: &str) -> Self {
+        let prefix = if object.kind == ObjectType::Aor { "aor." } else { "" };
+        let value = object.get(attribute).unwrap_or_default();
+        let fault = BridgeFault::Object {
+            object: PROFILE_OPTION,
+            id: object.get(PROFILE).unwrap_or_default().to_owned(),
+            why: format!("this Asterisk does not accept {prefix}{attribute}={value} ({effect})"),
+        };
+        Self { attribute, fault }
+    }
+}
 
 /// What is known to be in Asterisk, from writing it or reading it back. Outlives the link; a restart of Asterisk voids it.
 #[derive(Default)]
@@ -15,6 +57,9 @@ pub(crate) struct Known {
     /// When the Asterisk that it is about started.
     pub(super) started: String,
     pub(super) objects: HashMap<Key, u64>,
+    pub(super) deviations: BTreeMap<Key, Vec<Deviation>>,
+    /// Aors that turned out to come from Asterisk's own files. Their registrations are left alone from then on.
+    pub(super) read_only: HashSet<Key>,
     pub(super) globals: BTreeMap<String, Global>,
     /// Which variables Asterisk says it holds; none until it was asked.
     pub(super) told: Option<Lists>,
@@ -22,7 +67,54 @@ pub(crate) struct Known {
     pub(super) left: BTreeSet<String>,
 }
 
+fn digest(object: &Object) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    object.fields.hash(&mut hasher);
+    hasher.finish()
+}
+
 impl Known {
+    /// True if the object needs no write.
+    pub(super) fn holds(&self, object: &Object) -> bool {
+        self.objects.get(&object.key()) == Some(&digest(object))
+    }
+
+    /// Records that Asterisk holds the object, with this read-back.
+    pub(super) fn remember(&mut self, object: &Object, fields: &Fields) {
+        self.read_only.remove(&object.key());
+        self.objects.insert(object.key(), digest(object));
+        for option in left_out(object, fields) {
+            self.deviate(object, Deviation::rejected(object, option, "left out on this server"));
+        }
+    }
+
+    pub(super) fn deviate(&mut self, object: &Object, deviation: Deviation) {
+        self.deviations.entry(object.key()).or_default().push(deviation);
+    }
+
+    pub(super) fn forget_object(&mut self, key: &Key) {
+        self.objects.remove(key);
+        self.deviations.remove(key);
+    }
+
+    /// True if this attribute is known to differ, and is reported as such.
+    pub(crate) fn deviates(&self, key: &Key, attribute: &str) -> bool {
+        self.deviations
+            .get(key)
+            .is_some_and(|all| all.iter().any(|one| one.attribute == attribute))
+    }
+
+    /// The faults of all deviations, each once.
+    pub(super) fn standing_faults(&self) -> Vec<BridgeFault> {
+        let mut faults = Vec::new();
+        for Deviation { fault, .. } in self.deviations.values().flatten() {
+            if !faults.contains(fault) {
+                faults.push(fault.clone());
+            }
+        }
+        faults
+    }
+
     /// Asterisk holds no variable any more.
     pub(crate) fn forget_variables(&mut self) {
         self.globals.clear();
