@@ -197,13 +197,22 @@ impl Asterisk {
     /// # Errors
     /// When the HTTP server does not answer.
     pub fn ari(&self, method: &str, path: &str) -> Result<(u16, String)> {
+        self.ari_with_body(method, path, "")
+    }
+
+    /// As [`Asterisk::ari`], with a JSON body.
+    ///
+    /// # Errors
+    /// When the HTTP server does not answer.
+    pub fn ari_with_body(&self, method: &str, path: &str, body: &str) -> Result<(u16, String)> {
         let (user, password) = self.ari_credentials()?;
-        http::request(
+        http::request_with_body(
             &self.namespace,
             8088,
             method,
             &format!("/ari{path}"),
             Some((&user, &password)),
+            body,
         )
     }
 

@@ -20,6 +20,18 @@ pub fn request(
     path: &str,
     user: Option<(&str, &str)>,
 ) -> Result<(u16, String)> {
+    request_with_body(namespace, port, method, path, user, "")
+}
+
+/// As [`request`], with a JSON body.
+pub(super) fn request_with_body(
+    namespace: &Namespace,
+    port: u16,
+    method: &str,
+    path: &str,
+    user: Option<(&str, &str)>,
+    body: &str,
+) -> Result<(u16, String)> {
     let mut stream = namespace
         .enter(move || TcpStream::connect_timeout(&([127, 0, 0, 1], port).into(), Duration::from_secs(2)))?
         .with_context(|| format!("127.0.0.1:{port} in {}", namespace.name()))?;
@@ -30,7 +42,9 @@ pub fn request(
     });
     write!(
         stream,
-        "{method} {path} HTTP/1.1\r\nHost: localhost\r\n{login}Connection: close\r\nContent-Length: 0\r\n\r\n"
+        "{method} {path} HTTP/1.1\r\nHost: localhost\r\n{login}Connection: close\r\n\
+         Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
+        body.len()
     )?;
     let mut answer = Vec::new();
     stream.read_to_end(&mut answer)?;
