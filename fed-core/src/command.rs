@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::audit::Origin;
 use crate::ids::{ContactUri, DeviceId, NodeId, Revision, SessionId, TokenId, UserId};
+use crate::kinds::RecordRef;
 use crate::records::{Binding, Device, Node, SettingValue, Token, User};
 
 /// A change to the map.
@@ -95,7 +96,7 @@ pub enum Command {
         /// The session.
         session: SessionId,
     },
-    /// Sets a setting.
+    /// Sets a setting. Also the encoding of a [`crate::kinds::RecordCommand`].
     PutSetting {
         /// Its key, 1 to 64 of `a-z 0-9 . _ -`; the known ones are in [`crate::records::setting`].
         key: String,
@@ -204,7 +205,7 @@ pub enum Object {
     Node(NodeId),
     /// A session.
     Session(SessionId),
-    /// A setting.
+    /// A setting, or a record by its key.
     Setting(String),
     /// A batch of commands.
     Batch,
@@ -219,7 +220,10 @@ impl fmt::Display for Object {
             Self::Device(id) => write!(f, "device {id}"),
             Self::Node(id) => write!(f, "node {id}"),
             Self::Session(id) => write!(f, "session {id}"),
-            Self::Setting(key) => write!(f, "setting {}", key.escape_default()),
+            Self::Setting(key) => match RecordRef::from_key(key) {
+                Some(record) => record.fmt(f),
+                None => write!(f, "setting {}", key.escape_default()),
+            },
             Self::Batch => f.write_str("batch"),
             Self::Token(id) => write!(f, "token {id}"),
         }
@@ -279,8 +283,8 @@ pub enum Refusal {
         /// What would be right.
         why: String,
     },
-    /// A name that must be one of a kind belongs to another object.
-    #[error("the name {name} is in use by {by}: choose another")]
+    /// A name that must be one of a kind belongs to another object, or see [`Refusal::is_referenced`].
+    #[error("{}", in_use(name, by))]
     InUse {
         /// The name.
         name: String,
@@ -316,6 +320,21 @@ pub enum Refusal {
         /// How many devices there are.
         devices: u64,
     },
+}
+
+impl Refusal {
+    /// Whether a deletion was refused because a record references the object.
+    #[must_use]
+    pub fn is_referenced(&self) -> bool {
+        matches!(self, Self::InUse { name, .. } if RecordRef::from_key(name).is_some())
+    }
+}
+
+fn in_use(name: &str, by: &Object) -> String {
+    match RecordRef::from_key(name) {
+        Some(target) => format!("{target} is in use by {by}: change or remove that first"),
+        None => format!("the name {name} is in use by {by}: choose another"),
+    }
 }
 
 fn conflict(object: &Object, expected: Expect, actual: Option<Revision>) -> String {

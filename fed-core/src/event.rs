@@ -6,6 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{DeviceId, NodeId, SessionId, TokenId, UserId};
+use crate::kinds::RecordChange;
 use crate::records::Binding;
 
 /// One change that happened.
@@ -67,12 +68,12 @@ pub enum Change {
         /// The node.
         node: NodeId,
     },
-    /// A setting was made or changed.
+    /// A setting was made or changed, or a record: see [`RecordChange::of`].
     SettingPut {
         /// Its key.
         key: String,
     },
-    /// A setting was deleted.
+    /// A setting was deleted, or a record: see [`RecordChange::of`].
     SettingDeleted {
         /// Its key.
         key: String,
@@ -93,6 +94,9 @@ impl Change {
     /// What happened, as it is called on the wire and in the audit log.
     #[must_use]
     pub fn kind(&self) -> &'static str {
+        if let Some(change) = RecordChange::of(self) {
+            return change.name();
+        }
         match self {
             Self::UserPut { .. } => "user_put",
             Self::UserDeleted { .. } => "user_deleted",
@@ -114,6 +118,9 @@ impl Change {
     /// The object it happened to.
     #[must_use]
     pub fn object(&self) -> String {
+        if let Some(change) = RecordChange::of(self) {
+            return change.record.id;
+        }
         match self {
             Self::UserPut { id } | Self::UserDeleted { id } => id.to_string(),
             Self::DevicePut { id } | Self::DeviceDeleted { id } => id.to_string(),

@@ -4,7 +4,7 @@
 //! ([`kv`]) and a command ([`command`]), what comes out is changes to the store, a reply and events. The
 //! same log therefore gives the same map on every node.
 //!
-//! Where to start: [`records`] says what the map holds, [`command`] how it changes, [`map`] applies and
+//! Where to start: [`records`] and [`kinds`] say what the map holds, [`command`] how it changes, [`map`] applies and
 //! reads it, [`route`] decides where a call goes, [`machine`] is the generic applier that gives every
 //! command one effect and every change a revision.
 
@@ -14,6 +14,7 @@ pub mod codec;
 pub mod command;
 pub mod event;
 pub mod ids;
+pub mod kinds;
 pub mod kv;
 pub mod machine;
 pub mod map;

@@ -6,6 +6,7 @@
 use crate::command::{Command, Refusal, Reply};
 use crate::event::Change;
 use crate::ids::{NodeId, Revision, SessionId};
+use crate::kinds::{self, RecordCommand};
 use crate::kv::{ReadStore, StoreError, WriteStore};
 use crate::machine::Machine;
 
@@ -42,6 +43,9 @@ impl Machine for FederationMap {
     }
 
     fn shrinks(&self, command: &Command) -> bool {
+        if let Some(command) = RecordCommand::of(command) {
+            return command.change().deleted;
+        }
         match command {
             Command::DeleteUser { .. }
             | Command::DeleteDevice { .. }
@@ -70,6 +74,9 @@ impl Machine for FederationMap {
     }
 
     fn level_of(&self, command: &Command) -> u32 {
+        if let Some(level) = kinds::level_of(command) {
+            return level;
+        }
         match command {
             Command::Note { .. } => 3,
             Command::By { command, .. } => self.level_of(command).max(2),
@@ -77,13 +84,13 @@ impl Machine for FederationMap {
             Command::PutDevice { device, .. } if device.credentials.is_sealed() => 2,
             Command::PutSetting { value, .. } if value.is_sealed() => 2,
             Command::Batch(commands) => commands.iter().map(|command| self.level_of(command)).max().unwrap_or(1),
-            Command::Each(_) => 4,
+            Command::Each(commands) => commands.iter().map(|command| self.level_of(command)).fold(4, u32::max),
             _ => 1,
         }
     }
 
     fn newest_level(&self) -> u32 {
-        4
+        5
     }
 
     fn may_propose(&self, from: NodeId, level: u32, store: &dyn ReadStore, command: &Command) -> Result<(), String> {

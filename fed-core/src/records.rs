@@ -130,6 +130,14 @@ impl Device {
     }
 }
 
+/// The codecs that every Asterisk from 16 on knows (`core show codecs`).
+pub const CODECS: &[&str] = &[
+    "adpcm", "alaw", "codec2", "g719", "g722", "g723", "g726", "g726aal2", "g729", "gsm", "h261", "h263", "h263p",
+    "h264", "h265", "ilbc", "jpeg", "lpc10", "mpeg4", "opus", "png", "red", "silk12", "silk16", "silk24", "silk8",
+    "siren14", "siren7", "slin", "slin12", "slin16", "slin192", "slin24", "slin32", "slin44", "slin48", "slin96",
+    "speex", "speex16", "speex32", "t140", "testlaw", "ulaw", "vp8", "vp9",
+];
+
 /// The channel technology of a device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum Technology {

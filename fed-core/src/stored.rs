@@ -58,6 +58,9 @@ stored!(10, Count, v1::Count);
 stored!(11, Record<Token>, v1::Record<v1::Token>);
 stored!(12, Entry, v1::Entry);
 stored!(13, Head, v1::Head);
+// The JSON body of a record of any kind, and the key of such a record.
+stored!(14, Record<String>, v1::Record<String>);
+stored!(15, String, String);
 
 fn revisions<T, S>(record: &Record<T>, value: S) -> v1::Record<S> {
     v1::Record {

@@ -300,3 +300,25 @@ fn a_scan_over_damaged_keys_ends() {
         read_all(&store) && rows.iter().any(|(_, there, _)| there == key)
     });
 }
+
+#[test]
+fn a_record_body_is_refused_or_normalized_to_a_fixed_point() {
+    let options = r#"{"options":{"permit":"10.0.0.0/8,::1","call_group":"1,3-5","set_var":"CDR(a)=b","allow":"ulaw"}}"#;
+    for schema in fed_core::kinds::all() {
+        let put = |json: &str| schema.put("a", json, fed_core::command::Expect::Any).map(Command::from);
+        let mut corpus = vec![schema.example.as_bytes().to_vec()];
+        corpus.extend((schema.name == "profile").then(|| options.as_bytes().to_vec()));
+        fuzz(
+            schema.name,
+            &corpus,
+            &["null", "aor.", "\\n", "${", "é", ","],
+            |bytes| {
+                let result = put(&String::from_utf8_lossy(bytes));
+                if let Ok(Command::PutSetting { value, .. }) = &result {
+                    assert_eq!(put(value.as_str()), result);
+                }
+                result.is_ok()
+            },
+        );
+    }
+}

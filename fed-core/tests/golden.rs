@@ -488,3 +488,30 @@ fn commands_replies_and_events_are_written_as_they_always_were() {
     assert_frozen("replies", &replies());
     assert_frozen("events", &events());
 }
+
+/// Each kind has a file with a put command. What it stores, indexes and emits is frozen beside it.
+#[test]
+fn records_of_every_kind_are_written_as_they_always_were() {
+    let mut federation = Federation::of(1);
+    federation.provision("example", &[]);
+    let rows = |store: &MemStore| [27, 31, 32, 33].map(|table| dump(store, table)).concat();
+    for schema in fed_core::kinds::all() {
+        let name = |part: &str| format!("kind_{}_{part}", schema.name.replace('-', "_"));
+        let put = Command::from(schema.put("example", schema.example, Expect::Absent).unwrap());
+        let put = golden(&name("put"), &format!("{}\n", hex(&encode(200, 1, &put).unwrap())));
+        let put: Command = decode(200, 1, &unhex(put.trim())).unwrap();
+        let before = rows(&federation.store);
+        federation.done(put.clone());
+        let after = rows(&federation.store);
+        let written: String = after
+            .split_inclusive('\n')
+            .filter(|row| !before.contains(row))
+            .collect();
+        assert_eq!(written, golden(&name("rows"), &written), "{}", schema.name);
+        let delete = Command::from(schema.delete("example", Expect::Any).unwrap());
+        assert_frozen(
+            &name("messages"),
+            &[(federation.events.clone(), federation.reply(put), delete)],
+        );
+    }
+}

@@ -6,6 +6,7 @@ use super::view::MapView;
 use crate::command::{Command, Expect, Object, Refusal, Reply};
 use crate::event::Change;
 use crate::ids::Revision;
+use crate::kinds::RecordCommand;
 use crate::kv::{Overlay, StoreError, WriteStore};
 use crate::records::Record;
 use crate::stored::Count;
@@ -15,6 +16,7 @@ mod binding;
 mod device;
 mod node;
 mod placement;
+mod record;
 mod setting;
 mod token;
 mod user;
@@ -56,6 +58,9 @@ impl Applier<'_> {
     }
 
     fn dispatch(&mut self, command: Command) -> Applied {
+        if let Some(command) = RecordCommand::of(&command) {
+            return self.apply_record(&command);
+        }
         match command {
             Command::PutUser { user, expect } => self.put_user(user, expect),
             Command::DeleteUser { id, expect } => self.delete_user(&id, expect),

@@ -13,14 +13,18 @@
 //! | 24 bindings at a node | node, device | - |
 //! | 25 names of nodes | name | node |
 //! | 26 session of a node | node | session |
-//! | 27 counts | what is counted | how many |
+//! | 27 counts | what is counted, or the name of a kind | how many |
 //! | 28 tokens | token | record |
 //! | 29 audit | sequence | entry |
 //! | 30 head of the audit log | - | its first and next sequence, and hashes |
+//! | 31 records | `record/<kind>/<id>` | record with a JSON body |
+//! | 32 references | key of the target, 0, key of the referring record | - |
+//! | 33 numbers of records | number | key of the record |
 //!
 //! Numbers are 8 bytes, big-endian. No id holds a 0 byte, so it ends a text inside a key.
 
 use crate::ids::{DeviceId, NodeId, SessionId, UserId};
+use crate::kinds::RecordRef;
 use crate::kv::Table;
 
 pub(super) const USERS: Table = Table(16);
@@ -38,6 +42,9 @@ pub(super) const COUNTS: Table = Table(27);
 pub(super) const TOKENS: Table = Table(28);
 pub(super) const AUDIT: Table = Table(29);
 pub(super) const AUDIT_HEAD: Table = Table(30);
+pub(super) const RECORDS: Table = Table(31);
+pub(super) const REFERENCES: Table = Table(32);
+pub(super) const RECORD_NUMBERS: Table = Table(33);
 
 /// What is counted: its key in [`COUNTS`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -92,4 +99,17 @@ pub(super) fn binding_at_node(node: NodeId, device: &DeviceId) -> Vec<u8> {
 pub(super) fn device_after(prefix: usize, key: &[u8]) -> Option<DeviceId> {
     let text = std::str::from_utf8(key.get(prefix..)?).ok()?;
     Some(DeviceId::stored(text.to_owned()))
+}
+
+pub(super) fn record(record: &RecordRef) -> Vec<u8> {
+    record.key().into_bytes()
+}
+
+/// The prefix of all references to `target`.
+pub(super) fn references_to(target: &RecordRef) -> Vec<u8> {
+    [record(target), vec![0]].concat()
+}
+
+pub(super) fn reference(target: &RecordRef, holder: &RecordRef) -> Vec<u8> {
+    [references_to(target), record(holder)].concat()
 }

@@ -10,6 +10,7 @@ use std::fmt::Display;
 use crate::audit::{Actor, Origin};
 use crate::command::{Command, Expect};
 use crate::ids::NodeId;
+use crate::kinds::RecordCommand;
 use crate::kv::ReadStore;
 use crate::map::MapView;
 use crate::records::{User, setting};
@@ -18,7 +19,7 @@ use crate::records::{User, setting};
 const NAMED: u32 = 2;
 
 /// What the founder of a federation sets in its own name, once.
-const FOUNDED: [&str; 2] = [setting::REALM, setting::CAPABILITY_KEY];
+const FOUNDED: [&str; 3] = [setting::REALM, setting::QUALIFY_FREQUENCY, setting::CAPABILITY_KEY];
 
 /// A member on whose behalf commands come in.
 pub(super) struct Powers<'s> {
@@ -114,6 +115,7 @@ impl Powers<'_> {
             Command::PutSetting { key, expect, .. } if FOUNDED.contains(&key.as_str()) && *expect == Expect::Absent => {
                 Ok(())
             }
+            Command::Batch(commands) => commands.iter().try_for_each(|command| self.by_itself(command)),
             command if self.observes(command) => self.observed(command),
             other => Err(format!(
                 "node {} may not propose {} in its own name",
@@ -125,6 +127,9 @@ impl Powers<'_> {
 
     /// What somebody who may can ask a node for.
     fn asked(&self, command: &Command) -> Judged {
+        if let Some(command) = RecordCommand::of(command) {
+            return sound(command.check());
+        }
         match command {
             Command::PutUser { user, .. } => as_of_today(user),
             Command::PutToken { token, .. } => sound(token.check()),

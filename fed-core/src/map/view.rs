@@ -11,6 +11,8 @@ use crate::records::{Binding, Device, Node, Record, Session, SettingValue, Token
 use crate::sealing::{Place, SealError, SealKey, open};
 use crate::stored::{Bindings, Count};
 
+mod records;
+
 /// The map in a store, as typed reads. Every error is a failure of the store: what is not there is `None`.
 #[derive(Clone, Copy)]
 pub struct MapView<'a> {

@@ -346,6 +346,18 @@ impl From<Record<Setting>> for records::Record<records::SettingValue> {
     }
 }
 
+impl From<&records::Record<String>> for Record<String> {
+    fn from(record: &records::Record<String>) -> Self {
+        revisions(record, record.value.clone())
+    }
+}
+
+impl From<Record<String>> for records::Record<String> {
+    fn from(record: Record<String>) -> Self {
+        record.into_record(|json| json)
+    }
+}
+
 impl From<&records::Record<records::Token>> for Record<Token> {
     fn from(record: &records::Record<records::Token>) -> Self {
         let token = &record.value;

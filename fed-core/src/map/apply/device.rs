@@ -4,6 +4,7 @@ use super::{Applied, Applier, Stop};
 use crate::command::{Expect, Object, Refusal};
 use crate::event::{Change, UnboundWhy};
 use crate::ids::DeviceId;
+use crate::kinds::Owner;
 use crate::map::keys::{self, Counted};
 use crate::map::rows;
 use crate::records::Device;
@@ -47,6 +48,7 @@ impl Applier<'_> {
         let before = self.view().device(id)?;
         let object = Object::Device(id.clone());
         expect.check_delete(object, before.map(|record| record.modified))?;
+        self.release_owners(&[(Owner::Device, id.as_str())])?;
         self.drop_device(id)?;
         self.done()
     }

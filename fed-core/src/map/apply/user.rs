@@ -4,6 +4,7 @@ use super::{Applied, Applier, Stop};
 use crate::command::{Expect, Object, Refusal};
 use crate::event::Change;
 use crate::ids::{DeviceId, Number, UserId};
+use crate::kinds::Owner;
 use crate::map::keys::{self, Counted};
 use crate::map::rows;
 use crate::records::User;
@@ -39,7 +40,11 @@ impl Applier<'_> {
         let before = self.view().user(id)?;
         let object = Object::User(id.clone());
         expect.check_delete(object, before.as_ref().map(|record| record.modified))?;
-        for device in self.view().device_ids_of(id)? {
+        let devices = self.view().device_ids_of(id)?;
+        let mut owners = vec![(Owner::User, id.as_str())];
+        owners.extend(devices.iter().map(|device| (Owner::Device, device.as_str())));
+        self.release_owners(&owners)?;
+        for device in devices {
             self.drop_device(&device)?;
         }
         let numbers = before.map_or_else(Vec::new, |record| record.value.numbers);
@@ -67,6 +72,7 @@ impl Applier<'_> {
     }
 
     fn claim_name(&self, name: &str, user: &UserId) -> Result<(), Stop> {
+        self.check_record_number(&Number::stored(name.to_owned()), None)?;
         if let Ok(number) = Number::new(name)
             && let Some(holder) = self.view().number(&number)?
         {

@@ -1,0 +1,145 @@
+//! A kind without its Rust type, for code that handles every kind.
+
+use std::collections::BTreeSet;
+
+use super::field::suggestion;
+use super::{Access, Body, Field, ID_RULE, InvalidField, Kind, Owner, RecordRef, is_id};
+use crate::command::Refusal;
+use crate::ids::Number;
+
+/// Largest body, in bytes.
+const MAX_BODY: usize = 12 << 10;
+
+/// The description of a kind; see [`Kind`] for the fields.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Schema {
+    /// [`Kind::NAME`].
+    pub name: &'static str,
+    /// [`Kind::HELP`].
+    pub help: &'static str,
+    /// [`Kind::ACCESS`].
+    pub access: Access,
+    /// [`Kind::FIELDS`].
+    pub fields: &'static [Field],
+    /// [`Kind::EXAMPLE`].
+    pub example: &'static str,
+    /// [`Kind::OWNER`].
+    pub owner: Option<Owner>,
+    /// The default of every field.
+    pub defaults: Body,
+    put_event: String,
+    deleted_event: String,
+    validate: fn(&str) -> Result<(), InvalidField>,
+    links: fn(&str) -> Option<Links>,
+}
+
+/// What the applier indexes for a record.
+#[derive(Default)]
+pub(crate) struct Links {
+    pub(crate) references: BTreeSet<RecordRef>,
+    pub(crate) numbers: BTreeSet<Number>,
+}
+
+impl Schema {
+    pub(super) fn new<K: Kind>() -> Self {
+        let stem = K::NAME.replace('-', "_");
+        Self {
+            name: K::NAME,
+            help: K::HELP,
+            access: K::ACCESS,
+            fields: K::FIELDS,
+            example: K::EXAMPLE,
+            owner: K::OWNER,
+            defaults: serde_json::from_str(&to_json(&K::default())).expect("a kind is a struct"),
+            put_event: format!("{stem}_put"),
+            deleted_event: format!("{stem}_deleted"),
+            validate: |json| {
+                let record: K = serde_json::from_str(json).map_err(|why| InvalidField::new("body", why.to_string()))?;
+                record.validate()
+            },
+            links: |json| {
+                let record: K = serde_json::from_str(json).ok()?;
+                Some(Links {
+                    references: record.references().into_iter().collect(),
+                    numbers: record.numbers().into_iter().collect(),
+                })
+            },
+        }
+    }
+
+    /// The schema of `K`.
+    ///
+    /// # Panics
+    /// If `K` is not in the registry.
+    #[must_use]
+    pub fn of<K: Kind>() -> &'static Self {
+        super::named(K::NAME).expect("every kind is in the registry")
+    }
+
+    /// The feature level that introduced the kind.
+    #[must_use]
+    pub fn level(&self) -> u32 {
+        self.fields.iter().map(|field| field.level).min().unwrap_or(u32::MAX)
+    }
+
+    /// The field with this name.
+    #[must_use]
+    pub fn field(&self, name: &str) -> Option<&'static Field> {
+        self.fields.iter().find(|field| field.name == name)
+    }
+
+    /// A reference to the record with this id.
+    ///
+    /// # Errors
+    /// [`Refusal::Invalid`] if no record can have that id.
+    pub fn reference(&self, id: &str) -> Result<RecordRef, Refusal> {
+        let record = RecordRef::new(self.name, id);
+        if is_id(id) {
+            Ok(record)
+        } else {
+            Err(record.invalid(InvalidField::new("id", ID_RULE)))
+        }
+    }
+
+    pub(super) fn event(&self, deleted: bool) -> &str {
+        if deleted { &self.deleted_event } else { &self.put_event }
+    }
+
+    /// `None` if `json` is not a record of this kind.
+    pub(crate) fn links(&self, json: &str) -> Option<Links> {
+        (self.links)(json)
+    }
+
+    /// Validates a body and drops the fields that are null or at their default.
+    pub(super) fn normalize(&self, json: &str) -> Result<Body, InvalidField> {
+        if json.len() > MAX_BODY {
+            return Err(InvalidField::new("body", format!("use at most {MAX_BODY} bytes")));
+        }
+        // The parser's own message can quote the input, which may be a secret.
+        let mut body: Body = serde_json::from_str(json).map_err(|error| {
+            let why = format!(
+                "use a JSON object (error at line {}, column {})",
+                error.line(),
+                error.column()
+            );
+            InvalidField::new("body", why)
+        })?;
+        for (name, value) in &body {
+            let field = self.field(name).ok_or_else(|| {
+                let hint = suggestion(name, self.fields.iter().map(|field| field.name));
+                InvalidField::new(name, format!("there is no such field{hint}"))
+            })?;
+            if !value.is_null() {
+                field.ty.check(value).map_err(|rule| InvalidField::new(name, rule))?;
+            }
+        }
+        body.retain(|name, value| !value.is_null() && self.defaults.get(name) != Some(&*value));
+        (self.validate)(&to_json(&body))?;
+        Ok(body)
+    }
+}
+
+pub(super) fn to_json(value: &impl serde::Serialize) -> String {
+    serde_json::to_string(value).expect("every field type is representable in JSON")
+}

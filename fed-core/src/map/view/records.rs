@@ -1,0 +1,172 @@
+//! Reads of the records of [`crate::kinds`].
+
+use std::ops::{Bound, ControlFlow};
+
+use serde::de::DeserializeOwned;
+
+use super::MapView;
+use crate::ids::{DeviceId, Number};
+use crate::kinds::{Body, DeviceOptions, Kind, Owner, Profile, RecordRef, Schema};
+use crate::kv::{StoreError, Table, scan_prefix};
+use crate::map::{keys, rows};
+use crate::records::Record;
+use crate::stored::Count;
+
+impl MapView<'_> {
+    /// A record, with its secrets opened.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails, or the key of this view does not open a secret.
+    pub fn record<K: Kind>(&self, id: &str) -> Result<Option<Record<K>>, StoreError> {
+        let schema = Schema::of::<K>();
+        let Some(Record {
+            created,
+            modified,
+            mut value,
+        }) = self.record_body(schema, id)?
+        else {
+            return Ok(None);
+        };
+        self.open_secrets(schema, id, &mut value)?;
+        let value = serde_json::from_value(value.into_iter().collect()).map_err(|_| unreadable(schema, id))?;
+        Ok(Some(Record {
+            created,
+            modified,
+            value,
+        }))
+    }
+
+    /// A record as it is stored: secrets are sealed, and fields at their default are omitted.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails.
+    pub fn record_body(&self, schema: &Schema, id: &str) -> Result<Option<Record<Body>>, StoreError> {
+        let row = self.record_json(&RecordRef::new(schema.name, id))?;
+        row.map(|row| parse(schema, id, &row)).transpose()
+    }
+
+    /// At most `limit` records as they are stored, with their ids, in id order after `after` (empty: from the first).
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails.
+    pub fn record_bodies(
+        &self,
+        schema: &Schema,
+        after: &str,
+        limit: usize,
+    ) -> Result<Vec<(String, Record<Body>)>, StoreError> {
+        let [prefix, start] = ["", after].map(|id| keys::record(&RecordRef::new(schema.name, id)));
+        let mut page = Vec::new();
+        self.store.scan(
+            keys::RECORDS,
+            Bound::Excluded(&start),
+            Bound::Unbounded,
+            &mut |key, bytes| {
+                let Some(id) = key.strip_prefix(prefix.as_slice()).filter(|_| page.len() < limit) else {
+                    return ControlFlow::Break(());
+                };
+                let id = String::from_utf8_lossy(id).into_owned();
+                let record = rows::decode(keys::RECORDS, key, bytes).and_then(|row| parse(schema, &id, &row));
+                page.push(record.map(|record| (id, record)));
+                ControlFlow::Continue(())
+            },
+        )?;
+        page.into_iter().collect()
+    }
+
+    /// Opens the secrets in the stored body of the record `id`.
+    ///
+    /// # Errors
+    /// [`StoreError::Sealed`] when the key of this view does not open one.
+    pub fn open_secrets(&self, schema: &Schema, id: &str, body: &mut Body) -> Result<(), StoreError> {
+        schema.open(id, body, self.key)
+    }
+
+    /// The number of records of a kind. One read.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails.
+    pub fn record_count(&self, schema: &Schema) -> Result<u64, StoreError> {
+        let count: Option<Count> = rows::read(self.store, keys::COUNTS, schema.name.as_bytes())?;
+        Ok(count.map_or(0, |count| count.0))
+    }
+
+    /// The record that a number leads to.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails.
+    pub fn record_of_number(&self, number: &Number) -> Result<Option<RecordRef>, StoreError> {
+        let key: Option<String> = rows::read(self.store, keys::RECORD_NUMBERS, number.as_str().as_bytes())?;
+        key.map(|key| indexed(keys::RECORD_NUMBERS, key.as_bytes())).transpose()
+    }
+
+    /// The options of a device; the defaults if it has none.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails.
+    pub fn device_options(&self, device: &DeviceId) -> Result<DeviceOptions, StoreError> {
+        self.record_or_default(device.as_str())
+    }
+
+    /// The profile that applies to a device with these options; an empty one if none does.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails.
+    pub fn profile_of(&self, options: &DeviceOptions) -> Result<Profile, StoreError> {
+        self.record_or_default(options.profile_name())
+    }
+
+    fn record_or_default<K: Kind>(&self, id: &str) -> Result<K, StoreError> {
+        Ok(self.record::<K>(id)?.map(|record| record.value).unwrap_or_default())
+    }
+
+    pub(in crate::map) fn record_json(&self, record: &RecordRef) -> Result<Option<Record<String>>, StoreError> {
+        rows::read(self.store, keys::RECORDS, &keys::record(record))
+    }
+
+    pub(in crate::map) fn exists(&self, target: &RecordRef) -> Result<bool, StoreError> {
+        let (table, key) = match Owner::named(target.kind) {
+            Some(Owner::User) => (keys::USERS, keys::text(&target.id)),
+            Some(Owner::Device) => (keys::DEVICES, keys::text(&target.id)),
+            None => (keys::RECORDS, keys::record(target)),
+        };
+        Ok(self.store.get(table, &key)?.is_some())
+    }
+
+    /// The first record that references `target` and is not among `ignored`.
+    pub(in crate::map) fn first_referrer(
+        &self,
+        target: &RecordRef,
+        ignored: &[RecordRef],
+    ) -> Result<Option<RecordRef>, StoreError> {
+        let prefix = keys::references_to(target);
+        let mut found = None;
+        scan_prefix(self.store, keys::REFERENCES, &prefix, &mut |key, _| {
+            match indexed(keys::REFERENCES, &key[prefix.len()..]) {
+                Ok(holder) if ignored.contains(&holder) => return ControlFlow::Continue(()),
+                holder => found = Some(holder),
+            }
+            ControlFlow::Break(())
+        })?;
+        found.transpose()
+    }
+}
+
+/// The record whose key an index holds.
+fn indexed(index: Table, key: &[u8]) -> Result<RecordRef, StoreError> {
+    let record = std::str::from_utf8(key).ok().and_then(RecordRef::from_key);
+    record.ok_or_else(|| rows::inconsistent(index, key))
+}
+
+fn parse<T: DeserializeOwned>(schema: &Schema, id: &str, row: &Record<String>) -> Result<Record<T>, StoreError> {
+    let value = serde_json::from_str(&row.value).map_err(|_| unreadable(schema, id))?;
+    Ok(Record {
+        created: row.created,
+        modified: row.modified,
+        value,
+    })
+}
+
+fn unreadable(schema: &Schema, id: &str) -> StoreError {
+    StoreError::Inconsistent(format!("the body of {} {id} is not of its kind", schema.name))
+}
