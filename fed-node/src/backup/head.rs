@@ -6,7 +6,6 @@ use fed_raft::Backup;
 use serde::{Deserialize, Serialize};
 
 use crate::base::time;
-use crate::cli::Show;
 
 /// The newest contents that this program reads and those it writes.
 pub(crate) const FORMAT: u32 = 1;
@@ -85,41 +84,6 @@ impl Head {
             grouped(self.users),
             grouped(self.devices)
         )
-    }
-}
-
-impl Show for Head {
-    fn text(&self) -> String {
-        let key = if self.cluster_key { "in it" } else { "none" };
-        let complete = if self.complete {
-            "yes"
-        } else {
-            "no: the node had no quorum, the last changes may be missing"
-        };
-        crate::cli::fields(&[
-            ("federation", self.federation.clone()),
-            ("made at", self.made_at.clone()),
-            (
-                "by",
-                format!("node {} (id {}), fed-node {}", self.node_name, self.node, self.program),
-            ),
-            ("revision", self.revision.to_string()),
-            ("state hash", self.state_hash.clone()),
-            ("complete", complete.to_owned()),
-            ("users", grouped(self.users)),
-            ("devices", grouped(self.devices)),
-            ("settings", grouped(self.settings)),
-            (
-                "not restored",
-                format!(
-                    "{} nodes, {} bindings, their sessions",
-                    self.nodes,
-                    grouped(self.bindings)
-                ),
-            ),
-            ("cluster key", key.to_owned()),
-            ("bytes", grouped(self.bytes)),
-        ])
     }
 }
 

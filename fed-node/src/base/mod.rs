@@ -1,6 +1,7 @@
 //! Types that every other module uses: failures, error codes, addresses, time and terminal output.
 
 pub mod address;
+pub(crate) mod bucket;
 pub mod codes;
 pub(crate) mod colour;
 pub(crate) mod failure;

@@ -4,6 +4,13 @@ use std::time::{Duration, SystemTime};
 
 use chrono::{DateTime, Local, SecondsFormat};
 
+/// Parses a whole number of seconds written as `90s`, `30m`, `12h`, `7d` or a sum such as `1h30m`. Other units are
+/// rejected: `30M` would otherwise mean 30 months.
+pub(crate) fn parse_duration(text: &str) -> Option<Duration> {
+    let plain = text.chars().all(|c| c.is_ascii_digit() || "smhd".contains(c)) && !text.contains("ms");
+    plain.then(|| humantime::parse_duration(text).ok())?
+}
+
 /// A duration in its largest fitting unit: `4 h`, `12 min`.
 #[must_use]
 pub(crate) fn duration(time: Duration) -> String {

@@ -1,5 +1,6 @@
 //! What can be wrong with a configuration, and where.
 
+use crate::base::codes::{Code, Coded};
 use std::fmt;
 use std::path::PathBuf;
 
@@ -81,6 +82,17 @@ pub enum ConfigError {
     },
 }
 
+impl Coded for ConfigError {
+    fn code(&self) -> Code {
+        match self {
+            Self::Unreadable { .. } | Self::Syntax { .. } => Code::ConfigUnreadable,
+            Self::UnknownKey { .. } => Code::ConfigUnknownKey,
+            Self::BadValue { .. } => Code::ConfigBadValue,
+            Self::Contradiction { .. } => Code::ConfigContradiction,
+        }
+    }
+}
+
 /// Every place once, in the order of the keys.
 fn shown(places: &[(&'static str, Origin)]) -> String {
     let mut all: Vec<String> = Vec::new();
@@ -99,6 +111,13 @@ fn shown(places: &[(&'static str, Origin)]) -> String {
 /// Everything that is wrong, at once.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigErrors(pub Vec<ConfigError>);
+
+impl Coded for ConfigErrors {
+    /// That of the first: the text has them all.
+    fn code(&self) -> Code {
+        self.0.first().map_or(Code::ConfigUnreadable, Coded::code)
+    }
+}
 
 impl fmt::Display for ConfigErrors {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

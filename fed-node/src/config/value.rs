@@ -73,23 +73,10 @@ pub(super) fn set_advertised(place: &mut Option<Address>, value: &str) -> Result
 
 /// `0`, or a number with s, m, h or d.
 pub(super) fn interval(text: &str) -> Result<Duration, String> {
-    let wrong = || "must be 0, or a whole number with s, m, h or d, such as 6h".to_owned();
-    if text == "0" {
-        return Ok(Duration::ZERO);
-    }
-    let unit = text.chars().last().ok_or_else(wrong)?;
-    let seconds = match unit {
-        's' => 1,
-        'm' => 60,
-        'h' => 3_600,
-        'd' => 86_400,
-        _ => return Err(wrong()),
-    };
-    let count: u32 = text[..text.len() - 1].parse().map_err(|_| wrong())?;
-    if count == 0 {
-        return Err(wrong());
-    }
-    Ok(Duration::from_secs(u64::from(count) * seconds))
+    // Bounded, so that adding it to a point in time cannot overflow.
+    let valid = |time: &Duration| text == "0" || (1..=u64::from(u32::MAX) * 86_400).contains(&time.as_secs());
+    let time = crate::base::time::parse_duration(text).filter(valid);
+    time.ok_or_else(|| "must be 0, or a whole number with s, m, h or d, such as 6h".to_owned())
 }
 
 /// Addresses and networks with commas between them; nothing is none.

@@ -9,12 +9,12 @@ use crate::datadir::{cluster_dir, raft_config, temporary};
 use crate::talk;
 
 /// The folder, which goes with everything in it when this is dropped.
-pub(crate) struct Workplace {
+pub(crate) struct StagingDir {
     data_dir: PathBuf,
     folder: PathBuf,
 }
 
-impl Workplace {
+impl StagingDir {
     /// A new one in a data folder that is there.
     ///
     /// # Errors
@@ -60,7 +60,7 @@ impl Workplace {
     }
 }
 
-impl Drop for Workplace {
+impl Drop for StagingDir {
     fn drop(&mut self) {
         match clear(&self.folder) {
             Ok(()) => temporary::forget(&self.folder),

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use super::staged::{self, Staged};
 use super::text;
+use crate::base::codes::{Code, Coded};
 use fed_ari::stanzas::{ConfigFile, Stanza, StanzaError, StanzaOptions, install, remove, stanzas};
 
 /// Why the stanzas cannot be installed.
@@ -23,6 +24,15 @@ pub enum InstallError {
     },
 }
 
+impl Coded for InstallError {
+    fn code(&self) -> Code {
+        match self {
+            Self::Stanza(error) => error.code(),
+            Self::File { .. } => Code::AsteriskFileUnusable,
+        }
+    }
+}
+
 /// What is to be done, all of it known before anything is written.
 #[derive(Debug)]
 pub struct Plan {
@@ -32,11 +42,11 @@ pub struct Plan {
 
 /// What is to be done to a file.
 #[derive(Debug)]
-pub(super) struct Change {
-    pub(super) path: PathBuf,
-    pub(super) stanza: Stanza,
-    pub(super) before: Option<String>,
-    pub(super) after: String,
+pub(crate) struct Change {
+    pub(crate) path: PathBuf,
+    pub(crate) stanza: Stanza,
+    pub(crate) before: Option<String>,
+    pub(crate) after: String,
 }
 
 /// Reads the files of Asterisk's configuration folder and works out what to do.
@@ -86,7 +96,7 @@ pub fn plan(folder: &Path, options: &StanzaOptions) -> Result<Plan, InstallError
 ///
 /// # Errors
 /// When it is not there or cannot be read.
-pub(super) fn parsed(folder: &Path, name: &str) -> Result<ConfigFile, InstallError> {
+pub(crate) fn parsed(folder: &Path, name: &str) -> Result<ConfigFile, InstallError> {
     let path = folder.join(name);
     let text = read(&path)?.ok_or_else(|| InstallError::File {
         path: path.display().to_string(),
@@ -179,20 +189,20 @@ impl Plan {
     }
 
     /// Each file, and whether installing would change it.
-    pub(super) fn missing(&self) -> Vec<(String, bool)> {
+    pub(crate) fn missing(&self) -> Vec<(String, bool)> {
         let differs = |file: &Change| file.before.as_deref().unwrap_or_default() != file.after;
         let all = self.files.iter();
         all.map(|file| (file.stanza.file.to_owned(), differs(file))).collect()
     }
 
     /// The file's text as it is now.
-    pub(super) fn before(&self, name: &str) -> Option<&str> {
+    pub(crate) fn before(&self, name: &str) -> Option<&str> {
         let file = self.files.iter().find(|file| file.stanza.file == name)?;
         file.before.as_deref()
     }
 
     /// The file as its administrator wrote it, with what it includes.
-    pub(super) fn read(&self, name: &str) -> Option<&ConfigFile> {
+    pub(crate) fn read(&self, name: &str) -> Option<&ConfigFile> {
         self.read.get(name)
     }
 
@@ -200,7 +210,7 @@ impl Plan {
     ///
     /// # Errors
     /// When a file cannot be written; nothing has been changed then.
-    pub(super) fn stage(self) -> Result<Staged, InstallError> {
+    pub(crate) fn stage(self) -> Result<Staged, InstallError> {
         let mut staged = Staged::default();
         for file in self.files {
             let change = staged::prepare(&file.path, file.before.as_deref(), &file.after)?;

@@ -3,34 +3,42 @@
 use std::io::Write;
 use std::net::SocketAddr;
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use fed_ari::stanzas::StanzaOptions;
+use fed_ari::client::AsteriskVersion;
+use fed_ari::stanzas::{Asking, StanzaOptions};
 
 use super::version;
 use crate::base::address::Address;
 use crate::base::{Failure, Outcome};
-use crate::cli::AsteriskConfigArgs;
 use crate::config::{Config, GENERATED_PASSWORD};
 use crate::datadir::owner;
-use crate::talk;
+
+/// The administrator's choices; what is left out is detected.
+#[derive(Default)]
+pub(crate) struct Request {
+    /// The stanzas will be installed, not only printed.
+    pub(crate) write: bool,
+    pub(crate) version: Option<AsteriskVersion>,
+    pub(crate) asking: Option<Asking>,
+}
 
 /// The options, and the password file that is still to be written.
-pub(super) struct Options {
-    pub(super) stanzas: StanzaOptions,
+pub(crate) struct Options {
+    pub(crate) stanzas: StanzaOptions,
     new_password: Option<(PathBuf, String)>,
     /// How the dialplan asks and why, for a person.
-    pub(super) asking_because: String,
+    pub(crate) asking_because: String,
 }
 
 /// From the configuration. Without a password, one is made up; it is kept only by [`Options::keep_password`].
-pub(super) async fn options(config: &Config, args: &AsteriskConfigArgs) -> Outcome<Options> {
+pub(crate) async fn options(config: &Config, request: &Request) -> Outcome<Options> {
     let asterisk = &config.asterisk;
     let mut new_password = None;
     let password = if asterisk.password.is_empty() {
         let password = data_encoding::HEXLOWER.encode(&rand::random::<[u8; 16]>());
         new_password = Some((config.data_dir.join(GENERATED_PASSWORD), password.clone()));
-        if args.write {
+        if request.write {
             password
         } else {
             "MADE-UP-WHEN-INSTALLED".to_owned()
@@ -42,7 +50,7 @@ pub(super) async fn options(config: &Config, args: &AsteriskConfigArgs) -> Outco
         asking,
         because: asking_because,
         refresh_events,
-    } = version::choose(config, args).await?;
+    } = version::choose(config, request).await?;
     Ok(Options {
         stanzas: StanzaOptions {
             ari_user: asterisk.username.clone(),
@@ -60,10 +68,10 @@ pub(super) async fn options(config: &Config, args: &AsteriskConfigArgs) -> Outco
 }
 
 impl Options {
-    /// Writes the password that was made up where `run` finds it, for its owner alone.
-    pub(super) fn keep_password(&self) -> Outcome {
+    /// Saves a generated password where `run` finds it, with mode 0600, and returns that path.
+    pub(crate) fn keep_password(&self) -> Outcome<Option<&Path>> {
         let Some((path, password)) = &self.new_password else {
-            return Ok(());
+            return Ok(None);
         };
         let write = || -> std::io::Result<()> {
             if let Some(folder) = path.parent() {
@@ -86,8 +94,7 @@ impl Options {
                 path.display()
             ))
         })?;
-        talk!("made up a password for ARI and kept it in {}", path.display());
-        Ok(())
+        Ok(Some(path))
     }
 }
 

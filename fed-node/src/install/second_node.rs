@@ -18,7 +18,7 @@ const TOLD_WITHIN: Duration = Duration::from_secs(2);
 ///
 /// # Errors
 /// Which node that is, and what to do. Where nobody can be asked, nobody is served.
-pub(super) async fn refuse(config: &Config, plan: &Plan, options: &StanzaOptions) -> Outcome {
+pub(crate) async fn refuse(config: &Config, plan: &Plan, options: &StanzaOptions) -> Outcome {
     let Some((username, password)) = plan.before("ari.conf").and_then(user) else {
         return Ok(());
     };

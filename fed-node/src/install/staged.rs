@@ -28,13 +28,13 @@ pub struct Installed {
 
 /// Everything is written, but beside the files. Dropped before [`Staged::commit`], it leaves nothing behind.
 #[derive(Debug, Default)]
-pub(super) struct Staged {
+pub(crate) struct Staged {
     files: Vec<(Change, Option<Prepared>)>,
 }
 
 /// A file's new text, in the folder where the file is.
 #[derive(Debug)]
-pub(super) struct Prepared {
+pub(crate) struct Prepared {
     new: PathBuf,
     /// Where it goes: the file, or what a symbolic link in its place names.
     target: PathBuf,
@@ -60,7 +60,7 @@ impl Drop for Prepared {
 ///
 /// # Errors
 /// When that cannot be done; nothing is left behind then.
-pub(super) fn prepare(path: &Path, before: Option<&str>, after: &str) -> Result<Option<Prepared>, InstallError> {
+pub(crate) fn prepare(path: &Path, before: Option<&str>, after: &str) -> Result<Option<Prepared>, InstallError> {
     if before.unwrap_or_default() == after {
         return Ok(None);
     }
@@ -107,7 +107,7 @@ fn failed(path: &Path, target: &Path, error: &std::io::Error) -> InstallError {
 }
 
 impl Staged {
-    pub(super) fn add(&mut self, file: Change, change: Option<Prepared>) {
+    pub(crate) fn add(&mut self, file: Change, change: Option<Prepared>) {
         self.files.push((file, change));
     }
 
@@ -115,7 +115,7 @@ impl Staged {
     ///
     /// # Errors
     /// When one cannot be; those before it are then put back as they were.
-    pub(super) fn commit(mut self) -> Result<Vec<Installed>, InstallError> {
+    pub(crate) fn commit(mut self) -> Result<Vec<Installed>, InstallError> {
         for at in 0..self.files.len() {
             let (file, Some(change)) = &self.files[at] else {
                 continue;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use fed_ari::client::{AriClient, AsteriskVersion, Capabilities, Feature};
 use fed_ari::stanzas::Asking;
 
+use super::options::Request;
 use crate::base::{Failure, Outcome};
-use crate::cli::AsteriskConfigArgs;
 use crate::config::Config;
 
 /// Longest wait for an Asterisk to tell its version.
@@ -29,8 +29,8 @@ pub(super) struct Chosen {
 ///
 /// # Errors
 /// Where that version is too old for the stanzas, or for the way that was asked for.
-pub(super) async fn choose(config: &Config, args: &AsteriskConfigArgs) -> Outcome<Chosen> {
-    let known = match args.asterisk_version {
+pub(super) async fn choose(config: &Config, request: &Request) -> Outcome<Chosen> {
+    let known = match request.version {
         Some(version) => Some((version, "as --asterisk-version says".to_owned())),
         None => match running(config).await {
             Some(version) => Some((version, "as ARI says".to_owned())),
@@ -38,7 +38,7 @@ pub(super) async fn choose(config: &Config, args: &AsteriskConfigArgs) -> Outcom
         },
     };
     let is_known = known.is_some();
-    let mut chosen = decide(known, args.ask.map(Asking::from))?;
+    let mut chosen = decide(known, request.asking)?;
     // What was installed when the version was known is not taken away because nobody tells it now.
     chosen.refresh_events |= !is_known && tells_already(&config.asterisk.config_dir);
     Ok(chosen)

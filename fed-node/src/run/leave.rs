@@ -11,12 +11,12 @@ use fed_core::map::{FederationMap, MapView};
 use fed_raft::{Cluster, Consistency, MembersChange, MembersError, MembersOrder, Snapshot};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-use tonic::Status;
 
-use crate::base::codes::{Code, attach};
+use crate::base::codes::Code;
+use crate::compat::Leave;
 use crate::security::{self, Vault};
 use crate::service::diagnostics::node_info;
-use crate::service::{Leave, Removal, error};
+use crate::service::{Removal, ServiceError, error};
 
 /// Longest wait for the newest state, before what this node has is believed.
 const NEWEST_WITHIN: Duration = Duration::from_secs(1);
@@ -36,18 +36,24 @@ pub(super) struct Leaver {
 
 #[async_trait]
 impl Leave for Leaver {
-    async fn remove(&self, who: Actor, node: NodeId, how: Removal) -> Result<u64, Status> {
+    async fn remove(&self, who: Actor, node: NodeId, how: Removal) -> Result<u64, tonic::Status> {
+        Ok(self.remove_node(who, node, how).await?)
+    }
+}
+
+impl Leaver {
+    async fn remove_node(&self, who: Actor, node: NodeId, how: Removal) -> Result<u64, ServiceError> {
         let own = node == self.cluster.id();
         let snapshot = self.newest().await;
         let members = self.cluster.members();
         if members.is_empty() {
             let text =
                 "this node has not been let in yet, so there is nothing to leave: stop it, and delete its data folder";
-            return Err(attach(Status::failed_precondition(text), Code::NoMember));
+            return Err(ServiceError::failed_precondition(text).coded(Code::NoMember));
         }
         if members.len() <= 1 && own {
             let text = "this is the last node: the federation ends when you stop it and delete its data folder";
-            return Err(attach(Status::failed_precondition(text), Code::LastNode));
+            return Err(ServiceError::failed_precondition(text).coded(Code::LastNode));
         }
         let view = MapView::new(&snapshot);
         if !own && !how.cut_off {
@@ -57,7 +63,7 @@ impl Leave for Leaver {
         let known = view.node(node).map_err(|error| error::damaged(&error))?.is_some();
         if !known && !members.iter().any(|member| member.id == node) {
             let text = format!("there is no node {node} in the cluster; `fed-node node list` shows them");
-            return Err(attach(Status::not_found(text), Code::NoMember));
+            return Err(ServiceError::not_found(text).coded(Code::NoMember));
         }
         // Before the map is touched: what is registered there must not end for a leaving that is refused.
         if !how.lose_quorum {
@@ -76,9 +82,7 @@ impl Leave for Leaver {
         }
         outcome
     }
-}
 
-impl Leaver {
     /// The map as it is, and with it the members: a node that has just joined may not have heard of all of them. Without a quorum what
     /// this node knows has to do.
     async fn newest(&self) -> Snapshot {
@@ -93,7 +97,7 @@ impl Leaver {
 
     /// Refuses to take out a node that runs. Without a quorum its session in the map is of the past: only an answer of its own
     /// shows that it does.
-    async fn must_be_gone(&self, node: NodeId, view: &MapView<'_>) -> Result<(), Status> {
+    async fn must_be_gone(&self, node: NodeId, view: &MapView<'_>) -> Result<(), ServiceError> {
         if node_info::ask(&self.cluster, node, node_info::ANSWER_WITHIN)
             .await
             .heard()
@@ -101,21 +105,21 @@ impl Leaver {
             let text = format!(
                 "node {node} is up, it answers: run `fed-node leave` there, or stop it first (one that somebody else controls: --cut-off)"
             );
-            return Err(attach(Status::failed_precondition(text), Code::NodeStillUp));
+            return Err(ServiceError::failed_precondition(text).coded(Code::NodeStillUp));
         }
         let session = view.session_of(node).map_err(|error| error::damaged(&error))?;
         if session.is_some() && self.cluster.status().quorum {
             let text = format!(
                 "node {node} does not answer here, but its session is open: if it has just died, repeat this in a few seconds; if it runs and only this node cannot reach it, run `fed-node leave` there, or stop it first (one that somebody else controls: --cut-off)"
             );
-            return Err(attach(Status::failed_precondition(text), Code::NodeStillUp));
+            return Err(ServiceError::failed_precondition(text).coded(Code::NodeStillUp));
         }
         Ok(())
     }
 
     /// The map first: a member that was removed can no longer write. Both steps may be repeated, so whatever comes between
     /// them is mended by doing it again.
-    async fn take_out(&self, who: Actor, node: NodeId, how: Removal) -> Result<u64, Status> {
+    async fn take_out(&self, who: Actor, node: NodeId, how: Removal) -> Result<u64, ServiceError> {
         let record = MapView::new(&self.cluster.local())
             .node(node)
             .map_err(|error| error::damaged(&error))?;
@@ -148,10 +152,7 @@ impl Leaver {
                 }
                 Err(error::not_changed(&error))
             }
-            Err(error) => Err(attach(
-                Status::deadline_exceeded(half_done(node, &error)),
-                Code::HalfLeft,
-            )),
+            Err(error) => Err(ServiceError::deadline_exceeded(half_done(node, &error)).coded(Code::HalfLeft)),
         }
     }
 

@@ -24,15 +24,15 @@ use super::record::{self, Told};
 use super::{RaftPort, bootstrap, session};
 use crate::backup::{Schedule, Scheduled, Source};
 use crate::base::address::remedy;
-use crate::base::codes::Code;
+use crate::base::codes::{Code, Coded};
 use crate::config::Config;
 use crate::datadir::{self, staging};
 use crate::security::{self, Admission, FileError, LocalToken, Refusals, Vault};
 use crate::server::grpc::ServeError;
 use crate::server::http::metrics;
 use crate::server::sip::{self, RedirectServer};
-use crate::service::{self, ApiService, Asked, AsteriskSide, Crowds, Door, Guard, Limits, NodeView};
-use crate::telemetry::event_log::Diary;
+use crate::service::{self, ApiService, Asked, AsteriskSide, Authenticator, Batcher, Guard, Limits, NodeView};
+use crate::telemetry::event_log::EventLog;
 
 /// Longest wait for the parts to end; with the cluster's own, a stop takes 5 s at most.
 const STOPPING: Duration = Duration::from_secs(2);
@@ -85,6 +85,24 @@ pub enum RunError {
         /// Why.
         source: std::io::Error,
     },
+}
+
+impl Coded for RunError {
+    fn code(&self) -> Code {
+        match self {
+            Self::Cluster(error) => error.code(),
+            Self::Api(_) => Code::ClientAddressTaken,
+            Self::Redirect(error) => match error {
+                sip::StartError::Address { .. } | sip::StartError::Bind { .. } => Code::RedirectAddressTaken,
+            },
+            Self::Agi { .. } => Code::AgiAddressTaken,
+            Self::Asterisk(error) => error.code(),
+            Self::NoPassword { .. } => Code::AriPasswordMissing,
+            Self::Security(error) => error.code(),
+            Self::File { .. } => Code::FolderUnusable,
+            Self::Secret(_) => Code::SecretsUnusable,
+        }
+    }
 }
 
 /// A node that serves.
@@ -226,7 +244,7 @@ impl Running {
             }
         };
 
-        let diary = Arc::new(Diary::default());
+        let diary = Arc::new(EventLog::default());
         let observer = Observer {
             cluster: cluster.clone(),
             name: config.node.name.clone(),
@@ -255,7 +273,7 @@ impl Running {
             backups: source.clone(),
             started: Instant::now(),
             stop: stop.clone(),
-            crowds: Crowds::default(),
+            batcher: Batcher::default(),
             asked: Asked::default(),
         };
         let service = ApiService::new(view);
@@ -394,7 +412,7 @@ fn ari_client(config: &Config) -> Result<Option<AriClient>, RunError> {
 }
 
 /// Who comes in: those with a token, or with `security.plaintext` everybody on this machine.
-fn door(config: &Config, cluster: &Cluster<FederationMap>, refusals: Arc<Refusals>) -> Result<Door, RunError> {
+fn door(config: &Config, cluster: &Cluster<FederationMap>, refusals: Arc<Refusals>) -> Result<Authenticator, RunError> {
     let limits = Arc::new(Limits::new(config.client.calls_per_s, config.client.calls_at_once));
     let guard = if config.security.plaintext {
         tracing::warn!("security.plaintext: nobody is asked who they are");
@@ -413,7 +431,7 @@ fn door(config: &Config, cluster: &Cluster<FederationMap>, refusals: Arc<Refusal
             look_up: Box::new(move |id| MapView::new(&map.local()).token(id)),
         })
     };
-    Ok(Door::new(cluster.id(), guard, limits, refusals))
+    Ok(Authenticator::new(cluster.id(), guard, limits, refusals))
 }
 
 fn start_bridge(

@@ -13,7 +13,7 @@ use futures::FutureExt;
 
 use crate::service::AsteriskSide;
 use crate::service::diagnostics::node_info;
-use crate::telemetry::event_log::{AsteriskSeen, Diary, Happening, Seen, Sight};
+use crate::telemetry::event_log::{AsteriskSeen, ClusterEvent, ClusterView, EventLog, Seen};
 
 /// Between two looks; a new leader is seen at once.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -30,7 +30,7 @@ pub(super) struct Observer {
     /// This node's name, which the map may not have yet.
     pub(super) name: String,
     pub(super) asterisk: Arc<dyn AsteriskSide>,
-    pub(super) diary: Arc<Diary>,
+    pub(super) diary: Arc<EventLog>,
 }
 
 /// After this a node looks around though it does not know everybody yet.
@@ -77,7 +77,7 @@ impl Observer {
     }
 
     /// From time to time, and at once when something changed: what became of the others is part of what happened.
-    async fn ask(&self, sight: &Sight, answers: &mut Answers) {
+    async fn ask(&self, sight: &ClusterView, answers: &mut Answers) {
         let sessions = sight.members.iter().map(|(id, seen)| (*id, seen.session)).collect();
         let occasion = Occasion(sight.leader, sight.quorum, sessions);
         let recent = answers.asked.is_some_and(|asked| asked.elapsed() < ASK_EVERY);
@@ -95,13 +95,13 @@ impl Observer {
     }
 
     /// Whether this node is a member and the map has the names of the others, as it has once a new node has caught up.
-    fn knows_all(&self, sight: &Sight) -> bool {
+    fn knows_all(&self, sight: &ClusterView) -> bool {
         let nameless = |(id, seen): (&NodeId, &Seen)| seen.name == nameless(*id);
         sight.members.contains_key(&sight.here) && !sight.members.iter().any(nameless)
     }
 
     /// What can be seen without asking anybody.
-    fn sight(&self) -> Result<Sight, StoreError> {
+    fn sight(&self) -> Result<ClusterView, StoreError> {
         let status = self.cluster.status();
         let snapshot = self.cluster.local();
         let view = MapView::new(&snapshot);
@@ -124,7 +124,7 @@ impl Observer {
             };
             members.insert(id, seen);
         }
-        Ok(Sight {
+        Ok(ClusterView {
             here: status.node,
             quorum: status.quorum,
             leader: status.leader.filter(|_| status.quorum),
@@ -159,7 +159,7 @@ impl Observer {
         }
     }
 
-    fn moved(&self, device: &str, from: NodeId, to: NodeId) -> Happening {
+    fn moved(&self, device: &str, from: NodeId, to: NodeId) -> ClusterEvent {
         let snapshot = self.cluster.local();
         let sight = self.diary.now();
         // The last look around may be older than a node's name in the map; one that has left is known from there alone.
@@ -168,13 +168,13 @@ impl Observer {
             _ => sight.as_ref().map_or_else(|| nameless(id), |(sight, _)| sight.name(id)),
         };
         let text = format!("{device} moved from {} to {}", name(from), name(to));
-        Happening::new("moved", device, text).because("it registered there")
+        ClusterEvent::new("moved", device, text).because("it registered there")
     }
 }
 
 /// Who comes and goes is in the node's log too, once; the rest is said there by those who do it.
-fn log(happening: &Happening) {
-    let Happening { kind, text, why, .. } = happening;
+fn log(happening: &ClusterEvent) {
+    let ClusterEvent { kind, text, why, .. } = happening;
     match *kind {
         "silent" | "node_down" => tracing::warn!("{text}: {why}"),
         "node_up" | "heard" => tracing::info!("{text}: {why}"),
@@ -188,7 +188,7 @@ fn nameless(id: NodeId) -> String {
 }
 
 impl Answers {
-    fn complete(&self, sight: &mut Sight) {
+    fn complete(&self, sight: &mut ClusterView) {
         for (id, (heard, asterisk)) in &self.by {
             if let Some(seen) = sight.members.get_mut(id) {
                 seen.heard = *heard;

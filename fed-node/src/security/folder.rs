@@ -4,6 +4,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use super::files::{self, CLUSTER_KEY};
+use crate::base::codes::{Code, Coded};
 
 /// The folder of a node's certificates and keys.
 #[derive(Debug, Clone)]
@@ -13,6 +14,12 @@ pub struct SecurityFolder(PathBuf);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct FileError(pub(crate) String);
+
+impl Coded for FileError {
+    fn code(&self) -> Code {
+        Code::CertificateUnusable
+    }
+}
 
 impl FileError {
     pub(crate) fn at(path: &Path, why: impl fmt::Display) -> Self {

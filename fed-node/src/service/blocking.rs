@@ -6,15 +6,15 @@ use tokio::sync::Semaphore;
 use tokio::task::block_in_place;
 
 /// Whose turn it is.
-pub(crate) struct Lengthy(Semaphore);
+pub(crate) struct BlockingWork(Semaphore);
 
-impl Default for Lengthy {
+impl Default for BlockingWork {
     fn default() -> Self {
         Self(Semaphore::new(1))
     }
 }
 
-impl Lengthy {
+impl BlockingWork {
     /// Does it when its turn has come.
     pub(crate) async fn run<T>(&self, work: impl FnOnce() -> T) -> T {
         // Never closed; without a turn it would only be done beside another.

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 type Round<T> = BoxFuture<'static, T>;
 
 /// Who asks, and who waits for the next round.
-pub(crate) struct Together<T>(Arc<Rounds<T>>);
+pub(crate) struct Coalescer<T>(Arc<Rounds<T>>);
 
 struct Rounds<T> {
     /// The round that has not begun; it lives as long as somebody waits for it.
@@ -21,7 +21,7 @@ struct Rounds<T> {
     turn: tokio::sync::Mutex<()>,
 }
 
-impl<T> Default for Together<T> {
+impl<T> Default for Coalescer<T> {
     fn default() -> Self {
         Self(Arc::new(Rounds {
             next: Mutex::new(None),
@@ -30,7 +30,7 @@ impl<T> Default for Together<T> {
     }
 }
 
-impl<T: Clone + Send + Sync + 'static> Together<T> {
+impl<T: Clone + Send + Sync + 'static> Coalescer<T> {
     /// The answer of a round that began after this call. `ask` is polled by one of those who wait, and is dropped when all have gone.
     pub(crate) async fn ask(&self, ask: impl Future<Output = T> + Send + 'static) -> T {
         self.round(ask).await
@@ -72,7 +72,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_thousand_who_ask_at_once_cost_two_rounds_and_nobody_hears_an_earlier_answer() {
-        let (together, rounds) = (Together::default(), Arc::new(AtomicUsize::new(0)));
+        let (together, rounds) = (Coalescer::default(), Arc::new(AtomicUsize::new(0)));
         let first = together.ask(count(rounds.clone()));
         let later = async {
             // In the middle of the first round.
@@ -91,7 +91,7 @@ mod tests {
 
     #[tokio::test]
     async fn who_goes_away_takes_nobody_along_and_leaves_no_round_behind() {
-        let (together, rounds) = (Together::default(), Arc::new(AtomicUsize::new(0)));
+        let (together, rounds) = (Coalescer::default(), Arc::new(AtomicUsize::new(0)));
         let (impatient, patient) = (
             together.round(count(rounds.clone())),
             together.round(count(rounds.clone())),

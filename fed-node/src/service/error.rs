@@ -3,104 +3,184 @@
 use fed_core::command::{Expect, Refusal};
 use fed_core::kv::StoreError;
 use fed_raft::{AskError, MembersError, ProposeError, ReadError};
-use tonic::metadata::{MetadataMap, MetadataValue};
-use tonic::{Code, Status};
 
 use super::records::convert::BadRequest;
-use crate::base::codes::{self, Coded};
+use crate::base::codes::{Code, Coded};
 
-impl From<BadRequest> for Status {
+/// The result of a service method.
+pub(crate) type ServiceResult<T> = Result<T, ServiceError>;
+
+/// Why a request failed. Each listener maps it to its own protocol.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub(crate) struct ServiceError {
+    pub(crate) kind: ErrorKind,
+    /// The code that `fed-node explain` documents.
+    pub(crate) code: Code,
+    pub(crate) message: String,
+    /// How long a rate-limited client should wait.
+    pub(crate) retry_after_ms: Option<u64>,
+    /// The index of the change that made an atomic write fail.
+    pub(crate) refused_change: Option<u64>,
+}
+
+/// Defines each kind with its number, its default error code and, optionally, a constructor.
+macro_rules! kinds {
+    ($($kind:ident = $number:literal, $code:ident $(, $constructor:ident)?;)*) => {
+        /// The class of an error. Names and numbers are those of `google.rpc.Code`; pipeline replies carry the number.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub(crate) enum ErrorKind {
+            $($kind = $number,)*
+        }
+
+        impl ErrorKind {
+            pub(crate) const ALL: &[Self] = &[$(Self::$kind),*];
+
+            fn default_code(self) -> Code {
+                match self {
+                    $(Self::$kind => Code::$code,)*
+                }
+            }
+        }
+
+        impl ServiceError {
+            $($(pub(crate) fn $constructor(message: impl Into<String>) -> Self {
+                Self::new(ErrorKind::$kind, message)
+            })?)*
+        }
+    };
+}
+
+kinds! {
+    InvalidArgument = 3, Malformed, invalid_argument;
+    DeadlineExceeded = 4, OutcomeUnknown, deadline_exceeded;
+    NotFound = 5, NotFound, not_found;
+    AlreadyExists = 6, AlreadyThere;
+    PermissionDenied = 7, RoleTooSmall, permission_denied;
+    ResourceExhausted = 8, Overloaded, resource_exhausted;
+    FailedPrecondition = 9, Refused, failed_precondition;
+    Aborted = 10, ChangedMeanwhile, aborted;
+    OutOfRange = 11, Malformed, out_of_range;
+    Internal = 13, Failed, internal;
+    Unavailable = 14, Unavailable, unavailable;
+    DataLoss = 15, StoreDamaged, data_loss;
+    Unauthenticated = 16, NotAuthenticated, unauthenticated;
+}
+
+impl ServiceError {
+    pub(crate) fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
+        Self {
+            kind,
+            code: kind.default_code(),
+            message: message.into(),
+            retry_after_ms: None,
+            refused_change: None,
+        }
+    }
+
+    /// Replaces the kind's default code with a more specific one.
+    pub(crate) fn coded(self, code: Code) -> Self {
+        Self { code, ..self }
+    }
+
+    pub(crate) fn message(&self) -> &str {
+        &self.message
+    }
+}
+
+impl From<BadRequest> for ServiceError {
     fn from(bad: BadRequest) -> Self {
-        codes::attach(Self::invalid_argument(bad.to_string()), codes::Code::Malformed)
+        Self::invalid_argument(bad.to_string())
     }
 }
 
 /// The code of a refusal by the map; the text is the refusal's own.
-pub(crate) fn refused(refusal: &Refusal) -> Status {
-    codes::attach(Status::new(refusal_code(refusal), refusal.to_string()), refusal.code())
+pub(crate) fn refused(refusal: &Refusal) -> ServiceError {
+    ServiceError::new(refusal_code(refusal), refusal.to_string()).coded(refusal.code())
 }
 
 /// The answer to several changes of which one was refused: its own text, since the object is in it.
-pub(crate) fn refused_together(refusal: &Refusal) -> Status {
+pub(crate) fn refused_together(refusal: &Refusal) -> ServiceError {
     let Refusal::InBatch { index, why } = refusal else {
         return refused(refusal);
     };
-    let mut metadata = MetadataMap::new();
-    metadata.insert("refused-change", MetadataValue::from(*index));
-    let status = Status::with_metadata(refusal_code(why), format!("{why}; nothing was changed"), metadata);
-    codes::attach(status, why.code())
+    ServiceError {
+        refused_change: Some(*index as u64),
+        message: format!("{why}; nothing was changed"),
+        ..refused(why)
+    }
 }
 
-fn refusal_code(refusal: &Refusal) -> Code {
+fn refusal_code(refusal: &Refusal) -> ErrorKind {
     match refusal {
         Refusal::Conflict {
             expected: Expect::Absent,
             ..
         }
         | Refusal::NumberTaken { .. }
-        | Refusal::InUse { .. } => Code::AlreadyExists,
-        Refusal::Conflict { actual: None, .. } | Refusal::NotFound { .. } => Code::NotFound,
-        Refusal::Conflict { .. } => Code::Aborted,
-        Refusal::Invalid { .. } => Code::InvalidArgument,
+        | Refusal::InUse { .. } => ErrorKind::AlreadyExists,
+        Refusal::Conflict { actual: None, .. } | Refusal::NotFound { .. } => ErrorKind::NotFound,
+        Refusal::Conflict { .. } => ErrorKind::Aborted,
+        Refusal::Invalid { .. } => ErrorKind::InvalidArgument,
         Refusal::InBatch { why, .. } => refusal_code(why),
         Refusal::UserMissing { .. }
         | Refusal::SessionEnded { .. }
         | Refusal::BoundElsewhere { .. }
         | Refusal::RealmBound { .. }
-        | Refusal::Forgotten => Code::FailedPrecondition,
+        | Refusal::Forgotten => ErrorKind::FailedPrecondition,
     }
 }
 
 /// A write that was not acknowledged.
-pub(crate) fn not_proposed(error: &ProposeError) -> Status {
+pub(crate) fn not_proposed(error: &ProposeError) -> ServiceError {
     let code = match error {
-        ProposeError::OutcomeUnknown { .. } => Code::DeadlineExceeded,
-        ProposeError::NoLeader | ProposeError::Stopped(_) => Code::Unavailable,
-        ProposeError::Overloaded { .. } | ProposeError::LowSpace { .. } => Code::ResourceExhausted,
-        ProposeError::TooLarge { .. } => Code::InvalidArgument,
-        ProposeError::Refused(_) | ProposeError::FeatureLevel { .. } => Code::FailedPrecondition,
+        ProposeError::OutcomeUnknown { .. } => ErrorKind::DeadlineExceeded,
+        ProposeError::NoLeader | ProposeError::Stopped(_) => ErrorKind::Unavailable,
+        ProposeError::Overloaded { .. } | ProposeError::LowSpace { .. } => ErrorKind::ResourceExhausted,
+        ProposeError::TooLarge { .. } => ErrorKind::InvalidArgument,
+        ProposeError::Refused(_) | ProposeError::FeatureLevel { .. } => ErrorKind::FailedPrecondition,
     };
-    codes::attach(Status::new(code, error.to_string()), error.code())
+    ServiceError::new(code, error.to_string()).coded(error.code())
 }
 
 /// A read that could not be as fresh as asked.
-pub(crate) fn not_read(error: &ReadError) -> Status {
+pub(crate) fn not_read(error: &ReadError) -> ServiceError {
     match error {
         ReadError::Store(error) => damaged(error),
-        ReadError::Overloaded { .. } => Status::resource_exhausted(error.to_string()),
+        ReadError::Overloaded { .. } => ServiceError::resource_exhausted(error.to_string()),
         ReadError::NoQuorum | ReadError::CatchingUp | ReadError::Behind { .. } | ReadError::Stopped(_) => {
-            codes::attach(Status::unavailable(error.to_string()), error.code())
+            ServiceError::unavailable(error.to_string()).coded(error.code())
         }
     }
 }
 
 /// The members were not changed.
-pub(crate) fn not_changed(error: &MembersError) -> Status {
+pub(crate) fn not_changed(error: &MembersError) -> ServiceError {
     let code = match error {
-        MembersError::Refused(_) => Code::FailedPrecondition,
-        MembersError::NoLeader | MembersError::Stopped(_) => Code::Unavailable,
-        MembersError::OutcomeUnknown(_) => Code::DeadlineExceeded,
+        MembersError::Refused(_) => ErrorKind::FailedPrecondition,
+        MembersError::NoLeader | MembersError::Stopped(_) => ErrorKind::Unavailable,
+        MembersError::OutcomeUnknown(_) => ErrorKind::DeadlineExceeded,
     };
-    codes::attach(Status::new(code, error.to_string()), error.code())
+    ServiceError::new(code, error.to_string()).coded(error.code())
 }
 
 /// Another member did not answer.
-pub(crate) fn not_answered(error: &AskError) -> Status {
+pub(crate) fn not_answered(error: &AskError) -> ServiceError {
     let code = match error {
-        AskError::NotAMember(_) => Code::NotFound,
-        AskError::Unreachable(_) => Code::Unavailable,
-        AskError::Removed(_) | AskError::Lost(_) => Code::PermissionDenied,
-        AskError::NotUnderstood | AskError::Failed(_) => Code::FailedPrecondition,
+        AskError::NotAMember(_) => ErrorKind::NotFound,
+        AskError::Unreachable(_) => ErrorKind::Unavailable,
+        AskError::Removed(_) | AskError::Lost(_) => ErrorKind::PermissionDenied,
+        AskError::NotUnderstood | AskError::Failed(_) => ErrorKind::FailedPrecondition,
     };
-    codes::attach(Status::new(code, error.to_string()), error.code())
+    ServiceError::new(code, error.to_string()).coded(error.code())
 }
 
 /// The store failed; the text says what to do.
-pub(crate) fn damaged(error: &StoreError) -> Status {
+pub(crate) fn damaged(error: &StoreError) -> ServiceError {
     if let StoreError::Sealed { .. } = error {
-        return codes::attach(Status::failed_precondition(error.to_string()), error.code());
+        return ServiceError::failed_precondition(error.to_string()).coded(error.code());
     }
-    codes::attach(Status::data_loss(error.to_string()), error.code())
+    ServiceError::data_loss(error.to_string()).coded(error.code())
 }
 
 #[cfg(test)]
@@ -120,7 +200,7 @@ mod tests {
         });
         assert!(status.message().starts_with("user alice does not exist"), "{status}");
         assert!(status.message().ends_with("nothing was changed"), "{status}");
-        assert_eq!(status.metadata().get("refused-change").unwrap(), "1");
+        assert_eq!(status.refused_change, Some(1));
     }
 
     #[test]
@@ -132,23 +212,23 @@ mod tests {
             actual,
         };
         for (refusal, code) in [
-            (conflict(Expect::Absent, Some(Revision(3))), Code::AlreadyExists),
+            (conflict(Expect::Absent, Some(Revision(3))), ErrorKind::AlreadyExists),
             (
                 conflict(Expect::Revision(Revision(2)), Some(Revision(3))),
-                Code::Aborted,
+                ErrorKind::Aborted,
             ),
-            (conflict(Expect::Revision(Revision(2)), None), Code::NotFound),
-            (Refusal::NotFound { object: alice.clone() }, Code::NotFound),
+            (conflict(Expect::Revision(Revision(2)), None), ErrorKind::NotFound),
+            (Refusal::NotFound { object: alice.clone() }, ErrorKind::NotFound),
             (
                 Refusal::InBatch {
                     index: 1,
                     why: Box::new(Refusal::NotFound { object: alice.clone() }),
                 },
-                Code::NotFound,
+                ErrorKind::NotFound,
             ),
         ] {
             let status = refused(&refusal);
-            assert_eq!(status.code(), code);
+            assert_eq!(status.kind, code);
             assert!(status.message().contains("alice"), "{status}");
         }
     }

@@ -6,8 +6,8 @@ use fed_raft::ClusterId;
 use fed_raft::security::Authority;
 use prost::Message;
 
-use super::cluster::registration_age;
-use super::diagnostics::{drift, node_info};
+use super::cluster::{peers, registration_age};
+use super::diagnostics::node_info;
 use crate::fuzzing::fuzz;
 
 fn since() -> Option<pb::Since> {
@@ -71,7 +71,7 @@ fn a_damaged_key_of_the_authority_is_refused() {
 /// What is passed on to the client that asked.
 fn passed_on<T: Message + Default>(name: &str, answer: &T) {
     fuzz(name, &[answer.encode_to_vec()], &[], |bytes| {
-        drift::told::<T>(3, Bytes::copy_from_slice(bytes)).is_ok()
+        peers::told::<T>(3, Bytes::copy_from_slice(bytes)).is_ok()
     });
 }
 

@@ -18,15 +18,18 @@ pub(crate) mod records;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use auth::authenticate::{Door, Guard, Shown};
+pub use auth::authenticate::{Authenticator, Credentials, Guard};
+pub(crate) use auth::caller::Caller;
+pub(crate) use auth::enforce::Replies;
 pub(crate) use auth::join_tokens::check_join_ttl;
 pub use auth::limits::Limits;
 pub(crate) use auth::rules::METRICS;
 pub use auth::rules::{RULES, rule};
 pub(crate) use auth::tokens::check_token;
+pub(crate) use error::{ErrorKind, ServiceError, ServiceResult};
 pub(crate) use node::Asked;
-pub use node::{AsteriskSide, Drift, Leave, NodeView, Removal};
-pub(crate) use records::batch::Crowds;
+pub use node::{AsteriskSide, Drift, NodeView, Removal};
+pub(crate) use records::batch::Batcher;
 pub use records::convert::BadRequest;
 pub(crate) use records::settings::check_realm;
 
@@ -47,6 +50,6 @@ impl ApiService {
 
     /// Has what the programs of other members ask answered from now on.
     pub fn answer_members(&self) {
-        diagnostics::drift::answer_members(&self.0);
+        cluster::peers::answer_members(&self.0);
     }
 }

@@ -12,16 +12,17 @@ use fed_core::ids::{NodeId, Revision};
 use fed_core::map::FederationMap;
 use fed_proto::client as pb;
 use fed_raft::Cluster;
-use tonic::Status;
 
-use super::auth::authenticate::Door;
-use super::blocking::Lengthy;
-use super::coalesce::Together;
-use super::records::batch::Crowds;
+use super::auth::authenticate::Authenticator;
+use super::blocking::BlockingWork;
+use super::coalesce::Coalescer;
+use super::records::batch::Batcher;
 use crate::backup::Source;
+use crate::compat::Leave;
 use crate::config::RaftConfig;
 use crate::security::Vault;
-use crate::telemetry::event_log::Diary;
+use crate::service::ServiceError;
+use crate::telemetry::event_log::EventLog;
 
 /// What the API shows of the Asterisk beside this node.
 #[async_trait]
@@ -68,17 +69,6 @@ pub struct Removal {
     pub if_members_at: Option<u64>,
 }
 
-/// Takes nodes out of the federation.
-#[async_trait]
-pub trait Leave: Send + Sync + 'static {
-    /// Removes a node from the map and the cluster for whoever asked; this one stops serving
-    /// afterwards. The revision of the map without it.
-    ///
-    /// # Errors
-    /// The status to answer.
-    async fn remove(&self, who: Actor, node: NodeId, how: Removal) -> Result<u64, Status>;
-}
-
 /// What the API needs of its node.
 pub struct NodeView {
     /// The cluster.
@@ -96,11 +86,11 @@ pub struct NodeView {
     /// How nodes leave.
     pub leave: Arc<dyn Leave>,
     /// Who comes in.
-    pub door: Arc<Door>,
+    pub door: Arc<Authenticator>,
     /// The key of the secrets in the map.
     pub vault: Arc<Vault>,
     /// What it saw happen.
-    pub diary: Arc<Diary>,
+    pub diary: Arc<EventLog>,
     /// Its data folder, whose disk can be measured.
     pub data_dir: PathBuf,
     /// The times that a disk has to keep up with.
@@ -112,7 +102,7 @@ pub struct NodeView {
     /// Ends watches when the node stops.
     pub stop: tokio_util::sync::CancellationToken,
     /// Who changes much by single calls.
-    pub(crate) crowds: Crowds,
+    pub(crate) batcher: Batcher,
     /// Who asks how everybody is, and what differs.
     pub(crate) asked: Asked,
 }
@@ -120,8 +110,8 @@ pub struct NodeView {
 /// Answers that cost the other members or the Asterisk something, each shared by all who wait for it; and what takes long.
 #[derive(Default)]
 pub(crate) struct Asked {
-    pub(crate) status: Together<Result<pb::StatusReply, Status>>,
-    pub(crate) nodes: Together<Result<pb::NodesReply, Status>>,
-    pub(crate) drift: Together<Result<Drift, String>>,
-    pub(crate) lengthy: Lengthy,
+    pub(crate) status: Coalescer<Result<pb::StatusReply, ServiceError>>,
+    pub(crate) nodes: Coalescer<Result<pb::NodesReply, ServiceError>>,
+    pub(crate) drift: Coalescer<Result<Drift, String>>,
+    pub(crate) blocking: BlockingWork,
 }

@@ -11,11 +11,6 @@ use tonic::codegen::http::{HeaderMap, HeaderValue};
 use tonic::metadata::MetadataValue;
 
 use super::Code;
-use crate::config::{ConfigError, ConfigErrors};
-use crate::install::InstallError;
-use crate::run::RunError;
-use crate::security::{BadToken, FileError};
-use crate::server::sip;
 
 /// An error with a code.
 pub trait Coded {
@@ -180,54 +175,6 @@ impl Coded for StartError {
     }
 }
 
-impl Coded for RunError {
-    fn code(&self) -> Code {
-        match self {
-            Self::Cluster(error) => error.code(),
-            Self::Api(_) => Code::ClientAddressTaken,
-            Self::Redirect(error) => match error {
-                sip::StartError::Address { .. } | sip::StartError::Bind { .. } => Code::RedirectAddressTaken,
-            },
-            Self::Agi { .. } => Code::AgiAddressTaken,
-            Self::Asterisk(error) => error.code(),
-            Self::NoPassword { .. } => Code::AriPasswordMissing,
-            Self::Security(error) => error.code(),
-            Self::File { .. } => Code::FolderUnusable,
-            Self::Secret(_) => Code::SecretsUnusable,
-        }
-    }
-}
-
-impl Coded for FileError {
-    fn code(&self) -> Code {
-        Code::CertificateUnusable
-    }
-}
-
-impl Coded for BadToken {
-    fn code(&self) -> Code {
-        Code::TokenUnusable
-    }
-}
-
-impl Coded for ConfigError {
-    fn code(&self) -> Code {
-        match self {
-            Self::Unreadable { .. } | Self::Syntax { .. } => Code::ConfigUnreadable,
-            Self::UnknownKey { .. } => Code::ConfigUnknownKey,
-            Self::BadValue { .. } => Code::ConfigBadValue,
-            Self::Contradiction { .. } => Code::ConfigContradiction,
-        }
-    }
-}
-
-impl Coded for ConfigErrors {
-    /// That of the first: the text has them all.
-    fn code(&self) -> Code {
-        self.0.first().map_or(Code::ConfigUnreadable, Coded::code)
-    }
-}
-
 impl Coded for AriError {
     fn code(&self) -> Code {
         match self {
@@ -268,15 +215,6 @@ impl Coded for StanzaError {
             Self::Unsafe { .. } => Code::UnsafeName,
             Self::OpenComment { .. } => Code::AsteriskFileUnusable,
             Self::BrokenMarkers { .. } => Code::BrokenMarkers,
-        }
-    }
-}
-
-impl Coded for InstallError {
-    fn code(&self) -> Code {
-        match self {
-            Self::Stanza(error) => error.code(),
-            Self::File { .. } => Code::AsteriskFileUnusable,
         }
     }
 }

@@ -6,12 +6,12 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use axum::body::{Body, to_bytes};
 use fed_proto::client as pb;
 use fed_raft::security::Connector;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde::Serialize;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tonic::codegen::Service;
 
 use super::events::EventView;
@@ -34,7 +34,7 @@ use crate::talk;
 /// Longest wait for one part.
 const WITHIN: Duration = Duration::from_secs(30);
 /// Most of the metrics page, in bytes.
-const LARGEST_PAGE: u64 = 4 << 20;
+const LARGEST_PAGE: usize = 4 << 20;
 
 /// The parts, and what could not be had.
 #[derive(Default)]
@@ -223,27 +223,23 @@ async fn metrics(listen: &Address, access: &Access, config: &Config) -> Outcome<
         Connector::tls(trust.over(b"http/1.1"))?
     };
     let uri = format!("http://{address}").parse().map_err(Failure::failed)?;
-    let mut stream = connector.call(uri).await?.into_inner();
-    let authorization = bearer
-        .header()
-        .map_or(String::new(), |shown| format!("Authorization: {shown}\r\n"));
-    let request = format!("GET /metrics HTTP/1.0\r\nHost: {address}\r\n{authorization}\r\n");
-    stream.write_all(request.as_bytes()).await?;
-    let mut answer = Vec::new();
-    // Some servers end TLS without a word.
-    match stream.take(LARGEST_PAGE).read_to_end(&mut answer).await {
-        Err(error) if error.kind() != std::io::ErrorKind::UnexpectedEof => return Err(error.into()),
-        _ => {}
+    let handshake = hyper::client::conn::http1::handshake(connector.call(uri).await?);
+    let (mut sender, connection) = handshake.await.map_err(Failure::failed)?;
+    tokio::spawn(connection);
+    let mut request = hyper::Request::get("/metrics").header("host", address.to_string());
+    if let Some(authorization) = bearer.header() {
+        request = request.header("authorization", authorization);
     }
-    let answer = String::from_utf8_lossy(&answer).into_owned();
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap_or_default();
-    if head.split(' ').nth(1) == Some("200") {
-        Ok(body.to_owned())
-    } else {
-        Err(Failure::failed(format!(
-            "{} {}",
-            head.lines().next().unwrap_or("no answer"),
-            body.trim()
-        )))
+    let request = request.body(Body::empty()).map_err(Failure::failed)?;
+    let (head, body) = sender
+        .send_request(request)
+        .await
+        .map_err(Failure::failed)?
+        .into_parts();
+    let body = to_bytes(Body::new(body), LARGEST_PAGE).await.map_err(Failure::failed)?;
+    let body = String::from_utf8_lossy(&body);
+    if !head.status.is_success() {
+        return Err(Failure::failed(format!("{} {}", head.status, body.trim())));
     }
+    Ok(body.into_owned())
 }

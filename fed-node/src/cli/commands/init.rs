@@ -13,7 +13,7 @@ use crate::base::{Exit, Failure, Outcome};
 use crate::cli::{Output, emit, tell_made};
 use crate::config::Config;
 use crate::config::paths::made_by;
-use crate::datadir::staging::Workplace;
+use crate::datadir::staging::StagingDir;
 use crate::datadir::{cluster_dir, raft_config, realm_file};
 use crate::{security, talk};
 
@@ -144,15 +144,15 @@ fn made(config: &Config, identity: &Identity, output: Output) -> Outcome {
 ///
 /// # Errors
 /// When nothing can be made in it.
-pub(crate) fn begin(data_dir: &Path) -> Outcome<Workplace> {
-    Workplace::begin(data_dir).map_err(|error| folder(data_dir, &error))
+pub(crate) fn begin(data_dir: &Path) -> Outcome<StagingDir> {
+    StagingDir::begin(data_dir).map_err(|error| folder(data_dir, &error))
 }
 
 /// Makes the data folder a node's.
 ///
 /// # Errors
 /// When that cannot be done; it is nobody's then.
-pub(crate) fn finish(workplace: Workplace, data_dir: &Path) -> Outcome {
+pub(crate) fn finish(workplace: StagingDir, data_dir: &Path) -> Outcome {
     workplace.finish().map_err(|error| folder(data_dir, &error))
 }
 

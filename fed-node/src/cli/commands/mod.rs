@@ -1,5 +1,6 @@
 //! The commands, one file each by the object they are about.
 
+pub(crate) mod asterisk_config;
 mod audit;
 pub(crate) mod backup;
 mod check;
@@ -44,7 +45,7 @@ use super::output::emit;
 use crate::base::{Exit, Failure, Outcome};
 use crate::config::{self, Config, ConfigFlags, Secret};
 use crate::datadir::{owner, temporary};
-use crate::{install, run, talk};
+use crate::{run, talk};
 use backup::{BackupArgs, BackupCommand};
 
 /// Does what was asked.
@@ -102,7 +103,7 @@ pub async fn dispatch(cli: Cli) -> Outcome {
         Command::AsteriskConfig(mut args) => {
             let only_told = args.write && intent.dry_run;
             args.write &= !intent.dry_run;
-            install::command(&config(&args.flags)?, &args, output).await?;
+            asterisk_config::command(&config(&args.flags)?, &args, output).await?;
             if only_told {
                 talk!("nothing was changed (--dry-run)");
             }

@@ -150,17 +150,10 @@ impl std::str::FromStr for Ttl {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (number, unit) = match text.strip_suffix(['d', 'h', 'm', 's']) {
-            Some(number) => (number, &text[number.len()..]),
-            None => (text, "s"),
-        };
-        let factor = match unit {
-            "d" => 86_400,
-            "h" => 3_600,
-            "m" => 60,
-            _ => 1,
-        };
-        let seconds = number.parse::<u64>().ok().and_then(|number| number.checked_mul(factor));
+        let seconds = text
+            .parse::<u64>()
+            .ok()
+            .or_else(|| Some(time::parse_duration(text)?.as_secs()));
         let seconds = seconds.filter(|seconds| (60..=315_360_000).contains(seconds));
         seconds
             .map(Self)

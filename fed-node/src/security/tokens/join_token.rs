@@ -10,6 +10,7 @@ use fed_raft::security::NodeName;
 use serde::{Deserialize, Serialize};
 
 use crate::base::address::Address;
+use crate::base::codes::{Code, Coded};
 use crate::config::Secret;
 use crate::security::hash_of;
 
@@ -34,6 +35,12 @@ pub struct JoinToken {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("this is no join token ({0}): `fed-node token join` on a running node prints one, which begins with {PREFIX}")]
 pub struct BadToken(&'static str);
+
+impl Coded for BadToken {
+    fn code(&self) -> Code {
+        Code::TokenUnusable
+    }
+}
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

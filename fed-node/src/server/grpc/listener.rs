@@ -10,7 +10,7 @@ use fed_raft::security::{self, Limits, Security};
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
 
-use super::middleware::Gate;
+use super::middleware::AuthMiddleware;
 use crate::base::address::Address;
 use crate::service::{ANSWER_WITHIN, ApiService};
 
@@ -58,9 +58,9 @@ pub async fn serve(
     let bound = listener.local_addr().map_err(failed)?;
     let door = service.0.door.clone();
     let cluster = service.0.cluster.clone();
-    let operations = Gate::new(door.clone(), cluster.clone(), OperationsServer::new(service.clone()));
+    let operations = AuthMiddleware::new(door.clone(), cluster.clone(), OperationsServer::new(service.clone()));
     let service = FederationServer::new(service).max_decoding_message_size(LARGEST_REQUEST);
-    let service = Gate::new(door, cluster, service);
+    let service = AuthMiddleware::new(door, cluster, service);
     let served = Server::builder()
         .max_concurrent_streams(MOST_CALLS)
         .concurrency_limit_per_connection(MOST_CALLS as usize)

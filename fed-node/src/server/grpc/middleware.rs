@@ -6,7 +6,7 @@ use std::task::{Context, Poll};
 
 use super::reauthorize::WhileAllowed;
 use crate::base::codes;
-use crate::service::auth::authenticate::{Door, Shown};
+use crate::service::auth::authenticate::{Authenticator, Credentials};
 use crate::service::error::not_read;
 use crate::service::records::lookup::READ_WITHIN;
 use fed_core::ids::Revision;
@@ -25,24 +25,24 @@ const AT_LEAST: &str = "fed-at-least";
 
 /// A service behind a door.
 #[derive(Clone)]
-pub(crate) struct Gate<S> {
-    door: Arc<Door>,
+pub(crate) struct AuthMiddleware<S> {
+    door: Arc<Authenticator>,
     cluster: Cluster<FederationMap>,
     inner: S,
 }
 
-impl<S> Gate<S> {
+impl<S> AuthMiddleware<S> {
     /// Puts `inner` behind `door`.
-    pub(crate) fn new(door: Arc<Door>, cluster: Cluster<FederationMap>, inner: S) -> Self {
+    pub(crate) fn new(door: Arc<Authenticator>, cluster: Cluster<FederationMap>, inner: S) -> Self {
         Self { door, cluster, inner }
     }
 }
 
-impl<S: NamedService> NamedService for Gate<S> {
+impl<S: NamedService> NamedService for AuthMiddleware<S> {
     const NAME: &'static str = S::NAME;
 }
 
-impl<S> Service<Request<Body>> for Gate<S>
+impl<S> Service<Request<Body>> for AuthMiddleware<S>
 where
     S: Service<Request<Body>, Response = Response<Body>> + Clone + Send + 'static,
     S::Future: Send,
@@ -63,9 +63,15 @@ where
         async move {
             let seen = request.headers().get(AT_LEAST).cloned();
             let visit = request.extensions().get::<security::Visit>().cloned();
-            let known = || visit.as_ref().map_or((), security::Visit::make_known);
-            let admitted = door.admit_telling(request.uri().path(), shown(&request), known);
-            let mut admitted = admitted.await;
+            let path = request.uri().path();
+            let caller = door.authenticate(path, shown(&request));
+            let caller = caller.await;
+            if let (Ok(_), Some(visit)) = (&caller, &visit) {
+                visit.make_known();
+            }
+            let mut admitted = caller
+                .and_then(|caller| door.authorize(&caller, path))
+                .map_err(Status::from);
             if admitted.is_ok()
                 && let Err(behind) = has_caught_up(&cluster, seen).await
             {
@@ -73,13 +79,8 @@ where
             }
             match admitted {
                 Ok(caller) => {
-                    let path = request.uri().path().to_owned();
                     request.extensions_mut().insert(caller.clone());
                     let mut response = inner.call(request).await?;
-                    let status = Status::from_header_map(response.headers());
-                    if status.is_some_and(|status| status.code() == Code::PermissionDenied) {
-                        door.refused_inside(&caller.who, &path);
-                    }
                     codes::complete(response.headers_mut());
                     Ok(response.map(|body| WhileAllowed::around(body, door, caller)))
                 }
@@ -107,14 +108,14 @@ async fn has_caught_up(cluster: &Cluster<FederationMap>, seen: Option<HeaderValu
     let seen = seen.to_str().ok().and_then(|seen| seen.parse().ok());
     let seen = seen.ok_or_else(|| Status::invalid_argument(format!("{AT_LEAST}: a revision is a number")))?;
     let read = cluster.read(Consistency::AtLeast(Revision(seen)), READ_WITHIN).await;
-    read.map(drop).map_err(|error| not_read(&error))
+    read.map(drop).map_err(|error| not_read(&error).into())
 }
 
 /// What a call shows; one that cannot tell where it comes from shares a place with all others that cannot.
-fn shown(request: &Request<Body>) -> Shown<'_> {
+fn shown(request: &Request<Body>) -> Credentials<'_> {
     let caller = request.extensions().get::<security::Visit>().map(|visit| visit.caller);
     let authorization = request.headers().get("authorization");
-    Shown {
+    Credentials {
         authorization: authorization.and_then(|value| value.to_str().ok()),
         certificate: caller.and_then(|caller| caller.certificate),
         source: caller.map_or(Ipv4Addr::UNSPECIFIED.into(), |caller| caller.address.ip()),

@@ -1,9 +1,9 @@
 //! The gRPC client API (`proto/federation.proto`): a thin adapter over [`crate::service`].
 
-mod federation;
+mod convert;
 mod listener;
 mod middleware;
-mod operations;
 mod reauthorize;
+mod rpcs;
 
 pub use listener::{ServeError, serve};

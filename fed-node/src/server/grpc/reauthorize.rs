@@ -15,13 +15,13 @@ use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::HeaderMap;
 
-use crate::service::auth::authenticate::{Door, LOOK_EVERY, sent_away};
+use crate::service::auth::authenticate::{Authenticator, REAUTHORIZE_EVERY, token_revoked};
 use crate::service::auth::caller::Caller;
 
 /// The body of an answer to somebody who may not stay for ever.
 pub(crate) struct WhileAllowed {
     inner: Body,
-    door: Arc<Door>,
+    door: Arc<Authenticator>,
     caller: Caller,
     look: Pin<Box<Sleep>>,
     ended: bool,
@@ -29,7 +29,7 @@ pub(crate) struct WhileAllowed {
 
 impl WhileAllowed {
     /// Puts the look around `inner`; nothing of it is read after a look that found the caller gone.
-    pub(crate) fn around(inner: Body, door: Arc<Door>, caller: Caller) -> Body {
+    pub(crate) fn around(inner: Body, door: Arc<Authenticator>, caller: Caller) -> Body {
         // Of the others there is nothing to look up.
         if inner.is_end_stream() || !matches!(caller.who, Actor::Token(_)) {
             return inner;
@@ -38,7 +38,7 @@ impl WhileAllowed {
             inner,
             door,
             caller,
-            look: Box::pin(sleep_until(Instant::now() + LOOK_EVERY)),
+            look: Box::pin(sleep_until(Instant::now() + REAUTHORIZE_EVERY)),
             ended: false,
         })
     }
@@ -56,11 +56,11 @@ impl HttpBody for WhileAllowed {
         loop {
             // By the clock and not by the timer, which is only set by an answer that makes its caller wait.
             if Instant::now() >= this.look.deadline() {
-                this.look.as_mut().reset(Instant::now() + LOOK_EVERY);
+                this.look.as_mut().reset(Instant::now() + REAUTHORIZE_EVERY);
                 if !this.door.may_stay(&this.caller) {
                     this.ended = true;
                     let mut trailers = HeaderMap::new();
-                    let told = sent_away().add_header(&mut trailers);
+                    let told = Status::from(token_revoked()).add_header(&mut trailers);
                     return Poll::Ready(Some(told.map(|()| Frame::trailers(trailers))));
                 }
             }

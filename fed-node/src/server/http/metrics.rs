@@ -26,7 +26,7 @@ use crate::base::address::Address;
 use crate::base::codes::Code;
 use crate::security::{Refusals, Validity};
 use crate::server::sip;
-use crate::service::{self, Limits, METRICS, Shown};
+use crate::service::{self, Credentials, ErrorKind, Limits, METRICS};
 
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
@@ -67,7 +67,7 @@ pub(crate) struct Entrance<'node> {
     /// Where.
     pub(crate) listen: &'node Address,
     /// Who decides about who comes in; none: everybody may.
-    pub(crate) door: Option<Arc<service::Door>>,
+    pub(crate) door: Option<Arc<service::Authenticator>>,
     /// How connections are protected.
     pub(crate) security: &'node Security,
 }
@@ -116,35 +116,38 @@ pub(crate) async fn serve(
 /// The page, and who may read it.
 struct Page {
     sources: Sources,
-    door: Option<Arc<service::Door>>,
+    door: Option<Arc<service::Authenticator>>,
 }
 
 impl Page {
     async fn answer(State(page): State<Arc<Self>>, from: ConnectInfo<From>, headers: HeaderMap) -> Response {
         let authorization = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
-        let shown = Shown {
+        let shown = Credentials {
             authorization,
             certificate: from.0.0.certificate,
             source: from.0.0.address.ip(),
         };
         let admitted = match &page.door {
-            Some(door) => door.admit(METRICS.0, shown).await.map(Some),
+            Some(door) => {
+                let caller = door.authenticate(METRICS.0, shown).await;
+                caller.and_then(|caller| door.authorize(&caller, METRICS.0)).map(Some)
+            }
             None => Ok(None),
         };
         match admitted {
             // Whoever was let in has a place until the page is made.
             Ok(_caller) => ([(CONTENT_TYPE, OPEN_METRICS)], page.sources.page()).into_response(),
-            Err(refused) => (status_of(refused.code()), format!("{}\n", refused.message())).into_response(),
+            Err(refused) => (status_of(refused.kind), format!("{}\n", refused.message())).into_response(),
         }
     }
 }
 
 /// What HTTP calls a refusal of the door.
-fn status_of(code: tonic::Code) -> StatusCode {
-    match code {
-        tonic::Code::Unauthenticated => StatusCode::UNAUTHORIZED,
-        tonic::Code::PermissionDenied => StatusCode::FORBIDDEN,
-        tonic::Code::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
+fn status_of(kind: ErrorKind) -> StatusCode {
+    match kind {
+        ErrorKind::Unauthenticated => StatusCode::UNAUTHORIZED,
+        ErrorKind::PermissionDenied => StatusCode::FORBIDDEN,
+        ErrorKind::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     }
 }

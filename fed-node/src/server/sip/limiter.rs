@@ -6,16 +6,13 @@ use std::time::Duration;
 
 use fed_raft::security::network_of;
 
+use crate::base::bucket::Bucket;
+
 /// Sources remembered at once; further ones share one bucket until older ones have filled up again.
 const SOURCES: usize = 4_096;
 
 /// Looking through all of them costs time: at most this often, whatever comes in.
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
-
-struct Bucket {
-    tokens: f64,
-    filled_at: Duration,
-}
 
 /// Token buckets, one per source address (IPv6: per /64, for a host owns all of it). Memory is bounded.
 pub(super) struct Limiter {
@@ -45,34 +42,15 @@ impl Limiter {
                 .is_none_or(|swept_at| now.saturating_sub(swept_at) >= SWEEP_EVERY)
             {
                 self.swept_at = Some(now);
-                self.forget_full_buckets(now);
+                self.buckets.retain(|_, bucket| bucket.level(now) < self.burst);
             }
             if self.buckets.len() >= SOURCES {
                 key = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
             }
         }
-        let (rate, burst) = (self.rate, self.burst);
-        let bucket = self.buckets.entry(key).or_insert(Bucket {
-            tokens: burst,
-            filled_at: now,
-        });
-        bucket.tokens = level(bucket, rate, burst, now);
-        bucket.filled_at = now;
-        if bucket.tokens < 1.0 {
-            return false;
-        }
-        bucket.tokens -= 1.0;
-        true
+        let bucket = self.buckets.entry(key).or_insert(Bucket::new(self.rate, self.burst));
+        bucket.take(1, now).is_ok()
     }
-
-    fn forget_full_buckets(&mut self, now: Duration) {
-        let (rate, burst) = (self.rate, self.burst);
-        self.buckets.retain(|_, bucket| level(bucket, rate, burst, now) < burst);
-    }
-}
-
-fn level(bucket: &Bucket, rate: f64, burst: f64, now: Duration) -> f64 {
-    (bucket.tokens + now.saturating_sub(bucket.filled_at).as_secs_f64() * rate).min(burst)
 }
 
 #[cfg(test)]

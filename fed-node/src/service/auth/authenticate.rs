@@ -1,6 +1,6 @@
 //! Who is let in: from what a call shows to a [`Caller`]. It decides; [`crate::server::grpc::middleware`] acts.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -10,23 +10,23 @@ use fed_core::command::Command;
 use fed_core::ids::{NodeId, TokenId};
 use fed_core::kv::StoreError;
 use fed_core::records::{Record, Role, SecretHash, Token};
-use tonic::Status;
 
 use super::caller::{Caller, denied};
 use super::limits::Limits;
-use super::rules::{is_change, is_list, rule};
+use super::rules::{is_change, is_list, operation, rule};
 use crate::security::{LocalToken, Refusals, TokenText, same};
+use crate::service::ServiceError;
 use crate::service::error::damaged;
 
 /// How often is asked whether the caller may still stay.
-pub(crate) const LOOK_EVERY: Duration = Duration::from_secs(1);
+pub(crate) const REAUTHORIZE_EVERY: Duration = Duration::from_secs(1);
 
 /// Looks a token up in the map as this node has it: that also works without a quorum.
 pub(crate) type LookUp = Box<dyn Fn(&TokenId) -> Result<Option<Record<Token>>, StoreError> + Send + Sync>;
 
 /// What a call shows of whoever makes it.
 #[derive(Debug, Clone, Copy)]
-pub struct Shown<'call> {
+pub struct Credentials<'call> {
     /// Its `authorization`.
     pub authorization: Option<&'call str>,
     /// The fingerprint of the certificate of its connection, whose key the other end has.
@@ -36,7 +36,7 @@ pub struct Shown<'call> {
 }
 
 /// Decides who may come in.
-pub struct Door {
+pub struct Authenticator {
     here: NodeId,
     guard: Option<Guard>,
     limits: Arc<Limits>,
@@ -51,7 +51,7 @@ pub struct Guard {
     pub look_up: LookUp,
 }
 
-impl Door {
+impl Authenticator {
     /// A door of this node; without a guard everybody comes in as an administrator.
     #[must_use]
     pub fn new(here: NodeId, guard: Option<Guard>, limits: Arc<Limits>, refusals: Arc<Refusals>) -> Self {
@@ -106,38 +106,25 @@ impl Door {
         &self.limits
     }
 
-    /// Whether a call of `path` may come in with what it shows, and who makes it.
+    /// Identifies the client. `path` only names the request in the log and the audit log.
     ///
     /// # Errors
-    /// The status to answer: without a token, with a wrong one (late), without the role, too often, or with too many under way.
-    pub async fn admit(&self, path: &str, shown: Shown<'_>) -> Result<Caller, Status> {
-        self.admit_telling(path, shown, || {}).await
-    }
-
-    /// [`Door::admit`]; `known` is called once it is certain who calls, also where the call is refused then.
-    ///
-    /// # Errors
-    /// As [`Door::admit`].
-    pub(crate) async fn admit_telling(
-        &self,
-        path: &str,
-        shown: Shown<'_>,
-        known: impl FnOnce(),
-    ) -> Result<Caller, Status> {
+    /// If the token is missing, invalid (after a delay), or restricted to another node.
+    pub(crate) async fn authenticate(&self, path: &str, shown: Credentials<'_>) -> Result<Caller, ServiceError> {
         let source = shown.source;
-        let mut caller = match self.identify(shown) {
-            Ok(caller) => caller,
+        match self.identify(shown) {
+            Ok(caller) => Ok(Caller { source, ..caller }),
             Err(Unknown::Nothing) => {
                 self.limits.unauthenticated.fetch_add(1, Ordering::Relaxed);
-                return Err(Status::unauthenticated(
+                Err(ServiceError::unauthenticated(
                     "this node asks who calls: show a token (--token-file, FED_TOKEN_FILE; on the node's own machine as a user who may read its data folder)",
-                ));
+                ))
             }
             Err(Unknown::Half) => {
                 self.limits.unauthenticated.fetch_add(1, Ordering::Relaxed);
-                return Err(Status::unauthenticated(
+                Err(ServiceError::unauthenticated(
                     "this token is shown with its certificate alone, and the connection has none: give --token-file all that `fed-node token create` printed, or make a token for clients that can show none (--without-certificate)",
-                ));
+                ))
             }
             Err(Unknown::Wrong) => {
                 self.limits.unauthenticated.fetch_add(1, Ordering::Relaxed);
@@ -146,28 +133,35 @@ impl Door {
                 }
                 self.limits.slow_down(source).await?;
                 // Not whether its id, its secret or its time was wrong: there is nothing to learn by guessing.
-                return Err(Status::unauthenticated(
+                Err(ServiceError::unauthenticated(
                     "this token is not known here, was revoked or has expired: ask an administrator for another (`fed-node token create`)",
-                ));
+                ))
             }
             Err(Unknown::Elsewhere(id, node)) => {
                 let who = Actor::Token(id);
                 self.limits.spend(&who, 1)?;
                 self.refused(&who, path);
-                return Err(Status::permission_denied(format!(
+                Err(ServiceError::permission_denied(format!(
                     "this token holds at node {node} alone, this is node {}",
                     self.here
-                )));
+                )))
             }
-            Err(Unknown::Failed(error)) => return Err(damaged(&error)),
-        };
-        known();
-        // First of all: what is refused costs as much as what is done.
+            Err(Unknown::Failed(error)) => Err(damaged(&error)),
+        }
+    }
+
+    /// Checks the caller's role and limits for one request to `path`. The returned caller holds the request's permits.
+    ///
+    /// # Errors
+    /// If the role is insufficient, no rule covers `path`, or the caller has exceeded a limit.
+    pub(crate) fn authorize(&self, caller: &Caller, path: &str) -> Result<Caller, ServiceError> {
+        let (mut caller, source) = (caller.clone(), caller.source);
+        // Charge first, so that denied requests count against the rate limit too.
         caller.spends(1)?;
         let checked = match rule(path) {
             Some(least) if caller.role.holds(least) => Ok(()),
             Some(least) => Err(denied(caller.role, least, path.rsplit('/').next().unwrap_or(path))),
-            None => Err(Status::permission_denied(
+            None => Err(ServiceError::permission_denied(
                 "there is no rule for this call: nobody may make it",
             )),
         };
@@ -178,14 +172,15 @@ impl Door {
             self.refused(&caller.who, path);
             return Err(status);
         }
-        caller.place = self.limits.begin(&caller.who)?;
+        caller.authorized_for = operation(path).map(|(name, _)| name);
+        caller.permit = self.limits.begin(&caller.who)?;
         if is_list(path) {
             caller.list = self.limits.begin_list(&caller.who)?;
         }
         Ok(caller)
     }
 
-    fn identify(&self, shown: Shown<'_>) -> Result<Caller, Unknown> {
+    fn identify(&self, shown: Credentials<'_>) -> Result<Caller, Unknown> {
         let Some(guard) = &self.guard else {
             return Ok(self.caller(Actor::Anyone, Role::Admin, None));
         };
@@ -230,7 +225,9 @@ impl Door {
             token_at,
             expires_at_unix: u64::MAX,
             limits: self.limits.clone(),
-            place: None,
+            source: Ipv4Addr::UNSPECIFIED.into(),
+            authorized_for: None,
+            permit: None,
             list: None,
         }
     }
@@ -269,8 +266,8 @@ pub(crate) fn now_unix() -> u64 {
 }
 
 /// The end of a stream whose caller may no longer stay.
-pub(crate) fn sent_away() -> Status {
-    Status::unauthenticated("the token of this stream was revoked or has expired")
+pub(crate) fn token_revoked() -> ServiceError {
+    ServiceError::unauthenticated("the token of this stream was revoked or has expired")
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use fed_core::ids::Revision;
 use parking_lot::Mutex;
 use prost::Message;
-use tonic::Code;
+use tonic::{Code, Status};
 
 use super::*;
 use crate::security::TokenFile;
@@ -17,7 +17,7 @@ use crate::service::auth::rules::RULES;
 const HERE: NodeId = NodeId(1);
 const SOURCE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 /// Somebody who shows nothing.
-const NOTHING: Shown<'static> = Shown {
+const NOTHING: Credentials<'static> = Credentials {
     authorization: None,
     certificate: None,
     source: SOURCE,
@@ -27,7 +27,7 @@ type Tokens = Arc<Mutex<BTreeMap<TokenId, Record<Token>>>>;
 
 /// A door with tokens that tests may change.
 struct Site {
-    door: Door,
+    door: Authenticator,
     noted: tokio::sync::mpsc::Receiver<Refusal>,
     tokens: Tokens,
     local: String,
@@ -56,7 +56,7 @@ fn site_of(limits: Limits) -> Site {
         look_up: Box::new(move |id| Ok(known.lock().get(id).cloned())),
     };
     Site {
-        door: Door::new(HERE, Some(guard), Arc::new(limits), Arc::new(refusals)),
+        door: Authenticator::new(HERE, Some(guard), Arc::new(limits), Arc::new(refusals)),
         noted,
         tokens,
         local: file.token,
@@ -109,7 +109,7 @@ impl Site {
         path: &str,
         token: &str,
     ) -> Result<Caller, Status> {
-        let shown = Shown {
+        let shown = Credentials {
             authorization: Some(&format!("Bearer {token}")),
             certificate,
             source,
@@ -348,7 +348,7 @@ async fn guesses_wait_and_the_right_token_does_not() {
 
 #[tokio::test]
 async fn without_a_guard_everybody_is_an_administrator_and_named_so() {
-    let door = Door::new(HERE, None, Arc::new(Limits::new(0, 0)), Arc::new(Refusals::channel().0));
+    let door = Authenticator::new(HERE, None, Arc::new(Limits::new(0, 0)), Arc::new(Refusals::channel().0));
     let path = "/federated.client.v1.Federation/RemoveNode";
     let caller = door.admit(path, NOTHING).await.unwrap();
     assert_eq!((caller.who, caller.role), (Actor::Anyone, Role::Admin));

@@ -1,14 +1,15 @@
 //! Who makes a call, as the gate found out: handlers ask it what they may answer.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use fed_core::audit::Actor;
 use fed_core::ids::{NodeId, Revision};
 use fed_core::records::Role;
-use tonic::{Request, Status};
 
 use super::limits::Limits;
-use super::permits::Place;
+use super::permits::Permit;
+use crate::service::ServiceError;
 
 /// Somebody who was let in.
 #[derive(Debug, Clone)]
@@ -23,26 +24,21 @@ pub struct Caller {
     pub(crate) token_at: Option<Revision>,
     /// Seconds since 1970 after which the token is refused.
     pub(crate) expires_at_unix: u64,
+    /// The client's address, for the log.
+    pub(crate) source: IpAddr,
+    /// The operation that this request has already been charged and authorized for.
+    pub(crate) authorized_for: Option<&'static str>,
     pub(crate) limits: Arc<Limits>,
     /// Held for as long as anything of the call is left; none where nobody counts.
-    pub(crate) place: Option<Arc<Place>>,
+    pub(crate) permit: Option<Arc<Permit>>,
     /// The same, of a call that is answered with a list.
-    pub(crate) list: Option<Arc<Place>>,
+    pub(crate) list: Option<Arc<Permit>>,
 }
 
 impl Caller {
-    /// Who made this call.
-    ///
-    /// # Errors
-    /// When no gate let them in: nobody is anybody by default.
-    pub(crate) fn of<T>(request: &Request<T>) -> Result<Self, Status> {
-        let known = request.extensions().get::<Self>().cloned();
-        known.ok_or_else(|| Status::permission_denied("nobody knows who makes this call"))
-    }
-
     /// # Errors
     /// When this role does not hold `least`.
-    pub(crate) fn needs(&self, least: Role, what: &str) -> Result<(), Status> {
+    pub(crate) fn needs(&self, least: Role, what: &str) -> Result<(), ServiceError> {
         if self.role.holds(least) {
             return Ok(());
         }
@@ -53,14 +49,14 @@ impl Caller {
     ///
     /// # Errors
     /// When there are none left: after which time to come again.
-    pub(crate) fn spends(&self, cost: u32) -> Result<(), Status> {
+    pub(crate) fn spends(&self, cost: u32) -> Result<(), ServiceError> {
         self.limits.spend(&self.who, cost)
     }
 }
 
 /// The role does not suffice.
-pub(crate) fn denied(role: Role, least: Role, what: &str) -> Status {
-    Status::permission_denied(format!(
+pub(crate) fn denied(role: Role, least: Role, what: &str) -> ServiceError {
+    ServiceError::permission_denied(format!(
         "{what} needs the role {least}, this token has the role {role}: ask an administrator for a token (`fed-node token create --role {least}`)"
     ))
 }

@@ -9,12 +9,12 @@ use fed_core::records::{Role, Token};
 use fed_proto::client as pb;
 use fed_raft::security::fingerprint;
 use tokio::time::Instant;
-use tonic::Status;
 
 use super::authenticate::now_unix;
-use crate::base::codes::{self, Code};
+use crate::base::codes::Code;
 use crate::config::Secret;
 use crate::security::JoinToken;
+use crate::service::ServiceError;
 use crate::service::node::NodeView;
 use crate::service::records::write;
 
@@ -44,18 +44,15 @@ const PAUSE: Duration = Duration::from_millis(50);
 pub(crate) async fn create(
     node: &NodeView,
     asked: &pb::CreateJoinTokenRequest,
-) -> Result<(JoinToken, Token, Command), Status> {
+) -> Result<(JoinToken, Token, Command), ServiceError> {
     let ttl = if asked.ttl_s == 0 { TTL } else { asked.ttl_s };
-    check_join_ttl(ttl).map_err(Status::invalid_argument)?;
+    check_join_ttl(ttl).map_err(ServiceError::invalid_argument)?;
     let Some(source) = &node.certificates else {
         let text = "this federation runs with security.plaintext, on one machine: whoever reaches a node joins it, `fed-node join HOST:PORT`";
-        return Err(Status::failed_precondition(text));
+        return Err(ServiceError::failed_precondition(text));
     };
     let unreadable = |error: &dyn std::fmt::Display| {
-        codes::attach(
-            Status::failed_precondition(error.to_string()),
-            Code::CertificateUnusable,
-        )
+        ServiceError::failed_precondition(error.to_string()).coded(Code::CertificateUnusable)
     };
     let authority = source.authority_pem().map_err(|error| unreadable(&error))?;
     let authority = fingerprint(&authority).map_err(|error| unreadable(&error))?;
@@ -84,7 +81,7 @@ pub(crate) async fn create(
 }
 
 /// Where the others find this node. One that has just joined is let in a moment later.
-async fn own_address(node: &NodeView) -> Result<String, Status> {
+async fn own_address(node: &NodeView) -> Result<String, ServiceError> {
     let deadline = Instant::now() + LET_IN_WITHIN;
     loop {
         let members = node.cluster.members();
@@ -92,7 +89,9 @@ async fn own_address(node: &NodeView) -> Result<String, Status> {
         match own {
             Some(own) => return Ok(own.address),
             None if Instant::now() > deadline => {
-                return Err(Status::unavailable("this node is not let into the federation yet"));
+                return Err(ServiceError::unavailable(
+                    "this node is not let into the federation yet",
+                ));
             }
             None => tokio::time::sleep(PAUSE).await,
         }

@@ -10,11 +10,11 @@ use fed_core::audit::Actor;
 use fed_core::ids::TokenId;
 use fed_raft::security::network_of;
 use parking_lot::Mutex;
-use tonic::Status;
-use tonic::metadata::MetadataValue;
 
-use super::permits::{Place, Places};
-use crate::base::codes::{Code, attach};
+use super::permits::{Permit, Permits};
+use crate::base::bucket::Bucket;
+use crate::base::codes::Code;
+use crate::service::ServiceError;
 
 /// Clients remembered at once; one more takes the place of the fullest.
 const CLIENTS: usize = 4_096;
@@ -34,9 +34,10 @@ const LISTS: usize = 16;
 #[derive(Debug)]
 pub struct Limits {
     rate: f64,
+    started: Instant,
     spent: Mutex<HashMap<TokenId, Bucket>>,
-    places: Arc<Places>,
-    lists: Arc<Places>,
+    permits: Arc<Permits>,
+    lists: Arc<Permits>,
     wrong: Mutex<HashMap<IpAddr, Wrong>>,
     waiting: tokio::sync::Semaphore,
     /// Calls refused for want of a token, or for a wrong one.
@@ -47,12 +48,6 @@ pub struct Limits {
     pub(crate) limited: AtomicU64,
     /// Changes refused by the map.
     pub(crate) by_map: AtomicU64,
-}
-
-#[derive(Debug, Clone, Copy)]
-struct Bucket {
-    tokens: f64,
-    filled_at: Instant,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -67,9 +62,10 @@ impl Limits {
     pub fn new(calls_per_s: u32, calls_at_once: usize) -> Self {
         Self {
             rate: f64::from(calls_per_s),
+            started: Instant::now(),
             spent: Mutex::default(),
-            places: Places::new(calls_at_once),
-            lists: Places::new(LISTS),
+            permits: Permits::new(calls_at_once),
+            lists: Permits::new(LISTS),
             wrong: Mutex::default(),
             waiting: tokio::sync::Semaphore::new(WAITING),
             unauthenticated: AtomicU64::new(0),
@@ -80,7 +76,7 @@ impl Limits {
     }
 
     /// Takes `cost` calls. Who may read the data folder is not limited: it is the administrator's own machine.
-    pub(crate) fn spend(&self, who: &Actor, cost: u32) -> Result<(), Status> {
+    pub(crate) fn spend(&self, who: &Actor, cost: u32) -> Result<(), ServiceError> {
         match who {
             Actor::Token(id) if self.rate > 0.0 => self.spend_at(id, cost, Instant::now()).map_err(|wait| {
                 self.limited.fetch_add(1, Ordering::Relaxed);
@@ -90,71 +86,57 @@ impl Limits {
         }
     }
 
-    /// A place for a call that begins, to be kept as long as anything of it lasts: none where nobody counts.
-    pub(crate) fn begin(&self, who: &Actor) -> Result<Option<Arc<Place>>, Status> {
-        self.place_in(&self.places, who, |most| {
+    /// A permit for a call that begins, to be kept as long as anything of it lasts: none where nobody counts.
+    pub(crate) fn begin(&self, who: &Actor) -> Result<Option<Arc<Permit>>, ServiceError> {
+        self.permit_in(&self.permits, who, |most| {
             format!(
                 "{most} calls of this token are under way at this node, watches among them, and one token may have no more (client.calls_at_once); end some of them first"
             )
         })
     }
 
-    /// The same for a call that is answered with a list, beside its place.
-    pub(crate) fn begin_list(&self, who: &Actor) -> Result<Option<Arc<Place>>, Status> {
-        self.place_in(&self.lists, who, |most| {
+    /// The same for a call that is answered with a list, beside its permit.
+    pub(crate) fn begin_list(&self, who: &Actor) -> Result<Option<Arc<Permit>>, ServiceError> {
+        self.permit_in(&self.lists, who, |most| {
             format!("{most} lists for this token are under way at this node, and one token may have no more; read or end some of them first")
         })
     }
 
-    fn place_in(
+    fn permit_in(
         &self,
-        places: &Arc<Places>,
+        permits: &Arc<Permits>,
         who: &Actor,
         taken: impl FnOnce(usize) -> String,
-    ) -> Result<Option<Arc<Place>>, Status> {
-        places.take(who).map_err(|most| {
+    ) -> Result<Option<Arc<Permit>>, ServiceError> {
+        permits.take(who).map_err(|most| {
             self.limited.fetch_add(1, Ordering::Relaxed);
             let text = format!("overloaded: {}", taken(most));
-            attach(Status::resource_exhausted(text), Code::TooManyCalls)
+            ServiceError::resource_exhausted(text).coded(Code::TooManyCalls)
         })
     }
 
     /// [`Limits::spend`] at a moment; how long to wait where there are none left. One that costs more than the most at once is taken
     /// when the bucket is full, and paid off afterwards.
     fn spend_at(&self, id: &TokenId, cost: u32, now: Instant) -> Result<(), Duration> {
-        let most = self.rate * 2.0;
-        let level = |bucket: &Bucket| {
-            let since = now.saturating_duration_since(bucket.filled_at).as_secs_f64();
-            (bucket.tokens + since * self.rate).min(most)
-        };
+        let now = now.saturating_duration_since(self.started);
         let mut spent = self.spent.lock();
         if spent.len() >= CLIENTS && !spent.contains_key(id) {
-            let fullest = spent.iter().max_by(|a, b| level(a.1).total_cmp(&level(b.1)));
+            let fullest = spent.iter().max_by(|a, b| a.1.level(now).total_cmp(&b.1.level(now)));
             if let Some(fullest) = fullest.map(|(id, _)| id.clone()) {
                 spent.remove(&fullest);
             }
         }
-        let bucket = spent.entry(id.clone()).or_insert(Bucket {
-            tokens: most,
-            filled_at: now,
-        });
-        let (have, cost) = (level(bucket), f64::from(cost));
-        let need = cost.min(most);
-        if have < need {
-            return Err(Duration::from_secs_f64((need - have) / self.rate));
-        }
-        *bucket = Bucket {
-            tokens: have - cost,
-            filled_at: now,
-        };
-        Ok(())
+        let bucket = spent
+            .entry(id.clone())
+            .or_insert(Bucket::new(self.rate, self.rate * 2.0));
+        bucket.take(cost, now)
     }
 
     /// Lets somebody who showed a wrong token wait: each time longer. A right one never waits, whoever guesses beside it.
     ///
     /// # Errors
     /// When too many wait already.
-    pub(crate) async fn slow_down(&self, source: IpAddr) -> Result<(), Status> {
+    pub(crate) async fn slow_down(&self, source: IpAddr) -> Result<(), ServiceError> {
         let wait = self.wrong_at(source, Instant::now());
         let Ok(_slot) = self.waiting.try_acquire() else {
             self.limited.fetch_add(1, Ordering::Relaxed);
@@ -201,15 +183,13 @@ impl Limits {
     }
 }
 
-fn too_many(wait: Duration) -> Status {
+fn too_many(wait: Duration) -> ServiceError {
     let millis = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX).max(1);
-    let mut status = Status::resource_exhausted(format!(
+    let mut status = ServiceError::resource_exhausted(format!(
         "more calls than one client may make: come again in {millis} ms"
     ));
-    status
-        .metadata_mut()
-        .insert("retry-after-ms", MetadataValue::from(millis));
-    attach(status, Code::TooManyCalls)
+    status.retry_after_ms = Some(millis);
+    status.coded(Code::TooManyCalls)
 }
 
 #[cfg(test)]
@@ -274,8 +254,8 @@ mod tests {
         }
         let token = Actor::Token(id(1));
         let refused = (0..10).find_map(|_| limits.spend(&token, 1).err()).unwrap();
-        assert_eq!(refused.code(), tonic::Code::ResourceExhausted);
-        assert!(refused.metadata().get("retry-after-ms").is_some());
+        assert_eq!(refused.kind, crate::service::ErrorKind::ResourceExhausted);
+        assert!(refused.retry_after_ms.is_some());
         assert!(limits.metrics().contains("{why=\"limited\"} 1"));
     }
 }

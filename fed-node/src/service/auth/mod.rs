@@ -2,8 +2,10 @@
 
 pub(crate) mod authenticate;
 pub(crate) mod caller;
+pub(crate) mod enforce;
 pub(crate) mod join_tokens;
 pub(crate) mod limits;
+mod methods;
 pub(crate) mod permits;
 pub(crate) mod rules;
 pub(crate) mod tokens;

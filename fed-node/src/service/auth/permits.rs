@@ -12,12 +12,12 @@ use parking_lot::Mutex;
 
 /// Counts calls under way. Memory is bounded by them: a token without any is not remembered.
 #[derive(Debug)]
-pub(crate) struct Places {
+pub(crate) struct Permits {
     most: usize,
     taken: Mutex<HashMap<TokenId, usize>>,
 }
 
-impl Places {
+impl Permits {
     /// `most` at once for the bearer of one token; 0: any number.
     pub(crate) fn new(most: usize) -> Arc<Self> {
         Arc::new(Self {
@@ -26,9 +26,9 @@ impl Places {
         })
     }
 
-    /// A place for one more call of theirs; an error, how many there may be, when all are taken. Nobody but the bearers of tokens is
+    /// A permit for one more call of theirs; an error, how many there may be, when all are taken. Nobody but the bearers of tokens is
     /// counted: whoever may read the data folder is the administrator of this machine.
-    pub(crate) fn take(self: &Arc<Self>, who: &Actor) -> Result<Option<Arc<Place>>, usize> {
+    pub(crate) fn take(self: &Arc<Self>, who: &Actor) -> Result<Option<Arc<Permit>>, usize> {
         let Actor::Token(id) = who else { return Ok(None) };
         if self.most == 0 {
             return Ok(None);
@@ -39,23 +39,23 @@ impl Places {
             return Err(self.most);
         }
         *count += 1;
-        Ok(Some(Arc::new(Place {
+        Ok(Some(Arc::new(Permit {
             of: id.clone(),
-            places: self.clone(),
+            permits: self.clone(),
         })))
     }
 }
 
-/// The place of one call; given back when nothing of the call is left.
+/// The permit of one call; given back when nothing of the call is left.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct Permit {
     of: TokenId,
-    places: Arc<Places>,
+    permits: Arc<Permits>,
 }
 
-impl Drop for Place {
+impl Drop for Permit {
     fn drop(&mut self) {
-        let mut taken = self.places.taken.lock();
+        let mut taken = self.permits.taken.lock();
         if let Some(count) = taken.get_mut(&self.of) {
             *count -= 1;
             if *count == 0 {
@@ -75,27 +75,27 @@ mod tests {
 
     #[test]
     fn a_token_has_so_many_places_and_gets_them_back() {
-        let places = Places::new(2);
-        let first = places.take(&token("a")).unwrap();
-        let second = places.take(&token("a")).unwrap();
-        assert_eq!(places.take(&token("a")).unwrap_err(), 2);
+        let permits = Permits::new(2);
+        let first = permits.take(&token("a")).unwrap();
+        let second = permits.take(&token("a")).unwrap();
+        assert_eq!(permits.take(&token("a")).unwrap_err(), 2);
         // Another token, and the administrator of the machine, are not concerned.
-        places.take(&token("b")).unwrap();
-        assert!(places.take(&Actor::Local).unwrap().is_none());
-        // Whatever is left of a call holds its place.
+        permits.take(&token("b")).unwrap();
+        assert!(permits.take(&Actor::Local).unwrap().is_none());
+        // Whatever is left of a call holds its permit.
         let rest = first.clone();
         drop(first);
-        assert!(places.take(&token("a")).is_err());
+        assert!(permits.take(&token("a")).is_err());
         drop(rest);
-        drop(places.take(&token("a")).unwrap());
+        drop(permits.take(&token("a")).unwrap());
         drop(second);
-        assert!(places.taken.lock().is_empty());
+        assert!(permits.taken.lock().is_empty());
     }
 
     #[test]
     fn none_is_any_number() {
-        let places = Places::new(0);
-        let held: Vec<_> = (0..10_000).map(|_| places.take(&token("a")).unwrap()).collect();
-        assert!(held.iter().all(Option::is_none) && places.taken.lock().is_empty());
+        let permits = Permits::new(0);
+        let held: Vec<_> = (0..10_000).map(|_| permits.take(&token("a")).unwrap()).collect();
+        assert!(held.iter().all(Option::is_none) && permits.taken.lock().is_empty());
     }
 }

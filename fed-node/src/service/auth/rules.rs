@@ -110,9 +110,22 @@ pub fn rule(path: &str) -> Option<Role> {
     if path == METRICS.0 {
         return Some(METRICS.1);
     }
+    operation(path).map(|(_, role)| role)
+}
+
+/// The path of an operation such as `GetUser`. No rule matches the path of an unknown operation.
+pub(crate) fn path_of(operation: &str) -> String {
+    let service = RULES
+        .iter()
+        .find(|(_, calls)| calls.iter().any(|(name, _)| *name == operation));
+    format!("{PACKAGE}{}/{operation}", service.map_or("", |(name, _)| name))
+}
+
+/// The name and the minimum role of the operation at `path`.
+pub(crate) fn operation(path: &str) -> Option<(&'static str, Role)> {
     let (service, call) = path.strip_prefix(PACKAGE)?.split_once('/')?;
     let (_, calls) = RULES.iter().find(|(name, _)| *name == service)?;
-    calls.iter().find(|(name, _)| *name == call).map(|(_, role)| *role)
+    calls.iter().find(|(name, _)| *name == call).copied()
 }
 
 /// The least role for one change, wherever it comes in.

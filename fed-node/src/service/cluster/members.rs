@@ -8,13 +8,12 @@ use fed_core::ids::NodeId;
 use fed_core::map::MapView;
 use fed_proto::client as pb;
 use fed_raft::{MembersChange, MembersOrder, Role};
-use tonic::Status;
 
 use crate::security::for_whom;
-use crate::service::ApiService;
 use crate::service::cluster::membership::{Action, Basis, Federation, Member, Plan, PlanId, Shape, plan};
 use crate::service::error::{damaged, not_changed};
 use crate::service::node::Removal;
+use crate::service::{ApiService, ServiceError};
 
 /// Longest wait for the leader to say from whom it hears.
 const ANSWERING_WITHIN: Duration = Duration::from_secs(1);
@@ -23,7 +22,7 @@ const ANSWERING_WITHIN: Duration = Duration::from_secs(1);
 const SETTLED_WITHIN: Duration = Duration::from_secs(2);
 
 /// What is asked for, as an action.
-pub(crate) fn action(request: &pb::PlanMembersRequest) -> Result<Action, Status> {
+pub(crate) fn action(request: &pb::PlanMembersRequest) -> Result<Action, ServiceError> {
     use pb::plan_members_request::Action as Asked;
     match request.action {
         Some(Asked::Leave(pb::RemoveNodeRequest { id, lose_quorum, .. })) => Ok(if lose_quorum {
@@ -34,7 +33,7 @@ pub(crate) fn action(request: &pb::PlanMembersRequest) -> Result<Action, Status>
         Some(Asked::Lead(id)) => Ok(Action::Lead(id)),
         Some(Asked::Replace(pb::ReplaceNode { old, new })) => Ok(Action::Replace { old, new }),
         Some(Asked::Join(pb::JoinNode {})) => Ok(Action::Join),
-        None => Err(Status::invalid_argument(
+        None => Err(ServiceError::invalid_argument(
             "the request does not say what is to be planned",
         )),
     }
@@ -42,7 +41,7 @@ pub(crate) fn action(request: &pb::PlanMembersRequest) -> Result<Action, Status>
 
 impl ApiService {
     /// The members as they are now: with a quorum, after everything that was acknowledged.
-    async fn federation(&self) -> Result<Federation, Status> {
+    async fn federation(&self) -> Result<Federation, ServiceError> {
         let (snapshot, _) = self.snapshot(pb::Consistency::Linearizable as i32).await?;
         let cluster = &self.0.cluster;
         let status = self.settled_members().await?;
@@ -87,7 +86,7 @@ impl ApiService {
     }
 
     /// How this node is when no change of voters is under way: what is half made has two groups of voters, and is another plan in a moment.
-    async fn settled_members(&self) -> Result<fed_raft::Status, Status> {
+    async fn settled_members(&self) -> Result<fed_raft::Status, ServiceError> {
         let until = Instant::now() + SETTLED_WITHIN;
         loop {
             let status = self.0.cluster.status();
@@ -95,7 +94,7 @@ impl ApiService {
                 return Ok(status);
             }
             if Instant::now() > until {
-                return Err(Status::failed_precondition(
+                return Err(ServiceError::failed_precondition(
                     "a change of voters is under way: ask again when it is over, `fed-node status` says so",
                 ));
             }
@@ -104,7 +103,7 @@ impl ApiService {
     }
 
     /// `cut_off`: whoever is to leave counts as down, although its session is open.
-    pub(crate) async fn plan_members_now(&self, action: Action, cut_off: bool) -> Result<Plan, Status> {
+    pub(crate) async fn plan_members_now(&self, action: Action, cut_off: bool) -> Result<Plan, ServiceError> {
         let action = match action {
             Action::Leave(0) => Action::Leave(self.0.cluster.id().0),
             Action::LeaveLosingQuorum(0) => Action::LeaveLosingQuorum(self.0.cluster.id().0),
@@ -115,19 +114,19 @@ impl ApiService {
             let leaving = federation.members.iter_mut().filter(|member| member.id == id);
             leaving.for_each(|member| member.serves = false);
         }
-        plan(&federation, action).map_err(Status::failed_precondition)
+        plan(&federation, action).map_err(ServiceError::failed_precondition)
     }
 
     /// Does what was planned, when the members are still those it was planned for.
-    pub(crate) async fn apply_plan_now(&self, who: Actor, id: &str, dry_run: bool) -> Result<u64, Status> {
+    pub(crate) async fn apply_plan_now(&self, who: Actor, id: &str, dry_run: bool) -> Result<u64, ServiceError> {
         let wanted: PlanId = id
             .parse()
             .map_err(|error: crate::service::cluster::membership::NoPlan| {
-                Status::invalid_argument(error.to_string())
+                ServiceError::invalid_argument(error.to_string())
             })?;
         let plan = self.plan_members_now(wanted.action, false).await?;
         if plan.id != wanted {
-            return Err(Status::aborted(format!(
+            return Err(ServiceError::aborted(format!(
                 "the members or their leader have changed since {wanted} was planned (it would be {} now): nothing was changed; plan again and look at it",
                 plan.id
             )));
@@ -146,8 +145,8 @@ impl ApiService {
             if_members_at: Some(at),
         };
         match wanted.action {
-            Action::Leave(id) => node.leave.remove(who, NodeId(id), how(false, at)).await,
-            Action::LeaveLosingQuorum(id) => node.leave.remove(who, NodeId(id), how(true, at)).await,
+            Action::Leave(id) => Ok(node.leave.remove(who, NodeId(id), how(false, at)).await?),
+            Action::LeaveLosingQuorum(id) => Ok(node.leave.remove(who, NodeId(id), how(true, at)).await?),
             Action::Lead(id) => {
                 self.change(&who, Some(at), MembersChange::TransferLeadership(NodeId(id)))
                     .await?;
@@ -155,21 +154,26 @@ impl ApiService {
             }
             Action::Replace { old, new } => {
                 let at = self.change(&who, Some(at), MembersChange::Promote(NodeId(new))).await?;
-                node.leave.remove(who, NodeId(old), how(false, at)).await
+                Ok(node.leave.remove(who, NodeId(old), how(false, at)).await?)
             }
-            Action::Join => Err(Status::invalid_argument(
+            Action::Join => Err(ServiceError::invalid_argument(
                 "a node joins from its own side: `fed-node token join` here prints the token, `fed-node join TOKEN` there uses it",
             )),
         }
     }
 
     /// Gives the leadership to a node for whoever asked; the revision of the map then.
-    pub(crate) async fn lead(&self, who: Actor, node: NodeId) -> Result<u64, Status> {
+    pub(crate) async fn lead(&self, who: Actor, node: NodeId) -> Result<u64, ServiceError> {
         self.change(&who, None, MembersChange::TransferLeadership(node)).await?;
         Ok(self.0.cluster.revision().0)
     }
 
-    async fn change(&self, who: &Actor, if_members_at: Option<u64>, change: MembersChange) -> Result<u64, Status> {
+    async fn change(
+        &self,
+        who: &Actor,
+        if_members_at: Option<u64>,
+        change: MembersChange,
+    ) -> Result<u64, ServiceError> {
         let order = MembersOrder {
             change,
             if_members_at,

@@ -3,5 +3,7 @@
 pub(crate) mod backup;
 pub(crate) mod members;
 pub(crate) mod membership;
+mod methods;
+pub(crate) mod peers;
 pub(crate) mod ready;
 pub(crate) mod registration_age;

@@ -9,9 +9,9 @@ use fed_proto::client as pb;
 use futures::future::join_all;
 use pb::member_question::What;
 use tokio::time::timeout;
-use tonic::Status;
 
-use crate::service::diagnostics::drift::ask_member;
+use crate::service::ServiceError;
+use crate::service::cluster::peers::ask_member;
 use crate::service::error::damaged;
 use crate::service::node::NodeView;
 
@@ -22,7 +22,7 @@ const ON_THE_WAY: Duration = Duration::from_millis(500);
 
 /// Waits for every member's Asterisk at the same time. Whoever has no open session, which takes a fed-node and an Asterisk that both
 /// work, is not waited for: it will be written to when it is back.
-pub(crate) async fn everywhere(node: &NodeView, asked: pb::ReadyRequest) -> Result<pb::ReadyReply, Status> {
+pub(crate) async fn everywhere(node: &NodeView, asked: pb::ReadyRequest) -> Result<pb::ReadyReply, ServiceError> {
     let patience = patience(&asked);
     let own = node.cluster.id();
     let members: Vec<Member> = members(node).map_err(|error| damaged(&error))?;

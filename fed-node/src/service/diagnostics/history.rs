@@ -10,11 +10,11 @@ use fed_proto::client as pb;
 use pb::member_question::What;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Status;
 use tracing::Level;
 
-use super::drift::ask_member;
 use super::node_info::millis;
+use crate::service::ServiceError;
+use crate::service::cluster::peers::ask_member;
 use crate::service::node::NodeView;
 use crate::telemetry::event_log;
 
@@ -26,7 +26,7 @@ const ASK_EVERY: Duration = Duration::from_secs(1);
 const WAITING: usize = 64;
 
 /// A stream of what is kept.
-pub(crate) type Stream<T> = ReceiverStream<Result<T, Status>>;
+pub(crate) type Stream<T> = ReceiverStream<Result<T, ServiceError>>;
 
 /// Something that is kept under a number.
 pub(crate) trait Numbered: Send + 'static {
@@ -129,8 +129,8 @@ pub(crate) fn follow_happenings(node: &Arc<NodeView>, asked: pb::EventsRequest) 
 }
 
 /// The log lines of a node, and with `follow` those to come.
-pub(crate) fn follow_lines(node: &Arc<NodeView>, asked: pb::LogsRequest) -> Result<Stream<pb::LogLine>, Status> {
-    level(&asked.level).map_err(Status::invalid_argument)?;
+pub(crate) fn follow_lines(node: &Arc<NodeView>, asked: pb::LogsRequest) -> Result<Stream<pb::LogLine>, ServiceError> {
+    level(&asked.level).map_err(ServiceError::invalid_argument)?;
     let (of, here) = (asked.node, is_here(node, asked.node));
     let reader = node.clone();
     let level = asked.level.clone();
@@ -139,7 +139,7 @@ pub(crate) fn follow_lines(node: &Arc<NodeView>, asked: pb::LogsRequest) -> Resu
         async move {
             let kept = pb::KeptRequest { after, last, level };
             if here {
-                return Ok(lines(&kept).map_err(Status::invalid_argument)?.lines);
+                return Ok(lines(&kept).map_err(ServiceError::invalid_argument)?.lines);
             }
             let answer = ask_member(&node, of, What::Logs(kept), WITHIN).await;
             let answer: pb::KeptLines = answer.map_err(|status| without_answer(&node, of, &status))?;
@@ -159,7 +159,7 @@ pub(crate) fn follow_lines(node: &Arc<NodeView>, asked: pb::LogsRequest) -> Resu
 }
 
 /// What another node did not answer, with its name.
-fn without_answer(node: &NodeView, id: u64, status: &Status) -> Status {
+fn without_answer(node: &NodeView, id: u64, status: &ServiceError) -> ServiceError {
     let local = node.cluster.local();
     let record = MapView::new(&local).node(NodeId(id)).ok().flatten();
     let name = record.map_or_else(|| format!("node {id}"), |record| record.value.name);
@@ -167,7 +167,10 @@ fn without_answer(node: &NodeView, id: u64, status: &Status) -> Status {
         "no answer from {name}: {}; `fed-node status` shows who answers",
         status.message()
     );
-    Status::with_metadata(status.code(), text, status.metadata().clone())
+    ServiceError {
+        message: text,
+        ..status.clone()
+    }
 }
 
 fn is_here(node: &NodeView, id: u64) -> bool {
@@ -183,7 +186,7 @@ fn stream<T: Numbered, F, G>(
     grown: impl Fn(u64) -> G + Send + 'static,
 ) -> Stream<T>
 where
-    F: Future<Output = Result<Vec<T>, Status>> + Send,
+    F: Future<Output = Result<Vec<T>, ServiceError>> + Send,
     G: Future<Output = ()> + Send,
 {
     let (sender, receiver) = mpsc::channel(WAITING);

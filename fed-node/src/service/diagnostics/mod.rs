@@ -3,6 +3,7 @@
 pub(crate) mod audit;
 pub(crate) mod drift;
 pub(crate) mod history;
+mod methods;
 pub(crate) mod node_info;
 pub(crate) mod perf;
 pub(crate) mod replicas;

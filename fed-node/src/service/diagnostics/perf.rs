@@ -9,9 +9,9 @@ use fed_core::command::Command;
 use fed_core::ids::SessionId;
 use fed_proto::client as pb;
 use pb::member_question::What;
-use tonic::Status;
 
-use super::drift::ask_member;
+use crate::service::ServiceError;
+use crate::service::cluster::peers::ask_member;
 use crate::service::node::NodeView;
 
 const SAMPLES: usize = 60;
@@ -25,9 +25,9 @@ const BLOCK: [u8; 4096] = [0x5a; 4096];
 const NO_SESSION: SessionId = SessionId(0);
 
 /// Measures this node, or another one.
-pub(crate) async fn at(node: &NodeView, id: u64) -> Result<pb::PerfReply, Status> {
+pub(crate) async fn at(node: &NodeView, id: u64) -> Result<pb::PerfReply, ServiceError> {
     if id == 0 || id == node.cluster.id().0 {
-        return here(node).await.map_err(Status::failed_precondition);
+        return here(node).await.map_err(ServiceError::failed_precondition);
     }
     ask_member(node, id, What::Perf(pb::PerfRequest { node: id }), WITHIN).await
 }

@@ -10,9 +10,9 @@ use fed_proto::client as pb;
 use fed_raft::Consistency;
 use futures::future::join_all;
 use pb::member_question::What;
-use tonic::Status;
 
-use super::drift::ask_member;
+use crate::service::ServiceError;
+use crate::service::cluster::peers::ask_member;
 use crate::service::error::damaged;
 use crate::service::node::NodeView;
 
@@ -27,13 +27,13 @@ const CATCH_UP: Duration = Duration::from_secs(5);
 const WITHIN: Duration = Duration::from_secs(120);
 
 /// Every member's hashes.
-pub(crate) async fn all(node: &NodeView) -> Result<pb::ReplicasReply, Status> {
+pub(crate) async fn all(node: &NodeView) -> Result<pb::ReplicasReply, ServiceError> {
     let at_least = node.cluster.revision().0;
     let own = node.cluster.id();
     let members = node.cluster.members();
     let asked = members.iter().map(|member| async move {
         let answer = if member.id == own {
-            here(node, at_least).await.map_err(Status::failed_precondition)
+            here(node, at_least).await.map_err(ServiceError::failed_precondition)
         } else {
             let question = What::Replica(pb::ReplicaRequest { at_least });
             ask_member(node, member.id.0, question, WITHIN).await

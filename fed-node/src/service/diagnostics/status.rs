@@ -13,7 +13,7 @@ use fed_raft::Role;
 use super::node_info::{self, Answer};
 use crate::service::node::NodeView;
 use crate::service::records::lookup::freshness;
-use crate::telemetry::event_log::{Seen, Sight, Standing, State};
+use crate::telemetry::event_log::{ClusterView, Seen, Standing, State};
 
 /// Longest wait for the leader to say how far the members are behind.
 const LAGS_WITHIN: Duration = Duration::from_millis(400);
@@ -140,7 +140,7 @@ fn heard(answers: &[Answer], id: NodeId) -> (bool, Option<pb::AsteriskStatus>) {
 }
 
 /// Since when a member has been in a state, as the diary has it; what it has not noticed yet began just now.
-fn since(diary: Option<&(Sight, Standing)>, id: NodeId, state: State) -> pb::Since {
+fn since(diary: Option<&(ClusterView, Standing)>, id: NodeId, state: State) -> pb::Since {
     let noticed = diary.and_then(|(sight, standing)| {
         let seen = sight.members.get(&id)?;
         (seen.state(sight.quorum) == state).then(|| standing.members.get(&id).copied())?

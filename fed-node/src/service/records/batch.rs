@@ -25,11 +25,11 @@ type Answer = Result<Proposed<Reply>, ProposeError>;
 
 /// Who waits at this node. The number of those who may is that of calls that a client may have under way.
 #[derive(Default)]
-pub(crate) struct Crowds(Mutex<HashMap<Actor, Crowd>>);
+pub(crate) struct Batcher(Mutex<HashMap<Actor, ClientQueue>>);
 
 /// The changes of one client.
 #[derive(Default)]
-struct Crowd {
+struct ClientQueue {
     under_way: usize,
     waiting: Vec<Waiting>,
 }
@@ -45,7 +45,7 @@ enum Entered {
     Wait(oneshot::Receiver<Answer>),
 }
 
-impl Crowds {
+impl Batcher {
     fn enter(&self, who: &Actor, command: Command) -> Entered {
         let mut crowds = self.0.lock();
         let crowd = crowds.entry(who.clone()).or_default();
@@ -86,7 +86,7 @@ struct Turn {
 
 impl Drop for Turn {
     fn drop(&mut self) {
-        let next = self.service.0.crowds.leave(&self.caller.who);
+        let next = self.service.0.batcher.leave(&self.caller.who);
         if next.is_empty() {
             return;
         }
@@ -104,7 +104,7 @@ impl Turn {
             service: service.clone(),
             // The call that had the turn first may be over: it holds no place among those of its client.
             caller: Caller {
-                place: None,
+                permit: None,
                 list: None,
                 ..caller.clone()
             },
@@ -148,7 +148,7 @@ impl ApiService {
             let done = self.propose_named(caller, vec![command]).await?.pop();
             return done.ok_or_else(lost);
         }
-        match self.0.crowds.enter(&caller.who, command) {
+        match self.0.batcher.enter(&caller.who, command) {
             Entered::Go(command) => {
                 let _turn = Turn::of(self, caller);
                 let done = self.propose_named(caller, vec![*command]).await?.pop();
@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     fn who_comes_alone_goes_and_a_crowd_goes_together_in_its_order() {
-        let crowds = Crowds::default();
+        let crowds = Batcher::default();
         let waits = |who: &Actor, id| match crowds.enter(who, put(id)) {
             Entered::Go(_) => None,
             Entered::Wait(answer) => Some(answer),

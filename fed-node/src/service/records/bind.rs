@@ -6,15 +6,14 @@ use fed_core::map::MapView;
 use fed_core::records::as_it_reads;
 use fed_proto::client as pb;
 use fed_raft::Proposed;
-use tonic::Status;
 
 use super::events::as_it_was;
 use super::write::parse;
 use crate::security::REFUSED;
-use crate::service::ApiService;
 use crate::service::auth::caller::Caller;
 use crate::service::error::{damaged, not_proposed, refused};
 use crate::service::node::NodeView;
+use crate::service::{ApiService, ServiceError};
 
 /// What a device says of itself, if it does.
 fn said(text: &str) -> Option<String> {
@@ -23,7 +22,7 @@ fn said(text: &str) -> Option<String> {
 
 /// Has done what a registrar tells. So much of it has an entry in the audit log, and no more: phones register thousands of times a day, and whoever
 /// only tells of them must not push out what others changed.
-async fn tell(service: &ApiService, caller: &Caller, command: Command) -> Result<Proposed<Reply>, Status> {
+async fn tell(service: &ApiService, caller: &Caller, command: Command) -> Result<Proposed<Reply>, ServiceError> {
     let node = &service.0;
     if node.door.registration_is_noted(&caller.who, &command) {
         return service.propose_one(caller, command).await;
@@ -45,7 +44,7 @@ pub(crate) async fn bind(
     service: &ApiService,
     caller: &Caller,
     asked: pb::BindRequest,
-) -> Result<pb::BindReply, Status> {
+) -> Result<pb::BindReply, ServiceError> {
     let node = &service.0;
     let here = own(node, asked.node)?;
     let device: DeviceId = parse("device", &asked.device)?;
@@ -55,7 +54,7 @@ pub(crate) async fn bind(
         .session_of(here)
         .map_err(|error| damaged(&error))?;
     let session = session.ok_or_else(|| {
-        Status::unavailable(
+        ServiceError::unavailable(
             "this node has no open session now: what is bound here would not count; try again in a moment",
         )
     })?;
@@ -80,7 +79,7 @@ pub(crate) async fn bind(
             })
         }
         Reply::Refused(why) => Err(refused(&why)),
-        other => Err(Status::internal(format!("a binding was answered by {other:?}"))),
+        other => Err(ServiceError::internal(format!("a binding was answered by {other:?}"))),
     }
 }
 
@@ -89,7 +88,7 @@ pub(crate) async fn unbind(
     service: &ApiService,
     caller: &Caller,
     asked: pb::UnbindRequest,
-) -> Result<pb::WriteReply, Status> {
+) -> Result<pb::WriteReply, ServiceError> {
     let node = &service.0;
     let here = own(node, asked.node)?;
     let command = Command::Unbind {
@@ -102,15 +101,15 @@ pub(crate) async fn unbind(
 }
 
 /// The node that may be named: the one asked, where no Asterisk tells its registrations itself.
-fn own(node: &NodeView, asked: u64) -> Result<NodeId, Status> {
+fn own(node: &NodeView, asked: u64) -> Result<NodeId, ServiceError> {
     let here = node.cluster.id();
     if asked != 0 && asked != here.0 {
-        return Err(Status::permission_denied(format!(
+        return Err(ServiceError::permission_denied(format!(
             "a binding is told at its own node: this is node {here}, not {asked}"
         )));
     }
     if node.has_asterisk {
-        return Err(Status::failed_precondition(
+        return Err(ServiceError::failed_precondition(
             "the Asterisk beside this node tells its registrations itself: a registrar of another kind belongs beside a node without one (asterisk.enabled = false)",
         ));
     }

@@ -6,15 +6,14 @@ use fed_core::map::MapView;
 use fed_core::records::setting;
 use fed_proto::client as pb;
 use fed_raft::Proposed;
-use tonic::{Response, Status};
 
 use super::lookup::missing;
 use super::{dry_run, reserved, write};
 use crate::security::{self, SameDigest};
-use crate::service::ApiService;
 use crate::service::auth::caller::Caller;
 use crate::service::auth::rules;
 use crate::service::error::{damaged, not_proposed, refused_together};
+use crate::service::{ApiService, ServiceError};
 
 /// So many changes in one call count as a further call against what a client may make.
 const CHANGES_PER_CALL: usize = 16;
@@ -29,14 +28,14 @@ const USUAL: usize = 64;
 
 impl ApiService {
     /// Changes the map in the caller's name.
-    pub(crate) async fn propose(&self, caller: &Caller, command: Command) -> Result<Response<pb::WriteReply>, Status> {
+    pub(crate) async fn propose(&self, caller: &Caller, command: Command) -> Result<pb::WriteReply, ServiceError> {
         let sealed = self.sealed(caller, vec![command]).await?;
         let command = sealed
             .into_iter()
             .next()
-            .ok_or_else(|| Status::internal("a change was lost"))??;
+            .ok_or_else(|| ServiceError::internal("a change was lost"))??;
         let proposed = self.propose_one(caller, command).await?;
-        write::reply(&proposed.reply, proposed.revision.0).map(Response::new)
+        write::reply(&proposed.reply, proposed.revision.0)
     }
 
     /// Changes the map several times in the caller's name: each by itself, or all or nothing, or only as if.
@@ -44,14 +43,14 @@ impl ApiService {
         &self,
         caller: &Caller,
         asked: pb::WriteManyRequest,
-    ) -> Result<pb::WriteManyReply, Status> {
+    ) -> Result<pb::WriteManyReply, ServiceError> {
         if asked.changes.len() > write::MOST_CHANGES {
             let text = format!(
                 "{} changes in one call, at most {} are allowed",
                 asked.changes.len(),
                 write::MOST_CHANGES
             );
-            return Err(Status::invalid_argument(text));
+            return Err(ServiceError::invalid_argument(text));
         }
         caller.spends(u32::try_from(asked.changes.len() / CHANGES_PER_CALL).unwrap_or(u32::MAX))?;
         for change in &asked.changes {
@@ -126,7 +125,7 @@ impl ApiService {
         &self,
         caller: &Caller,
         commands: Vec<Command>,
-    ) -> Result<Vec<Result<Command, Status>>, Status> {
+    ) -> Result<Vec<Result<Command, ServiceError>>, ServiceError> {
         self.0.vault.settled().await;
         // Whoever keeps a digest, or a name, must see the newest; else the map is only asked what is sealed already.
         let keeps = |command: &Command| keeps_digest(command) || reserved::concerns(command);
@@ -154,18 +153,18 @@ impl ApiService {
             together.check(&command)?;
             keep_digest(&mut command, &view)?;
             if cannot_seal && security::carries_secret(&command) {
-                return Err(Status::failed_precondition(NO_KEY));
+                return Err(ServiceError::failed_precondition(NO_KEY));
             }
             Ok(self.0.vault.seal(command, &view, same))
         });
         if is_long {
-            return Ok(self.0.asked.lengthy.run(|| sealed.collect()).await);
+            return Ok(self.0.asked.blocking.run(|| sealed.collect()).await);
         }
         Ok(sealed.collect())
     }
 
     /// Has one command done in the caller's name, whatever the map says to it.
-    pub(crate) async fn propose_one(&self, caller: &Caller, command: Command) -> Result<Proposed<Reply>, Status> {
+    pub(crate) async fn propose_one(&self, caller: &Caller, command: Command) -> Result<Proposed<Reply>, ServiceError> {
         let done = self.propose_in_turn(caller, command).await;
         done.map_err(|error| not_proposed(&error))
     }
@@ -192,7 +191,7 @@ fn with_another_digest(command: &mut Command) {
 
 /// Gives a device without a digest the one that it has. The change then holds for the device as it was read: another password
 /// that came meanwhile is not undone.
-fn keep_digest(command: &mut Command, view: &MapView<'_>) -> Result<(), Status> {
+fn keep_digest(command: &mut Command, view: &MapView<'_>) -> Result<(), ServiceError> {
     if !keeps_digest(command) {
         return Ok(());
     }
@@ -203,7 +202,7 @@ fn keep_digest(command: &mut Command, view: &MapView<'_>) -> Result<(), Status> 
     let there = match (there, &expect) {
         (Some(there), _) => there,
         (None, Expect::Any | Expect::Absent) => {
-            return Err(Status::invalid_argument(format!(
+            return Err(ServiceError::invalid_argument(format!(
                 "md5_ha1 of device {}: a new device needs one, 32 lower-case hex digits: MD5(device:realm:password)",
                 device.id
             )));

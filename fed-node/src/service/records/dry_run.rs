@@ -10,16 +10,16 @@ use fed_core::map::{FederationMap, MapView};
 use fed_core::records::{Device, User};
 use fed_proto::client as pb;
 use fed_raft::Snapshot;
-use tonic::Status;
 
 use super::{convert, diff, settings};
+use crate::service::ServiceError;
 use crate::service::error::{damaged, refused_together};
 
 /// Tries the command.
 ///
 /// # Errors
 /// The refusal that the real thing would meet.
-pub(crate) fn would(snapshot: &Snapshot, command: Command) -> Result<pb::Would, Status> {
+pub(crate) fn would(snapshot: &Snapshot, command: Command) -> Result<pb::Would, ServiceError> {
     let mut overlay = Overlay::new(snapshot);
     let mut events = Vec::new();
     let reply = FederationMap.apply(snapshot.revision().next(), command, &mut overlay, &mut events);

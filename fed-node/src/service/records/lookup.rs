@@ -8,22 +8,21 @@ use fed_core::kv::StoreError;
 use fed_core::map::MapView;
 use fed_proto::client as pb;
 use fed_raft::{Consistency, Snapshot};
-use tonic::{Response, Status};
 
 use super::read::{PAGE, Reader};
 use super::write;
-use crate::base::codes::{Code, attach};
-use crate::service::ApiService;
+use crate::base::codes::Code;
 use crate::service::auth::caller::Caller;
 use crate::service::auth::rules;
 use crate::service::error::{damaged, not_read};
+use crate::service::{ApiService, ServiceError};
 
 /// Longest wait for a read to be confirmed by a majority, or for a revision to arrive here.
 pub(crate) const READ_WITHIN: Duration = Duration::from_secs(2);
 
 impl ApiService {
     /// The state to answer from, and how fresh it is.
-    pub(crate) async fn snapshot(&self, consistency: i32) -> Result<(Snapshot, pb::Freshness), Status> {
+    pub(crate) async fn snapshot(&self, consistency: i32) -> Result<(Snapshot, pb::Freshness), ServiceError> {
         let consistency = if consistency == pb::Consistency::Local as i32 {
             Consistency::Local
         } else {
@@ -41,7 +40,7 @@ impl ApiService {
         consistency: i32,
         with_credentials: bool,
         read: impl FnOnce(&Reader<'_>) -> Result<T, StoreError>,
-    ) -> Result<T, Status> {
+    ) -> Result<T, ServiceError> {
         let found = self.snapshot(consistency).await?;
         self.read_from(found, with_credentials, read)
     }
@@ -52,10 +51,10 @@ impl ApiService {
         consistency: i32,
         with_credentials: bool,
         read: impl FnOnce(&Reader<'_>) -> Result<T, StoreError>,
-    ) -> Result<T, Status> {
+    ) -> Result<T, ServiceError> {
         let found = self.snapshot(consistency).await?;
-        let lengthy = &self.0.asked.lengthy;
-        lengthy.run(|| self.read_from(found, with_credentials, read)).await
+        let blocking = &self.0.asked.blocking;
+        blocking.run(|| self.read_from(found, with_credentials, read)).await
     }
 
     fn read_from<T>(
@@ -63,7 +62,7 @@ impl ApiService {
         (snapshot, freshness): (Snapshot, pb::Freshness),
         with_credentials: bool,
         read: impl FnOnce(&Reader<'_>) -> Result<T, StoreError>,
-    ) -> Result<T, Status> {
+    ) -> Result<T, ServiceError> {
         let key = self.0.vault.key();
         let reader = Reader {
             view: MapView::new(&snapshot).with_key(key.as_deref()),
@@ -74,7 +73,7 @@ impl ApiService {
     }
 
     /// Checks that the caller may see digests, where they were asked for; that they were is noted in the audit log.
-    pub(crate) fn may_see(&self, caller: &Caller, with_credentials: bool) -> Result<(), Status> {
+    pub(crate) fn may_see(&self, caller: &Caller, with_credentials: bool) -> Result<(), ServiceError> {
         if with_credentials {
             caller.needs(rules::CREDENTIALS, "reading digests")?;
             self.must_hold_now(caller)?;
@@ -85,22 +84,22 @@ impl ApiService {
 
     /// Refuses a token here while there is no quorum: this node may not have heard that it was revoked. For what cannot be taken back once it was
     /// given away.
-    pub(crate) fn must_hold_now(&self, caller: &Caller) -> Result<(), Status> {
+    pub(crate) fn must_hold_now(&self, caller: &Caller) -> Result<(), ServiceError> {
         if !matches!(caller.who, Actor::Token(_)) || self.0.cluster.status().quorum {
             return Ok(());
         }
         let text = "without a quorum this node cannot tell whether your token was revoked, and gives digests and backups to its own machine's administrator alone: run this on the node itself, or ask another one";
-        Err(attach(Status::unavailable(text), Code::NoLeader))
+        Err(ServiceError::unavailable(text).coded(Code::NoLeader))
     }
 
     /// Refuses a revision that the map has not reached. One that this node has not reached may have been seen at another.
-    pub(crate) async fn has_reached(&self, revision: u64) -> Result<(), Status> {
+    pub(crate) async fn has_reached(&self, revision: u64) -> Result<(), ServiceError> {
         let here = self.0.cluster.revision().0;
         if revision <= here {
             return Ok(());
         }
         let fresh = self.snapshot(pb::Consistency::Linearizable as i32).await.map_err(|_| {
-            Status::unavailable(format!(
+            ServiceError::unavailable(format!(
                 "this node is at revision {here} and has no quorum to tell whether there is a revision {revision}: watch after {here}, or at another node"
             ))
         })?;
@@ -108,7 +107,7 @@ impl ApiService {
         if revision <= now {
             return Ok(());
         }
-        Err(Status::out_of_range(format!(
+        Err(ServiceError::out_of_range(format!(
             "revision {revision} lies ahead: the map is at revision {now}; watch after that one, or without a revision from now on"
         )))
     }
@@ -124,16 +123,16 @@ pub(crate) fn freshness(snapshot: &Snapshot) -> pb::Freshness {
 }
 
 /// There is no such object.
-pub(crate) fn missing(what: &str, id: &str) -> Status {
-    Status::not_found(format!(
+pub(crate) fn missing(what: &str, id: &str) -> ServiceError {
+    ServiceError::not_found(format!(
         "{what} {} does not exist: check the spelling, or list what there is",
         id.escape_debug()
     ))
 }
 
 /// What was found, or that there is no such object.
-pub(crate) fn found<T>(what: &str, id: &str, record: Option<T>) -> Result<Response<T>, Status> {
-    record.map(Response::new).ok_or_else(|| missing(what, id))
+pub(crate) fn found<T>(what: &str, id: &str, record: Option<T>) -> Result<T, ServiceError> {
+    record.ok_or_else(|| missing(what, id))
 }
 
 /// How many records a page holds, when so many were asked for.
@@ -142,7 +141,7 @@ pub(crate) fn page(limit: u32) -> usize {
 }
 
 /// The id after which a page begins; none: at the first.
-pub(crate) fn after<T: std::str::FromStr<Err = InvalidId>>(what: &str, after: &str) -> Result<Option<T>, Status> {
+pub(crate) fn after<T: std::str::FromStr<Err = InvalidId>>(what: &str, after: &str) -> Result<Option<T>, ServiceError> {
     if after.is_empty() {
         Ok(None)
     } else {

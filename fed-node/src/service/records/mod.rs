@@ -11,6 +11,7 @@ pub(crate) mod dry_run;
 pub(crate) mod events;
 pub(crate) mod lookup;
 pub(crate) mod merge;
+mod methods;
 pub(crate) mod pipeline;
 pub(crate) mod read;
 pub(crate) mod reserved;

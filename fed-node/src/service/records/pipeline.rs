@@ -8,23 +8,22 @@ use fed_core::ids::{DeviceId, UserId};
 use fed_core::kv::StoreError;
 use fed_core::map::MapView;
 use fed_proto::client as pb;
-use futures::FutureExt;
+use futures::{FutureExt, TryStreamExt};
 use pb::pipeline_reply::What as Answer;
 use pb::pipeline_request::What as Asked;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Status, Streaming};
 
 use super::read::Reader;
 use super::write;
-use crate::service::ApiService;
-use crate::service::auth::authenticate::{LOOK_EVERY, sent_away};
+use crate::service::auth::authenticate::{REAUTHORIZE_EVERY, token_revoked};
 use crate::service::auth::caller::Caller;
 use crate::service::auth::rules;
 use crate::service::error::{damaged, not_proposed};
+use crate::service::{ApiService, ErrorKind, ServiceError};
 
 /// What the client reads.
-pub(crate) type Stream = ReceiverStream<Result<pb::PipelineReply, Status>>;
+pub(crate) type Stream = ReceiverStream<Result<pb::PipelineReply, ServiceError>>;
 
 /// The call, as the gate knows it.
 const PATH: &str = "/federated.client.v1.Federation/Pipeline";
@@ -36,21 +35,25 @@ const GROUPS: usize = 16;
 const ANSWERS: usize = 256;
 
 /// Answers what comes, until the client ends the stream or the node stops.
-pub(crate) fn start(service: &ApiService, mut requests: Streaming<pb::PipelineRequest>, caller: Caller) -> Stream {
+pub(crate) fn start<E: Send + 'static>(
+    service: &ApiService,
+    mut requests: impl futures::Stream<Item = Result<pb::PipelineRequest, E>> + Send + Unpin + 'static,
+    caller: Caller,
+) -> Stream {
     let (answers, stream) = mpsc::channel(ANSWERS);
     let service = service.clone();
     tokio::spawn(async move {
         let groups = Arc::new(Semaphore::new(GROUPS));
         let stop = service.0.stop.clone();
-        let mut look = tokio::time::interval(LOOK_EVERY);
+        let mut look = tokio::time::interval(REAUTHORIZE_EVERY);
         loop {
             let first = tokio::select! {
-                first = requests.message() => first,
+                first = requests.try_next() => first,
                 // The answer is looked at as every one is; but who does not read it is to write nothing either.
                 _ = look.tick() => {
                     if !service.0.door.may_stay(&caller) {
                         // The client may have gone too.
-                        let _ = answers.send(Err(sent_away())).await;
+                        let _ = answers.send(Err(token_revoked())).await;
                         return;
                     }
                     continue;
@@ -61,7 +64,7 @@ pub(crate) fn start(service: &ApiService, mut requests: Streaming<pb::PipelineRe
             let Ok(Some(first)) = first else { return };
             let mut group = vec![first];
             while group.len() < TOGETHER
-                && let Some(Ok(Some(next))) = requests.message().now_or_never()
+                && let Some(Ok(Some(next))) = requests.try_next().now_or_never()
             {
                 group.push(next);
             }
@@ -81,7 +84,7 @@ pub(crate) fn start(service: &ApiService, mut requests: Streaming<pb::PipelineRe
     ReceiverStream::new(stream)
 }
 
-type Answered = Vec<(u64, Result<Answer, Status>)>;
+type Answered = Vec<(u64, Result<Answer, ServiceError>)>;
 
 async fn answer(service: &ApiService, caller: &Caller, group: Vec<pb::PipelineRequest>) -> Answered {
     let mut sorted = Sorted::default();
@@ -90,7 +93,7 @@ async fn answer(service: &ApiService, caller: &Caller, group: Vec<pb::PipelineRe
         match may(service, caller, &request) {
             Ok(()) => sorted.take(request),
             Err(status) => {
-                if status.code() == Code::PermissionDenied {
+                if status.kind == ErrorKind::PermissionDenied {
                     service.0.door.refused_inside(&caller.who, PATH);
                 }
                 sorted.malformed.push((request.id, Err(status)));
@@ -109,7 +112,7 @@ async fn answer(service: &ApiService, caller: &Caller, group: Vec<pb::PipelineRe
     answered
 }
 
-fn may(service: &ApiService, caller: &Caller, request: &pb::PipelineRequest) -> Result<(), Status> {
+fn may(service: &ApiService, caller: &Caller, request: &pb::PipelineRequest) -> Result<(), ServiceError> {
     // First of all: what is refused costs as much as what is done.
     caller.spends(1)?;
     match &request.what {
@@ -222,15 +225,15 @@ async fn read(service: &ApiService, consistency: pb::Consistency, reads: Vec<(u6
     reads.into_iter().map(one).collect()
 }
 
-fn found<T>(what: &str, id: &impl std::fmt::Display, record: Result<Option<T>, StoreError>) -> Result<T, Status> {
+fn found<T>(what: &str, id: &impl std::fmt::Display, record: Result<Option<T>, StoreError>) -> Result<T, ServiceError> {
     record
         .map_err(|error| damaged(&error))?
         .ok_or_else(|| super::lookup::missing(what, &id.to_string()))
 }
 
-fn error(status: &Status) -> pb::PipelineError {
+fn error(status: &ServiceError) -> pb::PipelineError {
     pb::PipelineError {
-        code: status.code() as u32,
+        code: status.kind as u32,
         message: status.message().to_owned(),
     }
 }

@@ -6,9 +6,9 @@ use std::collections::HashMap;
 use fed_core::command::Command;
 use fed_core::ids::{DeviceId, Number};
 use fed_core::map::MapView;
-use tonic::Status;
 
 use super::convert::BadRequest;
+use crate::service::ServiceError;
 use crate::service::error::damaged;
 
 /// Extensions that Asterisk goes to by itself (hangup, invalid, start, timeouts, the exits of a voice mailbox, exceptions, a fax tone,
@@ -96,7 +96,7 @@ pub(crate) fn concerns(command: &Command) -> bool {
 }
 
 /// Refuses a command that would give somebody such a name.
-pub(crate) fn check(command: &Command, view: &MapView<'_>) -> Result<(), Status> {
+pub(crate) fn check(command: &Command, view: &MapView<'_>) -> Result<(), ServiceError> {
     if !concerns(command) {
         return Ok(());
     }

@@ -5,16 +5,15 @@ use fed_core::kv::StoreError;
 use fed_core::map::MapView;
 use fed_core::route::{Caller, Cause, Outcome, Place, RoutePlan, Stage, StageCondition, Target, route, route_alone};
 use fed_proto::client as pb;
-use tonic::Status;
 
 use super::lookup::found;
 use super::write;
-use crate::service::ApiService;
 use crate::service::error::damaged;
+use crate::service::{ApiService, ServiceError};
 
 impl ApiService {
     /// Where a call would go, as this node would send it now.
-    pub(crate) async fn route_now(&self, asked: pb::RouteRequest) -> Result<pb::RouteReply, Status> {
+    pub(crate) async fn route_now(&self, asked: pb::RouteRequest) -> Result<pb::RouteReply, ServiceError> {
         write::name(&asked.dialled)?;
         let device: Option<DeviceId> = if asked.caller_device.is_empty() {
             None

@@ -9,15 +9,15 @@ use fed_raft::WatchItem;
 use pb::watch_item::What;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Status;
 
 use super::events;
+use crate::service::ServiceError;
 use crate::service::auth::caller::Caller;
 use crate::service::auth::rules;
 use crate::service::node::NodeView;
 
 /// What a watching client reads.
-pub(crate) type Stream = ReceiverStream<Result<pb::WatchItem, Status>>;
+pub(crate) type Stream = ReceiverStream<Result<pb::WatchItem, ServiceError>>;
 
 /// Revisions that may wait for a slow client; the cluster's watch holds the rest.
 const WAITING: usize = 64;

@@ -5,10 +5,10 @@ use fed_core::ids::{DeviceId, InvalidId, Number, UserId};
 use fed_core::records::{SettingValue, setting};
 use fed_core::sealing::is_sealed;
 use fed_proto::client as pb;
-use tonic::Status;
 
 use super::convert::{self, BadRequest};
 use super::settings;
+use crate::service::ServiceError;
 use crate::service::error::refused;
 
 /// Most changes in one call.
@@ -183,10 +183,12 @@ pub(crate) fn node_name(asked: &str) -> Result<(), BadRequest> {
 }
 
 /// The reply to one command, or its refusal as an error.
-pub(crate) fn reply(reply: &Reply, revision: u64) -> Result<pb::WriteReply, Status> {
+pub(crate) fn reply(reply: &Reply, revision: u64) -> Result<pb::WriteReply, ServiceError> {
     match reply {
         Reply::Refused(refusal) => Err(refused(refusal)),
-        Reply::BindingRefused { .. } => Err(Status::internal("a change of the directory was answered as a binding")),
+        Reply::BindingRefused { .. } => Err(ServiceError::internal(
+            "a change of the directory was answered as a binding",
+        )),
         Reply::Done { .. } | Reply::SessionOpened { .. } | Reply::Bound { .. } | Reply::Batch(_) => {
             Ok(pb::WriteReply { revision })
         }

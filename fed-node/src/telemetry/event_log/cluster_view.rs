@@ -82,7 +82,7 @@ impl Seen {
 
 /// The federation at one moment.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Sight {
+pub struct ClusterView {
     /// Who looks.
     pub here: NodeId,
     /// Whether a majority is in touch with this node.
@@ -91,7 +91,7 @@ pub struct Sight {
     pub leader: Option<NodeId>,
     /// In which term.
     pub term: u64,
-    /// Who led last, and in which term, as far as this node remembers; [`super::Diary`] keeps it.
+    /// Who led last, and in which term, as far as this node remembers; [`super::EventLog`] keeps it.
     pub led: Option<(NodeId, u64)>,
     /// Everybody.
     pub members: BTreeMap<NodeId, Seen>,
@@ -99,7 +99,7 @@ pub struct Sight {
 
 /// Something that happened.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Happening {
+pub struct ClusterEvent {
     /// As the protocol lists them.
     pub kind: &'static str,
     /// The node or device it is about.
@@ -110,7 +110,7 @@ pub struct Happening {
     pub why: String,
 }
 
-impl Happening {
+impl ClusterEvent {
     /// A happening without a reason.
     #[must_use]
     pub fn new(kind: &'static str, subject: &str, text: impl Into<String>) -> Self {
@@ -132,7 +132,7 @@ impl Happening {
     }
 }
 
-impl Sight {
+impl ClusterView {
     /// A member's name.
     #[must_use]
     pub fn name(&self, id: NodeId) -> String {
@@ -143,10 +143,10 @@ impl Sight {
 
     /// What happened since an earlier moment; none: this is the first look.
     #[must_use]
-    pub fn since(&self, before: Option<&Self>) -> Vec<Happening> {
+    pub fn since(&self, before: Option<&Self>) -> Vec<ClusterEvent> {
         let here = self.name(self.here);
         let Some(before) = before else {
-            let mut first = vec![Happening::new("started", &here, format!("{here} started"))];
+            let mut first = vec![ClusterEvent::new("started", &here, format!("{here} started"))];
             first.extend(self.leader.map(|leader| self.new_leader(leader, None)));
             return first;
         };
@@ -156,7 +156,7 @@ impl Sight {
         }
         if !before.quorum && self.quorum {
             let text = format!("{here} is in touch with a majority again");
-            found.push(Happening::new("quorum_back", &here, text).because(self.back_since(before)));
+            found.push(ClusterEvent::new("quorum_back", &here, text).because(self.back_since(before)));
         }
         if let Some(leader) = self.leader
             && before.led != Some((leader, self.term))
@@ -167,7 +167,7 @@ impl Sight {
         found
     }
 
-    fn quorum_lost(&self) -> Happening {
+    fn quorum_lost(&self) -> ClusterEvent {
         let here = self.name(self.here);
         let silent: Vec<&str> = self
             .members
@@ -180,7 +180,7 @@ impl Sight {
             [one] => format!("{one} does not answer"),
             many => format!("{} do not answer", many.join(", ")),
         };
-        Happening::new(
+        ClusterEvent::new(
             "quorum_lost",
             &here,
             format!("{here} is no longer in touch with a majority"),
@@ -203,7 +203,7 @@ impl Sight {
         }
     }
 
-    fn new_leader(&self, leader: NodeId, before: Option<&Self>) -> Happening {
+    fn new_leader(&self, leader: NodeId, before: Option<&Self>) -> ClusterEvent {
         let name = self.name(leader);
         let why = match before.and_then(|before| before.led).map(|(last, _)| last) {
             None => "nobody led before, as far as this node knows".to_owned(),
@@ -219,11 +219,11 @@ impl Sight {
                 Some(seen) => format!("{}, which led before, does not answer", seen.name),
             },
         };
-        Happening::new("leader", &name, format!("{name} leads, term {}", self.term)).because(why)
+        ClusterEvent::new("leader", &name, format!("{name} leads, term {}", self.term)).because(why)
     }
 
     /// A member that votes, or no longer does. Who is silent for long is replaced in one change.
-    fn vote_changed(&self, name: &str, votes: bool, before: &Self) -> Happening {
+    fn vote_changed(&self, name: &str, votes: bool, before: &Self) -> ClusterEvent {
         let others = self.members.iter().filter(|(id, now)| {
             let then = before.members.get(id).is_some_and(|then| then.voter);
             (then, now.voter) == (votes, !votes)
@@ -231,22 +231,22 @@ impl Sight {
         let others: Vec<&str> = others.map(|(_, now)| now.name.as_str()).collect();
         let others = others.join(", ");
         match (votes, others.is_empty()) {
-            (true, true) => Happening::new("promoted", name, format!("{name} votes"))
+            (true, true) => ClusterEvent::new("promoted", name, format!("{name} votes"))
                 .because("it has caught up, and more voters are wanted"),
             (true, false) => {
-                Happening::new("promoted", name, format!("{name} votes")).because(format!("in place of {others}"))
+                ClusterEvent::new("promoted", name, format!("{name} votes")).because(format!("in place of {others}"))
             }
-            (false, true) => Happening::new("demoted", name, format!("{name} no longer votes"))
+            (false, true) => ClusterEvent::new("demoted", name, format!("{name} no longer votes"))
                 .because("the voters were changed without it"),
-            (false, false) => Happening::new("demoted", name, format!("{name} no longer votes"))
+            (false, false) => ClusterEvent::new("demoted", name, format!("{name} no longer votes"))
                 .because(format!("it was silent for long, and {others} votes in its place")),
         }
     }
 
-    fn members_since(&self, before: &Self, found: &mut Vec<Happening>) {
+    fn members_since(&self, before: &Self, found: &mut Vec<ClusterEvent>) {
         for (id, then) in &before.members {
             if !self.members.contains_key(id) {
-                let left = Happening::new("member_left", &then.name, format!("{} left the federation", then.name));
+                let left = ClusterEvent::new("member_left", &then.name, format!("{} left the federation", then.name));
                 // Nobody leaves by himself, however long he is down.
                 found.push(left.because("it was taken out for good; `fed-node audit list` says by whom"));
             }
@@ -254,7 +254,7 @@ impl Sight {
         for (id, now) in &self.members {
             let name = &now.name;
             let Some(then) = before.members.get(id) else {
-                let joined = Happening::new("member_joined", name, format!("{name} joined"));
+                let joined = ClusterEvent::new("member_joined", name, format!("{name} joined"));
                 found.push(joined.because("`fed-node join` was given there, and the federation let it in"));
                 continue;
             };
@@ -270,7 +270,7 @@ impl Sight {
     }
 }
 
-fn changed(then: State, seen: &Seen, now: State) -> Option<Happening> {
+fn changed(then: State, seen: &Seen, now: State) -> Option<ClusterEvent> {
     if then == now {
         return None;
     }
@@ -285,23 +285,23 @@ fn changed(then: State, seen: &Seen, now: State) -> Option<Happening> {
         // Who was down is not heard either: that is no news.
         (State::Down, State::NotHeard) => return None,
         (State::AsteriskDown, State::Up | State::Starting) => {
-            Happening::new("asterisk_up", name, format!("Asterisk {name} is up"))
+            ClusterEvent::new("asterisk_up", name, format!("Asterisk {name} is up"))
                 .because("the fed-node there is connected to it again")
         }
         // Its Asterisk has been said to be up when it began to start.
-        (State::Starting, State::Up) => Happening::new("node_up", name, format!("{name} is up"))
+        (State::Starting, State::Up) => ClusterEvent::new("node_up", name, format!("{name} is up"))
             .because("it has a session: what is registered there counts"),
-        (_, State::Up) => Happening::new("node_up", name, format!("{name} is up")).because("it answers again"),
+        (_, State::Up) => ClusterEvent::new("node_up", name, format!("{name} is up")).because("it answers again"),
         (_, State::AsteriskDown) => {
-            Happening::new("asterisk_down", name, format!("Asterisk {name} is down")).because(trouble())
+            ClusterEvent::new("asterisk_down", name, format!("Asterisk {name} is down")).because(trouble())
         }
         (_, State::Down) => {
-            Happening::new("node_down", name, format!("{name} is down")).because("it gives no sign of life")
+            ClusterEvent::new("node_down", name, format!("{name} is down")).because("it gives no sign of life")
         }
         (_, State::Starting) => {
-            Happening::new("heard", name, format!("{name} answers")).because("it has no session yet")
+            ClusterEvent::new("heard", name, format!("{name} answers")).because("it has no session yet")
         }
-        (_, State::NotHeard) => Happening::new("silent", name, format!("{name} does not answer"))
+        (_, State::NotHeard) => ClusterEvent::new("silent", name, format!("{name} does not answer"))
             .because("it is down or slow, or the way from here to it is cut"),
     })
 }
@@ -323,8 +323,8 @@ mod tests {
         }
     }
 
-    fn sight() -> Sight {
-        Sight {
+    fn sight() -> ClusterView {
+        ClusterView {
             here: NodeId(1),
             quorum: true,
             leader: Some(NodeId(2)),
@@ -334,7 +334,7 @@ mod tests {
         }
     }
 
-    fn kinds(happenings: &[Happening]) -> Vec<&str> {
+    fn kinds(happenings: &[ClusterEvent]) -> Vec<&str> {
         happenings.iter().map(|happening| happening.kind).collect()
     }
 

@@ -8,7 +8,7 @@ mod log_lines;
 mod ring;
 mod since;
 
-pub use cluster_view::{AsteriskSeen, Happening, Seen, Sight, State};
+pub use cluster_view::{AsteriskSeen, ClusterEvent, ClusterView, Seen, State};
 pub use log_lines::{Line, LineLayer, lines};
 pub use ring::Ring;
 pub use since::{Since, Standing};
@@ -24,12 +24,12 @@ const MOVES: usize = 1;
 
 /// A node's memory of what it saw.
 #[derive(Debug)]
-pub struct Diary {
-    happenings: Ring<(Instant, Happening)>,
-    now: Mutex<Option<(Sight, Standing)>>,
+pub struct EventLog {
+    happenings: Ring<(Instant, ClusterEvent)>,
+    now: Mutex<Option<(ClusterView, Standing)>>,
 }
 
-impl Default for Diary {
+impl Default for EventLog {
     fn default() -> Self {
         Self {
             happenings: Ring::new(2, KEPT),
@@ -38,9 +38,9 @@ impl Default for Diary {
     }
 }
 
-impl Diary {
+impl EventLog {
     /// Takes note of how things are now, and so of what happened since the last look, which it returns.
-    pub fn look(&self, mut sight: Sight) -> Vec<Happening> {
+    pub fn look(&self, mut sight: ClusterView) -> Vec<ClusterEvent> {
         let at = Instant::now();
         let mut now = self.now.lock();
         let before = now.take();
@@ -60,19 +60,19 @@ impl Diary {
     }
 
     /// Takes note of a move.
-    pub fn moved(&self, happening: Happening) {
+    pub fn moved(&self, happening: ClusterEvent) {
         self.happenings.push(MOVES, (Instant::now(), happening));
     }
 
     /// The last look, and since when each part of it has been so; none before the first.
     #[must_use]
-    pub fn now(&self) -> Option<(Sight, Standing)> {
+    pub fn now(&self) -> Option<(ClusterView, Standing)> {
         self.now.lock().clone()
     }
 
     /// What happened, in order, with its number and how long ago it was.
     #[must_use]
-    pub fn after(&self, number: u64) -> Vec<(u64, Duration, Happening)> {
+    pub fn after(&self, number: u64) -> Vec<(u64, Duration, ClusterEvent)> {
         let kept = self.happenings.after(number).into_iter();
         kept.map(|(number, (at, happening))| (number, at.elapsed(), happening))
             .collect()

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use fed_core::ids::NodeId;
 
-use super::cluster_view::{Sight, State};
+use super::cluster_view::{ClusterView, State};
 
 /// Since when something is as it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,7 +40,7 @@ pub struct Standing {
 impl Standing {
     /// At the first look.
     #[must_use]
-    pub fn first(sight: &Sight, at: Instant) -> Self {
+    pub fn first(sight: &ClusterView, at: Instant) -> Self {
         let since = Since { at, at_least: true };
         Self {
             leader: since,
@@ -52,11 +52,11 @@ impl Standing {
 
     /// After another look.
     #[must_use]
-    pub fn after(&self, then: &Sight, now: &Sight, at: Instant) -> Self {
+    pub fn after(&self, then: &ClusterView, now: &ClusterView, at: Instant) -> Self {
         let new = Since { at, at_least: false };
         let keep = |same: bool, old: Since| if same { old } else { new };
         // Whoever is silent is so from the first moment on, not from when a quorum found it to be down.
-        let state = |sight: &Sight, id: &NodeId| -> Option<State> {
+        let state = |sight: &ClusterView, id: &NodeId| -> Option<State> {
             let state = sight.members.get(id)?.state(sight.quorum);
             Some(if state.is_silent() { State::Down } else { state })
         };
@@ -73,7 +73,7 @@ impl Standing {
     }
 }
 
-fn works(sight: &Sight) -> Option<bool> {
+fn works(sight: &ClusterView) -> Option<bool> {
     let own = sight.members.get(&sight.here)?;
     own.asterisk.as_ref().map(|asterisk| asterisk.works)
 }
@@ -90,7 +90,7 @@ mod tests {
             session: true,
             ..Seen::default()
         };
-        let then = Sight {
+        let then = ClusterView {
             here: NodeId(1),
             quorum: true,
             leader: Some(NodeId(1)),

@@ -5,7 +5,7 @@ use std::path::Path;
 use serde::Serialize;
 
 use crate::backup::file::{Opened, at_path, head_of};
-use crate::backup::head::Head;
+use crate::backup::head::{Head, grouped};
 use crate::base::Outcome;
 use crate::cli::{Output, Show, print};
 use crate::config::Secret;
@@ -56,4 +56,39 @@ pub fn inspect(path: &Path, key: &Secret, output: Output) -> Outcome {
         path.display()
     );
     Ok(())
+}
+
+impl Show for Head {
+    fn text(&self) -> String {
+        let key = if self.cluster_key { "in it" } else { "none" };
+        let complete = if self.complete {
+            "yes"
+        } else {
+            "no: the node had no quorum, the last changes may be missing"
+        };
+        crate::cli::fields(&[
+            ("federation", self.federation.clone()),
+            ("made at", self.made_at.clone()),
+            (
+                "by",
+                format!("node {} (id {}), fed-node {}", self.node_name, self.node, self.program),
+            ),
+            ("revision", self.revision.to_string()),
+            ("state hash", self.state_hash.clone()),
+            ("complete", complete.to_owned()),
+            ("users", grouped(self.users)),
+            ("devices", grouped(self.devices)),
+            ("settings", grouped(self.settings)),
+            (
+                "not restored",
+                format!(
+                    "{} nodes, {} bindings, their sessions",
+                    self.nodes,
+                    grouped(self.bindings)
+                ),
+            ),
+            ("cluster key", key.to_owned()),
+            ("bytes", grouped(self.bytes)),
+        ])
+    }
 }

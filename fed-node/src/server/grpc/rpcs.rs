@@ -1,0 +1,77 @@
+//! The generated gRPC traits, implemented by forwarding each RPC to the service method of the same name.
+
+use fed_proto::client as pb;
+use fed_proto::client::federation_server::Federation;
+use fed_proto::client::operations_server::Operations;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status, Streaming};
+
+use super::convert::IntoReply;
+use crate::service::{ApiService, Caller};
+
+macro_rules! rpcs {
+    (
+        $service:ident { $($stream:ident = $item:ty),* }
+        $($method:ident($request:ty) -> $reply:ty;)*
+    ) => {
+        #[tonic::async_trait]
+        impl $service for ApiService {
+            $(type $stream = ReceiverStream<Result<$item, Status>>;)*
+
+            $(async fn $method(&self, request: Request<$request>) -> Result<Response<$reply>, Status> {
+                let (_, mut extensions, request) = request.into_parts();
+                let caller = extensions.remove::<Caller>();
+                let caller = caller.ok_or_else(|| Status::permission_denied("the request was not authenticated"))?;
+                let reply = ApiService::$method(self, &caller, request).await?;
+                Ok(Response::new(reply.into_reply()))
+            })*
+        }
+    };
+}
+
+rpcs! {
+    Federation { WatchStream = pb::WatchItem, PipelineStream = pb::PipelineReply, BackupStream = pb::BackupPart }
+    status(pb::StatusRequest) -> pb::StatusReply;
+    get_user(pb::GetRequest) -> pb::UserRecord;
+    list_users(pb::ListRequest) -> pb::ListUsersReply;
+    put_user(pb::PutUserRequest) -> pb::WriteReply;
+    delete_user(pb::DeleteRequest) -> pb::WriteReply;
+    get_device(pb::GetRequest) -> pb::DeviceRecord;
+    list_devices(pb::ListRequest) -> pb::ListDevicesReply;
+    put_device(pb::PutDeviceRequest) -> pb::WriteReply;
+    delete_device(pb::DeleteRequest) -> pb::WriteReply;
+    write(pb::WriteManyRequest) -> pb::WriteManyReply;
+    pipeline(Streaming<pb::PipelineRequest>) -> Self::PipelineStream;
+    r#where(pb::GetRequest) -> pb::WhereReply;
+    route(pb::RouteRequest) -> pb::RouteReply;
+    list_nodes(pb::ListRequest) -> pb::ListNodesReply;
+    get_node(pb::GetRequest) -> pb::NodeRecord;
+    remove_node(pb::RemoveNodeRequest) -> pb::WriteReply;
+    plan_members(pb::PlanMembersRequest) -> pb::MembersPlan;
+    apply_plan(pb::ApplyPlanRequest) -> pb::WriteReply;
+    create_join_token(pb::CreateJoinTokenRequest) -> pb::CreateJoinTokenReply;
+    transfer_leadership(pb::TransferLeadershipRequest) -> pb::TransferLeadershipReply;
+    backup(pb::BackupRequest) -> Self::BackupStream;
+    list_settings(pb::ListRequest) -> pb::ListSettingsReply;
+    get_setting(pb::GetRequest) -> pb::SettingRecord;
+    put_setting(pb::PutSettingRequest) -> pb::WriteReply;
+    delete_setting(pb::DeleteRequest) -> pb::WriteReply;
+    watch(pb::WatchRequest) -> Self::WatchStream;
+    bind(pb::BindRequest) -> pb::BindReply;
+    unbind(pb::UnbindRequest) -> pb::WriteReply;
+    create_token(pb::CreateTokenRequest) -> pb::CreateTokenReply;
+    list_tokens(pb::ListRequest) -> pb::ListTokensReply;
+    revoke_token(pb::GetRequest) -> pb::WriteReply;
+    list_audit(pb::ListAuditRequest) -> pb::ListAuditReply;
+    drift(pb::DriftRequest) -> pb::DriftReply;
+}
+
+rpcs! {
+    Operations { EventsStream = pb::Happening, LogsStream = pb::LogLine }
+    nodes(pb::NodesRequest) -> pb::NodesReply;
+    events(pb::EventsRequest) -> Self::EventsStream;
+    logs(pb::LogsRequest) -> Self::LogsStream;
+    perf(pb::PerfRequest) -> pb::PerfReply;
+    ready(pb::ReadyRequest) -> pb::ReadyReply;
+    replicas(pb::ReplicasRequest) -> pb::ReplicasReply;
+}

@@ -1,0 +1,107 @@
+//! `Drift`: here, or at another node, which is asked over the members' own connections; and what else members ask one another.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use fed_core::ids::NodeId;
+use fed_core::sealing::SealKey;
+use fed_proto::client as pb;
+use fed_raft::Consistency;
+use pb::member_question::What;
+use prost::Message;
+
+use super::{ready, registration_age};
+use crate::security::{answer_authority_key, answer_certificate};
+use crate::service::diagnostics::{drift, history, node_info, perf, replicas};
+use crate::service::error::not_answered;
+use crate::service::{NodeView, ServiceError};
+
+/// Longest wait for the newest state of the map.
+const HEARD_WITHIN: Duration = Duration::from_secs(1);
+
+/// Asks another member a question for a client.
+pub(crate) async fn ask_member<T: Message + Default>(
+    node: &NodeView,
+    id: u64,
+    what: What,
+    within: Duration,
+) -> Result<T, ServiceError> {
+    let question = pb::MemberQuestion { what: Some(what) };
+    let question = question.encode_to_vec().into();
+    let answer = node.cluster.ask(NodeId(id), question, within).await;
+    let answer = answer.map_err(|error| not_answered(&error))?;
+    told(id, answer)
+}
+
+/// What a member answered.
+pub(crate) fn told<T: Message + Default>(id: u64, answer: Bytes) -> Result<T, ServiceError> {
+    T::decode(answer)
+        .map_err(|error| ServiceError::internal(format!("node {id} sent an answer that cannot be read: {error}")))
+}
+
+/// Answers what the programs of other members ask.
+pub(crate) fn answer_members(node: &Arc<NodeView>) {
+    let weak = Arc::downgrade(node);
+    node.cluster.answer_with(Arc::new(move |from, question| {
+        let node = weak.clone();
+        Box::pin(async move { answer(&node, from, question).await })
+    }));
+}
+
+/// A key that the leader is about to have the map sealed with.
+fn take_seal_key(node: &NodeView, from: NodeId, offer: &pb::SealKeyOffer) -> Result<(), String> {
+    if node.cluster.status().leader != Some(from) {
+        return Err(format!(
+            "node {from} does not lead: only the leader gives out a new key"
+        ));
+    }
+    let key = SealKey::from_hex(&offer.key).ok_or("this is no key")?;
+    match node.vault.also_open_with(&key) {
+        Ok(true) => Ok(()),
+        Ok(false) => Err("this node has no key yet: it asks for the one in use first".to_owned()),
+        Err(why) => Err(format!("it cannot be kept: {why}")),
+    }
+}
+
+async fn answer(node: &Weak<NodeView>, from: NodeId, question: Bytes) -> Result<Bytes, String> {
+    let node = node.upgrade().ok_or_else(|| "this node is stopping".to_owned())?;
+    let question = pb::MemberQuestion::decode(question);
+    let question = question.map_err(|error| format!("the question cannot be read: {error}"))?;
+    match question.what {
+        Some(What::Drift(_)) => Ok(drift::here(&node).await?.encode_to_vec().into()),
+        Some(What::About(_)) => Ok(node_info::here(&node).encode_to_vec().into()),
+        Some(What::Events(asked)) => Ok(history::happenings(&node, &asked).encode_to_vec().into()),
+        Some(What::Logs(asked)) => Ok(history::lines(&asked)?.encode_to_vec().into()),
+        Some(What::Perf(_)) => Ok(perf::here(&node).await?.encode_to_vec().into()),
+        Some(What::Replica(asked)) => Ok(replicas::here(&node, asked.at_least).await?.encode_to_vec().into()),
+        Some(What::Ready(asked)) => Ok(ready::here(&node, &asked).await.encode_to_vec().into()),
+        Some(What::Heard(asked)) => Ok(registration_age::here(&node, &asked)?.encode_to_vec().into()),
+        Some(What::SealKey(_)) => {
+            let key = node.vault.key().map(|key| key.to_hex()).unwrap_or_default();
+            Ok(pb::SealKeyReply { key }.encode_to_vec().into())
+        }
+        Some(What::TakeSealKey(offer)) => {
+            take_seal_key(&node, from, &offer)?;
+            Ok(pb::SealKeyReply::default().encode_to_vec().into())
+        }
+        Some(What::TakeAuthority(offer)) => {
+            let keeper = node.keeper.as_ref().ok_or("this node uses no certificates")?;
+            // The map names it, which this node may hear a moment later.
+            let newest = node.cluster.read(Consistency::Linearizable, HEARD_WITHIN).await;
+            newest.map_err(|error| error.to_string())?;
+            let taken = keeper.lock().await.take(from, &offer);
+            let public_key = taken.map_err(|error| error.to_string())?;
+            Ok(pb::AuthorityReply { public_key }.encode_to_vec().into())
+        }
+        Some(What::Certificate(asked)) => {
+            let certificate = answer_certificate(&node.cluster, node.certificates.as_ref(), from, &asked.public_key)?;
+            Ok(pb::CertificateReply { certificate }.encode_to_vec().into())
+        }
+        Some(What::AuthorityKey(_)) => {
+            let key = answer_authority_key(&node.cluster, node.certificates.as_ref(), from)?;
+            Ok(pb::AuthorityKeyReply { key }.encode_to_vec().into())
+        }
+        None => Err("this node does not know the question: bring the nodes to the same version".to_owned()),
+    }
+}
