@@ -1,7 +1,10 @@
 //! The node of a federation: configuration, wiring, client API and command line.
 //!
-//! One `fed-node` runs beside each Asterisk. [`run`] ties the cluster (fed-raft), the bridge and router (fed-ari), the SIP
-//! [`redirect`] server and the client [`api`] together; [`cli`] is the command line, a client of that API.
+//! One `fed-node` runs beside each Asterisk. [`run`] connects the cluster (fed-raft), the bridge and router (fed-ari)
+//! and the listeners; [`cli`] is the command line, a client of the API.
+//!
+//! Modules form layers, and each imports only from those after it: `cli`, `run`, `server`, `service`, `backup` and
+//! `install`, `security`, `datadir` and `telemetry`, `config`, `base`. `compat` keeps the released public paths.
 
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "a test that cannot go on fails"))]
 #![deny(

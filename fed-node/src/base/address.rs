@@ -1,4 +1,4 @@
-//! Network addresses as people write them: `host:port` with an IPv4 address, an IPv6 address in brackets, or a name.
+//! Network addresses as `host:port`, where the host is a name, an IPv4 address or a bracketed IPv6 address.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};

@@ -1,4 +1,4 @@
-//! How a command ends: what went wrong in words, and the exit code for scripts.
+//! The failure of a command: its message, error code and exit code.
 
 use std::fmt;
 

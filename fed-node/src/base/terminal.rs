@@ -1,4 +1,4 @@
-//! Talk: words for people, on stderr, beside the data on stdout.
+//! Messages for the user. They go to stderr, so that stdout carries only data.
 
 use std::fmt;
 use std::io::Write;

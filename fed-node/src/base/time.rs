@@ -1,4 +1,4 @@
-//! Times and durations for people.
+//! Parses and formats times and durations.
 
 use std::time::{Duration, SystemTime};
 

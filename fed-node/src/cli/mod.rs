@@ -1,4 +1,5 @@
-//! The command line. [`args`] parses, [`commands`] act through the client API with the token that [`bearer`] found, [`output`] prints, [`crate::base::failure`] says how it ended.
+//! The command line. [`program`] dispatches, [`args`] and [`help`] define the syntax, [`commands`] call the client API,
+//! and [`output`] prints.
 
 mod access;
 pub(crate) mod args;

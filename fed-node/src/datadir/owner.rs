@@ -1,5 +1,4 @@
-//! Whose data folder it is. The package's belongs to the user `fed-node`, and an administrator is root: what root makes in it would
-//! be closed to the node.
+//! Ownership of the data folder. Files that root created there would be unreadable for the node's user.
 
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;

@@ -1,5 +1,5 @@
-//! Where a node's folder is made until it is whole: `<data_dir>/unfinished`. What an interrupted `init` or `backup restore` left there
-//! stands in nobody's way, and goes with the next try.
+//! The staging directory `<data_dir>/unfinished`, in which `init` and `backup restore` build a node's data. The next
+//! attempt removes what an interrupted one left.
 
 use std::io;
 use std::path::{Path, PathBuf};

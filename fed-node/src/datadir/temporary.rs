@@ -1,5 +1,4 @@
-//! What a command puts somewhere for a while, and takes away again also when it is interrupted: folders with a backup's contents,
-//! which are not encrypted, and files that are not whole yet.
+//! Temporary files, such as decrypted backups, that must be removed even if the command is interrupted.
 
 use std::collections::BTreeSet;
 use std::io;

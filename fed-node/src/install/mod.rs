@@ -1,8 +1,7 @@
-//! `asterisk-config`: the few stanzas that an existing Asterisk needs, printed or installed.
+//! Reads Asterisk's configuration files and installs the stanzas that fed-ari generates.
 //!
-//! fed-ari says what they are; this reads and writes the files. Every file keeps each line that is not ours, byte by byte;
-//! a second run with the same answer changes nothing; before a change the file is copied beside itself; a file is whole or
-//! as before, also after a crash.
+//! Other lines are preserved byte for byte, installing is idempotent, each changed file is backed up first, and each
+//! file is replaced atomically.
 
 mod files;
 pub(crate) mod options;

@@ -1,4 +1,4 @@
-//! A second fed-node on the same Asterisk: what a running one is let in by is not written over.
+//! Refuses to overwrite ARI credentials that another running fed-node uses.
 
 use std::time::Duration;
 

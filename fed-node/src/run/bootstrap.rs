@@ -1,4 +1,4 @@
-//! What the founder of a federation writes into the map once: the realm and the key of the capabilities.
+//! Writes the realm and the capability key to the map, once, on the first node.
 
 use std::time::Duration;
 

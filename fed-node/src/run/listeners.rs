@@ -1,4 +1,4 @@
-//! Where this host's Asterisk comes in with its questions: the FastAGI server and the SIP redirect server.
+//! Starts the FastAGI and SIP redirect servers that the local Asterisk queries.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};

@@ -1,10 +1,5 @@
-//! What keeps a node's secrets, and what it proves itself with.
-//!
-//! [`files`] is the folder and how files in it are read and written, [`folder`] names them. Tokens of the client API: [`tokens::text`],
-//! [`tokens::token_file`], [`tokens::local_token`]. The key that seals what the map holds of passwords: [`sealing::vault`], [`sealing::key_manager`]. What is in the audit log beside changes: [`audit::notes`], and [`audit::membership`] for the members. Certificates, and how a node comes by
-//! its own, for which [`pki::hosts`], keeps it fresh and hands others theirs: [`tokens::join_token`] is the text that brings a node in, [`pki::admission`] the leader's part
-//! of a join and [`pki::joining`] the newcomer's, [`pki::renewal`] what goes on while a node runs, [`pki::ca_rotation`] how a new authority takes the place of the old one, with
-//! what the map says of them ([`pki::authorities`]), [`pki::validity`] what is told of it. What is done with certificates on the wire is fed-raft's.
+//! A node's secrets and identity: certificates ([`pki`]), [`tokens`], [`sealing`] of secrets in the map, and [`audit`]
+//! entries. [`files`] and [`folder`](mod@folder) store them on disk. TLS itself is in fed-raft.
 
 pub(crate) mod audit;
 mod files;

@@ -1,6 +1,4 @@
-//! Work for clients that keeps a processor for milliseconds: a page of thousands of devices, a batch of thousands of changes to be looked through. It is
-//! done one at a time, and on a thread for which no other task waits: a thousand lists at once had held up the heartbeats between the nodes until the
-//! leader lost its term.
+//! Runs CPU-heavy requests one at a time, off the async workers, so that they cannot delay Raft heartbeats.
 
 use tokio::sync::Semaphore;
 use tokio::task::block_in_place;

@@ -1,7 +1,4 @@
-//! One answer for all who ask the same at the same time.
-//!
-//! An answer that costs the other members something (how everybody is) is asked for once at a time: who comes while a round is under way
-//! waits for the next one, so that nobody is told what was so before they asked, and a thousand who ask cost as much as two.
+//! Request coalescing. Requests that arrive during one round share the next, so no reply predates its request.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! How failures of the domain and of consensus become gRPC codes; `proto/federation.proto` documents them for clients.
+//! The error type of the service layer, and conversions from map and consensus errors.
 
 use fed_core::command::{Expect, Refusal};
 use fed_core::kv::StoreError;
@@ -21,7 +21,7 @@ pub(crate) struct ServiceError {
     /// How long a rate-limited client should wait.
     pub(crate) retry_after_ms: Option<u64>,
     /// The index of the change that made an atomic write fail.
-    pub(crate) refused_change: Option<u64>,
+    pub(crate) refused_change: Option<u32>,
 }
 
 /// Defines each kind with its number, its default error code and, optionally, a constructor.
@@ -105,7 +105,7 @@ pub(crate) fn refused_together(refusal: &Refusal) -> ServiceError {
         return refused(refusal);
     };
     ServiceError {
-        refused_change: Some(*index as u64),
+        refused_change: Some(*index),
         message: format!("{why}; nothing was changed"),
         ..refused(why)
     }

@@ -1,4 +1,4 @@
-//! What other members answer, damaged: refused in words, never a panic.
+//! Fuzzes the replies of other members.
 
 use bytes::Bytes;
 use fed_proto::client as pb;

@@ -1,8 +1,8 @@
-//! The client API of a node over gRPC: everything the command line does, typed (`proto/federation.proto`).
+//! The client API, independent of any wire protocol.
 //!
-//! Data flows one way: [`records::convert`] checks what comes in, [`records::write`] makes commands, [`records::reserved`] looks who has a name already, [`records::read`] answers from one snapshot,
-//! [`error`] turns refusals and outages into distinct codes, [`crate::server::grpc::federation`] ties them to the cluster, of which [`node`] is what it needs. Before all of them is the [`crate::server::grpc::middleware`]:
-//! [`auth::authenticate`] decides by [`auth::rules`] who comes in, [`auth::limits`] how often and, with [`auth::permits`], how much at once; [`crate::security::audit::refusals`] tell of those who may not, [`records::audit_trail`] of what the map does not write down by itself; [`records::merge`] has changes that come together, in one call or in a [`records::batch`], go into the log as one; [`crate::server::grpc::reauthorize`] ends answers whose caller may no longer have them; [`coalesce`] asks the other members once for all who want to know the same, and what takes long is done one after the other ([`blocking`]).
+//! A listener turns credentials into a [`Caller`] with the [`Authenticator`], calls a method of [`ApiService`] and maps
+//! a [`ServiceError`] to its protocol. The methods are in each area's `methods.rs`, and all run through
+//! [`auth::enforce`]. Requests and replies are the plain message structs of `fed_proto`.
 
 pub(crate) mod auth;
 mod blocking;

@@ -1,4 +1,4 @@
-//! What the API needs of its node, and of what is beside it.
+//! The parts of a running node that the service layer uses.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

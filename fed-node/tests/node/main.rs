@@ -22,6 +22,7 @@ mod floods;
 mod help;
 mod interrupted;
 mod joining;
+mod layers;
 mod leave;
 mod logging;
 mod metrics;

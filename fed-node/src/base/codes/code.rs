@@ -1,4 +1,4 @@
-//! The codes: one for each kind of error, with a number that never changes its meaning.
+//! The list of error codes. A code never changes its meaning.
 
 use std::fmt;
 use std::str::FromStr;

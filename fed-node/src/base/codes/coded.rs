@@ -1,4 +1,4 @@
-//! Which code each kind of error has. No match has a rest: whoever adds a kind of error is told here to give it a code.
+//! Maps the errors of the other crates to codes, and carries a code in gRPC metadata.
 
 use fed_ari::bridge::BridgeFault;
 use fed_ari::client::AriError;

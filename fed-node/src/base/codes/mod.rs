@@ -1,7 +1,6 @@
-//! What every error means: a code for each kind, shown with the error, and `fed-node explain CODE`.
+//! Error codes, shown with every error and documented by `fed-node explain CODE`.
 //!
-//! [`Code`] is the list, [`explanations`] what each means; [`Coded`] says which code an error of a part has. Its matches name
-//! every kind: a new kind of error without a code does not compile.
+//! [`Code`] lists them, [`explanations`] describes them, and [`Coded`] maps an error to its code.
 
 mod code;
 mod coded;

@@ -1,4 +1,4 @@
-//! What can be planned.
+//! Arguments of `plan`.
 
 use clap::Subcommand;
 

@@ -1,5 +1,4 @@
-//! How a node comes to be: `init` makes a federation of one, `join` a further member. Both only write the data folder;
-//! `run` does the rest.
+//! `init` bootstraps a one-node federation and `join` adds a member. Both only write the data folder.
 
 use std::path::{Path, PathBuf};
 

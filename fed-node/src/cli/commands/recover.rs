@@ -1,4 +1,4 @@
-//! `recover`: when most voters are lost for good, the data folder of one survivor becomes a federation of its own.
+//! `recover`: turns a surviving node into a one-node federation after a permanent loss of quorum.
 
 use std::fmt::Write;
 use std::io::IsTerminal;

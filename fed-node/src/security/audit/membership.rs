@@ -1,4 +1,4 @@
-//! Changes of the members and of who leads them, on their way into the audit log: written by the leader, whoever asked for them and by which way.
+//! Records membership and leadership changes in the audit log. Runs on the leader.
 
 use bytes::Bytes;
 use fed_core::audit::Actor;

@@ -1,4 +1,4 @@
-//! What belongs into the audit log without being a change of the map.
+//! Writes audit notes: entries that do not change the map.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -1,11 +1,8 @@
-//! What somebody was refused, was given to read that opens lines, tried with a guess, or told of registrations, on its way into the audit log: so much of it, and no more.
+//! Rate-limited audit entries for denied requests, credential reads, invalid join tokens and external registrations.
 //!
-//! Who tries what they may not is worth knowing on every node and afterwards. But the log keeps a certain number of entries, and whoever has
-//! a small role must not push out those of changes by being refused often. So the same refusal is noted once in a while, and all of
-//! a node's together at a rate at which it takes five weeks to fill the log; what is left out is counted. The node's own log is spared in the
-//! same way; its metrics count them all. What the map refuses, to those who may ask it, has a measure of its own, so that nobody hides the one
-//! behind the other. Whoever shows no token that is known is nobody, and is in the node's log and in metrics only; whoever guesses at
-//! tokens that let a node in is in the audit log too, very few times, since anybody who reaches a node can.
+//! The audit log is bounded, so a client must not be able to evict real changes by being denied often. Repeats are
+//! suppressed and counted, and each category has its own budget so that one cannot hide another. Unauthenticated
+//! requests appear only in the node's log and metrics, except for join attempts, which have a much lower budget.
 
 use std::collections::HashMap;
 use std::net::IpAddr;

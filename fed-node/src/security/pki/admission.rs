@@ -1,5 +1,5 @@
-//! The leader's part of a join: the token is looked at, used up, and answered with a certificate. And what members ask one another
-//! for: a new certificate, and, those that vote, the authority's key.
+//! The leader's side of a join: verifies and consumes the token, then issues a certificate. Also answers members'
+//! requests for a new certificate and voters' requests for the CA key.
 
 use std::net::IpAddr;
 use std::sync::Arc;

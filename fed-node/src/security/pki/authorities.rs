@@ -1,7 +1,6 @@
-//! Which built-in authorities count, and who has had the key of each: the map says so, and from it the leader sees what is to be done.
+//! The trusted built-in CAs and the nodes that have held each key, as recorded in the map.
 //!
-//! There is one, until a new one is to take its place. A node is in the list of an authority before it can get its key. So when one of them is no member
-//! any more, whoever leads knows that somebody out there may sign certificates for any node.
+//! A node is listed before it receives the key. When a listed node leaves, the leader therefore knows to rotate the CA.
 
 use std::collections::BTreeSet;
 use std::fmt;

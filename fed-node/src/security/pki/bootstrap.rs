@@ -1,4 +1,4 @@
-//! The first node's part: an authority and a certificate.
+//! Creates the CA and the first node's certificate.
 
 use fed_raft::Identity;
 use fed_raft::security::{Authority, NodeName, Signing, request_key};

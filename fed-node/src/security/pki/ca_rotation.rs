@@ -1,11 +1,10 @@
-//! A new built-in authority takes the place of the old one while the federation lives: because somebody asks for it, or because a node that has had the
-//! key is no member any more.
+//! Online rotation of the built-in CA, on request or after a holder of its key has left.
 //!
-//! First every member believes both, then every member has a certificate of the new one, and only then the map names the new one alone, by which all forget
-//! the old one, and end the connections that it let in. Each step can be done again, by whoever leads then.
+//! First every member trusts both CAs, then every member gets a new certificate, and only then does the map drop the
+//! old CA, which closes the connections that rely on it. Each step is idempotent, so a new leader can resume.
 //!
-//! While the old one is believed, its thief can ask any node as any member. So nobody is given anything of the new one who asks for it: the leader brings
-//! it to the members, at their addresses.
+//! A stolen old key can impersonate any member meanwhile. The leader therefore pushes the new material to the members'
+//! addresses and never returns it in reply to a request.
 
 use std::collections::BTreeSet;
 use std::path::Path;

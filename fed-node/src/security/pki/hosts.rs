@@ -1,7 +1,6 @@
-//! Under which hosts a node's certificate holds: clients compare the host that they dial with it.
+//! The host names in a node's certificate: those of its peer and client addresses.
 //!
-//! A node is at the hosts of its own addresses: the one where members find it, and the one of its client API. A host that two
-//! nodes claim is nobody's, or one that was taken over could have itself certified for another's and collect the tokens meant for that.
+//! A host that two nodes claim goes to neither. Otherwise a compromised node could collect tokens meant for another.
 
 use fed_core::ids::NodeId;
 use fed_core::map::{FederationMap, MapView};

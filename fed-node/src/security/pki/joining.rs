@@ -1,4 +1,4 @@
-//! The newcomer's part of a join: a key, a question to the node that the token names, and the answer put away.
+//! The joining node's side of a join: generates a key, requests a certificate and stores it.
 
 use fed_core::map::FederationMap;
 use fed_proto::security as pb;

@@ -1,4 +1,4 @@
-//! How long certificates last.
+//! Certificate lifetimes.
 
 use std::time::{Duration, SystemTime};
 

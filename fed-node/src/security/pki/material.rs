@@ -1,4 +1,4 @@
-//! Where a node's certificate, key and authorities come from, as its configuration says.
+//! Loads a node's certificate, key and trusted CAs from the configured source.
 
 use std::path::PathBuf;
 use std::time::SystemTime;

@@ -1,5 +1,5 @@
-//! Who was let in and has not come yet. The map says so, because another node may lead by the time a newcomer starts: it has to know whom to wait for
-//! before an old authority is forgotten, and whom to let in meanwhile.
+//! Nodes that have joined but not yet started. They are recorded in the map so that any leader admits them and waits
+//! for them before it completes a CA rotation.
 
 use std::fmt;
 use std::str::FromStr;

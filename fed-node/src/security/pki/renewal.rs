@@ -1,5 +1,5 @@
-//! While a node runs: its certificate is renewed in time and when the node is somewhere else, changed files are taken up, and a voter gets the authority's key.
-//! All changes of the files are made by the one [`CertificateKeeper`].
+//! Renews the certificate before expiry or after an address change, reloads changed files, and fetches the CA key on
+//! voters. [`CertificateKeeper`] is the only writer of these files.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};

@@ -1,4 +1,4 @@
-//! How long the certificate that is in use is good for, for metrics.
+//! The metric for certificate expiry.
 
 use std::time::UNIX_EPOCH;
 

@@ -1,11 +1,9 @@
-//! Agrees on the key that seals, and seals what is not sealed with it yet.
+//! Distributes and rotates the sealing key, and reseals the secrets in the map.
 //!
-//! The map names the key by its id. A federation's first node makes the key at `init`; in one that is older than the key, the
-//! leader makes it once all members know sealed values. Whichever id is first in the map counts. A member without the
-//! key asks the others for it, over the connections of the cluster's members.
+//! The map names the current key by its id; the first id written wins. `init` creates the key, or the leader does once
+//! all members support sealing. A member without the key fetches it from its peers.
 //!
-//! A new key takes the place of the old one while the federation lives: the leader makes it, gives it to every member, which from then on opens with
-//! both, and only then names it in the map. Each seals with what the map names, and the leader seals the rest anew.
+//! To rotate, the leader sends the new key to every member, then names it in the map, then reseals.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

@@ -1,4 +1,4 @@
-//! The key that seals what the map holds of passwords, as this node has it, and sealing with it.
+//! Holds this node's copy of the sealing key and seals the secrets in commands.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

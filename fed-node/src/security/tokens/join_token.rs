@@ -1,4 +1,4 @@
-//! The text that brings a node in: where to ask, whom to believe, and the secret that lets it in once.
+//! The format of a join token: a node's address, the CA fingerprint and a single-use secret.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,5 +1,5 @@
-//! The token of whoever may read this node's data folder: made anew at each start, accepted by this node alone, and like others with its
-//! certificate alone.
+//! The admin token in the data folder. It is regenerated at each start, bound to a certificate, and valid only at this
+//! node.
 
 use std::path::{Path, PathBuf};
 

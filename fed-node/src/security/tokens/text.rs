@@ -1,7 +1,7 @@
-//! The text of a token, `fed1.<id>.<secret>`: its id is no secret and names it in lists and in the audit log.
+//! The format of a token, `fed1.<id>.<secret>`. The id is public.
 //!
-//! Most tokens are bound to a certificate (RFC 8705): what the map keeps is the hash of the secret and of the certificate's fingerprint together, and the
-//! id says so. Whoever has the text alone has nothing.
+//! Most tokens are bound to a certificate (RFC 8705): the map stores a hash of the secret and the certificate's
+//! fingerprint, so the text alone grants nothing.
 
 use std::fmt;
 

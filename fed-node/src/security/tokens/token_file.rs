@@ -1,4 +1,4 @@
-//! What the file of a token holds: the token in its first line, and below it, as PEM, the certificate and the key that it has to be shown with.
+//! The format of a token file: the token on the first line, then its certificate and key as PEM.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! Listens for clients.
+//! The gRPC listener and its connection limits.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The gate before the client API: every call passes it, and carries its [`Caller`] from there on.
+//! Authenticates and authorizes each request before its body is read, and attaches the caller to it.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;

@@ -1,6 +1,5 @@
-//! An answer that lasts is looked at while it lasts: once its caller's token is revoked, changed or expired, it ends with the reason.
-//!
-//! The gate puts it around every answer, so that no call can be forgotten; what is whole at once is never held up by it.
+//! Wraps a response body to hold the request's permits until the client has read it, and to discard buffered messages
+//! once the token is revoked or expires.
 
 use std::future::Future;
 use std::pin::Pin;

@@ -1,5 +1,5 @@
-//! Metrics over HTTP, in the text format that Prometheus reads: `GET /metrics`. They hold no user's data, and are given to whoever shows a token
-//! and its certificate, as at the client API; to everybody where `metrics.open` says so, in clear text then on loopback only.
+//! `GET /metrics` for Prometheus. It requires a token unless `metrics.open` is set; open metrics use plain HTTP only on
+//! loopback. Metrics contain no user data.
 
 use std::io;
 use std::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! What an administrator can set.
+//! Configuration of the redirect server.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;

@@ -1,7 +1,5 @@
-//! Who is connected over TCP: counted in all and by source, and sent away for others while it has said nothing.
-//!
-//! Whoever has something to ask does so at once, and whoever only holds places loses them. Some places are for this node's own
-//! Asterisk alone.
+//! Limits TCP connections in total and per source. Silent connections are evicted first, and some slots are reserved
+//! for the local Asterisk.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

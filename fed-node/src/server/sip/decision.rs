@@ -1,4 +1,4 @@
-//! What to answer: pure, from the request and what the map says.
+//! Decides the response from the request and the lookup result. Pure.
 
 use std::net::SocketAddr;
 

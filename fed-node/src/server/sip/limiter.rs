@@ -1,4 +1,4 @@
-//! How much one source may ask: a token bucket per address.
+//! Rate limiting per source address.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};

@@ -1,4 +1,4 @@
-//! Finds what was asked for in the map.
+//! Looks up the target of a request in the map.
 
 use std::sync::Arc;
 use std::time::Duration;

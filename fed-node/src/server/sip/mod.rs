@@ -1,17 +1,12 @@
-//! The SIP redirect server (RFC 3261 section 8.3): whoever asks for a device is told where it is.
+//! The SIP redirect server (RFC 3261 section 8.3).
 //!
-//! It answers an INVITE with `302 Moved Temporarily` and the address of the node where the device is registered, read from the
-//! map at that moment, or with the right refusal. It holds no call, carries no media and stands in nobody's
-//! path: losing it loses no call. Of transactions it remembers for a while what it answered, so that a datagram sent again gets the
-//! very same answer.
+//! It answers an INVITE with `302 Moved Temporarily` and the node at which the device is registered. It holds no calls
+//! and carries no media. `message` parses, `decision` and `response` are pure, and `server` owns the sockets. The map
+//! comes in through [`Locator`], time and nonces through [`Stamper`].
 //!
-//! Data flows one way: `message` reads a request, `decision` says what to answer (pure), `response` writes it (pure),
-//! `server` owns the sockets. What the map knows comes in through [`Locator`] ([`MapLocator`] over the
-//! node's map); clock and nonces through [`Stamper`].
-//!
-//! Guarantees: no input makes it panic or answer with more than the request's own headers and 1,200 bytes; an answer goes only to
-//! the address the request came from, and to nobody who is not allowed to ask; memory, connections and lookups in flight are bounded; an answer that may be old says so
-//! (`X-Fed-Stale: yes`).
+//! No input causes a panic or a response larger than the request's headers plus 1,200 bytes. Responses go only to the
+//! source address, and only to allowed sources. Memory, connections and lookups are bounded. A response from a stale
+//! replica carries `X-Fed-Stale: yes`.
 
 mod config;
 mod connections;

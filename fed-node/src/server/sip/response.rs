@@ -1,4 +1,4 @@
-//! Writes an answer: pure.
+//! Serializes a SIP response. Pure.
 
 use std::fmt::Write;
 use std::net::SocketAddr;

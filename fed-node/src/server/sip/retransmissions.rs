@@ -1,7 +1,5 @@
-//! Answers given lately: a datagram that is sent again gets the very same one (RFC 3261 section 17.2.1).
-//!
-//! Without it every repetition would be located anew and answered with a capability of its own, perhaps for another place.
-//! Over TCP nothing is repeated. What is forgotten early, because the store is full, is only located once more.
+//! Caches recent responses, so that a UDP retransmission gets the same response and capability (RFC 3261 section
+//! 17.2.1). An evicted entry only costs another lookup.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Connections: answers go back on the connection their request came on.
+//! The TCP transport.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

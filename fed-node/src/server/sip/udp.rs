@@ -1,4 +1,4 @@
-//! Datagrams in, datagrams out.
+//! The UDP transport.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

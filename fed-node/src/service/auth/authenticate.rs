@@ -1,4 +1,4 @@
-//! Who is let in: from what a call shows to a [`Caller`]. It decides; [`crate::server::grpc::middleware`] acts.
+//! Authenticates credentials and authorizes requests.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;

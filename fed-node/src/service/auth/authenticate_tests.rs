@@ -1,10 +1,11 @@
-//! The door: every call by every role, and every kind of wrong token.
+//! Tests every operation with every role, and every kind of invalid token.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use fed_core::ids::Revision;
+use futures::StreamExt;
 use parking_lot::Mutex;
 use prost::Message;
 use tonic::{Code, Status};
@@ -12,6 +13,8 @@ use tonic::{Code, Status};
 use super::*;
 use crate::security::TokenFile;
 use crate::security::audit::refusals::Refusal;
+use crate::service::ErrorKind;
+use crate::service::auth::enforce::{enforce, while_authorized};
 use crate::service::auth::rules::RULES;
 
 const HERE: NodeId = NodeId(1);
@@ -424,4 +427,63 @@ async fn a_call_holds_one_of_its_tokens_places_for_as_long_as_anything_of_it_las
     drop(task);
     site.admit("Status", &reader).await.unwrap();
     drop(second);
+}
+
+/// A reader as a listener other than gRPC passes it to the service: authenticated, not yet authorized.
+async fn authenticated_reader(site: &Site) -> Caller {
+    let header = format!("Bearer {}", site.add(Role::Reader, |_| {}).reveal());
+    let credentials = Credentials {
+        authorization: Some(&header),
+        ..NOTHING
+    };
+    site.door.authenticate("/other", credentials).await.unwrap()
+}
+
+#[tokio::test]
+async fn service_methods_enforce_roles_limits_and_auditing_without_the_grpc_middleware() {
+    let mut site = site_of(Limits::new(0, 1));
+    let reader = authenticated_reader(&site).await;
+    let ran = std::cell::Cell::new(0);
+    let call = async |caller: &Caller, operation: &str| {
+        let run = async { Ok(ran.replace(ran.get() + 1)) };
+        enforce(&site.door, caller, operation, run)
+            .await
+            .map_err(|error| error.kind)
+    };
+    let (_, authorized) = call(&reader, "GetUser").await.unwrap();
+    assert_eq!(call(&reader, "GetUser").await.err(), Some(ErrorKind::ResourceExhausted));
+    for (caller, operation) in [(&reader, "PutUser"), (&reader, "Unknown"), (&authorized, "Drift")] {
+        assert_eq!(call(caller, operation).await.err(), Some(ErrorKind::PermissionDenied));
+    }
+    assert_eq!(ran.get(), 1);
+    call(&authorized, "GetUser")
+        .await
+        .expect("one request takes one permit");
+    drop(authorized);
+    let denied_inside = async { reader.needs(Role::Admin, "this change") };
+    enforce(&site.door, &reader, "Pipeline", denied_inside)
+        .await
+        .unwrap_err();
+    for text in ["refused PutUser", "refused Pipeline"] {
+        assert_eq!(site.noted.try_recv().unwrap().text, text);
+    }
+}
+
+#[tokio::test]
+async fn a_service_stream_ends_when_its_token_is_revoked() {
+    let site = site();
+    let reader = authenticated_reader(&site).await;
+    let replies = futures::stream::iter([Ok(1)]).chain(futures::stream::pending());
+    let mut replies = while_authorized(Arc::new(site.door), reader, replies.boxed());
+    assert_eq!(replies.next().await, Some(Ok(1)));
+    site.tokens.lock().clear();
+    assert_eq!(replies.collect::<Vec<_>>().await, [Err(token_revoked())]);
+}
+
+#[test]
+fn operation_names_are_unique_across_services() {
+    let mut names = std::collections::BTreeSet::new();
+    for (name, _) in RULES.iter().flat_map(|(_, calls)| *calls) {
+        assert!(names.insert(name), "{name}");
+    }
 }

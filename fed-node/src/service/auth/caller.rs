@@ -1,4 +1,4 @@
-//! Who makes a call, as the gate found out: handlers ask it what they may answer.
+//! The authenticated client of a request.
 
 use std::net::IpAddr;
 use std::sync::Arc;

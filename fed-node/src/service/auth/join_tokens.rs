@@ -1,4 +1,4 @@
-//! Join tokens: made here, kept by the federation as a hash.
+//! Creates join tokens. The map stores only their hashes.
 
 use std::time::Duration;
 

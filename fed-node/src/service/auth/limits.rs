@@ -1,4 +1,4 @@
-//! How much one client may ask, how often and how much at once, and how slowly wrong tokens are answered. Memory is bounded.
+//! Per-token rate and concurrency limits, and the delay after an invalid token. Memory is bounded.
 
 use std::collections::HashMap;
 use std::net::IpAddr;

@@ -1,7 +1,4 @@
-//! How many calls of one token are under way at this node, over all its connections together.
-//!
-//! A connection has a limit of its own, and one address may have many connections: without this one the bearer of a reader's token could
-//! hold a hundred thousand watches open, each with its task and what waits for it.
+//! Counts each token's concurrent requests across all its connections to this node.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,5 +1,4 @@
-//! Who may call what: for each call of the API the least role that may. A call without a rule is refused, and a test walks the
-//! .proto files for calls without one.
+//! The minimum role for each operation. An operation without a rule is denied; a test checks that every RPC has one.
 
 use fed_core::records::Role;
 use fed_proto::client as pb;

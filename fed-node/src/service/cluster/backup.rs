@@ -1,4 +1,4 @@
-//! A backup as a stream to a client, which compresses, encrypts and keeps it.
+//! Streams a backup to a client, which compresses and encrypts it.
 
 use std::io::{self, Write};
 

@@ -1,4 +1,4 @@
-//! Changes of the members, planned and then made as planned.
+//! Plans and applies membership changes.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

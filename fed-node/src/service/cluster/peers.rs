@@ -1,4 +1,4 @@
-//! `Drift`: here, or at another node, which is asked over the members' own connections; and what else members ask one another.
+//! Sends requests to other members over the peer connections, and answers theirs.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;

@@ -1,5 +1,4 @@
-//! How long ago phones registered at another member: what the bridges ask each other when the map cannot tell which of two registrations was the
-//! later one.
+//! Queries another member for the age of registrations, when the map cannot order two of them.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! x
+//! Compares the map with the Asterisk of this node or of another member.
 
 use fed_proto::client as pb;
 use pb::member_question::What;

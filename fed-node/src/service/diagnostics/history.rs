@@ -1,4 +1,4 @@
-//! What a node keeps in memory of its past, for clients: what it saw happen, and its last log lines.
+//! Streams the in-memory events and log lines of any node.
 
 use std::future::Future;
 use std::sync::Arc;

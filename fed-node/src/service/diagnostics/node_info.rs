@@ -1,4 +1,4 @@
-//! What a node says of itself, and asking every member for it.
+//! Reports this node's state and collects that of the other members.
 
 use std::time::{Duration, Instant, SystemTime};
 

@@ -1,4 +1,4 @@
-//! How quick this node's disk is, and how long the cluster takes to commit: the times that elections are set against.
+//! Measures fsync and commit latency.
 
 use std::fs::File;
 use std::io::Write;

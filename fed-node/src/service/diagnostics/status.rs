@@ -1,5 +1,4 @@
-//! How this node sees itself and the others: what is here, so that it answers without a quorum too, and how far the others
-//! are behind, which only the leader knows.
+//! The cluster status as this node sees it. Only replication lag needs a quorum.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

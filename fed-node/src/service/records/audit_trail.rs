@@ -1,10 +1,8 @@
-//! Changes on their way into the map in somebody's name, and what the audit log is to say of them that the map does not write there by itself.
+//! Proposes commands on behalf of a caller and completes their audit trail.
 //!
-//! The map's entry names the first [`MOST_NAMED`] objects that a command changed. Before one that may change more there are notes that name
-//! everything it is asked for, and the devices that go with a user, in the same group: whatever ends this node, the change is not in the
-//! map without them. Such a command is tried first, on a state no older than the question: one that would be refused there, or change
-//! nothing, has its answer from that and leaves no notes, by which older entries could be pushed out for nothing. What the map refused
-//! leaves no entry of its own; it is told to [`crate::security::audit::refusals`], which has so much of it written down and no more.
+//! An audit entry names at most [`MOST_NAMED`] objects. A larger command is preceded, in the same proposal group, by
+//! notes that name them all. It is first tried on a linearizable snapshot, so that a refused or empty change cannot
+//! evict older entries with its notes. Refusals go to [`crate::security::audit::refusals`].
 
 use fed_core::audit::MOST_NAMED;
 use fed_core::command::{Command, Reply};

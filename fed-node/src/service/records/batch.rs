@@ -1,7 +1,5 @@
-//! Single changes of one client that come in a crowd: while some are under way the others wait, and then go together, so that they can be
-//! [joined](super::merge). Whoever comes alone waits for nobody.
-//!
-//! Each waits for its own answer only. A caller who goes away takes none of the others along.
+//! Batches one client's concurrent writes so that they can be [merged](super::merge). A lone write never waits, and
+//! cancelling one write does not affect the others.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,4 @@
-//! `Bind` and `Unbind`: registrations told by a registrar other than Asterisk, at the node beside it and for no other.
+//! `Bind` and `Unbind`, with which an external registrar reports registrations to its own node.
 
 use fed_core::command::{Command, Reply};
 use fed_core::ids::{ContactUri, DeviceId, NodeId};

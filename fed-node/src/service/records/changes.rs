@@ -1,4 +1,4 @@
-//! Changes on their way from the API into the log: digests are kept or sealed, and the change gets its caller's name.
+//! The write path: checks reserved names, keeps or seals digests, and attributes each command to its caller.
 
 use data_encoding::HEXLOWER;
 use fed_core::command::{Command, Expect, Reply};

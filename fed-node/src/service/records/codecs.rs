@@ -1,4 +1,4 @@
-//! The names that Asterisk has for codecs: a wrong one would be accepted by the map and refused by every Asterisk later.
+//! Validates codec names, which the map would accept and Asterisk would later reject.
 
 /// Names in any Asterisk from 16 on (`core show codecs`): one that a module adds on some server would break the device at the others.
 const KNOWN: &[&str] = &[

@@ -1,4 +1,4 @@
-//! Between the wire and the domain: everything that comes in is checked here, once; what goes out leaves secrets behind.
+//! Converts between API messages and domain types. Input is validated here; output omits secrets.
 
 use fed_core::command::{Expect, Refusal};
 use fed_core::ids::{NodeId, Number, Revision};

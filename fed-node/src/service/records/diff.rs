@@ -1,4 +1,4 @@
-//! What a change makes different in an object, field by field, in the map's terms. Digests are never shown.
+//! Field-by-field differences for dry runs. Digests are redacted.
 
 use fed_proto::client as pb;
 

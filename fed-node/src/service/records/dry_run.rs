@@ -1,5 +1,4 @@
-//! What a change would do, tried on a view of the map that is thrown away afterwards: the same code as for the real thing, so it
-//! refuses what that would refuse.
+//! Applies a command to a temporary overlay of the map, with the same code as a real write.
 
 use fed_core::command::{Command, Reply};
 use fed_core::event::Change;

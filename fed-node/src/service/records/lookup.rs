@@ -1,4 +1,4 @@
-//! Reading for the calls of the API: from which state, which page of it, and what is not there.
+//! Helpers for reads: consistency, pagination and not-found errors.
 
 use std::time::Duration;
 

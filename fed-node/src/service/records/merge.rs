@@ -1,5 +1,5 @@
-//! Changes of one call that go into the log as one command. Each is done or refused by itself, as if it had come alone, but all share
-//! one place among the remembered requests and one entry of the audit log, which together cost every member more than the change itself.
+//! Merges independent commands into one log command. Each succeeds or fails separately, but they share one request id
+//! and one audit entry, which cost more than the changes themselves.
 
 use fed_core::command::{Command, Reply};
 use fed_raft::Proposed;

@@ -1,5 +1,5 @@
-//! Many changes and reads on one stream. What has arrived together is done together: its changes are proposed as one group, its reads
-//! answered from one snapshot; each has the answer that a call of its own would have had.
+//! Reads and writes on one stream. Requests that arrive together share a proposal or a snapshot; each gets the reply
+//! that a separate call would.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Names that Asterisk's dialplan keeps for itself, and device ids that are one to Asterisk: nobody gets one. Who has one from before this rule keeps it, and is changed like
-//! everybody else: an operator must be able to set a forward or a password there. `doctor` names those of the dialplan.
+//! Rejects new names that Asterisk's dialplan reserves, and device ids that differ only in case. Existing records with
+//! such names stay editable; `doctor` reports them.
 
 use std::collections::HashMap;
 

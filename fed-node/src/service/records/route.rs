@@ -1,4 +1,4 @@
-//! Where calls would go: a routing plan, made and put on the wire.
+//! Computes the routing plan for a call without placing it.
 
 use fed_core::ids::{DeviceId, NodeId};
 use fed_core::kv::StoreError;

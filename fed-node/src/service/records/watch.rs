@@ -1,4 +1,4 @@
-//! A watch for a client: the cluster's stream of changes until the client goes or the node stops.
+//! Streams changes of the map until the client disconnects or the node stops.
 
 use std::sync::Arc;
 

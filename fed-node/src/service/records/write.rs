@@ -1,4 +1,4 @@
-//! Changes asked for over the wire, as commands; and what became of them.
+//! Converts write requests to commands, and their results to replies.
 
 use fed_core::command::{Command, Reply};
 use fed_core::ids::{DeviceId, InvalidId, Number, UserId};

@@ -1,4 +1,4 @@
-//! The federation as one node sees it at a moment, and what happened between two such moments. Pure.
+//! One node's view of the cluster, and the events between two such views. Pure.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The last log lines of this process, so that they can be read from any node. What goes to stderr is not touched.
+//! Keeps recent log lines in memory for `fed-node logs`.
 
 use std::fmt::Write;
 use std::sync::LazyLock;

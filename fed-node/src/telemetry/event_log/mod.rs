@@ -1,7 +1,4 @@
-//! What this node saw happen, and since when things are as they are.
-//!
-//! Everything here is one node's own observation, on its own clock, in memory: it begins with the node's start and nothing
-//! of it enters the map. Memory is bounded.
+//! A bounded in-memory log of the cluster events that this node has observed since it started. It is not replicated.
 
 mod cluster_view;
 mod log_lines;

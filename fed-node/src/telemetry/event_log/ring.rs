@@ -1,4 +1,4 @@
-//! A bounded memory: the last items, numbered, with a way to wait for the next one.
+//! A ring buffer with sequence numbers, on which readers can wait.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! Since when things are as they are. Pure: the caller brings the time.
+//! Tracks when each state last changed. Pure.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! The way to the collector: batches, on a thread of their own.
+//! Exports spans in batches on a separate thread.
 
 use opentelemetry::KeyValue;
 use opentelemetry_otlp::{ExporterBuildError, SpanExporter};

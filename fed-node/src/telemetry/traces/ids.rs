@@ -1,4 +1,4 @@
-//! The names of traces and of their first spans, which every node derives for itself. Pure.
+//! Derives trace and root span ids, identically on every node. Pure.
 
 use fed_core::ids::Revision;
 use opentelemetry::trace::{SpanId, TraceId};

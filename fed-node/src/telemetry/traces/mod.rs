@@ -1,12 +1,8 @@
-//! Traces for OpenTelemetry (cargo feature `otel`): what became of a registration, from Asterisk's event through the commit to
-//! every node that applied it, as one trace.
+//! OpenTelemetry traces (feature `otel`) of a registration, from Asterisk's event to every node that applies it.
 //!
-//! Nothing travels with a command for this and the state machine knows nothing of it: a trace is named by the revision that the
-//! command made ([`ids`]), which whoever proposed it learns from the answer and every node from its own watch of the map. So nodes
-//! with and without traces work together, and a command that changed nothing has no trace.
-//!
-//! On where `OTEL_EXPORTER_OTLP_ENDPOINT` (or `OTEL_EXPORTER_OTLP_TRACES_ENDPOINT`) names a collector that speaks OTLP over gRPC. A
-//! collector that is slow or gone costs spans, never a registration.
+//! The trace id derives from the revision ([`ids`]), so commands carry no trace context and nodes with and without
+//! tracing can be mixed. `OTEL_EXPORTER_OTLP_ENDPOINT` or `OTEL_EXPORTER_OTLP_TRACES_ENDPOINT` enables OTLP over gRPC.
+//! A slow collector loses spans, never registrations.
 
 mod export;
 mod ids;

@@ -1,4 +1,4 @@
-//! The map's port with a clock beside it: when a registration was seen, proposed and committed.
+//! A map port that records when a registration was received, proposed and committed.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};

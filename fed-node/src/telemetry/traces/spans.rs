@@ -1,5 +1,4 @@
-//! Which spans there are: those of what was committed from here, once the map confirms that it made the revision, and those of what
-//! was applied here. Pure.
+//! Builds the spans of commands proposed or applied on this node. Pure.
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;

@@ -1,4 +1,4 @@
-//! What a command ends with when nothing more exact is known, and the connection to a node.
+//! General command failures and connection errors.
 
 use super::{Code, Explanation, row};
 

@@ -1,4 +1,4 @@
-//! What the map refuses.
+//! Changes that the map refuses.
 
 use super::{Code, Explanation, row};
 

@@ -1,4 +1,4 @@
-//! What each code means, as data: one file for each part of the product.
+//! The explanation of each error code, one file per subsystem.
 
 mod asterisk;
 mod cluster;

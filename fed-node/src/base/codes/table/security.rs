@@ -1,4 +1,4 @@
-//! Who is let in, and what is sealed.
+//! Authentication, certificates and sealed secrets.
 
 use super::{Code, Explanation, row};
 

@@ -1,4 +1,4 @@
-//! What can be asked of backups.
+//! Arguments of `backup`.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! `backup create`: from a running node into a file.
+//! `backup create`: streams a backup from a running node into a file.
 
 use std::io::Write;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! `backup verify` and `backup inspect`: what is in a file, and whether all of it is.
+//! `backup verify` and `backup inspect`.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! What can be said to a `dev` federation.
+//! Parses the console commands of `dev`.
 
 /// Shown at the start and for `help`.
 pub(super) const HELP: &str = "\x20 register DEVICE NODE     a phone registers there (it moves if it was elsewhere)

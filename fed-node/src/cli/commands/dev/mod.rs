@@ -1,10 +1,8 @@
-//! `dev`: a whole federation on this machine, to try things out without an Asterisk.
+//! `dev`: runs a local federation with simulated Asterisks.
 //!
-//! Each node is a `fed-node run` process of its own with a simulated Asterisk (22, 22, 16, ...) beside it; everything listens on
-//! loopback and lives in a temporary folder that is removed at the end. Lines on stdin play phones, kill nodes and start them again.
-//!
-//! It ends with `quit` or a signal. The end of stdin says only that nobody will type any more: started in the background or by a
-//! service manager, it goes on.
+//! Each node is a separate `fed-node run` process. Everything listens on loopback and lives in a temporary folder.
+//! Commands on stdin register phones and kill or restart nodes. `quit` or a signal stops it; the end of stdin does not,
+//! so it can run in the background.
 
 mod console;
 mod federation;

@@ -1,4 +1,4 @@
-//! What was found, before anybody judges it. No secret is in it.
+//! The facts that the probes gather. They contain no secrets.
 
 use std::net::IpAddr;
 

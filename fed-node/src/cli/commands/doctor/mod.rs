@@ -1,7 +1,7 @@
-//! `doctor`: looks this host, its Asterisk, its fed-node and the federation over.
+//! `doctor`: checks this host, its Asterisk, its fed-node and the federation.
 //!
-//! [`probe`] gathers facts and judges nothing; each of the [`checks`] is a pure judgement over the facts: what was seen, why it
-//! matters, the command that mends it. What could not be gathered is said as not checked, never taken for well.
+//! [`probe`] gathers facts, and [`checks`] are pure functions over them. A fact that could not be gathered is reported
+//! as not checked, never as healthy.
 
 mod checks;
 mod facts;

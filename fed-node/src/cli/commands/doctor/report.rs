@@ -1,4 +1,4 @@
-//! The findings, as a list for people and as JSON.
+//! Formats the findings as text and JSON.
 
 use serde::Serialize;
 

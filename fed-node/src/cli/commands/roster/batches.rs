@@ -1,4 +1,4 @@
-//! What of an import is written in one call. Pure.
+//! Splits an import into batches. Pure.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,4 @@
-//! From lines to users and devices, or to everything that is wrong with them. Pure.
+//! Validates CSV rows and converts them to users and devices, collecting every error. Pure.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 

@@ -1,4 +1,4 @@
-//! `user import`: writes what differs from the map, each user together with the devices, in batches of which several are under way.
+//! `user import`: writes what differs from the map in concurrent batches, each user together with its devices.
 
 use std::collections::HashSet;
 use std::io::Write as _;

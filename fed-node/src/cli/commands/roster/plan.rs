@@ -1,4 +1,4 @@
-//! From a checked file and what the map has to the changes, or to everything that the map would refuse. Pure.
+//! Computes the changes of an import, or every conflict with the map. Pure.
 
 use std::collections::HashMap;
 

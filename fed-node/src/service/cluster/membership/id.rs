@@ -1,4 +1,4 @@
-//! The names of plans: `leave-2@57.3` is "take node 2 out", planned when the members were those of log entry 57, in term 3.
+//! Plan ids: `leave-2@57.3` removes node 2, based on the membership of log index 57 in term 3.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,7 +1,5 @@
-//! Changes of the members, planned before they are made: what there is before and after, and what can still be lost.
-//!
-//! [`plan`](self::plan()) is pure. A plan has a name, which says what is to be done and of which members it was made: `apply` makes
-//! that plan anew and does it only when the name is still the same.
+//! Plans for membership changes. A plan's id encodes the action and the membership it is based on; `apply` plans again
+//! and proceeds only if the id is unchanged.
 
 mod id;
 mod plan;

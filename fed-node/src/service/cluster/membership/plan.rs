@@ -1,4 +1,4 @@
-//! From the members and what is to be done to what will be. Pure.
+//! Computes the effect of a membership change. Pure.
 
 use super::id::{Action, Basis, PlanId};
 

@@ -1,4 +1,4 @@
-//! Who votes, as a node says it.
+//! Extracts the voter sets from a status reply.
 
 use std::collections::BTreeSet;
 

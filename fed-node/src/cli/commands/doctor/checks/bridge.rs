@@ -1,4 +1,4 @@
-//! How this node's map and its Asterisk stand to each other.
+//! Checks that this node's Asterisk matches the map.
 
 use std::collections::BTreeSet;
 

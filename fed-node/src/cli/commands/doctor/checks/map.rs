@@ -1,4 +1,4 @@
-//! What the map holds: settings that nothing works without, names that lead nowhere or are Asterisk's own, phones at the addresses of trunks.
+//! Checks the map for missing settings, dangling references, reserved names and phones at trunk addresses.
 
 use fed_core::records::setting;
 

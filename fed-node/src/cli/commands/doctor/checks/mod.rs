@@ -1,4 +1,4 @@
-//! The judgements, by what they look at. Each is pure, and tested over made-up facts.
+//! The checks, by subject. Each is a pure function of the facts.
 
 mod asterisk;
 mod bridge;

@@ -1,4 +1,4 @@
-//! Trunks of the administrator's own: between the servers of the federation, and out of it.
+//! Checks the trunks that the administrator configured.
 
 use fed_ari::stanzas::{OpenLine, OwnTrunk};
 use fed_core::records::setting;

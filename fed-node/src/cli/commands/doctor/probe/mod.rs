@@ -1,4 +1,4 @@
-//! Gathers the facts: each probe looks at one thing and judges nothing. All have a deadline.
+//! Gathers the facts for the checks. Every probe has a deadline.
 
 mod asterisk;
 mod host;

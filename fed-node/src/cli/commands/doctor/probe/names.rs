@@ -1,4 +1,4 @@
-//! Who has a name that Asterisk's dialplan keeps for itself, from before nobody could get one; and devices that are one to Asterisk.
+//! Finds reserved names in use, and device ids that differ only in case.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The ports: what answers, and what could be listened on.
+//! Probes which ports respond and which are free.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What users' fields name: forwards, preferred nodes, service classes.
+//! Resolves the forwards, preferred nodes and service classes that users refer to.
 
 use std::collections::{BTreeMap, BTreeSet};
 

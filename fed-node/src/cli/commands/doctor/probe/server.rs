@@ -1,4 +1,4 @@
-//! Whether the node asked is the one of this host.
+//! Determines whether the connected node runs on this host.
 
 use std::net::IpAddr;
 
