@@ -3,16 +3,15 @@
 use std::io::IsTerminal;
 use std::process::ExitCode;
 
-use clap::Parser;
-use fed_node::cli::{Cli, Failure, dispatch};
+use fed_node::cli::{Failure, command, execute};
 
 /// Small pieces come and go by the thousand, in RocksDB too: the system's allocator takes a sixth of the processor time.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 pub(crate) fn main() -> ExitCode {
-    let cli = match Cli::try_parse() {
-        Ok(cli) => cli,
+    let matches = match command().try_get_matches() {
+        Ok(matches) => matches,
         Err(error) => return misread(&error),
     };
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
@@ -21,7 +20,7 @@ pub(crate) fn main() -> ExitCode {
             return failed(&Failure::failed(format!("cannot start: {error}")));
         }
     };
-    let outcome = runtime.block_on(dispatch(cli));
+    let outcome = runtime.block_on(execute(&matches));
     fed_node::give_way_to_an_interruption();
     // Blocking reads of a client's stdin must not hold the end up.
     runtime.shutdown_background();

@@ -4,10 +4,10 @@
 use std::fmt::Write;
 use std::path::Path;
 
-use clap::{Args, CommandFactory, ValueEnum};
+use clap::{Args, ValueEnum};
 use clap_complete::Shell;
 
-use super::args::Cli;
+use super::command;
 use crate::base::Outcome;
 use crate::config::{FLAGS_HEADING, KEYS, Key};
 
@@ -32,9 +32,6 @@ pub enum Generated {
     Reference,
 }
 
-/// Options that every command has; the reference shows them once.
-const EVERYWHERE: [&str; 7] = ["config", "server", "ca", "token_file", "output", "dry_run", "yes"];
-
 /// Writes it.
 ///
 /// # Errors
@@ -45,13 +42,13 @@ pub(super) fn generate(args: &GenerateArgs) -> Outcome {
     match args.what {
         Generated::Completions => {
             for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
-                clap_complete::generate_to(shell, &mut Cli::command(), "fed-node", folder)?;
+                clap_complete::generate_to(shell, &mut command(), "fed-node", folder)?;
             }
             let bash = folder.join("fed-node.bash");
             std::fs::write(&bash, one_name(&std::fs::read_to_string(&bash)?))?;
         }
         Generated::Man => {
-            clap_mangen::generate_to(Cli::command(), folder)?;
+            clap_mangen::generate_to(command(), folder)?;
             write(folder, "fed-node.toml.5", &keys_man())?;
         }
         Generated::Reference => {
@@ -73,28 +70,38 @@ fn write(folder: &Path, name: &str, text: &str) -> std::io::Result<()> {
 
 /// Every command with its own help; what all of them share, once.
 fn commands_page() -> String {
-    let mut root = Cli::command();
+    let mut root = command();
     root.build();
     let mut text = String::from(
         "# Commands\n\nWritten by the program itself (`fed-node generate reference docs`): what each command says for `--help`, without the \
          options that all commands have (they stand under `fed-node`) and without the keys of the configuration, each of which is also \
          a flag of the commands that say so ([keys](keys.md)).\n",
     );
-    section(&mut text, root, true);
+    section(&mut text, root);
     text
 }
 
 /// One command, then those below it.
-fn section(text: &mut String, mut command: clap::Command, is_root: bool) {
+fn section(text: &mut String, mut command: clap::Command) {
     let takes_keys = command.get_arguments().any(is_key);
-    if !is_root {
-        command = command.mut_args(|argument| {
-            let shared = EVERYWHERE.contains(&argument.get_id().as_str()) || is_key(&argument);
-            argument.hide(shared)
-        });
-    }
+    command = command.mut_args(|argument| {
+        if is_key(&argument) {
+            argument.hide(true)
+        } else {
+            argument
+        }
+    });
     let name = command.get_bin_name().unwrap_or("fed-node").to_owned();
-    let help = command.render_long_help().to_string();
+    if let Some(about) = command.get_long_about().cloned() {
+        command = command.about(about);
+    }
+    let help = if name == "fed-node" {
+        command.render_long_help()
+    } else {
+        command.render_help()
+    }
+    .to_string();
+    let help = help.split("Global options (").next().unwrap_or_default();
     let lines: Vec<&str> = help.trim_end().lines().map(str::trim_end).collect();
     let _ = write!(text, "\n## {name}\n\n```text\n{}\n```\n", lines.join("\n"));
     if takes_keys {
@@ -102,7 +109,7 @@ fn section(text: &mut String, mut command: clap::Command, is_root: bool) {
     }
     for below in command.get_subcommands() {
         if !below.is_hide_set() && below.get_name() != "help" {
-            section(text, below.clone(), false);
+            section(text, below.clone());
         }
     }
 }
@@ -194,7 +201,7 @@ mod tests {
                 }
             }
         }
-        let (mut root, mut found) = (Cli::command(), Vec::new());
+        let (mut root, mut found) = (command(), Vec::new());
         root.build();
         names(&root, &mut found);
         assert!(found.contains(&"fed-node user add".to_owned()), "{found:?}");

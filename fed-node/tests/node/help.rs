@@ -42,6 +42,7 @@ fn the_help_texts_are_the_committed_ones() {
         "audit",
         "audit verify",
         "dev",
+        "health",
     ] {
         let words: Vec<&str> = command.split_whitespace().chain(["--help"]).collect();
         let help = crate::support::says(&words).ok().out;

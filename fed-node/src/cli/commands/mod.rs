@@ -12,6 +12,7 @@ mod drift;
 mod edit;
 mod events;
 mod explain;
+pub(super) mod health;
 pub(crate) mod init;
 mod invitation;
 mod logs;
@@ -25,6 +26,7 @@ mod status;
 mod token;
 mod top;
 mod user;
+pub(super) mod version;
 mod watch;
 
 pub(super) use audit::Noted;
@@ -144,7 +146,7 @@ pub async fn dispatch(cli: Cli) -> Outcome {
 }
 
 /// The node named, or the one of the configuration. Whoever names one needs no configuration, but for what is in its data folder.
-async fn connect(access: &Access, config: Outcome<Config>) -> Outcome<Client> {
+pub(super) async fn connect(access: &Access, config: Outcome<Config>) -> Outcome<Client> {
     match (config, &access.server) {
         (Err(failure), None) => Err(failure),
         (config, _) => access.client(config.ok().as_ref()).await,

@@ -1,0 +1,98 @@
+//! `health`: one line and an exit code, for monitoring and container health checks.
+
+use fed_proto::client as pb;
+use serde::Serialize;
+
+use crate::base::{Exit, Failure, Outcome};
+use crate::cli::{Client, Output, Show, print};
+use crate::service::diagnostics::node_info::asterisk_seen;
+
+pub(crate) fn command() -> clap::Command {
+    clap::Command::new("health")
+        .about("Check whether one node is healthy; for monitoring")
+        .long_about(
+            "Check whether one node is healthy; for monitoring.\n\n\
+            Exits with 0 if it is healthy, 5 if it is unreachable or has no quorum, 10 if its Asterisk is down,\n\
+            and 9 if it is low on disk space or its Asterisk has another problem.",
+        )
+}
+
+#[derive(Serialize)]
+struct Health {
+    node_name: String,
+    healthy: bool,
+    problems: Vec<String>,
+}
+
+impl Show for Health {
+    fn text(&self) -> String {
+        if self.healthy {
+            return format!("{} is healthy", self.node_name);
+        }
+        format!("{} is unhealthy: {}", self.node_name, self.problems.join("; "))
+    }
+}
+
+pub(crate) async fn health(client: &Client, output: Output) -> Outcome {
+    let reply = client.api.clone().status(pb::StatusRequest {}).await;
+    let status = reply.map_err(Failure::of_read)?.into_inner();
+    let (exits, problems): (Vec<_>, Vec<_>) = problems(&status).into_iter().unzip();
+    let health = Health {
+        node_name: status.node_name,
+        healthy: problems.is_empty(),
+        problems,
+    };
+    print(output, &health)?;
+    exits.first().map_or(Ok(()), |exit| Err(Failure::new(*exit, "")))
+}
+
+/// The node's own problems, the most serious first.
+fn problems(status: &pb::StatusReply) -> Vec<(Exit, String)> {
+    let mut found = Vec::new();
+    if !status.quorum {
+        found.push((Exit::Unavailable, "no quorum".to_owned()));
+    }
+    if let Some(asterisk) = status.asterisk.as_ref().map(asterisk_seen) {
+        if !asterisk.works {
+            found.push((Exit::Broken, "Asterisk is down or not ready".to_owned()));
+        }
+        if !asterisk.trouble.is_empty() {
+            found.push((Exit::Warned, asterisk.trouble));
+        }
+    }
+    if status.low_space {
+        found.push((Exit::Warned, "low disk space".to_owned()));
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_most_serious_problem_decides_the_exit_code() {
+        for (quorum, connected, version, trouble, low_space, expected) in [
+            (true, true, "22", "", false, None),
+            (true, false, "none", "", false, None),
+            (true, true, "22", "", true, Some(Exit::Warned)),
+            (true, true, "22", "object refused", false, Some(Exit::Warned)),
+            (true, false, "22", "timeout", true, Some(Exit::Broken)),
+            (false, false, "22", "", true, Some(Exit::Unavailable)),
+        ] {
+            let asterisk = Some(pb::AsteriskStatus {
+                connected,
+                version: version.to_owned(),
+                trouble: trouble.to_owned(),
+                ..Default::default()
+            });
+            let status = pb::StatusReply {
+                quorum,
+                asterisk,
+                low_space,
+                ..Default::default()
+            };
+            assert_eq!(problems(&status).first().map(|(exit, _)| *exit), expected, "{status:?}");
+        }
+    }
+}

@@ -1,0 +1,264 @@
+//! Lays out the help of every command and adds the common aliases.
+//!
+//! A command's help shows its own options, an example, and the names of the global options. `-h` fits 40 lines.
+
+use clap::{Arg, ArgAction, Command};
+
+use crate::base::EXIT_CODES;
+use crate::config::FLAGS_HEADING;
+
+/// A command shows the first example that begins with its name, unless it sets `after_help` itself.
+const EXAMPLES: &[&str] = &[
+    "init --realm pbx.example.com",
+    "join -",
+    "run --config /etc/fed-node/fed-node.toml",
+    "leave pbx3",
+    "recover --dry-run",
+    "status -o json",
+    "health",
+    "version",
+    "explain FED-0080",
+    "doctor",
+    "check perf --here",
+    "check replicas",
+    "events --follow",
+    "logs --node pbx2 --level warn --last 50",
+    "debug bundle --file support.tar.gz",
+    "top --every 5",
+    "user add alice --name Alice --number 100",
+    "user set alice --forward-busy 101",
+    "user show alice",
+    "user list",
+    "user remove alice",
+    "user import users.csv --dry-run",
+    "user export",
+    "device add alice-desk --user alice",
+    "device set alice-desk --codec g722 --codec alaw",
+    "device show alice-desk",
+    "device list --user alice",
+    "device remove alice-desk",
+    "where 100",
+    "node list",
+    "node show pbx2",
+    "node lead pbx2",
+    "plan leave pbx3",
+    "plan lead pbx2",
+    "plan replace pbx3 pbx4",
+    "apply leave-3@57.3",
+    "route 100 --from bob --explain",
+    "watch --after 42",
+    "drift --here",
+    "setting list",
+    "setting get realm",
+    "setting set hop_limit 6",
+    "setting unset hop_limit",
+    "backup create pbx.backup --key-file backup.key",
+    "backup verify pbx.backup --key-file backup.key",
+    "backup inspect pbx.backup --key-file backup.key",
+    "backup restore pbx.backup --key-file backup.key",
+    "token create --role reader --name monitoring --ttl 30d",
+    "token join --ttl 2h",
+    "token list",
+    "token revoke mtls0123456789ab",
+    "audit list --since 42",
+    "audit verify",
+    "asterisk-config --write",
+    "example-config",
+    "generate man ./man",
+    "dev --nodes 3",
+];
+
+/// Groups of top-level commands. Commands that are not listed belong to the first group.
+const GROUPS: &[(&str, &str)] = &[
+    ("Users and calls", ""),
+    ("Setup", "init join run asterisk-config example-config dev version"),
+    ("Cluster", "node leave plan apply backup recover token audit"),
+    (
+        "Diagnostics",
+        "status health doctor top events logs watch drift check explain debug",
+    ),
+];
+
+/// Configuration flags that the help describes. `--help` only names the others.
+const COMMON_KEYS: &[&str] = &[
+    "data_dir",
+    "node.name",
+    "peer.listen",
+    "peer.advertise",
+    "client.listen",
+];
+
+const WIDTH: usize = 100;
+
+fn aliases(verb: &str) -> &'static [&'static str] {
+    match verb {
+        "list" => &["ls"],
+        "show" => &["get"],
+        "remove" | "unset" | "revoke" => &["rm", "delete"],
+        _ => &[],
+    }
+}
+
+/// Applies the layout and the aliases to the whole command tree.
+pub(super) fn decorate(root: Command) -> Command {
+    let globals = wrapped(root.get_arguments().map(flag));
+    let globals = format!("Global options (see `fed-node -h`):\n{globals}");
+    let options: String = root.get_arguments().map(global_option).collect();
+    let options = format!("Global options:\n{options}\nExample:\n  fed-node user add --help");
+    let short = format!(
+        "{}{options}\n\n`fed-node --help` describes the commands and exit codes.",
+        overview(&root, false)
+    );
+    let long = format!("{}{options}\n\n{EXIT_CODES}", overview(&root, true));
+    root.help_template("{about}\n\n{usage-heading} {usage}{after-help}")
+        .after_help(short)
+        .after_long_help(long)
+        .mut_args(unlisted)
+        .mut_subcommands(|command| subcommand(command, "", &globals))
+}
+
+fn subcommand(command: Command, parents: &str, globals: &str) -> Command {
+    let path = format!("{parents}{} ", command.get_name());
+    let example = EXAMPLES.iter().find(|example| format!("{example} ").starts_with(&path));
+    let example = match (command.get_after_help(), example) {
+        (Some(own), _) => format!("{own}\n\n"),
+        (None, Some(example)) => format!("Example:\n  fed-node {example}\n\n"),
+        (None, None) => String::new(),
+    };
+    let keys = wrapped(command.get_arguments().filter(|arg| is_rare_key(arg)).map(flag));
+    // clap's long layout takes three lines per option, so use it only where it has more to say.
+    let help = Arg::new("help").short('h').long("help");
+    let help = if keys.is_empty() && command.get_long_about().is_none() {
+        help.action(ArgAction::HelpShort).help("Print help")
+    } else {
+        help.action(ArgAction::Help)
+            .help("Print help (--help shows more than -h)")
+    };
+    let aliases = aliases(command.get_name()).iter().copied();
+    let mut command = command.visible_aliases(aliases).disable_help_flag(true).arg(help);
+    if !keys.is_empty() {
+        let heading = "More configuration (`fed-node example-config` describes each key)";
+        command = command.after_long_help(format!("{heading}:\n{keys}\n\n{example}{globals}"));
+    }
+    command
+        .after_help(format!("{example}{globals}"))
+        .mut_args(|arg| if is_rare_key(&arg) { unlisted(arg) } else { arg })
+        .mut_subcommands(|command| subcommand(command, &path, globals))
+}
+
+/// The top-level commands by group.
+fn overview(root: &Command, described: bool) -> String {
+    let group_of = |name: &str| {
+        GROUPS
+            .iter()
+            .position(|(_, names)| names.split(' ').any(|listed| listed == name))
+    };
+    let mut text = String::new();
+    for (group, (title, _)) in GROUPS.iter().enumerate() {
+        let commands = root.get_subcommands().filter(|command| !command.is_hide_set());
+        let commands = commands.filter(|command| group_of(command.get_name()).unwrap_or(0) == group);
+        let list = if described {
+            let line = |command: &Command| {
+                format!(
+                    "  {:16} {}",
+                    command.get_name(),
+                    command.get_about().unwrap_or_default()
+                )
+            };
+            commands.map(line).collect::<Vec<_>>().join("\n")
+        } else {
+            wrapped(commands.map(|command| command.get_name().to_owned()))
+        };
+        text += &format!("{title}:\n{list}\n\n");
+    }
+    text
+}
+
+fn global_option(arg: &Arg) -> String {
+    let value = arg.get_value_names().filter(|_| arg.get_action().takes_values());
+    let usage = flag(arg) + &value.map_or_else(String::new, |names| format!(" <{}>", names[0]));
+    let env = arg
+        .get_env()
+        .map_or_else(String::new, |name| format!(" [env: {}]", name.to_string_lossy()));
+    format!("  {usage:21} {}{env}\n", arg.get_help().unwrap_or_default())
+}
+
+fn flag(arg: &Arg) -> String {
+    let short = arg.get_short().map_or_else(String::new, |short| format!("-{short}/"));
+    format!("{short}--{}", arg.get_long().unwrap_or_default())
+}
+
+fn is_rare_key(arg: &Arg) -> bool {
+    arg.get_help_heading() == Some(FLAGS_HEADING) && !COMMON_KEYS.contains(&arg.get_id().as_str())
+}
+
+/// Omits an argument from clap's option list, but not from completions and man pages.
+fn unlisted(arg: Arg) -> Arg {
+    arg.hide_short_help(true).hide_long_help(true)
+}
+
+/// Joins words into indented lines.
+fn wrapped(words: impl Iterator<Item = String>) -> String {
+    let mut lines: Vec<String> = Vec::new();
+    for word in words {
+        match lines.last_mut().filter(|line| line.len() + word.len() + 2 <= WIDTH) {
+            Some(line) => line.extend(["  ", &word]),
+            None => lines.push(format!("  {word}")),
+        }
+    }
+    lines.join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::command;
+
+    fn check(root: &mut Command, command: &Command, path: &str) {
+        let help = root.try_get_matches_from_mut(path.split(' ').chain(["-h"]));
+        let help = help.unwrap_err().to_string();
+        assert!(help.lines().count() <= 40, "{help}");
+        assert!(help.find("\nOptions:") < help.find("\nGlobal options"), "{help}");
+        assert!(
+            command.has_subcommands() || help.contains(&format!("Example:\n  {path}")),
+            "{help}"
+        );
+        for below in command.get_subcommands() {
+            check(root, below, &format!("{path} {}", below.get_name()));
+        }
+    }
+
+    #[test]
+    fn every_short_help_fits_40_lines_and_has_an_example() {
+        command().debug_assert();
+        check(&mut command(), &command(), "fed-node");
+    }
+
+    #[test]
+    fn every_example_parses() {
+        let mut root = command().no_binary_name(true);
+        for example in EXAMPLES {
+            root.try_get_matches_from_mut(example.split(' ')).expect(example);
+        }
+    }
+
+    #[test]
+    fn aliases_parse_as_their_commands() {
+        let parsed = |line: &str| {
+            command()
+                .no_binary_name(true)
+                .try_get_matches_from(line.split(' '))
+                .expect(line)
+        };
+        for (alias, full) in [
+            ("user ls", "user list"),
+            ("node get n1", "node show n1"),
+            ("user rm a", "user remove a"),
+            ("device delete a", "device remove a"),
+            ("setting rm a", "setting unset a"),
+            ("token delete a", "token revoke a"),
+        ] {
+            assert_eq!(parsed(alias), parsed(full));
+        }
+    }
+}
