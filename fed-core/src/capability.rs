@@ -54,24 +54,27 @@ pub enum CapabilityError {
     )]
     Missing,
     /// A token that no node makes.
-    #[error("the capability of the call is malformed: something on the way changed it, or it was made up")]
+    #[error("the capability of the call is malformed: it was altered in transit or forged")]
     Malformed,
     /// The MAC is not right for this device, node and key.
     #[error(
-        "the capability of the call is not genuine for this node: it was made up, changed, or meant for another node; if all calls fail so, compare the setting capability_key on both nodes"
+        "the capability of the call is not valid for this node: it was forged, altered, or issued for another node; \
+         if all calls fail this way, compare the setting capability_key on both nodes"
     )]
     Forged,
     /// Its time is over.
     #[error(
-        "the capability of the call has expired: ask for the place anew; if it happens at once, compare the clocks of the nodes"
+        "the capability of the call has expired: locate the device again; if it expires immediately, compare the \
+         clocks of the nodes"
     )]
     Expired,
     /// It was used before.
-    #[error("the capability of the call was used before: each is good for one call")]
+    #[error("the capability of the call was used before: each is valid for one call")]
     Replayed,
     /// It may have been used before: this node lost its list.
     #[error(
-        "the list of used capabilities was damaged, and this one may have been on it: calls from other nodes come in again some seconds after the start of this node"
+        "the list of used capabilities was damaged, so reuse cannot be ruled out: calls from other nodes are \
+         accepted again shortly after startup"
     )]
     Doubtful,
     /// More capabilities are in use than the guard can watch.

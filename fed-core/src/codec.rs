@@ -32,7 +32,7 @@ const LARGEST: usize = 64 << 20;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
     /// Fewer bytes than the header promises.
-    #[error("{have} bytes where at least {need} belong: the value was cut off")]
+    #[error("truncated value: {have} bytes, expected at least {need}")]
     Truncated {
         /// Bytes there are.
         have: usize,
@@ -40,16 +40,16 @@ pub enum CodecError {
         need: usize,
     },
     /// Bytes left over after the value.
-    #[error("{extra} bytes too many after the value")]
+    #[error("{extra} trailing bytes after the value")]
     LeftOver {
         /// How many.
         extra: usize,
     },
     /// The first two bytes are not ours.
-    #[error("the value does not begin with the mark of this format")]
+    #[error("the value does not begin with this format's magic bytes")]
     Magic,
     /// The value is of another kind.
-    #[error("a value of kind {found} where kind {expected} belongs")]
+    #[error("found a value of kind {found}, expected kind {expected}")]
     Kind {
         /// The kind asked for.
         expected: u8,

@@ -70,7 +70,7 @@ impl Revision {
 
 /// A text that may not be used as an id: what it was meant to be, and what would be right.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{value}` is no {what}: {rule}")]
+#[error("`{value}` is not a valid {what}: {rule}")]
 pub struct InvalidId {
     /// What the text was meant to be, in words (`user id`).
     pub what: &'static str,

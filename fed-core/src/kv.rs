@@ -37,7 +37,7 @@ pub enum StoreError {
         source: CodecError,
     },
     /// Two records disagree (an index points at nothing).
-    #[error("the store contradicts itself: {0}; restore this node from the others (leave, then join again)")]
+    #[error("the store is inconsistent: {0}; restore this node from the others (leave, then join again)")]
     Inconsistent(String),
     /// A value could not be written.
     #[error("a value could not be encoded: {0}")]

@@ -45,11 +45,11 @@ pub enum Place<'a> {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SealError {
     /// There is no key here.
-    #[error("it is sealed with key {0}, and this node has no key: bring security/cluster.key from another node")]
+    #[error("it is sealed with key {0}, and this node has no key: copy security/cluster.key from another node")]
     NoKey(String),
     /// Another key than the one here.
     #[error(
-        "it is sealed with key {sealed}, and this node has key {here}: bring security/cluster.key from another node"
+        "it is sealed with key {sealed}, and this node has key {here}: copy security/cluster.key from another node"
     )]
     OtherKey {
         /// The id of the key it was sealed with.
@@ -58,7 +58,7 @@ pub enum SealError {
         here: String,
     },
     /// It was changed, cut, or belongs elsewhere.
-    #[error("it was changed, or sealed for another place: set it anew")]
+    #[error("it was modified, or sealed for another record: set it again")]
     Damaged,
 }
 

@@ -35,7 +35,7 @@ pub enum AskError {
     )]
     Lost(String),
     /// It does not take questions.
-    #[error("its program does not answer this question: bring the nodes to the same version")]
+    #[error("it does not support this request: upgrade the nodes to the same version")]
     NotUnderstood,
     /// It was asked, and could not answer.
     #[error("{0}")]
@@ -72,7 +72,7 @@ impl<M: Machine> Node<M> {
     pub(crate) async fn answer(&self, from: NodeId, question: &Bytes) -> Result<Bytes, Status> {
         self.metrics.questions.inc();
         let answerer = self.answerer.get();
-        let answerer = answerer.ok_or_else(|| Status::unimplemented("nobody answers questions here"))?;
+        let answerer = answerer.ok_or_else(|| Status::unimplemented("no request handler is installed"))?;
         answerer(from, question.clone())
             .await
             .map_err(Status::failed_precondition)

@@ -90,7 +90,7 @@ fn length(n: usize) -> u32 {
 /// What cannot be read, in words.
 pub(crate) fn split<M: Machine>(batch: &Batch) -> Result<Content<M>, String> {
     let mut rest = batch.0.clone();
-    let take_number = |rest: &mut Bytes| rest.try_get_u32().map_err(|_| "a batch was cut off".to_owned());
+    let take_number = |rest: &mut Bytes| rest.try_get_u32().map_err(|_| "truncated batch".to_owned());
     let count = take_number(&mut rest)?;
     if count == RAISE {
         let level = take_number(&mut rest)?;
@@ -100,7 +100,7 @@ pub(crate) fn split<M: Machine>(batch: &Batch) -> Result<Content<M>, String> {
     for _ in 0..count {
         let length = take_number(&mut rest)? as usize;
         if length > rest.len() {
-            return Err("a batch was cut off".to_owned());
+            return Err("truncated batch".to_owned());
         }
         let bytes = rest.split_to(length);
         requests.push(codec::decode(KIND_REQUEST, 1, &bytes).map_err(|e| e.to_string())?);

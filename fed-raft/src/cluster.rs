@@ -40,7 +40,7 @@ struct Held(Life);
 
 impl Drop for Held {
     fn drop(&mut self) {
-        self.0.end("every handle of it was dropped");
+        self.0.end("all its handles were dropped");
     }
 }
 

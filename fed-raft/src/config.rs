@@ -162,7 +162,7 @@ impl Config {
         if ["0.0.0.0:", "[::]:"].iter().any(|wildcard| told.starts_with(wildcard)) {
             return wrong(
                 "advertise",
-                "name the address at which the other nodes find this one, when it listens on all",
+                "set the address that other nodes connect to when listening on a wildcard address",
             );
         }
         if self.heartbeat < Duration::from_millis(5) {

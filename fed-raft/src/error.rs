@@ -10,7 +10,7 @@ use crate::security::NodeName;
 
 /// A field of [`Config`](crate::Config) with a value that cannot be.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the setting {field} is not usable: {rule}")]
+#[error("the setting {field} is invalid: {rule}")]
 pub struct ConfigError {
     /// The field.
     pub field: &'static str,
@@ -25,7 +25,7 @@ pub enum StartError {
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// There is nothing in the folder.
-    #[error("{} holds no node yet: make a cluster with `init`, or join one with `join`", .0.display())]
+    #[error("{} is not initialized: create a cluster with `init`, or join one with `join`", .0.display())]
     Empty(PathBuf),
     /// The folder holds a node already.
     #[error("{} already belongs to node {node}: start it, or choose an empty folder", .path.display())]
@@ -36,7 +36,7 @@ pub enum StartError {
         node: NodeId,
     },
     /// The folder belongs to somebody else.
-    #[error("{} belongs to node {found}, this is node {expected}: name the right folder", .path.display())]
+    #[error("{} belongs to node {found}, this is node {expected}: check the data folder", .path.display())]
     OtherNode {
         /// The folder.
         path: PathBuf,
@@ -46,7 +46,8 @@ pub enum StartError {
         found: NodeId,
     },
     /// Parts of the folder come from different nodes, clusters or incarnations.
-    #[error("{} is put together from different nodes ({part} is of another one): restore the whole folder, or make an empty one and join again", .path.display())]
+    #[error("{} mixes data from different nodes ({part} belongs to another): restore the whole folder, or empty it \
+        and join again", .path.display())]
     Mixed {
         /// The folder.
         path: PathBuf,
@@ -54,7 +55,8 @@ pub enum StartError {
         part: &'static str,
     },
     /// The identity is there, the data is not: a wiped node must not come back under its old id.
-    #[error("{} names node {node} but its {part} is gone: a node without its data may not use its old id (acknowledged changes could be lost). Remove node {node} from the cluster, then join with an empty folder", .path.display())]
+    #[error("{} belongs to node {node} but its {part} is missing: a node without its data cannot reuse its id \
+        (acknowledged changes could be lost). Remove node {node} from the cluster, then join with an empty folder", .path.display())]
     Wiped {
         /// The folder.
         path: PathBuf,
@@ -97,7 +99,7 @@ pub enum StartError {
         what: String,
     },
     /// The address to serve peers on cannot be had.
-    #[error("cannot serve peers on {address}: {source}; choose another address or stop what uses it")]
+    #[error("cannot serve peers on {address}: {source}; choose another address or stop the process that uses it")]
     Listen {
         /// The address.
         address: String,
@@ -113,9 +115,7 @@ pub enum StartError {
         source: std::io::Error,
     },
     /// The certificate is not this node's.
-    #[error(
-        "the certificate is that of {found}, this is {expected}: use the certificate that was made for this folder"
-    )]
+    #[error("the certificate belongs to {found}, this is {expected}: use the certificate issued for this folder")]
     OtherName {
         /// Whose it should be.
         expected: NodeName,
@@ -123,7 +123,7 @@ pub enum StartError {
         found: NodeName,
     },
     /// The cluster did not take this node in.
-    #[error("joining over {seed} failed: {why}")]
+    #[error("joining through {seed} failed: {why}")]
     Join {
         /// The address asked.
         seed: String,
@@ -133,10 +133,10 @@ pub enum StartError {
         refused: bool,
     },
     /// A recovery from a lost quorum was begun in the folder and not finished.
-    #[error("{}: a recovery was begun and interrupted: run it again, it goes on where it was", .0.display())]
+    #[error("{}: a recovery was interrupted: run it again to resume", .0.display())]
     Unfinished(PathBuf),
     /// The node never got anything from its cluster.
-    #[error("{} has nothing of its cluster: there is nothing to recover from it. Choose the folder of another survivor", .0.display())]
+    #[error("{} contains no replicated data, so there is nothing to recover. Choose the folder of another survivor", .0.display())]
     NothingToRecover(PathBuf),
     /// The consensus core did not start.
     #[error("the node could not start: {0}")]
@@ -147,7 +147,7 @@ pub enum StartError {
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
     /// Something of the backup is missing or not what was saved.
-    #[error("{}: the backup is damaged: {what}; take another one", .path.display())]
+    #[error("{}: the backup is damaged: {what}; use another one", .path.display())]
     Damaged {
         /// The folder of the backup.
         path: PathBuf,
@@ -158,7 +158,7 @@ pub enum BackupError {
     #[error(transparent)]
     Start(#[from] StartError),
     /// The state in it cannot be read.
-    #[error("the state of the backup cannot be read: {0}; take another one")]
+    #[error("the state of the backup cannot be read: {0}; use another one")]
     Store(#[from] StoreError),
     /// This node is stopping or has stopped.
     #[error("this node has stopped: {0}")]
@@ -169,7 +169,7 @@ pub enum BackupError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     /// It may have been applied, or may be later. Ask again with the same request to know.
-    #[error("the outcome is unknown: {why}; it may have been applied, look before asking again")]
+    #[error("the outcome is unknown: {why}; it may have been applied, check before retrying")]
     OutcomeUnknown {
         /// What happened last.
         why: String,
@@ -185,7 +185,8 @@ pub enum ProposeError {
     },
     /// Certainly not applied: little space is left where it would have to be written, and it does not shrink the
     /// state. It passes by itself when there is space again.
-    #[error("only {free} bytes are free around {}, {needed} are needed to take more; nothing was changed. Free some space there, or delete what is no longer needed", .path.display())]
+    #[error("only {free} bytes are free for {}, and writes need {needed}; nothing was changed. Free some space \
+        there, or delete unused records", .path.display())]
     LowSpace {
         /// The data folder, of this node or of the leader.
         path: PathBuf,
@@ -205,7 +206,8 @@ pub enum ProposeError {
     /// Certainly not applied: not all members understand it yet. The level rises by itself once all of them run a
     /// version that knows it.
     #[error(
-        "the command needs feature level {needed}, the cluster is at {current}; nothing was changed. Bring all nodes to a version that knows it: the level then rises by itself"
+        "the command needs feature level {needed}, the cluster is at {current}; nothing was changed. Upgrade all \
+         nodes: the level then rises automatically"
     )]
     FeatureLevel {
         /// The level it needs.
@@ -225,11 +227,11 @@ pub enum ProposeError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     /// No leader confirmed the read in time. [`Consistency::Local`](crate::Consistency::Local) still answers.
-    #[error("no majority confirmed the read in time; a local read still answers, perhaps from the past")]
+    #[error("no majority confirmed the read in time; a local read still works, but may be stale")]
     NoQuorum,
     /// A majority confirmed the read, but this node did not apply everything that it has to see in time: it is catching up, or its disk is slow.
     /// [`Consistency::Local`](crate::Consistency::Local) still answers.
-    #[error("this node did not get as far in time as a majority is; a local read still answers, from the past")]
+    #[error("this node did not catch up in time; a local read still works, but is stale")]
     CatchingUp,
     /// Too many reads wait here already.
     #[error("too many reads are waiting here; try again after {} ms", .retry_after.as_millis())]
@@ -277,7 +279,7 @@ pub enum MembersError {
     #[error("no leader was found in time; is a majority of the nodes up and reachable?")]
     NoLeader,
     /// It may have happened, or may be later: look at the members.
-    #[error("the outcome is unknown: {0}; look at the members before trying again")]
+    #[error("the outcome is unknown: {0}; check the members before retrying")]
     OutcomeUnknown(String),
     /// This node is stopping or has stopped.
     #[error("this node has stopped: {0}")]

@@ -79,7 +79,7 @@ pub fn inspect(data_dir: &Path) -> Result<Option<Identity>, StartError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             return Err(StartError::Damaged {
                 path,
-                what: "the folder has data but does not say whose it is".to_owned(),
+                what: "the folder has data but no identity file".to_owned(),
             });
         }
         Err(source) => return Err(StartError::Io { path, source }),
@@ -226,7 +226,7 @@ fn check_format(data_dir: &Path) -> Result<(), StartError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             return Err(StartError::Damaged {
                 path: data_dir.to_owned(),
-                what: "the folder is not empty and has no FORMAT file: it is no data folder of this program".to_owned(),
+                what: "the folder is not empty and has no FORMAT file, so it is not a data folder".to_owned(),
             });
         }
         Err(source) => return Err(at(&path, source)),

@@ -83,10 +83,10 @@ pub(crate) async fn apply(
     let incarnation = chance::draw_u64();
     let reply = tokio::time::timeout(PATIENCE, ask(&application, incarnation, &config.advertise))
         .await
-        .map_err(|_| failed("no answer in time".to_owned()))?
+        .map_err(|_| failed("timed out".to_owned()))?
         .map_err(|status| not_joined(told(&status), status.code() == Code::PermissionDenied))?;
     let cluster =
-        <[u8; 16]>::try_from(&*reply.cluster).map_err(|_| failed("the answer names no cluster".to_owned()))?;
+        <[u8; 16]>::try_from(&*reply.cluster).map_err(|_| failed("the reply has no cluster id".to_owned()))?;
     let mut seeds: Vec<String> = reply.members.into_iter().map(|m| m.address).collect();
     if !seeds.contains(&seed) {
         seeds.push(seed.clone());
@@ -154,14 +154,15 @@ impl<M: Machine> Node<M> {
                 let taken = |member: &Member| !member.address.is_empty() && member.address == request.address;
                 if let Some(other) = self.members().into_iter().find(taken) {
                     return Err(Status::permission_denied(format!(
-                        "node {} of this cluster is at {} already: tell the others another address, or remove that node first",
+                        "node {} of this cluster already uses {}: advertise another address, or remove that node \
+                         first",
                         other.id, other.address
                     )));
                 }
                 let id = self.new_id().await.map_err(Status::aborted)?;
                 return Ok((id, Bytes::new()));
             }
-            (None, Security::Tls(_)) => return Err(Status::aborted("nobody decides here who may join")),
+            (None, Security::Tls(_)) => return Err(Status::aborted("no join policy is installed")),
         };
         let admitted = doorkeeper.admit(from, request.address.clone(), request.application.clone());
         admitted.await.map_err(turned)?;

@@ -108,7 +108,7 @@ impl Life {
     }
 
     fn fail_with(&self, why: &str, then: OnFailure, status: i32) {
-        tracing::error!(why, "this node cannot go on");
+        tracing::error!(why, "fatal error: this node is stopping");
         self.end(why);
         if then == OnFailure::ExitProcess {
             std::process::exit(status);

@@ -40,7 +40,7 @@ impl<M: Machine> Node<M> {
         {
             Ok(Ok(_)) => tracing::info!(
                 feature_level = common,
-                "all members understand it: the feature level was raised"
+                "the feature level was raised: all members support it"
             ),
             Ok(Err(error)) => tracing::debug!(%error, "the feature level was not raised yet"),
             Err(_) => tracing::debug!("the feature level was not raised in time"),

@@ -178,7 +178,7 @@ fn begun(data_dir: &Path) -> Result<Option<Identity>, StartError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(source) => return Err(identity::at(&path, source)),
     };
-    let what = "it does not say who the folder was to belong to".to_owned();
+    let what = "it does not contain the new identity".to_owned();
     identity::parse(&text)
         .map(Some)
         .ok_or(StartError::Damaged { path, what })

@@ -175,10 +175,10 @@ pub(crate) async fn run<M: Machine>(node: Arc<Node<M>>) {
         for session in over {
             let command = node.state.machine.end_session(session);
             if let Err(error) = node.propose_as_leader(command, node.config.session_ttl).await {
-                tracing::warn!(%session, %error, "a session that ran out could not be ended yet");
+                tracing::warn!(%session, %error, "failed to end an expired session; retrying");
             } else {
                 node.metrics.sessions_ended.inc();
-                tracing::info!(%session, "a session ran out and was ended");
+                tracing::info!(%session, "a session expired");
             }
             last = Instant::now();
         }

@@ -27,7 +27,7 @@ pub(crate) async fn run<M: Machine>(node: Arc<Node<M>>) {
     };
     tokio::select! {
         why = told => {
-            tracing::error!(why, "this node is no member any more");
+            tracing::error!(why, "this node is no longer a member");
             node.life.end(&why);
         }
         () = node.life.closing.cancelled() => {}

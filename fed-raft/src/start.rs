@@ -148,7 +148,7 @@ async fn end_with<M: Machine>(node: Arc<Node<M>>) {
     node.life.stop.cancelled().await;
     node.state.hub.close();
     if let Err(error) = node.raft.shutdown().await {
-        tracing::debug!(%error, "the consensus core had ended badly before");
+        tracing::debug!(%error, "the consensus core had already failed");
     }
 }
 
@@ -173,7 +173,8 @@ fn check_vote<M: Machine>(log: &LogStore, state: &State<M>, config: &Config) -> 
         Some(applied) if !log.has_voted_for(applied) => Err(StartError::Damaged {
             path: config.data_dir.join("log"),
             what: format!(
-                "there is no vote of term {} or later in it, which the state has changes of: a part of the log is missing",
+                "the state has changes from term {}, but the log has no vote for that term or later: a part of the \
+                 log is missing",
                 applied.leader_id.term
             ),
         }),
@@ -190,7 +191,7 @@ async fn fit_log_to_state<M: Machine>(log: &LogStore, state: &Arc<State<M>>) -> 
     if log.clone().fit(applied).await? {
         tracing::info!(
             index = applied.index,
-            "the state is ahead of the log: a snapshot is made"
+            "the state is ahead of the log: taking a snapshot"
         );
         let state = state.clone();
         tasks::blocking(move || state.build_snapshot()).await?;
@@ -292,7 +293,7 @@ impl<M: Machine> Node<M> {
         self.life.end("it was shut down");
         match tokio::time::timeout(STOP_CORE, self.raft.shutdown()).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::warn!(%error, "the consensus core ended badly"),
+            Ok(Err(error)) => tracing::warn!(%error, "the consensus core failed"),
             Err(_) => tracing::warn!("the consensus core did not end in time"),
         }
         if tokio::time::timeout(DRAIN, self.life.tasks.wait()).await.is_err() {
@@ -303,7 +304,7 @@ impl<M: Machine> Node<M> {
             Ok(Err(error)) => tracing::warn!(%error, "the log was not flushed"),
             Err(_) => {
                 // What was acknowledged is on the disk: that was waited for then.
-                tracing::warn!("the disk did not flush the log in time: it is not waited for");
+                tracing::warn!("timed out flushing the log");
                 self.log.leave_the_disk_alone();
             }
         }

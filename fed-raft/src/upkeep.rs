@@ -25,7 +25,7 @@ const ASK_LEVELS: Duration = Duration::from_secs(5);
 const CAUGHT_UP: u64 = 1000;
 
 /// What is said of an engine that ended without saying why.
-const ENDED: &str = "the consensus engine ended by itself, with a panic that the log tells; start the node again";
+const ENDED: &str = "the consensus engine panicked (see the log); restart the node";
 
 /// Who was let in asks again when it has not heard of it for so long: the leader may have died before it was committed.
 const ENTER_AGAIN: Duration = Duration::from_secs(5);
@@ -256,7 +256,7 @@ impl<M: Machine> Node<M> {
         match made {
             Changed::Done(_) => {
                 match old {
-                    None => tracing::info!(node = me, "let into the cluster"),
+                    None => tracing::info!(node = me, "admitted to the cluster"),
                     Some(old) => {
                         tracing::info!(node = me, old, new = self.advertise, "the members know the new address")
                     }
@@ -266,7 +266,7 @@ impl<M: Machine> Node<M> {
             Changed::Refused(why) if why.ends_with(COPIED) => self.life.fail_copied(&why, self.config.on_failure),
             Changed::Refused(why) => {
                 match old {
-                    None => tracing::warn!(node = me, why, "not let into the cluster"),
+                    None => tracing::warn!(node = me, why, "not admitted to the cluster"),
                     Some(old) => tracing::warn!(
                         node = me,
                         old,
@@ -335,7 +335,7 @@ impl<M: Machine> Node<M> {
             Some((known, since)) if known == at => {
                 if since.elapsed() > HALF_MADE {
                     let made = self.finish_change_here().await;
-                    tracing::info!(?made, "a change of voters was half made");
+                    tracing::info!(?made, "a change of voters is incomplete");
                     led.half_made = None;
                 }
             }

@@ -25,7 +25,7 @@ const RECENT_NS: i64 = 400_000_000;
 /// What a node says when it has replaced its state by a snapshot of another's.
 const INSTALLED: &str = "a snapshot was installed";
 /// What a node says that gets the rest of a snapshot.
-const RESUMED: &str = "a snapshot that broke off goes on where it was";
+const RESUMED: &str = "resuming an interrupted snapshot transfer";
 /// How often processes are looked at.
 const INSPECT: Duration = Duration::from_millis(250);
 

@@ -14,7 +14,7 @@ pub(super) enum Stranger {
     #[error("account {0} of this machine")]
     Account(u32),
     /// It was there a moment ago, or is not of this machine's network.
-    #[error("nobody that this machine knows of")]
+    #[error("an unknown account")]
     Nobody,
 }
 

@@ -262,7 +262,7 @@ async fn drain(mut socket: Socket, sender: &mpsc::Sender<Link>, ping: Duration) 
                 match timeout(ping, socket.send(Message::Ping(bytes::Bytes::new()))).await {
                     Ok(Ok(())) => continue,
                     Ok(Err(e)) => return format!("the event socket broke: {e}"),
-                    Err(_) => return "the event socket takes nothing any more".to_owned(),
+                    Err(_) => return "the event socket no longer accepts writes".to_owned(),
                 }
             }
         };
@@ -276,15 +276,15 @@ async fn drain(mut socket: Socket, sender: &mpsc::Sender<Link>, ping: Duration) 
         let replaced = matches!(event, AriEvent::ApplicationReplaced { .. });
         match sender.try_send(Link::Event(event)) {
             Ok(()) if replaced => {
-                return "another program took this application's events over; give it an application name of its own"
+                return "another program took over this application's events; give it a different application name"
                     .to_owned();
             }
             Ok(()) => {}
             Err(mpsc::error::TrySendError::Full(_)) => {
-                return format!("more than {QUEUE} events wait to be read; starting over");
+                return format!("more than {QUEUE} events are queued; reconnecting");
             }
             Err(mpsc::error::TrySendError::Closed(_)) => {
-                return "nobody listens".to_owned();
+                return "the event receiver was dropped".to_owned();
             }
         }
     }

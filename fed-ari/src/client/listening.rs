@@ -24,7 +24,7 @@ pub(super) type Listening = (SocketAddr, u32);
 /// When the kernel tells in neither way.
 pub(super) fn at_port(port: u16) -> io::Result<Vec<Listening>> {
     ask(port).or_else(|error| {
-        tracing::debug!(%error, "the kernel does not answer about sockets; reading its tables");
+        tracing::debug!(%error, "socket diagnostics are unavailable; reading the kernel's socket tables");
         read(port)
     })
 }

@@ -24,7 +24,7 @@ impl<W: Write> Packer<W> {
         if copied == size {
             Ok(())
         } else {
-            Err(io::Error::other(format!("{name} became shorter while it was read")))
+            Err(io::Error::other(format!("{name} was truncated while being read")))
         }
     }
 
@@ -87,7 +87,7 @@ impl<R: Read> Unpacker<R> {
 fn strange() -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
-        "holds what no backup holds: take another copy",
+        "contains an unexpected entry: use another copy",
     )
 }
 

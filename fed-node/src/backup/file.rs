@@ -40,14 +40,14 @@ impl Writing {
     pub(crate) fn may_begin(path: &Path) -> Outcome {
         if path.exists() {
             return Err(Failure::usage(format!(
-                "{} exists already: choose another name, or remove it first",
+                "{} already exists: choose another name, or remove it first",
                 path.display()
             )));
         }
         let folder = folder_of(path);
         if !folder.is_dir() {
             return Err(Failure::usage(format!(
-                "{} cannot be made: there is no folder {}; make it, or choose another name",
+                "cannot create {}: there is no folder {}; create it, or choose another path",
                 path.display(),
                 folder.display()
             )));
@@ -121,7 +121,7 @@ impl Write for Writing {
 fn discard(temporary: &Path) {
     temporary::forget(temporary);
     if let Err(error) = std::fs::remove_file(temporary) {
-        talk!("{}: {error}; remove it, it is no backup", temporary.display());
+        talk!("{}: {error}; remove this incomplete backup", temporary.display());
     }
 }
 
@@ -158,7 +158,7 @@ fn begin(file: File, path: &Path, key: &Secret) -> Outcome<(Head, Contents)> {
     let head = read_head(&mut contents).map_err(|error| broken(path, &error))?;
     if head.format > head::FORMAT {
         let why = format!(
-            "has contents of format {}, made by fed-node {}; this program reads up to {}: use that version, or a later one",
+            "has content format {}, written by fed-node {}; this program reads up to {}: use that version or later",
             head.format,
             head.program,
             head::FORMAT
@@ -170,12 +170,7 @@ fn begin(file: File, path: &Path, key: &Secret) -> Outcome<(Head, Contents)> {
 
 /// What is said in the first file of what was packed.
 pub(crate) fn read_head(contents: &mut Unpacker<impl Read>) -> io::Result<Head> {
-    let strange = || {
-        io::Error::new(
-            io::ErrorKind::InvalidData,
-            "does not say what is in it: take another copy",
-        )
-    };
+    let strange = || io::Error::new(io::ErrorKind::InvalidData, "has no valid header: use another copy");
     match contents.next_file()? {
         Some((name, size)) if name == HEAD && size <= SMALL => {
             let mut bytes = Vec::new();
@@ -189,7 +184,7 @@ pub(crate) fn read_head(contents: &mut Unpacker<impl Read>) -> io::Result<Head> 
 /// What reading met. Behind the seal everything is authenticated, so an early end of the packed stream is damage too.
 fn broken(path: &Path, error: &io::Error) -> Failure {
     let words = match error.kind() {
-        io::ErrorKind::UnexpectedEof => "is damaged, or its end is missing: take another copy".to_owned(),
+        io::ErrorKind::UnexpectedEof => "is damaged or truncated: use another copy".to_owned(),
         io::ErrorKind::InvalidData => error.to_string(),
         _ => format!("cannot be read: {error}"),
     };
@@ -260,7 +255,8 @@ impl Opened {
             Err(not_whole(
                 path,
                 &format!(
-                    "it says {} with hash {}, but holds {} with hash {}: take another backup",
+                    "the header declares {} with hash {}, but the backup contains {} with hash {}: use another \
+                     backup",
                     told.summary(),
                     told.state_hash,
                     found.summary(),

@@ -79,13 +79,13 @@ impl Scheduled {
         one(
             "gauge",
             "fed_node_backup_last_timestamp_seconds",
-            "When the newest scheduled backup that this node made, or found in its folder when it started, was made; 0: there is none.",
+            "Creation time of the newest scheduled backup known to this node; 0 if there is none.",
             &[("", record.last_made_at)],
         );
         one(
             "gauge",
             "fed_node_backup_last_revision",
-            "The revision in it.",
+            "Revision of the newest scheduled backup.",
             &[("", record.last_revision)],
         );
         one(
@@ -115,7 +115,7 @@ impl Schedule {
     pub async fn run(self, stop: CancellationToken) {
         // Not only when the first one is due, which may be tomorrow.
         if let Err(why) = self.config.key() {
-            tracing::error!(why, "no backup can be made [{}]", Code::BackupNotMade);
+            tracing::error!(why, "cannot create backups [{}]", Code::BackupNotMade);
         }
         loop {
             let pause = if self.leads() && self.is_due() {
@@ -150,7 +150,7 @@ impl Schedule {
             }
             Err(why) => {
                 self.scheduled.0.lock().failed += 1;
-                tracing::error!(folder = %self.config.dir.display(), %why, "the scheduled backup failed; it is tried again in a minute [{}]", Code::BackupNotMade);
+                tracing::error!(folder = %self.config.dir.display(), %why, "the scheduled backup failed; retrying in a minute [{}]", Code::BackupNotMade);
                 AFTER_FAILURE
             }
         }
@@ -232,7 +232,7 @@ fn drop_old(dir: &Path, keep: usize, now: u64) {
     found.sort_by_key(|kept| (!is_of_the_future(kept.made_at, now), kept.made_at));
     for Kept { path, .. } in &found[..found.len().saturating_sub(keep)] {
         if let Err(error) = std::fs::remove_file(path) {
-            tracing::warn!(file = %path.display(), %error, "an old backup cannot be removed");
+            tracing::warn!(file = %path.display(), %error, "failed to remove an old backup");
         }
     }
 }

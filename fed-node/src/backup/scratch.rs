@@ -29,7 +29,7 @@ impl Drop for Scratch {
     fn drop(&mut self) {
         temporary::forget(&self.0);
         if let Err(error) = std::fs::remove_dir_all(&self.0) {
-            tracing::warn!(folder = %self.0.display(), %error, "a folder of a backup could not be removed: remove it, it is not encrypted");
+            tracing::warn!(folder = %self.0.display(), %error, "failed to remove a temporary backup folder: remove it, it is not encrypted");
         }
     }
 }

@@ -36,15 +36,15 @@ const CHECK: usize = 16;
 /// Why a file cannot be opened.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SealError {
-    #[error("is no backup of fed-node: name the right file")]
+    #[error("is not a fed-node backup: check the path")]
     NotABackup,
     #[error(
         "is in format {found}; this program reads up to {FORMAT}: use the version of fed-node that wrote it, or a later one"
     )]
     TooNew { found: u8 },
-    #[error("cannot be opened with this key: name the file with the key that it was made with (--key-file)")]
+    #[error("cannot be opened with this key: pass the key it was created with (--key-file)")]
     WrongKey,
-    #[error("was cut off in its first bytes: take another copy")]
+    #[error("is truncated in its header: use another copy")]
     NoHead,
     #[error("cannot be read: {0}")]
     Io(#[from] io::Error),
@@ -76,10 +76,7 @@ fn check(keys: &Keys, head: &[u8; PLAIN_HEAD]) -> [u8; CHECK] {
 }
 
 fn broken() -> io::Error {
-    io::Error::new(
-        io::ErrorKind::InvalidData,
-        "is damaged, or its end is missing: take another copy",
-    )
+    io::Error::new(io::ErrorKind::InvalidData, "is damaged or truncated: use another copy")
 }
 
 /// Encrypts what is written to it.
@@ -316,11 +313,11 @@ mod tests {
         }
         for length in [HEAD, HEAD + 5, HEAD + CHUNK + TAG, bytes.len() - 1] {
             let error = open(&bytes[..length], KEY).unwrap_err();
-            assert!(error.contains("its end is missing"), "{length}: {error}");
+            assert!(error.contains("damaged or truncated"), "{length}: {error}");
         }
-        assert!(open(&bytes[..20], KEY).unwrap_err().contains("cut off"));
-        assert!(open(b"user,name\n", KEY).unwrap_err().contains("no backup"));
-        assert!(open(b"", KEY).unwrap_err().contains("no backup"));
+        assert!(open(&bytes[..20], KEY).unwrap_err().contains("truncated"));
+        assert!(open(b"user,name\n", KEY).unwrap_err().contains("not a fed-node backup"));
+        assert!(open(b"", KEY).unwrap_err().contains("not a fed-node backup"));
         let mut newer = bytes;
         newer[6] = FORMAT + 1;
         assert!(open(&newer, KEY).unwrap_err().contains("use the version"));

@@ -36,7 +36,7 @@ impl Source {
         let left = workshop(data_dir);
         match std::fs::remove_dir_all(&left) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                tracing::warn!(folder = %left.display(), %error, "what an interrupted backup left cannot be removed");
+                tracing::warn!(folder = %left.display(), %error, "failed to remove the temporary files of an interrupted backup");
             }
             _ => {}
         }
@@ -55,7 +55,7 @@ impl Source {
         let confirmed = self.cluster.read(Consistency::Linearizable, CONFIRMED_WITHIN).await;
         let complete = confirmed.is_ok();
         drop(confirmed);
-        let words = |error: &dyn std::fmt::Display| format!("the backup could not be made: {error}");
+        let words = |error: &dyn std::fmt::Display| format!("failed to create the backup: {error}");
         let scratch = Scratch::new(&workshop(&self.data_dir)).map_err(|error| words(&error))?;
         let folder = scratch.path().join("state");
         let backup = self.cluster.backup(&folder).await.map_err(|error| words(&error))?;

@@ -16,7 +16,8 @@ pub struct Address {
 /// Why a text is not an address.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{text:?} is no address: {why}; write host:port, for example 192.0.2.1:7401, [2001:db8::1]:7401 or pbx1.example.org:7401"
+    "{text:?} is not a valid address: {why}; use host:port, for example 192.0.2.1:7401, [2001:db8::1]:7401 or \
+     pbx1.example.org:7401"
 )]
 pub struct BadAddress {
     text: String,
@@ -26,9 +27,9 @@ pub struct BadAddress {
 /// What to do where an address could not be listened on, beside taking another one.
 pub(crate) fn remedy(why: &std::io::Error) -> &'static str {
     if why.kind() == std::io::ErrorKind::PermissionDenied {
-        "ports below 1024 need root or the capability CAP_NET_BIND_SERVICE, which the packaged unit gives: start fed-node by that"
+        "ports below 1024 need root or CAP_NET_BIND_SERVICE: start fed-node with the packaged systemd unit"
     } else {
-        "stop what uses it"
+        "stop the process that uses it"
     }
 }
 
@@ -105,7 +106,7 @@ impl Address {
         let found = self.resolve().await.map_err(|why| {
             std::io::Error::new(
                 why.kind(),
-                format!("{self}: the name does not resolve ({why}); check it or write the IP address"),
+                format!("{self}: the name does not resolve ({why}); check it or use an IP address"),
             )
         })?;
         found
@@ -148,7 +149,7 @@ impl FromStr for Address {
                     .split_once("]:")
                     .ok_or_else(|| bad("the port is missing after ]"))?;
                 host.parse::<Ipv6Addr>()
-                    .map_err(|_| bad("between the brackets is no IPv6 address"))?;
+                    .map_err(|_| bad("the brackets do not contain an IPv6 address"))?;
                 (host, port)
             }
             None => {
@@ -247,7 +248,7 @@ mod tests {
             ("host:99999", "0 to 65535"),
             ("ho st:1", "neither"),
             (":1", "neither"),
-            ("[nonsense]:1", "no IPv6"),
+            ("[nonsense]:1", "not contain an IPv6"),
         ] {
             let error = text.parse::<Address>().unwrap_err().to_string();
             assert!(error.contains(why), "{text}: {error}");

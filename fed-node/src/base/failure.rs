@@ -10,22 +10,22 @@ use crate::base::codes::{self, Coded};
 /// Shown by `--help`.
 pub const EXIT_CODES: &str = "\
 Exit codes:
-  0  done
-  1  failed for another reason
-  2  usage, configuration or input is wrong; nothing was tried
-  3  refused by a rule of the federation, or for want of a token with the right role; nothing was changed
-  4  there is no such object
+  0  success
+  1  other failure
+  2  invalid usage, configuration or input; nothing was attempted
+  3  refused by a rule of the federation, or not authorized; nothing was changed
+  4  object not found
   5  no quorum, or the node cannot be reached; nothing was changed
-  6  outcome unknown: the change may or may not have happened; look before repeating it
+  6  outcome unknown: the change may or may not have happened; check before retrying
   7  drift was found
   8  no drift was found, but not every node could be compared
-  9  doctor, check: something should be mended
- 10  doctor, check: something is broken
- 65  run: its data was found damaged while it ran; no other start mends that: `fed-node explain FED-0039`
- 70  run: the disk or the log failed, and the node stopped before it could acknowledge what is not safe; start it again
+  9  doctor, check, health: warnings
+ 10  doctor, check, health: failures
+ 65  run: the data is damaged and a restart will not help; see `fed-node explain FED-0039`
+ 70  run: the disk or the log failed, and the node stopped to protect acknowledged writes; restart it
 
-Errors end with a code such as [FED-0080]: `fed-node explain FED-0080` says what it means, what causes it and what mends it.
-With -o json, stdout holds nothing but JSON. What went wrong is always text on stderr, and the exit code says which kind.";
+Errors end with a code such as [FED-0080]: `fed-node explain FED-0080` describes its causes and fixes.
+With -o json, stdout contains only JSON. Errors are always text on stderr.";
 
 /// The exit codes, by meaning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -190,13 +190,13 @@ impl From<Status> for Failure {
         let innermost = std::iter::successors(std::error::Error::source(&status), |error| error.source()).last();
         let message = match innermost {
             _ if status.code() == Code::Unimplemented => {
-                format!("what answers there does not know this call (its peer port, or an older fed-node?): {WHERE}")
+                format!("the server does not support this request (a peer port, or an older fed-node?): {WHERE}")
             }
             Some(why) if is_sudden_end(why) => {
-                "the node broke the connection off without a word: it was stopped, or ended by itself, and then its log says why".to_owned()
+                "the node closed the connection unexpectedly: it was stopped or has failed; see its log".to_owned()
             }
-            Some(why) => format!("the connection broke: {why}; if it always does, {WHERE}"),
-            None if status.message().is_empty() => format!("the node answered {:?} without a word", status.code()),
+            Some(why) => format!("the connection was lost: {why}; if this persists, {WHERE}"),
+            None if status.message().is_empty() => format!("the node returned {:?} without a message", status.code()),
             None => status.message().to_owned(),
         };
         Self::new(exit, message).coded(codes::of_status(&status))
@@ -208,14 +208,16 @@ impl Failure {
     #[must_use]
     pub fn unreachable(address: &Address, why: impl std::fmt::Display) -> Self {
         let text = format!(
-            "no fed-node answers at {address}: {why}; start it with `fed-node run`, or name the client API of another (client.listen) with --server"
+            "no fed-node answers at {address}: {why}; start it with `fed-node run`, or select another node's client \
+             API (client.listen) with --server"
         );
         Self::new(Exit::Unavailable, text).coded(codes::Code::NoNodeThere)
     }
 }
 
 /// The remedy where something else than the client API answers.
-const WHERE: &str = "name the client API with --server: the address of client.listen, port 7400 by default, with http:// for a node with security.plaintext alone";
+const WHERE: &str = "set --server to the client API: the address of client.listen, port 7400 by default (http:// \
+    only for a node with security.plaintext)";
 
 impl From<std::io::Error> for Failure {
     fn from(error: std::io::Error) -> Self {
@@ -258,7 +260,7 @@ mod tests {
         let ended = Arc::new(std::io::Error::from(std::io::ErrorKind::UnexpectedEof));
         let said = Failure::from(behind(ended, "http2 error"));
         assert_eq!(said.exit, Exit::Unknown);
-        assert!(said.message.contains("its log says why"), "{said}");
+        assert!(said.message.contains("see its log"), "{said}");
         let turned_away = behind(silence(), "h2 protocol error: http2 error");
         assert_eq!(exit(turned_away), Exit::Unavailable, "the node has not begun with it");
         let nobody = Arc::new(tonic::ConnectError("refused".into()));

@@ -20,7 +20,7 @@ const PORT: u16 = 7400;
 /// What the command line says of the node to talk to; the rest follows from the configuration.
 #[derive(Debug, Clone, Default, Args)]
 pub struct Access {
-    /// Node to talk to; http:// before a loopback address: one with security.plaintext [default: client.listen of the configuration]
+    /// Node to connect to; http://ADDRESS for plaintext [default: client.listen]
     #[arg(
         long,
         global = true,
@@ -30,7 +30,7 @@ pub struct Access {
     )]
     pub server: Option<Server>,
 
-    /// Host that the node's certificate must hold, when it is reached by another: through a tunnel [default: that of --server; on the node's own machine it must be that very node]
+    /// Host name to expect in the node's certificate, for tunnels
     #[arg(
         long,
         global = true,
@@ -40,11 +40,11 @@ pub struct Access {
     )]
     pub server_name: Option<String>,
 
-    /// Certificate of the authority that nodes are believed by [default: that of the node on this machine, from its data folder]
+    /// CA certificate [default: from the local data folder]
     #[arg(long, global = true, env = "FED_CA", hide_env_values = true, value_name = "FILE")]
     pub ca: Option<PathBuf>,
 
-    /// File with the token to show [default: that of the node on this machine, from its data folder]
+    /// Token file [default: from the local data folder]
     #[arg(
         long,
         global = true,
@@ -79,7 +79,7 @@ impl FromStr for Server {
             .map_err(|error: crate::base::address::BadAddress| error.to_string())?;
         if plain && !address.is_loopback() {
             return Err(format!(
-                "{address} is another machine, and clear text is spoken on this one alone: leave http:// out"
+                "{address} is remote, and plaintext is allowed only on loopback: omit http://"
             ));
         }
         Ok(Self { address, plain })
@@ -136,14 +136,16 @@ impl Access {
     fn trust(&self, address: &Address, config: Option<&Config>) -> Outcome<Trust> {
         let unknown = |why: String| {
             Failure::usage(format!(
-                "{why}; by that certificate a node is told from somebody else: run this on a node as root or as its user, or name a copy with --ca (a node with security.plaintext, such as those of `fed-node dev`: --server http://{address})"
+                "{why}; the CA certificate is needed to verify the node: run this on a node as root or as its user, \
+                 or pass a copy with --ca (for a node with security.plaintext, such as those of `fed-node dev`: \
+                 --server http://{address})"
             ))
             .coded(codes::Code::NodeNotBelieved)
         };
         let built_in = |config: &Config| SecurityFolder::of(&config.data_dir).authority();
         let configured = config.map(|config| config.tls.ca.clone().unwrap_or_else(|| built_in(config)));
         let path = self.ca.clone().or(configured);
-        let path = path.ok_or_else(|| unknown("there is no configuration that says where ca.crt is".to_owned()))?;
+        let path = path.ok_or_else(|| unknown("cannot locate ca.crt without a configuration".to_owned()))?;
         let shown = path.display();
         let text = std::fs::read_to_string(&path).map_err(|error| unknown(format!("{shown}: {error}")))?;
         let trust = Trust::authorities(&text).map_err(|error| unknown(format!("{shown}: {error}")))?;
@@ -186,7 +188,7 @@ async fn nobody_at(address: &Address) -> Option<Failure> {
     match tokio::time::timeout(CONNECT_WITHIN, connected).await {
         Ok(Ok(_)) => None,
         Ok(Err(error)) => Some(Failure::unreachable(address, error)),
-        Err(_) => Some(Failure::unreachable(address, "no answer in time")),
+        Err(_) => Some(Failure::unreachable(address, "timed out")),
     }
 }
 

@@ -27,11 +27,11 @@ pub(super) use rights::{AuditCommand, TokenCommand, TokenCreateArgs};
 pub use user::ImportArgs;
 pub(super) use user::{PasswordArgs, UserAddArgs, UserCommand, UserFields, UserSetArgs};
 
-/// One telephone system out of many Asterisk servers: the node beside each of them, and the command line to all.
+/// Run many Asterisk servers as one phone system
 #[derive(Debug, Parser)]
 #[command(name = "fed-node", version, after_help = crate::base::EXIT_CODES)]
 pub struct Cli {
-    /// Configuration file [default: /etc/fed-node/fed-node.toml, where it exists]
+    /// Configuration file [default: /etc/fed-node/fed-node.toml]
     #[arg(long, global = true, env = "FED_CONFIG", hide_env_values = true, value_name = "FILE")]
     pub config: Option<PathBuf>,
 
@@ -39,15 +39,15 @@ pub struct Cli {
     #[command(flatten)]
     pub access: Access,
 
-    /// How to print data: a table for people, JSON for scripts
+    /// Output format: table (default) or json
     #[arg(short, long, global = true, value_name = "FORMAT", default_value = "table")]
     pub output: Output,
 
-    /// Say what would change, and change nothing
+    /// Show what would change, without changing it
     #[arg(long, global = true)]
     pub dry_run: bool,
 
-    /// Do not ask before what cannot be undone
+    /// Do not ask for confirmation
     #[arg(long, global = true)]
     pub yes: bool,
 
@@ -59,9 +59,9 @@ pub struct Cli {
 /// How data is printed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Output {
-    /// For people.
+    /// Human-readable text.
     Table,
-    /// For scripts; one JSON document, or one object a line for `watch`, `events` and `logs`. Errors are text on stderr, with an exit code of their kind.
+    /// One JSON document, or one object per line for `watch`, `events` and `logs`.
     Json,
 }
 
@@ -69,102 +69,103 @@ pub enum Output {
 #[derive(Debug, Subcommand)]
 #[allow(clippy::large_enum_variant, reason = "there is one, parsed once")]
 pub enum Command {
-    /// Make a new federation: this node's data folder, the realm and the keys
+    /// Create a new federation with this node as its first member
     Init(InitArgs),
-    /// Make this node's data folder as a new member of a running federation
+    /// Initialize this node as a new member of a running federation
     Join(JoinArgs),
-    /// Serve: the node beside this Asterisk, until SIGTERM or Ctrl-C
+    /// Run the node until SIGTERM or Ctrl-C
     Run(RunArgs),
-    /// Take a node out of the federation for good
+    /// Permanently remove a node from the federation
     Leave(LeaveArgs),
-    /// After most voters are lost for good: make this folder's node a federation of its own
+    /// Recover a surviving node after a permanent loss of quorum
     #[command(
-        long_about = "After most voters are lost for good, makes the node in this data folder a federation of its own, with everything it has. \
-            Works on the folder while nothing runs in it; says what is given up, and changes nothing without --yes."
+        long_about = "Turn this node into a one-node federation after a majority of the voters is permanently \
+            lost.\n\n\
+            The node must be stopped. Shows what would be lost, and changes nothing without confirmation or --yes."
     )]
     Recover(RecoverArgs),
-    /// How the federation is, in words and as a table; works without a quorum
+    /// Show the state of the federation; works without a quorum
     Status,
-    /// What an error code means, what causes it and what mends it
+    /// Explain an error code, its causes and its fixes
     Explain(ExplainArgs),
-    /// Look this host and its federation over: what was seen, why it matters, what mends it
+    /// Check this host and the federation, and suggest fixes
     #[command(
-        long_about = "Looks this host, its Asterisk, its fed-node and the federation over. Works with this host's configuration, also \
-            while the node is down: then it checks what can be checked. The exit code is 0, 9 (something should be mended) or 10 \
-            (something is broken). Nothing secret is printed."
+        long_about = "Check this host, its Asterisk, its fed-node and the federation, and suggest fixes.\n\n\
+            Uses this host's configuration and also works while the node is down. Prints no secrets.\n\
+            Exits with 0, 9 (warnings) or 10 (failures)."
     )]
     Doctor(DoctorArgs),
-    /// Measure or compare the nodes: perf, replicas
+    /// Measure latency or compare replicas
     #[command(subcommand)]
     Check(CheckCommand),
-    /// What a node saw happen: elections, nodes and Asterisks coming and going, moves
+    /// Show cluster events: elections, outages and device moves
     Events(EventsArgs),
-    /// A node's own last log lines, from any node
+    /// Show the recent log of any node
     Logs(LogsArgs),
-    /// For support requests: bundle
+    /// Collect diagnostics for a support request
     #[command(subcommand)]
     Debug(DebugCommand),
-    /// The federation live on one page; `q` ends it
+    /// Show a live overview of the federation; press q to quit
     Top(TopArgs),
-    /// Users: add, set, show, list, remove, import, export
+    /// Manage users
     #[command(subcommand)]
     User(UserCommand),
-    /// Devices (telephones): add, set, show, list, remove
+    /// Manage devices (phones)
     #[command(subcommand)]
     Device(DeviceCommand),
-    /// Where a user, device or number is registered now
+    /// Show where a user, device or number is registered
     Where {
         /// User id, device id, number or alias
         who: String,
     },
-    /// Nodes: list, show, lead
+    /// Show nodes or transfer the leadership
     #[command(subcommand)]
     Node(NodeCommand),
-    /// Show what a change of the members would do: before and after, and what can still be lost
+    /// Preview a membership change and its effect on fault tolerance
     #[command(subcommand)]
     Plan(PlanCommand),
-    /// Make the change of a plan, if nothing has changed since it was shown; its name is the consent, nothing more is asked
+    /// Apply a plan without confirmation, if the membership is unchanged
     Apply {
-        /// Name of the plan, as `plan` printed it
+        /// Plan id, as printed by `plan`
         plan: String,
     },
-    /// What a call would do, without calling
+    /// Show how a call would be routed
     Route(RouteArgs),
     /// Print changes of the map as they happen
     Watch(WatchArgs),
-    /// Compare the map with the Asterisks: every binding, contact and object
+    /// Compare the map with the contacts and objects in each Asterisk
     Drift(DriftArgs),
-    /// Settings of the federation: list, get, set, unset
+    /// Manage federation-wide settings
     #[command(subcommand)]
     Setting(SettingCommand),
-    /// Backups of the whole map, encrypted, in one file: create, verify, inspect, restore
+    /// Create, verify and restore encrypted backups
     #[command(subcommand)]
     Backup(BackupCommand),
-    /// Tokens, which let programs and other machines in: create, join, list, revoke
+    /// Manage tokens for API clients and joining nodes
     #[command(
         subcommand,
-        long_about = "Tokens, which let programs and other machines in: create, list, revoke; and new nodes: join.\n\n\
-            reader     looks: users, devices without their digests, where they are, nodes, settings that are not secret, changes\n\
-            registrar  also tells which devices are registered at one node, which has no Asterisk of its own\n\
-            operator   also changes users, devices and notes (settings that begin with x-); drift; the audit log\n\
-            admin      also tokens, settings that the federation reads, digests (export), backups, leadership, taking nodes out"
+        long_about = "Manage tokens for API clients and joining nodes.\n\n\
+            reader     reads users, devices (without digests), registrations, nodes, non-secret settings and \
+            changes\n\
+            registrar  also reports registrations at one node that has no Asterisk\n\
+            operator   also changes users, devices and notes (x- settings), checks drift and reads the audit log\n\
+            admin      also manages tokens, settings, digests (export), backups, leadership and membership"
     )]
     Token(TokenCommand),
-    /// Who changed what: list, verify
+    /// Show or verify the audit log
     #[command(subcommand)]
     Audit(AuditCommand),
-    /// Print, or install, the few stanzas that an existing Asterisk needs
+    /// Print or install the configuration that Asterisk needs
     AsteriskConfig(AsteriskConfigArgs),
     /// Print a configuration file with every key, its help and default
     ExampleConfig,
-    /// Write what packages and the book are made of: completions, man pages, reference pages
+    /// Generate shell completions, man pages or reference pages
     #[command(hide = true)]
     Generate(super::reference::GenerateArgs),
-    /// A whole federation of three nodes on this machine, with simulated Asterisks, to try things out
+    /// Run a local test federation with simulated Asterisks
     ///
-    /// Lines on stdin play phones, kill nodes and start them again (`help` lists them). A line that fails is said on stderr and
-    /// the next one is taken. It runs until `quit`, Ctrl-C or SIGTERM; the end of stdin alone does not end it. Where stdin is no
-    /// terminal the exit code is 1 if a line failed.
+    /// Commands on stdin register phones and kill or restart nodes; `help` lists them. Runs until `quit`, Ctrl-C or
+    /// SIGTERM, even after stdin closes. If stdin is not a terminal and a command failed, the exit code is 1.
     Dev(DevArgs),
 }
 

@@ -41,7 +41,7 @@ impl Bearer {
             Ok(read) => Ok(read.map(Self::of).unwrap_or_default()),
             Err(_) if std::fs::File::open(&file).is_err() => Ok(Self::default()),
             Err(why) => Err(Failure::usage(format!(
-                "{why} (a node makes its own token anew when it is started)"
+                "{why} (a node regenerates its local token at each start)"
             ))),
         }
     }

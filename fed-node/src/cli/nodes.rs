@@ -32,7 +32,7 @@ fn no_such_node(nodes: &[pb::Node], text: &str) -> String {
         .map(|node| format!("{} (id {})", node.name, node.id))
         .collect();
     format!(
-        "there is no node {text} to prefer{meant} there are {}",
+        "unknown preferred node {text}{meant} the nodes are {}",
         known.join(", ")
     )
 }
@@ -60,11 +60,11 @@ pub(crate) mod tests {
         assert_eq!(id_of_node(&nodes, "2"), Ok(2), "an id before a name");
         assert_eq!(
             id_of_node(&nodes, "hamburk").unwrap_err(),
-            "there is no node hamburk to prefer; did you mean hamburg? there are berlin (id 1), hamburg (id 2), 2 (id 3)"
+            "unknown preferred node hamburk; did you mean hamburg? the nodes are berlin (id 1), hamburg (id 2), 2 (id 3)"
         );
         assert_eq!(
             id_of_node(&nodes, "7").unwrap_err(),
-            "there is no node 7 to prefer: there are berlin (id 1), hamburg (id 2), 2 (id 3)"
+            "unknown preferred node 7: the nodes are berlin (id 1), hamburg (id 2), 2 (id 3)"
         );
     }
 

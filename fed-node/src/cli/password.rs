@@ -30,7 +30,7 @@ pub(crate) fn read(args: &PasswordArgs, device: &str) -> Outcome<Secret> {
         )));
     }
     let first = prompt(&format!("Password of device {device}: "))?;
-    let second = prompt("Once more: ")?;
+    let second = prompt("Repeat: ")?;
     if first != second {
         return Err(unusable("the two passwords differ; nothing was changed"));
     }

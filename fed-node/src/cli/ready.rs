@@ -58,7 +58,7 @@ pub(crate) async fn wait_for_asterisks(
         Err(status) if status.code() == Code::Unimplemented => false,
         Err(status) => {
             talk!(
-                "it was changed; whether the Asterisks have it already is not known: {}",
+                "the change was applied, but its provisioning status is unknown: {}",
                 status.message()
             );
             false
@@ -69,13 +69,13 @@ pub(crate) async fn wait_for_asterisks(
 fn tell(node: &pb::Readiness) {
     let name = &node.node_name;
     if !node.ready {
-        talk!("not at {name} yet: {}", node.why);
+        talk!("not yet provisioned on {name}: {}", node.why);
     }
     for refused in node.refused.iter().take(TOLD) {
-        talk!("not at {name}: {refused}");
+        talk!("not provisioned on {name}: {refused}");
     }
     if node.refused.len() > TOLD {
         let more = node.refused.len() - TOLD;
-        talk!("not at {name}: {more} more; `fed-node status` names them all");
+        talk!("not provisioned on {name}: {more} more; `fed-node status` lists them all");
     }
 }

@@ -33,7 +33,7 @@ impl FromStr for AsteriskUser {
             _ => match (text.parse(), User::from_name(text)) {
                 (Ok(number), _) => Ok(Self::Account(number)),
                 (Err(_), Ok(Some(user))) => Ok(Self::Account(user.uid.as_raw())),
-                (Err(_), Ok(None)) => Err("must be an account of this machine, by name or number, or `any`".to_owned()),
+                (Err(_), Ok(None)) => Err("must be a local account name or uid, or `any`".to_owned()),
                 (Err(_), Err(why)) => Err(format!("this machine's accounts cannot be looked up: {why}")),
             },
         }
@@ -94,6 +94,6 @@ mod tests {
         }
 
         let error = "no such account".parse::<AsteriskUser>().unwrap_err();
-        assert!(error.contains("account of this machine"), "{error}");
+        assert!(error.contains("local account"), "{error}");
     }
 }

@@ -51,7 +51,7 @@ pub fn effective(
     // Syntax errors quote the file, which may hold a secret: only how many there are is said.
     if !errors.is_empty() {
         lines.push(format!(
-            "{} lines cannot be used; fed-node doctor names them\n",
+            "{} lines are invalid; fed-node doctor lists them\n",
             errors.len()
         ));
     }
@@ -102,7 +102,7 @@ mod tests {
         let file = folder.path().join("fed-node.toml");
         std::fs::write(&file, "[asterisk]\npassword = \"canary\n").unwrap();
         let text = effective(Some(&file), [], &ConfigFlags::default());
-        assert!(text.contains("cannot be used") && !text.contains("canary"), "{text}");
+        assert!(text.contains("are invalid") && !text.contains("canary"), "{text}");
     }
 
     #[test]

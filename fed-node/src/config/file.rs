@@ -79,7 +79,7 @@ impl Reader<'_> {
         match scalar(value.get_ref()) {
             Some(value) => self.found.push(Found { key, value, origin }),
             None => {
-                let why = "must be a text, a number, true or false".to_owned();
+                let why = "must be a string, a number, true or false".to_owned();
                 self.errors.push(ConfigError::BadValue { origin, key: name, why });
             }
         }

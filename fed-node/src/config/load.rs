@@ -64,7 +64,7 @@ pub fn load_with(
         match std::fs::read_to_string(path) {
             Ok(_) if anybody_may_change(path) => errors.push(ConfigError::Unreadable {
                 path: path.to_owned(),
-                why: "every user of this machine may change it: chmod o-w it, and look at what it says".to_owned(),
+                why: "the file is world-writable: chmod o-w it, and review its contents".to_owned(),
             }),
             Ok(text) => {
                 let (values, wrong) = file::read(path, &text);

@@ -42,15 +42,15 @@ fn an_empty_file_is_the_documented_defaults() {
 fn an_unknown_key_is_refused_with_its_line_and_the_nearest_name() {
     assert_eq!(
         from_text("data_dir = \"/x\"\n\n[peer]\nlisten = \"[::]:1\"\nadvertize = \"a:1\"\n").unwrap_err(),
-        "FILE:5: there is no key \"peer.advertize\"; did you mean \"peer.advertise\"?"
+        "FILE:5: unknown key \"peer.advertize\"; did you mean \"peer.advertise\"?"
     );
     assert_eq!(
         from_text("[asterix]\nurl = \"http://a\"\n").unwrap_err(),
-        "FILE:1: there is no key \"asterix\"; did you mean \"asterisk\"?"
+        "FILE:1: unknown key \"asterix\"; did you mean \"asterisk\"?"
     );
     assert_eq!(
         from_text("[client]\nbudget_ms = 3\n").unwrap_err(),
-        "FILE:2: there is no key \"client.budget_ms\"; did you mean \"redirect.budget_ms\"?"
+        "FILE:2: unknown key \"client.budget_ms\"; did you mean \"redirect.budget_ms\"?"
     );
 }
 
@@ -61,7 +61,7 @@ fn every_bad_value_is_reported_at_once_with_its_line() {
     let lines: Vec<&str> = errors.lines().collect();
     assert_eq!(lines.len(), 3, "{errors}");
     assert!(
-        errors.contains("FILE:2: peer.listen \"nowhere\" is no address: the port is missing"),
+        errors.contains("FILE:2: peer.listen \"nowhere\" is not a valid address: the port is missing"),
         "{errors}"
     );
     assert!(
@@ -83,7 +83,7 @@ fn broken_toml_names_the_line() {
 #[test]
 fn a_table_where_a_value_belongs_is_refused() {
     let error = from_text("[node]\nname = [1]\n").unwrap_err();
-    assert_eq!(error, "FILE:2: node.name must be a text, a number, true or false");
+    assert_eq!(error, "FILE:2: node.name must be a string, a number, true or false");
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn contradictions_name_both_keys_with_the_place_of_each() {
         ),
         (
             "[backup]\nevery = \"1h\"\n",
-            "FILE:2: backup.every is set, but no backup.key_file",
+            "FILE:2: backup.every requires backup.key_file",
         ),
         (
             "[tls]\nca = \"/ca\"\ncert = \"/cert\"\n",
@@ -144,10 +144,7 @@ fn contradictions_name_both_keys_with_the_place_of_each() {
             "[agi]\nlisten = \"127.0.0.1:7499\"\n[metrics]\nlisten = \"127.0.0.1:7499\"\n",
             "FILE:2 and FILE:4: agi.listen (127.0.0.1:7499) and metrics.listen (127.0.0.1:7499) are the same port",
         ),
-        (
-            "[security]\nplaintext = true\n",
-            "FILE:2: nobody would be asked who they are",
-        ),
+        ("[security]\nplaintext = true\n", "FILE:2: this disables authentication"),
     ] {
         let error = from_text(text).unwrap_err();
         assert!(error.starts_with(expected), "{error}");
@@ -179,7 +176,7 @@ fn contradictions_name_the_variable_and_the_flag_they_come_from() {
 fn the_ari_user_has_the_name_of_a_section_of_its_own() {
     for name in ["general", "General", "fed]", "a;b"] {
         let error = from_text(&format!("[asterisk]\nusername = \"{name}\"\n")).unwrap_err();
-        assert!(error.contains("must be the name of an ARI user"), "{error}");
+        assert!(error.contains("must be an ARI user name"), "{error}");
     }
     assert_eq!(
         from_text("[asterisk]\nusername = \"me@office\"\n")
@@ -193,9 +190,9 @@ fn the_ari_user_has_the_name_of_a_section_of_its_own() {
 #[test]
 fn a_wildcard_is_not_advertised() {
     let error = from_text("[peer]\nadvertise = \"0.0.0.0:7401\"\n").unwrap_err();
-    assert!(error.contains("no address others could use"), "{error}");
+    assert!(error.contains("is a wildcard"), "{error}");
     let error = from_text("[peer]\nadvertise = \"pbx1:0\"\n").unwrap_err();
-    assert!(error.contains("no port that others could use"), "{error}");
+    assert!(error.contains("has port 0"), "{error}");
 }
 
 #[test]
@@ -219,10 +216,7 @@ fn a_configuration_file_with_a_password_is_not_for_everybody() {
     from_file(text, 0o640).unwrap();
     // Whatever is in it, it says whom this node trusts.
     let writable = from_file("[asterisk]\nusername = \"fed\"\n", 0o642).unwrap_err();
-    assert!(
-        writable.contains("every user of this machine may change it"),
-        "{writable}"
-    );
+    assert!(writable.contains("world-writable"), "{writable}");
     // Without a secret it may be read by everybody, and one from elsewhere is not in it.
     from_file("[asterisk]\nusername = \"fed\"\n", 0o644).unwrap();
     let folder = tempfile::tempdir().unwrap();
@@ -276,7 +270,7 @@ fn the_password_of_asterisk_goes_to_this_machine_alone() {
     }
     let error = from_text("[asterisk]\nurl = \"http://192.0.2.1:8088\"\n").unwrap_err();
     assert!(
-        error.contains("plain text") && error.contains("http://127.0.0.1:8088"),
+        error.contains("unencrypted") && error.contains("http://127.0.0.1:8088"),
         "{error}"
     );
 }
@@ -316,12 +310,12 @@ fn plaintext_is_for_the_command_line_and_loopback_alone() {
     std::fs::create_dir(folder.path().join("security")).unwrap();
     std::fs::write(folder.path().join("security/node.key"), "").unwrap();
     let error = of_a_member().unwrap_err().to_string();
-    assert!(error.contains("belongs to a federation that asks everybody"), "{error}");
+    assert!(error.contains("belongs to a federation with authentication"), "{error}");
 
     let kept = "[peer]\nlisten = \"127.0.0.1:7401\"\n[security]\nplaintext = ";
     let error = from_text(&format!("{kept}true\n")).unwrap_err();
     assert!(
-        error.contains("FILE:4") && error.contains("command line alone"),
+        error.contains("FILE:4") && error.contains("only on the command line"),
         "{error}"
     );
     assert!(!from_text(&format!("{kept}false\n")).unwrap().security.plaintext);
@@ -333,7 +327,7 @@ fn plaintext_is_for_the_command_line_and_loopback_alone() {
         .unwrap_err()
         .to_string();
     assert!(
-        error.contains("FED_SECURITY_PLAINTEXT") && error.contains("command line alone"),
+        error.contains("FED_SECURITY_PLAINTEXT") && error.contains("only on the command line"),
         "{error}"
     );
     assert!(!from_text("").unwrap().security.plaintext);
@@ -342,7 +336,7 @@ fn plaintext_is_for_the_command_line_and_loopback_alone() {
 #[test]
 fn fastagi_is_for_loopback_alone() {
     let error = from_text("[agi]\nlisten = \"0.0.0.0:4573\"\n").unwrap_err();
-    assert!(error.contains("agi.listen") && error.contains("plain text"), "{error}");
+    assert!(error.contains("agi.listen") && error.contains("unencrypted"), "{error}");
     from_text("[agi]\nlisten = \"[::1]:4573\"\n").unwrap();
 }
 
@@ -353,7 +347,7 @@ fn who_may_ask_the_redirect_server_is_named_by_addresses_and_networks() {
     for wrong in ["192.0.2.0/33", "pbx.example.com", "192.0.2.1,", "192.0.2.1 192.0.2.2"] {
         let error = from_text(&format!("[redirect]\nallow = \"{wrong}\"\n")).unwrap_err();
         assert!(
-            error.contains("redirect.allow") && error.contains("is no address and no network"),
+            error.contains("redirect.allow") && error.contains("is not an address or network"),
             "{error}"
         );
     }
@@ -377,7 +371,7 @@ fn ipv4_networks_in_the_way_in_which_ipv6_writes_them_are_those_networks() {
     for unclear in ["::ffff:10.0.0.0/95", "::/8"] {
         let error = allowed(unclear).unwrap_err();
         assert!(
-            error.contains("redirect.allow") && error.contains("name the IPv4 networks themselves"),
+            error.contains("redirect.allow") && error.contains("list the IPv4 networks directly"),
             "{error}"
         );
     }
@@ -390,7 +384,7 @@ fn who_lets_everybody_ask_or_nobody_is_told() {
         from_text(&text).unwrap().redirect.warnings().join("\n")
     };
     for (allow, told) in [
-        ("", "nobody elsewhere is answered"),
+        ("", "none is allowed to query it"),
         ("192.0.2.40, 0.0.0.0/0", "0.0.0.0/0, every IPv4 address"),
         ("::/0", "::/0, every IPv6 address"),
         ("::ffff:0:0/96", "0.0.0.0/0, every IPv4 address"),

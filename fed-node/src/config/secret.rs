@@ -48,7 +48,7 @@ pub(crate) fn refuse_open_file(path: &Path) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "{shown} holds a secret and everybody may read or change it: chmod o-rwx {shown}"
+        "{shown} holds a secret and is accessible to all users: chmod o-rwx {shown}"
     ))
 }
 
@@ -73,7 +73,8 @@ fn unread(path: &Path, why: &std::io::Error) -> String {
         return format!("{shown}: {why}");
     }
     format!(
-        "{shown}: {why} for user {}: give it to that user or to a group of his (chgrp fed-node {shown} && chmod 640 {shown})",
+        "{shown}: {why} for user {}: grant access to that user or its group (chgrp fed-node {shown} && chmod 640 \
+         {shown})",
         rustix::process::geteuid().as_raw()
     )
 }

@@ -111,14 +111,16 @@ impl RedirectConfig {
         }
         if self.allow.is_empty() {
             return vec![format!(
-                "redirect.listen ({listen}) can be reached from elsewhere, and nobody elsewhere is answered: name the software that may ask in redirect.allow, such as 192.0.2.40,198.51.100.0/24"
+                "redirect.listen ({listen}) is reachable from other hosts, but none is allowed to query it: list \
+                 them in redirect.allow, such as 192.0.2.40,198.51.100.0/24"
             )];
         }
         let everybody = self.allow.iter().filter(|network| network.prefix_len() == 0);
         let told = everybody.map(|network| {
             let kind = if network.addr().is_ipv4() { "IPv4" } else { "IPv6" };
             format!(
-                "redirect.allow holds {network}, every {kind} address: whoever can reach redirect.listen ({listen}) is told where a user is and given the right to call there; name the software that may ask, such as 192.0.2.40,198.51.100.0/24"
+                "redirect.allow contains {network}, every {kind} address: anyone who can reach redirect.listen \
+                 ({listen}) can locate and call users; list only trusted hosts, such as 192.0.2.40,198.51.100.0/24"
             )
         });
         told.collect()
@@ -235,7 +237,7 @@ impl AsteriskConfig {
             Arc::new(move || match read_secret_file(&file) {
                 Ok(password) => Some(password.reveal().to_owned()),
                 Err(why) => {
-                    tracing::warn!(why, "the ARI password cannot be read again");
+                    tracing::warn!(why, "failed to reload the ARI password");
                     None
                 }
             })

@@ -20,9 +20,9 @@ pub(super) fn set<T: FromStr<Err: Display>>(place: &mut T, value: &str) -> Resul
 
 /// A filter of the log: any word alone would be taken for the name of a module, and turn everything else off.
 pub(super) fn check_filter(filter: &str) -> Result<(), String> {
-    const EXAMPLE: &str = "write for example info or info,fed_ari=debug";
+    const EXAMPLE: &str = "use, for example, info or info,fed_ari=debug";
     let parsed = filter.parse::<tracing_subscriber::filter::Targets>();
-    parsed.map_err(|why| format!("is no log filter ({why}); {EXAMPLE}"))?;
+    parsed.map_err(|why| format!("is not a valid log filter ({why}); {EXAMPLE}"))?;
     let levels = ["error", "warn", "info", "debug", "trace", "off"];
     for part in filter.split(',').map(str::trim) {
         let bare = !part.contains('=') && !levels.contains(&part.to_ascii_lowercase().as_str());
@@ -30,7 +30,7 @@ pub(super) fn check_filter(filter: &str) -> Result<(), String> {
         let spelt = target.chars().all(|c| c.is_ascii_alphanumeric() || "_:".contains(c));
         if bare || !spelt {
             return Err(format!(
-                "is no log filter: {part:?} is no level and names none; {EXAMPLE}"
+                "is not a valid log filter: {part:?} has no log level; {EXAMPLE}"
             ));
         }
     }
@@ -62,10 +62,10 @@ pub(super) fn set_advertised(place: &mut Option<Address>, value: &str) -> Result
     set_option(place, value)?;
     match place {
         Some(address) if address.is_wildcard() => Err(format!(
-            "{address} is no address others could use; write this host's name or one IP address"
+            "{address} is a wildcard and cannot be advertised; use this host's name or IP address"
         )),
         Some(address) if address.port() == 0 => Err(format!(
-            "{address} has no port that others could use; write the one at which they reach it"
+            "{address} has port 0 and cannot be advertised; use the port that other hosts connect to"
         )),
         _ => Ok(()),
     }
@@ -95,7 +95,8 @@ fn network(text: &str) -> Result<IpNet, String> {
         Ok(IpNet::V4(network)) => Ok(network.trunc().into()),
         Ok(IpNet::V6(network)) => unmapped(text, network.trunc()),
         Err(_) => Err(format!(
-            "{text:?} is no address and no network: write such as 192.0.2.40, 192.0.2.0/24 or 2001:db8::/64, with commas between them"
+            "{text:?} is not an address or network: use a comma-separated list of values such as 192.0.2.40, \
+             192.0.2.0/24 or 2001:db8::/64"
         )),
     }
 }
@@ -113,7 +114,8 @@ fn unmapped(text: &str, network: Ipv6Net) -> Result<IpNet, String> {
     // Every IPv6 address is clear enough.
     if network.contains(&MAPPED) && network.prefix_len() > 0 {
         return Err(format!(
-            "{text:?} holds every IPv4 address in the way in which IPv6 writes them, and would let none of them in: name the IPv4 networks themselves, such as 192.0.2.0/24"
+            "{text:?} covers the IPv4-mapped range but would match no IPv4 client: list the IPv4 networks directly, \
+             such as 192.0.2.0/24"
         ));
     }
     Ok(network.into())

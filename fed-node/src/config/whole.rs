@@ -103,7 +103,10 @@ impl Whole<'_> {
             if address.port() == 0 {
                 self.contradict(
                     &[name],
-                    format!("{name} ({address}) would be another port at each start, and {by} know it by its number: write one"),
+                    format!(
+                        "{name} ({address}) would get a different port at each start, but {by} must know it: \
+                        set a fixed port"
+                    ),
                 );
             }
         }
@@ -111,7 +114,8 @@ impl Whole<'_> {
             self.contradict(
                 &["agi.listen"],
                 format!(
-                    "agi.listen ({}) can be reached from elsewhere: FastAGI is plain text and asks nobody who they are, and the answer is the way into a call; listen on 127.0.0.1 or ::1, where its Asterisk is",
+                    "agi.listen ({}) is reachable from other hosts, but FastAGI is unencrypted and unauthenticated \
+                     and its replies authorize calls: listen on 127.0.0.1 or ::1",
                     config.agi.listen
                 ),
             );
@@ -126,8 +130,8 @@ impl Whole<'_> {
         if set.is_some_and(|found| !matches!(found.origin, Origin::Flag(_))) {
             self.contradict(
                 &["security.plaintext"],
-                "nobody would be asked who they are: that is for `fed-node dev` and for measuring, and taken from the command line alone, so that no \
-                 server keeps it; leave security.plaintext out"
+                "this disables authentication; it is meant for `fed-node dev` and benchmarks, and is accepted only \
+                 on the command line: remove security.plaintext"
                     .to_owned(),
             );
         }
@@ -135,8 +139,8 @@ impl Whole<'_> {
             self.contradict(
                 &["security.plaintext", "data_dir"],
                 format!(
-                    "{} belongs to a federation that asks everybody who they are, and security.plaintext would show its digests to every user of this \
-                     machine: leave security.plaintext out, or take another data_dir",
+                    "{} belongs to a federation with authentication, and security.plaintext would expose its \
+                     digests to every local user: remove security.plaintext, or use another data_dir",
                     config.data_dir.display()
                 ),
             );
@@ -148,7 +152,8 @@ impl Whole<'_> {
             self.contradict(
                 &["security.plaintext", name],
                 format!(
-                    "security.plaintext asks nobody who they are, and {name} ({address}) can be reached from elsewhere: listen on 127.0.0.1 or ::1, or leave security.plaintext out"
+                    "security.plaintext disables authentication, but {name} ({address}) is reachable from other \
+                     hosts: listen on 127.0.0.1 or ::1, or remove security.plaintext"
                 ),
             );
         }
@@ -161,8 +166,8 @@ impl Whole<'_> {
             self.contradict(
                 &["asterisk.url"],
                 format!(
-                    "asterisk.url ({}) leads away from this machine: ARI is plain text, and its password and every user's digest go over it; \
-                     run fed-node beside its Asterisk and write http://127.0.0.1:8088 or http://[::1]:8088",
+                    "asterisk.url ({}) is not on loopback, but ARI carries its password and all digests \
+                     unencrypted: run fed-node on Asterisk's host and use http://127.0.0.1:8088 or http://[::1]:8088",
                     config.asterisk.url
                 ),
             );
@@ -176,7 +181,8 @@ impl Whole<'_> {
         if config.backup.key_file.is_none() {
             self.contradict(
                 &["backup.every"],
-                "backup.every is set, but no backup.key_file: write a secret into a file that only fed-node can read, and name it".to_owned(),
+                "backup.every requires backup.key_file: set it to a file with a secret that only fed-node can read"
+                    .to_owned(),
             );
         }
     }
@@ -193,14 +199,15 @@ impl Whole<'_> {
             self.contradict(
                 &set,
                 format!(
-                    "{one} is set and {missing} is not: an authority of your own needs tls.ca, tls.cert and tls.key; leave all three out for the built-in one"
+                    "{one} is set and {missing} is not: an external CA needs tls.ca, tls.cert and tls.key; omit all \
+                     three for the built-in CA"
                 ),
             );
         }
         if let Some(one) = set.first().filter(|_| config.security.plaintext) {
             self.contradict(
                 &["security.plaintext", one],
-                format!("security.plaintext and {one} are both set: leave one out"),
+                format!("security.plaintext and {one} are both set: remove one"),
             );
         }
     }
@@ -222,7 +229,7 @@ impl Whole<'_> {
         for (key, why) in open {
             self.contradict(
                 &[key],
-                format!("{why}, or keep the secret in a file of its own (asterisk.password_file)"),
+                format!("{why}, or move the secret to a separate file (asterisk.password_file)"),
             );
         }
     }

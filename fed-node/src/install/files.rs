@@ -57,7 +57,7 @@ pub fn plan(folder: &Path, options: &StanzaOptions) -> Result<Plan, InstallError
     if !folder.is_dir() {
         return Err(InstallError::File {
             path: folder.display().to_string(),
-            why: "is no folder; name Asterisk's configuration folder with asterisk.config_dir".to_owned(),
+            why: "is not a folder; set asterisk.config_dir to Asterisk's configuration folder".to_owned(),
         });
     }
     let mut texts = BTreeMap::new();
@@ -100,7 +100,7 @@ pub(crate) fn parsed(folder: &Path, name: &str) -> Result<ConfigFile, InstallErr
     let path = folder.join(name);
     let text = read(&path)?.ok_or_else(|| InstallError::File {
         path: path.display().to_string(),
-        why: "is not there".to_owned(),
+        why: "does not exist".to_owned(),
     })?;
     with_included(folder, &text)
 }
@@ -131,7 +131,7 @@ fn read(path: &Path) -> Result<Option<String>, InstallError> {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => match std::fs::read_link(path) {
             // A file in its place would leave the one that it is to be without the change.
             Ok(target) => Err(failed(format!(
-                "is a symbolic link to {}, which is not there; make that file, or remove the link",
+                "is a symbolic link to {}, which does not exist; create that file, or remove the link",
                 target.display()
             ))),
             Err(_) => Ok(None),
@@ -170,7 +170,7 @@ fn included(folder: &Path, name: &str) -> Result<Vec<String>, InstallError> {
             Err(error) => {
                 return Err(InstallError::File {
                     path: path.display().to_string(),
-                    why: format!("which `#include {name}` names, cannot be read: {error}"),
+                    why: format!("included by `#include {name}`, cannot be read: {error}"),
                 });
             }
         }

@@ -89,10 +89,7 @@ impl Options {
             file.sync_all()
         };
         write().map_err(|error| {
-            Failure::failed(format!(
-                "{}: {error}; the ARI password could not be kept",
-                path.display()
-            ))
+            Failure::failed(format!("{}: {error}; failed to save the ARI password", path.display()))
         })?;
         Ok(Some(path))
     }

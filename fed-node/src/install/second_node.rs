@@ -37,8 +37,9 @@ pub(crate) async fn refuse(config: &Config, plan: &Plan, options: &StanzaOptions
     }
     let folder = config.asterisk.config_dir.display();
     let text = format!(
-        "another fed-node ({owner}) serves the Asterisk of {folder}, by the user in its ari.conf, who would get another password: no file was changed. Run this with the configuration of that node \
-         (--config), give this one an Asterisk of its own, or stop the other for good and try again in ten seconds"
+        "another fed-node ({owner}) serves the Asterisk of {folder}, and this would replace its ARI password: no \
+         file was changed. Use that node's configuration (--config), give this node its own Asterisk, or stop the \
+         other node permanently and retry in ten seconds"
     );
     Err(Failure::new(Exit::Refused, text).coded(Code::SecondFedNode))
 }

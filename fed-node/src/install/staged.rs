@@ -95,13 +95,13 @@ fn failed(path: &Path, target: &Path, error: &std::io::Error) -> InstallError {
     let remedy = match error.kind() {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => "Free some space there",
         ErrorKind::ReadOnlyFilesystem => "Make its file system writable",
-        _ => "Run this as a user who may write there",
+        _ => "Run this as a user with write access",
     };
     InstallError::File {
         path: path.display().to_string(),
         why: format!(
-            "{error}{link}; no file was changed. {remedy}, or add by hand what asterisk-config prints without --write, \
-             with a password of your own that is in asterisk.password_file too"
+            "{error}{link}; no file was changed. {remedy}, or add by hand what asterisk-config prints without \
+             --write, using the password in asterisk.password_file"
         ),
     }
 }
@@ -183,7 +183,9 @@ fn keep_copy(path: &Path, text: &str, secret: bool) -> std::io::Result<(PathBuf,
         }
         return Ok((copy, true));
     }
-    Err(std::io::Error::other("there are 999 copies of it already; remove some"))
+    Err(std::io::Error::other(
+        "999 backups of this file already exist; remove some",
+    ))
 }
 
 /// Writes the text to `new` with the owner and mode of `target`, synced. Nothing is left behind where it fails.
@@ -246,8 +248,8 @@ fn refuse_open(path: &Path, target: &Path) -> Result<(), InstallError> {
     Err(InstallError::File {
         path: path.display().to_string(),
         why: format!(
-            "everybody on this machine may read it, and it is to hold the ARI password; no file was changed. Give it to the group that \
-             Asterisk runs as (chgrp asterisk {target}; not needed where Asterisk runs as root), then: chmod 640 {target}",
+            "it is world-readable and would contain the ARI password; no file was changed. Assign it to Asterisk's \
+             group (chgrp asterisk {target}; not needed if Asterisk runs as root), then: chmod 640 {target}",
             target = target.display()
         ),
     })
@@ -257,8 +259,8 @@ fn open_to_all(path: &Path) -> Option<String> {
     let mode = std::fs::metadata(path).ok()?.permissions().mode();
     (mode & 0o004 != 0).then(|| {
         format!(
-            "everybody on this machine may read {path}, which holds the ARI password: give it to the user that Asterisk runs as \
-             (chown), then chmod 640 {path}",
+            "{path} is world-readable and contains the ARI password: chown it to Asterisk's user, then chmod 640 \
+             {path}",
             path = path.display()
         )
     })

@@ -19,7 +19,7 @@ pub fn redirect_transport(config: &Config) -> (RedirectTransport, String) {
             let over_ipv6 = config.redirect.listen.host().parse::<Ipv6Addr>().is_ok();
             found(&config.asterisk.config_dir, over_ipv6)
         }
-        set => (set, "redirect.transport says so".to_owned()),
+        set => (set, "set by redirect.transport".to_owned()),
     }
 }
 

@@ -31,9 +31,9 @@ pub(super) struct Chosen {
 /// Where that version is too old for the stanzas, or for the way that was asked for.
 pub(super) async fn choose(config: &Config, request: &Request) -> Outcome<Chosen> {
     let known = match request.version {
-        Some(version) => Some((version, "as --asterisk-version says".to_owned())),
+        Some(version) => Some((version, "from --asterisk-version".to_owned())),
         None => match running(config).await {
-            Some(version) => Some((version, "as ARI says".to_owned())),
+            Some(version) => Some((version, "reported by ARI".to_owned())),
             None => installed(&config.asterisk.config_dir).await,
         },
     };
@@ -60,8 +60,8 @@ fn decide(known: Option<(AsteriskVersion, String)>, wanted: Option<Asking>) -> O
         Asking::FastAgi => "FastAGI",
     };
     let because = match wanted {
-        Some(_) => "as --ask says",
-        None => "the quickest way",
+        Some(_) => "selected by --ask",
+        None => "the fastest method",
     };
     let Some((version, source)) = known else {
         let slow = match asking {
@@ -71,8 +71,8 @@ fn decide(known: Option<(AsteriskVersion, String)>, wanted: Option<Asking>) -> O
         return Ok(Chosen {
             asking,
             because: format!(
-                "the dialplan asks by {way}, {because}; the version is not known, for neither ARI nor an installed Asterisk \
-                 tells it (give --asterisk-version){slow}"
+                "the dialplan uses {way}, {because}; the version could not be detected from ARI or an installed \
+                 Asterisk (give --asterisk-version){slow}"
             ),
             refresh_events: false,
         });
@@ -91,7 +91,7 @@ fn decide(known: Option<(AsteriskVersion, String)>, wanted: Option<Asking>) -> O
     }
     Ok(Chosen {
         asking,
-        because: format!("the dialplan of Asterisk {version} ({source}) asks by {way}, {because}"),
+        because: format!("the dialplan of Asterisk {version} ({source}) uses {way}, {because}"),
         refresh_events: capabilities.has(Feature::RefreshEvents),
     })
 }
@@ -115,7 +115,7 @@ async fn installed(config_dir: &Path) -> Option<(AsteriskVersion, String)> {
     command.arg("-V").stdin(std::process::Stdio::null()).kill_on_drop(true);
     let output = tokio::time::timeout(TELL_WITHIN, command.output()).await.ok()?.ok()?;
     let version = String::from_utf8_lossy(&output.stdout).trim().parse().ok()?;
-    Some((version, format!("as {} -V says", program.display())))
+    Some((version, format!("reported by {} -V", program.display())))
 }
 
 #[cfg(test)]
@@ -148,7 +148,7 @@ mod tests {
         let Chosen {
             asking, because: why, ..
         } = decide(known(22), stasis).unwrap();
-        assert!(asking == Asking::Stasis && why.contains("as --ask says"), "{why}");
+        assert!(asking == Asking::Stasis && why.contains("selected by --ask"), "{why}");
         let slow = decide(known(16), stasis).unwrap_err().to_string();
         assert!(slow.contains("16.0.0") && slow.contains("--ask fastagi"), "{slow}");
         let Chosen {

@@ -43,7 +43,7 @@ impl AsteriskSide for Bridged {
             )),
             Phase::Reconciling if trouble.is_empty() => {
                 trouble.push(format!(
-                    "being compared with the map: {} of {} objects",
+                    "resyncing with the map: {} of {} objects",
                     status.verified, status.desired
                 ));
             }
@@ -140,7 +140,8 @@ fn waiting(devices: &[&str]) -> Option<String> {
     };
     let shown = devices[..devices.len().min(SHOWN)].join(", ");
     Some(format!(
-        "what was changed of {shown}{more} waits until no phone is registered there: Asterisk would throw the registration away; to have it now, let the phones unregister"
+        "changes to {shown}{more} are deferred until no phone is registered there, because Asterisk would drop the \
+         registration; unregister the phones to apply them now"
     ))
 }
 
@@ -264,11 +265,11 @@ pub(super) async fn log(mut status: watch::Receiver<BridgeStatus>) {
 
 /// Has the Asterisk of a node that left forget the federation: its phones would go on registering where nobody hears of it.
 pub(super) async fn withdraw(bridge: Bridge) {
-    tracing::info!("taking the federation's users and nodes out of this Asterisk");
+    tracing::info!("removing the federation's users and nodes from this Asterisk");
     match bridge.withdraw().await {
-        Ok(endpoints) => tracing::info!(endpoints, "this Asterisk has nothing of the federation any more"),
+        Ok(endpoints) => tracing::info!(endpoints, "removed all federation objects from this Asterisk"),
         Err(fault) => tracing::warn!(
-            "the federation's users stay in this Asterisk until it is restarted, or this node is started once more: {}",
+            "the federation's users remain in this Asterisk until it or this node is restarted: {}",
             coded(&fault)
         ),
     }
@@ -291,7 +292,7 @@ mod tests {
     fn changes_that_wait_for_phones_are_told_by_device() {
         assert_eq!(waiting(&[]), None);
         let told = |devices: &[&str]| waiting(devices).unwrap_or_default();
-        assert!(told(&["alice"]).starts_with("what was changed of alice waits until no phone"));
+        assert!(told(&["alice"]).starts_with("changes to alice are deferred until no phone"));
         assert!(told(&["a", "b", "c"]).contains("of a, b, c waits"));
         assert!(told(&["a", "b", "c", "d", "e"]).contains("of a, b, c and 2 more waits"));
     }
@@ -316,7 +317,7 @@ mod tests {
         let told = refused(&status, |id| id == "alice" || id == "carol");
         assert_eq!(told.len(), 2, "{told:?}");
         assert!(told[0].starts_with("PJSIP endpoint \"alice\" stands in"));
-        assert!(told[1].starts_with("what was changed of carol waits"));
+        assert!(told[1].starts_with("changes to carol are deferred"));
         assert!(refused(&status, |_| false).is_empty());
     }
 }

@@ -42,10 +42,10 @@ async fn put_absent(port: &dyn MapPort, key: &str, value: String) {
             // Somebody was quicker.
             Ok(Reply::Refused(Refusal::Conflict { .. })) => return,
             Ok(Reply::Refused(why)) => {
-                return tracing::error!(key, %why, "a setting of the new federation could not be made");
+                return tracing::error!(key, %why, "failed to write a bootstrap setting");
             }
-            Ok(_) => return tracing::info!(key, "a setting of the new federation was made"),
-            Err(error) => tracing::debug!(%error, "the federation is not founded yet"),
+            Ok(_) => return tracing::info!(key, "wrote a bootstrap setting"),
+            Err(error) => tracing::debug!(%error, "bootstrap is not complete yet"),
         }
         tokio::time::sleep(PAUSE).await;
     }

@@ -47,8 +47,8 @@ impl Leaver {
         let snapshot = self.newest().await;
         let members = self.cluster.members();
         if members.is_empty() {
-            let text =
-                "this node has not been let in yet, so there is nothing to leave: stop it, and delete its data folder";
+            let text = "this node has not been admitted yet, so there is nothing to leave: stop it, and delete its data \
+                 folder";
             return Err(ServiceError::failed_precondition(text).coded(Code::NoMember));
         }
         if members.len() <= 1 && own {
@@ -89,7 +89,7 @@ impl Leaver {
         match self.cluster.read(Consistency::Linearizable, NEWEST_WITHIN).await {
             Ok(snapshot) => snapshot,
             Err(error) => {
-                tracing::debug!(%error, "who is there is told by this node's own map");
+                tracing::debug!(%error, "reading the members from the local replica");
                 self.cluster.local()
             }
         }
@@ -103,14 +103,17 @@ impl Leaver {
             .heard()
         {
             let text = format!(
-                "node {node} is up, it answers: run `fed-node leave` there, or stop it first (one that somebody else controls: --cut-off)"
+                "node {node} is up: run `fed-node leave` there, or stop it first (if it is outside your control, \
+                 use --cut-off)"
             );
             return Err(ServiceError::failed_precondition(text).coded(Code::NodeStillUp));
         }
         let session = view.session_of(node).map_err(|error| error::damaged(&error))?;
         if session.is_some() && self.cluster.status().quorum {
             let text = format!(
-                "node {node} does not answer here, but its session is open: if it has just died, repeat this in a few seconds; if it runs and only this node cannot reach it, run `fed-node leave` there, or stop it first (one that somebody else controls: --cut-off)"
+                "node {node} is unreachable, but its session is open: if it has just failed, retry in a few \
+                 seconds; if it is still running, run `fed-node leave` there, or stop it first (if it is outside \
+                 your control, use --cut-off)"
             );
             return Err(ServiceError::failed_precondition(text).coded(Code::NodeStillUp));
         }
@@ -173,7 +176,7 @@ impl Leaver {
     /// A removal that was refused leaves the map as it was. Failing to is no more than a node that is seen as a member only.
     async fn put_back(&self, put: Command) {
         if let Err(error) = self.cluster.propose(put).await {
-            tracing::warn!(%error, "the record of a node that was not removed could not be put back");
+            tracing::warn!(%error, "failed to restore the node's record after a refused removal");
         }
     }
 }
@@ -181,6 +184,7 @@ impl Leaver {
 /// The map was changed, the members perhaps not: what that is and how to go on.
 fn half_done(node: NodeId, error: &MembersError) -> String {
     format!(
-        "node {node} is out of the map, but may still be a member: {error}. Repeat `fed-node leave {node}` once a majority is up; if it runs, it comes back by itself"
+        "node {node} was removed from the map, but may still be a member: {error}. Repeat `fed-node leave {node}` \
+         once a majority is up; a running node adds itself back"
     )
 }

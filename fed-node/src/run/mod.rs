@@ -23,7 +23,8 @@ use crate::base::{Exit, Failure, Outcome};
 use crate::config::Config;
 
 /// Where a node that has left is ended before its Asterisk has forgotten the federation.
-const LEFT_BEHIND: &str = "some of the federation's users are still in this Asterisk: restart it, or run this node once more, which goes on taking them out";
+const LEFT_BEHIND: &str = "some of the federation's users are still in this Asterisk: restart it, or run this node \
+    again to finish removing them";
 
 /// Serves until SIGTERM, SIGINT, or until this node has left the federation.
 ///

@@ -149,7 +149,7 @@ impl Running {
             return Err(StartError::Empty(cluster_dir).into());
         }
         if let Err(error) = staging::sweep(&config.data_dir) {
-            tracing::warn!(folder = %config.data_dir.display(), %error, "what an interrupted command left there cannot be removed");
+            tracing::warn!(folder = %config.data_dir.display(), %error, "failed to remove the temporary files of an interrupted command");
         }
         let vault = Arc::new(Vault::open(&config.data_dir).map_err(RunError::Secret)?);
         let mut raft = datadir::raft_config(&config);
@@ -389,7 +389,7 @@ impl Running {
         };
         if tokio::time::timeout(STOPPING, parts).await.is_err() {
             self.api.abort();
-            tracing::warn!("some clients were cut off");
+            tracing::warn!("closed the remaining client connections");
         }
         self.tasks.shutdown().await;
         self.redirect.stop().await;
@@ -415,7 +415,7 @@ fn ari_client(config: &Config) -> Result<Option<AriClient>, RunError> {
 fn door(config: &Config, cluster: &Cluster<FederationMap>, refusals: Arc<Refusals>) -> Result<Authenticator, RunError> {
     let limits = Arc::new(Limits::new(config.client.calls_per_s, config.client.calls_at_once));
     let guard = if config.security.plaintext {
-        tracing::warn!("security.plaintext: nobody is asked who they are");
+        tracing::warn!("security.plaintext: authentication is disabled");
         None
     } else {
         let map = cluster.clone();
@@ -423,7 +423,7 @@ fn door(config: &Config, cluster: &Cluster<FederationMap>, refusals: Arc<Refusal
             local: LocalToken::make(&config.data_dir).unwrap_or_else(|why| {
                 // A full disk is no reason to serve no calls.
                 tracing::error!(
-                    "the command line cannot ask this node without a token of its own: {why} [{}]",
+                    "failed to write the local token, so the command line needs --token-file: {why} [{}]",
                     Code::SecretsUnusable
                 );
                 LocalToken::nobodys()

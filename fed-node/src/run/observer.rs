@@ -67,7 +67,7 @@ impl Observer {
                     answers.complete(&mut sight);
                     self.diary.look(sight).iter().for_each(log);
                 }
-                Err(error) => tracing::debug!(%error, "the map could not be looked at"),
+                Err(error) => tracing::debug!(%error, "failed to read the map"),
             }
             tokio::select! {
                 () = self.cluster.leader_other_than(leader, LOOK_EVERY) => {}

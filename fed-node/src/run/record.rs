@@ -68,7 +68,8 @@ async fn keep(port: &dyn MapPort, wanted: Node, mut told: watch::Receiver<Told>)
                 if !complained {
                     tracing::error!(
                         name = wanted.name,
-                        "another node has this name, so this one is without a record and is sent no calls: give it its own with node.name and start it again, or take the other out with `fed-node leave` [{}]",
+                        "another node has this name, so this node has no record and receives no calls: set a unique \
+                         node.name and restart it, or remove the other with `fed-node leave` [{}]",
                         Code::NameInUse
                     );
                 }
@@ -113,7 +114,7 @@ pub(super) fn warn_of_another_address(members: &[Member], wanted: &Node) {
         tracing::warn!(
             known = known.address,
             now = wanted.peer_address,
-            "the other nodes know this one at another address: they are told as soon as there is a leader, and do not find it until then"
+            "this node's address has changed: other nodes cannot reach it until a leader records the new one"
         );
     }
 }
@@ -143,12 +144,12 @@ async fn put(port: &dyn MapPort, wanted: &Node, told: Told) -> Result<Written, S
     {
         Ok(Reply::Refused(Refusal::InUse { .. })) => Ok(Written::NameTaken),
         Ok(Reply::Refused(why)) => {
-            tracing::debug!(%why, "this node's record was not written");
+            tracing::debug!(%why, "failed to write this node's record");
             Ok(Written::NotYet)
         }
         Ok(_) => Ok(Written::Yes),
         Err(error) => {
-            tracing::debug!(%error, "this node's record was not written");
+            tracing::debug!(%error, "failed to write this node's record");
             Ok(Written::NotYet)
         }
     }

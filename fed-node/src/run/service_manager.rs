@@ -54,7 +54,7 @@ async fn live(cluster: Cluster<FederationMap>, deadline: Duration) {
         if cluster.responds(pause).await {
             tell(&[NotifyState::Watchdog]);
         } else {
-            tracing::error!(?pause, "this node did not respond to itself; the watchdog is not fed");
+            tracing::error!(?pause, "liveness check failed; not notifying the watchdog");
         }
     }
 }
@@ -62,6 +62,6 @@ async fn live(cluster: Cluster<FederationMap>, deadline: Duration) {
 /// Without a service manager nobody listens, and nothing is sent.
 fn tell(words: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(words) {
-        tracing::warn!(%error, "the service manager cannot be told");
+        tracing::warn!(%error, "failed to notify the service manager");
     }
 }

@@ -15,7 +15,7 @@ pub(super) async fn hold(port: &dyn MapPort, rhythm: Duration, stop: Cancellatio
     let mut mine: Option<SessionId> = None;
     loop {
         if let Err(error) = beat(port, &mut mine).await {
-            tracing::debug!(%error, "no sign of life reached the leader");
+            tracing::debug!(%error, "failed to send a keep-alive to the leader");
         }
         tokio::select! {
             () = stop.cancelled() => break,

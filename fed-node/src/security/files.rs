@@ -90,7 +90,7 @@ pub(crate) fn read_key(file: &Path) -> Result<Option<SealKey>, String> {
     refuse_anothers(file)?;
     let key = SealKey::from_hex(&text).ok_or_else(|| {
         format!(
-            "{} is no key of 64 hexadecimal digits: copy it from another node, or restore it",
+            "{} is not a key of 64 hexadecimal digits: copy it from another node, or restore it",
             file.display()
         )
     })?;
@@ -108,7 +108,7 @@ pub(crate) fn refuse_loose(path: &Path, forbidden: u32) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "{shown} holds secrets, and others may read or change it: chmod {right} {shown}"
+        "{shown} holds secrets and is accessible to other users: chmod {right} {shown}"
     ))
 }
 
@@ -126,7 +126,7 @@ pub(crate) fn refuse_anothers(path: &Path) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "{shown} holds secrets, and belongs to user {found}, who may read and change it: if it was not changed, chown {right} {shown}"
+        "{shown} holds secrets but belongs to user {found}: verify its contents, then chown {right} {shown}"
     ))
 }
 

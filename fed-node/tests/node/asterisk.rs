@@ -140,7 +140,8 @@ fn who_was_added_can_register_everywhere_when_the_command_ends_and_who_was_remov
     up(&federation.nodes, 2);
     let said = federation.nodes[0].add_user("bob", "1002").ok();
     assert!(
-        said.err.contains("not at n3 yet: it is down, or its Asterisk is"),
+        said.err
+            .contains("not yet provisioned on n3: the node or its Asterisk is down"),
         "{said:?}"
     );
     assert_eq!(everywhere("endpoint", "bob"), 2);
@@ -417,7 +418,7 @@ fn the_stanzas_are_installed_once_and_the_password_is_found_by_the_node() {
         "{text}"
     );
     let again = node.setup(&["asterisk-config", "--write"]).ok();
-    assert_eq!(again.out.matches("as it was").count(), 5, "{again:?}");
+    assert_eq!(again.out.matches("unchanged").count(), 5, "{again:?}");
     // The password that was made up is found.
     node.run();
 }

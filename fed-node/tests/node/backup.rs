@@ -59,7 +59,7 @@ fn after_the_loss_of_all_nodes_a_backup_becomes_a_new_federation_with_the_same_u
         log.contains("made a backup").then_some(())
     });
     let again = federation.nodes[2].asks(&["backup", "create", path, "--key-file", key]);
-    assert!(again.code == 2 && again.err.contains("exists already"), "{again:?}");
+    assert!(again.code == 2 && again.err.contains("already exists"), "{again:?}");
     let bytes = std::fs::read(&file).unwrap();
     for canary in ["canary-password", "u0007"] {
         assert!(
@@ -108,7 +108,7 @@ fn after_the_loss_of_all_nodes_a_backup_becomes_a_new_federation_with_the_same_u
     write_private(&leaked, &token);
     let refused = first.asks_as(&leaked, &["status"]);
     assert!(
-        refused.code == 3 && refused.err.contains("not known here"),
+        refused.code == 3 && refused.err.contains("token is unknown"),
         "{refused:?}"
     );
     let id = token.split('.').nth(1).unwrap();
@@ -195,14 +195,14 @@ fn what_is_no_whole_backup_or_is_opened_with_a_wrong_key_is_refused_with_the_rem
         let made = new.data_dir().join("cluster");
         assert!(!made.exists(), "nothing was made");
     };
-    refused(&right[..right.len() / 2], "its end is missing");
+    refused(&right[..right.len() / 2], "truncated");
     let mut damaged = right.clone();
     damaged[right.len() / 2] ^= 1;
     refused(&damaged, "damaged");
     let mut newer = right.clone();
     newer[6] = 99;
     refused(&newer, "in format 99");
-    refused(b"user,name,numbers\n", "is no backup");
+    refused(b"user,name,numbers\n", "not a fed-node backup");
     let left: Vec<_> = std::fs::read_dir(root.path())
         .unwrap()
         .flatten()
@@ -340,6 +340,6 @@ fn a_node_that_cannot_read_the_key_of_its_backups_serves_and_says_so() {
     node.add_user("alice", "1001").ok();
     until("it says so", || {
         let log = node.log();
-        (log.contains("no backup can be made") && log.contains("not-there.key")).then_some(())
+        (log.contains("cannot create backups") && log.contains("not-there.key")).then_some(())
     });
 }

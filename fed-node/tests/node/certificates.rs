@@ -75,7 +75,7 @@ fn a_certificate_speaks_for_its_node_and_for_no_other() {
         ask(&channel, &to, &own).await.unwrap();
         let forged = ask(&channel, &to, &other).await.unwrap_err();
         assert_eq!(forged.code(), Code::PermissionDenied, "{forged}");
-        assert!(forged.message().contains("the certificate is that of"), "{forged}");
+        assert!(forged.message().contains("the certificate belongs to"), "{forged}");
         // Nor does one without a certificate speak for anybody.
         let authority = read(first.authority());
         let nameless = knock(first, Trust::authorities(&authority).unwrap()).await.unwrap();
@@ -300,7 +300,7 @@ fn an_authority_of_ones_own_signs_for_a_whole_federation_and_new_certificates_ar
     until("it is refused", || {
         nodes[1]
             .log()
-            .contains("the new certificate is of another node")
+            .contains("the new certificate belongs to another node")
             .then_some(())
     });
     nodes[1].add_user("carol", "1003").ok();

@@ -334,13 +334,13 @@ fn a_plan_is_made_as_it_was_shown_or_not_at_all() {
     leader_is(&federation.nodes[1], "n3");
     let told = federation.nodes[1].asks(&["leave", "--dry-run"]).ok();
     assert!(
-        told.out.contains("leaves the federation for good") && told.err.contains("nothing was changed"),
+        told.out.contains("leaves the federation permanently") && told.err.contains("nothing was changed"),
         "{told:?}"
     );
     let shown = federation.nodes[1].asks(&["plan", "leave"]).ok();
     assert!(
-        shown.out.contains("may still be lost")
-            && shown.out.contains("n4 gets a vote")
+        shown.out.contains("fault tolerance")
+            && shown.out.contains("n4 becomes a voter")
             && shown.err.contains("fed-node apply leave-"),
         "{shown:?}"
     );
@@ -366,7 +366,7 @@ fn a_node_that_joins_and_one_that_takes_the_quorum_with_it_can_be_looked_at_befo
     let n1 = &federation.nodes[0];
     let before = tokens(n1);
     let told = n1.json(&["token", "join", "--dry-run"]);
-    assert_eq!(told["changes"][0]["object"], "a token that lets one node in", "{told}");
+    assert_eq!(told["changes"][0]["object"], "a join token", "{told}");
     let then = &told["then"];
     assert_eq!(names(&then["before"]), names(&then["after"]), "three vote already");
     assert_eq!(then["after"]["learners"][0], "NEW", "{told}");
@@ -380,7 +380,7 @@ fn a_node_that_joins_and_one_that_takes_the_quorum_with_it_can_be_looked_at_befo
     for dry_run in [&[][..], &["--dry-run"]] {
         let refused = n1.asks(&[&["apply", join], dry_run].concat());
         assert!(
-            refused.code == 2 && refused.err.contains("from its own side"),
+            refused.code == 2 && refused.err.contains("starts on the new node"),
             "{refused:?}"
         );
     }
@@ -435,7 +435,7 @@ fn backups_leadership_settings_and_recoveries_are_only_told_in_a_dry_run() {
             &["backup", "create", file, "--key-file", key],
             "map.fedbackup would be made",
         ),
-        (&["node", "lead", &other.name], "takes the leadership over"),
+        (&["node", "lead", &other.name], "takes over the leadership"),
     ] {
         let said = n1.asks(&[command, &["--dry-run"]].concat()).ok();
         assert!(

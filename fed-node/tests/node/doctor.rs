@@ -134,7 +134,7 @@ fn what_is_really_broken_is_named_with_what_mends_it() {
     let down = examined(&node, 10);
     assert_eq!(down["fed-node"].0, "fail");
     assert!(
-        down["FastAGI port"].0 == "fail" && down["FastAGI port"].1.contains("taken"),
+        down["FastAGI port"].0 == "fail" && down["FastAGI port"].1.contains("used by another program"),
         "{down:?}"
     );
     assert_eq!(down["peer port"].0, "ok", "{down:?}");
@@ -143,7 +143,7 @@ fn what_is_really_broken_is_named_with_what_mends_it() {
 
     let people = node.setup(&["doctor"]);
     assert!(
-        people.out.contains("FAIL  fed-node: ") && people.out.contains("mend: "),
+        people.out.contains("FAIL  fed-node: ") && people.out.contains("fix: "),
         "{people:?}"
     );
     assert!(people.err.contains("[FED-0010]"), "{people:?}");
@@ -272,7 +272,7 @@ fn top_is_one_page_of_text_where_there_is_no_terminal() {
     let page = federation.nodes[0].asks(&["top"]).ok().out;
     assert!(page.starts_with("2 of 2 nodes up, leader n"), "{page}");
     assert!(
-        page.contains("NODE") && page.contains("EVENTS") && page.contains("leads, term"),
+        page.contains("NODE") && page.contains("EVENTS") && page.contains("is the leader, term"),
         "{page}"
     );
     assert!(!page.contains('\u{1b}'), "no escape without a terminal: {page:?}");

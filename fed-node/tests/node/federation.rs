@@ -98,11 +98,15 @@ fn bad_input_is_refused_by_name_with_its_own_exit_code() {
     assert!(silent.err.contains("--password-stdin"), "{silent:?}");
     let several = [
         (vec!["where", ""], 2, "use 1 to 40"),
-        (vec!["where", "a&b"], 2, "`a&b` names no user, device or number"),
+        (vec!["where", "a&b"], 2, "`a&b` is not a valid user, device or number"),
         (vec!["where", "nobody"], 4, "nobody does not exist"),
-        (vec!["node", "show", ""], 2, "names no node"),
-        (vec!["node", "show", "a b"], 2, "`a b` names no node"),
-        (vec!["route", "10;01"], 2, "`10;01` names no user, device or number"),
+        (vec!["node", "show", ""], 2, "is not a valid node"),
+        (vec!["node", "show", "a b"], 2, "`a b` is not a valid node"),
+        (
+            vec!["route", "10;01"],
+            2,
+            "`10;01` is not a valid user, device or number",
+        ),
         (
             vec!["route", "1001", "--from", "nobody"],
             4,
@@ -120,7 +124,7 @@ fn bad_input_is_refused_by_name_with_its_own_exit_code() {
             3,
             "the realm stays federated",
         ),
-        (vec!["watch", "--after", "1000000"], 2, "lies ahead"),
+        (vec!["watch", "--after", "1000000"], 2, "is in the future"),
     ];
     for (args, code, words) in several {
         for format in ["table", "json"] {

@@ -140,7 +140,8 @@ async fn watch_over_many_connections(node: &Node, token: &str) {
         assert_eq!(refused.code(), Code::ResourceExhausted, "{refused:?}");
         let told = refused.message();
         assert!(
-            told.starts_with("overloaded: 1024 calls of this token") && told.contains("client.calls_at_once"),
+            told.starts_with("overloaded: 1024 calls or streams of this token")
+                && told.contains("client.calls_at_once"),
             "{told}"
         );
     }

@@ -56,7 +56,7 @@ fn a_token_brings_one_node_in_and_no_other() {
     let again = third.setup(&["join", &token]);
     assert_eq!(again.code, 3, "{again:?}");
     assert!(
-        again.err.contains("used already") && again.err.contains("fed-node token join"),
+        again.err.contains("already used") && again.err.contains("fed-node token join"),
         "{again:?}"
     );
     // A guess at the secret of a token that is there.
@@ -65,7 +65,7 @@ fn a_token_brings_one_node_in_and_no_other() {
     guess.secret = fed_node::config::Secret::new("0".repeat(64));
     let guessed = third.setup(&["join", &guess.reveal()]);
     assert_eq!(guessed.code, 3, "{guessed:?}");
-    assert!(guessed.err.contains("not known here"), "{guessed:?}");
+    assert!(guessed.err.contains("token is unknown"), "{guessed:?}");
     assert!(
         !first.log().contains(&secret) && !guessed.err.contains(&secret),
         "nobody says the secret"
@@ -110,7 +110,7 @@ fn a_token_of_another_federation_is_recognised_before_anything_is_said() {
     let node = Node::new(root.path(), "n2");
     let said = node.setup(&["join", &token.reveal()]);
     assert_eq!(said.code, 5, "{said:?}");
-    assert!(said.err.contains("somebody in between"), "{said:?}");
+    assert!(said.err.contains("intercepted"), "{said:?}");
     for names_of_types in ["NotBelieved", "Other("] {
         assert!(!said.err.contains(names_of_types), "{said:?}");
     }
@@ -134,7 +134,7 @@ fn the_command_line_talks_to_nobody_it_cannot_tell_from_a_stranger() {
     };
     let (code, said) = ask(&theirs.nodes[0].data_dir());
     assert_eq!(code, Some(5), "{said}");
-    assert!(said.contains("another authority"), "{said}");
+    assert!(said.contains("another CA"), "{said}");
     let (code, said) = ask(Path::new("/nonexistent"));
     assert_eq!(code, Some(2), "{said}");
     assert!(said.contains("--ca"), "{said}");
@@ -286,7 +286,7 @@ fn an_address_that_another_node_has_is_refused_with_its_name_and_the_token_stays
         .push(format!("--peer-advertise={}", plain.nodes[0].peer_address()));
     let said = third.setup(&["join", &plain.nodes[0].peer_address()]);
     assert!(
-        said.code == 3 && said.err.contains("node 1 of this cluster is at"),
+        said.code == 3 && said.err.contains("node 1 of this cluster already uses"),
         "{said:?}"
     );
 }
@@ -333,7 +333,7 @@ fn a_node_that_is_given_another_address_is_told_to_start_again_and_then_found_th
             });
         }
         let log = federation.nodes[moved].log();
-        assert!(log.contains("know this one at another address"), "{log}");
+        assert!(log.contains("address has changed"), "{log}");
         let (seen, _) = advertised(&federation.nodes[moved]);
         assert!(!seen.contains(&old), "{seen}");
     }

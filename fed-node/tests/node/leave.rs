@@ -56,7 +56,7 @@ fn a_leaving_that_was_interrupted_is_seen_and_can_be_finished_or_undone() {
     let by_name = first.asks(&["leave", "n2", "--yes"]);
     assert_eq!(by_name.code, 4, "{by_name:?}");
     assert!(
-        by_name.err.contains("to be named by id") && by_name.err.contains(&second.to_string()),
+        by_name.err.contains("must be given by id") && by_name.err.contains(&second.to_string()),
         "{by_name:?}"
     );
     first.asks(&["leave", &second.to_string(), "--yes"]).ok();

@@ -43,11 +43,11 @@ fn log_lines_have_colours_at_a_terminal_alone_and_not_where_nobody_wants_any() {
     };
     let (coloured, plain) = (run(""), run("1"));
     assert!(
-        coloured.contains("nobody is asked who they are") && coloured.contains('\u{1b}'),
+        coloured.contains("authentication is disabled") && coloured.contains('\u{1b}'),
         "{coloured:?}"
     );
     assert!(
-        plain.contains("nobody is asked who they are") && !plain.contains('\u{1b}'),
+        plain.contains("authentication is disabled") && !plain.contains('\u{1b}'),
         "{plain:?}"
     );
 }

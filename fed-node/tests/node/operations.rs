@@ -24,7 +24,28 @@ fn status_says_in_words_who_is_up_since_when_and_what_can_be_lost() {
         let text = federation.nodes[1].asks(&["status"]).out;
         text.contains("2 of 3 nodes up").then_some(text)
     });
-    assert!(text.contains("none more can be lost; n3 is down since "), "{text}");
+    assert!(
+        text.contains("no further failure is tolerated; n3 is down (since "),
+        "{text}"
+    );
+}
+
+#[test]
+fn health_follows_the_quorum_and_version_needs_no_node() {
+    assert_eq!(says(&["version"]).ok().out, says(&["--version"]).ok().out);
+    let mut federation = Federation::start(3);
+    let first = &federation.nodes[0];
+    assert_eq!(first.json(&["version"])["version"], env!("CARGO_PKG_VERSION"));
+    assert_eq!(first.asks(&["health"]).ok().out, "n1 is healthy\n");
+    assert_eq!(first.json(&["health"])["healthy"], true);
+    assert!(first.asks(&["node", "ls"]).ok().out.contains("n3"));
+    federation.nodes[1].kill();
+    federation.nodes[2].kill();
+    let alone = until("n1 has lost the quorum", || {
+        Some(federation.nodes[0].asks(&["health"])).filter(|said| said.code != 0)
+    });
+    assert_eq!((alone.code, alone.out.as_str()), (5, "n1 is unhealthy: no quorum\n"));
+    assert_eq!(federation.nodes[1].asks(&["health"]).code, 5);
 }
 
 #[test]
@@ -49,7 +70,7 @@ fn without_a_quorum_status_says_who_is_heard_from_here_and_who_not() {
         text.starts_with("NO QUORUM at n1").then_some(text)
     });
     assert!(
-        text.contains("1 of 3 voters heard from here, 2 are needed; heard: n1 (this); not heard: n2 (since "),
+        text.contains("1 of 3 voters reachable, 2 are needed; reachable: n1 (this); unreachable: n2 (since "),
         "{text}"
     );
     assert!(!text.contains("nodes up"), "{text}");
@@ -78,7 +99,7 @@ fn a_node_that_answers_is_not_taken_out_from_elsewhere() {
     let refused = federation.nodes[0].asks(&["leave", "n2", "--yes"]);
     assert_eq!(refused.code, 3, "{refused:?}");
     assert!(
-        refused.err.contains("it answers") && refused.err.contains("[FED-0099]"),
+        refused.err.contains("is up: run") && refused.err.contains("[FED-0099]"),
         "{refused:?}"
     );
 }
@@ -111,7 +132,7 @@ fn a_node_tells_what_it_saw_happen_and_what_it_logged_from_any_node() {
     });
     let why = elected["why"].as_str().unwrap();
     assert!(
-        why.contains(&format!("{leader}, which led before, does not answer")),
+        why.contains(&format!("the previous leader {leader} does not answer")),
         "{elected}"
     );
     let down = until("the loss is told", || of_the_other("node_down"));
@@ -320,7 +341,7 @@ fn every_error_is_shown_with_a_code_that_can_be_explained() {
         assert!(said.err.contains(&format!("[{code}]")), "{code}: {said:?}");
         let explained = says(&["explain", code]).ok();
         assert!(
-            explained.out.starts_with(&format!("{code}: ")) && explained.out.contains("What mends it"),
+            explained.out.starts_with(&format!("{code}: ")) && explained.out.contains("What to do"),
             "{explained:?}"
         );
     }

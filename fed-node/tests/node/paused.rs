@@ -112,7 +112,7 @@ fn whoever_follows_a_node_that_falls_silent_is_told() {
             std::thread::sleep(Duration::from_millis(100));
         };
         assert_eq!(ended.code(), Some(5), "{args:?}: nothing was to be changed");
-        until("it is said why", || says(err, "the connection broke"));
+        until("it is said why", || says(err, "the connection was lost"));
     }
     signal(node.pid(), Signal::CONT);
 }

@@ -86,7 +86,7 @@ fn a_recovery_that_could_make_no_certificate_is_simply_given_again() {
     std::fs::create_dir(&key).unwrap();
     let failed = node.setup(&["recover", "--yes"]);
     assert!(
-        failed.code == 1 && failed.err.contains("give `fed-node recover --yes` again"),
+        failed.code == 1 && failed.err.contains("run `fed-node recover --yes` again"),
         "{failed:?}"
     );
     std::fs::remove_dir(&key).unwrap();

@@ -242,7 +242,7 @@ fn without_a_token_with_a_wrong_one_or_a_revoked_one_nothing_is_answered() {
     let shown = std::fs::read_to_string(&token).unwrap();
     let (_, certificate) = shown.split_once('\n').unwrap();
     write_private(&wrong, &format!("fed1.{id}.{}\n{certificate}", "A".repeat(43)));
-    refused(node, &wrong, &["user", "list"], "not known here");
+    refused(node, &wrong, &["user", "list"], "token is unknown");
     // That of another node is nothing here, nor is the one of the last start.
     let (server, authority) = (format!("127.0.0.1:{}", node.client), node.authority());
     let elsewhere = tempfile::tempdir().unwrap();
@@ -261,7 +261,7 @@ fn the_local_token_is_new_after_a_restart_and_a_stolen_old_one_is_worth_nothing(
     node.asks_as(&stolen, &["status"]).ok();
     node.terminate();
     node.run();
-    refused(node, &stolen, &["status"], "not known here");
+    refused(node, &stolen, &["status"], "token is unknown");
 }
 
 #[test]
@@ -271,7 +271,7 @@ fn a_registrar_tells_of_its_own_node_alone() {
     here.add_user("alice", "1001").ok();
     let token = here.token("registrar", &["--role", "registrar", "--node", "n1"]);
     refused(here, &token, &["user", "remove", "alice", "--yes"], "needs the role");
-    refused(there, &token, &["status"], "holds at node");
+    refused(there, &token, &["status"], "valid only at node");
     let without = here.asks(&["token", "create", "--role", "registrar"]);
     assert_eq!(without.code, 2, "{without:?}");
     assert!(without.err.contains("node"), "{without:?}");

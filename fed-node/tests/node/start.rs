@@ -119,7 +119,7 @@ fn a_folder_put_together_from_two_nodes_is_refused_and_the_right_parts_still_wor
             let said = node.setup(&["run"]);
             assert_eq!(said.code, 2, "{name}: {said:?}");
             assert!(
-                said.err.contains("put together from different nodes") && said.err.contains("join again"),
+                said.err.contains("mixes data from different nodes") && said.err.contains("join again"),
                 "{name}: {said:?}"
             );
         }
@@ -259,7 +259,7 @@ fn a_wrong_configuration_names_file_line_and_the_right_key() {
     assert!(said.err.contains("fed-node.toml:2: peer.listen"), "{said:?}");
     assert!(
         said.err
-            .contains("fed-node.toml:3: there is no key \"peer.advertize\"; did you mean \"peer.advertise\"?"),
+            .contains("fed-node.toml:3: unknown key \"peer.advertize\"; did you mean \"peer.advertise\"?"),
         "{said:?}"
     );
 }

@@ -145,10 +145,7 @@ fn the_key_of_a_voter_that_was_taken_out_makes_nobody_a_node() {
         // The nodes prove themselves to those who know the old authority alone, but he proves nothing to them.
         let again = knock(&federation.nodes[other], Trust::cluster(&keyring)).await.unwrap();
         let refused = ask(&again, &to, &name).await.unwrap_err();
-        assert!(
-            refused.message().contains("no authority that the members believe"),
-            "{refused:?}"
-        );
+        assert!(refused.message().contains("an untrusted CA"), "{refused:?}");
     });
 
     // He asked for everything all the time, and has nothing that counts.
@@ -217,17 +214,17 @@ fn a_new_authority_waits_for_every_node_and_whoever_leads_then_finishes_it() {
     let away = (leads + 1) % 3;
     let wanted = |node: &Node| folder(node).new_authority_wanted();
     std::fs::write(wanted(&federation.nodes[(leads + 2) % 3]), "").unwrap();
-    says(&federation.nodes[(leads + 2) % 3], "which only the leader makes");
+    says(&federation.nodes[(leads + 2) % 3], "which only the leader performs");
     std::fs::remove_file(wanted(&federation.nodes[(leads + 2) % 3])).unwrap();
 
     federation.nodes[away].kill();
     std::fs::write(wanted(&federation.nodes[leads]), "").unwrap();
     let id = identity(&federation.nodes[away]).node;
-    says(&federation.nodes[leads], &format!("it waits for node {id}"));
+    says(&federation.nodes[leads], &format!("waiting for node {id}"));
     assert!(!wanted(&federation.nodes[leads]).exists());
     // Whoever has the old key cannot have the new one brought to him, by saying that a member is at his address.
     let why = moved(&federation.nodes[leads], identity(&federation.nodes[(leads + 2) % 3]));
-    assert!(why.contains("no member can be at another address"), "{why}");
+    assert!(why.contains("members cannot change address"), "{why}");
     federation.nodes[leads].kill();
     federation.nodes[leads].spawn();
     for node in federation.nodes.iter().filter(|node| node.serves()) {
@@ -270,7 +267,7 @@ fn a_node_that_was_let_in_can_start_when_another_one_leads() {
         .collect();
     let id = identity(&newcomer).node;
     until("somebody waits for the newcomer", || {
-        let waits = format!("it waits for node {id}");
+        let waits = format!("waiting for node {id}");
         left.iter().any(|node| node.log().contains(&waits)).then_some(())
     });
     newcomer.run();

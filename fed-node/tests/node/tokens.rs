@@ -17,14 +17,14 @@ fn the_text_of_a_token_is_worth_nothing_without_its_certificate_unless_it_was_ma
     let (_, others) = other.split_once('\n').unwrap();
     let stolen = node.dir.join("stolen");
     write_private(&stolen, token);
-    refused(node, &stolen, &["status"], "the connection has none");
+    refused(node, &stolen, &["status"], "requires its client certificate");
     write_private(&stolen, &format!("{token}\n{others}"));
-    refused(node, &stolen, &["status"], "not known here");
+    refused(node, &stolen, &["status"], "token is unknown");
     // Half of it is said to be half, before anybody is asked.
     write_private(&stolen, &format!("{token}\n{}", &certificate[..certificate.len() / 2]));
     let said = node.asks_as(&stolen, &["status"]);
     assert!(
-        said.code == 2 && said.err.contains("all that `fed-node token create` printed"),
+        said.code == 2 && said.err.contains("the whole output of `fed-node token create`"),
         "{said:?}"
     );
 

@@ -207,7 +207,10 @@ fn a_device_that_asterisk_would_take_for_another_is_refused_wherever_it_comes_in
     ];
     for said in refused {
         assert!(matches!(said.code, 2 | 3), "{said:?}");
-        assert!(said.err.contains("Asterisk does not tell it from nina"), "{said:?}");
+        assert!(
+            said.err.contains("differs only in case from the existing device nina"),
+            "{said:?}"
+        );
     }
     assert_eq!(held(node), before, "nothing was written");
     node.asks(&["device", "set", "nina", "--codec", "alaw"]).ok();
@@ -236,8 +239,11 @@ fn a_device_that_asterisk_would_take_for_another_is_refused_wherever_it_comes_in
         admin.write(asked).await.unwrap().into_inner()
     });
     let refusals: Vec<_> = done.results.iter().map(|result| result.refusal.as_str()).collect();
-    assert!(!refusals[0].contains("does not tell"), "{refusals:?}");
-    assert!(refusals[1].contains("does not tell it from bob"), "{refusals:?}");
+    assert!(!refusals[0].contains("differs only in case"), "{refusals:?}");
+    assert!(
+        refusals[1].contains("differs only in case from the existing device bob"),
+        "{refusals:?}"
+    );
 }
 
 #[test]
@@ -352,14 +358,17 @@ fn names_that_the_dialplan_keeps_for_itself_go_to_nobody_and_stay_with_whose_the
     ] {
         let said = node.hears(args, "secret");
         assert!(
-            said.code == 2 && said.err.contains("\"t\" is an extension"),
+            said.code == 2 && said.err.contains("\"t\" is a reserved extension"),
             "{args:?}: {said:?}"
         );
     }
     let said = import(node, "user,device,password\nt,,\nalice,e,secret\n");
     assert_eq!(said.code, 3, "{said:?}");
     for name in ["t", "e"] {
-        assert!(said.err.contains(&format!("{name:?} is an extension")), "{said:?}");
+        assert!(
+            said.err.contains(&format!("{name:?} is a reserved extension")),
+            "{said:?}"
+        );
     }
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async {
@@ -383,7 +392,7 @@ fn names_that_the_dialplan_keeps_for_itself_go_to_nobody_and_stay_with_whose_the
                 Ok(reply) => reply.into_inner().results.remove(0).refusal,
                 Err(status) => status.message().to_owned(),
             };
-            assert!(why.contains("\"t\" is an extension"), "{why}");
+            assert!(why.contains("\"t\" is a reserved extension"), "{why}");
         }
         let asked = ["t", "fax"].map(|id| pb::PipelineRequest {
             id: u64::from(id == "fax"),

@@ -92,7 +92,7 @@ impl Disk {
         self.low.store(low, Ordering::Release);
         let folder = self.folder.display();
         if low && !was {
-            tracing::error!(%folder, free, needed = self.min_free, "little space is left: only commands that shrink the state are taken until there is more");
+            tracing::error!(%folder, free, needed = self.min_free, "low disk space: accepting only commands that shrink the state");
         } else if was && !low {
             tracing::info!(%folder, free, "there is enough space again");
         }

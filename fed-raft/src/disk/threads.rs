@@ -137,7 +137,8 @@ fn latched<M: Machine>(node: &Node<M>, disk: &Disk) -> bool {
         DatabaseError::Damaged(what) => node.life.fail_damaged(&StartError::Damaged { path, what }, then),
         failure => {
             let why = format!(
-                "{}: a write in the background failed, and the database takes no more: {failure}; look at the disk, then start the node again",
+                "{}: a background write failed and the database is read-only: {failure}; check the disk, then \
+                 restart the node",
                 path.display()
             );
             node.life.fail(&why, then);
@@ -155,14 +156,14 @@ fn watch<M: Machine>(node: &Weak<Node<M>>, mut watchdog: Watchdog, runtime: &Han
         last = Instant::now();
         let folder = here.disk.folder().display();
         if room.look(here.disk.is_low(), here.leader() == Leader::Here, passed) {
-            tracing::warn!(%folder, "little space is left: another node is to lead");
+            tracing::warn!(%folder, "low disk space: transferring the leadership");
             let leading = here.clone();
             runtime.spawn(async move { leading.pass_on().await });
         }
         match watchdog.look(here.disk.under_way.load(Ordering::Acquire), passed) {
             Verdict::Fine => {}
             Verdict::HandOver => {
-                tracing::error!(%folder, late = ?here.config.disk_late, "the disk does not answer: this node must not lead");
+                tracing::error!(%folder, late = ?here.config.disk_late, "the disk is unresponsive: this node must not lead");
                 let leading = here.clone();
                 runtime.spawn(async move { leading.hand_over().await });
             }

@@ -72,7 +72,7 @@ pub(super) fn load_marks(db: &Db, folder: &Path) -> Result<Marks, StartError> {
         && first.log_id.index != begins
     {
         return Err(damaged(format!(
-            "the log begins at {} where {begins} belongs",
+            "the log begins at {} instead of {begins}",
             first.log_id.index
         )));
     }

@@ -85,12 +85,15 @@ impl LogStore {
 
 fn read_row(key: &[u8], value: &[u8]) -> io::Result<Entry> {
     let index = <[u8; 8]>::try_from(key).map(u64::from_be_bytes);
-    let index = index.map_err(|_| other("the log has a key that is no index"))?;
+    let index = index.map_err(|_| other("the log has a key that is not an index"))?;
     let entry = stored::decode_entry(value).map_err(|e| other(format!("log entry {index}: {e}")))?;
     if entry.log_id.index == index {
         Ok(entry)
     } else {
-        Err(other(format!("log entry {index} says it is {}", entry.log_id.index)))
+        Err(other(format!(
+            "log entry {index} contains index {}",
+            entry.log_id.index
+        )))
     }
 }
 
@@ -215,9 +218,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             #[cfg(feature = "simulation")]
             saw(inner.node, Happened::Truncated(from));
             let why = format!(
-                "the leader has no entry {from} as it is here, where all up to {} are settled: other nodes have lost what they had acknowledged, \
-                 by an older copy of a data folder or a part of one that is missing. This node keeps what it has and stops. Either stop the others and go on \
-                 from this node (`recover`), or give up what only this one has: remove it from the cluster and let it join again with an empty folder",
+                "the leader's log conflicts with entry {from}, although this node has committed up to {}: other \
+                 nodes have lost acknowledged entries through an outdated or incomplete data folder. This node \
+                 keeps its data and stops. Either stop the others and continue from this node (`recover`), or \
+                 discard the entries that only it has: remove it from the cluster and let it join again with an \
+                 empty folder",
                 settled.index
             );
             (inner.on_failure)(why.clone());

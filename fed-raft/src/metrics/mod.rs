@@ -100,24 +100,20 @@ impl Metrics {
         let counters = [
             (
                 "leader_changes",
-                "Leaders this node has come to know",
+                "Leader changes observed by this node",
                 &self.leader_changes,
             ),
             (
                 "sessions_ended",
-                "Sessions that ran out while this node led",
+                "Sessions that expired while this node was leader",
                 &self.sessions_ended,
             ),
             (
                 "read_rounds",
-                "Rounds in which a leader was confirmed for linearizable reads, each for all that waited",
+                "Leadership confirmation rounds for linearizable reads",
                 &self.read_rounds,
             ),
-            (
-                "questions",
-                "Questions of other members' programs, which this node's program answers",
-                &self.questions,
-            ),
+            ("questions", "Application requests from other members", &self.questions),
             (
                 "snapshot_sent_bytes",
                 "Bytes of snapshots sent to other nodes",

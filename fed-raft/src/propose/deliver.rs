@@ -129,9 +129,9 @@ async fn write<M: Machine>(node: &Node<M>, groups: &[Group<M>]) -> Attempt<M> {
                     node.metrics.commit.observe(begun.elapsed().as_secs_f64());
                     Attempt::Answered(*answers)
                 }
-                Err(_) => Attempt::Perhaps("the answer is of another machine".to_owned()),
+                Err(_) => Attempt::Perhaps("the reply is for a different state machine".to_owned()),
             },
-            Applied::Nothing => Attempt::Perhaps("the entry was no batch".to_owned()),
+            Applied::Nothing => Attempt::Perhaps("the entry was not a batch".to_owned()),
         },
         // openraft rejects before it appends; its own documentation says so only since 0.10, and a request
         // that is sent again keeps its name, so nothing is lost by doubting it.

@@ -112,14 +112,14 @@ impl<M: Machine> Pending<M> {
             Ok(Ok(answers)) => answers,
             Ok(Err(_)) if !late && self.fate.call_back() => Err(ProposeError::Stopped("it is stopping".to_owned())),
             Ok(Err(_)) if !late => Err(ProposeError::OutcomeUnknown {
-                why: "this node stopped meanwhile".to_owned(),
+                why: "this node stopped during the request".to_owned(),
             }),
             _ if led() && self.fate.call_back_unseen() => Err(ProposeError::Overloaded {
                 retry_after: RETRY_AFTER,
             }),
             _ if self.fate.call_back() => Err(ProposeError::NoLeader),
             _ => Err(ProposeError::OutcomeUnknown {
-                why: "no answer came in time".to_owned(),
+                why: "timed out".to_owned(),
             }),
         }
     }

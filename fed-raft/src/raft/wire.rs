@@ -14,7 +14,7 @@ use super::{
 
 /// A message lacks what it must have, or says what cannot be.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("a peer sent a message with a missing or impossible {0}")]
+#[error("a peer sent a message with a missing or invalid {0}")]
 pub(crate) struct Malformed(pub(crate) &'static str);
 
 impl From<Malformed> for tonic::Status {

@@ -277,7 +277,7 @@ impl NodeKey {
         let der =
             SubjectPublicKeyInfoDer::from_pem_slice(text.as_bytes()).map_err(|why| unreadable(why.to_string()))?;
         let point = der.strip_prefix(&P256).filter(|point| point.len() == 65);
-        let point = point.ok_or_else(|| unreadable("it is not of the kind P-256".to_owned()))?;
+        let point = point.ok_or_else(|| unreadable("it is not a P-256 key".to_owned()))?;
         Ok(Self(point.to_owned()))
     }
 }

@@ -140,13 +140,14 @@ impl Connection {
         let ended = |why| Poll::Ready(io::Error::new(io::ErrorKind::ConnectionAborted, why));
         if self.cut.as_mut().poll(cx).is_ready() {
             return ended(
-                "cut off: it is of a node that was removed, or of an authority that is believed no more, or newer connections took its place, or nothing that it asked for was for it",
+                "connection closed: the node was removed, its CA is no longer trusted, it was evicted by newer \
+                 connections, or all its requests were denied",
             );
         }
         if let Some(allowance) = self.allowance()
             && allowance.until.as_mut().poll(cx).is_ready()
         {
-            return ended("somebody whom nobody knows stayed too long");
+            return ended("unauthenticated connection timed out");
         }
         Poll::Pending
     }
@@ -190,7 +191,7 @@ impl AsyncRead for Connection {
         if let Some(allowance) = this.allowance() {
             let read = buf.filled().len() - before;
             let left = allowance.bytes.checked_sub(read);
-            allowance.bytes = left.ok_or_else(|| io::Error::other("somebody whom nobody knows sent too much"))?;
+            allowance.bytes = left.ok_or_else(|| io::Error::other("unauthenticated connection sent too much data"))?;
         }
         read
     }

@@ -29,7 +29,7 @@ pub enum CredentialsError {
         why: String,
     },
     /// None of the keys is the certificate's.
-    #[error("the key does not belong to the certificate: use the pair that was made together")]
+    #[error("the key does not match the certificate")]
     OtherKey,
     /// The certificate names no node.
     #[error(
@@ -37,7 +37,7 @@ pub enum CredentialsError {
     )]
     Nameless,
     /// No authority signed it, or it cannot be used here.
-    #[error("the authority does not stand for the certificate: {0}")]
+    #[error("the certificate is not valid for the CA: {0}")]
     NotSigned(String),
 }
 
@@ -90,7 +90,7 @@ impl Credentials {
             return Err(unreadable("key", &"no PEM block of a private key"));
         }
         let name = name_in(&chain[0]).ok_or(CredentialsError::Nameless)?;
-        let valid = validity(&chain[0]).ok_or_else(|| unreadable("certificate", &"it has no time of validity"))?;
+        let valid = validity(&chain[0]).ok_or_else(|| unreadable("certificate", &"it has no validity period"))?;
         let guests = WebPkiClientVerifier::builder_with_provider(store.clone(), provider.clone())
             .allow_unauthenticated()
             .build()

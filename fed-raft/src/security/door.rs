@@ -200,7 +200,7 @@ impl Door {
     /// One has come; it is returned at once when nothing has to be asked.
     fn greet(&mut self, stream: net::Stream, from: SocketAddr) -> Option<Connection> {
         let Some(seat) = self.guests.arrive(from.ip(), &self.limits) else {
-            tracing::debug!(%from, "a connection was closed: there are too many");
+            tracing::debug!(%from, "connection closed: too many connections");
             return None;
         };
         let Some((tls, keyring)) = &self.tls else {
@@ -225,18 +225,18 @@ async fn arrive(
     let shaken = tokio::select! {
         shaken = tokio::time::timeout(limits.arrive_within, tls.accept(stream)) => shaken,
         () = seat.cut.cancelled() => {
-            tracing::debug!(%from, "a connection was closed: newer ones took its place");
+            tracing::debug!(%from, "connection closed: evicted by newer connections");
             return None;
         }
     };
     let stream = match shaken {
         Ok(Ok(stream)) => stream,
         Ok(Err(error)) => {
-            tracing::debug!(%from, %error, "a connection was closed: no TLS as it should be");
+            tracing::debug!(%from, %error, "connection closed: TLS handshake failed");
             return None;
         }
         Err(_) => {
-            tracing::debug!(%from, "a connection was closed: its handshake took too long");
+            tracing::debug!(%from, "connection closed: TLS handshake timed out");
             return None;
         }
     };
@@ -253,7 +253,7 @@ async fn arrive(
         None => Standing::Stranger,
     };
     if !seat.settle(standing, &limits) {
-        tracing::debug!(%from, ?name, "a connection was closed: there are too many of this kind");
+        tracing::debug!(%from, ?name, "connection closed: too many connections of this kind");
         return None;
     }
     let caller = Caller {

@@ -24,7 +24,7 @@ impl fmt::Display for NodeName {
 
 /// A text that names no node.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} names no node: that is fed://<cluster>/node/<node>")]
+#[error("{0:?} is not a node URI: expected fed://<cluster>/node/<node>")]
 pub struct BadName(String);
 
 impl FromStr for NodeName {

@@ -92,7 +92,7 @@ impl Trust {
     /// When it is neither an IP address nor a possible name; the text says so.
     pub fn at(mut self, host: &str) -> Result<Self, String> {
         let name =
-            ServerName::try_from(host).map_err(|_| format!("{host:?} is no name that a certificate can hold"))?;
+            ServerName::try_from(host).map_err(|_| format!("{host:?} is not a valid host name for a certificate"))?;
         self.expected = Expected::Host(name.to_owned());
         Ok(self)
     }
@@ -153,7 +153,7 @@ impl Trust {
 
 /// Why the other side is not believed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the other side is not believed: {why}")]
+#[error("peer certificate rejected: {why}")]
 pub struct NotBelieved {
     /// In words.
     pub why: String,
@@ -206,7 +206,10 @@ impl Hosts {
             Believed::Authorities(store) => store.clone(),
             Believed::Fingerprint(wanted) => {
                 let found = chain.iter().find(|der| Sha256::digest(der)[..] == wanted[..]);
-                let found = found.ok_or("its authority is not the one in the token: somebody in between answers, or the token is of another federation")?;
+                let found = found.ok_or(
+                    "its CA does not match the token: the token is for another federation, or \
+                    the connection is intercepted",
+                )?;
                 root_store(&[(**found).clone().into_owned()]).map_err(|why| why.to_string())?
             }
         };
@@ -217,12 +220,14 @@ impl Hosts {
         verify_server_cert_signed_by_trust_anchor(&parsed, &store, &between, now, self.algorithms.all).map_err(
             |why| match why {
                 Error::InvalidCertificate(CertificateError::Expired | CertificateError::ExpiredContext { .. }) => {
-                    format!("its certificate has expired ({why}); or is a clock wrong?")
+                    format!("its certificate has expired ({why}), or a clock is wrong")
                 }
                 Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
-                    "its certificate is from another authority: another federation, or somebody in between".to_owned()
+                    "its certificate is from another CA: it belongs to another federation, or the connection is \
+                     intercepted"
+                        .to_owned()
                 }
-                why => format!("its certificate is not good: {why}"),
+                why => format!("its certificate is invalid: {why}"),
             },
         )?;
         let name = name_in(leaf).ok_or("its certificate names no node")?;
@@ -250,7 +255,8 @@ fn holds(certificate: &ParsedCertificate<'_>, host: &ServerName<'_>, node: NodeN
         };
         let host = host.to_str();
         another(format!(
-            "its certificate is not for {host}: it is {node}, whose certificate holds {others}; another node, or one that was taken out, answers there"
+            "its certificate is not for {host}: it is {node}, certified for {others}; a different or removed node \
+             is at this address"
         ))
     })
 }

@@ -53,7 +53,7 @@ impl Kept {
         for file in &manifest.files {
             let whole = file.is_safe() && file.matches(&folder.join(&file.name)).unwrap_or(false);
             if !whole {
-                return Err(damaged(format!("{} is missing or not what was saved", file.name)));
+                return Err(damaged(format!("{} is missing or modified", file.name)));
             }
         }
         let meta = db::peek_meta(folder).map_err(damaged)?;

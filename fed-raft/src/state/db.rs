@@ -186,7 +186,7 @@ fn read_meta(db: &Db) -> Result<StoredMeta, String> {
     let bytes = db
         .get(TABLES, &full_key(META, b""))
         .map_err(|e| e.to_string())?
-        .ok_or("the state does not say what it holds")?;
+        .ok_or("the state has no metadata")?;
     stored::decode_meta(&bytes).map_err(|e| e.to_string())
 }
 

@@ -61,7 +61,7 @@ impl SnapshotDir {
     }
 }
 
-const NOT_THE_MANIFESTS: &str = "the snapshot's file is damaged: it is not what the manifest beside it says";
+const NOT_THE_MANIFESTS: &str = "the snapshot's file is damaged: it does not match the manifest";
 
 impl Drop for SnapshotDir {
     fn drop(&mut self) {

@@ -21,7 +21,7 @@ pub(super) fn check_vote(badge: &Badge, vote: &Vote) -> Result<(), Status> {
         return Ok(());
     }
     Err(Status::permission_denied(format!(
-        "node {} speaks for node {named}: a node speaks for itself only",
+        "node {} cannot act on behalf of node {named}",
         badge.from
     )))
 }
@@ -40,7 +40,7 @@ impl<M: Machine> Node<M> {
         let known = metrics.membership_config.membership().get_node(&badge.from);
         match known {
             Some(peer) if peer.incarnation != badge.incarnation => Err(Status::permission_denied(format!(
-                "node {} speaks from another data folder than the one that was let in",
+                "node {} uses a different data folder than the one it joined with",
                 badge.from
             ))),
             _ => Ok(()),
@@ -56,7 +56,7 @@ impl<M: Machine> Node<M> {
             return Ok(());
         }
         Err(Status::unavailable(format!(
-            "node {} was let in and is no member yet: it may ask to come in, and nothing else",
+            "node {} is not a member yet and may only request admission",
             badge.from
         )))
     }
@@ -71,15 +71,16 @@ impl<M: Machine> Node<M> {
         match caller.filter(believed).and_then(|caller| caller.name) {
             Some(name) if name.cluster == self.identity.cluster && name.node.0 == badge.from => Ok(()),
             Some(name) => Err(Status::permission_denied(format!(
-                "the certificate is that of {name}, and the call says that it comes from node {}",
+                "the certificate belongs to {name}, but the request claims to be from node {}",
                 badge.from
             ))),
             None if caller.is_some_and(|caller| caller.certificate.is_some()) => Err(Status::unauthenticated(format!(
-                "the certificate of node {} is of no authority that the members believe: if they got a new one while it was away, it has to join again, with an empty data folder",
+                "the certificate of node {} is from an untrusted CA: if the CA was rotated while it was down, it \
+                 must join again with an empty data folder",
                 badge.from
             ))),
             None => Err(Status::unauthenticated(
-                "the caller shows no certificate of a node: only members may ask this",
+                "the caller presented no node certificate: only members may make this request",
             )),
         }
     }

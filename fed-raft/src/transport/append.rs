@@ -135,7 +135,7 @@ impl Follower {
                         node,
                         missing = at.index,
                         ?confirmed,
-                        "node {node} {LOST}; take it out and let it join again, with an empty folder"
+                        "node {node} {LOST}; remove it and let it join again with an empty folder"
                     );
                 }
                 return Err(Unreachable::from_string(format!("node {node} {LOST}")).into());

@@ -66,14 +66,14 @@ impl Badge {
             .get(KEY)
             .and_then(|value| value.to_str().ok())
             .and_then(parse)
-            .ok_or_else(|| Status::unauthenticated("the call does not say who makes it"))
+            .ok_or_else(|| Status::unauthenticated("the request does not identify its sender"))
     }
 
     /// Refuses callers of other protocols and clusters, and calls meant for another node.
     pub(crate) fn check(&self, here: &Identity) -> Result<(), Status> {
         if self.protocol != PROTOCOL {
             return Err(Status::failed_precondition(format!(
-                "node {} speaks peer protocol {}, this node {PROTOCOL}: bring both to the same version",
+                "node {} speaks peer protocol {}, this node {PROTOCOL}: upgrade both to the same version",
                 self.from, self.protocol
             )));
         }

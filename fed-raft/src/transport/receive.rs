@@ -33,7 +33,7 @@ pub(super) async fn receive<M: Machine>(
     let Some(Part::Header(header)) = first else {
         return Err(Malformed("snapshot header").into());
     };
-    let gone = |_| Status::cancelled("the sender has gone");
+    let gone = |_| Status::cancelled("the sender disconnected");
     let answer = |reply| {
         let reply = Some(reply);
         replies.send(Ok(proto::SnapshotReply { reply }))
@@ -41,14 +41,14 @@ pub(super) async fn receive<M: Machine>(
     let _only_one = node
         .receiving
         .try_lock()
-        .map_err(|_| Status::resource_exhausted("another snapshot is coming in"))?;
+        .map_err(|_| Status::resource_exhausted("another snapshot is being received"))?;
     let incoming = Incoming::new(node.state.incoming(), header)?;
     check_vote(from, &incoming.vote)?;
     let offsets = incoming.offsets().await?;
     let there: u64 = offsets.iter().sum();
     if there > 0 {
         let size: u64 = incoming.files.iter().map(|file| file.size).sum();
-        tracing::info!(there, size, "a snapshot that broke off goes on where it was");
+        tracing::info!(there, size, "resuming an interrupted snapshot transfer");
     }
     answer(Reply::Wanted(Wanted { offsets })).await.map_err(gone)?;
     incoming.take(&mut parts).await?;
@@ -134,7 +134,7 @@ impl Incoming {
                 Some(Part::Chunk(chunk)) => chunk,
                 Some(Part::End(_)) => return Ok(()),
                 Some(Part::Header(_)) | None => {
-                    return Err(Status::invalid_argument("the snapshot broke off"));
+                    return Err(Status::invalid_argument("the snapshot transfer was interrupted"));
                 }
             };
             let wanted = self

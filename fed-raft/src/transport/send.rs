@@ -40,7 +40,7 @@ pub(super) async fn snapshot(
     let checked = snapshot.clone();
     let whole = tasks::blocking(move || Ok(checked.check())).await;
     if !whole.map_err(|e| broken(&e))? {
-        return Err(broken(&"it is damaged, and this node ends for it"));
+        return Err(broken(&"it is damaged, so this node is stopping"));
     }
     let (parts, input) = mpsc::channel(4);
     offer(&parts, Part::Header(header)).await?;
@@ -52,9 +52,9 @@ pub(super) async fn snapshot(
         .into_inner();
     let mut wait = async |within| match tokio::time::timeout(within, replies.message()).await {
         Ok(Ok(Some(reply))) => reply.reply.ok_or_else(|| broken(&"an empty reply")),
-        Ok(Ok(None)) => Err(broken(&"the other side closed the stream")),
+        Ok(Ok(None)) => Err(broken(&"the peer closed the stream")),
         Ok(Err(status)) => Err(refused(&status)),
-        Err(_) => Err(broken(&"the other side does not answer")),
+        Err(_) => Err(broken(&"the peer does not answer")),
     };
     let offsets = match wait(STALL).await? {
         Reply::Wanted(wanted) => wanted.offsets,
@@ -76,7 +76,7 @@ pub(super) async fn snapshot(
     drop(parts);
     match wait(INSTALL).await? {
         Reply::Installed(vote) => installed(vote),
-        Reply::Wanted(_) => Err(broken(&"the other side asks twice")),
+        Reply::Wanted(_) => Err(broken(&"the peer sent a duplicate request")),
     }
 }
 
@@ -116,8 +116,8 @@ async fn offer(parts: &mpsc::Sender<proto::SnapshotPart>, part: Part) -> Result<
     let part = proto::SnapshotPart { part: Some(part) };
     match tokio::time::timeout(STALL, parts.send(part)).await {
         Ok(Ok(())) => Ok(()),
-        Ok(Err(_)) => Err(broken(&"the other side stopped taking parts")),
-        Err(_) => Err(broken(&"the other side takes no more parts")),
+        Ok(Err(_)) => Err(broken(&"the peer stopped reading chunks")),
+        Err(_) => Err(broken(&"the peer accepts no more chunks")),
     }
 }
 

@@ -44,7 +44,7 @@ pub(crate) async fn serve<M: Machine>(node: Weak<Node<M>>, door: Door, stop: Can
         .serve_with_incoming_shutdown(Box::pin(door.incoming()), stop.cancelled())
         .await;
     if let Err(error) = served {
-        tracing::error!(%error, "serving the peers ended");
+        tracing::error!(%error, "the peer server stopped");
     }
 }
 
@@ -268,7 +268,9 @@ impl<M: Machine> Peer for Service<M> {
         match &order.change {
             Change::Enter(id, _) if *id == badge.from => {}
             Change::Enter(..) => {
-                return Err(Status::permission_denied("a node may ask to be let in for itself only"));
+                return Err(Status::permission_denied(
+                    "a node may request admission only for itself",
+                ));
             }
             _ => node.check_has_come(&badge, caller.as_ref())?,
         }

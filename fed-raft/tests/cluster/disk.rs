@@ -108,7 +108,7 @@ async fn a_failed_sync_and_an_error_that_a_database_keeps_stop_the_node() {
         let node = lab.node(0).clone();
         let why = tokio::time::timeout(PATIENCE, node.stopped()).await.expect("it stops");
         let expected = if latched {
-            "takes no more"
+            "is read-only"
         } else {
             "a synced write failed"
         };

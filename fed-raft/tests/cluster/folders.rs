@@ -276,7 +276,7 @@ async fn a_write_ahead_file_that_is_gone_or_empty_is_refused_with_the_two_ways_o
         std::fs::remove_file(config.data_dir.join("log/SYNCED")).expect("there is one");
         let text = refusal(config).await.to_string();
         assert!(
-            text.contains("no vote of term") && text.contains("join again"),
+            text.contains("no vote for that term") && text.contains("join again"),
             "{text}"
         );
     }

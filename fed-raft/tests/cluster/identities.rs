@@ -70,7 +70,7 @@ async fn somebody_in_between_at_a_join_hears_nothing() {
     };
     let refused = Cluster::<Values>::apply(&config, application, |_, _| Ok(())).await;
     let error = refused.expect_err("it is not the node").to_string();
-    assert!(error.contains("somebody in between"), "{error}");
+    assert!(error.contains("intercepted"), "{error}");
     assert!(!listening.is_finished(), "no connection came about");
     listening.abort();
 }

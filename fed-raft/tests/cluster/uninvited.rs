@@ -178,7 +178,7 @@ async fn one_that_was_let_in_and_never_came_may_come_and_nothing_else() {
     let is_early = |answer: &Result<(), Status>| {
         answer
             .as_ref()
-            .is_err_and(|status| status.message().contains("is no member yet"))
+            .is_err_and(|status| status.message().contains("is not a member yet"))
     };
     let mut refused = 0;
     for path in calls() {

@@ -113,14 +113,14 @@ pub(super) fn refused(lab: &mut Lab) -> Result<()> {
     let (head, tail) = token.split_at(token.len() / 2);
     let other = if tail.starts_with('0') { '1' } else { '0' };
     let forged = format!("{device}~{head}{other}{}", &tail[1..]);
-    refused(&forged, at, "a forged token", "not genuine for this node")?;
+    refused(&forged, at, "a forged token", "not valid for this node")?;
     refused(
         &format!("carol0~{token}"),
         at,
         "a token of another device",
-        "not genuine for this node",
+        "not valid for this node",
     )?;
-    refused(&user, 1, "a token for another node", "not genuine for this node")?;
+    refused(&user, 1, "a token for another node", "not valid for this node")?;
 
     let mut call = switch.call(server, &user)?;
     call.wait_answer(SOON).context("the genuine one")?;

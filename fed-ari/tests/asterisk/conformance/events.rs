@@ -238,7 +238,7 @@ async fn a_second_socket_takes_the_application_over() {
         );
         let lost = next(&mut first).await;
         assert!(
-            matches!(&lost, Link::Disconnected { why } if why.contains("application name of its own")),
+            matches!(&lost, Link::Disconnected { why } if why.contains("a different application name")),
             "{}: {lost:?}",
             s.name
         );

@@ -258,7 +258,7 @@ impl fmt::Display for Code {
 
 /// There is no such code.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("there is no code {0:?}: write it as FED-0080; `fed-node explain` lists them all")]
+#[error("unknown code {0:?}: expected the form FED-0080; `fed-node explain` lists all codes")]
 pub struct NoSuchCode(String);
 
 impl FromStr for Code {

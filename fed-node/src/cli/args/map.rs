@@ -9,12 +9,12 @@ use clap::{Args, Subcommand};
 pub enum NodeCommand {
     /// List all nodes
     List,
-    /// Show one
+    /// Show a node
     Show {
         /// Name or id
         node: String,
     },
-    /// Hand the leadership of the cluster to a node
+    /// Transfer the leadership to a node
     Lead {
         /// Name or id of a voter
         node: String,
@@ -26,10 +26,10 @@ pub enum NodeCommand {
 pub struct RouteArgs {
     /// Number, alias, user id or device id that is dialled
     pub number: String,
-    /// Device that calls
+    /// Calling device
     #[arg(long, value_name = "DEVICE", default_value = "")]
     pub from: String,
-    /// Say why, step by step
+    /// Explain each routing step
     #[arg(long)]
     pub explain: bool,
 }
@@ -37,10 +37,10 @@ pub struct RouteArgs {
 /// `watch`
 #[derive(Debug, Args)]
 pub struct WatchArgs {
-    /// Begin after this revision instead of now; the map must have reached it
+    /// Start after this past revision instead of now
     #[arg(long, value_name = "REVISION")]
     pub after: Option<u64>,
-    /// End after this many changes, at least 1, and the rest of the last one's revision: going on with --after it misses none
+    /// Stop after this many changes, completing the last revision
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
     pub count: Option<u64>,
 }
@@ -48,7 +48,7 @@ pub struct WatchArgs {
 /// `drift`
 #[derive(Debug, Args)]
 pub struct DriftArgs {
-    /// Only the node asked; otherwise every node whose client API can be reached from here
+    /// Check only the connected node
     #[arg(long)]
     pub here: bool,
 }
@@ -58,23 +58,23 @@ pub struct DriftArgs {
 pub enum SettingCommand {
     /// List all settings
     List,
-    /// Print one value
+    /// Print the value of a setting
     Get {
         /// Key
         key: String,
     },
-    /// Set one
+    /// Change a setting
     Set {
         /// Key
         key: String,
-        /// Value; `-`: the first line of stdin. A secret one is never taken from here, where every user of the machine can read it
+        /// Value, or `-` to read it from stdin; secrets require stdin or --value-file
         #[arg(required_unless_present = "value_file")]
         value: Option<String>,
         /// Read the value from the first line of a file that only you can read
         #[arg(long, value_name = "FILE", conflicts_with = "value")]
         value_file: Option<PathBuf>,
     },
-    /// Return one to its default
+    /// Reset a setting to its default
     Unset {
         /// Key
         key: String,

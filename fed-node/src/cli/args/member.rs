@@ -8,7 +8,7 @@ use crate::config::ConfigFlags;
 /// `init`
 #[derive(Debug, Args)]
 pub struct InitArgs {
-    /// SIP realm of all passwords; for good
+    /// SIP realm of all passwords; cannot be changed once devices exist
     #[arg(long, default_value = fed_core::records::setting::DEFAULT_REALM)]
     pub realm: String,
     /// The configuration.
@@ -19,7 +19,7 @@ pub struct InitArgs {
 /// `join`
 #[derive(Debug, Args)]
 pub struct JoinArgs {
-    /// What `fed-node token join` printed on a running node; `-` reads it from stdin, where no other user of this machine sees it (with security.plaintext: the peer address of a running node)
+    /// Token from `fed-node token join`, or `-` for stdin (with security.plaintext: a peer address)
     #[arg(value_name = "TOKEN")]
     pub with: String,
     /// The configuration.
@@ -38,12 +38,12 @@ pub struct RunArgs {
 /// `leave`
 #[derive(Debug, Args)]
 pub struct LeaveArgs {
-    /// Name or id of another node that is gone for good [default: the node asked, which then stops]
+    /// Name or id of a stopped node [default: the connected node, which then stops]
     pub node: Option<String>,
-    /// Take NODE out although the rest has no majority up; name it again here
+    /// Remove NODE even if that loses the quorum; repeat its name to confirm
     #[arg(long, value_name = "NODE", requires = "node")]
     pub force_lose_quorum: Option<String>,
-    /// Take NODE out although it runs: it is cut off at once, with the calls it is needed for. For a node that somebody else controls
+    /// Remove NODE while it is running, for example if compromised; calls that need it fail
     #[arg(long, requires = "node")]
     pub cut_off: bool,
 }
@@ -59,9 +59,9 @@ pub struct RecoverArgs {
 /// How a dialplan asks fed-node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Ask {
-    /// FastAGI, which every Asterisk has: a connection to agi.listen for each call
+    /// FastAGI: one connection to agi.listen per call; works with every Asterisk
     Fastagi,
-    /// Stasis, over the ARI connection that is there: Asterisk 18 and later, about 1 ms slower
+    /// Stasis: uses the ARI connection; needs Asterisk 18 or later, about 1 ms slower
     Stasis,
 }
 
@@ -77,14 +77,13 @@ impl From<Ask> for fed_ari::stanzas::Asking {
 /// `asterisk-config`
 #[derive(Debug, Default, Args)]
 pub struct AsteriskConfigArgs {
-    /// Install into asterisk.config_dir, with a backup of each file changed; lines of yours are never changed
+    /// Install into asterisk.config_dir; keeps your own lines and backs up each changed file
     #[arg(long)]
     pub write: bool,
-    /// Version of the Asterisk that will read it, such as 22 [default: what ARI says, else the Asterisk installed beside its
-    /// configuration folder]
+    /// Target Asterisk version, such as 22 [default: detected]
     #[arg(long, value_name = "VERSION")]
     pub asterisk_version: Option<AsteriskVersion>,
-    /// How the dialplan asks fed-node about a call [default: fastagi, the quicker way]
+    /// How the dialplan queries fed-node [default: fastagi]
     #[arg(long, value_enum, hide_default_value = true)]
     pub ask: Option<Ask>,
     /// The configuration.
@@ -95,10 +94,10 @@ pub struct AsteriskConfigArgs {
 /// `dev`
 #[derive(Debug, Args)]
 pub struct DevArgs {
-    /// How many nodes
+    /// Number of nodes
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=7))]
     pub nodes: u8,
-    /// End at once when everything runs (for scripts)
+    /// Exit as soon as all nodes are running
     #[arg(long)]
     pub no_wait: bool,
 }

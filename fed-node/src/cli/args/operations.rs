@@ -25,24 +25,22 @@ pub struct DoctorArgs {
 /// `check ...`
 #[derive(Debug, Subcommand)]
 pub enum CheckCommand {
-    /// Measure disks and commits, and hold them against the election timeout: pass or fail
+    /// Check disk and commit latency against the election timeout
     #[command(
-        long_about = "Measures at every node how long a synced write and a commit take, and holds that against the times after which \
-            nodes elect another leader. Writes a small file, and commits commands that change nothing."
+        long_about = "Measure fsync and commit latency on every node and compare them with the election timeout.\n\n\
+            Writes a small file and commits commands that change nothing."
     )]
     Perf(PerfArgs),
-    /// Compare the state of all nodes by its hash at one revision, worked out from every row
-    #[command(
-        long_about = "Compares the state of all nodes by its hash at one revision. Each node also works the hash out from every row it \
-            has, so that rows that were damaged where they lie are found."
-    )]
+    /// Compare the state hashes of all nodes
+    #[command(long_about = "Compare the state hashes of all nodes at one revision.\n\n\
+            Each node also recomputes its hash from every row, which detects corruption on disk.")]
     Replicas,
 }
 
 /// `check perf`
 #[derive(Debug, Args)]
 pub struct PerfArgs {
-    /// Only the node asked
+    /// Measure only the connected node
     #[arg(long)]
     pub here: bool,
 }
@@ -50,16 +48,16 @@ pub struct PerfArgs {
 /// `events`
 #[derive(Debug, Args)]
 pub struct EventsArgs {
-    /// Name or id of the node whose memory is read [default: the node asked]
+    /// Name or id of the node to read from [default: the connected node]
     #[arg(long)]
     pub node: Option<String>,
-    /// Go on with what happens from now
+    /// Keep printing new events
     #[arg(short, long)]
     pub follow: bool,
-    /// Only the last so many
+    /// Show only the last COUNT entries
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     pub last: Option<u32>,
-    /// End after this many, at least 1
+    /// Stop after this many events
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
     pub count: Option<u64>,
 }
@@ -67,16 +65,16 @@ pub struct EventsArgs {
 /// `logs`
 #[derive(Debug, Args)]
 pub struct LogsArgs {
-    /// Name or id of the node whose log is read [default: the node asked]
+    /// Name or id of the node to read from [default: the connected node]
     #[arg(long)]
     pub node: Option<String>,
-    /// Go on with the lines to come
+    /// Keep printing new lines
     #[arg(short, long)]
     pub follow: bool,
-    /// Only the last so many
+    /// Show only the last COUNT entries
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     pub last: Option<u32>,
-    /// Lines of this level and worse
+    /// Minimum severity
     #[arg(long, value_name = "LEVEL", default_value = "trace")]
     pub level: Level,
 }
@@ -113,14 +111,14 @@ impl Level {
 /// `debug ...`
 #[derive(Debug, Subcommand)]
 pub enum DebugCommand {
-    /// Pack status, configuration, doctor, events, logs and metrics into one file for a support request; no secret is in it
+    /// Archive status, configuration, checks, events, logs and metrics, without secrets
     Bundle(BundleArgs),
 }
 
 /// `debug bundle`
 #[derive(Debug, Args)]
 pub struct BundleArgs {
-    /// File to make [default: fed-node-bundle-TIME.tar.gz, here]
+    /// File to create [default: ./fed-node-bundle-TIME.tar.gz]
     #[arg(long, value_name = "FILE")]
     pub file: Option<PathBuf>,
     /// The configuration.
@@ -131,10 +129,10 @@ pub struct BundleArgs {
 /// `top`
 #[derive(Debug, Args)]
 pub struct TopArgs {
-    /// Seconds between two looks
+    /// Refresh interval
     #[arg(long, value_name = "SECONDS", default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=60))]
     pub every: u64,
-    /// Print one page and end, as where there is no terminal
+    /// Print once and exit; the default without a terminal
     #[arg(long)]
     pub once: bool,
 }

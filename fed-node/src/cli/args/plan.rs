@@ -5,24 +5,24 @@ use clap::Subcommand;
 /// `plan ...`
 #[derive(Debug, Subcommand)]
 pub enum PlanCommand {
-    /// A node leaves for good
+    /// Plan the permanent removal of a node
     Leave {
-        /// Name or id [default: the node asked]
+        /// Name or id [default: the connected node]
         node: Option<String>,
-        /// Plan it although the rest would have no majority up: from then on nothing could be changed
+        /// Allow a plan that loses the quorum and so stops all writes
         #[arg(long, requires = "node")]
         force_lose_quorum: bool,
     },
-    /// A voter takes the leadership over
+    /// Plan a leadership transfer
     Lead {
         /// Name or id of a voter
         node: String,
     },
-    /// A node that does not vote yet votes in place of a voter, which leaves for good
+    /// Plan to promote a learner and permanently remove a voter
     Replace {
         /// Name or id of the voter that leaves
         old: String,
-        /// Name or id of the node that votes instead
+        /// Name or id of the learner to promote
         new: String,
     },
 }

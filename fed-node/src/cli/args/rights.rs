@@ -7,19 +7,19 @@ use crate::cli::commands::{Noted, Ttl};
 /// `token ...`
 #[derive(Debug, Subcommand)]
 pub enum TokenCommand {
-    /// Make a token and print it, once
+    /// Create an API token; it is printed only once
     Create(TokenCreateArgs),
-    /// Print a token that lets one further node into the federation, once: `fed-node join TOKEN` there
+    /// Create a single-use token for `fed-node join`
     Join {
-        /// How long it holds: 30m, 2h, 7d; a week at most
+        /// Lifetime, such as 30m or 2h; at most 7d
         #[arg(long, value_name = "TIME", default_value = "1h")]
         ttl: Ttl,
     },
     /// List all tokens, without their secrets
     List,
-    /// Refuse a token from now on, also where it is in use
+    /// Revoke a token and close its streams
     Revoke {
-        /// Its id, the part between the dots
+        /// Token id, the part between the dots
         id: String,
     },
 }
@@ -27,19 +27,19 @@ pub enum TokenCommand {
 /// `token create`
 #[derive(Debug, Args)]
 pub struct TokenCreateArgs {
-    /// What whoever has it may do; `fed-node token --help` says what that is
+    /// Role; see `fed-node token --help`
     #[arg(long, value_parser = ["reader", "registrar", "operator", "admin"])]
     pub role: String,
-    /// What it is for
+    /// Description
     #[arg(long, default_value = "")]
     pub name: String,
-    /// How long it holds: 30m, 12h, 90d
+    /// Lifetime, such as 30m, 12h or 90d
     #[arg(long, value_name = "TIME", default_value = "90d")]
     pub ttl: Ttl,
-    /// Only at this node, by name or id; a registrar needs one
+    /// Restrict the token to this node (name or id); required for a registrar
     #[arg(long, value_name = "NODE")]
     pub node: Option<String>,
-    /// For a program that can show no certificate when it connects: whoever reads the token can use it
+    /// Do not bind the token to a client certificate; anyone who reads it can use it
     #[arg(long)]
     pub without_certificate: bool,
 }
@@ -49,13 +49,13 @@ pub struct TokenCreateArgs {
 pub enum AuditCommand {
     /// Print who changed what, oldest first
     List {
-        /// Only what changed after this revision
+        /// Show only entries after this revision
         #[arg(long, value_name = "REVISION")]
         since: Option<u64>,
     },
-    /// Check that no entry was changed or taken out
+    /// Check that no entry was modified or removed
     Verify {
-        /// What an earlier verify printed: a log made anew since then is found too
+        /// Checkpoint from an earlier verify, to detect a rewritten log
         #[arg(long, value_name = "SEQUENCE:HASH")]
         from: Option<Noted>,
     },

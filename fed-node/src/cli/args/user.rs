@@ -9,11 +9,11 @@ use super::device::DeviceFields;
 /// `user ...`
 #[derive(Debug, Subcommand)]
 pub enum UserCommand {
-    /// Add a user, and a device of the same name unless told otherwise
+    /// Add a user and, by default, a device with the same id
     Add(UserAddArgs),
-    /// Change fields of a user; what is not named stays
+    /// Change the given fields of a user
     Set(UserSetArgs),
-    /// Show a user with its devices and where they are
+    /// Show a user with its devices and registrations
     Show {
         /// User id
         id: String,
@@ -27,7 +27,7 @@ pub enum UserCommand {
     },
     /// Add or change users from a CSV file; the whole file is checked before the first write
     Import(ImportArgs),
-    /// Print all users as CSV, as `import` takes it (digests, never passwords)
+    /// Export all users as CSV for `import`, with digests instead of passwords
     Export,
 }
 
@@ -66,28 +66,28 @@ pub struct UserSetArgs {
 /// Fields of a user. An empty text clears an optional one.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
 pub struct UserFields {
-    /// Name shown to people
+    /// Display name
     #[arg(long, value_name = "NAME")]
     pub name: Option<String>,
-    /// Number or alias; repeat for several. Replaces all there were; empty clears
+    /// Number or alias; repeatable, replaces the list; empty clears
     #[arg(long = "number", value_name = "NUMBER")]
     pub numbers: Vec<String>,
-    /// How several devices ring: all or sequential
+    /// Ring strategy: all or sequential
     #[arg(long)]
     pub ring: Option<String>,
-    /// Seconds a device rings, 1 to 300
+    /// Ring timeout, 1 to 300
     #[arg(long, value_name = "SECONDS")]
     pub ring_timeout: Option<u32>,
-    /// Number for every call; empty clears
+    /// Forward all calls; empty clears
     #[arg(long, value_name = "NUMBER")]
     pub forward_always: Option<String>,
-    /// Number when busy; empty clears
+    /// Forward when busy; empty clears
     #[arg(long, value_name = "NUMBER")]
     pub forward_busy: Option<String>,
-    /// Number when nobody answers; empty clears
+    /// Forward on no answer; empty clears
     #[arg(long, value_name = "NUMBER")]
     pub forward_no_answer: Option<String>,
-    /// Number when registered nowhere; empty clears
+    /// Forward when no device is registered; empty clears
     #[arg(long, value_name = "NUMBER")]
     pub forward_offline: Option<String>,
     /// Refuse calls as busy
@@ -96,10 +96,10 @@ pub struct UserFields {
     /// Voice mailbox, box@context; empty clears
     #[arg(long)]
     pub mailbox: Option<String>,
-    /// Service class; empty clears
+    /// Service class (stored, has no effect yet); empty clears
     #[arg(long, value_name = "CLASS")]
     pub service_class: Option<String>,
-    /// Node, by name or id, whose devices ring first where they ring one after the other (--ring sequential); repeat for several. Replaces all there were; empty clears
+    /// Node whose devices ring first with --ring sequential; repeatable; empty clears
     #[arg(long = "preferred-node", value_name = "NODE")]
     pub preferred_nodes: Vec<String>,
 }
@@ -110,7 +110,7 @@ pub struct PasswordArgs {
     /// Read the device's password from the first line of stdin
     #[arg(long, conflicts_with = "password_file")]
     pub password_stdin: bool,
-    /// Read the device's password from the first line of a file that only you can read
+    /// Read the device's password from a private file
     #[arg(long, value_name = "FILE")]
     pub password_file: Option<PathBuf>,
 }
@@ -118,12 +118,12 @@ pub struct PasswordArgs {
 /// `user import`
 #[derive(Debug, Args)]
 pub struct ImportArgs {
-    /// CSV file with a header line; `user export` shows the columns. Instead of `md5_ha1`, the column `password` holds the device's password: its digest is made here, and it goes no further
+    /// CSV file with the columns of `user export`; a `password` column is hashed locally
     pub file: PathBuf,
-    /// Write everything that is wrong into this CSV file too, with the numbers of the lines
+    /// Also write all errors, with line numbers, to this CSV file
     #[arg(long, value_name = "FILE")]
     pub errors: Option<PathBuf>,
-    /// Leave out users with a wrong line and import the others; otherwise one wrong line stops all
+    /// Skip users with invalid lines instead of aborting
     #[arg(long)]
     pub keep_going: bool,
 }

@@ -51,17 +51,17 @@ pub async fn command(config: &Config, args: &AsteriskConfigArgs, output: Output)
 }
 
 /// Which transports somebody has is theirs to choose: they say who reaches the server.
-const NO_TRANSPORT: &str = "pjsip.conf has no transport: PJSIP listens nowhere, and no phone can register. Add to it, for phones and other servers over IPv4:\n\n    \
-     [transport-udp]\n    type=transport\n    protocol=udp\n    bind=0.0.0.0\n";
+const NO_TRANSPORT: &str = "pjsip.conf has no transport, so no phone can register. For phones and other servers \
+    over IPv4, add:\n\n    [transport-udp]\n    type=transport\n    protocol=udp\n    bind=0.0.0.0\n";
 
 /// How the redirect server is reached, and what is missing where a dead one would be waited for.
 fn transport_because(config: &Config) -> String {
     match redirect_transport(config) {
-        (RedirectTransport::Tcp, why) => format!("the redirect server is asked over TCP: {why}"),
+        (RedirectTransport::Tcp, why) => format!("Asterisk queries the redirect server over TCP: {why}"),
         (_, why) => format!(
-            "the redirect server is asked over UDP: {why}. While fed-node is down, Dial(PJSIP/..) of somebody who is not registered here \
-             then waits 32 s, not 0.1 s; to have TCP, add to pjsip.conf:\n\n    [transport-tcp]\n    type=transport\n    protocol=tcp\n    \
-             bind=0.0.0.0\n"
+            "Asterisk queries the redirect server over UDP: {why}. While fed-node is down, Dial(PJSIP/..) to a \
+             device that is not registered here waits 32 s instead of 0.1 s. To use TCP, add to pjsip.conf:\n\n    \
+             [transport-tcp]\n    type=transport\n    protocol=tcp\n    bind=0.0.0.0\n"
         ),
     }
 }
@@ -99,9 +99,9 @@ impl Show for Report {
             .0
             .iter()
             .map(|file| match (file.changed, &file.backup) {
-                (false, _) => format!("{}: as it was", file.path),
-                (true, Some(backup)) => format!("{}: written (before: {backup})", file.path),
-                (true, None) => format!("{}: made", file.path),
+                (false, _) => format!("{}: unchanged", file.path),
+                (true, Some(backup)) => format!("{}: written (backup: {backup})", file.path),
+                (true, None) => format!("{}: created", file.path),
             })
             .collect();
         lines.extend(self.0.iter().filter_map(|file| file.warning.clone()));
@@ -113,7 +113,7 @@ impl Show for Report {
                 .iter()
                 .map(|module| format!("asterisk -rx '{module}'"))
                 .collect();
-            lines.push(format!("take effect with: {}", commands.join("; ")));
+            lines.push(format!("apply with: {}", commands.join("; ")));
         }
         lines.join("\n")
     }

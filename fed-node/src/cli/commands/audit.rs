@@ -44,7 +44,7 @@ impl FromStr for Noted {
                 hash: Hash::from_hex(hash)?,
             })
         });
-        parsed.ok_or_else(|| "write SEQUENCE:HASH as `fed-node audit verify` printed it".to_owned())
+        parsed.ok_or_else(|| "expected SEQUENCE:HASH as printed by `fed-node audit verify`".to_owned())
     }
 }
 
@@ -85,7 +85,7 @@ async fn check(client: &Client, from: Option<Noted>, output: Output) -> Outcome 
         };
         let note = |sequence, hash: Hash| match from {
             Some(noted) if noted.sequence == sequence && noted.hash != hash => Err(broken(format!(
-                "entry {sequence} has the hash {hash}, not the one that was noted: the log was made anew since"
+                "entry {sequence} has the hash {hash}, which differs from the checkpoint: the log was rewritten"
             ))),
             Some(noted) => Ok(noted.sequence == sequence),
             None => Ok(false),
@@ -99,7 +99,7 @@ async fn check(client: &Client, from: Option<Noted>, output: Output) -> Outcome 
         // Entries may come while the pages are read: only the last page tells where the log ends.
         if page.next == 0 && reached != (page.last, hash(&page.last_hash)?) {
             return Err(broken(format!(
-                "it ends at entry {}, and should at entry {}",
+                "it ends at entry {} instead of entry {}",
                 reached.0, page.last
             )));
         }
@@ -109,7 +109,7 @@ async fn check(client: &Client, from: Option<Noted>, output: Output) -> Outcome 
     .await?;
     if !seen_noted {
         let noted = from.map_or(0, |noted| noted.sequence);
-        return Err(broken(format!("entry {noted} that was noted is not in it (any more)")));
+        return Err(broken(format!("checkpoint entry {noted} is not in the log")));
     }
     let (last, hash) = at.unwrap_or_default();
     print(
@@ -123,15 +123,15 @@ async fn check(client: &Client, from: Option<Noted>, output: Output) -> Outcome 
 }
 
 fn broken(why: String) -> Failure {
-    Failure::new(Exit::Failed, format!("the audit log does not hold: {why}"))
+    Failure::new(Exit::Failed, format!("audit log verification failed: {why}"))
 }
 
 fn hash(text: &str) -> Outcome<Hash> {
-    Hash::from_hex(text).ok_or_else(|| broken(format!("{text:?} is no hash")))
+    Hash::from_hex(text).ok_or_else(|| broken(format!("{text:?} is not a valid hash")))
 }
 
 fn entry(entry: pb::AuditEntry) -> Outcome<Entry> {
-    let odd = || broken(format!("entry {} names nobody", entry.sequence));
+    let odd = || broken(format!("entry {} has no actor", entry.sequence));
     let who = match entry.who.as_str() {
         "local" => Actor::Local,
         "anyone" => Actor::Anyone,
@@ -165,7 +165,9 @@ impl Show for Verified {
             return "the audit log is empty".to_owned();
         }
         format!(
-            "entries {} to {} hold; note this elsewhere, and a log made anew is found with --from:\n{}:{}",
+            "entries {} to {} verified; store this checkpoint elsewhere and pass it to --from to detect a rewritten \
+             log:\n\
+             {}:{}",
             self.first, self.last, self.last, self.hash
         )
     }

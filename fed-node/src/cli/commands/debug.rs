@@ -65,7 +65,7 @@ pub(super) async fn bundle(config: Option<&Path>, access: &Access, args: &Bundle
         match tokio::time::timeout(WITHIN, metrics(listen, access, config)).await {
             Ok(Ok(page)) => bundle.add("metrics.txt", page),
             Ok(Err(error)) => bundle.missing.push(format!("metrics at {listen}: {error}")),
-            Err(_) => bundle.missing.push(format!("metrics at {listen}: no answer in time")),
+            Err(_) => bundle.missing.push(format!("metrics at {listen}: timed out")),
         }
     }
     let bytes = bundle.write(&file).map_err(|error| {
@@ -73,7 +73,7 @@ pub(super) async fn bundle(config: Option<&Path>, access: &Access, args: &Bundle
         Failure::usage(text).coded(Code::FolderUnusable)
     })?;
     for missing in &bundle.missing {
-        talk!("not in it: {missing}");
+        talk!("not included: {missing}");
     }
     let missing = bundle.missing;
     print(intent.output, &Written { file, bytes, missing })
@@ -139,12 +139,12 @@ impl Bundle {
         match tokio::time::timeout(WITHIN, events(client, node)).await {
             Ok(Ok(text)) => self.add(&format!("events-{name}.txt"), text),
             Ok(Err(failure)) => self.missing.push(format!("events of {name}: {failure}")),
-            Err(_) => self.missing.push(format!("events of {name}: no answer in time")),
+            Err(_) => self.missing.push(format!("events of {name}: timed out")),
         }
         match tokio::time::timeout(WITHIN, logs(client, node)).await {
             Ok(Ok(text)) => self.add(&format!("logs-{name}.txt"), text),
             Ok(Err(failure)) => self.missing.push(format!("log of {name}: {failure}")),
-            Err(_) => self.missing.push(format!("log of {name}: no answer in time")),
+            Err(_) => self.missing.push(format!("log of {name}: timed out")),
         }
     }
 

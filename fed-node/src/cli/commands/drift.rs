@@ -93,7 +93,8 @@ impl DriftView {
 
 /// A member of the cluster that the map does not describe: there is no address to ask it at.
 fn without_record(member: &pb::Member) -> NodeDrift {
-    let why = "it is a member, but the map has no record of it: it has not started yet, or its leaving was interrupted (then repeat `fed-node leave`)";
+    let why = "it is a member, but the map has no record of it: it has not started yet, or its removal was \
+        interrupted (then repeat `fed-node leave`)";
     skipped(member.id, &format!("node {}", member.id), why.to_owned())
 }
 
@@ -113,7 +114,7 @@ async fn checked(client: &Client, node: u64) -> Outcome<NodeDrift> {
     let reply = reply.map_err(Failure::of_read)?.into_inner();
     if node != 0 && reply.node != node {
         return Err(Failure::failed(
-            "the node asked cannot pass the question on: bring the nodes to the same version",
+            "the connected node cannot forward the request: upgrade the nodes to the same version",
         ));
     }
     let difference = |d: pb::Difference| Difference {

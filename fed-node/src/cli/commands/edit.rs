@@ -28,10 +28,7 @@ pub(super) fn nothing_named(command: &[&str]) -> Failure {
         .filter_map(|flag| flag.get_long())
         .map(|long| format!("--{long}"))
         .collect();
-    Failure::usage(format!(
-        "nothing to change was named: give at least one of {}",
-        flags.join(", ")
-    ))
+    Failure::usage(format!("nothing to change: give at least one of {}", flags.join(", ")))
 }
 
 /// Writes the fields given over the user; `preferred_nodes` are those named, as ids, where any were.

@@ -51,7 +51,7 @@ pub(super) async fn events(client: &Client, args: &EventsArgs, output: Output) -
 /// A stream that was to be followed ended by itself.
 pub(super) fn ended(follow: bool) -> Outcome {
     if follow {
-        let text = "the node ended it (it is stopping); go on at another with --server";
+        let text = "the node is stopping and closed the stream; connect to another with --server";
         return Err(Failure::new(Exit::Unavailable, text).coded(Code::WatchEnded));
     }
     Ok(())

@@ -43,7 +43,7 @@ impl Show for View {
     fn text(&self) -> String {
         let list = |lines: &[&str]| lines.iter().map(|line| format!("\n  - {line}")).collect::<String>();
         format!(
-            "{}: {}\n\nUsual causes:{}\n\nWhat mends it, or shows more:{}",
+            "{}: {}\n\nUsual causes:{}\n\nWhat to do:{}",
             self.code,
             self.meaning,
             list(self.causes),

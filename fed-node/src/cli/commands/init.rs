@@ -35,25 +35,22 @@ pub fn init(config: &Config, realm: &str, output: Output) -> Outcome {
     finish(workplace, &config.data_dir)?;
     folder_made.stays()?;
     talk!(
-        "made federation {} with node {} in {}; start it with `fed-node run`",
+        "created federation {} with node {} in {}; start it with `fed-node run`",
         identity.cluster,
         identity.node,
         config.data_dir.display()
     );
-    talk!(
-        "security/cluster.key in it (key {key}) seals all credentials: keep a copy in a safe place, for without it no credential opens"
-    );
-    talk!("further nodes: {}", how_to_join(config));
+    talk!("keep a safe copy of security/cluster.key (key {key}): credentials cannot be decrypted without it");
+    talk!("to add nodes: {}", how_to_join(config));
     made(config, &identity, output)
 }
 
 /// What brings further nodes into the federation of this one.
 pub(crate) fn how_to_join(config: &Config) -> String {
     if config.security.plaintext {
-        format!("`fed-node join {}` on each", config.peer_advertised())
+        format!("run `fed-node join {}` on each", config.peer_advertised())
     } else {
-        "once it runs, `fed-node token join` here, for each of them, prints a token; there, `fed-node join TOKEN`"
-            .to_owned()
+        "start this node, run `fed-node token join` here for each new node, then `fed-node join TOKEN` there".to_owned()
     }
 }
 
@@ -198,8 +195,8 @@ pub fn would_make(config: &Config, what: &str, output: Output) -> Outcome {
 fn refuse_expected_id(config: &Config) -> Outcome {
     let Some(id) = config.node.id else { return Ok(()) };
     Err(Failure::usage(format!(
-        "node.id ({id}) is what a data folder that is there must hold; a new node gets its id from the federation: leave node.id out, and set it afterwards \
-         to what this says"
+        "node.id ({id}) only verifies an existing data folder; a new node gets its id from the federation: omit \
+         node.id, and set it afterwards to the assigned id"
     )))
 }
 
@@ -273,7 +270,7 @@ impl Drop for NewFolder {
             && let Err(error) = std::fs::remove_dir_all(made)
             && error.kind() != std::io::ErrorKind::NotFound
         {
-            talk!("{} was made and could not be removed again: {error}", made.display());
+            talk!("failed to remove the incomplete folder {}: {error}", made.display());
         }
     }
 }

@@ -47,7 +47,7 @@ pub(super) async fn join(client: &Client, ttl_s: u64, intent: Intent) -> Outcome
         // Whoever may not look at tokens may not make one either.
         all_tokens(client).await?;
         let fields = vec![("within", format!("{} minutes", ttl_s / 60))];
-        let token = made("a token that lets one node in".to_owned(), fields);
+        let token = made("a join token".to_owned(), fields);
         let would = WouldInvite {
             would: vec![token].into(),
             then: planned(client, Action::Join(pb::JoinNode {})).await?.into(),
@@ -59,7 +59,7 @@ pub(super) async fn join(client: &Client, ttl_s: u64, intent: Intent) -> Outcome
     let request = pb::CreateJoinTokenRequest { ttl_s };
     let reply = client.api.clone().create_join_token(request).await?.into_inner();
     talk!(
-        "lets one node in, once, within {} minutes: there, `fed-node join TOKEN`; whoever reads it can join instead",
+        "run `fed-node join TOKEN` on the new node within {} minutes; keep the token secret, it admits any one node",
         ttl_s / 60
     );
     print(

@@ -33,7 +33,7 @@ async fn lead(client: &Client, node: &str, intent: Intent) -> Outcome {
     print(
         intent.output,
         &Done {
-            text: format!("node {} (id {}) leads", node.name, node.id),
+            text: format!("node {} (id {}) is the leader", node.name, node.id),
             revision: reply.revision,
         },
     )
@@ -90,7 +90,7 @@ pub(super) async fn leave(client: &Client, args: &LeaveArgs, intent: Intent) -> 
         (Some(again), Some(node)) if again == node => true,
         (Some(again), _) => {
             return Err(Failure::usage(format!(
-                "--force-lose-quorum names {again}, which is not the node to take out: nothing was changed"
+                "--force-lose-quorum names {again}, which is not the node being removed: nothing was changed"
             )));
         }
     };
@@ -103,7 +103,7 @@ pub(super) async fn leave(client: &Client, args: &LeaveArgs, intent: Intent) -> 
         return plan::tell(client, Action::Leave(removal), intent).await;
     }
     intent.confirm(&format!(
-        "{what} leaves the federation for good; its data folder cannot be used again. Go on?"
+        "Permanently remove {what} from the federation? Its data folder cannot be used again."
     ))?;
     let reply = client.api.clone().remove_node(removal).await?.into_inner();
     print(
@@ -137,7 +137,8 @@ pub(super) async fn leaving(client: &Client, node: &str) -> Outcome<(u64, String
         // Nothing has to be taken out of the map or the cluster: it is in neither.
         Ok(_) if nameless.is_empty() => {
             let text = format!(
-                "{}. A node that was let in with a token and never came can do nothing but come; to shut it out for good: touch security/new-authority in the data folder of the node that leads",
+                "{}. To revoke the certificate of a node that joined but never started: touch \
+                 security/new-authority in the leader's data folder",
                 missing.message
             );
             Err(Failure::new(Exit::NotFound, text))
@@ -146,7 +147,7 @@ pub(super) async fn leaving(client: &Client, node: &str) -> Outcome<(u64, String
         _ => {
             let ids: Vec<String> = nameless.iter().map(u64::to_string).collect();
             let text = format!(
-                "{}; members without a record in the map (a leaving that was interrupted), to be named by id: {}",
+                "{}; members without a record in the map (after an interrupted removal) must be given by id: {}",
                 missing.message,
                 ids.join(", ")
             );

@@ -37,7 +37,7 @@ pub(super) async fn plan(client: &Client, command: PlanCommand, output: Output) 
     let plan = planned(client, action).await?;
     let command = format!("fed-node apply {}", plan.id);
     print(output, &PlanView::from(plan))?;
-    talk!("nothing was changed; do it with: {command}");
+    talk!("nothing was changed; apply the plan with: {command}");
     Ok(())
 }
 
@@ -64,8 +64,8 @@ fn not_planned(client: &Client, status: Status) -> Failure {
         return failure;
     }
     let text = format!(
-        "no quorum at {}: members are planned and changed by a majority of the voters. `fed-node status` says who is missing: start those; \
-         where most voters are lost for good, `fed-node recover` on one that is left",
+        "no quorum at {}: membership changes need a majority of the voters. Start the nodes that `fed-node status` \
+         shows as missing; if they are permanently lost, run `fed-node recover` on a survivor",
         client.address
     );
     Failure::new(Exit::Unavailable, text).coded(failure.code)
@@ -92,7 +92,7 @@ pub(super) async fn apply(client: &Client, plan: String, intent: Intent) -> Outc
     print(
         intent.output,
         &Done {
-            text: format!("{plan} was done"),
+            text: format!("{plan} was applied"),
             revision: reply.revision,
         },
     )
@@ -107,7 +107,7 @@ struct WouldApply {
 
 impl Show for WouldApply {
     fn text(&self) -> String {
-        format!("{} would be done now", self.plan)
+        format!("{} would be applied", self.plan)
     }
 }
 
@@ -171,13 +171,13 @@ impl Show for PlanView {
             }),
             row("quorum", &|shape| format!("{} of {}", shape.quorum, shape.voters.len())),
             row("voters up", &|shape| shape.up.to_string()),
-            row("may still be lost", &|shape| match shape.can_lose {
+            row("fault tolerance", &|shape| match shape.can_lose {
                 Some(count) => count.to_string(),
                 None => "no quorum".to_owned(),
             }),
         ];
         let mut lines = vec![self.title.clone(), table(["", "BEFORE", "AFTER"], rows)];
-        for (head, list) in [("steps:", &self.steps), ("mind:", &self.warnings)] {
+        for (head, list) in [("steps:", &self.steps), ("warnings:", &self.warnings)] {
             if !list.is_empty() {
                 lines.push(head.to_owned());
                 lines.extend(list.iter().map(|line| format!("  - {line}")));
@@ -209,18 +209,17 @@ mod tests {
             steps: vec!["n3 is taken out".to_owned()],
             warnings: vec!["join another node first".to_owned()],
         };
-        let expected = "\
-n3 (id 3) leaves the federation for good
-                    BEFORE    AFTER
- voters             n1 n2 n3  n1 n2
- not voting         -         -
- leader             n1        n1
- quorum             2 of 3    2 of 2
- voters up          3         2
- may still be lost  1         0
+        let expected = "n3 (id 3) leaves the federation for good
+                  BEFORE    AFTER
+ voters           n1 n2 n3  n1 n2
+ not voting       -         -
+ leader           n1        n1
+ quorum           2 of 3    2 of 2
+ voters up        3         2
+ fault tolerance  1         0
 steps:
   - n3 is taken out
-mind:
+warnings:
   - join another node first";
         assert_eq!(PlanView::from(plan).text(), expected);
     }

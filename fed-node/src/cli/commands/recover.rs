@@ -32,14 +32,15 @@ pub fn recover(config: &Config, intent: Intent) -> Outcome {
         if intent.dry_run || !std::io::stdin().is_terminal() {
             return Ok(());
         }
-        intent.confirm("Make this node a federation of its own, and give the others up for good?")?;
+        intent.confirm("Turn this node into a one-node federation and permanently abandon the other nodes?")?;
     }
     let recovery = fed_raft::recover(&folder).map_err(|error| start_failure(&error))?;
     // What others of the old federation hold is worth nothing here.
     if let Some(identity) = fed_raft::inspect(&folder).map_err(|error| start_failure(&error))? {
         found(config, &identity).map_err(|error| {
             let text = format!(
-                "{error}; the folder is that of a federation of its own now, and has no certificate for it yet: mend that, then give `fed-node recover --yes` again"
+                "{error}; the folder is recovered but has no certificate yet: fix this error, then run `fed-node \
+                 recover --yes` again"
             );
             Failure::new(Exit::Failed, text).coded(error.code())
         })?;
@@ -49,7 +50,7 @@ pub fn recover(config: &Config, intent: Intent) -> Outcome {
         recovery.old_cluster, recovery.revision
     );
     if let Err(why) = note_at_start(&config.data_dir, &note) {
-        talk!("this will not be in the audit log: {why}");
+        talk!("failed to record this in the audit log: {why}");
     }
     shown(&recovery)
 }
@@ -108,15 +109,16 @@ impl Show for View {
         let verb = if self.done { "is now" } else { "would become" };
         let _ = writeln!(
             text,
-            "node {} in {} {verb} the only member of a federation of its own.",
+            "node {} in {} {verb} the only member of a new federation.",
             self.node, self.data_dir
         );
         let _ = writeln!(
             text,
-            "It has the log up to entry {} (term {}) and the map at revision {}; of several survivors, recover the one with the highest term and entry.",
+            "It has the log up to entry {} (term {}) and the map at revision {}; if several nodes survive, recover \
+             the one with the highest term and entry.",
             self.last_index, self.last_term, self.revision
         );
-        text.push_str("Given up for good:\n");
+        text.push_str("Permanently lost:\n");
         let _ = writeln!(
             text,
             "  - every change that the others acknowledged after entry {}",
@@ -139,9 +141,11 @@ impl Show for View {
             );
         }
         text.push_str(if self.done {
-            "Start it with `fed-node run`, take the lost nodes out of the map with `fed-node leave NODE`, and join new ones."
+            "Start it with `fed-node run`, remove the lost nodes from the map with `fed-node leave NODE`, and join \
+             new ones."
         } else {
-            "Nothing was changed. Do it with --yes once you are sure that the lost nodes stay down: as long as a majority of them can meet, they go on as the old federation."
+            "Nothing was changed. Repeat with --yes once you are sure that the lost nodes stay down: a majority of \
+             them would continue as the old federation."
         });
         text
     }

@@ -122,7 +122,7 @@ impl Show for RouteView {
             self.otherwise.name, self.otherwise.sip_status
         );
         if self.stale {
-            text.push_str("\nstale: no quorum; this is what the node knew last");
+            text.push_str("\nstale: no quorum; based on the node's local replica");
         }
         if self.explain {
             text.push_str("\n\nwhy:");

@@ -46,7 +46,8 @@ pub(super) async fn setting(client: &Client, command: SettingCommand, intent: In
             // No node knows what is in the dialplans of the others.
             let done = if key == setting::DIALPLAN_CONTEXT {
                 format!(
-                    "setting {key} set: phones call in [{value}] now, at every server; at one whose extensions.conf has no such context each call gets 404"
+                    "setting {key} set: calls from phones now enter [{value}] on every server, and fail with 404 \
+                     where that context is missing"
                 )
             } else {
                 format!("setting {key} set")
@@ -59,7 +60,7 @@ pub(super) async fn setting(client: &Client, command: SettingCommand, intent: In
             change(client, intent, vec![put], done).await
         }
         SettingCommand::Unset { key } => {
-            let done = format!("setting {key} is at its default again");
+            let done = format!("setting {key} reset to its default");
             let delete = What::DeleteSetting(pb::DeleteRequest { id: key, expect: None });
             change(client, intent, vec![delete], done).await
         }
@@ -74,7 +75,8 @@ fn given(key: &str, value: Option<String>, file: Option<&Path>) -> Outcome<Strin
         (Some(value), None) if value == "-" => first_line(key)?,
         (Some(_), None) if secret => {
             return Err(Failure::usage(format!(
-                "{key} is a secret, and arguments can be read by every user of this machine: give another value on stdin (`fed-node setting set {key} -`) or in a file (--value-file FILE); nothing was changed"
+                "{key} is a secret, and other users can read command arguments: pass a new value on stdin \
+                 (`fed-node setting set {key} -`) or in a file (--value-file FILE); nothing was changed"
             )));
         }
         (Some(value), None) => return Ok(value),

@@ -106,7 +106,7 @@ async fn create(client: &Client, args: TokenCreateArgs, intent: Intent) -> Outco
         revision: reply.revision,
     };
     talk!(
-        "token {}: keep all that follows in a file that only its user can read (--token-file); nobody can show it again",
+        "token {}: save the whole output in a private file for --token-file; it cannot be shown again",
         made.id
     );
     print(intent.output, &made)
@@ -119,18 +119,19 @@ async fn unbound(client: &Client, id: &str) -> Failure {
         ..pb::GetRequest::default()
     };
     let left = match client.api.clone().revoke_token(request).await {
-        Ok(_) => "no token was made".to_owned(),
+        Ok(_) => "no token was created".to_owned(),
         Err(why) => format!("revoke it: fed-node token revoke {id} ({})", why.message()),
     };
     let text = format!(
-        "{} runs an older version, which binds no token to a certificate: {left}; restart it with this version, or ask for a token --without-certificate",
+        "{} runs an older version that cannot bind tokens to certificates: {left}; upgrade it, or use \
+         --without-certificate",
         client.address
     );
     Failure::new(Exit::Refused, text).coded(Code::NotAClientApi)
 }
 
 fn no_token(id: &str) -> Failure {
-    let text = format!("token {id} does not exist: `fed-node token list` shows those that there are");
+    let text = format!("token {id} does not exist: see `fed-node token list`");
     Failure::new(Exit::NotFound, text)
 }
 
@@ -157,7 +158,7 @@ impl std::str::FromStr for Ttl {
         let seconds = seconds.filter(|seconds| (60..=315_360_000).contains(seconds));
         seconds
             .map(Self)
-            .ok_or_else(|| "write a time such as 30m, 12h or 90d, from one minute to ten years".to_owned())
+            .ok_or_else(|| "expected a duration such as 30m, 12h or 90d, from one minute to ten years".to_owned())
     }
 }
 
@@ -218,7 +219,7 @@ impl Show for Tokens {
                     token.role.clone(),
                     token.node.map_or_else(|| "every".to_owned(), |node| node.to_string()),
                     if token.certificate { "yes" } else { "no" }.to_owned(),
-                    token.expires_in_s.map_or_else(|| "has expired".to_owned(), span),
+                    token.expires_in_s.map_or_else(|| "expired".to_owned(), span),
                     token.name.clone(),
                 ]
             }),

@@ -88,7 +88,7 @@ async fn live(client: &Client, args: &TopArgs, screen: &Screen) -> Outcome {
                 lines.iter().map(|line| colour::shown(line)).collect()
             }
             Err(failure) => {
-                let words = [failure.to_string(), "trying again; q ends".to_owned()];
+                let words = [failure.to_string(), "retrying; press q to quit".to_owned()];
                 words
                     .iter()
                     .flat_map(|words| page::wrapped(words, width.into()))

@@ -26,7 +26,7 @@ struct EventView {
 pub(super) async fn watch(client: &Client, args: &WatchArgs, output: Output) -> Outcome {
     let stream = client.api.clone().watch(pb::WatchRequest { after: args.after }).await;
     let mut stream = stream.map_err(Failure::of_read)?.into_inner();
-    talk!("watching at {}; end with Ctrl-C", client.address);
+    talk!("watching at {}; press Ctrl-C to stop", client.address);
     let mut left = args.count.unwrap_or(u64::MAX);
     let mut last = args.after.unwrap_or_default();
     while let Some(item) = stream.message().await.map_err(Failure::of_read)? {
@@ -38,7 +38,8 @@ pub(super) async fn watch(client: &Client, args: &WatchArgs, output: Output) -> 
             }
             Some(What::Compacted(oldest)) => {
                 let text = format!(
-                    "the changes after revision {last} are no longer kept; list what there is, then watch from revision {oldest} or later"
+                    "the changes after revision {last} are no longer kept; list the current state, then watch from \
+                     revision {oldest} or later"
                 );
                 return Err(Failure::new(Exit::Refused, text).coded(Code::WatchEnded));
             }
@@ -54,7 +55,7 @@ pub(super) async fn watch(client: &Client, args: &WatchArgs, output: Output) -> 
             return Ok(());
         }
     }
-    let text = format!("the node ended the watch (it is stopping); go on at another with --server and --after {last}");
+    let text = format!("the node is stopping and closed the watch; resume at another with --server and --after {last}");
     Err(Failure::new(Exit::Unavailable, text).coded(Code::WatchEnded))
 }
 

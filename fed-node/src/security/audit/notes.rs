@@ -28,13 +28,13 @@ pub(crate) async fn note_now(
     text: String,
 ) -> Result<(), String> {
     if cluster.feature_level() < NOTES_FROM_LEVEL {
-        tracing::info!(%who, text, "not in the audit log: some members do not know such entries yet");
+        tracing::info!(%who, text, "audit note dropped: some members do not support notes yet");
         return Ok(());
     }
     match write(cluster, origin(who.clone(), via), text.clone()).await {
         Ok(()) => Ok(()),
         Err(Unwritten::Refused(why)) => {
-            tracing::warn!(%who, text, why, "not in the audit log");
+            tracing::warn!(%who, text, why, "failed to write an audit note");
             Ok(())
         }
         Err(Unwritten::NotNow(why)) => Err(why),
@@ -91,7 +91,7 @@ pub(crate) async fn write_waiting(cluster: Cluster<FederationMap>, data_dir: Pat
                 match write(&cluster, origin(Actor::Local, cluster.id()), line.to_owned()).await {
                     Ok(()) => break,
                     Err(Unwritten::Refused(why) | Unwritten::NotNow(why)) => {
-                        tracing::debug!(why, "a note waits for the audit log");
+                        tracing::debug!(why, "audit note is still pending");
                     }
                 }
             }
@@ -107,18 +107,18 @@ pub(crate) async fn write_waiting(cluster: Cluster<FederationMap>, data_dir: Pat
 pub(crate) async fn write_refusals(cluster: Cluster<FederationMap>, mut refusals: mpsc::Receiver<Refusal>) {
     while let Some(Refusal { who, text }) = refusals.recv().await {
         if cluster.feature_level() < NOTES_FROM_LEVEL {
-            tracing::info!(%who, text, "not in the audit log: some members do not know such entries yet");
+            tracing::info!(%who, text, "audit note dropped: some members do not support notes yet");
             continue;
         }
         loop {
             match write(&cluster, origin(who.clone(), cluster.id()), text.clone()).await {
                 Ok(()) => break,
                 Err(Unwritten::Refused(why)) => {
-                    tracing::warn!(%who, text, why, "not in the audit log");
+                    tracing::warn!(%who, text, why, "failed to write an audit note");
                     break;
                 }
                 Err(Unwritten::NotNow(why)) => {
-                    tracing::debug!(%who, text, why, "a note waits for the audit log");
+                    tracing::debug!(%who, text, why, "audit note is still pending");
                     tokio::time::sleep(PAUSE).await;
                 }
             }

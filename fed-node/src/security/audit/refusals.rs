@@ -92,7 +92,7 @@ impl Refusals {
     pub(crate) fn guess_worth_logging(&self, source: IpAddr) -> Option<String> {
         let source = network_of(source).to_string();
         let before = self.strangers.lock().take(&source, "", Instant::now())?;
-        Some(worded("a wrong token was shown".to_owned(), before, "of them"))
+        Some(worded("invalid token presented".to_owned(), before, "of them"))
     }
 
     /// Somebody tried to bring a node in with a token that does not do it; `how` says with which, and comes from a few texts only.
@@ -167,7 +167,7 @@ impl Refusals {
         let text: String = text.chars().take(LONGEST).collect();
         if let Err(mpsc::error::TrySendError::Full(Refusal { who, text })) = self.notes.try_send(Refusal { who, text })
         {
-            tracing::warn!(%who, text, "not in the audit log: too much waits to be written there");
+            tracing::warn!(%who, text, "audit note dropped: the queue is full");
         }
     }
 }

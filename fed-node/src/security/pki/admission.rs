@@ -30,7 +30,8 @@ use crate::security::{JoinToken, Refusals, Source, Vault, by_node, same};
 const READ_WITHIN: Duration = Duration::from_secs(2);
 
 const REMEDY: &str = "get a new one with `fed-node token join` on a running node";
-const UNKNOWN: &str = "the token is not known here: it was used already, or revoked; get a new one with `fed-node token join` on a running node";
+const UNKNOWN: &str =
+    "the token is unknown, already used or revoked; get a new one with `fed-node token join` on a running node";
 const EXPIRED: &str = "the token has expired; get a new one with `fed-node token join` on a running node";
 
 /// Decides who may join.
@@ -104,7 +105,11 @@ impl Doorkeeper for Admission {
             if !built_in || !is_due(&self.cluster) || self.keeper.lock().await.expects(node, certificate) {
                 return Ok(());
             }
-            Err("a new authority takes the place of the old one: until every member has a certificate of it, which the leader's log tells of, no member can be at another address, and nobody comes in whom the leader has not admitted a moment ago".to_owned())
+            Err(
+                "a CA rotation is in progress: until every member has a new certificate (see the leader's log), \
+                members cannot change address and only recently admitted nodes can join"
+                    .to_owned(),
+            )
         })
     }
 }
@@ -114,10 +119,10 @@ impl Admission {
     async fn look(&self, address: &str, application: &Bytes) -> Result<(pb::Application, TokenId, Revision), Turned> {
         let away = |why: &str| Turned::Away(why.to_owned());
         let application =
-            pb::Application::decode(application.clone()).map_err(|_| away("the application cannot be read"))?;
+            pb::Application::decode(application.clone()).map_err(|_| away("the join request is malformed"))?;
         if application.token.is_empty() {
             return Err(away(
-                "this federation takes nobody in without a token: `fed-node token join` on a running node prints one",
+                "joining requires a token: `fed-node token join` on a running node prints one",
             ));
         }
         let unknown = || Turned::Away(UNKNOWN.to_owned());
@@ -133,7 +138,8 @@ impl Admission {
         let nodes = nodes.map_err(|error| Turned::Away(error.to_string()))?;
         if let Some(taken) = nodes.iter().find(|node| node.value.name == application.node_name) {
             return Err(Turned::Away(format!(
-                "there is a node {} already (id {}): choose another with --node-name, or take that one out first (`fed-node leave {}` on another node); the token was not used",
+                "node {} already exists (id {}): choose another name with --node-name, or remove that node first \
+                 (`fed-node leave {}` on another node); the token was not used",
                 taken.value.name, taken.value.id, taken.value.name
             )));
         }
@@ -144,10 +150,12 @@ impl Admission {
             let too = if there == address {
                 String::new()
             } else {
-                format!(", where {address} leads too")
+                format!(", to which {address} also resolves")
             };
             return Err(Turned::Away(format!(
-                "the others find node {name} (id {}) at {there} already{too}: name this one's own address with --peer-advertise, or take that one out first (`fed-node leave {name}` on another node); the token was not used",
+                "node {name} (id {}) already uses the address {there}{too}: set this node's address with \
+                 --peer-advertise, or remove that node first (`fed-node leave {name}` on another node); the token \
+                 was not used",
                 taken.id
             )));
         }
@@ -188,7 +196,7 @@ impl Admission {
         // Whether it was used is not known: the one who has it asks again, and sees.
         let proposed = proposed.map_err(|error| Turned::Later(error.to_string()))?;
         match proposed.reply {
-            Reply::Refused(_) => Err(Turned::Away(format!("the token was used already; {REMEDY}"))),
+            Reply::Refused(_) => Err(Turned::Away(format!("the token was already used; {REMEDY}"))),
             _ => Ok(()),
         }
     }
@@ -208,7 +216,7 @@ pub(crate) fn lets_in(token: &Token, secret: &str, now_unix: u64) -> Result<(), 
 
 fn sign(source: &Source, name: NodeName, hosts: &[String], public_key: &str) -> Result<String, String> {
     let signer = source.signer(name.cluster).map_err(|error| error.to_string())?;
-    let signer = signer.ok_or_else(|| "this node has not got the authority's key".to_owned())?;
+    let signer = signer.ok_or_else(|| "this node does not have the CA key".to_owned())?;
     let signing = Signing {
         name,
         hosts,
@@ -226,7 +234,7 @@ pub(crate) fn answer_certificate(
 ) -> Result<String, String> {
     let source = source.ok_or_else(|| "this node uses no certificates".to_owned())?;
     if !cluster.members().iter().any(|member| member.id == from) {
-        return Err(format!("node {from} is no member"));
+        return Err(format!("node {from} is not a member"));
     }
     let name = NodeName {
         cluster: cluster.identity().cluster,
@@ -243,7 +251,7 @@ pub(crate) fn answer_authority_key(
     from: NodeId,
 ) -> Result<String, String> {
     let Some(Source::BuiltIn(folder)) = source else {
-        return Err("this node uses no authority of its own".to_owned());
+        return Err("this node does not use the built-in CA".to_owned());
     };
     let votes = |part: Part| part != Part::Learner;
     if !cluster
@@ -251,12 +259,10 @@ pub(crate) fn answer_authority_key(
         .iter()
         .any(|member| member.id == from && votes(member.role))
     {
-        return Err(format!(
-            "node {from} does not vote: only voters have the authority's key"
-        ));
+        return Err(format!("node {from} is a learner: only voters get the CA key"));
     }
     if !may_have_key(cluster, from) {
-        return Err(format!("it is not noted yet that node {from} gets the authority's key"));
+        return Err(format!("node {from} is not yet recorded as a holder of the CA key"));
     }
     read_secret(&folder.authority_key()).map_err(|error| error.to_string())
 }

@@ -46,7 +46,7 @@ pub(crate) fn write_request(folder: &SecurityFolder, config: &Config, name: Node
     write(&folder.key(), &made.key)?;
     write(&folder.request(), &made.request)?;
     talk!(
-        "have your authority sign {} (keep its URI {name}), put the certificate at tls.cert, and {} at tls.key",
+        "have your CA sign {} (keep its URI {name}), put the certificate at tls.cert, and {} at tls.key",
         folder.request().display(),
         folder.key().display()
     );

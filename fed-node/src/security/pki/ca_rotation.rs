@@ -85,12 +85,13 @@ impl CertificateKeeper {
             let (certificate, key) = (read(&folder.certificate())?, read_secret(&folder.key())?);
             Credentials::from_pem(&left, &certificate, &key).map_err(|error| {
                 FileError(format!(
-                    "the members believe another authority now, which has not signed for this node ({error}): take it out, and let it join again with an empty data folder"
+                    "the members now trust a CA that did not sign this node's certificate ({error}): remove the \
+                     node and join again with an empty data folder"
                 ))
             })?;
             write(&folder.authority(), &left)?;
             self.load_anew()?;
-            tracing::info!("an old authority is believed no more");
+            tracing::info!("the old CA is no longer trusted");
         }
         self.fit_key(folder)
     }
@@ -120,17 +121,17 @@ impl CertificateKeeper {
     /// of it; empty when it has one.
     pub(crate) fn take(&mut self, from: NodeId, offer: &pb::AuthorityOffer) -> Result<String, FileError> {
         let Source::BuiltIn(folder) = self.source.clone() else {
-            return Err(failed("this node uses an authority of its own (tls.ca)"));
+            return Err(failed("this node uses an external CA (tls.ca)"));
         };
         if self.cluster.status().leader != Some(from) {
             return Err(failed(format!(
-                "node {from} does not lead: only the leader brings a new authority"
+                "node {from} is not the leader and cannot rotate the CA"
             )));
         }
         let new = fingerprint(&offer.authority).map_err(failed)?;
         let name = name_of(new);
         if !noted(&self.cluster)?.0.count(&name) {
-            return Err(failed("it has not heard of the new authority yet"));
+            return Err(failed("the new CA is not in its replica yet"));
         }
         let believed = read(&folder.authority())?;
         if !named(&believed).any(|(known, _)| known == name) {
@@ -195,7 +196,7 @@ pub(crate) async fn succeed(
             Err(FileError(why)) => {
                 // The same trouble is said once, not each time it is met.
                 if said != why {
-                    tracing::warn!("a new authority: {why}");
+                    tracing::warn!("CA rotation: {why}");
                     said = why;
                 }
                 EVERY
@@ -230,7 +231,8 @@ impl Leader {
         if status.leader != Some(self.cluster.id()) {
             if wanted.exists() {
                 return Err(FileError(format!(
-                    "{} asks for one, which only the leader makes: give this node the leadership (`fed-node node lead`)",
+                    "{} requests a rotation, which only the leader performs: make this node the leader (`fed-node \
+                     node lead`)",
                     wanted.display()
                 )));
             }
@@ -249,11 +251,9 @@ impl Leader {
             Step::Note(authorities) => self.note(&authorities, at).await.map(|()| Duration::ZERO),
             Step::Make => self.make(noted, at, here.voters).await.map(|()| Duration::ZERO),
             Step::Introduce(name) => {
-                let next = next.ok_or_else(|| failed("its key is gone"))?;
+                let next = next.ok_or_else(|| failed("its key is missing"))?;
                 self.introduce(&next, &noted.only(&name), at).await?;
-                tracing::info!(
-                    "a new authority has taken the place of the old one: give programs that have a copy of security/ca.crt the new one"
-                );
+                tracing::info!("CA rotation complete: update every client's copy of security/ca.crt");
                 Ok(EVERY)
             }
         }
@@ -263,7 +263,7 @@ impl Leader {
     async fn make(&self, noted: Authorities, at: Option<Revision>, voters: BTreeSet<NodeId>) -> Result<(), FileError> {
         let cluster = self.cluster.identity().cluster;
         let signer = Source::BuiltIn(self.folder.clone()).signer(cluster)?;
-        let signer = signer.ok_or_else(|| failed("the leader has not got the key of the old one yet"))?;
+        let signer = signer.ok_or_else(|| failed("the leader does not have the old CA key yet"))?;
         let made = signer.successor(cluster).map_err(failed)?;
         let name = name_of(fingerprint(made.certificate_pem()).map_err(failed)?);
         self.note(&noted.and(name, voters), at).await?;
@@ -272,7 +272,7 @@ impl Leader {
             std::fs::remove_file(&wanted).map_err(|error| FileError::at(&wanted, error))?;
         }
         self.bring(self.cluster.id(), offer(&made, true)).await?;
-        tracing::info!("a new authority is to take the place of the old one");
+        tracing::info!("CA rotation started");
         Ok(())
     }
 
@@ -312,9 +312,7 @@ impl Leader {
         };
         let proposed = self.cluster.propose(by_node(&self.cluster, command)).await;
         match proposed.map_err(failed)?.reply {
-            Reply::Refused(why) => Err(failed(format!(
-                "the map had changed meanwhile, it is tried again: {why}"
-            ))),
+            Reply::Refused(why) => Err(failed(format!("the map changed concurrently, retrying: {why}"))),
             _ => Ok(()),
         }
     }
@@ -345,7 +343,7 @@ impl Leader {
             };
             offer.certificate = next.sign(&public_key, &signing).map_err(failed)?;
             if !self.bring(member, offer).await?.is_empty() {
-                return Err(failed(format!("node {member} has not taken its new certificate")));
+                return Err(failed(format!("node {member} has not installed its new certificate")));
             }
         }
         // Nobody is let in until it is done; whom the leader before this one let in is in the map, all of which has to be here.
@@ -355,7 +353,7 @@ impl Leader {
         keeper.expected.look(&self.cluster)?;
         let joined = ids(&self.cluster.members()).difference(&ids(&members)).next().copied();
         if let Some(node) = joined.or_else(|| keeper.expected.first(came(&self.cluster), Instant::now())) {
-            return Err(failed(format!("it waits for node {node}, which has just been let in")));
+            return Err(failed(format!("waiting for node {node}, which has just joined")));
         }
         self.note(alone, at).await?;
         keeper.forget(&self.folder)
@@ -376,7 +374,8 @@ impl Leader {
                 why => why.to_string(),
             };
             failed(format!(
-                "the old one is forgotten once every node has a certificate of the new one, and it waits for node {member}, until that is back or taken out: {why}"
+                "the old CA stays trusted until every node has a new certificate; waiting for node {member} to \
+                 return or be removed: {why}"
             ))
         })?;
         let reply = pb::AuthorityReply::decode(answer).map_err(failed)?;

@@ -30,7 +30,7 @@ pub(crate) async fn join(config: &Config, raft: &fed_raft::Config, token: &JoinT
         if own != token.authority {
             let shown = authority.display();
             return Err(FileError(format!(
-                "the token is of a federation with another authority than {shown} (tls.ca)"
+                "the token's federation uses a different CA than {shown} (tls.ca)"
             ))
             .into());
         }
@@ -62,7 +62,7 @@ pub(crate) async fn join(config: &Config, raft: &fed_raft::Config, token: &JoinT
             // By the token the node was believed; there may be a new authority since.
             Credentials::from_pem(&equipment.authority, &equipment.certificate, &made.key).map_err(|error| {
                 FileError(format!(
-                    "what the node sent is no certificate ({error}): does it use an authority of its own (tls.ca)?"
+                    "the node did not return a certificate ({error}): does it use an external CA (tls.ca)?"
                 ))
             })?;
             // An `init` that broke off in this folder may have left another authority's: a voter asks only where there is none.

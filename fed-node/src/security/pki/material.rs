@@ -61,10 +61,13 @@ impl Source {
             let shown = certificate.display();
             return Err(FileError(match self {
                 Self::BuiltIn(_) => format!(
-                    "there is no certificate at {shown}: `fed-node init` makes one, `fed-node join TOKEN` brings one. A node that was made with security.plaintext, or by a version that had no certificates, has none: take its map into a new federation with `fed-node backup create` (security.plaintext, or that version) and `backup restore`"
+                    "there is no certificate at {shown}: run `fed-node init` or `fed-node join TOKEN`. If the node \
+                     was initialized with security.plaintext or by a version without certificates, run `fed-node \
+                     backup create` in that mode or version, then `backup restore` into a new federation"
                 ),
                 Self::Own { .. } => format!(
-                    "there is no certificate at {shown} (tls.cert): have your authority sign the request node.csr in the folder security of data_dir, and put the answer there"
+                    "there is no certificate at {shown} (tls.cert): have your CA sign security/node.csr in \
+                     data_dir, and save the certificate there"
                 ),
             }));
         }

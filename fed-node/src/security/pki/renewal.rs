@@ -76,7 +76,7 @@ impl CertificateKeeper {
             return;
         };
         if let Err(error) = self.expected.look(&self.cluster) {
-            tracing::debug!(%error, "who is expected cannot be read");
+            tracing::debug!(%error, "failed to read the pending nodes");
         }
         let forgotten = self.forget(&folder);
         if self.not_before.is_some_and(|at| Instant::now() < at) {
@@ -110,7 +110,7 @@ impl CertificateKeeper {
         match done.await {
             Ok(()) => self.not_before = None,
             Err(error) => {
-                tracing::warn!(%error, expires = %words(&self.keyring.current()), "certificates are not as they should be; it is tried again [{}]", Code::CertificateNotRenewed);
+                tracing::warn!(%error, expires = %words(&self.keyring.current()), "certificate maintenance failed; retrying [{}]", Code::CertificateNotRenewed);
                 self.not_before = Some(Instant::now() + AGAIN);
             }
         }
@@ -125,7 +125,7 @@ impl CertificateKeeper {
         self.stamp = stamp;
         match self.source.load() {
             Ok(credentials) if credentials.name() != self.keyring.name() => {
-                tracing::error!(found = %credentials.name(), "the new certificate is of another node: the old one stays in use [{}]", Code::CertificateOfOther);
+                tracing::error!(found = %credentials.name(), "the new certificate belongs to another node: the old one stays in use [{}]", Code::CertificateOfOther);
             }
             Ok(credentials) => {
                 tracing::info!(expires = %words(&credentials), "a new certificate is in use");
@@ -152,7 +152,7 @@ impl CertificateKeeper {
         let credentials = credentials.map_err(|error| FileError(format!("the new certificate: {error}")))?;
         if credentials.name() != self.keyring.name() {
             return Err(FileError(format!(
-                "the new certificate is that of {}",
+                "the new certificate belongs to {}",
                 credentials.name()
             )));
         }
@@ -199,9 +199,9 @@ impl CertificateKeeper {
         let answer = self.ask_voters(question).await?;
         let reply = pb::AuthorityKeyReply::decode(answer).map_err(|error| FileError(error.to_string()))?;
         let authority = Authority::from_pem(self.keyring.name().cluster, &read(&folder.authority())?, &reply.key);
-        authority.map_err(|error| FileError(format!("what another node sent: {error}")))?;
+        authority.map_err(|error| FileError(format!("invalid reply from another node: {error}")))?;
         write(&folder.authority_key(), &reply.key)?;
-        tracing::info!("this node votes: it has the authority's key now");
+        tracing::info!("received the CA key as a voter");
         Ok(())
     }
 
@@ -216,7 +216,7 @@ impl CertificateKeeper {
     async fn ask_voters(&self, what: What) -> Result<bytes::Bytes, FileError> {
         let question = pb::MemberQuestion { what: Some(what) }.encode_to_vec();
         let me = self.cluster.id();
-        let mut last = "no other node votes".to_owned();
+        let mut last = "there is no other voter".to_owned();
         for member in self.cluster.members() {
             if member.id == me || member.role == Role::Learner {
                 continue;
@@ -226,7 +226,7 @@ impl CertificateKeeper {
                 Err(error) => last = format!("node {}: {error}", member.id),
             }
         }
-        Err(FileError(format!("no voter answers for the authority ({last})")))
+        Err(FileError(format!("no voter with the CA key is reachable ({last})")))
     }
 }
 

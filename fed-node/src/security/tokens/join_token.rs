@@ -33,7 +33,7 @@ pub struct JoinToken {
 
 /// A text that is no join token.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("this is no join token ({0}): `fed-node token join` on a running node prints one, which begins with {PREFIX}")]
+#[error("invalid join token ({0}): `fed-node token join` on a running node prints one, which begins with {PREFIX}")]
 pub struct BadToken(&'static str);
 
 impl Coded for BadToken {
@@ -81,10 +81,10 @@ impl FromStr for JoinToken {
     fn from_str(text: &str) -> Result<Self, BadToken> {
         let text = text.trim();
         if text.starts_with("fed1.") {
-            return Err(BadToken("it is a token of the client API"));
+            return Err(BadToken("this is a client API token"));
         }
-        let coded = text.strip_prefix(PREFIX).ok_or(BadToken("it begins otherwise"))?;
-        let broken = BadToken("it is not whole");
+        let coded = text.strip_prefix(PREFIX).ok_or(BadToken("wrong prefix"))?;
+        let broken = BadToken("truncated or damaged");
         let json = BASE64URL_NOPAD.decode(coded.as_bytes()).map_err(|_| broken.clone())?;
         let wire: Wire = serde_json::from_slice(&json).map_err(|_| broken.clone())?;
         let authority = HEXLOWER.decode(wire.ca_sha256.as_bytes()).map_err(|_| broken.clone())?;

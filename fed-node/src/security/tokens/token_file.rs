@@ -28,7 +28,10 @@ impl TokenFile {
             return Ok(None);
         };
         let read = Self::parse(&text).map_err(|why| {
-            format!("{shown}: {why}; it has to hold all that `fed-node token create` printed, the certificate and its key as well")
+            format!(
+                "{shown}: {why}; it must contain the whole output of `fed-node token create`, including the \
+                certificate and key"
+            )
         })?;
         Ok(Some(read))
     }
@@ -42,7 +45,7 @@ impl TokenFile {
         let (token, rest) = text.split_once('\n').unwrap_or((text, ""));
         TokenText::parse(token.trim()).ok_or_else(|| CredentialsError::Unreadable {
             what: "token",
-            why: "its first line is none".to_owned(),
+            why: "its first line is not a token".to_owned(),
         })?;
         let certificate = match rest.trim() {
             "" => None,

@@ -106,7 +106,7 @@ async fn has_caught_up(cluster: &Cluster<FederationMap>, seen: Option<HeaderValu
         return Ok(());
     };
     let seen = seen.to_str().ok().and_then(|seen| seen.parse().ok());
-    let seen = seen.ok_or_else(|| Status::invalid_argument(format!("{AT_LEAST}: a revision is a number")))?;
+    let seen = seen.ok_or_else(|| Status::invalid_argument(format!("{AT_LEAST}: the revision must be a number")))?;
     let read = cluster.read(Consistency::AtLeast(Revision(seen)), READ_WITHIN).await;
     read.map(drop).map_err(|error| not_read(&error).into())
 }

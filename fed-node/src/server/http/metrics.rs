@@ -97,7 +97,7 @@ pub(crate) async fn serve(
     let (listener, address) = match bound.await {
         Ok(bound) => bound,
         Err(error) => {
-            tracing::error!(address = %listen, %error, "metrics are not served: change metrics.listen or stop what uses it [{}]", Code::MetricsNotServed);
+            tracing::error!(address = %listen, %error, "metrics are not served: change metrics.listen or stop the process that uses it [{}]", Code::MetricsNotServed);
             return None;
         }
     };

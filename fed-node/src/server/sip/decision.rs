@@ -173,7 +173,7 @@ pub(super) fn decide(
 fn refuse(cause: Cause, config: &RedirectConfig) -> Reply {
     match cause {
         Cause::UnknownUser => Reply::refusal(Status::NotFound, NO_SUCH),
-        Cause::Offline | Cause::NoAnswer => Reply::refusal(Status::TemporarilyUnavailable, "registered nowhere"),
+        Cause::Offline | Cause::NoAnswer => Reply::refusal(Status::TemporarilyUnavailable, "not registered"),
         Cause::Busy | Cause::DoNotDisturb => Reply::refusal(Status::BusyHere, "takes no calls now"),
         Cause::Loop => Reply::refusal(Status::LoopDetected, "forwards lead in a circle"),
         Cause::TooManyHops => Reply::plain(Status::TooManyHops),

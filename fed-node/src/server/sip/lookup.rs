@@ -144,7 +144,8 @@ fn to_ring(view: &MapView<'_>, here: NodeId, asked: &str) -> Result<Result<Vec<F
 fn targets(view: &MapView<'_>, here: NodeId, found: Vec<Found>) -> Result<Place, StoreError> {
     let Some(key) = view.capability_key()? else {
         error!(
-            "redirect server: the setting capability_key is missing, so no target can be given out; `fed-node init` writes it [{}]",
+            "redirect server: cannot sign targets because the setting capability_key is missing; `fed-node init` \
+             writes it [{}]",
             Code::SettingUnusable
         );
         return Ok(Place::Nowhere(Cause::Unavailable));

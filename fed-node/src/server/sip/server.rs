@@ -31,7 +31,8 @@ use crate::base::address::remedy;
 pub enum StartError {
     /// The configured address has no meaning.
     #[error(
-        "redirect server: `{address}` is no address to listen on ({source}): write `host:port`, for example `127.0.0.1:302` or `[::1]:302`"
+        "redirect server: `{address}` is not a valid listen address ({source}): use `host:port`, for example \
+         `127.0.0.1:302` or `[::1]:302`"
     )]
     Address {
         /// As configured.

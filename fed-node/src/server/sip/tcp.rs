@@ -49,7 +49,7 @@ pub(super) async fn serve<L: Locator, S: Stamper>(
                         let core = core.clone();
                         open.spawn(async move {
                             let ended = place.cut.run_until_cancelled(converse(stream, source, core, &place)).await;
-                            debug!(%source, why = ended.unwrap_or("it gave way to a newer one"), "connection closed");
+                            debug!(%source, why = ended.unwrap_or("evicted by a newer connection"), "connection closed");
                         });
                     }
                 }
@@ -78,13 +78,13 @@ async fn converse<L: Locator, S: Stamper>(
             Some(answer) = lookups.next() => {
                 let answer: Vec<u8> = answer;
                 if !send(&mut writer, &answer, patience).await {
-                    return "it took no answer";
+                    return "failed to send the response";
                 }
             }
-            () = tokio::time::sleep_until(deadline) => return "it said nothing more",
+            () = tokio::time::sleep_until(deadline) => return "idle timeout",
             // While too many lookups are out, nothing is read: the sender's own window holds it back.
             read = reader.read(&mut buffer), if lookups.len() < core.config.lookups => {
-                let Ok(length @ 1..) = read else { return "its sender closed it" };
+                let Ok(length @ 1..) = read else { return "closed by the client" };
                 let was_in_message = framer.is_in_message();
                 let mut one_ended = false;
                 framer.push(&buffer[..length]);
@@ -97,7 +97,7 @@ async fn converse<L: Locator, S: Stamper>(
                         }
                         Ok(Some(Frame::Ping)) => {
                             if !core.admit(source.ip()) || !send(&mut writer, b"\r\n", patience).await {
-                                return "it asked too much";
+                                return "rate limit exceeded";
                             }
                             continue;
                         }
@@ -105,16 +105,16 @@ async fn converse<L: Locator, S: Stamper>(
                             if let Some(answer) = farewell(&core, &broken, source) {
                                 send(&mut writer, &answer, patience).await;
                             }
-                            return "it sent what cannot be told apart";
+                            return "invalid framing";
                         }
                     };
                     if !core.admit(source.ip()) {
-                        return "it asked too much";
+                        return "rate limit exceeded";
                     }
                     let request = core.read(&message, source).inspect(|_| place.has_spoken());
                     match request.and_then(|request| core.answer(request, source)) {
                         Some(Answer::Later(answer)) => lookups.push(answer),
-                        Some(Answer::Ready(answer)) if !send(&mut writer, &answer, patience).await => return "it took no answer",
+                        Some(Answer::Ready(answer)) if !send(&mut writer, &answer, patience).await => return "failed to send the response",
                         Some(Answer::Ready(_)) | None => {}
                     }
                 }

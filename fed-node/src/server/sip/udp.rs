@@ -70,6 +70,6 @@ pub(super) async fn serve<L: Locator, S: Stamper>(socket: UdpSocket, core: Arc<C
 
 async fn send(socket: &UdpSocket, answer: &[u8], destination: SocketAddr) {
     if let Err(error) = socket.send_to(answer, destination).await {
-        debug!(%destination, %error, "an answer could not be sent");
+        debug!(%destination, %error, "failed to send a response");
     }
 }

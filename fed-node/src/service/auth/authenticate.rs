@@ -117,13 +117,15 @@ impl Authenticator {
             Err(Unknown::Nothing) => {
                 self.limits.unauthenticated.fetch_add(1, Ordering::Relaxed);
                 Err(ServiceError::unauthenticated(
-                    "this node asks who calls: show a token (--token-file, FED_TOKEN_FILE; on the node's own machine as a user who may read its data folder)",
+                    "authentication required: pass a token (--token-file, FED_TOKEN_FILE), or run on the node's \
+                     host as a user who can read its data folder",
                 ))
             }
             Err(Unknown::Half) => {
                 self.limits.unauthenticated.fetch_add(1, Ordering::Relaxed);
                 Err(ServiceError::unauthenticated(
-                    "this token is shown with its certificate alone, and the connection has none: give --token-file all that `fed-node token create` printed, or make a token for clients that can show none (--without-certificate)",
+                    "this token requires its client certificate: pass the whole output of `fed-node token create` \
+                     to --token-file, or create a token with --without-certificate",
                 ))
             }
             Err(Unknown::Wrong) => {
@@ -134,7 +136,8 @@ impl Authenticator {
                 self.limits.slow_down(source).await?;
                 // Not whether its id, its secret or its time was wrong: there is nothing to learn by guessing.
                 Err(ServiceError::unauthenticated(
-                    "this token is not known here, was revoked or has expired: ask an administrator for another (`fed-node token create`)",
+                    "this token is unknown, was revoked or has expired: ask an administrator for another (`fed-node \
+                     token create`)",
                 ))
             }
             Err(Unknown::Elsewhere(id, node)) => {
@@ -142,7 +145,7 @@ impl Authenticator {
                 self.limits.spend(&who, 1)?;
                 self.refused(&who, path);
                 Err(ServiceError::permission_denied(format!(
-                    "this token holds at node {node} alone, this is node {}",
+                    "this token is valid only at node {node}, this is node {}",
                     self.here
                 )))
             }
@@ -162,7 +165,7 @@ impl Authenticator {
             Some(least) if caller.role.holds(least) => Ok(()),
             Some(least) => Err(denied(caller.role, least, path.rsplit('/').next().unwrap_or(path))),
             None => Err(ServiceError::permission_denied(
-                "there is no rule for this call: nobody may make it",
+                "access denied: there is no rule for this operation",
             )),
         };
         if let Err(status) = checked {

@@ -290,9 +290,9 @@ async fn a_token_that_is_bound_to_a_certificate_opens_nothing_without_it() {
     admit(Some([7; 32]), &bound.reveal()).await.unwrap();
     for (certificate, token, why) in [
         (None, bound.reveal(), "--without-certificate"),
-        (Some([8; 32]), bound.reveal(), "not known here"),
+        (Some([8; 32]), bound.reveal(), "token is unknown"),
         (None, site.local.clone(), "--without-certificate"),
-        (Some([8; 32]), site.local.clone(), "not known here"),
+        (Some([8; 32]), site.local.clone(), "token is unknown"),
     ] {
         let status = admit(certificate, &token).await.unwrap_err();
         assert_eq!(status.code(), Code::Unauthenticated);

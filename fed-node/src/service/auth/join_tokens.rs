@@ -32,7 +32,7 @@ pub(crate) fn check_join_ttl(ttl: u64) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "a join token holds for a minute to a week, not for {ttl} seconds"
+        "a join token must be valid for a minute to a week, not for {ttl} seconds"
     ))
 }
 
@@ -48,7 +48,8 @@ pub(crate) async fn create(
     let ttl = if asked.ttl_s == 0 { TTL } else { asked.ttl_s };
     check_join_ttl(ttl).map_err(ServiceError::invalid_argument)?;
     let Some(source) = &node.certificates else {
-        let text = "this federation runs with security.plaintext, on one machine: whoever reaches a node joins it, `fed-node join HOST:PORT`";
+        let text =
+            "this federation runs with security.plaintext and needs no join token: use `fed-node join HOST:PORT`";
         return Err(ServiceError::failed_precondition(text));
     };
     let unreadable = |error: &dyn std::fmt::Display| {
@@ -90,7 +91,7 @@ async fn own_address(node: &NodeView) -> Result<String, ServiceError> {
             Some(own) => return Ok(own.address),
             None if Instant::now() > deadline => {
                 return Err(ServiceError::unavailable(
-                    "this node is not let into the federation yet",
+                    "this node has not been admitted to the federation yet",
                 ));
             }
             None => tokio::time::sleep(PAUSE).await,

@@ -90,7 +90,8 @@ impl Limits {
     pub(crate) fn begin(&self, who: &Actor) -> Result<Option<Arc<Permit>>, ServiceError> {
         self.permit_in(&self.permits, who, |most| {
             format!(
-                "{most} calls of this token are under way at this node, watches among them, and one token may have no more (client.calls_at_once); end some of them first"
+                "{most} calls or streams of this token are in progress at this node, which is the limit \
+                 (client.calls_at_once); close some first"
             )
         })
     }
@@ -98,7 +99,10 @@ impl Limits {
     /// The same for a call that is answered with a list, beside its permit.
     pub(crate) fn begin_list(&self, who: &Actor) -> Result<Option<Arc<Permit>>, ServiceError> {
         self.permit_in(&self.lists, who, |most| {
-            format!("{most} lists for this token are under way at this node, and one token may have no more; read or end some of them first")
+            format!(
+                "{most} lists for this token are in progress at this node, which is the limit; read or cancel \
+                some first"
+            )
         })
     }
 
@@ -185,9 +189,7 @@ impl Limits {
 
 fn too_many(wait: Duration) -> ServiceError {
     let millis = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX).max(1);
-    let mut status = ServiceError::resource_exhausted(format!(
-        "more calls than one client may make: come again in {millis} ms"
-    ));
+    let mut status = ServiceError::resource_exhausted(format!("rate limit exceeded: retry in {millis} ms"));
     status.retry_after_ms = Some(millis);
     status.coded(Code::TooManyCalls)
 }

@@ -27,8 +27,7 @@ pub(crate) fn create(asked: pb::CreateTokenRequest) -> Result<(TokenText, Token,
     let bad = |field, why: String| BadRequest::field("token", field, why);
     let role = Role::named(&asked.role).filter(|role| *role != Role::Node);
     let role = role.ok_or_else(|| {
-        let why =
-            "must be \"reader\", \"registrar\", \"operator\" or \"admin\"; nodes join with a token of their own kind";
+        let why = "must be \"reader\", \"registrar\", \"operator\" or \"admin\"; nodes use join tokens";
         bad("role", why.to_owned())
     })?;
     if !TTL.contains(&asked.ttl_s) {
@@ -39,7 +38,7 @@ pub(crate) fn create(asked: pb::CreateTokenRequest) -> Result<(TokenText, Token,
         _ => Some(asked.certificate_sha256.as_slice().try_into().map_err(|_| {
             bad(
                 "certificate_sha256",
-                "must be the 32 bytes of a SHA-256, or nothing".to_owned(),
+                "must be a 32-byte SHA-256 hash, or empty".to_owned(),
             )
         })?),
     };

@@ -25,7 +25,9 @@ pub(crate) async fn start(source: &Source) -> Result<Stream, ServiceError> {
         let out = io::BufWriter::with_capacity(PART, Parts(sender.clone()));
         if let Err(error) = made.pack(out) {
             // A client that went away is told nothing.
-            let _ = sender.blocking_send(Err(ServiceError::internal(format!("the backup broke off: {error}"))));
+            let _ = sender.blocking_send(Err(ServiceError::internal(format!(
+                "the backup was interrupted: {error}"
+            ))));
         }
     });
     Ok(ReceiverStream::new(receiver))

@@ -33,9 +33,7 @@ pub(crate) fn action(request: &pb::PlanMembersRequest) -> Result<Action, Service
         Some(Asked::Lead(id)) => Ok(Action::Lead(id)),
         Some(Asked::Replace(pb::ReplaceNode { old, new })) => Ok(Action::Replace { old, new }),
         Some(Asked::Join(pb::JoinNode {})) => Ok(Action::Join),
-        None => Err(ServiceError::invalid_argument(
-            "the request does not say what is to be planned",
-        )),
+        None => Err(ServiceError::invalid_argument("the request has no action to plan")),
     }
 }
 
@@ -95,7 +93,7 @@ impl ApiService {
             }
             if Instant::now() > until {
                 return Err(ServiceError::failed_precondition(
-                    "a change of voters is under way: ask again when it is over, `fed-node status` says so",
+                    "a change of voters is in progress: retry when `fed-node status` shows that it is complete",
                 ));
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -127,7 +125,8 @@ impl ApiService {
         let plan = self.plan_members_now(wanted.action, false).await?;
         if plan.id != wanted {
             return Err(ServiceError::aborted(format!(
-                "the members or their leader have changed since {wanted} was planned (it would be {} now): nothing was changed; plan again and look at it",
+                "the members or their leader have changed since {wanted} was planned (it would be {} now): nothing \
+                 was changed; plan again and review the result",
                 plan.id
             )));
         }
@@ -157,7 +156,7 @@ impl ApiService {
                 Ok(node.leave.remove(who, NodeId(old), how(false, at)).await?)
             }
             Action::Join => Err(ServiceError::invalid_argument(
-                "a node joins from its own side: `fed-node token join` here prints the token, `fed-node join TOKEN` there uses it",
+                "a join starts on the new node: run `fed-node token join` here, then `fed-node join TOKEN` there",
             )),
         }
     }

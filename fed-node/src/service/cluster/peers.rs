@@ -36,8 +36,7 @@ pub(crate) async fn ask_member<T: Message + Default>(
 
 /// What a member answered.
 pub(crate) fn told<T: Message + Default>(id: u64, answer: Bytes) -> Result<T, ServiceError> {
-    T::decode(answer)
-        .map_err(|error| ServiceError::internal(format!("node {id} sent an answer that cannot be read: {error}")))
+    T::decode(answer).map_err(|error| ServiceError::internal(format!("node {id} sent a malformed reply: {error}")))
 }
 
 /// Answers what the programs of other members ask.
@@ -52,22 +51,20 @@ pub(crate) fn answer_members(node: &Arc<NodeView>) {
 /// A key that the leader is about to have the map sealed with.
 fn take_seal_key(node: &NodeView, from: NodeId, offer: &pb::SealKeyOffer) -> Result<(), String> {
     if node.cluster.status().leader != Some(from) {
-        return Err(format!(
-            "node {from} does not lead: only the leader gives out a new key"
-        ));
+        return Err(format!("node {from} is not the leader and cannot distribute a new key"));
     }
-    let key = SealKey::from_hex(&offer.key).ok_or("this is no key")?;
+    let key = SealKey::from_hex(&offer.key).ok_or("invalid key")?;
     match node.vault.also_open_with(&key) {
         Ok(true) => Ok(()),
-        Ok(false) => Err("this node has no key yet: it asks for the one in use first".to_owned()),
-        Err(why) => Err(format!("it cannot be kept: {why}")),
+        Ok(false) => Err("this node must fetch the current key first".to_owned()),
+        Err(why) => Err(format!("failed to store the key: {why}")),
     }
 }
 
 async fn answer(node: &Weak<NodeView>, from: NodeId, question: Bytes) -> Result<Bytes, String> {
     let node = node.upgrade().ok_or_else(|| "this node is stopping".to_owned())?;
     let question = pb::MemberQuestion::decode(question);
-    let question = question.map_err(|error| format!("the question cannot be read: {error}"))?;
+    let question = question.map_err(|error| format!("malformed request: {error}"))?;
     match question.what {
         Some(What::Drift(_)) => Ok(drift::here(&node).await?.encode_to_vec().into()),
         Some(What::About(_)) => Ok(node_info::here(&node).encode_to_vec().into()),
@@ -102,6 +99,6 @@ async fn answer(node: &Weak<NodeView>, from: NodeId, question: Bytes) -> Result<
             let key = answer_authority_key(&node.cluster, node.certificates.as_ref(), from)?;
             Ok(pb::AuthorityKeyReply { key }.encode_to_vec().into())
         }
-        None => Err("this node does not know the question: bring the nodes to the same version".to_owned()),
+        None => Err("this node does not support the request: upgrade the nodes to the same version".to_owned()),
     }
 }

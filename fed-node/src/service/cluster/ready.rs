@@ -36,7 +36,7 @@ pub(crate) async fn everywhere(node: &NodeView, asked: pb::ReadyRequest) -> Resu
                 Err(status) => status.message().to_owned(),
             }
         } else {
-            "it is down, or its Asterisk is; it gets the change when it is back".to_owned()
+            "the node or its Asterisk is down; it gets the change when it is back".to_owned()
         };
         pb::Readiness {
             node: member.id.0,
@@ -57,7 +57,7 @@ pub(crate) async fn here(node: &NodeView, asked: &pb::ReadyRequest) -> pb::Readi
     let why = match waited {
         Ok(Ok(())) => String::new(),
         Ok(Err(why)) => format!("{why}; it gets the change when it is back"),
-        Err(_) => "its Asterisk is still being written to".to_owned(),
+        Err(_) => "its Asterisk is still being provisioned".to_owned(),
     };
     let refused = if why.is_empty() && !asked.changed.is_empty() {
         node.asterisk

@@ -33,7 +33,7 @@ pub(crate) async fn ask(
     let answer = cluster.ask(node, question.encode_to_vec().into(), within).await;
     let answer = match answer {
         Err(AskError::Unreachable(why)) => {
-            tracing::debug!(%node, why, "cannot be asked when phones registered there");
+            tracing::debug!(%node, why, "peer is unreachable for a registration age query");
             return None;
         }
         answer => answer.map_err(|error| error.to_string()),
@@ -42,7 +42,7 @@ pub(crate) async fn ask(
         Ok(heard) => heard,
         Err(why) => {
             // The map's own order has to do then, as with nodes of an older version.
-            tracing::debug!(%node, why, "does not say when phones registered there");
+            tracing::debug!(%node, why, "peer did not report registration ages");
             vec![None; registrations.len()]
         }
     })
@@ -52,7 +52,7 @@ pub(crate) async fn ask(
 pub(crate) fn told(answer: Bytes, asked: usize) -> Result<Heard, String> {
     let answer = pb::HeardReply::decode(answer).map_err(|error| error.to_string())?;
     if answer.heard.len() != asked {
-        return Err("it answered to something else".to_owned());
+        return Err("the reply does not match the request".to_owned());
     }
     let ago = answer.heard.into_iter();
     Ok(ago.map(|heard| heard.ago_us.map(Duration::from_micros)).collect())

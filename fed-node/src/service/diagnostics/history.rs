@@ -92,7 +92,7 @@ fn level(name: &str) -> Result<Level, String> {
         return Ok(Level::TRACE);
     }
     name.parse()
-        .map_err(|_| format!("{name:?} is no level: write error, warn, info, debug or trace"))
+        .map_err(|_| format!("{name:?} is not a log level: use error, warn, info, debug or trace"))
 }
 
 /// The happenings of a node, and with `follow` those to come.
@@ -164,7 +164,7 @@ fn without_answer(node: &NodeView, id: u64, status: &ServiceError) -> ServiceErr
     let record = MapView::new(&local).node(NodeId(id)).ok().flatten();
     let name = record.map_or_else(|| format!("node {id}"), |record| record.value.name);
     let text = format!(
-        "no answer from {name}: {}; `fed-node status` shows who answers",
+        "no answer from {name}: {}; `fed-node status` shows which nodes are reachable",
         status.message()
     );
     ServiceError {

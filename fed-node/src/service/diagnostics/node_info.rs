@@ -60,7 +60,7 @@ pub(crate) async fn ask(cluster: &Cluster<FederationMap>, id: NodeId, within: Du
 
 /// What a member answered.
 pub(crate) fn told(answer: Bytes) -> Result<pb::About, AskError> {
-    pb::About::decode(answer).map_err(|error| AskError::Failed(format!("its answer cannot be read: {error}")))
+    pb::About::decode(answer).map_err(|error| AskError::Failed(format!("malformed reply: {error}")))
 }
 
 /// What this node says of itself.
@@ -150,7 +150,7 @@ pub(crate) async fn nodes(node: &NodeView) -> Result<pb::NodesReply, StoreError>
         };
         match answer {
             None if own => entry.about = Some(here(node)),
-            None => entry.why = "it has become a member just now".to_owned(),
+            None => entry.why = "it has only just joined".to_owned(),
             Some(Answer { about: Err(error), .. }) => entry.why = error.to_string(),
             Some(Answer {
                 about: Ok(about),

@@ -140,7 +140,7 @@ impl ApiService {
     /// As [`fed_raft::Cluster::propose`].
     pub(crate) async fn propose_in_turn(&self, caller: &Caller, command: Command) -> Answer {
         let lost = || ProposeError::OutcomeUnknown {
-            why: "the change was not answered".to_owned(),
+            why: "the write got no reply".to_owned(),
         };
         if !may_join(&command) {
             let done = self.propose_named(caller, vec![command]).await?.pop();

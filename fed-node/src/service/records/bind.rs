@@ -54,9 +54,7 @@ pub(crate) async fn bind(
         .session_of(here)
         .map_err(|error| damaged(&error))?;
     let session = session.ok_or_else(|| {
-        ServiceError::unavailable(
-            "this node has no open session now: what is bound here would not count; try again in a moment",
-        )
+        ServiceError::unavailable("this node has no open session and cannot accept bindings; try again in a moment")
     })?;
     let command = Command::Bind {
         device,
@@ -79,7 +77,7 @@ pub(crate) async fn bind(
             })
         }
         Reply::Refused(why) => Err(refused(&why)),
-        other => Err(ServiceError::internal(format!("a binding was answered by {other:?}"))),
+        other => Err(ServiceError::internal(format!("unexpected reply to a bind: {other:?}"))),
     }
 }
 
@@ -105,12 +103,13 @@ fn own(node: &NodeView, asked: u64) -> Result<NodeId, ServiceError> {
     let here = node.cluster.id();
     if asked != 0 && asked != here.0 {
         return Err(ServiceError::permission_denied(format!(
-            "a binding is told at its own node: this is node {here}, not {asked}"
+            "a binding must be reported to its own node: this is node {here}, not {asked}"
         )));
     }
     if node.has_asterisk {
         return Err(ServiceError::failed_precondition(
-            "the Asterisk beside this node tells its registrations itself: a registrar of another kind belongs beside a node without one (asterisk.enabled = false)",
+            "this node gets its registrations from its Asterisk: an external registrar needs a node without one \
+             (asterisk.enabled = false)",
         ));
     }
     Ok(here)

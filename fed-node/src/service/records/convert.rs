@@ -21,7 +21,7 @@ pub enum BadRequest {
         why: String,
     },
     /// A name that no object can have.
-    #[error("`{value}` names no {what}: {rule}")]
+    #[error("`{value}` is not a valid {what}: {rule}")]
     Name {
         /// The name, escaped.
         value: String,
@@ -130,13 +130,13 @@ pub fn device(device: pb::Device) -> Result<Device, BadRequest> {
     if matches!(device.technology.as_str(), "sip" | "iax2") {
         return Err(bad(
             "technology",
-            "no node serves devices of this technology yet: use \"pjsip\"".to_owned(),
+            "this technology is not supported: use \"pjsip\"".to_owned(),
         ));
     }
     if device.id == "anonymous" {
         return Err(bad(
             "id",
-            "is the endpoint that Asterisk takes for callers it does not know: choose another".to_owned(),
+            "is reserved by Asterisk for unidentified callers: choose another".to_owned(),
         ));
     }
     if let Some(why) = codecs::wrong(&device.codecs) {

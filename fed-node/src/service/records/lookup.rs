@@ -88,7 +88,8 @@ impl ApiService {
         if !matches!(caller.who, Actor::Token(_)) || self.0.cluster.status().quorum {
             return Ok(());
         }
-        let text = "without a quorum this node cannot tell whether your token was revoked, and gives digests and backups to its own machine's administrator alone: run this on the node itself, or ask another one";
+        let text = "without a quorum this node cannot check whether your token was revoked, so digests and backups \
+            require its local token: run this on the node itself, or use another node";
         Err(ServiceError::unavailable(text).coded(Code::NoLeader))
     }
 
@@ -100,7 +101,8 @@ impl ApiService {
         }
         let fresh = self.snapshot(pb::Consistency::Linearizable as i32).await.map_err(|_| {
             ServiceError::unavailable(format!(
-                "this node is at revision {here} and has no quorum to tell whether there is a revision {revision}: watch after {here}, or at another node"
+                "this node is at revision {here} and has no quorum to confirm revision {revision}: watch after \
+                 {here}, or at another node"
             ))
         })?;
         let now = fresh.1.revision;
@@ -108,7 +110,8 @@ impl ApiService {
             return Ok(());
         }
         Err(ServiceError::out_of_range(format!(
-            "revision {revision} lies ahead: the map is at revision {now}; watch after that one, or without a revision from now on"
+            "revision {revision} is in the future: the map is at revision {now}; watch after that one, or omit the \
+             revision"
         )))
     }
 }
@@ -125,7 +128,7 @@ pub(crate) fn freshness(snapshot: &Snapshot) -> pb::Freshness {
 /// There is no such object.
 pub(crate) fn missing(what: &str, id: &str) -> ServiceError {
     ServiceError::not_found(format!(
-        "{what} {} does not exist: check the spelling, or list what there is",
+        "{what} {} does not exist: check the spelling",
         id.escape_debug()
     ))
 }

@@ -53,12 +53,13 @@ pub(crate) fn new_device(id: &str) -> Result<(), BadRequest> {
 /// What is said of a device that is not there yet, where another has its id in other letters. Asterisk would take the registrations of each for
 /// the other's.
 pub(crate) fn spelt_otherwise(id: &str, other: &str) -> BadRequest {
-    let why = format!("Asterisk does not tell it from {other}, which is there already: choose another");
+    let why =
+        format!("differs only in case from the existing device {other}, and Asterisk ignores case: choose another");
     BadRequest::field(format!("device {}", id.escape_debug()), "id", why)
 }
 
 fn why(name: &str) -> String {
-    format!("{name:?} is an extension that Asterisk's dialplan keeps for itself: choose another")
+    format!("{name:?} is a reserved extension in Asterisk's dialplan: choose another")
 }
 
 /// Device ids of one call, in small letters: of two that Asterisk does not tell apart neither is in the map yet.
@@ -140,7 +141,7 @@ mod tests {
                 new_device(taken),
             ] {
                 let error = refused.unwrap_err().to_string();
-                assert!(error.contains(&format!("{taken:?} is an extension")), "{error}");
+                assert!(error.contains(&format!("{taken:?} is a reserved extension")), "{error}");
             }
         }
         for free in ["A", "aa", "fax1", "Failed"] {
@@ -155,7 +156,7 @@ mod tests {
         user("fax", ["1001"], Some(&["o"])).unwrap();
         let second = user("fax", ["o", "t"], Some(&["o"])).unwrap_err().to_string();
         assert!(
-            second.starts_with("numbers of user fax: \"t\" is an extension"),
+            second.starts_with("numbers of user fax: \"t\" is a reserved extension"),
             "{second}"
         );
     }

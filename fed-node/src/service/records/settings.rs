@@ -31,61 +31,64 @@ pub const KNOWN: &[Known] = &[
     Known {
         key: setting::DIALPLAN_CONTEXT,
         default: setting::DEFAULT_DIALPLAN_CONTEXT,
-        help: "dialplan context in which devices call",
+        help: "dialplan context for calls from devices",
         secret: false,
     },
     Known {
         key: setting::SIP_PEERS,
         default: "",
-        help: "addresses of other SIP software that may bring capabilities, separated by commas",
+        help: "comma-separated addresses of other SIP software that may present capabilities",
         secret: false,
     },
     Known {
         key: setting::LOCATE,
         default: setting::LOCATE_BY_REDIRECT,
-        help: "redirect: also a plain Dial(PJSIP/alice) finds her elsewhere; ask: only dialplans that ask the federation's context do, to which a phone that answers 302 is busy",
+        help: "redirect: a plain Dial(PJSIP/alice) also reaches other servers; ask: only the federation's contexts \
+            do, and a phone's 302 counts as busy",
         secret: false,
     },
     Known {
         key: setting::OUTSIDE_CONTEXT,
         default: "",
-        help: "dialplan context of yours that dials numbers of the world outside, for users who forward their calls there; without it such a forward leads nowhere",
+        help: "your dialplan context for forwards to external numbers; without it such forwards fail",
         secret: false,
     },
     Known {
         key: setting::TRUNK_CODECS,
         default: setting::DEFAULT_TRUNK_CODECS,
-        help: "codecs of calls between servers, separated by commas; one that your Asterisks cannot convert, such as g729, comes first where phones prefer it",
+        help: "comma-separated codecs for calls between servers; if phones prefer one that Asterisk cannot \
+            transcode, such as g729, list it first",
         secret: false,
     },
     Known {
         key: setting::QUALIFY_FREQUENCY,
         default: "0",
-        help: "seconds between two questions (OPTIONS) to each registered phone, which keep its way through a router open; 0: none. A phone that is registered has it once its registration ended or its Asterisk was restarted",
+        help: "seconds between OPTIONS requests to each registered phone, which keep NAT mappings open; 0: off. \
+            Applies to a registered phone after it unregisters or Asterisk restarts",
         secret: false,
     },
     Known {
         key: setting::HOP_LIMIT,
         default: "4",
-        help: "nodes that a call may cross, 1 to 70",
+        help: "maximum number of nodes that a call may cross, 1 to 70",
         secret: false,
     },
     Known {
         key: setting::SEAL_KEY,
         default: "",
-        help: "id of the key that seals credentials, which every node has in security/cluster.key; set by the nodes themselves",
+        help: "id of the sealing key in security/cluster.key; managed by the nodes",
         secret: false,
     },
     Known {
         key: setting::AUTHORITIES,
         default: "",
-        help: "which authority counts (security/ca.crt), and the ids of the nodes that have had its key; set by the nodes themselves",
+        help: "the trusted CA (security/ca.crt) and the nodes that have held its key; managed by the nodes",
         secret: false,
     },
     Known {
         key: setting::NEWCOMERS,
         default: "",
-        help: "nodes that were let in and have not run yet, with the hash of each one's certificate; set by the nodes themselves",
+        help: "nodes that have joined but not yet started, with their certificate hashes; managed by the nodes",
         secret: false,
     },
     Known {
@@ -119,7 +122,8 @@ pub fn check_realm(realm: &str) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "{realm:?} cannot be a SIP realm: use 1 to 64 printable characters without blanks, quotes, backslashes, brackets, : ; or ,"
+        "{realm:?} cannot be a SIP realm: use 1 to 64 printable characters without spaces, quotes, backslashes, \
+         brackets, : ; or ,"
     ))
 }
 
@@ -148,11 +152,11 @@ pub fn check_trunk_codecs(names: &str) -> Result<(), String> {
         .iter()
         .any(|name| name.is_empty() || name.contains(char::is_whitespace))
     {
-        return Err("use Asterisk's names of codecs, separated by commas without blanks, such as g729,alaw".to_owned());
+        return Err("use Asterisk codec names, separated by commas without spaces, such as g729,alaw".to_owned());
     }
     match codecs::wrong(&names) {
         Some(why) => Err(why),
-        None if !codecs::speak(&names) => Err("name one that carries speech, such as alaw".to_owned()),
+        None if !codecs::speak(&names) => Err("include an audio codec, such as alaw".to_owned()),
         None => Ok(()),
     }
 }
@@ -165,7 +169,7 @@ pub fn check_qualify_frequency(seconds: &str) -> Result<(), String> {
     let most = setting::MOST_QUALIFY_FREQUENCY;
     match seconds.parse::<u32>() {
         Ok(seconds) if seconds <= most => Ok(()),
-        _ => Err(format!("use a number of seconds from 0, which is never, to {most}")),
+        _ => Err(format!("use a number of seconds from 0 (off) to {most}")),
     }
 }
 
@@ -181,7 +185,7 @@ pub fn check_outside_context(context: &str) -> Result<(), String> {
     }
     if own.iter().any(|own| own.eq_ignore_ascii_case(context)) {
         return Err(format!(
-            "{context} is the federation's own, which knows no numbers of the world outside; name a context of yours"
+            "{context} is reserved for the federation and cannot dial external numbers; use your own context"
         ));
     }
     Ok(())
@@ -204,7 +208,7 @@ pub fn check_dialplan_context(context: &str) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "{context} is the federation's own, for calls between servers; name a context of yours, or {DEVICES_CONTEXT}, in which phones call"
+        "{context} is reserved for calls between servers; use your own context, or {DEVICES_CONTEXT}"
     ))
 }
 
@@ -242,7 +246,8 @@ pub fn check_sip_peers(peers: &str) -> Result<(), String> {
         return Ok(());
     }
     Err(
-        "together these networks cover so much that phones would be taken for that software; name its own networks alone"
+        "together these networks are so wide that phones would be identified as SIP peers; list only the peers' \
+         networks"
             .to_owned(),
     )
 }
@@ -250,12 +255,12 @@ pub fn check_sip_peers(peers: &str) -> Result<(), String> {
 /// Checks one; the network, where it is one.
 fn check_sip_peer(peer: &str) -> Result<Option<IpNet>, String> {
     if peer.is_empty() {
-        return Err("there is nothing between two commas: leave one out".to_owned());
+        return Err("the list has an empty entry: remove the extra comma".to_owned());
     }
     if peer.contains('/') {
         let network: IpNet = peer
             .parse()
-            .map_err(|_| format!("{peer} is no network: use one such as 192.0.2.0/24 or 2001:db8::/32"))?;
+            .map_err(|_| format!("{peer} is not a valid network: use one such as 192.0.2.0/24 or 2001:db8::/32"))?;
         let (shortest, mapped) = match network {
             IpNet::V4(_) => (SHORTEST.0, false),
             IpNet::V6(network) => {
@@ -265,23 +270,26 @@ fn check_sip_peer(peer: &str) -> Result<Option<IpNet>, String> {
         };
         if network.prefix_len() == 0 {
             return Err(format!(
-                "{peer} is every address there is: no phone could register any more; name the networks of that software"
+                "{peer} matches every address, so no phone could register; list only the peers' networks"
             ));
         }
         if network.prefix_len() < shortest {
             return Err(format!(
-                "{peer} is too wide: phones in it could not register any more; name the networks of that software, /{shortest} or narrower"
+                "{peer} is too wide: phones in it could not register; list only the peers' networks, /{shortest} or \
+                 narrower"
             ));
         }
         if mapped {
-            return Err(format!("{peer} stands for IPv4 addresses: write it as an IPv4 network"));
+            return Err(format!(
+                "{peer} covers IPv4-mapped addresses: write it as an IPv4 network"
+            ));
         }
         return Ok(Some(network.trunc()));
     }
     let host = peer.rsplit_once(':').map_or(peer, |(host, _)| host);
     let digits = host.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
     if digits && host.parse::<IpAddr>().is_err() {
-        return Err(format!("{peer} is no IPv4 address"));
+        return Err(format!("{peer} is not a valid IPv4 address"));
     }
     Ok(None)
 }

@@ -74,7 +74,7 @@ pub(crate) fn delete_device(request: pb::DeleteRequest) -> Result<Command, BadRe
 pub(crate) fn put_setting(request: pb::PutSettingRequest) -> Result<Command, BadRequest> {
     own(&request.key)?;
     if is_sealed(&request.value) {
-        let why = "a value that looks sealed is sealed by a node, and by nobody else".to_owned();
+        let why = "the value looks sealed, and only nodes may seal values".to_owned();
         return Err(BadRequest::field(
             format!("setting {}", request.key.escape_debug()),
             "value",
@@ -85,7 +85,7 @@ pub(crate) fn put_setting(request: pb::PutSettingRequest) -> Result<Command, Bad
         let why = match settings::nearest(&request.key) {
             Some(nearest) => format!("there is no such setting; did you mean {nearest:?}?"),
             None => format!(
-                "there is no such setting; there are {}, and notes of your own, which begin with {}",
+                "there is no such setting; the settings are {}, and your own notes, which begin with {}",
                 settings::names(),
                 settings::NOTE
             ),
@@ -113,7 +113,7 @@ pub(crate) fn put_setting(request: pb::PutSettingRequest) -> Result<Command, Bad
     }
     // Here, because the map sees it sealed only: with a wrong key every call between two servers would be refused.
     if request.key == setting::CAPABILITY_KEY && !settings::is_capability_key(&request.value) {
-        let why = "use 64 lower-case hexadecimal digits, such as those of: openssl rand -hex 32".to_owned();
+        let why = "use 64 lower-case hexadecimal digits, for example from: openssl rand -hex 32".to_owned();
         return Err(BadRequest::field(format!("setting {}", request.key), "value", why));
     }
     let value = SettingValue::from(request.value);
@@ -148,7 +148,7 @@ fn own(key: &str) -> Result<(), BadRequest> {
     if !setting::KEPT_BY_THE_LEADER.contains(&key) {
         return Ok(());
     }
-    let why = "the nodes set it themselves, from the key they have".to_owned();
+    let why = "this setting is managed by the nodes".to_owned();
     Err(BadRequest::field(format!("setting {key}"), "key", why))
 }
 
@@ -186,9 +186,7 @@ pub(crate) fn node_name(asked: &str) -> Result<(), BadRequest> {
 pub(crate) fn reply(reply: &Reply, revision: u64) -> Result<pb::WriteReply, ServiceError> {
     match reply {
         Reply::Refused(refusal) => Err(refused(refusal)),
-        Reply::BindingRefused { .. } => Err(ServiceError::internal(
-            "a change of the directory was answered as a binding",
-        )),
+        Reply::BindingRefused { .. } => Err(ServiceError::internal("unexpected binding reply to a write")),
         Reply::Done { .. } | Reply::SessionOpened { .. } | Reply::Bound { .. } | Reply::Batch(_) => {
             Ok(pb::WriteReply { revision })
         }
@@ -290,7 +288,7 @@ mod tests {
             ("alaw,foo", "Asterisk has no codec foo"),
             ("!all,alaw", "Asterisk has no codec !all"),
             ("alaw,alaw", "alaw is named twice"),
-            ("h264", "carries speech"),
+            ("h264", "an audio codec"),
         ] {
             let told = set(wrong).unwrap_err().to_string();
             assert!(told.contains(why), "{wrong}: {told}");
@@ -332,20 +330,20 @@ mod tests {
             assert!(set(fine).is_ok(), "{fine}");
         }
         for (wrong, why) in [
-            ("0.0.0.0/0", "0.0.0.0/0 is every address"),
-            ("192.0.2.7,::/0", "::/0 is every address"),
+            ("0.0.0.0/0", "0.0.0.0/0 matches every address"),
+            ("192.0.2.7,::/0", "::/0 matches every address"),
             ("0.0.0.0/1,128.0.0.0/1", "0.0.0.0/1 is too wide"),
             ("10.0.0.0/7", "10.0.0.0/7 is too wide"),
             ("2000::/15", "2000::/15 is too wide"),
-            ("::ffff:0:0/96", "::ffff:0:0/96 stands for IPv4"),
-            (&halves, "together these networks cover so much"),
-            (&seventeen, "together these networks cover so much"),
-            ("10.0.0.0/99", "10.0.0.0/99 is no network"),
-            ("10.0.0.0/", "is no network"),
-            ("pbx.example.com/24", "is no network"),
-            ("999.1.1.1", "999.1.1.1 is no IPv4 address"),
-            ("10.1", "10.1 is no IPv4 address"),
-            ("192.0.2.7,,192.0.2.8", "nothing between two commas"),
+            ("::ffff:0:0/96", "::ffff:0:0/96 covers IPv4"),
+            (&halves, "together these networks are so wide"),
+            (&seventeen, "together these networks are so wide"),
+            ("10.0.0.0/99", "10.0.0.0/99 is not a valid network"),
+            ("10.0.0.0/", "is not a valid network"),
+            ("pbx.example.com/24", "is not a valid network"),
+            ("999.1.1.1", "999.1.1.1 is not a valid IPv4 address"),
+            ("10.1", "10.1 is not a valid IPv4 address"),
+            ("192.0.2.7,,192.0.2.8", "an empty entry"),
         ] {
             let told = set(wrong).unwrap_err().to_string();
             assert!(told.contains(why), "{wrong}: {told}");

@@ -155,7 +155,7 @@ impl ClusterView {
             found.push(self.quorum_lost());
         }
         if !before.quorum && self.quorum {
-            let text = format!("{here} is in touch with a majority again");
+            let text = format!("{here} regained the quorum");
             found.push(ClusterEvent::new("quorum_back", &here, text).because(self.back_since(before)));
         }
         if let Some(leader) = self.leader
@@ -176,16 +176,11 @@ impl ClusterView {
             .map(|seen| seen.name.as_str())
             .collect();
         let why = match silent.as_slice() {
-            [] => "the voters answer, but none leads".to_owned(),
+            [] => "the voters are reachable, but there is no leader".to_owned(),
             [one] => format!("{one} does not answer"),
             many => format!("{} do not answer", many.join(", ")),
         };
-        ClusterEvent::new(
-            "quorum_lost",
-            &here,
-            format!("{here} is no longer in touch with a majority"),
-        )
-        .because(why)
+        ClusterEvent::new("quorum_lost", &here, format!("{here} lost the quorum")).because(why)
     }
 
     /// Which voters answer that did not.
@@ -197,7 +192,7 @@ impl ClusterView {
             .filter(|(id, now)| now.voter && now.heard && silent(id));
         let back: Vec<&str> = back.map(|(_, now)| now.name.as_str()).collect();
         match back.as_slice() {
-            [] => "the voters have elected a leader that it hears".to_owned(),
+            [] => "the voters elected a reachable leader".to_owned(),
             [one] => format!("{one} answers again"),
             many => format!("{} answer again", many.join(", ")),
         }
@@ -206,20 +201,20 @@ impl ClusterView {
     fn new_leader(&self, leader: NodeId, before: Option<&Self>) -> ClusterEvent {
         let name = self.name(leader);
         let why = match before.and_then(|before| before.led).map(|(last, _)| last) {
-            None => "nobody led before, as far as this node knows".to_owned(),
-            Some(last) if last == leader => "it was elected again: nobody else was heard in time".to_owned(),
+            None => "this node knows of no previous leader".to_owned(),
+            Some(last) if last == leader => "it was re-elected".to_owned(),
             Some(last) => match self.members.get(&last) {
-                None => format!("node {last}, which led before, has left"),
+                None => format!("the previous leader, node {last}, has left"),
                 Some(seen) if seen.heard => {
                     format!(
-                        "{}, which led before, answers: it handed over, or was not heard in time",
+                        "the previous leader {} is reachable: it transferred the leadership or missed heartbeats",
                         seen.name
                     )
                 }
-                Some(seen) => format!("{}, which led before, does not answer", seen.name),
+                Some(seen) => format!("the previous leader {} does not answer", seen.name),
             },
         };
-        ClusterEvent::new("leader", &name, format!("{name} leads, term {}", self.term)).because(why)
+        ClusterEvent::new("leader", &name, format!("{name} is the leader, term {}", self.term)).because(why)
     }
 
     /// A member that votes, or no longer does. Who is silent for long is replaced in one change.
@@ -232,14 +227,14 @@ impl ClusterView {
         let others = others.join(", ");
         match (votes, others.is_empty()) {
             (true, true) => ClusterEvent::new("promoted", name, format!("{name} votes"))
-                .because("it has caught up, and more voters are wanted"),
+                .because("it has caught up, and the cluster is below its target number of voters"),
             (true, false) => {
                 ClusterEvent::new("promoted", name, format!("{name} votes")).because(format!("in place of {others}"))
             }
             (false, true) => ClusterEvent::new("demoted", name, format!("{name} no longer votes"))
-                .because("the voters were changed without it"),
+                .because("it was removed from the voters"),
             (false, false) => ClusterEvent::new("demoted", name, format!("{name} no longer votes"))
-                .because(format!("it was silent for long, and {others} votes in its place")),
+                .because(format!("it was unresponsive and was replaced by {others}")),
         }
     }
 
@@ -248,14 +243,14 @@ impl ClusterView {
             if !self.members.contains_key(id) {
                 let left = ClusterEvent::new("member_left", &then.name, format!("{} left the federation", then.name));
                 // Nobody leaves by himself, however long he is down.
-                found.push(left.because("it was taken out for good; `fed-node audit list` says by whom"));
+                found.push(left.because("it was removed permanently; `fed-node audit list` shows by whom"));
             }
         }
         for (id, now) in &self.members {
             let name = &now.name;
             let Some(then) = before.members.get(id) else {
                 let joined = ClusterEvent::new("member_joined", name, format!("{name} joined"));
-                found.push(joined.because("`fed-node join` was given there, and the federation let it in"));
+                found.push(joined.because("it was admitted after `fed-node join`"));
                 continue;
             };
             if then.voter != now.voter {
@@ -286,23 +281,23 @@ fn changed(then: State, seen: &Seen, now: State) -> Option<ClusterEvent> {
         (State::Down, State::NotHeard) => return None,
         (State::AsteriskDown, State::Up | State::Starting) => {
             ClusterEvent::new("asterisk_up", name, format!("Asterisk {name} is up"))
-                .because("the fed-node there is connected to it again")
+                .because("its fed-node has reconnected")
         }
         // Its Asterisk has been said to be up when it began to start.
         (State::Starting, State::Up) => ClusterEvent::new("node_up", name, format!("{name} is up"))
-            .because("it has a session: what is registered there counts"),
+            .because("its session is open, so its registrations are active"),
         (_, State::Up) => ClusterEvent::new("node_up", name, format!("{name} is up")).because("it answers again"),
         (_, State::AsteriskDown) => {
             ClusterEvent::new("asterisk_down", name, format!("Asterisk {name} is down")).because(trouble())
         }
         (_, State::Down) => {
-            ClusterEvent::new("node_down", name, format!("{name} is down")).because("it gives no sign of life")
+            ClusterEvent::new("node_down", name, format!("{name} is down")).because("it sends no keep-alives")
         }
         (_, State::Starting) => {
             ClusterEvent::new("heard", name, format!("{name} answers")).because("it has no session yet")
         }
         (_, State::NotHeard) => ClusterEvent::new("silent", name, format!("{name} does not answer"))
-            .because("it is down or slow, or the way from here to it is cut"),
+            .because("it is down, slow, or partitioned from this node"),
     })
 }
 
@@ -367,7 +362,7 @@ mod tests {
         now.term = 4;
         let told = now.since(Some(&before));
         assert_eq!(kinds(&told), ["leader"]);
-        assert!(told[0].why.contains("n2, which led before, answers"), "{told:?}");
+        assert!(told[0].why.contains("the previous leader n2 is reachable"), "{told:?}");
         now.members.get_mut(&NodeId(2)).unwrap().heard = false;
         let told = now.since(Some(&before));
         assert_eq!(kinds(&told), ["leader", "silent"]);
@@ -422,12 +417,12 @@ mod tests {
         more.members.get_mut(&NodeId(4)).unwrap().voter = true;
         let told = more.since(Some(&before));
         assert_eq!(kinds(&told), ["promoted"]);
-        assert!(told[0].why.contains("more voters are wanted"), "{told:?}");
+        assert!(told[0].why.contains("below its target number of voters"), "{told:?}");
         let mut replaced = more.clone();
         replaced.members.get_mut(&NodeId(3)).unwrap().voter = false;
         let told = replaced.since(Some(&before));
         assert_eq!(kinds(&told), ["demoted", "promoted"]);
-        assert!(told[0].why.contains("n4 votes in its place"), "{told:?}");
+        assert!(told[0].why.contains("replaced by n4"), "{told:?}");
         assert_eq!(told[1].why, "in place of n3");
     }
 

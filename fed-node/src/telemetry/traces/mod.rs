@@ -28,7 +28,7 @@ pub(crate) fn around(port: Arc<dyn MapPort>, cluster: &Cluster<FederationMap>, n
         Ok(Some(exporter)) => exporter,
         Ok(None) => return port,
         Err(error) => {
-            tracing::error!(%error, "there are no traces: the exporter could not be made; look at the OTEL_ variables");
+            tracing::error!(%error, "tracing is disabled: failed to create the exporter; check the OTEL_ variables");
             return port;
         }
     };

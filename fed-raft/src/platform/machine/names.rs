@@ -57,7 +57,7 @@ impl Names {
         let answered = async move {
             match answer.wait_for(Option::is_some).await.as_deref() {
                 Ok(Some(answer)) => answer.clone(),
-                _ => Err(Arc::new(io::Error::other("the lookup was called off"))),
+                _ => Err(Arc::new(io::Error::other("the lookup was cancelled"))),
             }
         };
         let Some(last) = last else {

@@ -130,11 +130,12 @@ impl Database for Rocks {
         if torn > 0 {
             tracing::warn!(
                 folder = %folder.display(), bytes = torn,
-                "the end of the log was half written when the machine went down: cut off; {}",
+                "truncated a torn write at the end of the log; {}",
                 if synced > 0 {
                     "nothing in it was acknowledged"
                 } else {
-                    "nothing in it was acknowledged unless the disk has lost some: the file SYNCED, which would tell, is not there"
+                    "nothing in it was acknowledged unless the disk lost data, which cannot be checked because the \
+                     file SYNCED is missing"
                 }
             );
         }

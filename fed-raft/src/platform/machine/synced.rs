@@ -44,7 +44,7 @@ impl Synced {
         }
         match self.write(last) {
             Ok(()) => self.noted = last,
-            Err(error) => tracing::debug!(%error, "how far the log is on disk could not be written down"),
+            Err(error) => tracing::debug!(%error, "failed to record the synced log position"),
         }
     }
 

@@ -7,7 +7,7 @@ pub(super) static ROWS: &[Explanation] = &[
         Code::AriUnreachable,
         "Asterisk's ARI cannot be reached.",
         &[
-            "Asterisk does not run",
+            "Asterisk is not running",
             "http.conf: enabled=no, or another port",
             "asterisk.url is wrong",
         ],
@@ -21,9 +21,9 @@ pub(super) static ROWS: &[Explanation] = &[
         Code::AriUnauthorized,
         "Asterisk does not accept the ARI user.",
         &[
-            "another password than in ari.conf",
+            "the password differs from the one in ari.conf",
             "read_only=yes",
-            "ari.conf was not read again",
+            "ari.conf was not reloaded",
         ],
         &[
             "fed-node asterisk-config --write",
@@ -33,7 +33,7 @@ pub(super) static ROWS: &[Explanation] = &[
     row(
         Code::AriMissing,
         "Asterisk does not have the object.",
-        &["it was deleted there", "Asterisk was restarted"],
+        &["it was deleted in Asterisk", "Asterisk was restarted"],
         &["fed-node drift --here"],
     ),
     row(
@@ -50,35 +50,35 @@ pub(super) static ROWS: &[Explanation] = &[
         "Asterisk did not answer in time.",
         &[
             "Asterisk is overloaded or hangs",
-            "it looks its own name up: no entry in /etc/hosts",
+            "Asterisk's lookup of its host name is slow: no entry in /etc/hosts",
         ],
         &["fed-node doctor", "asterisk -rx 'core show threads'"],
     ),
     row(
         Code::AriMalformed,
-        "What answered is no ARI that can be understood.",
+        "The response is not valid ARI.",
         &[
             "ARI is off: enabled=yes is missing in [general] of ari.conf",
-            "asterisk.url leads to another program",
+            "asterisk.url points to another program",
         ],
         &["curl -i ASTERISK-URL/ari/asterisk/info"],
     ),
     row(
         Code::AriStranger,
-        "Another account of the machine than Asterisk's has the port of ARI. Nothing was sent there, and no password shown.",
+        "The ARI port is held by an account other than Asterisk's. No request or password was sent.",
         &[
-            "somebody's program took the port while Asterisk was down",
-            "Asterisk runs under an account that its configuration does not speak for",
+            "another program took the port while Asterisk was down",
+            "Asterisk runs under an account that its configuration does not name",
         ],
         &[
-            "ss -ltnp   (who listens on the port of asterisk.url)",
-            "end that program, then: systemctl restart asterisk",
-            "where it is Asterisk: asterisk.user = \"ACCOUNT\" in fed-node.toml",
+            "ss -ltnp   (shows the process on the port of asterisk.url)",
+            "stop that program, then: systemctl restart asterisk",
+            "if it is Asterisk: asterisk.user = \"ACCOUNT\" in fed-node.toml",
         ],
     ),
     row(
         Code::MappingMissing,
-        "Asterisk takes no objects of this type over ARI.",
+        "Asterisk does not accept objects of this type over ARI.",
         &[
             "sorcery.conf lacks `TYPE=memory`",
             "Asterisk was not restarted after asterisk-config",
@@ -87,7 +87,7 @@ pub(super) static ROWS: &[Explanation] = &[
     ),
     row(
         Code::ObjectInFile,
-        "An object of this name stands in Asterisk's own files, which win.",
+        "Asterisk's configuration files define an object with this name, and they take precedence.",
         &["a device that was configured by hand before"],
         &[
             "remove it from pjsip.conf and: asterisk -rx 'pjsip reload'",
@@ -96,9 +96,9 @@ pub(super) static ROWS: &[Explanation] = &[
     ),
     row(
         Code::ObjectRefused,
-        "Asterisk refused to take an object.",
+        "Asterisk rejected an object.",
         &["an attribute that this version does not know"],
-        &["see the text", "fed-node drift --here"],
+        &["see the error message", "fed-node drift --here"],
     ),
     row(
         Code::SecondFedNode,
@@ -109,30 +109,33 @@ pub(super) static ROWS: &[Explanation] = &[
     row(
         Code::ApplicationTaken,
         "Another program uses the same Stasis application.",
-        &["a program of yours is named `fed` as well"],
+        &["another ARI application is also named `fed`"],
         &["set asterisk.app, then: fed-node asterisk-config --write"],
     ),
     row(
         Code::NodeNotInMap,
-        "This node is not in the map, so its registrations do not count.",
-        &["it has just joined", "its leaving was interrupted"],
-        &["wait a moment", "fed-node leave ID   (finishes an interrupted leaving)"],
+        "This node is not in the map, so its registrations are ignored.",
+        &["it has just joined", "its removal was interrupted"],
+        &[
+            "wait a moment",
+            "fed-node leave ID   (completes an interrupted removal)",
+        ],
     ),
     row(
         Code::MapTakesNoChange,
-        "The bridge has something to write and the map takes no changes now.",
+        "The bridge has pending changes, but the map is not accepting writes.",
         &["no quorum"],
         &["fed-node status"],
     ),
     row(
         Code::AsteriskSilent,
-        "Asterisk is connected but gives no sign of life.",
+        "Asterisk is connected but unresponsive.",
         &["overload, or a deadlock"],
         &["asterisk -rx 'core show uptime'", "systemctl restart asterisk"],
     ),
     row(
         Code::SectionTaken,
-        "A section that fed-node needs is there, written by somebody else.",
+        "A section that fed-node needs already exists and was not written by fed-node.",
         &["another product uses the same name"],
         &["rename or remove that section, then: fed-node asterisk-config --write"],
     ),
@@ -145,7 +148,7 @@ pub(super) static ROWS: &[Explanation] = &[
     row(
         Code::UnsafeName,
         "A name or password could change the meaning of a configuration file.",
-        &["blanks, quotes or semicolons in it"],
+        &["it contains spaces, quotes or semicolons"],
         &["use letters, digits, - and _ only"],
     ),
     row(
@@ -158,6 +161,6 @@ pub(super) static ROWS: &[Explanation] = &[
         Code::AsteriskFileUnusable,
         "One of Asterisk's files cannot be read or written.",
         &["wrong permissions", "a dangling link"],
-        &["ls -l /etc/asterisk", "the text says which file and why"],
+        &["ls -l /etc/asterisk", "the error message names the file and the cause"],
     ),
 ];

@@ -5,31 +5,31 @@ use super::{Code, Explanation, row};
 pub(super) static ROWS: &[Explanation] = &[
     row(
         Code::Failed,
-        "The command failed for a reason that its text names.",
-        &["a file, a terminal or a program outside the federation did not do its part"],
-        &["read the text before the code; it names the object", "fed-node doctor"],
+        "The command failed; the error message gives the reason.",
+        &["an error in a file, the terminal or an external program"],
+        &["read the message before the code", "fed-node doctor"],
     ),
     row(
         Code::Usage,
-        "The words of the command, or its input, are wrong. Nothing was tried.",
-        &["a misspelt flag, a value out of range, a file that is not what it should be"],
+        "The command's arguments or input are invalid. Nothing was attempted.",
+        &["a misspelt flag, a value out of range, or a malformed file"],
         &["fed-node help COMMAND"],
     ),
     row(
         Code::Refused,
-        "A rule of the federation stands against it. Nothing was changed.",
-        &["the object is in use, or in another state than the change needs"],
+        "The change violates a rule of the federation. Nothing was changed.",
+        &["the object is in use, or in the wrong state for this change"],
         &["fed-node where NAME", "fed-node status"],
     ),
     row(
         Code::NotFound,
         "There is no such object.",
-        &["a misspelt name", "it was removed by somebody else"],
+        &["a misspelt name", "another client removed it"],
         &["fed-node user list", "fed-node device list", "fed-node node list"],
     ),
     row(
         Code::Unavailable,
-        "The node, or the federation, cannot serve this now. Nothing was changed.",
+        "The node or the federation is unavailable. Nothing was changed.",
         &[
             "no majority of the nodes is up and reachable",
             "the node is starting or stopping",
@@ -38,53 +38,53 @@ pub(super) static ROWS: &[Explanation] = &[
     ),
     row(
         Code::OutcomeUnknown,
-        "The answer did not come. The change may have happened, or may still.",
+        "No reply arrived. The change may have been applied, or may be applied later.",
         &[
-            "the connection broke after the request had gone out",
-            "the leader died while it was at work",
+            "the connection was lost after the request was sent",
+            "the leader failed during the write",
         ],
         &[
-            "look whether it is there: fed-node user show ID, fed-node device show ID",
-            "repeat it only when it is not",
+            "check whether it was applied: fed-node user show ID, fed-node device show ID",
+            "retry only if it was not",
         ],
     ),
     row(
         Code::DriftFound,
-        "The map and an Asterisk do not hold the same.",
+        "An Asterisk differs from the map.",
         &[
-            "something else than fed-node changed Asterisk's objects",
-            "Asterisk was restarted a moment ago and is being filled",
+            "something other than fed-node changed Asterisk's objects",
+            "Asterisk has just restarted and is still being provisioned",
         ],
         &[
             "fed-node drift   (again, half a minute later)",
-            "if it stays: restart that fed-node, which compares everything",
+            "if it persists: restart that fed-node to force a resync",
         ],
     ),
     row(
         Code::NotAllCompared,
-        "What could be compared agrees, but not every node could be.",
+        "No difference was found, but some nodes could not be compared.",
         &["a node or its Asterisk is down"],
-        &["fed-node status", "bring the nodes named up, then repeat the command"],
+        &["fed-node status", "start the listed nodes, then repeat the command"],
     ),
     row(
         Code::CheckWarned,
-        "A check found something that works today and should be mended.",
+        "A check reported a warning.",
         &["see the findings above the code"],
-        &["do what stands beside `mend`"],
+        &["follow the `fix` line of each finding"],
     ),
     row(
         Code::CheckFailed,
-        "A check found something that is broken.",
+        "A check failed.",
         &["see the findings above the code"],
-        &["do what stands beside `mend`, the first one first"],
+        &["follow the `fix` line of each finding, in order"],
     ),
     row(
         Code::NoNodeThere,
-        "Nobody answers at the address of the client API.",
+        "The client API is unreachable.",
         &[
-            "fed-node does not run on this host",
+            "fed-node is not running on this host",
             "it listens elsewhere: client.listen",
-            "a firewall is between",
+            "a firewall blocks the connection",
         ],
         &[
             "systemctl status fed-node",
@@ -94,16 +94,16 @@ pub(super) static ROWS: &[Explanation] = &[
     ),
     row(
         Code::NotAClientApi,
-        "Something answers, but it is not the client API of this version.",
+        "The server at this address is not a compatible client API.",
         &[
-            "the address is that of the peers' port (7401) or of another program",
+            "the address is the peer port (7401) or belongs to another program",
             "an older fed-node runs there",
         ],
         &["fed-node --server HOST:7400 status"],
     ),
     row(
         Code::ConnectionBroke,
-        "The connection to the node broke.",
+        "The connection to the node was lost.",
         &[
             "the node was stopped or killed",
             "the address belongs to something that does not speak this protocol",
@@ -112,17 +112,23 @@ pub(super) static ROWS: &[Explanation] = &[
     ),
     row(
         Code::Malformed,
-        "A request holds something that cannot be: an id, a number, a field.",
+        "The request contains an invalid id, number or field.",
         &[
             "characters that are not allowed in an id or a number",
             "a value out of its range",
         ],
-        &["the text names the field and what is allowed", "fed-node help COMMAND"],
+        &[
+            "the error message names the field and its valid values",
+            "fed-node help COMMAND",
+        ],
     ),
     row(
         Code::ConfirmationMissing,
-        "It cannot be undone, and nobody was there to confirm it. Nothing was changed.",
-        &["the command runs in a script without --yes", "it was answered with no"],
+        "An irreversible change was not confirmed. Nothing was changed.",
+        &[
+            "the command runs in a script without --yes",
+            "the prompt was answered with no",
+        ],
         &["repeat it with --yes"],
     ),
     row(
@@ -131,7 +137,7 @@ pub(super) static ROWS: &[Explanation] = &[
         &[
             "an empty file or line",
             "two different answers at the prompt",
-            "a file that everybody may read",
+            "the file is world-readable",
         ],
         &[
             "chmod o-rwx FILE",
@@ -140,37 +146,37 @@ pub(super) static ROWS: &[Explanation] = &[
     ),
     row(
         Code::WatchEnded,
-        "What was followed ended before it was asked to.",
+        "The stream ended early.",
         &[
             "the node is stopping",
-            "the changes asked for are no longer kept: a node has those since its start",
+            "the requested changes are no longer kept: a node's history begins at its start",
         ],
-        &["go on at another node: fed-node --server ADDRESS watch --after REVISION"],
+        &["resume at another node: fed-node --server ADDRESS watch --after REVISION"],
     ),
     row(
         Code::ImportStopped,
-        "The file was not imported, or only a part of it.",
+        "The import failed, completely or in part.",
         &[
             "lines that contradict each other or the map",
-            "the federation stopped taking changes half-way",
+            "the federation stopped accepting writes during the import",
         ],
         &[
-            "correct the lines named",
+            "correct the listed lines",
             "run the import again: it writes only what differs",
         ],
     ),
     row(
         Code::BackupUnusable,
-        "The file is no backup that can be opened and used as a whole. Nothing of it was used.",
+        "The backup cannot be opened or is incomplete. None of it was used.",
         &[
-            "the key is not the one that it was made with",
-            "the file is damaged, or its end is missing: a copy that broke off",
-            "a newer fed-node made it",
-            "another file was named",
+            "the key is wrong",
+            "the file is damaged or truncated",
+            "a newer fed-node created it",
+            "the file is not a backup",
         ],
         &[
-            "fed-node backup verify FILE --key-file KEY   (KEY: a file whose first line is the key that it was made with)",
-            "take another copy of the file, or another backup",
+            "fed-node backup verify FILE --key-file KEY   (KEY: a file with the key on its first line)",
+            "use another copy of the file, or another backup",
             "install the version of fed-node that made it, or a later one",
         ],
     ),

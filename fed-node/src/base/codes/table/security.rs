@@ -5,13 +5,13 @@ use super::{Code, Explanation, row};
 pub(super) static ROWS: &[Explanation] = &[
     row(
         Code::NotAuthenticated,
-        "The call showed no token, or one that is not known here.",
+        "The request has no token, or an invalid one.",
         &[
-            "the command runs as somebody who may not read the node's data folder",
-            "it asks another machine without --token-file",
+            "the current user cannot read the node's data folder",
+            "a remote node was contacted without --token-file",
             "the token was revoked or has expired",
-            "the connection does not show the certificate that the token is bound to",
-            "the node was started again: its own token is new then",
+            "the client did not present the certificate that the token is bound to",
+            "the node restarted, which replaces its local token",
         ],
         &[
             "sudo -u fed-node fed-node status   (on the node's own machine)",
@@ -21,45 +21,48 @@ pub(super) static ROWS: &[Explanation] = &[
     ),
     row(
         Code::RoleTooSmall,
-        "The role of the token does not hold this.",
+        "The token's role does not permit this operation.",
         &[
-            "a reader or operator asked for what an administrator may",
-            "a token that holds at one node was shown to another",
+            "the operation requires a higher role",
+            "the token is restricted to another node",
         ],
         &[
-            "fed-node help token   (what each role may)",
+            "fed-node help token   (describes the roles)",
             "fed-node token create --role ROLE",
         ],
     ),
     row(
         Code::TooManyCalls,
-        "One client made more calls than it may.",
+        "The client exceeded its request limit.",
         &[
             "a loop without a pause",
             "client.calls_per_s is too small for what the client does",
-            "watches and other streams that are not ended, more than client.calls_at_once",
+            "more open watches and other streams than client.calls_at_once",
         ],
         &[
-            "wait as long as the answer says, or end some streams",
+            "wait for the time given in the error, or close some streams",
             "raise client.calls_per_s or client.calls_at_once",
         ],
     ),
     row(
         Code::CredentialSealed,
-        "A credential in the map is sealed, and this node cannot open it.",
+        "This node cannot decrypt a sealed credential.",
         &[
-            "security/cluster.key is missing, and no other node could be asked for it",
+            "security/cluster.key is missing and could not be fetched from another node",
             "the file holds another federation's key",
         ],
         &[
-            "fed-node status   (is another node up? this one asks it)",
+            "fed-node status   (the key is fetched as soon as another node is up)",
             "copy security/cluster.key from another node, chmod 600, and start this one again",
         ],
     ),
     row(
         Code::SecretsUnusable,
         "A file or folder of secrets cannot be used.",
-        &["others may read it", "it was changed by hand, or only half restored"],
+        &[
+            "other users can read it",
+            "it was changed by hand, or only half restored",
+        ],
         &[
             "chmod 700 DATA-FOLDER/security; chmod 600 DATA-FOLDER/security/*",
             "chown -R fed-node: DATA-FOLDER/security",
@@ -67,12 +70,12 @@ pub(super) static ROWS: &[Explanation] = &[
     ),
     row(
         Code::CertificateNotRenewed,
-        "The node's certificate could not be renewed yet. The one it has stays in use, and it is tried again every 10 s until it ends.",
+        "Certificate renewal failed. The node keeps its current certificate and retries every 10 s.",
         &[
-            "no voter can be reached that signs it",
+            "no voter is reachable to sign it",
             "the folder security/ of the data folder cannot be written",
-            "files of an authority of your own do not fit together",
+            "the files from an external CA do not match",
         ],
-        &["fed-node status", "fed-node doctor   (when it ends)"],
+        &["fed-node status", "fed-node doctor   (shows when it expires)"],
     ),
 ];

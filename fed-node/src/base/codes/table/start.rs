@@ -5,7 +5,7 @@ use super::{Code, Explanation, row};
 pub(super) static ROWS: &[Explanation] = &[
     row(
         Code::ConfigUnreadable,
-        "The configuration file cannot be read, or is no TOML.",
+        "The configuration file is unreadable or is not valid TOML.",
         &[
             "a wrong path in --config or FED_CONFIG",
             "a quote or bracket is missing",
@@ -14,13 +14,13 @@ pub(super) static ROWS: &[Explanation] = &[
     ),
     row(
         Code::ConfigUnknownKey,
-        "There is no such key.",
+        "The configuration key is unknown.",
         &["a misspelt key, in the file or as a FED_ variable"],
         &["fed-node example-config   (lists every key)"],
     ),
     row(
         Code::ConfigBadValue,
-        "A value does not fit its key.",
+        "A configuration value is invalid.",
         &["a number out of range, an address without a port"],
         &["fed-node example-config   (shows each key's values)"],
     ),
@@ -29,21 +29,21 @@ pub(super) static ROWS: &[Explanation] = &[
         "Two keys contradict each other.",
         &[
             "the same port twice",
-            "election times that do not fit the heartbeat",
+            "election timeouts that are too short for the heartbeat interval",
             "a password and a password file",
         ],
-        &["change one of the keys named"],
+        &["change one of the listed keys"],
     ),
     row(
         Code::SettingUnusable,
-        "A setting of the cluster cannot be used.",
-        &["times that do not fit together"],
+        "A cluster setting is invalid.",
+        &["inconsistent timeouts"],
         &["fed-node example-config"],
     ),
     row(
         Code::FolderEmpty,
-        "The data folder holds no node yet.",
-        &["this host is new", "another folder was meant: data_dir"],
+        "The data folder is not initialized.",
+        &["this host is new", "data_dir points to the wrong folder"],
         &[
             "fed-node init   (the first node)",
             "fed-node join TOKEN   (every other; `fed-node token join` on a running node prints the token)",
@@ -51,13 +51,13 @@ pub(super) static ROWS: &[Explanation] = &[
     ),
     row(
         Code::FolderOccupied,
-        "The data folder holds a node already.",
+        "The data folder is already initialized.",
         &["init or join was run before"],
         &["fed-node run", "fed-node init --data-dir OTHER"],
     ),
     row(
         Code::FolderOfOtherNode,
-        "The data folder belongs to another node than node.id says.",
+        "The data folder does not match node.id.",
         &["a copied folder or configuration"],
         &["correct node.id or data_dir"],
     ),
@@ -69,7 +69,7 @@ pub(super) static ROWS: &[Explanation] = &[
     ),
     row(
         Code::FolderWiped,
-        "The folder names a node, but its data is gone. It may not come back under its id: changes that it acknowledged could be lost.",
+        "The node's data is missing. It cannot rejoin under its old id, because acknowledged changes could be lost.",
         &["a new or emptied disk"],
         &[
             "fed-node leave ID --yes   (at another node)",
@@ -80,37 +80,38 @@ pub(super) static ROWS: &[Explanation] = &[
     row(
         Code::FolderInUse,
         "Another process has the data folder open.",
-        &["fed-node runs already"],
+        &["fed-node is already running"],
         &["systemctl status fed-node"],
     ),
     row(
         Code::FormatNewer,
         "The data folder was written by a newer fed-node.",
         &["a downgrade"],
-        &["install the version named, or a later one"],
+        &["install the version given in the error, or a later one"],
     ),
     row(
         Code::LevelNewer,
-        "The map holds what only newer programs understand.",
+        "The map uses features that require a newer fed-node.",
         &["a downgrade after all nodes had been upgraded"],
         &["install the version that wrote it, or a later one"],
     ),
     row(
         Code::FolderDamaged,
-        "A file is damaged where no crash can have damaged it.",
-        &["a failing disk", "somebody changed the file"],
+        "A file is damaged in a way that a crash cannot explain.",
+        &["a failing disk", "the file was modified"],
         &[
-            "take it out and in again: fed-node leave ID --yes at another node, empty the folder, fed-node join TOKEN",
-            "or, where it is the only node left: fed-node backup restore FILE into an empty folder",
-            "or, where there is no backup either: fed-node recover, which says what it can read, and goes on from that with --yes",
-            "never put an older copy of the folder back: it has forgotten what it promised the others",
+            "remove and rejoin the node: fed-node leave ID --yes at another node, empty the folder, fed-node join \
+             TOKEN",
+            "or, if it is the only node left: fed-node backup restore FILE into an empty folder",
+            "or, without a backup: fed-node recover shows what is readable, and recovers it with --yes",
+            "never restore an older copy of the folder: it lacks votes and entries that the node acknowledged",
         ],
     ),
     row(
         Code::PeerAddressTaken,
-        "The address for the other nodes cannot be listened on.",
+        "The node cannot listen on its peer address.",
         &[
-            "another program, or another fed-node, has the port",
+            "another program, or another fed-node, uses the port",
             "the address is not this host's",
         ],
         &["ss -ltnp | grep PORT", "change peer.listen"],
@@ -123,32 +124,32 @@ pub(super) static ROWS: &[Explanation] = &[
     ),
     row(
         Code::JoinRefused,
-        "The federation did not take this node in.",
+        "The federation did not admit this node.",
         &[
             "the seed cannot be reached, or there is no quorum there",
-            "it speaks for another federation",
+            "the seed belongs to another federation",
         ],
         &[
-            "fed-node status   (on the node that gave the token out)",
-            "fed-node token join   (there, for a new one)",
+            "fed-node status   (on the node that issued the token)",
+            "fed-node token join   (issues a new token)",
         ],
     ),
     row(
         Code::RecoveryUnfinished,
-        "A recovery was begun in this folder and interrupted.",
+        "A recovery of this folder was interrupted.",
         &["a crash during `recover --yes`"],
-        &["fed-node recover --yes   (it goes on where it was)"],
+        &["fed-node recover --yes   (resumes the recovery)"],
     ),
     row(
         Code::NothingToRecover,
-        "The folder never got anything from its federation.",
+        "The folder contains no replicated data.",
         &["the node had just joined"],
         &["run recover on another survivor"],
     ),
     row(
         Code::CoreFailed,
         "The consensus core did not start.",
-        &["damage that was not noticed before", "a defect"],
+        &["previously undetected corruption", "a defect"],
         &[
             "fed-node doctor",
             "empty the folder and join again, after `fed-node leave ID` elsewhere",
@@ -156,16 +157,16 @@ pub(super) static ROWS: &[Explanation] = &[
     ),
     row(
         Code::ClientAddressTaken,
-        "The address of the client API cannot be listened on.",
-        &["another program has the port"],
+        "The node cannot listen on its client API address.",
+        &["another program uses the port"],
         &["ss -ltnp | grep PORT", "change client.listen"],
     ),
     row(
         Code::RedirectAddressTaken,
-        "The address of the SIP redirect server cannot be listened on.",
+        "The SIP redirect server cannot listen on its address.",
         &[
-            "another program has the port, over UDP or TCP",
-            "the port is below 1024, and fed-node does not run as its unit lets it",
+            "another program uses the port, over UDP or TCP",
+            "the port is below 1024, and fed-node lacks CAP_NET_BIND_SERVICE",
         ],
         &[
             "ss -lunp | grep PORT",
@@ -174,10 +175,10 @@ pub(super) static ROWS: &[Explanation] = &[
     ),
     row(
         Code::AgiAddressTaken,
-        "The address of the FastAGI server cannot be listened on.",
+        "The FastAGI server cannot listen on its address.",
         &[
-            "another program has the port",
-            "the port is below 1024, and fed-node does not run as its unit lets it",
+            "another program uses the port",
+            "the port is below 1024, and fed-node lacks CAP_NET_BIND_SERVICE",
         ],
         &[
             "ss -ltnp | grep PORT",
@@ -195,61 +196,62 @@ pub(super) static ROWS: &[Explanation] = &[
     ),
     row(
         Code::NodeStopped,
-        "The node had to stop by itself.",
-        &["its disk failed or hung", "the consensus core ended"],
+        "The node stopped after a fatal error.",
+        &["its disk failed or hung", "the consensus core stopped"],
         &["journalctl -u fed-node -n 50", "fed-node doctor", "fed-node run"],
     ),
     row(
         Code::NodeRemoved,
-        "This node was taken out of the federation.",
+        "This node was removed from the federation.",
         &["fed-node leave, at another node, while this one was down"],
         &["empty the data folder", "fed-node join TOKEN   (it gets a new id)"],
     ),
     row(
         Code::DiskOrLogFailed,
-        "run ended with status 70: the disk or the log failed, and nothing may be acknowledged that is not safe.",
+        "The disk or the log failed, and run exited with status 70 to avoid acknowledging writes that are not \
+         durable.",
         &["a failed fsync", "a disk that did not answer for 10 s"],
         &["dmesg | tail", "fed-node doctor", "fed-node run"],
     ),
     row(
         Code::CertificateOfOther,
-        "The certificate was made for another node.",
+        "The certificate was issued to another node.",
         &[
             "a copied folder",
             "files of two nodes were mixed up",
-            "a `fed-node recover --yes` that broke off",
+            "an interrupted `fed-node recover --yes`",
         ],
         &[
-            "use the certificate that was made for this data folder",
-            "after a recovery that broke off: fed-node recover --yes   (again; it makes the certificate)",
+            "use the certificate issued for this data folder",
+            "after an interrupted recovery: fed-node recover --yes   (issues the certificate)",
         ],
     ),
     row(
         Code::CertificateUnusable,
         "The node's certificate or a key cannot be used.",
         &[
-            "the node was made with security.plaintext, or by a version that had no certificates",
-            "others may read a key",
-            "a certificate of another node, or one that its authority does not stand for",
+            "the node was initialized with security.plaintext, or by a version without certificates",
+            "other users can read a key",
+            "the certificate belongs to another node, or was not signed by the CA",
         ],
         &["chmod 600 FILE", "fed-node join TOKEN   (in an empty data folder)"],
     ),
     row(
         Code::TokenUnusable,
-        "It is no join token.",
+        "The join token is invalid.",
         &[
             "only a part of it was copied",
-            "an address, where nodes have certificates",
+            "an address was given instead of a token",
         ],
         &["fed-node token join   (on a running node)"],
     ),
     row(
         Code::NodeNotBelieved,
-        "What answers cannot prove that it is a node, or there is nothing to tell that by.",
+        "The server's certificate could not be verified.",
         &[
-            "this user may not read the node's data folder",
-            "a node of another federation, or somebody in between",
-            "another node than the one that was meant, perhaps one that was taken out; or the right one by a name that is not in its certificate",
+            "the current user cannot read the node's data folder",
+            "a node of another federation, or a man-in-the-middle",
+            "a different or removed node, or a host name that is not in the node's certificate",
             "the node has no certificates: security.plaintext",
         ],
         &[
@@ -260,11 +262,11 @@ pub(super) static ROWS: &[Explanation] = &[
     ),
     row(
         Code::FolderOutOfDate,
-        "This node has lost entries that it had confirmed to the others.",
+        "This node has lost log entries that it had acknowledged.",
         &[
-            "its data folder, or the whole machine, was put back to an older copy",
+            "its data folder, or the whole machine, was restored from an older copy",
             "another process runs on a copy of the folder",
-            "a disk that says it has written and has not",
+            "a disk that loses synced writes",
         ],
         &[
             "stop the other process, if there is one",
@@ -275,22 +277,22 @@ pub(super) static ROWS: &[Explanation] = &[
     ),
     row(
         Code::BackupNotMade,
-        "The leader could not make a scheduled backup. It tries again every minute; the backups that are there are not touched.",
+        "A scheduled backup failed. The leader retries every minute and keeps the existing backups.",
         &[
-            "backup.dir is full, or the node's user may not write there",
+            "backup.dir is full, or not writable by the node's user",
             "the folder is on a share that is not mounted",
-            "the node's own disk has no room for what is packed",
+            "the node's disk has no space for the temporary files",
         ],
         &[
             "df -h FOLDER",
             "sudo -u fed-node touch FOLDER/probe",
-            "fed-node backup create FILE   (one by hand, elsewhere)",
+            "fed-node backup create FILE   (a manual backup to another location)",
         ],
     ),
     row(
         Code::MetricsNotServed,
-        "The address of the metrics cannot be listened on. Calls are served all the same.",
-        &["another program has the port", "no address of this machine"],
-        &["ss -ltnp | grep PORT", "change metrics.listen and start the node again"],
+        "The node cannot listen on its metrics address. Calls are not affected.",
+        &["another program uses the port", "the address is not this host's"],
+        &["ss -ltnp | grep PORT", "change metrics.listen and restart the node"],
     ),
 ];

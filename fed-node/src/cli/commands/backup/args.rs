@@ -10,17 +10,17 @@ use crate::config::ConfigFlags;
 #[derive(Debug, Subcommand)]
 #[allow(clippy::large_enum_variant, reason = "there is one, parsed once")]
 pub enum BackupCommand {
-    /// Save the map of a running node into FILE, then read it again and check it
+    /// Save the map of a running node to FILE and verify it
     Create(BackupArgs),
-    /// Read all of FILE, open the state in it, and compare its hash and counts with what it says of itself
+    /// Check the contents of a backup against its hash and counts
     Verify(BackupArgs),
-    /// Show what FILE says that is in it
+    /// Show the header of a backup
     Inspect(BackupArgs),
-    /// Make a new federation, in this node's empty data folder, with the users, devices and settings of FILE
+    /// Create a new federation from a backup, in an empty data folder
     #[command(
-        long_about = "Makes a new federation, in this node's empty data folder, with the users, devices and settings of FILE. The nodes of the old \
-            federation, their sessions, what was registered at them and all tokens are left out; ids of nodes are not given again. The old federation \
-            and the new one cannot speak to each other."
+        long_about = "Create a new federation from a backup, in this node's empty data folder.\n\n\
+            Restores users, devices and settings, but not nodes, sessions, registrations or tokens.\n\
+            Node ids are not reused, and the old and new federations cannot communicate."
     )]
     Restore(RestoreArgs),
 }
@@ -28,9 +28,9 @@ pub enum BackupCommand {
 /// `backup create|verify|inspect`
 #[derive(Debug, Args)]
 pub struct BackupArgs {
-    /// The backup
+    /// Backup file
     pub file: PathBuf,
-    /// File whose first line is the key [default: backup.key_file of the configuration, else it is asked for]
+    /// File with the key on its first line [default: backup.key_file, or a prompt]
     #[arg(long, value_name = "FILE")]
     pub key_file: Option<PathBuf>,
 }
@@ -38,9 +38,9 @@ pub struct BackupArgs {
 /// `backup restore`
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
-    /// The backup
+    /// Backup file
     pub file: PathBuf,
-    /// File whose first line is the key [default: backup.key_file of the configuration, else it is asked for]
+    /// File with the key on its first line [default: backup.key_file, or a prompt]
     #[arg(long, value_name = "FILE")]
     pub key_file: Option<PathBuf>,
     /// The configuration.

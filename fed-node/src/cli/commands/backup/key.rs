@@ -20,22 +20,23 @@ pub fn key_of(named: Option<&Path>, configured: Option<&Path>, new: bool) -> Out
         None if std::io::stdin().is_terminal() => typed(new)?,
         None => {
             return Err(Failure::usage(
-                "the key of the backup is missing: name the file with it (its first line) with --key-file FILE, or in the configuration as backup.key_file",
+                "the backup key is missing: pass --key-file FILE, or set backup.key_file (the key is the file's \
+                 first line)",
             ));
         }
     };
     if new && secret.reveal().chars().count() < SHORTEST {
         return Err(Failure::usage(format!(
-            "the key is too short to keep the credentials of all users: use at least {SHORTEST} characters (`openssl rand -hex 32` makes a good one)"
+            "the key is too short: use at least {SHORTEST} characters, for example from `openssl rand -hex 32`"
         )));
     }
     Ok(secret)
 }
 
 fn typed(new: bool) -> Outcome<Secret> {
-    let secret = prompt("Key of the backup: ")?;
-    if new && prompt("Once more: ")? != secret {
-        return Err(Failure::usage("the two keys differ; nothing was made"));
+    let secret = prompt("Backup key: ")?;
+    if new && prompt("Repeat: ")? != secret {
+        return Err(Failure::usage("the two keys differ; no backup was created"));
     }
     Ok(secret)
 }

@@ -52,7 +52,7 @@ pub fn inspect(path: &Path, key: &Secret, output: Output) -> Outcome {
     let head = head_of(path, key)?;
     print(output, &head)?;
     talk!(
-        "this is what the file says of itself; `fed-node backup verify {}` checks it",
+        "only the header was read; `fed-node backup verify {}` checks the contents",
         path.display()
     );
     Ok(())
@@ -60,7 +60,7 @@ pub fn inspect(path: &Path, key: &Secret, output: Output) -> Outcome {
 
 impl Show for Head {
     fn text(&self) -> String {
-        let key = if self.cluster_key { "in it" } else { "none" };
+        let key = if self.cluster_key { "included" } else { "none" };
         let complete = if self.complete {
             "yes"
         } else {
@@ -68,7 +68,7 @@ impl Show for Head {
         };
         crate::cli::fields(&[
             ("federation", self.federation.clone()),
-            ("made at", self.made_at.clone()),
+            ("created at", self.made_at.clone()),
             (
                 "by",
                 format!("node {} (id {}), fed-node {}", self.node_name, self.node, self.program),

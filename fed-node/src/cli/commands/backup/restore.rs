@@ -33,7 +33,9 @@ struct Restored {
 impl Show for Restored {
     fn text(&self) -> String {
         format!(
-            "made federation {} with node {} in {} from {} ({})\n{}\nstart it with `fed-node run`; further nodes, with empty data folders: {}",
+            "created federation {} with node {} in {} from {} ({})\n\
+             {}\n\
+             start it with `fed-node run`; to add nodes with empty data folders: {}",
             self.federation,
             self.node,
             self.data_dir,
@@ -47,7 +49,8 @@ impl Show for Restored {
 
 fn tokens_are_gone(count: usize) -> String {
     format!(
-        "its {count} tokens are not taken over, as some may have been revoked since: `fed-node token create` makes new ones"
+        "its {count} tokens are not restored, as some may have been revoked since: create new ones with `fed-node \
+         token create`"
     )
 }
 
@@ -94,7 +97,7 @@ pub fn restore(config: &Config, file: File, path: &Path, key: &Secret, intent: I
         let tokens = tokens(&opened.backup).map_err(|error| at(path, &error))?.len();
         let fields = vec![
             ("from", opened.head.summary()),
-            ("made at", opened.head.made_at.clone()),
+            ("created at", opened.head.made_at.clone()),
             ("tokens", tokens_are_gone(tokens)),
         ];
         let object = format!("a new federation in {}", config.data_dir.display());
@@ -107,7 +110,7 @@ pub fn restore(config: &Config, file: File, path: &Path, key: &Secret, intent: I
     opened.verify(path)?;
     let tokens = tokens(&opened.backup).map_err(|error| at(path, &error))?.len();
     intent.confirm(&format!(
-        "Make a new federation in {} from {} of {}?",
+        "Create a new federation in {} from {} of {}?",
         config.data_dir.display(),
         opened.head.summary(),
         opened.head.made_at
@@ -124,7 +127,7 @@ pub fn restore(config: &Config, file: File, path: &Path, key: &Secret, intent: I
     }) {
         return Err(at(
             path,
-            &format!("its map could not be made ready: {why}; take another backup"),
+            &format!("failed to prepare the restored map: {why}; use another backup"),
         ));
     }
     init::adopt_cluster_key(&config.data_dir, opened.cluster_key.as_deref())?;
@@ -134,7 +137,7 @@ pub fn restore(config: &Config, file: File, path: &Path, key: &Secret, intent: I
         opened.head.federation, opened.head.revision
     );
     if let Err(why) = security::note_at_start(&config.data_dir, &note) {
-        talk!("this will not be in the audit log: {why}");
+        talk!("failed to record this in the audit log: {why}");
     }
     let from = opened.head.clone();
     drop(opened);

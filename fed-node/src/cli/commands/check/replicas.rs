@@ -73,9 +73,9 @@ pub(crate) fn compare(replicas: &[pb::Replica]) -> Compared {
             (false, _) => Verdict::Skipped(replica.why.clone()),
             _ if damaged => Verdict::Damaged,
             _ if hash.is_empty() => {
-                Verdict::Skipped("it was never at the same revision as the others while they were asked".to_owned())
+                Verdict::Skipped("it was never at the same revision as the other nodes during the check".to_owned())
             }
-            _ if alone => Verdict::Skipped("there was no other to compare it with".to_owned()),
+            _ if alone => Verdict::Skipped("there is no other replica to compare it with".to_owned()),
             (_, Some(most)) if *most == hash => Verdict::Same,
             (_, Some(_)) => Verdict::Differs,
             (_, None) => Verdict::Disputed,
@@ -150,7 +150,8 @@ impl Compared {
         let wrong = self.wrong();
         if !wrong.is_empty() {
             let text = format!(
-                "not what the others hold, or damaged: {}; take such a node out and in again: `fed-node leave NODE` elsewhere while it is stopped, empty its folder, `fed-node join`",
+                "divergent or damaged replicas: {}; stop each such node, run `fed-node leave NODE` on another, \
+                 empty its folder, then `fed-node join`",
                 names(&wrong)
             );
             return Err(Failure::new(Exit::Broken, text));
@@ -173,14 +174,14 @@ impl Show for Compared {
     fn text(&self) -> String {
         let at = match self.revision {
             Some(revision) => format!("compared at revision {revision}"),
-            None => "no revision at which any two could be compared".to_owned(),
+            None => "no two nodes were at the same revision".to_owned(),
         };
         let rows = self.nodes.iter().map(|node| {
             let verdict = match &node.verdict {
                 Verdict::Same => "same".to_owned(),
-                Verdict::Differs => "DIFFERS from most".to_owned(),
+                Verdict::Differs => "DIFFERS from the majority".to_owned(),
                 Verdict::Disputed => "DIFFERS, and no version has a majority".to_owned(),
-                Verdict::Damaged => "DAMAGED: its rows do not add up to its own hash".to_owned(),
+                Verdict::Damaged => "DAMAGED: its rows do not match its stored hash".to_owned(),
                 Verdict::Skipped(why) => format!("not compared: {why}"),
             };
             [

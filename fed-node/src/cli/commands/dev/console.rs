@@ -1,11 +1,11 @@
 //! Parses the console commands of `dev`.
 
 /// Shown at the start and for `help`.
-pub(super) const HELP: &str = "\x20 register DEVICE NODE     a phone registers there (it moves if it was elsewhere)
-  unregister DEVICE NODE   it goes away again
-  call DEVICE NUMBER       it calls, from where it is registered
+pub(super) const HELP: &str = "\x20 register DEVICE NODE     register a phone at a node, or move it there
+  unregister DEVICE NODE   unregister the phone
+  call DEVICE NUMBER       place a call from the phone
   kill NODE                kill -9 its fed-node        start NODE    start it again
-  kill-asterisk NODE       end its Asterisk            start-asterisk NODE
+  kill-asterisk NODE       stop its Asterisk           start-asterisk NODE
   help, quit";
 
 /// One line.
@@ -47,7 +47,7 @@ pub(super) fn parse(line: &str) -> Result<Option<Line>, String> {
         ["start-asterisk", node] => Line::StartAsterisk { node: text(node) },
         ["help" | "?"] => Line::Help,
         ["quit" | "exit"] => Line::Quit,
-        _ => return Err(format!("{line:?} is none of:\n{HELP}")),
+        _ => return Err(format!("unknown command {line:?}; the commands are:\n{HELP}")),
     }))
 }
 

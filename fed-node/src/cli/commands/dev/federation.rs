@@ -193,19 +193,19 @@ impl DevFederation {
             Line::Call { device, number } => self.call(&device, &number).await,
             Line::Kill { node } => {
                 self.node(&node)?.kill().await?;
-                Ok(format!("{node} killed; calls at its Asterisk live on"))
+                Ok(format!("{node} killed; calls at its Asterisk continue"))
             }
             Line::Start { node } => {
                 self.node(&node)?.start().await?;
-                Ok(format!("{node} runs again"))
+                Ok(format!("{node} restarted"))
             }
             Line::KillAsterisk { node } => {
                 self.node(&node)?.asterisk.stop().await;
-                Ok(format!("the Asterisk of {node} is gone"))
+                Ok(format!("the Asterisk of {node} is stopped"))
             }
             Line::StartAsterisk { node } => {
                 self.node(&node)?.asterisk.start_again().await?;
-                Ok(format!("the Asterisk of {node} runs again"))
+                Ok(format!("the Asterisk of {node} restarted"))
             }
             Line::Help | Line::Quit => Ok(HELP.to_owned()),
         }
@@ -247,7 +247,7 @@ impl DevFederation {
         }
         let took = started.elapsed().as_millis();
         Ok(format!(
-            "{device} registered at {place}; every node finds it there (asked and answered in {took} ms)"
+            "{device} registered at {place}; every node finds it there (confirmed in {took} ms)"
         ))
     }
 
@@ -255,7 +255,7 @@ impl DevFederation {
     async fn call(&self, device: &str, number: &str) -> Outcome<String> {
         let registered = |node: &&DevNode| !node.asterisk.registrations(device).is_empty();
         let node = self.nodes.iter().find(registered);
-        let node = node.ok_or_else(|| Failure::usage(format!("{device} is registered nowhere: register it first")))?;
+        let node = node.ok_or_else(|| Failure::usage(format!("{device} is not registered: register it first")))?;
         let mut call = node.asterisk.call(device, number);
         Ok(match tokio::time::timeout(CALL_WITHIN, call.outcome()).await {
             Ok(CallOutcome::Answered { by }) => format!("{device} at {} called {number}: answered by {by}", node.name),

@@ -37,9 +37,9 @@ impl Report {
     pub fn of(facts: &Facts) -> Self {
         let judged = |check: &Check| {
             let found = match &facts.elsewhere {
-                Some(node) if check.on == Subject::Host => skipped(format!(
-                    "{node} is not the node of this host: run fed-node doctor there"
-                )),
+                Some(node) if check.on == Subject::Host => {
+                    skipped(format!("{node} does not run on this host: run fed-node doctor there"))
+                }
                 _ => (check.judge)(facts),
             };
             Row {
@@ -67,10 +67,10 @@ impl Report {
         let (broken, warned) = (self.count(Grade::Fail), self.count(Grade::Warn));
         match (broken, warned) {
             (0, 0) => Ok(()),
-            (0, warned) => Err(Failure::new(Exit::Warned, format!("{warned} to mend"))),
+            (0, warned) => Err(Failure::new(Exit::Warned, format!("{warned} to fix"))),
             (broken, 0) => Err(Failure::new(Exit::Broken, format!("{broken} broken"))),
             (broken, warned) => {
-                let text = format!("{broken} broken, {warned} to mend");
+                let text = format!("{broken} broken, {warned} to fix");
                 Err(Failure::new(Exit::Broken, text))
             }
         }
@@ -95,11 +95,11 @@ impl Show for Report {
             lines.push(format!("{grade}  {}: {}", row.check, row.seen));
             if row.grade >= Grade::Warn {
                 lines.push(format!("      why:  {}", row.why));
-                lines.push(format!("      mend: {}", row.mend));
+                lines.push(format!("      fix:  {}", row.mend));
             }
         }
         lines.push(format!(
-            "{} checks: {} ok, {} not checked, {} to mend, {} broken",
+            "{} checks: {} ok, {} not checked, {} to fix, {} broken",
             self.checks.len(),
             self.count(Grade::Ok),
             self.count(Grade::Skipped),

@@ -157,7 +157,7 @@ fn a_preferred_node_is_named_by_name_or_id_and_exported_by_name() {
     let found = errors("user,preferred_nodes\nalice,berlin\nbob,berlyn\n");
     assert_eq!(found.len(), 1, "{found:?}");
     assert!(
-        found[0].starts_with("line 3: preferred_nodes: there is no node berlyn"),
+        found[0].starts_with("line 3: preferred_nodes: unknown preferred node berlyn"),
         "{found:?}"
     );
 }

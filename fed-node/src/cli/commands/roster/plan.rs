@@ -409,9 +409,9 @@ mod tests {
             .map(|taken| format!("{}: {}", taken.user, taken.why))
             .collect();
         let starts = [
-            "t: id of user t: \"t\" is an extension",
-            "alice: numbers of user alice: \"failed\" is an extension",
-            "alice: id of device s: \"s\" is an extension",
+            "t: id of user t: \"t\" is a reserved extension",
+            "alice: numbers of user alice: \"failed\" is a reserved extension",
+            "alice: id of device s: \"s\" is a reserved extension",
         ];
         assert_eq!(told.len(), starts.len(), "{told:?}");
         for (told, start) in told.iter().zip(starts) {

@@ -13,7 +13,7 @@ impl StatusView {
         let now = SystemTime::now();
         let mut lines = vec![match (self.quorum, self.leader) {
             (true, Some(leader)) => self.with_quorum(leader, now),
-            (true, None) => format!("{}, nobody leads yet: an election is under way", self.nodes_up()),
+            (true, None) => format!("{}, no leader: an election is in progress", self.nodes_up()),
             (false, _) => self.without_quorum(now),
         }];
         for member in &self.members {
@@ -25,7 +25,7 @@ impl StatusView {
         }
         if self.low_space {
             lines.push(format!(
-                "little space is left on the disk of {}: as leader it takes deletions only; `fed-node doctor` there says more",
+                "low disk space on {}: as leader it accepts only deletions; run `fed-node doctor` there",
                 self.name_of(self.node)
             ));
         }
@@ -70,13 +70,13 @@ impl StatusView {
             members.any(|member| member.id == id.0 && (member.up || member.heard))
         };
         let spare = match fed_raft::can_lose(&self.voter_groups, up) {
-            None | Some(0) => "none more can be lost".to_owned(),
+            None | Some(0) => "no further failure is tolerated".to_owned(),
             Some(1) => "one more can be lost".to_owned(),
             Some(2) => "two more can be lost".to_owned(),
             Some(more) => format!("{more} more can be lost"),
         };
         if self.voter_groups.len() > 1 {
-            return format!("{spare} while the voters are changed");
+            return format!("{spare} during the change of voters");
         }
         spare
     }
@@ -93,11 +93,11 @@ impl StatusView {
                     .filter(|asterisk| !asterisk.connected)
                     .and_then(|asterisk| asterisk.since.as_ref())
                     .map_or(since, |own| own.began(now));
-                format!("Asterisk {name} is down {since}")
+                format!("Asterisk {name} is down ({since})")
             }
-            "down" => format!("{name} is down {since}"),
-            "starting" => format!("{name} is starting, its registrations do not count yet"),
-            "not_heard" => format!("{name} does not answer {} {since}", self.node_name),
+            "down" => format!("{name} is down ({since})"),
+            "starting" => format!("{name} is starting, its registrations are not active yet"),
+            "not_heard" => format!("{name} has been unreachable from {} {since}", self.node_name),
             _ => return None,
         })
     }
@@ -114,7 +114,7 @@ impl StatusView {
             .map(|since| format!(" {}", since.lasting()))
             .unwrap_or_default();
         let mut text = format!(
-            "NO QUORUM at {here}{lasting}: {} of {} voters heard from here, {needed} are needed",
+            "NO QUORUM at {here}{lasting}: {} of {} voters reachable, {needed} are needed",
             heard.len(),
             voters.len()
         );
@@ -128,21 +128,23 @@ impl StatusView {
                 }
             })
             .collect();
-        text.push_str(&format!("; heard: {}", heard_too.join(", ")));
+        text.push_str(&format!("; reachable: {}", heard_too.join(", ")));
         let silent: Vec<String> = voters
             .iter()
             .filter(|member| !member.heard)
             .map(|member| format!("{} ({})", member.called(), member.state_since.began(now)))
             .collect();
         if !silent.is_empty() {
-            text.push_str(&format!("; not heard: {}", silent.join(", ")));
+            text.push_str(&format!("; unreachable: {}", silent.join(", ")));
         }
         text.push_str(&format!(
-            ".\nCalls and local reads go on from what {here} knew last (revision {}). Changes are refused until ",
+            ".\n\
+             Calls and local reads continue from the local replica of {here} (revision {}). Changes are refused \
+             until ",
             self.revision
         ));
         text.push_str(&match needed.saturating_sub(heard.len()) {
-            0 => "they have elected a leader that this node hears".to_owned(),
+            0 => "the voters elect a leader that this node can reach".to_owned(),
             1 => "one more voter is back".to_owned(),
             more => format!("{more} more voters are back"),
         });
@@ -201,7 +203,7 @@ mod tests {
         let text = words(reply(["up", "up", "down"]));
         let now = time::moment(SystemTime::now(), SystemTime::now());
         assert!(
-            text.starts_with("2 of 3 nodes up, leader n2 for 4 h, none more can be lost; n3 is down since "),
+            text.starts_with("2 of 3 nodes up, leader n2 for 4 h, no further failure is tolerated; n3 is down (since "),
             "{text} at {now}"
         );
     }
@@ -212,7 +214,7 @@ mod tests {
         full.low_space = true;
         let text = words(full);
         let last = text.lines().last().unwrap_or_default();
-        assert!(last.starts_with("little space is left on the disk of n"), "{text}");
+        assert!(last.starts_with("low disk space on n"), "{text}");
     }
 
     #[test]
@@ -223,7 +225,7 @@ mod tests {
             .to_vec();
         assert_eq!(
             words(promoting.clone()),
-            "3 of 3 nodes up, leader n2 for 4 h, none more can be lost while the voters are changed"
+            "3 of 3 nodes up, leader n2 for 4 h, no further failure is tolerated during the change of voters"
         );
         promoting.voter_groups.remove(0);
         assert!(words(promoting).ends_with("one more can be lost"));
@@ -242,7 +244,7 @@ mod tests {
         });
         let text = words(reply);
         assert!(
-            text.starts_with("3 of 3 nodes up, leader n2 for 4 h, one more can be lost; Asterisk n3 is down since "),
+            text.starts_with("3 of 3 nodes up, leader n2 for 4 h, one more can be lost; Asterisk n3 is down (since "),
             "{text}"
         );
         assert!(text.ends_with("\nAsterisk n3: it cannot be reached"), "{text}");
@@ -256,7 +258,7 @@ mod tests {
         let text = words(reply.clone());
         assert!(
             text.starts_with(
-                "NO QUORUM at n1: 1 of 3 voters heard from here, 2 are needed; heard: n1 (this); not heard: n2 (since "
+                "NO QUORUM at n1: 1 of 3 voters reachable, 2 are needed; reachable: n1 (this); unreachable: n2 (since "
             ),
             "{text}"
         );
@@ -266,7 +268,7 @@ mod tests {
         );
         assert!(!text.contains("nodes up"), "the map does not know the present: {text}");
         reply.members[1] = member(2, "up");
-        assert!(words(reply).ends_with("until they have elected a leader that this node hears."));
+        assert!(words(reply).ends_with("until the voters elect a leader that this node can reach."));
     }
 
     #[test]
@@ -275,7 +277,7 @@ mod tests {
         reply.members[2].up = true;
         let text = words(reply);
         assert!(
-            text.starts_with("3 of 3 nodes up") && text.contains("; n3 does not answer n1 since "),
+            text.starts_with("3 of 3 nodes up") && text.contains("; n3 has been unreachable from n1 since "),
             "{text}"
         );
     }

@@ -25,7 +25,7 @@ pub(super) fn page(look: &Look, width: usize, height: usize) -> Vec<String> {
     let mut lines: Vec<String> = words.lines().flat_map(|line| wrapped(line, width)).collect();
     let rate = look
         .changes_per_s
-        .map(|rate| format!(", {rate:.1} changes a second"))
+        .map(|rate| format!(", {rate:.1} changes per second"))
         .unwrap_or_default();
     lines.extend(wrapped(&format!("{}{rate}", look.status.counted()), width));
     lines.push(String::new());
@@ -174,7 +174,7 @@ mod tests {
     fn words_come_first_then_nodes_in_columns() {
         let page = page(&look(1), 120, 40);
         assert!(page[0].starts_with("3 of 3 nodes up, leader n2"), "{page:#?}");
-        assert!(page[1].ends_with("12.3 changes a second"), "{page:#?}");
+        assert!(page[1].ends_with("12.3 changes per second"), "{page:#?}");
         assert!(page[3].starts_with("NODE  STATE"), "{page:#?}");
         assert!(page[4].contains("22.10.1") && page[4].ends_with("4 h"), "{page:#?}");
         assert_eq!(page[6], "n3    not heard", "it says nothing of itself");
@@ -190,7 +190,7 @@ mod tests {
         assert!(page.iter().all(|line| line.chars().count() <= 40), "{page:#?}");
         let words = page.join(" ");
         assert!(
-            words.starts_with(&look.status.words().replace('\n', " ")) && words.contains("n3 is down since "),
+            words.starts_with(&look.status.words().replace('\n', " ")) && words.contains("n3 is down (since "),
             "{page:#?}"
         );
     }

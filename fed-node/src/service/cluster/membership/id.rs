@@ -56,7 +56,7 @@ impl fmt::Display for PlanId {
 
 /// The text names no plan.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} names no plan: `fed-node plan` prints the name of one, such as leave-2@57.3")]
+#[error("{0:?} is not a plan id: `fed-node plan` prints one, such as leave-2@57.3")]
 pub struct NoPlan(String);
 
 impl FromStr for PlanId {

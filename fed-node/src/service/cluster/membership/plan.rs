@@ -116,17 +116,16 @@ struct Planner<'a> {
 impl Planner<'_> {
     fn member(&self, id: u64) -> Result<Member, String> {
         let found = self.members.iter().find(|member| member.id == id).cloned();
-        found.ok_or_else(|| format!("node {id} is no member of the federation: `fed-node node list` shows them"))
+        found.ok_or_else(|| format!("node {id} is not a member of the federation: see `fed-node node list`"))
     }
 
     fn leave(&mut self, id: u64, losing_quorum: bool) -> Result<String, String> {
         if let Some(given_up) = self.before.given_up.iter().find(|node| node.id == id) {
             let shown = given_up.shown();
-            self.steps.push(format!(
-                "{shown} is taken out of the map, with what is registered there"
-            ));
+            self.steps
+                .push(format!("{shown} is removed from the map, with its registrations"));
             return Ok(format!(
-                "{shown} (id {id}), which is no member any more, leaves the map"
+                "{shown} (id {id}), which is no longer a member, leaves the map"
             ));
         }
         let node = self.member(id)?;
@@ -147,25 +146,23 @@ impl Planner<'_> {
         if node.votes && up <= rest.len() / 2 {
             if !losing_quorum {
                 return Err(format!(
-                    "without {shown} only {up} of {} voters would be up, no majority: bring others up or let another node vote first",
+                    "without {shown} only {up} of {} voters would be up, no majority: start other voters or promote \
+                     a learner first",
                     rest.len()
                 ));
             }
-            self.warnings.push(
-                "from then on nothing is acknowledged, until dead nodes come back or `fed-node recover` gives them up"
-                    .to_owned(),
-            );
+            self.warnings
+                .push("no write will succeed until the failed nodes return or you run `fed-node recover`".to_owned());
         }
         if self.leader == Some(id) {
             self.leader = None;
             self.steps
-                .push("the leadership goes to the voter that has most of the log".to_owned());
+                .push("the leadership goes to the most up-to-date voter".to_owned());
         }
+        self.steps
+            .push(format!("{shown} is removed from the map, with its registrations"));
         self.steps.push(format!(
-            "{shown} is taken out of the map, with what is registered there"
-        ));
-        self.steps.push(format!(
-            "{shown} is taken out of the members; its id is never given again"
+            "{shown} is removed from the membership; its id is never reused"
         ));
         if node.bindings > 0 {
             self.warnings.push(format!(
@@ -179,7 +176,7 @@ impl Planner<'_> {
         if node.votes {
             self.promote();
         }
-        Ok(format!("{shown} (id {id}) leaves the federation for good"))
+        Ok(format!("{shown} (id {id}) leaves the federation permanently"))
     }
 
     /// A node that nobody knows yet: it gets its id and its name when it joins.
@@ -193,16 +190,16 @@ impl Planner<'_> {
             bindings: 0,
         });
         self.steps.push(format!(
-            "{NEW} joins, and gets the whole map; the others go on meanwhile"
+            "{NEW} joins and replicates the map; the other nodes keep serving"
         ));
         self.promote();
         if self.members.iter().any(|member| member.id == 0 && !member.votes) {
             self.steps.push(format!(
-                "{NEW} does not vote while there are enough others that do (raft.voters = {})",
+                "{NEW} remains a learner while there are enough voters (raft.voters = {})",
                 self.before.target_voters
             ));
         }
-        "a further node joins the federation".to_owned()
+        "a new node joins the federation".to_owned()
     }
 
     /// The leader lets others vote by itself, one after the other, while there are fewer than wanted.
@@ -213,7 +210,7 @@ impl Planner<'_> {
         for member in candidates.take(missing) {
             member.votes = true;
             self.steps.push(format!(
-                "{} gets a vote by itself once it has everything (raft.voters = {})",
+                "{} becomes a voter once it has caught up (raft.voters = {})",
                 member.shown(),
                 self.before.target_voters
             ));
@@ -224,23 +221,23 @@ impl Planner<'_> {
         let node = self.member(id)?;
         let shown = node.shown();
         if !node.votes {
-            return Err(format!("{shown} does not vote, so it cannot lead: name a voter"));
+            return Err(format!("{shown} is a learner and cannot lead: choose a voter"));
         }
         if !node.up {
             return Err(format!(
-                "{shown} does not answer, so it cannot lead: name a voter that is up"
+                "{shown} does not answer, so it cannot lead: choose a voter that is up"
             ));
         }
         if self.leader == Some(id) {
             self.warnings
-                .push(format!("{shown} leads already: there is nothing to do"));
+                .push(format!("{shown} is already the leader: there is nothing to do"));
         } else {
             self.steps.push(format!(
-                "{shown} takes the leadership over; changes wait for a moment, nothing is lost"
+                "{shown} takes over the leadership; writes pause briefly, nothing is lost"
             ));
         }
         self.leader = Some(id);
-        Ok(format!("{shown} (id {id}) leads"))
+        Ok(format!("{shown} (id {id}) becomes the leader"))
     }
 
     fn replace(&mut self, old: u64, new: u64) -> Result<String, String> {
@@ -248,22 +245,24 @@ impl Planner<'_> {
         let (leaves, comes) = (leaving.shown(), coming.shown());
         if !leaving.votes {
             return Err(format!(
-                "{leaves} does not vote, there is nothing to replace: plan that it leaves"
+                "{leaves} is a learner, so there is nothing to replace: use `fed-node plan leave`"
             ));
         }
         if coming.votes {
-            return Err(format!("{comes} votes already: plan that {leaves} leaves"));
+            return Err(format!(
+                "{comes} is already a voter: use `fed-node plan leave` for {leaves}"
+            ));
         }
         if !coming.up {
-            return Err(format!("{comes} does not answer: bring it up first"));
+            return Err(format!("{comes} does not answer: start it first"));
         }
         for member in self.members.iter_mut().filter(|member| member.id == new) {
             member.votes = true;
         }
-        self.steps.push(format!("{comes} gets a vote"));
+        self.steps.push(format!("{comes} becomes a voter"));
         self.leave(old, false)?;
         Ok(format!(
-            "{comes} (id {new}) votes in place of {leaves} (id {old}), which leaves the federation for good"
+            "{comes} (id {new}) replaces voter {leaves} (id {old}), which leaves the federation permanently"
         ))
     }
 
@@ -272,11 +271,11 @@ impl Planner<'_> {
         let after = shape(&self.members, self.leader);
         if after.can_lose == Some(0) && before.can_lose > Some(0) {
             self.warnings
-                .push("afterwards no voter may die without stopping all changes: join another node first".to_owned());
+                .push("afterwards the failure of any voter stops all writes: join another node first".to_owned());
         }
         if after.voters.len().is_multiple_of(2) && after.voters.len() != before.voters.len() {
             self.warnings.push(format!(
-                "{} voters bear the loss of no more than {} do",
+                "{} voters tolerate no more failures than {}",
                 after.voters.len(),
                 after.voters.len() - 1
             ));
@@ -366,7 +365,7 @@ mod tests {
         });
         let plan = plan(&alone, Action::Leave(7)).unwrap();
         assert_eq!((&plan.before, plan.steps.len()), (&plan.after, 1), "{plan:?}");
-        assert!(plan.title.contains("no member any more"), "{plan:?}");
+        assert!(plan.title.contains("no longer a member"), "{plan:?}");
     }
 
     #[test]
@@ -400,12 +399,12 @@ mod tests {
         for (members, action, words) in [
             ("V", Action::Leave(1), "last node"),
             ("VVv", Action::Leave(2), "only 1 of 2 voters would be up"),
-            ("VVV", Action::Leave(9), "no member"),
-            ("VVVL", Action::Lead(4), "does not vote"),
+            ("VVV", Action::Leave(9), "not a member"),
+            ("VVVL", Action::Lead(4), "is a learner"),
             ("VVv", Action::Lead(3), "does not answer"),
             ("VVVL", Action::Replace { old: 4, new: 3 }, "nothing to replace"),
-            ("VVV", Action::Replace { old: 2, new: 3 }, "votes already"),
-            ("VVVl", Action::Replace { old: 3, new: 4 }, "bring it up first"),
+            ("VVV", Action::Replace { old: 2, new: 3 }, "already a voter"),
+            ("VVVl", Action::Replace { old: 3, new: 4 }, "start it first"),
         ] {
             let why = plan(&federation(members), action).unwrap_err();
             assert!(why.contains(words), "{members} {action:?}: {why}");
@@ -423,22 +422,26 @@ mod tests {
         three.members[0].bindings = 17;
         let leaves = plan(&three, Action::Leave(1)).unwrap();
         let said = leaves.warnings.join("\n");
-        for words in ["17 registrations at n1 end", "no voter may die", "2 voters bear"] {
+        for words in [
+            "17 registrations at n1 end",
+            "the failure of any voter",
+            "2 voters tolerate",
+        ] {
             assert!(said.contains(words), "{words}: {said}");
         }
         assert_eq!(leaves.after.leader, None, "somebody else leads");
         assert!(leaves.steps[0].contains("leadership"), "{leaves:?}");
         assert_eq!(leaves.id.to_string(), "leave-1@57.3");
         let replaced = plan(&federation("VVvL"), Action::Replace { old: 3, new: 4 }).unwrap();
-        assert!(replaced.steps[0].contains("n4 gets a vote"), "{replaced:?}");
+        assert!(replaced.steps[0].contains("n4 becomes a voter"), "{replaced:?}");
         let lost = plan(&federation("VVv"), Action::LeaveLosingQuorum(2)).unwrap();
-        assert!(lost.warnings[0].contains("nothing is acknowledged"), "{lost:?}");
+        assert!(lost.warnings[0].contains("no write will succeed"), "{lost:?}");
         let joins = |members: &str| plan(&federation(members), Action::Join).unwrap();
         assert_eq!(joins("VV").after.voters, ["n1", "n2", "NEW"]);
         let fourth = joins("VVV");
         assert_eq!(fourth.after.learners, ["NEW"]);
-        assert!(fourth.steps[1].contains("NEW does not vote"), "{fourth:?}");
+        assert!(fourth.steps[1].contains("NEW remains a learner"), "{fourth:?}");
         let nothing = plan(&three, Action::Lead(1)).unwrap();
-        assert!(nothing.steps.is_empty() && nothing.warnings[0].contains("leads already"));
+        assert!(nothing.steps.is_empty() && nothing.warnings[0].contains("already the leader"));
     }
 }

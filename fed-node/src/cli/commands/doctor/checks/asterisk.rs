@@ -10,67 +10,69 @@ pub(super) static CHECKS: &[Check] = &[
     Check {
         name: "ARI",
         on: Subject::Host,
-        why: "everything that fed-node does with Asterisk goes over it",
+        why: "fed-node controls Asterisk only through ARI",
         judge: ari,
     },
     Check {
         name: "rights of the ARI user",
         on: Subject::Host,
-        why: "a user that may only read cannot push a single device",
+        why: "a read-only user cannot provision devices",
         judge: rights,
     },
     Check {
         name: "version of Asterisk",
         on: Subject::Host,
-        why: "old branches get no security fixes any more, and some releases have holes that are known",
+        why: "old branches no longer get security fixes, and some releases have known vulnerabilities",
         judge: version,
     },
     Check {
         name: "modules",
         on: Subject::Host,
-        why: "without one of them calls or registrations cannot be followed",
+        why: "fed-node needs these modules to track calls and registrations",
         judge: modules,
     },
     Check {
         name: "HTTP server of Asterisk",
         on: Subject::Host,
-        why: "ARI on every interface lets others try passwords at it",
+        why: "ARI on every interface is exposed to password guessing",
         judge: http,
     },
     Check {
         name: "ARI wiring",
         on: Subject::Host,
-        why: "ari.conf and http.conf let fed-node in",
+        why: "ari.conf and http.conf give fed-node access to ARI",
         judge: |facts| wiring(facts, &["http.conf", "ari.conf"]),
     },
     Check {
         name: "sorcery wiring",
         on: Subject::Host,
-        why: "without a writable place for each type Asterisk takes no devices over ARI",
+        why: "Asterisk accepts devices over ARI only with a writable sorcery wizard for each object type",
         judge: |facts| wiring(facts, &["sorcery.conf"]),
     },
     Check {
         name: "refresh wiring",
         on: Subject::Host,
-        why: "without it a phone that leaves and comes back at once may lose its registration until its next one",
+        why: "without refresh events, a phone that moves away and straight back may be unreachable until it \
+            registers again",
         judge: refreshes,
     },
     Check {
         name: "dialplan wiring",
         on: Subject::Host,
-        why: "without its contexts no call asks fed-node where to go",
+        why: "calls are routed by fed-node only through its dialplan contexts",
         judge: |facts| wiring(facts, &["extensions.conf"]),
     },
     Check {
         name: "context of phones",
         on: Subject::Host,
-        why: "a phone of the federation calls in the context that the setting dialplan_context names, the same at every server",
+        why: "calls from phones enter the context in the setting dialplan_context, on every server",
         judge: contexts::of_phones,
     },
     Check {
         name: "context for the world outside",
         on: Subject::Host,
-        why: "calls that users forward to numbers of the world outside are dialled by the context that the setting outside_context names, at the server where they are made",
+        why: "forwards to external numbers use the context in the setting outside_context, on the server where the \
+            call starts",
         judge: contexts::outside,
     },
     Check {
@@ -82,25 +84,27 @@ pub(super) static CHECKS: &[Check] = &[
     Check {
         name: "SIP of the other servers",
         on: Subject::Host,
-        why: "a call to somebody there goes from Asterisk to Asterisk; where nothing answers, the caller hears nothing for half a minute",
+        why: "calls go directly between Asterisks; if one does not respond, the caller hears silence for half a minute",
         judge: sip::neighbours,
     },
     Check {
         name: "trunks between the servers",
         on: Subject::Host,
-        why: "Asterisk tells by the address whose a call is: what comes from another node's takes your own trunk from there",
+        why: "Asterisk identifies calls by source address, so your own trunk to another node also receives the \
+            federation's calls",
         judge: trunks::own,
     },
     Check {
         name: "lines without a password",
         on: Subject::Host,
-        why: "a phone may answer a call with a redirect, which Asterisk follows to any SIP address: such a line would take it for yours",
+        why: "a phone can redirect a call to any SIP address, and a trunk that authenticates by address would \
+            accept that call",
         judge: trunks::open,
     },
     Check {
         name: "redirect transport",
         on: Subject::Host,
-        why: "over UDP a call to somebody elsewhere waits 32 s while fed-node is down; over TCP it goes on at once",
+        why: "while fed-node is down, a call to a remote device waits 32 s over UDP but continues at once over TCP",
         judge: transport,
     },
 ];
@@ -121,14 +125,14 @@ pub(super) fn asterisk(facts: &Facts) -> Result<&AsteriskFacts, Finding> {
     let asterisk = facts.asterisk.as_ref();
     asterisk.ok_or_else(|| match &facts.config {
         Ok(_) => skipped("this node has no Asterisk (asterisk.enabled = false)"),
-        Err(_) => skipped("the configuration does not say where it is"),
+        Err(_) => skipped("the configuration does not give its location"),
     })
 }
 
 fn ari(facts: &Facts) -> Finding {
     match asterisk(facts).map(|asterisk| &asterisk.version) {
         Err(why) => why,
-        Ok(None) => skipped("it was not asked"),
+        Ok(None) => skipped("not queried"),
         Ok(Some(Ok(version))) => ok(format!("Asterisk {version} answers")),
         Ok(Some(Err(why))) => fail(
             why.clone(),
@@ -141,7 +145,7 @@ fn rights(facts: &Facts) -> Finding {
     match asterisk(facts).map(|asterisk| &asterisk.may_write) {
         Err(why) => why,
         Ok(None) => skipped("ARI does not answer"),
-        Ok(Some(Ok(()))) => ok("it may change what it has to"),
+        Ok(Some(Ok(()))) => ok("it has write access"),
         Ok(Some(Err(why))) => fail(
             why.clone(),
             "set read_only=no for it in ari.conf, then: asterisk -rx 'module reload res_ari.so'",
@@ -153,28 +157,28 @@ fn version(facts: &Facts) -> Finding {
     let version = match asterisk(facts).map(|asterisk| &asterisk.version) {
         Err(why) => return why,
         Ok(Some(Ok(version))) => *version,
-        Ok(_) => return skipped("Asterisk does not say"),
+        Ok(_) => return skipped("not reported by Asterisk"),
     };
     if version < AsteriskVersion::OLDEST {
         return fail(
             format!("{version} is too old"),
             format!(
-                "upgrade to {} or later, best to an LTS branch that is still mended (20 or 22)",
+                "upgrade to {} or later, preferably to a supported LTS branch (20 or 22)",
                 AsteriskVersion::OLDEST
             ),
         );
     }
     if ENDED.contains(&version.major) {
         return warn(
-            format!("{version}: branch {} gets no security fixes any more", version.major),
-            "upgrade to an LTS branch that does (20 or 22); fed-node works with mixed versions meanwhile",
+            format!("{version}: branch {} no longer gets security fixes", version.major),
+            "upgrade to a supported LTS branch (20 or 22); fed-node works with mixed versions",
         );
     }
     let branch = READ_ONLY_HOLDS.iter().find(|fixed| fixed.major == version.major);
     match branch {
         Some(fixed) if version < *fixed => warn(
-            format!("{version}: users of ARI with read_only=yes may write (mended in {fixed})"),
-            format!("upgrade to {fixed} or later, and give no ARI user to anybody who may not write"),
+            format!("{version}: ARI users with read_only=yes can write (fixed in {fixed})"),
+            format!("upgrade to {fixed} or later; until then, treat every ARI user as having write access"),
         ),
         _ => ok(version.to_string()),
     }
@@ -191,7 +195,7 @@ fn modules(facts: &Facts) -> Finding {
                 .filter(|needed| !running.iter().any(|module| module == needed))
                 .collect();
             if missing.is_empty() {
-                return ok("all that are needed run");
+                return ok("all required modules are running");
             }
             fail(
                 format!("not running: {}", missing.join(", ")),
@@ -212,7 +216,7 @@ fn http(facts: &Facts) -> Finding {
                 warning.clone(),
                 "edit http.conf, then: asterisk -rx 'module reload http'",
             ),
-            (None, Some(Ok(_))) => ok("it listens where fed-node asks"),
+            (None, Some(Ok(_))) => ok("it listens at asterisk.url"),
             (None, _) => skipped("http.conf could not be read"),
         },
     }
@@ -221,7 +225,7 @@ fn http(facts: &Facts) -> Finding {
 fn wiring(facts: &Facts, files: &[&str]) -> Finding {
     let found = match asterisk(facts).map(|asterisk| &asterisk.files) {
         Err(why) => return why,
-        Ok(None) => return skipped("Asterisk's files were not looked at"),
+        Ok(None) => return skipped("Asterisk's files were not checked"),
         Ok(Some(Err(why))) => return warn(why.clone(), "fed-node asterisk-config shows what is needed"),
         Ok(Some(Ok(found))) => found,
     };
@@ -234,10 +238,7 @@ fn wiring(facts: &Facts, files: &[&str]) -> Finding {
         return ok(format!("nothing is missing in {}", files.join(" and ")));
     }
     fail(
-        format!(
-            "something is missing in, or differs from what is needed in, {}",
-            missing.join(" and ")
-        ),
+        format!("required stanzas are missing or outdated in {}", missing.join(" and ")),
         "fed-node asterisk-config --write, then: systemctl restart asterisk",
     )
 }
@@ -252,8 +253,8 @@ fn refreshes(facts: &Facts) -> Finding {
         && !Capabilities::of_version(version).has(Feature::RefreshEvents)
     {
         return warn(
-            format!("{version} cannot tell of refreshed registrations"),
-            "upgrade to an LTS branch that is still mended (20 or 22), then: fed-node asterisk-config --write",
+            format!("{version} cannot report refreshed registrations"),
+            "upgrade to a supported LTS branch (20 or 22), then: fed-node asterisk-config --write",
         );
     }
     // Sections that `asterisk-config` leaves alone: what is needed then is the administrator's to write.
@@ -261,20 +262,21 @@ fn refreshes(facts: &Facts) -> Finding {
     let (seen, mend) = match &asterisk.refreshes {
         Some(Refreshes::SetOff { section, .. }) => (
             format!("pjsip.conf sets {REFRESH_OPTION} off in [{section}]"),
-            "set it to yes there, or take that line out and run: fed-node asterisk-config --write".to_owned(),
+            "set it to yes there, or remove that line and run: fed-node asterisk-config --write".to_owned(),
         ),
         Some(Refreshes::SeveralGlobals { sections }) => (
             format!(
-                "pjsip.conf has several global objects ([{}]): Asterisk reads none of them, and fed-node adds to none",
+                "pjsip.conf has several global objects ([{}]): Asterisk ignores them all, and fed-node leaves them \
+                 unchanged",
                 sections.join("], [")
             ),
-            "make one of them, and run: fed-node asterisk-config --write".to_owned(),
+            "merge them into one, and run: fed-node asterisk-config --write".to_owned(),
         ),
         Some(Refreshes::SharedName { section }) => (
             format!(
                 "pjsip.conf uses the name [{section}] for something else too, so fed-node does not add the line {by_hand}"
             ),
-            format!("put {by_hand} into a section of type=global, under a name of its own"),
+            format!("put {by_hand} into a uniquely named section of type=global"),
         ),
         Some(Refreshes::RunsPrograms) => (
             format!(
@@ -288,7 +290,7 @@ fn refreshes(facts: &Facts) -> Finding {
                 return found;
             }
             (
-                "pjsip.conf does not have Asterisk tell of refreshed registrations".to_owned(),
+                "pjsip.conf does not enable events for refreshed registrations".to_owned(),
                 "fed-node asterisk-config --write".to_owned(),
             )
         }
@@ -299,7 +301,7 @@ fn refreshes(facts: &Facts) -> Finding {
 fn transport(facts: &Facts) -> Finding {
     match asterisk(facts).map(|asterisk| &asterisk.redirect_over_tcp) {
         Err(why) => why,
-        Ok(None) => skipped("it was not looked at"),
+        Ok(None) => skipped("not checked"),
         Ok(Some((true, why))) => ok(format!("TCP: {why}")),
         Ok(Some((false, why))) => warn(
             format!("UDP: {why}"),
@@ -334,7 +336,7 @@ mod tests {
             ("22.10.1", Grade::Ok, ""),
             ("22.10.0", Grade::Warn, "read_only"),
             ("20.20.1", Grade::Ok, ""),
-            ("16.28.0", Grade::Warn, "no security fixes"),
+            ("16.28.0", Grade::Warn, "no longer gets security fixes"),
             ("24.0.0", Grade::Ok, ""),
         ] {
             let mut facts = facts();
@@ -396,12 +398,12 @@ mod tests {
             (
                 "[one]\ntype=global\n[two]\ntype=global\nsend_contact_status_on_update_registration=yes\n",
                 "several global objects ([one], [two])",
-                "make one of them",
+                "merge them into one",
             ),
             (
                 "[main]\ntype=transport\n[main]\ntype=global\n",
                 "[main] for something else",
-                "under a name of its own",
+                "uniquely named section",
             ),
             ("#exec /usr/bin/more\n", "#exec", "in pjsip.conf itself"),
         ] {

@@ -11,13 +11,13 @@ pub(super) static CHECKS: &[Check] = &[
     Check {
         name: "bridge",
         on: Subject::Federation,
-        why: "it keeps map and Asterisk the same: a fault of it is a device that does not work",
+        why: "the bridge keeps Asterisk in sync with the map; devices may not work while it has a fault",
         judge: bridge,
     },
     Check {
         name: "drift",
         on: Subject::Federation,
-        why: "what Asterisk has must be what the map wants, object by object",
+        why: "every object in Asterisk must match the map",
         judge: drift,
     },
 ];
@@ -39,9 +39,9 @@ fn bridge(facts: &Facts) -> Finding {
         Err(why) => return why,
     };
     match (status.connected, status.trouble.as_str()) {
-        (true, "") => ok("map and Asterisk are kept the same"),
+        (true, "") => ok("Asterisk is in sync with the map"),
         (true, trouble) => {
-            let passes = "fed-node status, in a minute: it passes by itself, or when what the text names is done";
+            let passes = "follow the advice in the message, if any, and check fed-node status in a minute";
             warn(trouble, explained(trouble).unwrap_or_else(|| passes.to_owned()))
         }
         (false, trouble) => {
@@ -70,7 +70,7 @@ fn drift(facts: &Facts) -> Finding {
         Ok(Ok(0)) => ok("none"),
         Ok(Ok(differences)) => fail(
             format!("{differences} differences"),
-            "fed-node drift --here shows them; if they stay for a minute: systemctl restart fed-node",
+            "fed-node drift --here lists them; if they persist for a minute: systemctl restart fed-node",
         ),
     }
 }

@@ -9,9 +9,9 @@ use super::asterisk::asterisk;
 /// The dialplan context that a setting names, where one is set, and whether this Asterisk has it.
 fn context<'a>(facts: &'a Facts, key: &str) -> Result<Option<(&'a str, bool)>, Finding> {
     let contexts = asterisk(facts)?.contexts.as_ref();
-    let contexts = contexts.ok_or_else(|| skipped("extensions.conf was not looked at"))?;
+    let contexts = contexts.ok_or_else(|| skipped("extensions.conf was not checked"))?;
     let Ok(node) = &facts.node else {
-        return Err(skipped("the node does not say which it is"));
+        return Err(skipped("the node did not report the setting"));
     };
     let set = node.settings.iter().find(|known| known.key == key && known.set);
     Ok(set.map(|set| (set.value.as_str(), contexts.contains(&set.value))))
@@ -20,11 +20,12 @@ fn context<'a>(facts: &'a Facts, key: &str) -> Result<Option<(&'a str, bool)>, F
 pub(super) fn of_phones(facts: &Facts) -> Finding {
     match context(facts, setting::DIALPLAN_CONTEXT) {
         Err(why) => why,
-        Ok(None | Some((DEVICES_CONTEXT, _))) => ok(format!("[{DEVICES_CONTEXT}], fed-node's own")),
-        Ok(Some((context, true))) => ok(format!("[{context}] is there")),
+        Ok(None | Some((DEVICES_CONTEXT, _))) => ok(format!("[{DEVICES_CONTEXT}], provided by fed-node")),
+        Ok(Some((context, true))) => ok(format!("[{context}] exists")),
         Ok(Some((context, false))) => warn(
             format!(
-                "extensions.conf has no context [{context}]: unless AEL, Lua or a database has it, phones here can call nobody"
+                "extensions.conf has no context [{context}]: unless AEL, Lua or a database defines it, phones on \
+                 this server cannot make calls"
             ),
             format!(
                 "add it to extensions.conf, with include => {DEVICES_CONTEXT}, then: asterisk -rx 'dialplan reload'; or: fed-node setting unset {}",
@@ -37,11 +38,12 @@ pub(super) fn of_phones(facts: &Facts) -> Finding {
 pub(super) fn outside(facts: &Facts) -> Finding {
     match context(facts, setting::OUTSIDE_CONTEXT) {
         Err(why) => why,
-        Ok(None) => ok("calls are forwarded to users alone"),
-        Ok(Some((context, true))) => ok(format!("[{context}] is there")),
+        Ok(None) => ok("external forwarding is not configured"),
+        Ok(Some((context, true))) => ok(format!("[{context}] exists")),
         Ok(Some((context, false))) => warn(
             format!(
-                "extensions.conf has no context [{context}]: unless AEL, Lua or a database has it, calls that are made here are forwarded to nobody outside"
+                "extensions.conf has no context [{context}]: unless AEL, Lua or a database defines it, external \
+                 forwards fail on this server"
             ),
             format!(
                 "add it to extensions.conf, then: asterisk -rx 'dialplan reload'; or: fed-node setting unset {}",

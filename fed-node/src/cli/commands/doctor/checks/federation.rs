@@ -10,67 +10,67 @@ pub(super) static CHECKS: &[Check] = &[
     Check {
         name: "quorum",
         on: Subject::Federation,
-        why: "without a majority of the voters calls go on, and nothing can be changed",
+        why: "without a majority of the voters, calls continue but changes are refused",
         judge: quorum,
     },
     Check {
         name: "members heard",
         on: Subject::Federation,
-        why: "a node that does not answer is no help when another one dies",
+        why: "an unreachable node reduces fault tolerance",
         judge: members,
     },
     Check {
         name: "voters",
         on: Subject::Federation,
-        why: "with fewer than three voters nothing may be lost, and an even number protects no better than one less",
+        why: "fewer than three voters tolerate no failure, and an even number tolerates no more than one voter fewer",
         judge: voters,
     },
     Check {
         name: "sessions",
         on: Subject::Federation,
-        why: "a node's registrations count only while its session is open",
+        why: "a node's registrations are valid only while its session is open",
         judge: sessions,
     },
     Check {
         name: "lag",
         on: Subject::Federation,
-        why: "a node that is far behind answers from the past, and cannot take over",
+        why: "a lagging node serves stale reads and cannot become leader",
         judge: lag,
     },
     Check {
         name: "elections",
         on: Subject::Federation,
-        why: "each one stops changes for a second; many mean a slow disk, processor or network",
+        why: "each election pauses writes for about a second; frequent elections indicate a slow disk, CPU or network",
         judge: elections,
     },
     Check {
         name: "clocks of the nodes",
         on: Subject::Federation,
-        why: "a call between nodes carries a capability that expires by the clock: clocks that differ refuse calls",
+        why: "calls between nodes carry a capability with an expiry time, so clock skew causes calls to be refused",
         judge: clocks,
     },
     Check {
         name: "versions of fed-node",
         on: Subject::Federation,
-        why: "mixed versions are for an upgrade, not for every day",
+        why: "mixed versions are meant only for rolling upgrades",
         judge: versions,
     },
     Check {
         name: "feature level",
         on: Subject::Federation,
-        why: "new kinds of changes are refused until every node understands them",
+        why: "new kinds of changes are refused until every node supports them",
         judge: level,
     },
     Check {
         name: "authority",
         on: Subject::Federation,
-        why: "whoever has the key of an old authority can be any node until every node has a certificate of the new one",
+        why: "the old CA key can impersonate any node until the CA rotation completes",
         judge: authority,
     },
     Check {
         name: "replicas",
         on: Subject::Federation,
-        why: "all nodes must hold the same: a difference is damage or a defect",
+        why: "all replicas must be identical; a difference means corruption or a bug",
         judge: replicas,
     },
 ];
@@ -106,8 +106,8 @@ fn quorum(facts: &Facts) -> Finding {
     let seen = format!("{heard} of {voters} voters answer");
     if !node.status.quorum {
         return fail(
-            format!("there is none here; {seen}"),
-            "bring the silent nodes back (fed-node status names them); when they are lost for good: fed-node recover",
+            format!("no quorum at this node; {seen}"),
+            "restart the unreachable nodes (see fed-node status); if they are permanently lost: fed-node recover",
         );
     }
     let heard = |id: NodeId| {
@@ -118,12 +118,12 @@ fn quorum(facts: &Facts) -> Finding {
     };
     let groups = crate::service::cluster::membership::voters(&node.status);
     if groups.len() > 1 {
-        return ok(format!("{seen}; a change of voters is under way"));
+        return ok(format!("{seen}; a change of voters is in progress"));
     }
     if voters > 2 && fed_raft::can_lose(&groups, heard).unwrap_or(0) == 0 {
         return warn(
-            format!("{seen}: none more can be lost"),
-            "bring the silent nodes back, or join another node",
+            format!("{seen}: no further failure is tolerated"),
+            "restart the unreachable nodes, or join another node",
         );
     }
     ok(seen)
@@ -135,11 +135,12 @@ fn members(facts: &Facts) -> Finding {
         Ok(node) => {
             let silent = names(node.status.members.iter().filter(|member| !member.heard));
             if silent.is_empty() {
-                ok(format!("all {} answer", node.status.members.len()))
+                ok(format!("all {} are reachable", node.status.members.len()))
             } else {
                 fail(
                     format!("no answer from {silent}"),
-                    "systemctl status fed-node there; a firewall between: nc -zv ADDRESS 7401; gone for good: fed-node leave NODE",
+                    "run systemctl status fed-node there; test the firewall with nc -zv ADDRESS 7401; if \
+                     permanently lost: fed-node leave NODE",
                 )
             }
         }
@@ -153,20 +154,20 @@ fn voters(facts: &Facts) -> Finding {
     };
     let voters = voting(node).count();
     let wanted = facts.config.as_ref().map_or(3, |config| config.raft.voters);
-    let seen = format!("{voters} vote, {wanted} are wanted");
+    let seen = format!("{voters} voting, target {wanted}");
     match voters {
         1 if wanted > 1 => warn(
-            format!("{seen}: nothing may be lost"),
+            format!("{seen}: no failure is tolerated"),
             "fed-node token join here, and fed-node join TOKEN on two more servers",
         ),
         2 => warn(
-            format!("{seen}: nothing may be lost, two are no safer than one"),
+            format!("{seen}: no failure is tolerated, two voters are no safer than one"),
             "fed-node token join here, and fed-node join TOKEN on one more server",
         ),
-        few if few < wanted => warn(seen, "join more nodes; they are promoted by themselves"),
+        few if few < wanted => warn(seen, "join more nodes; they are promoted automatically"),
         even if even % 2 == 0 => warn(
-            format!("{seen}: an even number protects no better than one less"),
-            "join one more node, or let one leave",
+            format!("{seen}: an even number adds no fault tolerance"),
+            "add or remove one node",
         ),
         _ => ok(seen),
     }
@@ -175,7 +176,7 @@ fn voters(facts: &Facts) -> Finding {
 fn sessions(facts: &Facts) -> Finding {
     let node = match node(facts) {
         Ok(node) if node.status.quorum => node,
-        Ok(_) => return skipped("without a quorum nobody knows"),
+        Ok(_) => return skipped("unknown without a quorum"),
         Err(why) => return why,
     };
     let without: Vec<&pb::Member> = node
@@ -185,11 +186,15 @@ fn sessions(facts: &Facts) -> Finding {
         .filter(|member| member.heard && !member.up)
         .collect();
     if without.is_empty() {
-        return ok("every node that answers has one");
+        return ok("every reachable node has an open session");
     }
     fail(
-        format!("none for {}, which answer", names(without.iter().copied())),
-        "their Asterisk is down or being filled: fed-node status, then systemctl status asterisk there",
+        format!(
+            "reachable but without an open session: {}",
+            names(without.iter().copied())
+        ),
+        "Asterisk is down or still being provisioned there: run fed-node status, then systemctl status asterisk on \
+         that host",
     )
 }
 
@@ -206,11 +211,11 @@ fn lag(facts: &Facts) -> Finding {
                 .map(|member| format!("{} ({} entries)", name(member), member.lag))
                 .collect();
             if slow.is_empty() {
-                ok("nobody is far behind")
+                ok("no node is lagging")
             } else {
                 warn(
                     format!("far behind: {}", slow.join(", ")),
-                    "fed-node check perf; it catches up by itself unless its disk or link is too slow",
+                    "fed-node check perf; the node catches up automatically unless its disk or network is too slow",
                 )
             }
         }
@@ -224,9 +229,9 @@ fn elections(facts: &Facts) -> Finding {
     };
     let own = node.nodes.iter().find(|answer| answer.id == node.status.node);
     let Some(about) = own.and_then(|own| own.about.as_ref()) else {
-        return skipped("the node does not say");
+        return skipped("not reported by the node");
     };
-    let seen = format!("{} in the last hour, as this node saw it", about.leaders_last_hour);
+    let seen = format!("{} observed by this node in the last hour", about.leaders_last_hour);
     if about.leaders_last_hour > 6 {
         return warn(seen, "fed-node events, then: fed-node check perf");
     }
@@ -253,7 +258,7 @@ fn clocks(facts: &Facts) -> Finding {
     let seconds = worst.clock_ahead_ms as f64 / 1_000.0;
     let seen = format!("the clock of {} differs most, by {seconds:+.2} s", worst.name);
     let mend = format!(
-        "set the clock of {} and have it follow others: timedatectl set-ntp true",
+        "enable time synchronization on {}: timedatectl set-ntp true",
         worst.name
     );
     match off(worst) {
@@ -280,8 +285,8 @@ fn versions(facts: &Facts) -> Finding {
     match node(facts).map(|node| spread(node, |about| about.version.clone())) {
         Err(why) => why,
         Ok(found) => match found.as_slice() {
-            [] => skipped("no node says"),
-            [(version, nodes)] => ok(format!("{version} on all {} that answer", nodes.len())),
+            [] => skipped("not reported by any node"),
+            [(version, nodes)] => ok(format!("{version} on all {} reachable nodes", nodes.len())),
             several => {
                 let texts: Vec<String> = several
                     .iter()
@@ -289,7 +294,7 @@ fn versions(facts: &Facts) -> Finding {
                     .collect();
                 warn(
                     texts.join("; "),
-                    "apt install ./fed-node_*.deb with the newest of them, on one after the other of those that have an older one",
+                    "upgrade the older nodes one at a time: apt install ./fed-node_*.deb",
                 )
             }
         },
@@ -300,11 +305,12 @@ fn level(facts: &Facts) -> Finding {
     match node(facts).map(|node| spread(node, |about| about.feature_level.to_string())) {
         Err(why) => why,
         Ok(found) => match found.as_slice() {
-            [] => skipped("no node says"),
+            [] => skipped("not reported by any node"),
             [(level, _)] => ok(format!("{level} everywhere")),
             _ => warn(
                 "the nodes do not agree on it yet",
-                "fed-node doctor, in a minute: it rises by itself once every node runs the same version",
+                "run fed-node doctor again in a minute: the level rises automatically once every node runs the same \
+                 version",
             ),
         },
     }
@@ -318,19 +324,20 @@ fn authority(facts: &Facts) -> Finding {
     // As many words as authorities that count.
     let noted = node.settings.iter().find(|known| known.key == setting::AUTHORITIES);
     if noted.is_none_or(|noted| noted.value.split_whitespace().count() < 2) {
-        return ok("none is being replaced");
+        return ok("no CA rotation is in progress");
     }
     let silent = names(node.status.members.iter().filter(|member| !member.heard));
-    let seen = "a new one takes the place of the old one, and waits for every node";
+    let seen = "a CA rotation is waiting for all nodes";
     if silent.is_empty() {
         return warn(
             seen,
-            "fed-node doctor, in a minute; the leader says for whom it waits: fed-node logs --level warn",
+            "run fed-node doctor again in a minute; the leader logs which node it is waiting for: fed-node logs \
+             --level warn",
         );
     }
     warn(
         format!("{seen}: no answer from {silent}"),
-        "bring it back, or take it out: fed-node leave NODE",
+        "restart the node, or remove it: fed-node leave NODE",
     )
 }
 
@@ -345,13 +352,13 @@ fn replicas(facts: &Facts) -> Finding {
     let wrong: Vec<&str> = compared.wrong().iter().map(|node| node.node_name.as_str()).collect();
     if !wrong.is_empty() {
         return fail(
-            format!("{} hold something else, or damaged rows", wrong.join(", ")),
-            "fed-node check replicas; then take such a node out and in again with an empty folder",
+            format!("divergent or damaged replicas: {}", wrong.join(", ")),
+            "fed-node check replicas; then remove each such node and rejoin it with an empty folder",
         );
     }
     match compared.revision {
-        Some(revision) => ok(format!("those that answer hold the same at revision {revision}")),
-        None => skipped("there was no revision at which they could be compared"),
+        Some(revision) => ok(format!("all reachable replicas match at revision {revision}")),
+        None => skipped("no two nodes were at the same revision"),
     }
 }
 

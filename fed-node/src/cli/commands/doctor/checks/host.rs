@@ -9,25 +9,25 @@ pub(super) static CHECKS: &[Check] = &[
     Check {
         name: "configuration",
         on: Subject::Host,
-        why: "fed-node does not start with a key that it does not know or a value that does not fit",
+        why: "fed-node does not start with an unknown key or an invalid value",
         judge: configuration,
     },
     Check {
         name: "data folder",
         on: Subject::Host,
-        why: "it is this node's identity, log and map: without it the node is nobody",
+        why: "it stores this node's identity, log and map",
         judge: data_folder,
     },
     Check {
         name: "permissions of the data folder",
         on: Subject::Host,
-        why: "digests of passwords lie in it, and a digest is as good as the password",
+        why: "it contains password digests, which are equivalent to passwords",
         judge: permissions,
     },
     Check {
         name: "files with secrets",
         on: Subject::Host,
-        why: "whoever reads the ARI password or a key is an administrator",
+        why: "the ARI password and the keys grant administrator access",
         judge: secrets,
     },
     Check {
@@ -39,13 +39,14 @@ pub(super) static CHECKS: &[Check] = &[
     Check {
         name: "file names left",
         on: Subject::Host,
-        why: "a file system without free inodes is full, whatever space it has",
+        why: "no file can be created without free inodes, even if there is free space",
         judge: inodes,
     },
     Check {
         name: "speed of the disk",
         on: Subject::Host,
-        why: "every change waits for the disks of a majority, and a disk slower than the election timeout costs the leader its place",
+        why: "every write waits for a majority of the disks, and a disk slower than the election timeout causes \
+            elections",
         judge: fsync,
     },
     Check {
@@ -63,64 +64,64 @@ pub(super) static CHECKS: &[Check] = &[
     Check {
         name: "host name",
         on: Subject::Host,
-        why: "Asterisk looks its own name up for every call: where it leads nowhere, calls stall for hundreds of milliseconds",
+        why: "Asterisk resolves its host name for every call; if that fails, calls stall for hundreds of milliseconds",
         judge: host_name,
     },
     Check {
         name: "advertised address",
         on: Subject::Host,
-        why: "the other nodes reach this one under peer.advertise: it must lead here, from there, and be the one that they know",
+        why: "peer.advertise must be reachable from the other nodes and match the address in the membership",
         judge: advertised,
     },
 ];
 
 fn configuration(facts: &Facts) -> Finding {
     match &facts.config {
-        Ok(_) => ok("it can be read, and its values fit"),
+        Ok(_) => ok("valid"),
         Err(why) => fail(
             why.lines().collect::<Vec<_>>().join("; "),
-            "correct the lines named; `fed-node example-config` shows every key",
+            "correct the listed lines; `fed-node example-config` shows every key",
         ),
     }
 }
 
 fn data_folder(facts: &Facts) -> Finding {
     let Ok(config) = &facts.config else {
-        return skipped("the configuration does not say where it is");
+        return skipped("the configuration does not give its location");
     };
     let path = config.data_dir.display();
     match &facts.host.folder.identity {
         Ok(Some(node)) => match config.node.id {
             Some(wanted) if wanted != *node => fail(
-                format!("{path} belongs to node {node}, and node.id says {wanted}"),
+                format!("{path} belongs to node {node}, but node.id is {wanted}"),
                 "correct node.id or data_dir",
             ),
             _ => ok(format!("{path} belongs to node {node}")),
         },
         Ok(None) => fail(
-            format!("{path} holds no node"),
+            format!("{path} is not initialized"),
             "fed-node init (the first node), or fed-node join TOKEN (fed-node token join on another prints it)",
         ),
         Err(why) => fail(
             why.clone(),
-            "see the text; `fed-node explain FED-0039` has the ways out",
+            "see the message; `fed-node explain FED-0039` lists the recovery options",
         ),
     }
 }
 
 fn permissions(facts: &Facts) -> Finding {
     let Ok(config) = &facts.config else {
-        return skipped("the configuration does not say where it is");
+        return skipped("the configuration does not give its location");
     };
     let path = config.data_dir.display();
     match facts.host.folder.mode {
-        None => skipped(format!("{path} cannot be looked at")),
+        None => skipped(format!("{path} is not accessible")),
         Some(mode) if mode & 0o022 != 0 => fail(
-            format!("others may write in {path} (mode {mode:03o})"),
+            format!("{path} is writable by other users (mode {mode:03o})"),
             format!("chmod go-rwx {path}"),
         ),
         Some(mode) if mode & 0o005 != 0 => warn(
-            format!("everybody may look into {path} (mode {mode:03o})"),
+            format!("{path} is accessible to all users (mode {mode:03o})"),
             format!("chmod o-rwx {path}"),
         ),
         Some(mode) => ok(format!("mode {mode:03o}")),
@@ -135,7 +136,7 @@ fn secrets(facts: &Facts) -> Finding {
     let open = that(|file| file.mode & 0o007 != 0);
     if !open.is_empty() {
         return fail(
-            format!("everybody may read or change {}", open.join(", ")),
+            format!("world-readable or world-writable: {}", open.join(", ")),
             format!("chmod o-rwx {}", open.join(" ")),
         );
     }
@@ -147,8 +148,8 @@ fn secrets(facts: &Facts) -> Finding {
         );
     }
     match facts.host.secrets.len() {
-        0 => skipped("there is none yet"),
-        files => ok(format!("{files} found, none open to everybody")),
+        0 => skipped("none found"),
+        files => ok(format!("{files} found, none accessible to all users")),
     }
 }
 
@@ -175,7 +176,7 @@ fn space(facts: &Facts) -> Finding {
 
 fn inodes(facts: &Facts) -> Finding {
     match facts.host.inodes {
-        None | Some((_, 0)) => skipped("this file system does not count them"),
+        None | Some((_, 0)) => skipped("this file system does not report inodes"),
         Some((free, total)) if free < 1_000 => {
             fail(format!("{free} of {total} free"), "remove small files there: df -i")
         }
@@ -188,14 +189,14 @@ fn inodes(facts: &Facts) -> Finding {
 
 fn fsync(facts: &Facts) -> Finding {
     let fsync = match &facts.host.fsync {
-        None => return skipped("there is no data folder to measure in"),
-        Some(Err(why)) => return fail(why.clone(), "run doctor as the user of fed-node, and look at dmesg"),
+        None => return skipped("the data folder does not exist"),
+        Some(Err(why)) => return fail(why.clone(), "run doctor as the node's user, and check dmesg"),
         Some(Ok(fsync)) => fsync,
     };
     let election = facts.config.as_ref().map_or(750, |config| config.raft.election_min_ms) * 1_000;
     let ms = |micros: u64| micros as f64 / 1_000.0;
     let seen = format!(
-        "a synced write takes {:.1} ms, the slowest of a hundred {:.1} ms, at most {:.1} ms",
+        "fsync takes {:.1} ms (median), {:.1} ms (p99), {:.1} ms (max)",
         ms(fsync.p50_us),
         ms(fsync.p99_us),
         ms(fsync.max_us)
@@ -212,14 +213,11 @@ fn fsync(facts: &Facts) -> Finding {
 
 fn memory(facts: &Facts) -> Finding {
     match facts.host.memory {
-        None | Some((_, 0)) => skipped("the system does not say"),
+        None | Some((_, 0)) => skipped("not reported by the system"),
         Some((available, total)) => {
             let seen = format!("{} of {} available", bytes(available), bytes(total));
             if available < (256 << 20).min(total / 10) {
-                warn(
-                    seen,
-                    "give this host more memory, or less to do: ps aux --sort=-rss | head",
-                )
+                warn(seen, "add memory or reduce the load: ps aux --sort=-rss | head")
             } else {
                 ok(seen)
             }
@@ -229,10 +227,10 @@ fn memory(facts: &Facts) -> Finding {
 
 fn time(facts: &Facts) -> Finding {
     match facts.host.time_synced {
-        None => skipped("the system does not say whether its clock follows others (timedatectl)"),
-        Some(true) => ok("the clock follows others"),
+        None => skipped("timedatectl does not report whether the clock is synchronized"),
+        Some(true) => ok("the clock is synchronized"),
         Some(false) => warn(
-            "the clock follows nobody",
+            "the clock is not synchronized",
             "apt-get install chrony, or: timedatectl set-ntp true",
         ),
     }
@@ -241,9 +239,9 @@ fn time(facts: &Facts) -> Finding {
 fn host_name(facts: &Facts) -> Finding {
     let name = &facts.host.name;
     match &facts.host.name_leads_to {
-        Ok(addresses) if !addresses.is_empty() => ok(format!("{name} leads to {}", list(addresses))),
+        Ok(addresses) if !addresses.is_empty() => ok(format!("{name} resolves to {}", list(addresses))),
         _ => warn(
-            format!("{name} leads nowhere"),
+            format!("{name} does not resolve"),
             format!("echo '127.0.1.1 {name}' >> /etc/hosts"),
         ),
     }
@@ -251,7 +249,7 @@ fn host_name(facts: &Facts) -> Finding {
 
 fn advertised(facts: &Facts) -> Finding {
     let Ok(config) = &facts.config else {
-        return skipped("the configuration does not say it");
+        return skipped("not available from the configuration");
     };
     let address = config.peer_advertised();
     // Port 0 is known only once it is bound.
@@ -271,18 +269,18 @@ fn advertised(facts: &Facts) -> Finding {
             "set peer.advertise to a name or address that every node can resolve",
         ),
         (Ok(_), Some(known)) => warn(
-            format!("the configuration says {address}, and the federation still has {known} for this node"),
-            "systemctl restart fed-node: it tells the others as soon as there is a leader; where that changes nothing, its log says who has \
-             the address already",
+            format!("the configured address is {address}, but the membership still has {known}"),
+            "systemctl restart fed-node announces the address once there is a leader; if another node uses it, the \
+             log says which",
         ),
         (Ok(addresses), None) if !addresses.is_empty() && addresses.iter().all(IpAddr::is_loopback) && !alone => warn(
             format!(
-                "{address} leads to {}: no other host reaches this one there",
+                "{address} resolves to {}, which other hosts cannot reach",
                 list(addresses)
             ),
             "set peer.advertise to this host's name or address in the network",
         ),
-        (Ok(addresses), None) => ok(format!("{address} leads to {}", list(addresses))),
+        (Ok(addresses), None) => ok(format!("{address} resolves to {}", list(addresses))),
     }
 }
 

@@ -21,25 +21,27 @@ pub(super) static CHECKS: &[Check] = &[
     Check {
         name: "references",
         on: Subject::Federation,
-        why: "a call that is forwarded to nobody is refused, and its caller hears that there is no such number",
+        why: "a call forwarded to an unknown target fails as an unknown number",
         judge: references,
     },
     Check {
         name: "names",
         on: Subject::Federation,
-        why: "Asterisk's dialplan goes to extensions of these names by itself, at a hangup, a timeout or a fax tone: calls that nobody dialled may ring there, and calls to them be taken for something else",
+        why: "Asterisk jumps to these extensions on hangup, timeout or fax tone, so calls may ring there \
+            unexpectedly or be misrouted",
         judge: names,
     },
     Check {
         name: "device ids",
         on: Subject::Federation,
-        why: "Asterisk does not tell upper from lower case in them: the registrations of one such device are taken for the other's, and its calls ring there",
+        why: "Asterisk ignores case in device ids, so it confuses the registrations and calls of such devices",
         judge: alike,
     },
     Check {
         name: "phones at trunks",
         on: Subject::Federation,
-        why: "Asterisk tells who calls by the address first: at another server a phone there is taken for that trunk, and its REGISTER is answered 404",
+        why: "Asterisk identifies by source address first, so another server treats such a phone as the trunk and \
+            rejects its REGISTER with 404",
         judge: phones_at_trunks,
     },
 ];
@@ -47,7 +49,7 @@ pub(super) static CHECKS: &[Check] = &[
 fn realm(facts: &Facts) -> Finding {
     let found = set(facts, setting::REALM);
     if found.grade == Grade::Fail {
-        return ok(format!("it is not set: {} is in force", setting::DEFAULT_REALM));
+        return ok(format!("not set; the default is {}", setting::DEFAULT_REALM));
     }
     found
 }
@@ -59,7 +61,7 @@ fn set(facts: &Facts, key: &str) -> Finding {
         Ok(node) if node.settings.iter().any(|setting| setting.key == key && setting.set) => ok("it is set"),
         Ok(_) => fail(
             "it is not set",
-            "start the founding node: it writes it at its first start with a quorum",
+            "start the first node: it writes the setting once it has a quorum",
         ),
     }
 }
@@ -74,11 +76,11 @@ fn references(facts: &Facts) -> Finding {
         Ok(Ok(ends)) => ends,
     };
     if ends.is_empty() {
-        return ok("what users' forwards and preferences name is there");
+        return ok("all forward targets and preferred nodes exist");
     }
     warn(
         the_first(ends),
-        "fed-node user set USER, with another value or \"\" for none; or add who is missing",
+        "change the value with fed-node user set USER (\"\" clears it), or add the missing target",
     )
 }
 
@@ -89,11 +91,13 @@ fn names(facts: &Facts) -> Finding {
         Ok(Ok(held)) => held,
     };
     if held.is_empty() {
-        return ok("nobody has a name that the dialplan keeps for itself");
+        return ok("no reserved name is in use");
     }
     warn(
         the_first(held),
-        "a device: fed-node device add NEW --user USER, set its phone to that, then fed-node device remove OLD; a user: fed-node user add NEW, then fed-node user remove OLD; a number: fed-node user set USER --number, with the others alone",
+        "for a device: fed-node device add NEW --user USER, reconfigure the phone, then fed-node device remove OLD; \
+         for a user: fed-node user add NEW, then fed-node user remove OLD; for a number: fed-node user set USER \
+         --number with the remaining numbers",
     )
 }
 
@@ -104,11 +108,12 @@ fn alike(facts: &Facts) -> Finding {
         Ok(Ok(alike)) => alike,
     };
     if alike.is_empty() {
-        return ok("no two differ in upper and lower case alone");
+        return ok("no two ids differ only in case");
     }
     warn(
         the_first(alike),
-        "for all but one: fed-node device add NEW --user USER, set its phone to that, then fed-node device remove OLD",
+        "for all but one: fed-node device add NEW --user USER, reconfigure the phone, then fed-node device remove \
+         OLD",
     )
 }
 
@@ -123,7 +128,8 @@ fn phones_at_trunks(facts: &Facts) -> Finding {
     }
     warn(
         the_first(phones),
-        "fed-node setting set sip_peers, with the addresses of that software alone; a phone behind another server's address needs an address of its own",
+        "narrow the list with fed-node setting set sip_peers; a phone that shares a server's address needs its own \
+         address",
     )
 }
 

@@ -7,61 +7,61 @@ pub(super) static CHECKS: &[Check] = &[
     Check {
         name: "fed-node",
         on: Subject::Federation,
-        why: "while it is down, this server's users are not found from the others, and nothing can be changed here",
+        why: "while it is down, other servers cannot reach this server's users, and nothing can be changed here",
         judge: running,
     },
     Check {
         name: "peer port",
         on: Subject::Host,
-        why: "the other nodes reach this one there: log, votes and snapshots",
+        why: "other nodes use it for replication, votes and snapshots",
         judge: |facts| port(facts, "peer.listen"),
     },
     Check {
         name: "client port",
         on: Subject::Host,
-        why: "the command line and your programs reach the node there",
+        why: "the command line and other API clients connect to it",
         judge: |facts| port(facts, "client.listen"),
     },
     Check {
         name: "redirect port",
         on: Subject::Host,
-        why: "Asterisk asks there where a user is, and its number stands in every endpoint",
+        why: "Asterisk uses it to locate devices, and every endpoint contains the port number",
         judge: |facts| port(facts, "redirect.listen"),
     },
     Check {
         name: "redirect server",
         on: Subject::Host,
-        why: "Dial(PJSIP/..) of somebody who is registered elsewhere waits for its answer",
+        why: "Dial(PJSIP/..) to a device on another server waits for its response",
         judge: redirect,
     },
     Check {
         name: "FastAGI port",
         on: Subject::Host,
-        why: "the generated dialplan asks there where a call goes",
+        why: "the generated dialplan uses it to route calls",
         judge: |facts| port(facts, "agi.listen"),
     },
     Check {
         name: "metrics",
         on: Subject::Host,
-        why: "what is not measured is noticed by users first",
+        why: "monitoring needs metrics to detect problems before users do",
         judge: metrics,
     },
     Check {
         name: "who reaches the client API",
         on: Subject::Host,
-        why: "it is where tokens are guessed and floods come in: keep it to those who need it",
+        why: "it is exposed to token guessing and floods, so restrict it to the hosts that need it",
         judge: client_exposure,
     },
     Check {
         name: "open files",
         on: Subject::Federation,
-        why: "RocksDB, peers and clients each take some: a node without any left cannot go on",
+        why: "RocksDB, peers and clients all need file descriptors; the node fails without them",
         judge: open_files,
     },
     Check {
         name: "memory of fed-node",
         on: Subject::Federation,
-        why: "it should need little: growth without end is a defect to be reported",
+        why: "unbounded growth indicates a bug",
         judge: resident,
     },
     Check {
@@ -73,13 +73,13 @@ pub(super) static CHECKS: &[Check] = &[
     Check {
         name: "snapshot",
         on: Subject::Federation,
-        why: "a node that was down for long needs the log since the last snapshot, and so does a restart",
+        why: "a restart replays the log since the last snapshot, as does a node that catches up",
         judge: snapshot,
     },
     Check {
         name: "certificate",
         on: Subject::Host,
-        why: "by it the other nodes and the clients believe this one: when it has expired, nobody does",
+        why: "peers and clients reject this node once its certificate expires",
         judge: certificate,
     },
 ];
@@ -104,7 +104,7 @@ fn running(facts: &Facts) -> Finding {
 
 fn port(facts: &Facts, key: &str) -> Finding {
     let Some(port) = facts.host.ports.iter().find(|port| port.key == key) else {
-        return skipped("the configuration does not say it");
+        return skipped("not available from the configuration");
     };
     let Port {
         address, answers, free, ..
@@ -112,12 +112,12 @@ fn port(facts: &Facts, key: &str) -> Finding {
     match (facts.node.is_ok(), answers, free) {
         (true, true, _) => ok(format!("{address} answers")),
         (true, false, _) => fail(
-            format!("nothing answers at {address}, though fed-node runs"),
+            format!("fed-node is running, but nothing answers at {address}"),
             format!("compare {key} with the configuration that fed-node was started with, and restart it"),
         ),
         (false, false, true) => ok(format!("{address} is free")),
         (false, ..) => fail(
-            format!("{address} is taken by another program, or is no address of this host"),
+            format!("{address} is used by another program, or is not an address of this host"),
             format!(
                 "ss -ltnp | grep {}, or change {key}",
                 address.rsplit(':').next().unwrap_or_default()
@@ -129,7 +129,7 @@ fn port(facts: &Facts, key: &str) -> Finding {
 fn redirect(facts: &Facts) -> Finding {
     match facts.host.redirect_answers {
         _ if facts.node.is_err() => skipped("fed-node does not answer"),
-        None => skipped("it is not listened on"),
+        None => skipped("not listening"),
         Some(true) => ok("it answers OPTIONS"),
         Some(false) => fail(
             "it does not answer OPTIONS over UDP",
@@ -141,12 +141,12 @@ fn redirect(facts: &Facts) -> Finding {
 fn metrics(facts: &Facts) -> Finding {
     let (listen, open) = match &facts.config {
         Ok(config) => (config.metrics.listen.as_ref(), config.metrics.open),
-        Err(_) => return skipped("the configuration does not say where they are"),
+        Err(_) => return skipped("not available from the configuration"),
     };
     match listen {
-        None => warn("they are served nowhere", "set metrics.listen = \"127.0.0.1:7402\""),
+        None => warn("metrics are disabled", "set metrics.listen = \"127.0.0.1:7402\""),
         Some(listen) if open && !listen.is_loopback() => warn(
-            format!("{listen} is reached by other hosts, and asks nobody for a token (metrics.open)"),
+            format!("{listen} is reachable from other hosts without a token (metrics.open)"),
             "set metrics.open = false, or metrics.listen to loopback",
         ),
         Some(_) => port(facts, "metrics.listen"),
@@ -155,10 +155,10 @@ fn metrics(facts: &Facts) -> Finding {
 
 fn client_exposure(facts: &Facts) -> Finding {
     match &facts.config {
-        Err(_) => skipped("the configuration does not say where it is"),
-        Ok(config) if config.client.listen.is_loopback() => ok(format!("{}: this host alone", config.client.listen)),
+        Err(_) => skipped("the configuration does not give its location"),
+        Ok(config) if config.client.listen.is_loopback() => ok(format!("{}: this host only", config.client.listen)),
         Ok(config) => ok(format!(
-            "{}: whoever reaches it, over TLS and with a token",
+            "{}: reachable from other hosts, with TLS and a token",
             config.client.listen
         )),
     }
@@ -168,13 +168,13 @@ fn about(facts: &Facts) -> Result<&fed_proto::client::About, Finding> {
     let node = node(facts)?;
     let own = node.nodes.iter().find(|answer| answer.id == node.status.node);
     own.and_then(|own| own.about.as_ref())
-        .ok_or_else(|| skipped("the node does not say"))
+        .ok_or_else(|| skipped("not reported by the node"))
 }
 
 fn open_files(facts: &Facts) -> Finding {
     let about = match about(facts) {
         Ok(about) if about.open_files_limit > 0 => about,
-        Ok(_) => return skipped("the system does not say"),
+        Ok(_) => return skipped("not reported by the system"),
         Err(why) => return why,
     };
     let seen = format!("{} of {} in use", about.open_files, about.open_files_limit);
@@ -193,7 +193,7 @@ fn resident(facts: &Facts) -> Finding {
         Err(why) => why,
         Ok(about) if about.resident_bytes > 2 << 30 => warn(
             format!("{} in use", bytes(about.resident_bytes)),
-            "fed-node debug bundle, and report it; a restart frees it",
+            "report it with a fed-node debug bundle; a restart frees the memory",
         ),
         Ok(about) => ok(format!("{} in use", bytes(about.resident_bytes))),
     }
@@ -215,11 +215,11 @@ fn snapshot(facts: &Facts) -> Finding {
         Err(why) => why,
         Ok(about) => {
             let since = about.applied.saturating_sub(about.snapshot);
-            let seen = format!("{since} entries since the last one");
+            let seen = format!("{since} entries since the last snapshot");
             if since > LONG_LOG {
                 warn(
                     seen,
-                    "set raft.snapshot_entries = 1000000, and look at the log: fed-node logs --level warn",
+                    "set raft.snapshot_entries = 1000000, and check the log: fed-node logs --level warn",
                 )
             } else {
                 ok(seen)
@@ -236,8 +236,8 @@ const SIGNING_S: i64 = 7 * 24 * 3600;
 fn certificate(facts: &Facts) -> Finding {
     let is_node = matches!(facts.host.folder.identity, Ok(Some(_)));
     match &facts.host.certificate {
-        _ if !is_node => skipped("the data folder holds no node yet"),
-        None if facts.config.is_err() => skipped("the configuration does not say whether there is one"),
+        _ if !is_node => skipped("the data folder is not initialized"),
+        None if facts.config.is_err() => skipped("not available from the configuration"),
         None => skipped("security.plaintext: this node has none"),
         Some(Err(why)) => fail(why.clone(), "fed-node explain FED-0054"),
         Some(Ok(found)) => validity(*found),
@@ -249,15 +249,16 @@ fn validity(CertificateFacts { left_s, own_authority }: CertificateFacts) -> Fin
     let (seen, mend) = if left_s < 0 {
         (
             format!("it expired {hours} hours ago"),
-            "is the clock right? a voter renews its own when it runs: systemctl restart fed-node; another node: fed-node leave NODE elsewhere, empty the folder, fed-node join TOKEN",
+            "check the clock; a voter renews its own certificate on systemctl restart fed-node; for a learner: \
+             fed-node leave NODE elsewhere, empty the folder, fed-node join TOKEN",
         )
     } else {
         (
-            format!("good for {hours} more hours"),
-            "the log says why it is not renewed: fed-node logs --level warn; a voter has to be reachable",
+            format!("valid for {hours} more hours"),
+            "renewal needs a reachable voter; see fed-node logs --level warn",
         )
     };
-    let by_hand = "have your authority sign a new one (tls.cert); the node takes it up by itself";
+    let by_hand = "have your CA issue a new certificate (tls.cert); the node reloads it automatically";
     match own_authority {
         true if left_s < 0 => fail(seen, by_hand),
         true if left_s < SIGNING_S => warn(seen, by_hand),
@@ -304,7 +305,10 @@ mod tests {
         assert_eq!(port(&facts, "agi.listen").grade, Grade::Ok, "free for it");
         for (answers, free) in [(true, false), (false, false)] {
             set(&mut facts, answers, free);
-            assert!(port(&facts, "agi.listen").seen.contains("taken"), "by somebody else");
+            assert!(
+                port(&facts, "agi.listen").seen.contains("used by another program"),
+                "by somebody else"
+            );
         }
     }
 

@@ -12,7 +12,7 @@ pub(super) fn own(facts: &Facts) -> Finding {
     let (sip, modules) = match asterisk(facts) {
         Err(why) => return why,
         Ok(asterisk) => match &asterisk.sip {
-            None => return skipped("it was not looked at"),
+            None => return skipped("not checked"),
             Some(sip) => (sip, &asterisk.modules),
         },
     };
@@ -20,19 +20,19 @@ pub(super) fn own(facts: &Facts) -> Finding {
     let older = matches!(modules, Some(Ok(running)) if running.iter().any(|module| module == "chan_sip.so"));
     match (sip.answers, &sip.has_transport) {
         (false, Ok(false)) => fail(
-            format!("nothing answers SIP at {address}, and pjsip.conf has no transport: PJSIP listens nowhere"),
+            format!("nothing answers SIP at {address}, and pjsip.conf has no transport"),
             match older {
-                true => format!("noload => chan_sip.so in modules.conf, which has the port otherwise; {TRANSPORTS}"),
+                true => format!("add noload => chan_sip.so to modules.conf to free the port; {TRANSPORTS}"),
                 false => TRANSPORTS.to_owned(),
             },
         ),
         (false, _) => warn(
-            format!("nothing answers SIP at {address}, at least not when asked from this host"),
-            "look where PJSIP listens (asterisk -rx 'pjsip show transports'), and set sip.advertise to where others reach that",
+            format!("nothing answers SIP at {address} from this host"),
+            "check where PJSIP listens (asterisk -rx 'pjsip show transports'), and set sip.advertise accordingly",
         ),
         (true, _) if older => warn(
             format!(
-                "chan_sip runs beside PJSIP; what answers at {address} may be that one, which knows no device of the federation"
+                "chan_sip is also loaded and may be answering at {address}; it cannot serve the federation's devices"
             ),
             "noload => chan_sip.so in modules.conf, unless it has a port of its own; restart Asterisk",
         ),
@@ -48,7 +48,7 @@ pub(super) fn own(facts: &Facts) -> Finding {
 pub(super) fn neighbours(facts: &Facts) -> Finding {
     let all = &facts.host.neighbours;
     if all.is_empty() {
-        return skipped("no other node is up, or this one does not say");
+        return skipped("no other node is known to be up");
     }
     let silent = all.iter().filter(|other| !other.answers);
     let silent: Vec<String> = silent
@@ -56,13 +56,13 @@ pub(super) fn neighbours(facts: &Facts) -> Finding {
         .collect();
     if silent.is_empty() {
         return ok(match all.len() {
-            1 => "it answers this host".to_owned(),
-            many => format!("all {many} answer this host"),
+            1 => "reachable from this host".to_owned(),
+            many => format!("all {many} are reachable from this host"),
         });
     }
     fail(
         format!("no answer over UDP from {}, whose fed-node is up", silent.join(", ")),
-        "let SIP (UDP, that port) and RTP through between the servers, both ways; or correct sip.advertise there",
+        "allow SIP (UDP, that port) and RTP between the servers in both directions, or correct sip.advertise there",
     )
 }
 

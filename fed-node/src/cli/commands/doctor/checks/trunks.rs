@@ -24,11 +24,12 @@ pub(super) fn own(facts: &Facts) -> Finding {
         .iter()
         .find_map(|trunk| Some((trunk, from(&trunk)?)));
     let Some((OwnTrunk { endpoint, context, .. }, (node, _))) = found else {
-        return ok("none takes calls of the federation");
+        return ok("none intercepts the federation's calls");
     };
     fail(
         format!(
-            "{endpoint} takes what comes from {node}, also the federation's calls, which end with 404 in [{context}]"
+            "{endpoint} matches all calls from {node}, including the federation's, which fail with 404 in \
+             [{context}]"
         ),
         format!("add `include => fed-trunk` to [{context}] in extensions.conf; then: asterisk -rx 'dialplan reload'"),
     )
@@ -48,7 +49,7 @@ pub(super) fn open(facts: &Facts) -> Finding {
         .iter()
         .any(|known| known.key == setting::LOCATE && known.value == setting::LOCATE_BY_ASKING)
     {
-        return ok("redirects of phones lead nowhere");
+        return ok("redirects from phones are not followed");
     }
     let between_servers = |line: &&OpenLine| {
         let hosts = nodes.iter().filter_map(|(_, address)| address.parse::<Address>().ok());
@@ -57,12 +58,14 @@ pub(super) fn open(facts: &Facts) -> Finding {
             .any(|host| line.to.contains(&host))
     };
     match asterisk.open_lines.iter().find(|line| !between_servers(line)) {
-        None => ok("there is none"),
+        None => ok("none found"),
         Some(OpenLine { endpoint, to }) => warn(
             format!(
-                "{endpoint} ({to}) goes by this server's address: whoever has a phone's password could call over it"
+                "{endpoint} ({to}) authenticates by this server's address, so anyone with a phone's password could \
+                 call through it"
             ),
-            "have it ask for a password (outbound_auth); or, where your dialplans ask fed-users, `fed-node setting set locate ask`; the book has more under Security, Redirects",
+            "require a password on the trunk (outbound_auth), or, if your dialplans use fed-users, run `fed-node \
+             setting set locate ask`; see Security in the manual",
         ),
     }
 }

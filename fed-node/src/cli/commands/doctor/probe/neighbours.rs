@@ -22,7 +22,7 @@ struct Trunk {
 /// All devices, of which there are so many, or why they are not gone through.
 pub(super) async fn devices(client: &Client, count: u64) -> Result<Vec<pb::DeviceRecord>, String> {
     if count > MOST_DEVICES {
-        return Err(format!("more than {MOST_DEVICES} devices are not gone through"));
+        return Err(format!("skipped because there are more than {MOST_DEVICES} devices"));
     }
     let devices = all_devices(client, "", false).await;
     devices.map_err(|failure| failure.to_string())

@@ -14,7 +14,7 @@ const MOST_ASKED: usize = 200;
 /// What is named and is not there, or why it was not looked for.
 pub(super) async fn loose_ends(client: &Client, users: u64, nodes: &[pb::NodeAnswer]) -> Result<Vec<String>, String> {
     if users > MOST_USERS {
-        return Err(format!("more than {MOST_USERS} users are not gone through"));
+        return Err(format!("skipped because there are more than {MOST_USERS} users"));
     }
     let users = all_users(client).await.map_err(|failure| failure.to_string())?;
     let users: Vec<pb::User> = users.into_iter().filter_map(|record| record.user).collect();
@@ -61,7 +61,7 @@ fn found(users: &[pb::User], nobody: &BTreeSet<&str>, nodes: &BTreeSet<u64>) -> 
     for user in users {
         for (when, to) in forwards(user).filter(|(_, to)| nobody.contains(to)) {
             ends.push(format!(
-                "user {} forwards calls {when} to {to}, which is nobody",
+                "user {} forwards calls {when} to {to}, which does not exist",
                 user.id
             ));
         }
@@ -79,7 +79,7 @@ fn found(users: &[pb::User], nobody: &BTreeSet<&str>, nodes: &BTreeSet<u64>) -> 
         } else {
             format!("{users} users")
         };
-        format!("service class {class} ({users}), which this version does not know")
+        format!("service class {class} ({users}) has no effect in this version")
     }));
     ends
 }
@@ -111,9 +111,9 @@ mod tests {
         assert_eq!(
             found(&users, &nobody, &BTreeSet::from([1, 2])),
             [
-                "user alice forwards calls unanswered to 5555, which is nobody",
+                "user alice forwards calls unanswered to 5555, which does not exist",
                 "user alice prefers node 9, which does not exist",
-                "service class gold (1 user), which this version does not know",
+                "service class gold (1 user) has no effect in this version",
             ]
         );
     }
