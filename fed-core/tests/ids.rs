@@ -135,7 +135,7 @@ fn a_refused_id_is_named_and_the_rule_told() {
     let error = UserId::new("a&b\n").unwrap_err().to_string();
     assert_eq!(
         error,
-        "`a&b\\n` is no user id: use 1 to 40 of A-Z a-z 0-9 . _ - beginning with a letter or a digit"
+        "`a&b\\n` is not a valid user id: use 1 to 40 of A-Z a-z 0-9 . _ - beginning with a letter or a digit"
     );
     assert!(UserId::new("x".repeat(300)).unwrap_err().to_string().len() < 200);
 }
@@ -144,7 +144,7 @@ fn a_refused_id_is_named_and_the_rule_told() {
 fn deserialising_checks_as_the_constructors_do() {
     assert!(serde_json::from_str::<UserId>("\"alice\"").is_ok());
     let error = serde_json::from_str::<UserId>("\"a&b\"").unwrap_err().to_string();
-    assert!(error.contains("no user id"), "{error}");
+    assert!(error.contains("not a valid user id"), "{error}");
     assert!(serde_json::from_str::<ContactUri>("\"x\"").is_err());
     let id = DeviceId::new("desk").unwrap();
     assert_eq!(serde_json::to_string(&id).unwrap(), "\"desk\"");

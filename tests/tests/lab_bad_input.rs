@@ -76,9 +76,9 @@ fn malformed(lab: &mut Lab) -> Result<()> {
         ensure!(why.len() < 1_000, "{why}");
         let device_only = id.ends_with("-fed") || id.starts_with("fed-");
         let rule = if device_only {
-            "is no device id: use"
+            "is not a valid device id: use"
         } else {
-            "is no user id: use"
+            "is not a valid user id: use"
         };
         ensure!(
             why.contains(rule),
@@ -98,7 +98,7 @@ fn malformed(lab: &mut Lab) -> Result<()> {
                 .with_context(|| format!("the number {number:?} was taken"))?
         );
         ensure!(
-            why.contains("is no number: use") && why.contains("fine"),
+            why.contains("is not a valid number: use") && why.contains("fine"),
             "refused for something else than the number {number:?}: {why}"
         );
     }

@@ -169,7 +169,7 @@ fn begin(file: File, path: &Path, key: &Secret) -> Outcome<(Head, Contents)> {
 }
 
 /// What is said in the first file of what was packed.
-pub(crate) fn read_head(contents: &mut Unpacker<impl Read>) -> io::Result<Head> {
+pub(super) fn read_head(contents: &mut Unpacker<impl Read>) -> io::Result<Head> {
     let strange = || io::Error::new(io::ErrorKind::InvalidData, "has no valid header: use another copy");
     match contents.next_file()? {
         Some((name, size)) if name == HEAD && size <= SMALL => {

@@ -31,7 +31,7 @@ use crate::security::{self, Admission, FileError, LocalToken, Refusals, Vault};
 use crate::server::grpc::ServeError;
 use crate::server::http::metrics;
 use crate::server::sip::{self, RedirectServer};
-use crate::service::{self, ApiService, Asked, AsteriskSide, Authenticator, Batcher, Guard, Limits, NodeView};
+use crate::service::{ApiService, Asked, AsteriskSide, Authenticator, Batcher, Guard, Limits, NodeView};
 use crate::telemetry::event_log::EventLog;
 
 /// Longest wait for the parts to end; with the cluster's own, a stop takes 5 s at most.

@@ -7,8 +7,7 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use fed_ari::port::Registration;
-use fed_core::audit::Actor;
-use fed_core::ids::{NodeId, Revision};
+use fed_core::ids::Revision;
 use fed_core::map::FederationMap;
 use fed_proto::client as pb;
 use fed_raft::Cluster;

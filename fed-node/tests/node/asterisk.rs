@@ -147,12 +147,17 @@ fn who_was_added_can_register_everywhere_when_the_command_ends_and_who_was_remov
     assert_eq!(everywhere("endpoint", "bob"), 2);
     let said = federation.nodes[2].add_user("carl", "1003").ok();
     assert!(
-        said.err.contains("not at n3 yet: its Asterisk is not connected"),
+        said.err
+            .contains("not yet provisioned on n3: its Asterisk is not connected"),
         "{said:?}"
     );
     federation.nodes[2].terminate();
     let said = federation.nodes[0].add_user("dora", "1004").ok();
-    assert!(said.err.contains("not at n3 yet: it is down"), "{said:?}");
+    assert!(
+        said.err
+            .contains("not yet provisioned on n3: the node or its Asterisk is down"),
+        "{said:?}"
+    );
 }
 
 #[test]

@@ -265,7 +265,7 @@ fn name_in_a_file(lab: &mut Lab) -> Result<()> {
         .node()?
         .try_run(&["device", "set", "static-h1", "--max-contacts", "2"])?;
     let said = String::from_utf8_lossy(&changed.stderr).into_owned();
-    let refused = format!("not at {}: PJSIP ", lab.hosts[at].name);
+    let refused = format!("not provisioned on {}: PJSIP ", lab.hosts[at].name);
     ensure!(
         said.matches(&refused).count() == 1 && said.contains("remove it there"),
         "who changes it is not told: {said:?}"

@@ -61,7 +61,7 @@ pub struct RecoverArgs {
 pub enum Ask {
     /// FastAGI: one connection to agi.listen per call; works with every Asterisk
     Fastagi,
-    /// Stasis: uses the ARI connection; needs Asterisk 18 or later, about 1 ms slower
+    /// Stasis: uses the ARI connection; needs Asterisk 18.25, 20.10, 21.5 or later, about 1 ms slower
     Stasis,
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
@@ -14,14 +15,16 @@ use crate::service::{ApiService, Authenticator, Caller, ErrorKind, ServiceResult
 pub(crate) type Replies<T> = BoxStream<'static, ServiceResult<T>>;
 
 impl ApiService {
-    /// Runs the body of a method if `caller` is authorized for `operation`.
-    pub(crate) async fn call<T>(
-        &self,
-        caller: &Caller,
-        operation: &str,
-        run: impl Future<Output = ServiceResult<T>>,
-    ) -> ServiceResult<T> {
-        Ok(enforce(&self.0.door, caller, operation, run).await?.0)
+    /// Runs the body of a method if `caller` is authorized for `operation`. Boxed, because the write path's future is
+    /// large and deeply nested.
+    pub(crate) fn call<'a, T: Send + 'a>(
+        &'a self,
+        caller: &'a Caller,
+        operation: &'a str,
+        run: impl Future<Output = ServiceResult<T>> + Send + 'a,
+    ) -> BoxFuture<'a, ServiceResult<T>> {
+        let run: BoxFuture<'a, _> = Box::pin(run);
+        Box::pin(async move { Ok(enforce(&self.0.door, caller, operation, run).await?.0) })
     }
 
     /// [`Self::call`] for a streaming method. The stream ends with an error if the token is revoked or expires.

@@ -94,11 +94,7 @@ impl ApiService {
         self.call(caller, "TransferLeadership", run).await
     }
 
-    pub(crate) async fn backup(
-        &self,
-        caller: &Caller,
-        request: pb::BackupRequest,
-    ) -> ServiceResult<Replies<pb::BackupPart>> {
+    pub(crate) async fn backup(&self, caller: &Caller, _: pb::BackupRequest) -> ServiceResult<Replies<pb::BackupPart>> {
         let run = async {
             self.must_hold_now(caller)?;
             let stream = backup::start(&self.0.backups).await?;

@@ -72,7 +72,7 @@ pub(crate) fn happenings(node: &NodeView, asked: &pb::KeptRequest) -> pb::KeptHa
 /// What this node logged.
 pub(crate) fn lines(asked: &pb::KeptRequest) -> Result<pb::KeptLines, String> {
     let most = level(&asked.level)?;
-    let kept = event_log::log_lines().after(asked.after).into_iter();
+    let kept = event_log::lines().after(asked.after).into_iter();
     let lines = kept
         .filter(|(_, line)| line.level <= most)
         .map(|(sequence, line)| pb::LogLine {
@@ -148,7 +148,7 @@ pub(crate) fn follow_lines(node: &Arc<NodeView>, asked: pb::LogsRequest) -> Resu
     };
     let grown = move |after| async move {
         if here {
-            event_log::log_lines().grown(after).await;
+            event_log::lines().grown(after).await;
             // Lines that the filter leaves out wake as well: not one by one.
             tokio::time::sleep(Duration::from_millis(100)).await;
         } else {
