@@ -59,15 +59,30 @@ const READY: Duration = Duration::from_secs(2);
 /// # Errors
 /// What was refused: with `--dry-run`, what would be.
 pub(crate) async fn change(client: &Client, intent: Intent, changes: Vec<What>, done: String) -> Outcome {
-    let reaches_asterisk = changes.iter().any(reaches_asterisk);
-    let changed = changed(&changes);
+    change_with_records(client, intent, changes, Vec::new(), done).await
+}
+
+/// [`change`], followed by writes of records in the same transaction.
+pub(crate) async fn change_with_records(
+    client: &Client,
+    intent: Intent,
+    changes: Vec<What>,
+    records: Vec<pb::record_write::What>,
+    done: String,
+) -> Outcome {
+    let reaches_asterisk = !records.is_empty() || changes.iter().any(reaches_asterisk);
+    let mut changed = changed(&changes);
+    changed.extend(records.iter().filter_map(|write| match write {
+        pb::record_write::What::Put(put) => Some(put.id.clone()),
+        _ => None,
+    }));
     let changes = changes.into_iter().map(|what| pb::Change { what: Some(what) });
     let request = pb::WriteManyRequest {
         changes: changes.collect(),
         all_or_nothing: true,
         dry_run: intent.dry_run,
     };
-    let reply = client.api.clone().write(request).await?.into_inner();
+    let reply = super::records::write(client, request, records).await?.into_inner();
     if intent.dry_run {
         return tell(intent.output, reply.would.unwrap_or_default().changes);
     }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use fed_proto::client as pb;
 use fed_proto::client::federation_client::FederationClient;
 use fed_proto::client::operations_client::OperationsClient;
+use fed_proto::client::records_client::RecordsClient;
 use fed_raft::security::{Connector, NotBelieved};
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
@@ -28,6 +29,8 @@ pub struct Client {
     pub api: Api,
     /// The calls about how the nodes are.
     pub operations: OperationsClient<InterceptedService<Channel, Bearer>>,
+    /// The calls for records of any kind.
+    pub records: RecordsClient<InterceptedService<Channel, Bearer>>,
     /// The node asked.
     pub address: Address,
     /// Whether it has been said that answers are old.
@@ -76,10 +79,13 @@ impl Client {
         })?;
         let operations = OperationsClient::with_interceptor(channel.clone(), bearer.clone());
         let operations = operations.max_decoding_message_size(LARGEST_ANSWER);
+        let records = RecordsClient::with_interceptor(channel.clone(), bearer.clone());
+        let records = records.max_decoding_message_size(LARGEST_ANSWER);
         let api = FederationClient::with_interceptor(channel, bearer).max_decoding_message_size(LARGEST_ANSWER);
         Ok(Self {
             api,
             operations,
+            records,
             address: address.clone(),
             said_stale: Arc::default(),
         })

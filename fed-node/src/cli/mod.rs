@@ -7,6 +7,7 @@ mod bearer;
 mod change;
 mod client;
 pub(crate) mod commands;
+mod device_options;
 mod help;
 mod nodes;
 mod output;
@@ -14,6 +15,7 @@ mod pages;
 mod password;
 mod program;
 mod ready;
+mod records;
 mod reference;
 mod views;
 

@@ -1,6 +1,6 @@
 //! Data on stdout: a table for people, JSON for scripts. Talk goes to stderr.
 
-use comfy_table::{Cell, ColumnConstraint, ContentArrangement, Table, Width, presets};
+use comfy_table::{ColumnConstraint, ContentArrangement, Table, Width, presets};
 use serde::Serialize;
 
 use super::args::Output;
@@ -62,26 +62,38 @@ pub fn emit(text: &str) -> Outcome {
 /// an address or a hash can be read and copied: where that does not fit, the lines are longer than the terminal.
 #[must_use]
 pub(crate) fn table<const N: usize>(head: [&str; N], rows: impl IntoIterator<Item = [String; N]>) -> String {
+    dynamic_table(
+        head.map(str::to_owned).into(),
+        rows.into_iter().map(Vec::from).collect(),
+    )
+}
+
+/// [`table`] with columns that are known only at run time. Each row has one cell for each heading.
+pub(crate) fn dynamic_table(head: Vec<String>, rows: Vec<Vec<String>>) -> String {
     let mut table = Table::new();
     table.load_preset(presets::NOTHING);
     // The committed tables are the same whatever terminal the tests run in.
     let columns = if cfg!(test) { None } else { table.width() };
     let arrangement = arrangement(columns);
     table.set_content_arrangement(arrangement);
-    drawn(table, head, rows.into_iter().collect())
+    drawn(table, head, rows)
 }
 
-fn drawn<const N: usize>(mut table: Table, head: [&str; N], rows: Vec<[String; N]>) -> String {
+fn drawn(mut table: Table, head: Vec<String>, rows: Vec<Vec<String>>) -> String {
     let longest = |text: &str| text.split_whitespace().map(|word| word.chars().count()).max();
-    let widths: Vec<usize> = (0..N)
+    let widths: Vec<usize> = (0..head.len())
         .map(|column| {
             let cells = rows.iter().map(|row| row[column].as_str());
-            cells.chain([head[column]]).filter_map(longest).max().unwrap_or(0)
+            cells
+                .chain([head[column].as_str()])
+                .filter_map(longest)
+                .max()
+                .unwrap_or(0)
         })
         .collect();
-    table.set_header(head.map(Cell::new));
+    table.set_header(head);
     for row in rows {
-        table.add_row(row.map(Cell::new));
+        table.add_row(row);
     }
     for (column, width) in table.column_iter_mut().zip(widths) {
         let width = u16::try_from(width + BESIDE).unwrap_or(u16::MAX);
@@ -128,9 +140,9 @@ mod tests {
             table
                 .set_content_arrangement(ContentArrangement::Dynamic)
                 .set_width(columns);
-            let row = |id: &str, address: &str| [id, address, "something that is long"].map(str::to_owned);
+            let row = |id: &str, address: &str| [id, address, "something that is long"].map(str::to_owned).to_vec();
             let rows = vec![row("1", "pbx1.example.org:7401"), row("16", "192.0.2.1:7401")];
-            drawn(table, ["ID", "ADDRESS", "MEANING"], rows)
+            drawn(table, ["ID", "ADDRESS", "MEANING"].map(str::to_owned).into(), rows)
         };
         let wide = at(100);
         assert_eq!(wide.lines().count(), 3, "{wide}");

@@ -33,6 +33,14 @@ impl Page for pb::ListDevicesReply {
     }
 }
 
+impl Page for pb::ListRecordsReply {
+    type Record = pb::Record;
+
+    fn parts(self) -> (Vec<Self::Record>, String) {
+        (self.records, self.next)
+    }
+}
+
 impl Page for pb::ListTokensReply {
     type Record = pb::Token;
 

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use clap::{ArgMatches, Command, CommandFactory, FromArgMatches};
 
-use super::commands::{connect, dispatch, health, version};
-use super::{Access, Cli, Client, Output, help};
+use super::commands::{connect, dispatch, health, record, version};
+use super::{Access, Cli, Client, Intent, Output, help};
 use crate::base::{Exit, Failure, Outcome};
 use crate::config::{self, ConfigFlags};
 
@@ -13,6 +13,7 @@ use crate::config::{self, ConfigFlags};
 #[must_use]
 pub fn command() -> Command {
     let root = Cli::command()
+        .subcommands(fed_core::kinds::all().iter().map(record::command))
         .subcommand(Command::new("version").about("Print the version of this program"))
         .subcommand(health::command());
     help::decorate(root)
@@ -24,6 +25,10 @@ pub fn command() -> Command {
 /// The command's failure, with its exit code.
 pub async fn execute(matches: &ArgMatches) -> Outcome {
     let output = matches.get_one("output").copied().unwrap_or(Output::Table);
+    if let Some(args) = record::parse(matches) {
+        let (dry_run, yes) = (matches.get_flag("dry_run"), matches.get_flag("yes"));
+        return record::record(&client(matches).await?, args, Intent { output, dry_run, yes }).await;
+    }
     match matches.subcommand() {
         Some(("version", _)) => version::version(output),
         Some(("health", _)) => health::health(&client(matches).await?, output).await,

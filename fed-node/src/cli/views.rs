@@ -3,6 +3,7 @@
 use fed_proto::client as pb;
 use serde::Serialize;
 
+use super::device_options::StoredOptions;
 use super::output::{Show, fields, table};
 
 /// A user.
@@ -80,6 +81,10 @@ pub(crate) struct DeviceView {
     codecs: Vec<String>,
     max_contacts: u32,
     realm: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    profile: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    auth_name: Option<String>,
     bindings: Vec<BindingView>,
     revision: u64,
 }
@@ -95,8 +100,25 @@ impl From<pb::DeviceRecord> for DeviceView {
             codecs: device.codecs,
             max_contacts: device.max_contacts,
             realm: device.realm,
+            profile: None,
+            auth_name: None,
             bindings: record.bindings.into_iter().map(Into::into).collect(),
             revision: record.stamp.unwrap_or_default().modified,
+        }
+    }
+}
+
+impl DeviceView {
+    pub(crate) fn id(&self) -> &str {
+        &self.id
+    }
+
+    pub(crate) fn with_options(self, stored: &StoredOptions) -> Self {
+        let options = stored.get(&self.id);
+        Self {
+            profile: options.profile,
+            auth_name: options.auth_name,
+            ..self
         }
     }
 }
@@ -113,6 +135,8 @@ impl Show for DeviceView {
             ("codecs", self.codecs.join(" ")),
             ("max contacts", self.max_contacts.to_string()),
             ("realm", self.realm.clone()),
+            ("profile", self.profile.clone().unwrap_or_default()),
+            ("auth name", self.auth_name.clone().unwrap_or_default()),
             ("revision", self.revision.to_string()),
         ]);
         format!("{head}\n{}", places(std::slice::from_ref(self)))

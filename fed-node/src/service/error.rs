@@ -113,6 +113,7 @@ pub(crate) fn refused_together(refusal: &Refusal) -> ServiceError {
 
 fn refusal_code(refusal: &Refusal) -> ErrorKind {
     match refusal {
+        _ if refusal.is_referenced() => ErrorKind::FailedPrecondition,
         Refusal::Conflict {
             expected: Expect::Absent,
             ..

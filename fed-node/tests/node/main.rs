@@ -30,6 +30,7 @@ mod monitoring;
 mod operations;
 mod paused;
 mod pipeline;
+mod records;
 mod recover;
 mod roles;
 mod roster;

@@ -139,3 +139,52 @@ fn nodes_are_upgraded_one_by_one_under_writes_with_nothing_but_time_outs() {
     let old = std::env::var_os("FED_OLD_BINARY").expect("FED_OLD_BINARY names the older program");
     upgraded(PathBuf::from(old));
 }
+
+#[test]
+#[ignore = "needs a fed-node below feature level 5: make upgrade-test OLD=path"]
+fn records_are_refused_until_every_node_is_upgraded() {
+    let old = Program(
+        std::env::var_os("FED_OLD_BINARY")
+            .expect("FED_OLD_BINARY names the older program")
+            .into(),
+    );
+    let mut federation = Federation::start_with(3, |_, node| node.program = old.clone());
+    federation.nodes[0].add_user("alice", "1001").ok();
+    let ways: Vec<Way> = federation
+        .nodes
+        .iter()
+        .map(|node| node.way(&Program::default()))
+        .collect();
+    let exported = ways[0].asks(&["user", "export"]).ok().out;
+    ways[0].asks(&["device", "show", "alice"]).ok();
+    let add = ["profile", "add", "office", "--set", "language=de"];
+    for index in 0..3 {
+        let why = if index == 0 {
+            "upgrade every node"
+        } else {
+            "feature level 5"
+        };
+        for flags in [&[][..], &["--dry-run"]] {
+            let said = ways[0].asks(&[&add[..], flags].concat());
+            assert!(said.code == 3 && said.err.contains(why), "{said:?}");
+        }
+        // An old node logs this command, and both versions must refuse it alike.
+        assert_eq!(ways[2].asks(&["setting", "unset", "record/profile/office"]).code, 2);
+        federation.hashes_agree();
+        let node = &mut federation.nodes[index];
+        node.terminate();
+        node.program = Program::default();
+        node.run();
+        settled(&federation.nodes);
+    }
+    until("the feature level rises", || {
+        (ways[0].asks(&add).code == 0).then_some(())
+    });
+    assert_eq!(ways[0].asks(&["user", "export"]).ok().out, exported);
+    ways[1].asks(&["device", "set", "alice", "--profile", "office"]).ok();
+    let node = &federation.nodes[0];
+    node.way(&old).asks(&["device", "set", "alice", "--codec", "alaw"]).ok();
+    assert_eq!(node.json(&["device", "show", "alice"])["profile"], "office");
+    assert_eq!(node.json(&["setting", "get", "qualify_frequency"])["set"], false);
+    federation.hashes_agree();
+}

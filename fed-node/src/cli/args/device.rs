@@ -76,4 +76,10 @@ pub struct DeviceFields {
     /// Places it may be registered at, 1 to 10
     #[arg(long, value_name = "COUNT")]
     pub max_contacts: Option<u32>,
+    /// Profile of PJSIP options (`fed-node profile`); empty clears, and the profile `default` applies
+    #[arg(long, value_name = "NAME")]
+    pub profile: Option<String>,
+    /// Authentication name, if it differs from the device id; empty clears. Changing it needs the password
+    #[arg(long, value_name = "NAME")]
+    pub auth_name: Option<String>,
 }

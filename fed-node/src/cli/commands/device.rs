@@ -1,17 +1,21 @@
 //! `device add|set|show|list|remove`.
 
+use fed_core::kinds::DeviceOptions;
 use fed_proto::client as pb;
 use pb::change::What;
 
 use super::{edit, user};
 use crate::base::{Failure, Outcome};
 use crate::cli::args::{DeviceAddArgs, DeviceCommand, DeviceFields, DeviceSetArgs, PasswordArgs};
-use crate::cli::change::{Intent, change};
+use crate::cli::change::{Intent, change, change_with_records};
 use crate::cli::client::{Api, Client};
+use crate::cli::device_options::StoredOptions;
 use crate::cli::output::print;
 use crate::cli::views::{DeviceView, Devices};
 use crate::cli::{pages, password};
+use crate::config::Secret;
 use crate::service::records::reserved;
+use crate::talk;
 
 pub(super) async fn device(client: &Client, command: DeviceCommand, intent: Intent) -> Outcome {
     let output = intent.output;
@@ -27,11 +31,15 @@ pub(super) async fn device(client: &Client, command: DeviceCommand, intent: Inte
                 };
                 async move { api.get_device(request).await }
             };
-            print(output, &DeviceView::from(client.read(get).await?))
+            print(output, &view(client, client.read(get).await?).await?)
         }
         DeviceCommand::List { user } => {
             let devices = all_devices(client, user.as_deref().unwrap_or_default(), false).await?;
-            print(output, &Devices(devices.into_iter().map(Into::into).collect()))
+            let options = StoredOptions::all(client).await?;
+            let views = devices
+                .into_iter()
+                .map(|record| DeviceView::from(record).with_options(&options));
+            print(output, &Devices(views.collect()))
         }
         DeviceCommand::Remove { id } => {
             intent.confirm(&format!("Device {id} goes with its password and registrations. Go on?"))?;
@@ -42,22 +50,48 @@ pub(super) async fn device(client: &Client, command: DeviceCommand, intent: Inte
     }
 }
 
+/// A device with its options.
+pub(super) async fn view(client: &Client, record: pb::DeviceRecord) -> Outcome<DeviceView> {
+    let view = DeviceView::from(record);
+    let options = StoredOptions::of(client, view.id()).await?;
+    Ok(view.with_options(&options))
+}
+
 async fn add(client: &Client, args: DeviceAddArgs, intent: Intent) -> Outcome {
-    let mut device = edit::new_device(&args.id, &args.user);
-    edit::device(&mut device, args.fields);
-    fed_core::ids::DeviceId::new(args.id.clone()).map_err(Failure::usage)?;
-    reserved::new_device(&args.id).map_err(Failure::usage)?;
-    let secret = password::read(&args.password, &args.id)?;
-    user::set_credentials(client, &mut device, &secret).await?;
-    let expect = Some(pb::Expect {
-        what: Some(pb::expect::What::Absent(true)),
-    });
+    let (put, options) = create(client, &args.id, &args.user, args.fields, &args.password).await?;
+    let done = format!("device {} added to user {}", args.id, args.user);
+    change_with_records(client, intent, vec![put], Vec::from_iter(options), done).await
+}
+
+/// The writes that create a device. Names are validated before the password is asked for.
+pub(super) async fn create(
+    client: &Client,
+    id: &str,
+    user: &str,
+    fields: DeviceFields,
+    password: &PasswordArgs,
+) -> Outcome<(What, Option<pb::record_write::What>)> {
+    fed_core::ids::DeviceId::new(id).map_err(Failure::usage)?;
+    reserved::new_device(id).map_err(Failure::usage)?;
+    let options = DeviceOptions::new(fields.profile.as_deref(), fields.auth_name.as_deref());
+    let put_options = StoredOptions::default().put(id, &options)?;
+    let mut device = edit::new_device(id, user);
+    edit::device(&mut device, fields);
+    set_digest(client, &mut device, &options, &password::read(password, id)?).await?;
     let put = What::PutDevice(pb::PutDeviceRequest {
         device: Some(device),
-        expect,
+        expect: Some(pb::Expect {
+            what: Some(pb::expect::What::Absent(true)),
+        }),
     });
-    let done = format!("device {} added to user {}", args.id, args.user);
-    change(client, intent, vec![put], done).await
+    Ok((put, put_options))
+}
+
+/// Computes the digest here, so that the password never leaves this process.
+async fn set_digest(client: &Client, device: &mut pb::Device, options: &DeviceOptions, secret: &Secret) -> Outcome {
+    device.realm = user::realm(client).await?;
+    device.md5_ha1 = password::ha1(options.auth_name_or(&device.id), &device.realm, secret);
+    Ok(())
 }
 
 async fn set(client: &Client, args: DeviceSetArgs, intent: Intent) -> Outcome {
@@ -72,11 +106,22 @@ async fn set(client: &Client, args: DeviceSetArgs, intent: Intent) -> Outcome {
     let record = client.read_to_change(read).await?;
     let revision = record.stamp.unwrap_or_default().modified;
     let mut device = record.device.unwrap_or_default();
+    let id = args.id.as_str();
+    let stored = StoredOptions::of(client, id).await?;
+    let options = stored.edited(id, args.fields.profile.as_deref(), args.fields.auth_name.as_deref());
+    let put_options = stored.put(id, &options)?;
     edit::device(&mut device, args.fields);
     if let Some(owner) = args.user {
         device.user = owner;
     }
-    user::new_credentials(client, &mut device, &args.password).await?;
+    let mut secret = password::read_given(&args.password)?;
+    if secret.is_none() && options.auth_name_or(id) != stored.get(id).auth_name_or(id) {
+        talk!("the digest depends on the authentication name, so changing the name needs the password");
+        secret = Some(password::read(&args.password, id)?);
+    }
+    if let Some(secret) = secret {
+        set_digest(client, &mut device, &options, &secret).await?;
+    }
     let expect = Some(pb::Expect {
         what: Some(pb::expect::What::Revision(revision)),
     });
@@ -84,7 +129,8 @@ async fn set(client: &Client, args: DeviceSetArgs, intent: Intent) -> Outcome {
         device: Some(device),
         expect,
     });
-    change(client, intent, vec![put], format!("device {} changed", args.id)).await
+    let done = format!("device {id} changed");
+    change_with_records(client, intent, vec![put], Vec::from_iter(put_options), done).await
 }
 
 /// Every device, or those of one user, page by page.

@@ -18,6 +18,7 @@ mod invitation;
 mod logs;
 mod node;
 mod plan;
+pub(super) mod record;
 pub mod recover;
 pub mod roster;
 mod route;

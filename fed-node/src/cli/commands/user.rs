@@ -7,13 +7,12 @@ use super::edit;
 use super::node::all_nodes;
 use crate::base::{Exit, Failure, Outcome};
 use crate::cli::args::{DeviceFields, Output, PasswordArgs, UserAddArgs, UserCommand, UserFields, UserSetArgs};
-use crate::cli::change::{Intent, change};
+use crate::cli::change::{Intent, change, change_with_records};
 use crate::cli::client::{Api, Client};
 use crate::cli::nodes::{id_of_node, name_of_node};
 use crate::cli::output::print;
-use crate::cli::views::{DeviceView, UserDetail, UserView, Users, WhereView};
-use crate::cli::{pages, password};
-use crate::config::Secret;
+use crate::cli::pages;
+use crate::cli::views::{UserDetail, UserView, Users, WhereView};
 use crate::service::records::{convert, reserved};
 use crate::talk;
 
@@ -49,24 +48,26 @@ async fn add(client: &Client, args: UserAddArgs, intent: Intent) -> Outcome {
         user: Some(user),
         expect: absent,
     })];
+    let mut records = Vec::new();
     if !args.no_device {
-        let mut device = edit::new_device(args.device.as_deref().unwrap_or(&args.id), &args.id);
-        edit::device(&mut device, args.device_fields);
-        fed_core::ids::DeviceId::new(device.id.clone()).map_err(Failure::usage)?;
-        reserved::new_device(&device.id).map_err(Failure::usage)?;
-        let secret = password::read(&args.password, &device.id)?;
-        set_credentials(client, &mut device, &secret).await?;
-        changes.push(What::PutDevice(pb::PutDeviceRequest {
-            device: Some(device),
-            expect: absent,
-        }));
+        let id = args.device.as_deref().unwrap_or(&args.id);
+        let (device, options) = super::device::create(client, id, &args.id, args.device_fields, &args.password).await?;
+        changes.push(device);
+        records.extend(options);
     }
     let with = if args.no_device {
         "without a device"
     } else {
         "with its device"
     };
-    change(client, intent, changes, format!("user {} added {with}", args.id)).await?;
+    change_with_records(
+        client,
+        intent,
+        changes,
+        records,
+        format!("user {} added {with}", args.id),
+    )
+    .await?;
     warn_of_loose_ends(client, &args.id, &args.fields).await;
     Ok(())
 }
@@ -133,13 +134,6 @@ pub(crate) async fn leads_somewhere(client: &Client, dialled: &str) -> Outcome<b
     }
 }
 
-/// Turns the password into the digest for the federation's realm; it goes no further than this.
-pub(super) async fn set_credentials(client: &Client, device: &mut pb::Device, secret: &Secret) -> Outcome {
-    device.realm = realm(client).await?;
-    device.md5_ha1 = password::ha1(&device.id, &device.realm, secret);
-    Ok(())
-}
-
 /// The realm of the federation.
 ///
 /// # Errors
@@ -161,14 +155,6 @@ async fn value_of(client: &Client, key: &str) -> Outcome<String> {
     };
     let read = |mut api: Api| async move { api.get_setting(request).await };
     Ok(client.read_to_change(read).await?.value)
-}
-
-/// A password for a new or changed device, when one was given.
-pub(super) async fn new_credentials(client: &Client, device: &mut pb::Device, args: &PasswordArgs) -> Outcome {
-    match password::read_given(args)? {
-        Some(secret) => set_credentials(client, device, &secret).await,
-        None => Ok(()),
-    }
 }
 
 async fn set(client: &Client, args: UserSetArgs, intent: Intent) -> Outcome {
@@ -215,13 +201,11 @@ async fn show(client: &Client, id: &str, output: Output) -> Outcome {
         };
         async move { api.list_devices(request).await }
     };
-    let devices: Vec<DeviceView> = client
-        .read(devices)
-        .await?
-        .devices
-        .into_iter()
-        .map(Into::into)
-        .collect();
+    let records = client.read(devices).await?.devices;
+    let mut devices = Vec::new();
+    for record in records {
+        devices.push(super::device::view(client, record).await?);
+    }
     let preferred = match user.preferred_nodes() {
         [] => Vec::new(),
         ids => {

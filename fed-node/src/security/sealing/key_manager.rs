@@ -11,6 +11,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use fed_core::audit::{Actor, Origin};
 use fed_core::command::{Command, Expect, Reply};
 use fed_core::ids::DeviceId;
+use fed_core::kinds;
 use fed_core::kv::StoreError;
 use fed_core::map::{FederationMap, MapView};
 use fed_core::records::setting;
@@ -32,6 +33,8 @@ const LATER: Duration = Duration::from_secs(5);
 const LOOK_EVERY: Duration = Duration::from_secs(3600);
 /// Devices sealed in one change.
 const PAGE: usize = 200;
+/// Records resealed in one change; they can be much larger than devices.
+const RECORD_PAGE: usize = 16;
 /// Longest wait until changes can be told in somebody's name.
 const NAMED_WITHIN: Duration = Duration::from_secs(3);
 /// Longest wait for another member's answer.
@@ -217,7 +220,7 @@ impl Keeper {
     /// that was.
     async fn seal_the_rest(&self, key: &SealKey) -> Result<usize, String> {
         let mut after: Option<DeviceId> = None;
-        let mut sealed = 0;
+        let mut sealed = self.reseal_records(key).await?;
         loop {
             let (open, last) = self.open_devices(key, after.as_ref()).map_err(text)?;
             if !open.is_empty() {
@@ -249,6 +252,32 @@ impl Keeper {
                 id = key.id(),
                 "sealed secrets that stood open in the map, or under an older key"
             );
+        }
+        Ok(sealed)
+    }
+
+    /// Seals the secret fields of records with `key`, and returns how many records needed it.
+    async fn reseal_records(&self, key: &SealKey) -> Result<usize, String> {
+        let mut sealed = 0;
+        for schema in kinds::all() {
+            let mut next = schema.has_secrets().then(String::new);
+            while let Some(after) = next {
+                let page = MapView::new(&self.cluster.local())
+                    .record_bodies(schema, &after, RECORD_PAGE)
+                    .map_err(text)?;
+                next = page.last().map(|(id, _)| id.clone());
+                let mut commands = Vec::new();
+                for (id, stored) in page {
+                    match schema.reseal(&id, stored, key, rand::random) {
+                        Ok(command) => commands.extend(command.map(Command::from)),
+                        Err(why) => tracing::warn!("failed to reseal a record: {why}"),
+                    }
+                }
+                if !commands.is_empty() {
+                    sealed += commands.len();
+                    self.propose(Command::Batch(commands)).await?;
+                }
+            }
         }
         Ok(sealed)
     }

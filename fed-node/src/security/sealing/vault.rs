@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fed_core::command::Command;
+use fed_core::kinds::RecordCommand;
 use fed_core::map::MapView;
 use fed_core::records::{Device, setting};
 use fed_core::sealing::{Place, SealKey, is_sealed};
@@ -148,6 +149,11 @@ impl std::fmt::Debug for Vault {
 }
 
 fn seal(command: &mut Command, key: &SealKey, view: &MapView<'_>, same: SameDigest) {
+    if let Some(mut record) = RecordCommand::of(command) {
+        record.seal(key, rand::random);
+        *command = record.into();
+        return;
+    }
     match command {
         Command::Batch(commands) | Command::Each(commands) => {
             commands.iter_mut().for_each(|command| seal(command, key, view, same))
@@ -166,6 +172,9 @@ fn seal(command: &mut Command, key: &SealKey, view: &MapView<'_>, same: SameDige
 /// Whether a secret in clear text is in the command.
 #[must_use]
 pub fn carries_secret(command: &Command) -> bool {
+    if let Some(record) = RecordCommand::of(command) {
+        return record.carries_secret();
+    }
     match command {
         Command::Batch(commands) | Command::Each(commands) => commands.iter().any(carries_secret),
         Command::By { command, .. } => carries_secret(command),

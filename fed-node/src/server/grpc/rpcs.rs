@@ -3,6 +3,7 @@
 use fed_proto::client as pb;
 use fed_proto::client::federation_server::Federation;
 use fed_proto::client::operations_server::Operations;
+use fed_proto::client::records_server::Records;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -74,4 +75,14 @@ rpcs! {
     perf(pb::PerfRequest) -> pb::PerfReply;
     ready(pb::ReadyRequest) -> pb::ReadyReply;
     replicas(pb::ReplicasRequest) -> pb::ReplicasReply;
+}
+
+rpcs! {
+    Records {}
+    list_kinds(pb::ListKindsRequest) -> pb::ListKindsReply;
+    get_record(pb::GetRecordRequest) -> pb::Record;
+    list_records(pb::ListRecordsRequest) -> pb::ListRecordsReply;
+    put_record(pb::PutRecordRequest) -> pb::WriteReply;
+    delete_record(pb::DeleteRecordRequest) -> pb::WriteReply;
+    write_records(pb::WriteRecordsRequest) -> pb::WriteManyReply;
 }

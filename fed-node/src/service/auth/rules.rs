@@ -10,7 +10,11 @@ use crate::service::records::settings;
 const PACKAGE: &str = "/federated.client.v1.";
 
 /// Each service with its calls, and for each the least role that may make it. What a single request needs beyond that is in this file too.
-pub const RULES: &[(&str, &[(&str, Role)])] = &[("Federation", FEDERATION), ("Operations", OPERATIONS)];
+pub const RULES: &[(&str, &[(&str, Role)])] = &[
+    ("Federation", FEDERATION),
+    ("Operations", OPERATIONS),
+    ("Records", RECORDS),
+];
 
 /// The page of metrics, which is no call of a service and has a port of its own.
 pub(crate) const METRICS: (&str, Role) = ("/metrics", Role::Reader);
@@ -65,8 +69,21 @@ const OPERATIONS: &[(&str, Role)] = &[
     ("Replicas", Role::Operator),
 ];
 
+/// A kind may require more: see [`fed_core::kinds::Access`].
+const RECORDS: &[(&str, Role)] = &[
+    ("ListKinds", Role::Reader),
+    ("GetRecord", Role::Reader),
+    ("ListRecords", Role::Reader),
+    ("PutRecord", Role::Operator),
+    ("DeleteRecord", Role::Operator),
+    ("WriteRecords", Role::Operator),
+];
+
 /// The calls that change something, or hand everything out: refusing one of them is noted in the audit log.
-const CHANGES: [&str; 18] = [
+const CHANGES: [&str; 21] = [
+    "PutRecord",
+    "DeleteRecord",
+    "WriteRecords",
     "PutUser",
     "DeleteUser",
     "PutDevice",

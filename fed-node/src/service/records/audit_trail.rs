@@ -7,6 +7,7 @@
 use fed_core::audit::MOST_NAMED;
 use fed_core::command::{Command, Reply};
 use fed_core::ids::{DeviceId, Revision, UserId};
+use fed_core::kinds::{self, Owner, RecordCommand};
 use fed_core::kv::ReadStore;
 use fed_core::map::MapView;
 use fed_proto::client as pb;
@@ -158,9 +159,11 @@ fn parts(command: &Command) -> &[Command] {
 
 /// How much one command can change.
 fn most_changes(command: &Command, view: &MapView<'_>) -> usize {
+    let companions = |owner| kinds::all().iter().filter(|schema| schema.owner == Some(owner)).count();
+    let per_device = OF_A_DEVICE + companions(Owner::Device);
     match command {
-        Command::DeleteUser { id, .. } => 1 + devices_of(id, view).len() * OF_A_DEVICE,
-        Command::DeleteDevice { .. } => OF_A_DEVICE,
+        Command::DeleteUser { id, .. } => 1 + companions(Owner::User) + devices_of(id, view).len() * per_device,
+        Command::DeleteDevice { .. } => per_device,
         _ => 1,
     }
 }
@@ -211,6 +214,9 @@ fn told(kind: &str, why: &str) -> String {
 
 /// What a command does, in the words of the entries.
 fn kind(command: &Command) -> &'static str {
+    if let Some(command) = RecordCommand::of(command) {
+        return command.change().name();
+    }
     match command {
         Command::PutUser { .. } => "user_put",
         Command::DeleteUser { .. } => "user_deleted",
@@ -234,6 +240,9 @@ fn kind(command: &Command) -> &'static str {
 
 /// What it does that to.
 fn object(command: &Command) -> String {
+    if let Some(command) = RecordCommand::of(command) {
+        return command.record.id;
+    }
     match command {
         Command::PutUser { user, .. } => user.id.to_string(),
         Command::DeleteUser { id, .. } => id.to_string(),

@@ -2,13 +2,14 @@
 
 use data_encoding::HEXLOWER;
 use fed_core::command::{Command, Expect, Reply};
+use fed_core::kinds::RecordCommand;
 use fed_core::map::MapView;
 use fed_core::records::setting;
 use fed_proto::client as pb;
 use fed_raft::Proposed;
 
 use super::lookup::missing;
-use super::{dry_run, reserved, write};
+use super::{auth_name, dry_run, reserved, write};
 use crate::security::{self, SameDigest};
 use crate::service::auth::caller::Caller;
 use crate::service::auth::rules;
@@ -25,6 +26,26 @@ const NO_KEY: &str = "this node does not have the key that the federation seals 
 
 /// Changes of one call that are looked through without a thought; more are work for a while.
 const USUAL: usize = 64;
+
+/// How the commands of one request are applied.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mode {
+    Independent,
+    Atomic,
+    DryRun,
+}
+
+/// Checks the size of a request with `count` changes, and charges it to the caller's rate limit.
+pub(super) fn charge(caller: &Caller, count: usize) -> Result<(), ServiceError> {
+    if count > write::MOST_CHANGES {
+        let text = format!(
+            "{count} changes in one call, at most {} are allowed",
+            write::MOST_CHANGES
+        );
+        return Err(ServiceError::invalid_argument(text));
+    }
+    caller.spends(u32::try_from(count / CHANGES_PER_CALL).unwrap_or(u32::MAX))
+}
 
 impl ApiService {
     /// Changes the map in the caller's name.
@@ -44,31 +65,38 @@ impl ApiService {
         caller: &Caller,
         asked: pb::WriteManyRequest,
     ) -> Result<pb::WriteManyReply, ServiceError> {
-        if asked.changes.len() > write::MOST_CHANGES {
-            let text = format!(
-                "{} changes in one call, at most {} are allowed",
-                asked.changes.len(),
-                write::MOST_CHANGES
-            );
-            return Err(ServiceError::invalid_argument(text));
-        }
-        caller.spends(u32::try_from(asked.changes.len() / CHANGES_PER_CALL).unwrap_or(u32::MAX))?;
+        charge(caller, asked.changes.len())?;
         for change in &asked.changes {
             caller.needs(rules::of_change(change), "one of these changes")?;
         }
-        let mut commands = asked
+        let commands = asked
             .changes
             .into_iter()
             .map(write::command)
             .collect::<Result<Vec<_>, _>>()?;
+        let mode = match (asked.dry_run, asked.all_or_nothing) {
+            (true, _) => Mode::DryRun,
+            (false, true) => Mode::Atomic,
+            (false, false) => Mode::Independent,
+        };
+        self.write_commands(caller, commands, mode).await
+    }
+
+    /// Proposes commands that the caller is authorized for.
+    pub(super) async fn write_commands(
+        &self,
+        caller: &Caller,
+        mut commands: Vec<Command>,
+        mode: Mode,
+    ) -> Result<pb::WriteManyReply, ServiceError> {
         if commands.is_empty() {
             return Ok(pb::WriteManyReply::default());
         }
-        if asked.dry_run && !caller.role.holds(rules::CREDENTIALS) {
+        if mode == Mode::DryRun && !caller.role.holds(rules::CREDENTIALS) {
             commands.iter_mut().for_each(with_another_digest);
         }
         let sealed = self.sealed(caller, commands).await?.into_iter();
-        if asked.dry_run {
+        if mode == Mode::DryRun {
             let (snapshot, _) = self.snapshot(pb::Consistency::Linearizable as i32).await?;
             let commands = sealed.collect::<Result<Vec<_>, _>>()?;
             let would = dry_run::would(&snapshot, write::together(commands))?;
@@ -77,7 +105,7 @@ impl ApiService {
                 ..pb::WriteManyReply::default()
             });
         }
-        if asked.all_or_nothing {
+        if mode == Mode::Atomic {
             let commands = sealed.collect::<Result<Vec<_>, _>>()?;
             let count = commands.len();
             let proposed = self.propose_one(caller, write::together(commands)).await?;
@@ -128,7 +156,9 @@ impl ApiService {
     ) -> Result<Vec<Result<Command, ServiceError>>, ServiceError> {
         self.0.vault.settled().await;
         // Whoever keeps a digest, or a name, must see the newest; else the map is only asked what is sealed already.
-        let keeps = |command: &Command| keeps_digest(command) || reserved::concerns(command);
+        let keeps = |command: &Command| {
+            keeps_digest(command) || reserved::concerns(command) || RecordCommand::of(command).is_some()
+        };
         let consistency = if commands.iter().any(keeps) {
             pb::Consistency::Linearizable
         } else {
@@ -147,15 +177,17 @@ impl ApiService {
         };
         let cannot_seal = agreed && self.0.vault.sealing_key().is_none();
         let mut together = reserved::Together::default();
+        let stated = auth_name::Stated::of(&commands);
         let is_long = commands.len() > USUAL;
         let sealed = commands.into_iter().map(|mut command| {
             reserved::check(&command, &view)?;
             together.check(&command)?;
             keep_digest(&mut command, &view)?;
+            self.complete_record(&mut command, &view)?;
             if cannot_seal && security::carries_secret(&command) {
                 return Err(ServiceError::failed_precondition(NO_KEY));
             }
-            Ok(self.0.vault.seal(command, &view, same))
+            stated.check(self.0.vault.seal(command, &view, same), &view)
         });
         if is_long {
             return Ok(self.0.asked.blocking.run(|| sealed.collect()).await);

@@ -1,14 +1,8 @@
 //! Validates codec names, which the map would accept and Asterisk would later reject.
 
-/// Names in any Asterisk from 16 on (`core show codecs`): one that a module adds on some server would break the device at the others.
-const KNOWN: &[&str] = &[
-    "adpcm", "alaw", "codec2", "g719", "g722", "g723", "g726", "g726aal2", "g729", "gsm", "h261", "h263", "h263p",
-    "h264", "h265", "ilbc", "jpeg", "lpc10", "mpeg4", "opus", "png", "red", "silk12", "silk16", "silk24", "silk8",
-    "siren14", "siren7", "slin", "slin12", "slin16", "slin192", "slin24", "slin32", "slin44", "slin48", "slin96",
-    "speex", "speex16", "speex32", "t140", "testlaw", "ulaw", "vp8", "vp9",
-];
+use fed_core::records::CODECS;
 
-/// Those of them that carry no speech.
+/// The codecs that carry no speech.
 const WITHOUT_SPEECH: &[&str] = &[
     "h261", "h263", "h263p", "h264", "h265", "jpeg", "mpeg4", "png", "red", "t140", "vp8", "vp9",
 ];
@@ -27,8 +21,8 @@ pub(crate) fn wrong(codecs: &[String]) -> Option<String> {
     if let Some((_, codec)) = twice {
         return Some(format!("{} is named twice", codec.escape_debug()));
     }
-    let wrong = codecs.iter().find(|codec| !KNOWN.contains(&codec.as_str()))?;
-    let nearest = KNOWN
+    let wrong = codecs.iter().find(|codec| !CODECS.contains(&codec.as_str()))?;
+    let nearest = CODECS
         .iter()
         .map(|known| (strsim::damerau_levenshtein(known, wrong), known))
         .min()

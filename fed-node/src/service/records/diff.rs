@@ -1,17 +1,20 @@
 //! Field-by-field differences for dry runs. Digests are redacted.
 
+use std::collections::BTreeMap;
+
+use fed_core::kinds::{Body, Schema};
 use fed_proto::client as pb;
 
 /// A field as text; empty: not set.
 struct Field {
-    name: &'static str,
+    name: String,
     value: String,
     secret: bool,
 }
 
 fn field(name: &'static str, value: impl Into<String>) -> Field {
     Field {
-        name,
+        name: name.to_owned(),
         value: value.into(),
         secret: false,
     }
@@ -44,6 +47,23 @@ pub(crate) fn setting(key: &str, secret: bool, before: Option<&str>, after: Opti
     change(format!("setting {key}"), before.map(fields), after.map(fields))
 }
 
+/// The difference between two bodies of a record. Each entry of a map counts as a field.
+pub(crate) fn record(schema: &Schema, id: &str, before: Option<&Body>, after: Option<&Body>) -> pb::WouldChange {
+    let fields = |body: &Body| {
+        let mut fields = Vec::new();
+        for field in schema.fields {
+            // An entry that `body` no longer has is listed with an empty value.
+            let earlier = before.into_iter().flat_map(|before| field.entries(before));
+            let mut entries: BTreeMap<_, _> = earlier.map(|(name, _)| (name, String::new())).collect();
+            entries.extend(field.entries(body));
+            let secret = field.is_secret();
+            fields.extend(entries.into_iter().map(|(name, value)| Field { name, value, secret }));
+        }
+        fields
+    };
+    change(format!("{} {id}", schema.name), before.map(fields), after.map(fields))
+}
+
 /// Something that ends or begins along with what was asked for.
 pub(crate) fn other(object: String, kind: &str) -> pb::WouldChange {
     pb::WouldChange {
@@ -73,7 +93,7 @@ fn change(object: String, before: Option<Vec<Field>>, after: Option<Vec<Field>>)
             _ => value.to_owned(),
         };
         (was != after.value).then(|| pb::FieldChange {
-            field: after.name.to_owned(),
+            field: after.name.clone(),
             before: shown(was, "***"),
             after: shown(&after.value, "*** (new)"),
         })

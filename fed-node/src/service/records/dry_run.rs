@@ -3,6 +3,7 @@
 use fed_core::command::{Command, Reply};
 use fed_core::event::Change;
 use fed_core::ids::Revision;
+use fed_core::kinds::RecordChange;
 use fed_core::kv::{Overlay, ReadStore, StoreError};
 use fed_core::machine::Machine;
 use fed_core::map::{FederationMap, MapView};
@@ -58,45 +59,53 @@ fn differences(
 ) -> Result<Vec<pb::WouldChange>, StoreError> {
     let mut found: Vec<pb::WouldChange> = Vec::new();
     for event in events {
-        let change = match &event {
-            Change::UserPut { id } | Change::UserDeleted { id } => {
-                let (before, after) = (before.user(id)?, after.user(id)?);
-                let out = |record: fed_core::records::Record<User>| convert::user_out(record.value);
-                diff::user(before.map(out).as_ref(), after.map(out).as_ref())
-            }
-            Change::DevicePut { id } | Change::DeviceDeleted { id } => {
-                let (before, after) = (before.device(id)?, after.device(id)?);
-                let out = |record: fed_core::records::Record<Device>| {
-                    // Sealed or not: it is only compared.
-                    let digest = record.value.credentials.md5_ha1.clone();
-                    convert::device_out(record.value, Some(digest))
-                };
-                diff::device(before.map(out).as_ref(), after.map(out).as_ref())
-            }
-            Change::SettingPut { key } | Change::SettingDeleted { key } => {
-                let secret = settings::known(key).is_some_and(|known| known.secret);
-                let (before, after) = (before.setting(key)?, after.setting(key)?);
-                let value = |record: &fed_core::records::Record<fed_core::records::SettingValue>| {
-                    record.value.as_str().to_owned()
-                };
-                let (before, after) = (before.as_ref().map(value), after.as_ref().map(value));
-                diff::setting(key, secret, before.as_deref(), after.as_deref())
-            }
-            Change::Bound { binding } => diff::other(place(binding), "made"),
-            Change::Unbound { binding, .. } => diff::other(place(binding), "ended"),
-            Change::NodePut { id } => diff::other(format!("node {id}"), "changed"),
-            Change::NodeDeleted { id } => diff::other(format!("node {id}"), "deleted"),
-            Change::TokenPut { id } => diff::other(format!("token {id}"), "made"),
-            Change::TokenDeleted { id } => diff::other(format!("token {id}"), "deleted"),
-            Change::SessionOpened { node, .. } => diff::other(format!("session of node {node}"), "made"),
-            Change::SessionEnded { node, .. } => diff::other(format!("session of node {node}"), "ended"),
-        };
+        let change = difference(before, after, &event)?;
         // An object that is written twice is told once: both times the whole way from before to after.
         if diff::is_one(&change) && !found.iter().any(|known| known.object == change.object) {
             found.push(change);
         }
     }
     Ok(found)
+}
+
+fn difference(before: &MapView<'_>, after: &MapView<'_>, event: &Change) -> Result<pb::WouldChange, StoreError> {
+    if let Some(RecordChange { schema, record, .. }) = RecordChange::of(event) {
+        let before = before.record_body(schema, &record.id)?.map(|stored| stored.value);
+        let after = after.record_body(schema, &record.id)?.map(|stored| stored.value);
+        return Ok(diff::record(schema, &record.id, before.as_ref(), after.as_ref()));
+    }
+    Ok(match event {
+        Change::UserPut { id } | Change::UserDeleted { id } => {
+            let (before, after) = (before.user(id)?, after.user(id)?);
+            let out = |record: fed_core::records::Record<User>| convert::user_out(record.value);
+            diff::user(before.map(out).as_ref(), after.map(out).as_ref())
+        }
+        Change::DevicePut { id } | Change::DeviceDeleted { id } => {
+            let (before, after) = (before.device(id)?, after.device(id)?);
+            let out = |record: fed_core::records::Record<Device>| {
+                // Sealed or not: it is only compared.
+                let digest = record.value.credentials.md5_ha1.clone();
+                convert::device_out(record.value, Some(digest))
+            };
+            diff::device(before.map(out).as_ref(), after.map(out).as_ref())
+        }
+        Change::SettingPut { key } | Change::SettingDeleted { key } => {
+            let secret = settings::known(key).is_some_and(|known| known.secret);
+            let (before, after) = (before.setting(key)?, after.setting(key)?);
+            let value =
+                |record: &fed_core::records::Record<fed_core::records::SettingValue>| record.value.as_str().to_owned();
+            let (before, after) = (before.as_ref().map(value), after.as_ref().map(value));
+            diff::setting(key, secret, before.as_deref(), after.as_deref())
+        }
+        Change::Bound { binding } => diff::other(place(binding), "made"),
+        Change::Unbound { binding, .. } => diff::other(place(binding), "ended"),
+        Change::NodePut { id } => diff::other(format!("node {id}"), "changed"),
+        Change::NodeDeleted { id } => diff::other(format!("node {id}"), "deleted"),
+        Change::TokenPut { id } => diff::other(format!("token {id}"), "made"),
+        Change::TokenDeleted { id } => diff::other(format!("token {id}"), "deleted"),
+        Change::SessionOpened { node, .. } => diff::other(format!("session of node {node}"), "made"),
+        Change::SessionEnded { node, .. } => diff::other(format!("session of node {node}"), "ended"),
+    })
 }
 
 fn place(binding: &fed_core::records::Binding) -> String {

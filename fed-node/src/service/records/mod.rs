@@ -1,6 +1,7 @@
 //! Reads and writes of the map: users, devices, settings and bindings.
 
 pub(crate) mod audit_trail;
+mod auth_name;
 pub(crate) mod batch;
 pub(crate) mod bind;
 pub(crate) mod changes;
@@ -9,6 +10,7 @@ pub mod convert;
 pub(crate) mod diff;
 pub(crate) mod dry_run;
 pub(crate) mod events;
+mod kinds;
 pub(crate) mod lookup;
 pub(crate) mod merge;
 mod methods;

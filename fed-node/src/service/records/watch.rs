@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use fed_core::event::Change;
 use fed_core::ids::Revision;
+use fed_core::kinds::RecordChange;
 use fed_proto::client as pb;
 use fed_raft::WatchItem;
 use pb::watch_item::What;
@@ -28,6 +29,7 @@ fn seen_by(caller: &Caller, revision: Revision, mut changes: Vec<Change>) -> Wha
     if !caller.role.holds(rules::TOKENS) {
         changes.retain(|change| !matches!(change, Change::TokenPut { .. } | Change::TokenDeleted { .. }));
     }
+    changes.retain(|change| RecordChange::of(change).is_none_or(|change| caller.role.holds(change.schema.access.read)));
     if changes.is_empty() {
         return What::Progress(revision.0);
     }

@@ -2,6 +2,7 @@
 
 use fed_proto::client::federation_client::FederationClient;
 use fed_proto::client::operations_client::OperationsClient;
+use fed_proto::client::records_client::RecordsClient;
 use fed_raft::security::{ClientCertificate, Connector, Trust};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tonic::codegen::Service;
@@ -71,6 +72,11 @@ pub(crate) fn client_over(channel: Channel, token: &str) -> Client {
 pub(crate) async fn operations(node: &Node, token: &str) -> OperationsClient<InterceptedService<Channel, Show>> {
     let show = Show(bearer(token));
     OperationsClient::with_interceptor(channel(node, token).await, show)
+}
+
+/// The calls for records, made with a token.
+pub(crate) async fn records(node: &Node, token: &str) -> RecordsClient<InterceptedService<Channel, Show>> {
+    RecordsClient::with_interceptor(channel(node, token).await, Show(bearer(token)))
 }
 
 /// What the node answers who asks for its metrics with all that is in a token's file, headers included.

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 pub(crate) use rustix::process::Signal;
 use rustix::process::{Pid, kill_process};
 
-pub(crate) use client::{Client, bearer, channel, client, client_over, endpoint, metrics, operations, scrape};
+pub(crate) use client::{Client, bearer, channel, client, client_over, endpoint, metrics, operations, records, scrape};
 pub(crate) use federation::Federation;
 pub(crate) use insider::Insider;
 pub(crate) use node::Node;

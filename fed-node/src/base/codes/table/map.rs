@@ -26,9 +26,13 @@ pub(super) static ROWS: &[Explanation] = &[
     ),
     row(
         Code::NameInUse,
-        "The name must be unique and belongs to another object.",
-        &["two nodes with one name"],
-        &["set node.name", "fed-node node list"],
+        "A unique name belongs to another object, or a record references the object that was to be removed.",
+        &["two nodes with one name", "a profile that a device still uses"],
+        &[
+            "set node.name",
+            "fed-node node list",
+            "change or remove the record that the message names",
+        ],
     ),
     row(
         Code::ObjectMissing,

@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
+use fed_core::kinds::DeviceOptions;
 use fed_proto::client as pb;
 
+use super::plan::Present;
 use super::row::{COLUMNS, Row};
 use crate::cli::{ha1, id_of_node};
 use crate::config::Secret;
@@ -54,12 +56,27 @@ pub struct LineError {
 /// are in none of it. A user of a wrong line may be among what is right all the same: [`Roster::leave_out`].
 #[must_use]
 pub fn check(text: &str, realm: &str, nodes: &[pb::Node]) -> (Roster, Vec<LineError>) {
+    let (roster, _, errors) = check_against(text, realm, nodes, &Present::default());
+    (roster, errors)
+}
+
+/// The options that the devices of a file are to have, by device id.
+pub(super) type Options = BTreeMap<String, DeviceOptions>;
+
+/// [`check`] with the map's contents: a device keeps the options for which the file has no column, and its digest is
+/// computed from the resulting authentication name.
+pub(super) fn check_against(
+    text: &str,
+    realm: &str,
+    nodes: &[pb::Node],
+    present: &Present,
+) -> (Roster, Options, Vec<LineError>) {
     let mut reader = csv::ReaderBuilder::new()
         .trim(csv::Trim::Headers)
         .comment(comments(text))
         .from_reader(text.as_bytes());
     if let Err(errors) = check_header(&mut reader) {
-        return (Roster::default(), errors);
+        return (Roster::default(), Options::new(), errors);
     }
     let header = reader.headers().cloned().unwrap_or_default();
     let mut checker = Checker {
@@ -87,7 +104,9 @@ pub fn check(text: &str, realm: &str, nodes: &[pb::Node]) -> (Roster, Vec<LineEr
                             row.device.clone_from(&row.user);
                         }
                         checker.about.clone_from(&row.user);
-                        checker.row(&row);
+                        let profile = has("profile").then_some(row.profile.as_str());
+                        let auth_name = has("auth_name").then_some(row.auth_name.as_str());
+                        checker.row(&row, present.options.edited(&row.device, profile, auth_name), present);
                     }
                     Err(error) => checker.wrong(shape(&error)),
                 }
@@ -105,7 +124,7 @@ pub fn check(text: &str, realm: &str, nodes: &[pb::Node]) -> (Roster, Vec<LineEr
     let mut roster = checker.roster;
     roster.columns = Some(header.iter().map(str::to_owned).collect());
     roster.lines = checker.users.into_iter().map(|(id, (_, line))| (id, line)).collect();
-    (roster, checker.errors)
+    (roster, checker.options, checker.errors)
 }
 
 /// Lines that begin with `#` are comments, where the first column is the user, whose id cannot begin so; a number can.
@@ -195,6 +214,7 @@ struct Checker<'a> {
     /// The user of the line.
     about: String,
     roster: Roster,
+    options: Options,
     errors: Vec<LineError>,
     /// User and the line it stands on.
     users: HashMap<String, (pb::User, u64)>,
@@ -213,14 +233,14 @@ impl Checker<'_> {
         });
     }
 
-    fn row(&mut self, row: &Row) {
+    fn row(&mut self, row: &Row, options: DeviceOptions, present: &Present) {
         self.user(row);
         if row.device.is_empty() {
             if let Some(what) = row.says_of_its_device() {
                 self.wrong(format!("user {:?} has {what} but no device: name the device", row.user));
             }
         } else {
-            self.device(row);
+            self.device(row, options, present);
         }
     }
 
@@ -264,14 +284,18 @@ impl Checker<'_> {
         }
     }
 
-    fn device(&mut self, row: &Row) {
-        let device = match device(row, self.realm) {
+    fn device(&mut self, row: &Row, options: DeviceOptions, present: &Present) {
+        let device = match device(row, self.realm, options.auth_name_or(&row.device)) {
             Ok(device) => device,
             Err(why) => return self.wrong(why),
         };
         if let Err(why) = convert::device(device.clone()) {
             return self.wrong(why);
         }
+        if let Err(why) = present.check_options(row, &options) {
+            return self.wrong(why);
+        }
+        self.options.insert(device.id.clone(), options);
         let known = (device.id.clone(), self.line);
         match self.devices.insert(device.id.to_ascii_lowercase(), known) {
             Some((other, line)) if other == device.id => {
@@ -333,10 +357,10 @@ fn user(row: &Row, nodes: &[pb::Node]) -> Result<pb::User, String> {
     })
 }
 
-fn device(row: &Row, realm: &str) -> Result<pb::Device, String> {
+fn device(row: &Row, realm: &str, auth_name: &str) -> Result<pb::Device, String> {
     let (device, given) = (&row.device, Secret::new(row.password.as_str()));
     let (realm, digest) = match (given.is_empty(), row.md5_ha1.is_empty()) {
-        (false, true) => (realm.to_owned(), ha1(device, realm, &given)),
+        (false, true) => (realm.to_owned(), ha1(auth_name, realm, &given)),
         (true, false) if row.realm.is_empty() || row.realm == realm => (realm.to_owned(), row.md5_ha1.to_lowercase()),
         (true, false) => {
             return Err(format!(

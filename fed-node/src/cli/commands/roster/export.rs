@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::row::{COLUMNS, Row};
 use crate::base::{Failure, Outcome};
+use crate::cli::device_options::StoredOptions;
 use crate::cli::{Client, Output, Show, all_devices, all_nodes, all_users, print};
 use crate::talk;
 
@@ -35,7 +36,13 @@ pub async fn export(client: &Client, output: Output) -> Outcome {
         users.len(),
         devices.len()
     );
-    let rows = rows(&users, &devices, &nodes);
+    let stored = StoredOptions::all(client).await?;
+    let mut rows = rows(&users, &devices, &nodes);
+    for row in &mut rows {
+        let options = stored.get(&row.device);
+        row.profile = options.profile.unwrap_or_default();
+        row.auth_name = options.auth_name.unwrap_or_default();
+    }
     let csv = write(&rows).map_err(Failure::failed)?;
     print(output, &Export { rows, csv })
 }

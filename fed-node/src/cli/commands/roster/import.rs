@@ -1,10 +1,11 @@
 //! `user import`: writes what differs from the map in concurrent batches, each user together with its devices.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::io::Write as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use fed_core::kinds::{Profile, Schema};
 use fed_proto::client as pb;
 use futures::{StreamExt, TryStreamExt, stream};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
@@ -12,10 +13,12 @@ use pb::change::What;
 use serde::Serialize;
 
 use super::batches::batches;
-use super::check::{LineError, Roster, check};
-use super::plan::{Plan, Present};
+use super::check::{LineError, Roster, check_against};
+use super::plan::{Plan, Present, device_of};
 use crate::base::codes::Code;
 use crate::base::{Exit, Failure, Outcome};
+use crate::cli::device_options::StoredOptions;
+use crate::cli::records;
 use crate::cli::{
     ChangeView, Client, ImportArgs, Intent, Show, all_devices, all_nodes, all_users, change_lines, changed, print,
     realm, wait_for_asterisks,
@@ -25,6 +28,8 @@ use crate::talk;
 
 /// Changes in one call.
 const BATCH: usize = 500;
+/// The same for calls with records, which are atomic and so must fit into one log entry.
+const ATOMIC_BATCH: usize = 100;
 /// Calls under way: while one is replicated, the next is read and checked.
 const UNDER_WAY: usize = 4;
 /// How long it waits, at the end, until the Asterisks have what was written.
@@ -82,15 +87,16 @@ pub async fn import(client: &Client, args: &ImportArgs, intent: Intent) -> Outco
         .into_iter()
         .filter_map(|record| record.node)
         .collect();
-    let (mut roster, mut errors) = check(&text, &realm(client).await?, &nodes);
+    let realm = realm(client).await?;
+    let present = read_present(client).await?;
+    let (mut roster, mut options, mut errors) = check_against(&text, &realm, &nodes, &present);
     if roster.has_credentials() {
         refuse_open_file(&args.file).map_err(|why| Failure::usage(format!("{why}; nothing was changed")))?;
     }
     let stops = |errors: &[LineError]| !errors.is_empty() && !args.keep_going;
     let exit = if errors.is_empty() { Exit::Refused } else { Exit::Usage };
     roster.leave_out(&errors);
-    let present = Present::new(all_users(client).await?, all_devices(client, "", true).await?);
-    let plan = loop {
+    let mut plan = loop {
         match Plan::new(roster.clone(), &present) {
             Ok(plan) if !stops(&errors) => break plan,
             Ok(_) => {}
@@ -107,6 +113,9 @@ pub async fn import(client: &Client, args: &ImportArgs, intent: Intent) -> Outco
         }
     };
     keep_errors(args.errors.as_deref(), &errors)?;
+    let kept: HashSet<&str> = roster.devices.iter().map(|device| device.id.as_str()).collect();
+    options.retain(|id, _| kept.contains(id.as_str()));
+    plan.add_options(&options, &present)?;
     let imported = |changes: Vec<ChangeView>, plan: &Plan, roster: &Roster| Imported {
         users: roster.users.len(),
         devices: roster.devices.len(),
@@ -119,7 +128,7 @@ pub async fn import(client: &Client, args: &ImportArgs, intent: Intent) -> Outco
         changes,
     };
     let changes = if intent.dry_run {
-        plan.differences(&present)
+        plan.differences(&options, &present)
     } else {
         Vec::new()
     };
@@ -141,6 +150,15 @@ pub async fn import(client: &Client, args: &ImportArgs, intent: Intent) -> Outco
     } else {
         Err(told(&file, &errors, Exit::Failed, "their users were left out"))
     }
+}
+
+async fn read_present(client: &Client) -> Outcome<Present> {
+    let profiles = records::list(client, Schema::of::<Profile>(), false).await?;
+    Ok(Present {
+        options: StoredOptions::all(client).await?,
+        profiles: Some(profiles.into_iter().map(|profile| profile.id).collect()),
+        ..Present::new(all_users(client).await?, all_devices(client, "", true).await?)
+    })
 }
 
 /// How many lines they are about: one line may be wrong in several ways.
@@ -191,11 +209,16 @@ async fn write_all(client: &Client, mut plan: Plan) -> Outcome<Option<u64>> {
             what: Some(What::PutUser(put)),
         })
         .collect();
-    let bar = progress(releases.len() + plan.changes.len());
-    let revisions = write(client, releases, &bar).await?;
+    let bar = progress(releases.len() + plan.changes.len() + plan.records.len());
+    let revisions = write(client, releases, &plan.records, &bar).await?;
     let mut newest = revisions.iter().copied().max();
     plan.released(&ids.into_iter().zip(revisions).collect());
-    newest = newest.max(write(client, plan.changes, &bar).await?.into_iter().max());
+    newest = newest.max(
+        write(client, plan.changes, &plan.records, &bar)
+            .await?
+            .into_iter()
+            .max(),
+    );
     bar.finish_and_clear();
     Ok(newest)
 }
@@ -216,18 +239,25 @@ async fn wait(client: &Client, revision: u64, changed: Vec<String>) {
 }
 
 /// Writes in batches; the revision of each change.
-async fn write(client: &Client, changes: Vec<pb::Change>, bar: &ProgressBar) -> Outcome<Vec<u64>> {
+async fn write(
+    client: &Client,
+    changes: Vec<pb::Change>,
+    companions: &HashMap<String, pb::record_write::What>,
+    bar: &ProgressBar,
+) -> Outcome<Vec<u64>> {
     let mut written = Vec::with_capacity(changes.len());
     let mut refusals = Vec::new();
-    let mut replies = stream::iter(batches(changes, BATCH))
+    let size = if companions.is_empty() { BATCH } else { ATOMIC_BATCH };
+    let mut replies = stream::iter(batches(changes, size))
         .map(|changes| {
+            let devices = changes.iter().filter_map(device_of);
+            let companions = devices.filter_map(|id| companions.get(id).cloned()).collect();
             let request = pb::WriteManyRequest {
                 changes,
                 all_or_nothing: false,
                 dry_run: false,
             };
-            let mut api = client.api.clone();
-            async move { api.write(request).await }
+            records::write(client, request, companions)
         })
         .buffered(UNDER_WAY);
     while let Some(reply) = replies

@@ -1,11 +1,15 @@
 //! Computes the changes of an import, or every conflict with the map. Pure.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
+use fed_core::kinds::DeviceOptions;
 use fed_proto::client as pb;
 use pb::change::What;
 
-use super::check::{LineError, Roster};
+use super::check::{LineError, Options, Roster};
+use super::row::Row;
+use crate::base::Outcome;
+use crate::cli::device_options::StoredOptions;
 use crate::service::BadRequest;
 use crate::service::records::{diff, reserved};
 
@@ -16,6 +20,8 @@ pub(super) struct Plan {
     pub(super) releases: Vec<pb::PutUserRequest>,
     /// Users first: a device needs its user.
     pub(super) changes: Vec<pb::Change>,
+    /// What must be written together with a device of `changes`, by device id.
+    pub(super) records: HashMap<String, pb::record_write::What>,
     /// How many of the changes make something new.
     pub(super) added: usize,
 }
@@ -42,6 +48,9 @@ impl Taken {
 pub(super) struct Present {
     pub(super) users: HashMap<String, pb::UserRecord>,
     pub(super) devices: HashMap<String, pb::DeviceRecord>,
+    pub(super) options: StoredOptions,
+    /// `None`: not known, so not checked.
+    pub(super) profiles: Option<HashSet<String>>,
 }
 
 impl Present {
@@ -53,7 +62,32 @@ impl Present {
         Self {
             users: users.collect(),
             devices: devices.collect(),
+            ..Self::default()
         }
+    }
+
+    /// Whether the device of a line can have these options.
+    pub(super) fn check_options(&self, row: &Row, options: &DeviceOptions) -> Result<(), String> {
+        let id = row.device.as_str();
+        self.options.put(id, options).map_err(|why| why.message)?;
+        if let (Some(profile), Some(profiles)) = (&options.profile, &self.profiles)
+            && !profiles.contains(profile)
+        {
+            return Err(format!(
+                "device {id}: profile {profile} does not exist: add or import it first"
+            ));
+        }
+        let renamed = options.auth_name_or(id) != self.options.get(id).auth_name_or(id);
+        if renamed
+            && self
+                .device(id)
+                .is_some_and(|device| device.md5_ha1.eq_ignore_ascii_case(&row.md5_ha1))
+        {
+            return Err(format!(
+                "device {id}: its md5_ha1 was made for its previous auth_name: give the password instead"
+            ));
+        }
+        Ok(())
     }
 
     fn user(&self, id: &str) -> Option<&pb::User> {
@@ -105,8 +139,25 @@ impl Plan {
         Ok(plan)
     }
 
+    /// Adds the writes of device options. A device of which only the options differ is put again with them.
+    pub(super) fn add_options(&mut self, options: &Options, present: &Present) -> Outcome {
+        let planned: HashSet<String> = self.changes.iter().filter_map(device_of).map(str::to_owned).collect();
+        for (id, options) in options {
+            if !planned.contains(id) {
+                let Some(there) = present.devices.get(id).filter(|_| *options != present.options.get(id)) else {
+                    continue;
+                };
+                let (device, expect) = (there.device.clone(), self.expect(there.stamp));
+                self.push(What::PutDevice(pb::PutDeviceRequest { device, expect }));
+            }
+            self.records
+                .extend(present.options.put(id, options)?.map(|put| (id.clone(), put)));
+        }
+        Ok(())
+    }
+
     /// What would be made and changed, in the map's terms.
-    pub(super) fn differences(&self, present: &Present) -> Vec<pb::WouldChange> {
+    pub(super) fn differences(&self, options: &Options, present: &Present) -> Vec<pb::WouldChange> {
         let change = |change: &pb::Change| match &change.what {
             Some(What::PutUser(put)) => {
                 let id = put.user.as_ref()?.id.as_str();
@@ -118,7 +169,15 @@ impl Plan {
             }
             _ => None,
         };
-        self.changes.iter().filter_map(change).collect()
+        let of_options = options
+            .iter()
+            .filter_map(|(id, options)| present.options.diff(id, options));
+        self.changes
+            .iter()
+            .filter_map(change)
+            .filter(diff::is_one)
+            .chain(of_options)
+            .collect()
     }
 
     /// Takes note of the revisions that the users have now that their numbers were taken away.
@@ -147,6 +206,14 @@ impl Plan {
 
     fn push(&mut self, what: What) {
         self.changes.push(pb::Change { what: Some(what) });
+    }
+}
+
+/// The device that a change puts.
+pub(super) fn device_of(change: &pb::Change) -> Option<&str> {
+    match &change.what {
+        Some(What::PutDevice(put)) => put.device.as_ref().map(|device| device.id.as_str()),
+        _ => None,
     }
 }
 

@@ -33,10 +33,12 @@ pub(super) struct Row {
     pub(super) mailbox: String,
     pub(super) service_class: String,
     pub(super) preferred_nodes: String,
+    pub(super) profile: String,
+    pub(super) auth_name: String,
 }
 
 /// Every column, for the error about one that does not exist.
-pub(super) const COLUMNS: [&str; 21] = [
+pub(super) const COLUMNS: [&str; 23] = [
     "user",
     "name",
     "numbers",
@@ -58,6 +60,8 @@ pub(super) const COLUMNS: [&str; 21] = [
     "mailbox",
     "service_class",
     "preferred_nodes",
+    "profile",
+    "auth_name",
 ];
 
 impl Row {
@@ -84,6 +88,8 @@ impl Row {
             &mut self.mailbox,
             &mut self.service_class,
             &mut self.preferred_nodes,
+            &mut self.profile,
+            &mut self.auth_name,
         ] {
             if value.trim().len() < value.len() {
                 *value = value.trim().to_owned();
@@ -105,6 +111,8 @@ impl Row {
             ("a transport", &self.transport),
             ("codecs", &self.codecs),
             ("max_contacts", &self.max_contacts),
+            ("a profile", &self.profile),
+            ("an auth_name", &self.auth_name),
         ];
         columns
             .into_iter()

@@ -1,0 +1,245 @@
+//! The commands and flags of each record kind, derived from its schema.
+
+use std::collections::HashSet;
+use std::path::PathBuf;
+
+use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command, value_parser};
+use fed_core::kinds::{self, Body, Field, FieldType, Schema};
+use serde_json::Value;
+
+use crate::base::{Failure, Outcome};
+use crate::config::read_secret_file;
+
+/// `<kind> <verb> ...`
+#[derive(Debug)]
+pub(crate) struct RecordArgs {
+    pub(super) schema: &'static Schema,
+    pub(super) verb: Verb,
+}
+
+#[derive(Debug)]
+pub(super) enum Verb {
+    Add(String, Edits),
+    Set(String, Edits),
+    Show(String),
+    List,
+    Remove(String),
+    Import(PathBuf),
+    Export,
+}
+
+/// `None` if the command is not that of a kind.
+pub(crate) fn parse(matches: &ArgMatches) -> Option<RecordArgs> {
+    let (kind, matches) = matches.subcommand()?;
+    let (verb, matches) = matches.subcommand()?;
+    let id = || matches.get_one::<String>("id").cloned();
+    let verb = match verb {
+        "add" => Verb::Add(id()?, Edits(matches.clone())),
+        "set" => Verb::Set(id()?, Edits(matches.clone())),
+        "show" => Verb::Show(id()?),
+        "list" => Verb::List,
+        "remove" => Verb::Remove(id()?),
+        "import" => Verb::Import(matches.get_one::<PathBuf>("file")?.clone()),
+        "export" => Verb::Export,
+        _ => return None,
+    };
+    Some(RecordArgs {
+        schema: kinds::named(kind)?,
+        verb,
+    })
+}
+
+pub(crate) fn command(schema: &Schema) -> Command {
+    let kind = schema.name;
+    let id = match schema.owner {
+        Some(owner) => Arg::new("id")
+            .value_name(owner.name().to_uppercase())
+            .help(format!("Id of the {}", owner.name())),
+        None => Arg::new("id").value_name("NAME").help(format!("Name of the {kind}")),
+    }
+    .required(true);
+    let file = Arg::new("file")
+        .value_name("FILE")
+        .required(true)
+        .value_parser(value_parser!(PathBuf))
+        .help("CSV file as `export` prints it; fields without a column keep their values");
+    let unset = Arg::new("unset")
+        .long("unset")
+        .value_name("KEY")
+        .action(ArgAction::Append)
+        .help("Remove what --set added; repeat for several");
+    let has_map = schema.fields.iter().any(|field| field.ty == FieldType::Map);
+    let edits: Vec<Arg> = schema.fields.iter().map(flag).chain(has_map.then_some(unset)).collect();
+    let any_edit = ArgGroup::new("edits")
+        .args(edits.iter().map(Arg::get_id))
+        .multiple(true)
+        .required(true);
+    let verb = |name: &'static str, about: &str| {
+        let example = format!("Example:\n  fed-node {kind} {name}{}", example_arguments(schema, name));
+        Command::new(name)
+            .about(about.replace("KIND", kind))
+            .after_help(example)
+    };
+    Command::new(kind)
+        .about(schema.help)
+        .subcommand_required(true)
+        .arg_required_else_help(true)
+        .subcommands([
+            verb("add", "Add one KIND record")
+                .arg(&id)
+                .args(schema.fields.iter().map(flag)),
+            verb("set", "Change one KIND record; what is not named stays")
+                .arg(&id)
+                .args(edits)
+                .group(any_edit),
+            verb("show", "Show one KIND record").arg(&id),
+            verb("list", "List all KIND records"),
+            verb("remove", "Remove one KIND record, unless it is in use").arg(&id),
+            verb("import", "Add or change KIND records from a CSV file, all or nothing").arg(file),
+            verb("export", "Print all KIND records as CSV"),
+        ])
+}
+
+/// Arguments for the example in a verb's help, with the kind's first field as in [`Schema::example`].
+fn example_arguments(schema: &Schema, verb: &str) -> String {
+    let id = if schema.owner.is_some() { "alice" } else { "office" };
+    let body: Body = serde_json::from_str(schema.example).unwrap_or_default();
+    let flags = schema.fields.iter().take(1).flat_map(|field| {
+        field.entries(&body).into_iter().map(|(key, value)| match field.ty {
+            FieldType::Map => format!(" --set {key}={value}"),
+            _ => format!(" --{} {value}", flag(field).get_long().unwrap_or_default()),
+        })
+    });
+    match verb {
+        "add" | "set" => format!(" {id}{}", flags.collect::<String>()),
+        "show" | "remove" => format!(" {id}"),
+        "import" => format!(" {}.csv --dry-run", schema.name),
+        _ => String::new(),
+    }
+}
+
+fn flag(field: &Field) -> Arg {
+    let long = field.name.replace('_', "-");
+    let arg = |usage: &str| {
+        Arg::new(field.name)
+            .long(long.clone())
+            .value_name(field.name.to_uppercase())
+            .help(format!("{}{usage}", field.help))
+    };
+    match field.ty {
+        // Other users of the machine can read arguments.
+        _ if field.is_secret() => arg("; read from a file that only you can read; empty clears")
+            .long(format!("{long}-file"))
+            .value_name("FILE"),
+        FieldType::Integer => arg("").value_parser(value_parser!(u64)),
+        FieldType::Boolean => arg("")
+            .value_parser(value_parser!(bool))
+            .value_name("true|false")
+            .num_args(0..=1)
+            .default_missing_value("true"),
+        FieldType::List => arg("; repeat for several. Replaces the list; empty clears").action(ArgAction::Append),
+        FieldType::Map => arg("; repeat for several")
+            .long("set")
+            .value_name("KEY=VALUE")
+            .action(ArgAction::Append),
+        _ => arg("; empty clears"),
+    }
+}
+
+/// The field flags of `add` or `set`.
+#[derive(Debug)]
+pub(super) struct Edits(ArgMatches);
+
+impl Edits {
+    /// Writes the fields that were given over `body`.
+    pub(super) fn apply(&self, fields: &[Field], body: &mut Body) -> Outcome {
+        for field in fields {
+            let name = field.name;
+            let value = match field.ty {
+                FieldType::Map => self.edit_map(name, body.get(name))?,
+                _ if !self.0.contains_id(name) => continue,
+                FieldType::Integer => self.0.get_one::<u64>(name).copied().into(),
+                FieldType::Boolean => self.0.get_one::<bool>(name).copied().into(),
+                FieldType::List => self.texts(name).filter(|item| !item.is_empty()).collect(),
+                _ => match self.texts(name).find(|text| !text.is_empty()) {
+                    Some(file) if field.is_secret() => {
+                        read_secret_file(file.as_ref()).map_err(Failure::usage)?.reveal().into()
+                    }
+                    text => text.into(),
+                },
+            };
+            body.insert(name.to_owned(), value);
+        }
+        Ok(())
+    }
+
+    fn edit_map(&self, field: &'static str, stored: Option<&Value>) -> Outcome<Value> {
+        let mut map = stored.and_then(Value::as_object).cloned().unwrap_or_default();
+        let mut named = HashSet::new();
+        for key in self.texts("unset") {
+            if named.insert(key) && map.remove(key).is_none() {
+                return Err(Failure::usage(format!(
+                    "--unset {key:?}: it is not set; nothing was changed"
+                )));
+            }
+        }
+        for entry in self.texts(field) {
+            let (key, value) = entry
+                .split_once('=')
+                .ok_or_else(|| Failure::usage(format!("--set {entry:?}: write KEY=VALUE")))?;
+            if !named.insert(key.trim()) {
+                return Err(Failure::usage(format!(
+                    "{key:?} is named twice: give each key once, with all its values"
+                )));
+            }
+            map.insert(key.trim().to_owned(), value.trim().into());
+        }
+        Ok(map.into())
+    }
+
+    /// Nothing if the command has no such flag: `add` has no `--unset`.
+    fn texts(&self, flag: &'static str) -> impl Iterator<Item = &str> {
+        self.0
+            .try_get_many::<String>(flag)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(String::as_str)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn every_field_type_has_a_flag() {
+        let fields = [
+            Field::new("label", FieldType::Text, 5, ""),
+            Field::new("kept", FieldType::Text, 5, ""),
+            Field::new("max_seats", FieldType::Integer, 5, ""),
+            Field::new("open", FieldType::Boolean, 5, ""),
+            Field::new("host", FieldType::List, 5, ""),
+            Field::new("options", FieldType::Map, 5, ""),
+            Field::secret("pin", 5, "", |_| Ok(())),
+        ];
+        let mut pin = tempfile::NamedTempFile::new().unwrap();
+        writeln!(pin, "1234").unwrap();
+        let line = "add --label= --max-seats 3 --open --host a --host b --set k=v=w --pin-file";
+        let command = Command::new("add").args(fields.iter().map(flag));
+        let matches = command
+            .try_get_matches_from(line.split(' ').chain(pin.path().to_str()))
+            .unwrap();
+        let mut body = serde_json::from_value(json!({"label": "x", "kept": "y", "options": {"a": "b"}})).unwrap();
+        Edits(matches).apply(&fields, &mut body).unwrap();
+        let expected = json!({
+            "label": null, "kept": "y", "max_seats": 3, "open": true, "host": ["a", "b"],
+            "options": {"a": "b", "k": "v=w"}, "pin": "1234",
+        });
+        assert_eq!(json!(body), expected);
+    }
+}

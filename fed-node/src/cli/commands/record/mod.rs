@@ -1,0 +1,154 @@
+//! `<kind> add|set|show|list|remove|import|export` for every kind in [`fed_core::kinds`].
+
+mod args;
+mod file;
+
+use std::collections::HashMap;
+use std::path::Path;
+
+use fed_core::kinds::{Body, Field, FieldType, Schema};
+use fed_proto::client as pb;
+use serde::Serialize;
+
+use args::{RecordArgs, Verb};
+pub(crate) use args::{command, parse};
+
+use crate::base::{Failure, Outcome};
+use crate::cli::change::{Intent, change_with_records};
+use crate::cli::client::Client;
+use crate::cli::output::{Show, dynamic_table, fields, print};
+use crate::cli::records::{self, Fetched};
+use crate::config::refuse_open_file;
+use crate::talk;
+
+pub(crate) async fn record(client: &Client, args: RecordArgs, intent: Intent) -> Outcome {
+    let RecordArgs { schema, verb } = args;
+    let kind = schema.name;
+    let (writes, done) = match verb {
+        Verb::Add(id, edits) => {
+            let mut body = Body::new();
+            edits.apply(schema.fields, &mut body)?;
+            (
+                vec![records::put(schema, &id, &body, None)?],
+                format!("{kind} {id} added"),
+            )
+        }
+        Verb::Set(id, edits) => {
+            let mut stored = records::get(client, schema, &id).await?;
+            edits.apply(schema.fields, &mut stored.body)?;
+            let put = records::put(schema, &id, &stored.body, Some(stored.revision))?;
+            (vec![put], format!("{kind} {id} changed"))
+        }
+        Verb::Remove(id) => {
+            intent.confirm(&format!("Remove {kind} {id}?"))?;
+            let done = format!("{kind} {id} removed");
+            let delete = pb::DeleteRecordRequest {
+                kind: kind.to_owned(),
+                id,
+                expect: None,
+            };
+            (vec![pb::record_write::What::Delete(delete)], done)
+        }
+        Verb::Import(path) => {
+            let puts = import(client, schema, &path).await?;
+            let done = format!("{kind} records imported: {}", puts.len());
+            (puts, done)
+        }
+        Verb::Show(id) => {
+            let data = records::get(client, schema, &id).await?;
+            return print(
+                intent.output,
+                &Rendered {
+                    text: detail(schema, &data),
+                    data,
+                },
+            );
+        }
+        Verb::List => {
+            let data = records::list(client, schema, false).await?;
+            return print(
+                intent.output,
+                &Rendered {
+                    text: listing(schema, &data),
+                    data,
+                },
+            );
+        }
+        Verb::Export => {
+            let data = records::list(client, schema, true).await?;
+            if schema.has_secrets() {
+                talk!("the output contains secrets in clear text: keep it private");
+            }
+            let csv = file::write(schema, &data).map_err(Failure::failed)?;
+            let text = csv.trim_end_matches('\n').to_owned();
+            return print(intent.output, &Rendered { text, data });
+        }
+    };
+    change_with_records(client, intent, Vec::new(), writes, done).await
+}
+
+async fn import(client: &Client, schema: &'static Schema, path: &Path) -> Outcome<Vec<pb::record_write::What>> {
+    let invalid = |why: String| Failure::usage(format!("{}: {why}; nothing was changed", path.display()));
+    let bytes = std::fs::read(path).map_err(|error| invalid(error.to_string()))?;
+    if schema.has_secrets() {
+        refuse_open_file(path).map_err(Failure::usage)?;
+    }
+    let rows = file::read(schema, &bytes).map_err(invalid)?;
+    let stored = records::list(client, schema, false).await?.into_iter();
+    let mut stored: HashMap<_, _> = stored
+        .map(|record| (record.id, (record.body, Some(record.revision))))
+        .collect();
+    let puts = rows.into_iter().map(|row| {
+        let (mut body, revision) = stored.remove(&row.id).unwrap_or_default();
+        body.extend(row.body);
+        records::put(schema, &row.id, &body, revision)
+            .map_err(|why| invalid(format!("line {}: {}", row.line, why.message)))
+    });
+    puts.collect()
+}
+
+/// Data for `-o json`, and its text for people.
+#[derive(Serialize)]
+#[serde(transparent)]
+struct Rendered<T> {
+    #[serde(skip)]
+    text: String,
+    data: T,
+}
+
+impl<T: Serialize> Show for Rendered<T> {
+    fn text(&self) -> String {
+        self.text.clone()
+    }
+}
+
+fn detail(schema: &Schema, record: &Fetched) -> String {
+    let entries: Vec<_> = schema
+        .fields
+        .iter()
+        .flat_map(|field| field.entries(&record.body))
+        .collect();
+    let mut lines = vec![(schema.name, record.id.clone())];
+    lines.extend(entries.iter().map(|(label, value)| (label.as_str(), value.clone())));
+    lines.push(("revision", record.revision.to_string()));
+    fields(&lines)
+}
+
+fn listing(schema: &Schema, records: &[Fetched]) -> String {
+    let first = schema.owner.map_or(schema.name, |owner| owner.name());
+    let names = [first].into_iter().chain(schema.fields.iter().map(|field| field.name));
+    let head = names.map(|name| name.replace('_', " ").to_uppercase());
+    let rows = records.iter().map(|record| {
+        let cells = schema.fields.iter().map(|field| cell(field, &record.body));
+        [record.id.clone()].into_iter().chain(cells).collect()
+    });
+    dynamic_table(head.collect(), rows.collect())
+}
+
+fn cell(field: &Field, body: &Body) -> String {
+    let entries = field.entries(body).into_iter().map(|(key, value)| match field.ty {
+        FieldType::Map => format!("{key}={value}"),
+        _ => value,
+    });
+    entries.collect::<Vec<_>>().join(" ")
+}

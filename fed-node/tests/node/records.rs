@@ -1,0 +1,304 @@
+//! Record kinds on real nodes: every kind of the registry, then profiles and device options as users meet them.
+
+use fed_core::kinds::{self, Body};
+use fed_core::records::Role;
+use fed_node::cli::ha1;
+use fed_node::config::Secret;
+use fed_proto::client as pb;
+use serde_json::json;
+use tokio::runtime::Runtime;
+use tonic::Code;
+
+use crate::support::{Federation, Node, Said, client, records, until, write_private};
+
+/// Runs a command line, with the password `secret` on stdin if it asks for one.
+fn run(node: &Node, line: &str) -> Said {
+    let args: Vec<&str> = line.split(' ').collect();
+    if line.contains("--password-stdin") {
+        node.hears(&args, "secret\n")
+    } else {
+        node.asks(&args)
+    }
+}
+
+#[track_caller]
+fn fails(node: &Node, line: &str, code: i32, why: &str) {
+    let said = run(node, line);
+    assert!(said.code == code && said.err.contains(why), "{line}: {said:?}");
+}
+
+#[track_caller]
+fn prints(node: &Node, line: &str, text: &str) {
+    let said = run(node, line).ok();
+    assert!(said.out.contains(text), "{line}: no {text:?} in {said:?}");
+}
+
+/// The command line that imports `csv`.
+fn import(node: &Node, noun: &str, csv: &str) -> String {
+    let file = node.dir.join("import.csv");
+    write_private(&file, csv);
+    format!("{noun} import {}", file.display())
+}
+
+fn digest(name: &str, password: &str) -> String {
+    ha1(name, "federated", &Secret::new(password))
+}
+
+#[test]
+fn every_kind_has_api_roles_audit_watch_export_and_backup() {
+    let federation = Federation::start(1);
+    let node = &federation.nodes[0];
+    run(node, "user add example --auth-name 0004f2aabbcc --password-stdin").ok();
+    let runtime = Runtime::new().unwrap();
+    let mut clients = [Role::Reader, Role::Operator, Role::Admin].map(|role| {
+        let token = std::fs::read_to_string(node.token(role.name(), &["--role", role.name()])).unwrap();
+        (role, runtime.block_on(records(node, &token)))
+    });
+    let mut exports = Vec::new();
+    for schema in kinds::all() {
+        let (kind, id) = (schema.name.to_owned(), "example".to_owned());
+        let before = node.json(&["status"])["revision"].clone();
+        let mut redacted: Body = serde_json::from_str(schema.example).unwrap();
+        schema.redact(&mut redacted);
+        for (role, api) in clients.iter_mut().rev() {
+            let denied = |least| (!role.holds(least)).then_some(Code::PermissionDenied);
+            let put = pb::PutRecordRequest {
+                kind: kind.clone(),
+                id: id.clone(),
+                body: schema.example.to_owned(),
+                expect: None,
+            };
+            let put = runtime.block_on(api.put_record(put));
+            assert_eq!(
+                put.err().map(|error| error.code()),
+                denied(schema.access.write),
+                "{kind} {role}"
+            );
+            let delete = pb::DeleteRecordRequest {
+                kind: kind.clone(),
+                id: "absent".to_owned(),
+                expect: None,
+            };
+            let delete = runtime.block_on(api.delete_record(delete)).unwrap_err();
+            assert_eq!(delete.code(), denied(schema.access.write).unwrap_or(Code::NotFound));
+            let get = pb::GetRecordRequest {
+                kind: kind.clone(),
+                id: id.clone(),
+                ..Default::default()
+            };
+            let got = runtime
+                .block_on(api.get_record(get))
+                .map(|reply| reply.into_inner().body);
+            assert_eq!(
+                got.map_err(|error| error.code()),
+                denied(schema.access.read).map_or(Ok(json!(redacted).to_string()), Err)
+            );
+        }
+        let described = runtime
+            .block_on(clients[2].1.list_kinds(pb::ListKindsRequest::default()))
+            .unwrap();
+        let described = described
+            .get_ref()
+            .kinds
+            .iter()
+            .find(|found| found.name == kind)
+            .unwrap();
+        assert_eq!((described.count, described.fields.len()), (1, schema.fields.len()));
+        let event = format!("{}_put", kind.replace('-', "_"));
+        let watched = run(node, &format!("-o json watch --after {before} --count 1")).ok().out;
+        assert!(watched.contains(&event) && !watched.contains("record/"), "{watched}");
+        prints(
+            node,
+            &format!("audit list --since {before}"),
+            &format!("{event} example"),
+        );
+        prints(node, &format!("{kind} list"), "example");
+        let export = run(node, &format!("{kind} export")).ok().out;
+        prints(node, &import(node, &kind, &export), "imported: 1");
+        exports.push((kind, export));
+    }
+
+    let root = tempfile::tempdir().unwrap();
+    write_private(&root.path().join("key"), "a key of some length\n");
+    let files = format!("{0}/backup --key-file {0}/key", root.path().display());
+    run(node, &format!("backup create {files}")).ok();
+    let mut restored = Node::new(root.path(), "restored");
+    restored
+        .setup(&format!("backup restore {files} --yes").split(' ').collect::<Vec<_>>())
+        .ok();
+    restored.run();
+    until("a quorum", || {
+        (restored.json(&["status"])["quorum"] == true).then_some(())
+    });
+    for (kind, export) in exports {
+        assert_eq!(run(&restored, &format!("{kind} export")).ok().out, export);
+    }
+    fails(&restored, "profile remove example --yes", 3, "is in use by");
+}
+
+#[test]
+fn profiles_are_edited_at_any_node_and_bad_input_changes_nothing() {
+    let federation = Federation::start(3);
+    let node = &federation.nodes[1];
+    let options = || federation.nodes[2].json(&["profile", "show", "srtp"])["options"].clone();
+    run(
+        node,
+        "profile add srtp --set media_encryption=sdes --set aor.qualify_frequency=30",
+    )
+    .ok();
+    run(node, "user add alice --profile srtp --password-stdin").ok();
+    let edit = "profile set srtp --set language=de --unset aor.qualify_frequency";
+    prints(
+        node,
+        &format!("{edit} --dry-run"),
+        "aor.qualify_frequency: 30 -> (none)\n  language: de",
+    );
+    prints(
+        node,
+        "user remove alice --dry-run",
+        "device-options alice would be deleted",
+    );
+    for (line, code, why) in [
+        ("profile add srtp", 3, "profile srtp exists"),
+        ("profile add a/b", 2, "id of profile a/b"),
+        ("profile set srtp", 2, "--unset"),
+        ("profile set srtp --set langauge=de", 2, "did you mean language?"),
+        ("profile set srtp --set aors=x", 2, "option aors of profile srtp"),
+        ("profile set srtp --set language", 2, "KEY=VALUE"),
+        ("profile set srtp --set language=de --set language=fr", 2, "twice"),
+        ("profile set srtp --unset language", 2, "not set"),
+        (
+            "profile set absent --set language=de",
+            4,
+            "profile absent does not exist",
+        ),
+        ("profile remove srtp", 2, "--yes"),
+        ("profile remove srtp --yes", 3, "in use by device-options alice"),
+        (
+            "user add bob --profile absent --password-stdin",
+            4,
+            "profile absent does not exist",
+        ),
+        ("user show bob", 4, "user bob does not exist"),
+        ("setting set record/profile/srtp {}", 2, "no such setting"),
+        ("setting unset record/profile/srtp", 2, "not valid"),
+        ("setting get record/profile/srtp", 4, "does not exist"),
+    ] {
+        fails(node, line, code, why);
+    }
+    fails(
+        node,
+        &import(node, "profile", "id,options\nsrtp,{}\nother,[]\n"),
+        2,
+        "line 3",
+    );
+    for line in ["setting list", "audit list"] {
+        let out = run(node, line).ok().out;
+        assert!(!out.contains("record/"), "{out}");
+    }
+    assert_eq!(
+        options(),
+        json!({"aor.qualify_frequency": "30", "media_encryption": "sdes"})
+    );
+    run(node, edit).ok();
+    assert_eq!(options(), json!({"language": "de", "media_encryption": "sdes"}));
+    assert_eq!(node.json(&["user", "show", "alice"])["devices"][0]["profile"], "srtp");
+    run(node, "device set alice --profile=").ok();
+    run(node, "profile remove srtp --yes").ok();
+    assert_eq!(node.json(&["profile", "list"]), json!([]));
+    federation.hashes_agree();
+}
+
+#[test]
+fn the_digest_follows_the_authentication_name_on_every_path() {
+    let federation = Federation::start(1);
+    let node = &federation.nodes[0];
+    let has = |name: &str, password: &str| {
+        let row = &node.json(&["user", "export"])[0];
+        let stated = if name == "alice" { "" } else { name };
+        assert_eq!(
+            (&row["auth_name"], &row["md5_ha1"]),
+            (&json!(stated), &json!(digest(name, password)))
+        );
+    };
+    run(node, "profile add office").ok();
+    run(node, "user add alice --auth-name mac1 --password-stdin").ok();
+    run(node, "device set alice --codec alaw --profile office").ok();
+    fails(node, "device set alice --auth-name mac2", 2, "needs the password");
+    fails(node, "device set alice --auth-name a:b", 2, "auth_name");
+    fails(
+        node,
+        "device-options set alice --auth-name mac2",
+        3,
+        "needs the password",
+    );
+    fails(node, "device-options remove alice --yes", 3, "needs the password");
+    Runtime::new().unwrap().block_on(async {
+        // A client that predates authentication names can keep the digest, but not replace it with a wrong one.
+        let mut api = client(node, &node.local_token()).await;
+        let get = pb::GetRequest {
+            id: "alice".to_owned(),
+            ..Default::default()
+        };
+        let stored = api.get_device(get).await.unwrap().into_inner().device.unwrap();
+        for (md5_ha1, error) in [
+            (String::new(), None),
+            (digest("mac1", "secret"), None),
+            (digest("alice", "new"), Some(Code::FailedPrecondition)),
+        ] {
+            let device = Some(pb::Device {
+                md5_ha1,
+                ..stored.clone()
+            });
+            let put = api.put_device(pb::PutDeviceRequest { device, expect: None }).await;
+            assert_eq!(put.err().map(|error| error.code()), error);
+        }
+    });
+    has("mac1", "secret");
+    run(node, &import(node, "user", "user,password\nalice,imported\n")).ok();
+    has("mac1", "imported");
+    run(node, "device set alice --password-stdin").ok();
+    has("mac1", "secret");
+
+    let export = run(node, "user export").ok().out;
+    prints(node, &import(node, "user", &export), "0 added, 0 changed");
+    fails(
+        node,
+        &import(node, "user", &export.replace("mac1", "mac2")),
+        2,
+        "previous auth_name",
+    );
+    fails(
+        node,
+        &import(node, "user", &export.replace("office", "absent")),
+        2,
+        "profile absent",
+    );
+    let cleared = import(node, "user", &export.replace("office", ""));
+    prints(node, &format!("{cleared} --dry-run"), "profile: office -> (none)");
+    prints(node, &cleared, "1 changed");
+    assert_eq!(run(node, "user export").ok().out, export.replace("office", ""));
+    run(node, "user remove alice --yes").ok();
+    assert_eq!(node.json(&["device-options", "list"]), json!([]));
+    run(node, &import(node, "user", &export)).ok();
+    assert_eq!(run(node, "user export").ok().out, export);
+
+    run(node, "device set alice --auth-name= --password-stdin").ok();
+    has("alice", "secret");
+}
+
+#[test]
+fn more_device_options_than_a_page_survive_import_and_export() {
+    let federation = Federation::start(1);
+    let node = &federation.nodes[0];
+    let lines: Vec<String> = (0..1001).map(|n| format!("u{n:04},mac{n},secret")).collect();
+    run(
+        node,
+        &import(node, "user", &format!("user,auth_name,password\n{}", lines.join("\n"))),
+    )
+    .ok();
+    let rows = node.json(&["user", "export"]);
+    for n in 0..lines.len() {
+        assert_eq!(rows[n]["auth_name"], format!("mac{n}"));
+    }
+}
