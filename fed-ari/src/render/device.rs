@@ -7,7 +7,9 @@ use fed_core::{
     records::{Device, Technology, TransportProfile, User},
 };
 
-use super::{Desired, Global, NO_MESSAGES, Object, Target, caller_id::caller_id, devices_variable, redirect_aor};
+use super::{
+    Desired, Global, NO_MESSAGES, Object, Target, caller_id::caller_id, devices_variable, profile, redirect_aor,
+};
 use crate::client::ObjectType;
 
 /// Codecs of a device that names none.
@@ -117,13 +119,14 @@ pub(super) fn objects(
     // Asterisk cannot tell the redirect server's answer from a phone's own, and goes to the SIP address that either names. With `user` that is left
     // to `Dial`, which the federation's contexts forbid it (option `i`); without that it would take the user part for a dial string.
     let redirect_method = if settings.redirected { "uri_pjsip" } else { "user" };
-    Ok(vec![
+    let options = view.device_options(&device.id)?;
+    let mut objects = vec![
         target.object(
             ObjectType::Auth,
             id,
             vec![
                 ("auth_type", "md5".into()),
-                ("username", id.into()),
+                ("username", options.auth_name_or(id).into()),
                 ("realm", credentials.realm.clone()),
                 ("md5_cred", view.ha1(device)?),
             ],
@@ -161,7 +164,9 @@ pub(super) fn objects(
                 ("send_pai", "yes".into()),
             ],
         ),
-    ])
+    ];
+    profile::apply(view, device, &options, &mut objects)?;
+    Ok(objects)
 }
 
 fn codecs(device: &Device) -> String {

@@ -8,6 +8,7 @@ mod caller_id;
 mod device;
 mod meaning;
 mod name;
+mod profile;
 mod scope;
 mod trunk;
 

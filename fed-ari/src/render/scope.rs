@@ -3,6 +3,7 @@
 use fed_core::{
     event::Change,
     ids::{DeviceId, NodeId, UserId},
+    kinds::{DeviceOptions, Kind, Profile, RecordChange},
     records::setting,
 };
 
@@ -49,6 +50,13 @@ impl Scope {
 
     /// Which part a change concerns; `None` where nothing in Asterisk depends on it, as for a binding: nothing is pushed when a device moves.
     pub fn of_change(change: &Change) -> Option<Self> {
+        if let Some(RecordChange { record, .. }) = RecordChange::of(change) {
+            return match record.kind {
+                Profile::NAME => Some(Self::All),
+                DeviceOptions::NAME => DeviceId::new(record.id).ok().map(Self::Device),
+                _ => None,
+            };
+        }
         match change {
             Change::UserPut { id } | Change::UserDeleted { id } => Some(Self::User(id.clone())),
             Change::DevicePut { id } | Change::DeviceDeleted { id } => Some(Self::Device(id.clone())),

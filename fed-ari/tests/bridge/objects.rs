@@ -11,6 +11,7 @@ use fed_ari::{
 use fed_core::{
     command::{Command, Expect},
     ids::{NodeId, UserId},
+    kinds::{Profile, RecordCommand},
     records::TransportProfile,
 };
 
@@ -527,4 +528,41 @@ async fn the_aors_of_an_import_are_there_before_its_endpoints_also_when_it_comes
     };
     let (last_aor, first_endpoint) = (puts("aor").max(), puts("endpoint").min());
     assert!(last_aor < first_endpoint, "{last_aor:?} {first_endpoint:?}");
+}
+
+#[tokio::test]
+async fn a_profile_is_probed_once_and_an_unknown_option_is_reported_once() {
+    let map = map_with(&["alice", "bob", "carol"]);
+    let mut a = Site::new(&map, 1, SimVersion::V16).await;
+    a.start();
+    a.up().await;
+    let set = |options: &[(&str, &str)]| {
+        let profile = Profile::from_iter(options.iter().copied());
+        done(
+            &map,
+            RecordCommand::put(Profile::DEFAULT, &profile, Expect::Any)
+                .expect("valid")
+                .into(),
+        );
+    };
+    let all_use = |mode: &str| {
+        ["alice", "bob", "carol"]
+            .iter()
+            .all(|id| field(&a, "endpoint", id, "dtmf_mode").as_deref() == Some(mode))
+    };
+    set(&[("dtmf_mode", "info")]);
+    until("the option is set", || all_use("info")).await;
+    let is_probe = |request: &Request| request.method == "PUT" && request.path.ends_with("fed-probe");
+    assert_eq!(a.sim.requests().into_iter().filter(is_probe).count(), 1);
+    set(&[("dtmf_mode", "inband"), ("tenantid", "acme")]);
+    a.when(
+        "one fault",
+        |s| matches!(&s.faults[..], [fault] if fault.profile() == Some(Profile::DEFAULT)),
+    )
+    .await;
+    assert!(all_use("inband"));
+    set(&[]);
+    a.when("no fault", |s| s.faults.is_empty()).await;
+    assert!(all_use("rfc4733"));
+    assert!(a.sim.object("endpoint", "fed-probe").is_none());
 }
