@@ -379,8 +379,14 @@ fn a_federation_is_saved_and_restored_as_its_page_says() {
     assert!(run_page("backup.md") >= 4);
 }
 
+#[test]
+fn the_commands_of_the_profiles_page_work() {
+    assert!(run_page("profiles.md") >= 3);
+}
+
 /// The pages that are run.
-const RUN: [&str; 6] = [
+const RUN: [&str; 7] = [
+    "profiles.md",
     "first-federation.md",
     "operations.md",
     "security.md",

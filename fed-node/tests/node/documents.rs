@@ -2,9 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::Parser as _;
 use clap::error::ErrorKind;
-use fed_node::cli::Cli;
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
@@ -199,12 +197,13 @@ fn in_line(line: &str) -> impl Iterator<Item = String> {
 
 #[test]
 fn every_command_of_every_document_is_one() {
+    let parser = fed_node::cli::command();
     let (mut count, mut wrong) = (0, Vec::new());
     for document in documents() {
         let text = std::fs::read_to_string(&document).unwrap();
         for (is_span, command) in commands(&text) {
             count += 1;
-            let Err(error) = Cli::try_parse_from(command.split_whitespace()) else {
+            let Err(error) = parser.clone().try_get_matches_from(command.split_whitespace()) else {
                 continue;
             };
             let fine = match error.kind() {
