@@ -1,4 +1,6 @@
-//! Whether something speaks SIP at an address.
+//! The SIP message parser shared by the redirect server and the simulator, and an OPTIONS probe.
+
+mod message;
 
 use std::{
     hash::{BuildHasher, RandomState},
@@ -10,6 +12,7 @@ use std::{
 use fed_core::ids::NodeId;
 use tokio::{net::UdpSocket, time::timeout};
 
+pub use self::message::{Message, head_end};
 use crate::port::MapPort;
 
 /// Asks over UDP, once (OPTIONS, RFC 3261, 11). True for an answer that begins so, such as `SIP/2.0 ` for any, within that time.
@@ -35,7 +38,11 @@ pub async fn answers(server: SocketAddr, expected: &[u8], within: Duration) -> i
     socket.send(request.as_bytes()).await?;
     let mut answer = [0; 1500];
     match timeout(within, socket.recv(&mut answer)).await {
-        Ok(Ok(length)) => Ok(answer[..length].starts_with(expected)),
+        Ok(Ok(length)) => {
+            let answer = &answer[..length];
+            let status = Message::parse(answer).and_then(|message| message.status());
+            Ok(status.is_some() && answer.starts_with(expected))
+        }
         Ok(Err(error)) => Err(error),
         Err(_) => Ok(false),
     }

@@ -10,9 +10,10 @@ use super::{
     call::{CallOutcome, enter, finished, play},
     channel::{Channel, Progress},
     dialplan::Run,
-    message::Message,
+    message::{response, user},
     world::World,
 };
+use crate::sip::Message;
 
 /// Cause of a call that its caller cancelled.
 const CANCELLED: u16 = 26;
@@ -31,7 +32,7 @@ pub(crate) async fn serve(shared: Arc<Shared>, socket: Arc<UdpSocket>) {
         if !*shared.running.borrow() {
             continue;
         }
-        let Some(request) = Message::parse(&buffer[..size]).filter(|m| m.status().is_none()) else {
+        let Some(request) = Message::parse(&buffer[..size]).filter(|m| m.start_line().ends_with(" SIP/2.0")) else {
             continue;
         };
         let known = incoming.lock().get(request.get("Call-ID")).cloned();
@@ -63,7 +64,7 @@ pub(crate) async fn serve(shared: Arc<Shared>, socket: Arc<UdpSocket>) {
         };
         // Lost as on a network.
         let _ = socket
-            .send_to(request.answer(answer, "sim", None).as_bytes(), from)
+            .send_to(response(&request, answer, "sim", None).as_bytes(), from)
             .await;
     }
 }
@@ -73,7 +74,7 @@ async fn take(shared: Arc<Shared>, socket: Arc<UdpSocket>, incoming: Incoming, i
     let send = async |status: u16| {
         let contact = (status < 300).then_some(shared.sip_address);
         let _ = socket
-            .send_to(invite.answer(status, "sim", contact).as_bytes(), from)
+            .send_to(response(&invite, status, "sim", contact).as_bytes(), from)
             .await;
     };
     let call_id = invite.get("Call-ID").to_owned();
@@ -81,8 +82,8 @@ async fn take(shared: Arc<Shared>, socket: Arc<UdpSocket>, incoming: Incoming, i
         let mut world = shared.world.lock();
         let endpoint = world.identify(from);
         endpoint.and_then(|e| {
-            let caller = Message::user(invite.get("From"));
-            enter(&mut world, &e, caller, Message::user(&invite.start), &call_id)
+            let caller = user(invite.get("From"));
+            enter(&mut world, &e, caller, user(invite.start_line()), &call_id)
         })
     };
     let Some(channel) = channel else { return send(401).await };

@@ -7,7 +7,7 @@ use std::{
 
 use tokio::net::{TcpStream, UdpSocket};
 
-use super::message::Message;
+use crate::sip::{Message, head_end};
 
 /// Read from a connection at once.
 const PIECE: usize = 16_384;
@@ -118,9 +118,9 @@ impl Line {
 
 /// Where the first message ends, once it is there with its body.
 fn whole(read: &[u8]) -> Option<usize> {
-    let head = read.windows(4).position(|bytes| bytes == b"\r\n\r\n")? + 4;
-    let length = Message::parse(&read[..head]).and_then(|message| message.get("Content-Length").parse::<usize>().ok());
-    let end = head + length.unwrap_or(0);
+    let head = head_end(read)?;
+    let length = Message::parse(&read[..head]).and_then(|message| message.content_length());
+    let end = head.saturating_add(length.unwrap_or(0));
     (read.len() >= end).then_some(end)
 }
 

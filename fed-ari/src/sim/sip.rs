@@ -10,7 +10,8 @@ use std::{
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::{line::Line, message::Message};
+use super::{line::Line, message::response};
+use crate::sip::Message;
 
 /// Redirects followed for one leg.
 const MOST_REDIRECTS: usize = 5;
@@ -166,7 +167,7 @@ impl Leg {
                     let Ok((message, from)) = received else { return };
                     if message.method() == "BYE" {
                         self.parting = None;
-                        self.line.send(&message.answer(200, "", None), from).await;
+                        self.line.send(&response(&message, 200, "", None), from).await;
                         return;
                     }
                 }

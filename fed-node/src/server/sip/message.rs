@@ -1,11 +1,12 @@
 //! Reads a SIP request: leniently enough to answer what can be answered, strictly enough that nothing copied into an answer can do harm.
 //!
-//! Headers, Via and URIs are parsed by `sip-header`; framing, limits and what counts as answerable are decided here.
+//! `fed_ari::sip` splits the message and `sip-header` parses Via and URIs. Limits and validation are decided here.
 
 use std::net::{IpAddr, SocketAddr};
 
+use fed_ari::sip::{Message, head_end};
 use sip_header::sip_uri::{SipUri, Uri, decode_user};
-use sip_header::{SipHeaderAddr, SipVia, extract_all_headers, split_comma_entries};
+use sip_header::{SipHeaderAddr, SipVia, split_comma_entries};
 
 /// Longest message taken or sent, in bytes.
 pub(super) const MAX_MESSAGE: usize = 65_507;
@@ -70,18 +71,12 @@ impl Request {
         if bytes.len() > MAX_MESSAGE {
             return Err("larger than any message may be");
         }
-        let (head, body) = match head_end(bytes) {
-            Some(end) => (&bytes[..end], Some(&bytes[end..])),
-            None => (bytes, None),
-        };
-        // Old phones send Latin-1 display names. One byte for one, so that no answer grows by it.
-        let head = String::from_utf8_lossy(head).replace(char::REPLACEMENT_CHARACTER, "?");
-        let (line, rest) = head.split_once('\n').ok_or("no line")?;
-        let line = RequestLine::parse(line.trim_end_matches('\r'))?;
-        let headers = Headers(extract_all_headers(rest));
+        let body = head_end(bytes).map(|end| &bytes[end..]);
+        let message = Message::parse(bytes).ok_or("no line")?;
+        let line = RequestLine::parse(message.start_line())?;
 
-        let mut vias: Vec<&str> = headers
-            .all("Via", "v")
+        let mut vias: Vec<&str> = message
+            .all("Via")
             .flat_map(split_comma_entries)
             .map(str::trim)
             .collect();
@@ -89,8 +84,8 @@ impl Request {
             return Err("no Via, or too many");
         }
         let lower_vias = vias.split_off(1).into_iter().map(str::to_owned).collect::<Vec<_>>();
-        let (from, to) = (headers.required("From", "f")?, headers.required("To", "t")?);
-        let (call_id, cseq) = (headers.required("Call-ID", "i")?, headers.required("CSeq", "cseq")?);
+        let (from, to) = (required(&message, "From")?, required(&message, "To")?);
+        let (call_id, cseq) = (required(&message, "Call-ID")?, required(&message, "CSeq")?);
         if lower_vias
             .iter()
             .map(String::as_str)
@@ -99,12 +94,11 @@ impl Request {
         {
             return Err("control characters");
         }
-        let max_forwards = headers.all("Max-Forwards", "max-forwards").next();
+        let max_forwards = message.all("Max-Forwards").next();
         let to_address = to.parse::<SipHeaderAddr>();
         let asked = line.asked();
         let flaw = line.flaw.or(asked.as_ref().err().copied()).or_else(|| {
-            headers
-                .flaw(line.method, cseq, body)
+            header_flaw(&message, line.method, cseq, body)
                 .or(to_address.is_err().then_some("To is no address"))
                 .or(max_forwards
                     .is_some_and(|text| number(text).is_none())
@@ -125,19 +119,6 @@ impl Request {
             max_forwards: max_forwards.and_then(number),
         })
     }
-}
-
-/// Where the headers of `bytes` end, the blank line included.
-pub(super) fn head_end(bytes: &[u8]) -> Option<usize> {
-    bytes
-        .iter()
-        .enumerate()
-        .filter(|(_, byte)| **byte == b'\n')
-        .find_map(|(at, _)| match &bytes[at + 1..] {
-            [b'\n', ..] => Some(at + 2),
-            [b'\r', b'\n', ..] => Some(at + 3),
-            _ => None,
-        })
 }
 
 struct RequestLine<'a> {
@@ -195,53 +176,35 @@ impl<'a> RequestLine<'a> {
     }
 }
 
-struct Headers(Vec<(String, String)>);
+fn required<'a>(message: &'a Message, name: &str) -> Result<&'a str, &'static str> {
+    Some(message.get(name))
+        .filter(|value| !value.is_empty())
+        .ok_or("a required header is missing")
+}
 
-impl Headers {
-    fn all<'a>(&'a self, name: &'a str, compact: &'a str) -> impl Iterator<Item = &'a str> {
-        let named = move |found: &str| found.eq_ignore_ascii_case(name) || found.eq_ignore_ascii_case(compact);
-        self.0
-            .iter()
-            .filter(move |(found, _)| named(found))
-            .map(|(_, value)| value.as_str())
+fn header_flaw(message: &Message, method: &str, cseq: &str, body: Option<&[u8]>) -> Option<&'static str> {
+    let Some(body) = body else {
+        return Some("the headers do not end");
+    };
+    let twice = |name| message.all(name).nth(1).is_some();
+    if twice("From") || twice("To") || twice("Call-ID") || twice("CSeq") {
+        return Some("a header stands there twice");
     }
-
-    fn required<'a>(&'a self, name: &'a str, compact: &'a str) -> Result<&'a str, &'static str> {
-        self.all(name, compact)
-            .next()
-            .filter(|value| !value.is_empty())
-            .ok_or("a header that every answer repeats is missing")
+    let mut words = cseq.split_ascii_whitespace();
+    if words
+        .next()
+        .and_then(number)
+        .is_none_or(|n| n > i32::MAX.unsigned_abs())
+        || words.next() != Some(method)
+        || words.next().is_some()
+    {
+        return Some("CSeq does not fit the request");
     }
-
-    fn flaw(&self, method: &str, cseq: &str, body: Option<&[u8]>) -> Option<&'static str> {
-        let Some(body) = body else {
-            return Some("the headers do not end");
-        };
-        let twice = |name, compact| self.all(name, compact).nth(1).is_some();
-        if twice("From", "f") || twice("To", "t") || twice("Call-ID", "i") || twice("CSeq", "cseq") {
-            return Some("a header stands there twice");
-        }
-        let mut words = cseq.split_ascii_whitespace();
-        if words
-            .next()
-            .and_then(number)
-            .is_none_or(|n| n > i32::MAX.unsigned_abs())
-            || words.next() != Some(method)
-            || words.next().is_some()
-        {
-            return Some("CSeq does not fit the request");
-        }
-        match self
-            .all("Content-Length", "l")
-            .map(number)
-            .collect::<Vec<_>>()
-            .as_slice()
-        {
-            [] => None,
-            [Some(length)] if usize::try_from(*length).is_ok_and(|length| length <= body.len()) => None,
-            [Some(_)] => Some("the body is shorter than Content-Length says"),
-            _ => Some("Content-Length is no number"),
-        }
+    match message.all("Content-Length").map(number).collect::<Vec<_>>().as_slice() {
+        [] => None,
+        [Some(length)] if usize::try_from(*length).is_ok_and(|length| length <= body.len()) => None,
+        [Some(_)] => Some("the body is shorter than Content-Length says"),
+        _ => Some("Content-Length is no number"),
     }
 }
 

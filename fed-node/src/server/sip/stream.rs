@@ -1,6 +1,8 @@
 //! Cuts a TCP stream into SIP messages (RFC 3261 section 18.3) and keep-alives (RFC 5626 section 3.5.1).
 
-use super::message::{MAX_MESSAGE, head_end};
+use fed_ari::sip::{Message, head_end};
+
+use super::message::MAX_MESSAGE;
 
 /// Longest request line and headers taken from a stream, in bytes.
 const MAX_HEAD: usize = 16 * 1024;
@@ -125,15 +127,7 @@ fn leading_line_break(bytes: &[u8]) -> Option<usize> {
 
 /// The one Content-Length of these headers; a stream has no other way to say where a message ends.
 fn content_length(head: &[u8]) -> Option<usize> {
-    let lengths = sip_header::extract_header(&String::from_utf8_lossy(head), "Content-Length");
-    let [length] = lengths.as_slice() else {
-        return None;
-    };
-    length
-        .bytes()
-        .all(|b| b.is_ascii_digit())
-        .then(|| length.parse().unwrap_or(usize::MAX))
-        .filter(|_| !length.is_empty())
+    Message::parse(head)?.content_length()
 }
 
 #[cfg(test)]
