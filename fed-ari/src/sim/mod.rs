@@ -4,6 +4,9 @@
 //! written here, and the lab runs the same scenarios against both. What it has: dynamic configuration objects with their merge, traps and
 //! refusals; the registrar; events; Stasis; the installed dialplan, run by an interpreter of the subset it uses; `Dial` with scripted
 //! phones at this server and real SIP (UDP; TCP where a URI says so; one request at a time) to everywhere else; SIP that comes in over UDP; restarts, lost events, slow and failing answers.
+//!
+//! Its scope is frozen at ARI, registration and `Dial`; test other services on real Asterisk. It records dialplan
+//! applications and functions that it lacks: see [`SimAsterisk::strict`].
 
 mod agi;
 mod announce;
@@ -32,7 +35,7 @@ mod socket;
 mod world;
 
 use std::{
-    collections::{BTreeMap, HashSet},
+    collections::{BTreeMap, BTreeSet, HashSet},
     io,
     net::SocketAddr,
     sync::Arc,
@@ -60,7 +63,17 @@ pub struct SimAsterisk {
     inner: SocketAddr,
     address: SocketAddr,
     door: tokio::sync::Mutex<Option<Door>>,
+    strict: bool,
     _tasks: Vec<AbortOnDropHandle<()>>,
+}
+
+impl Drop for SimAsterisk {
+    fn drop(&mut self) {
+        if self.strict && !std::thread::panicking() {
+            let used = self.shared.unsupported.lock();
+            assert!(used.is_empty(), "the simulated Asterisk does not support {used:?}");
+        }
+    }
 }
 
 /// What its parts share.
@@ -71,6 +84,15 @@ pub(crate) struct Shared {
     pub(crate) sip_address: SocketAddr,
     /// False while it is stopped: no calls begin, no packets are read.
     pub(crate) running: tokio::sync::watch::Sender<bool>,
+    unsupported: Mutex<BTreeSet<String>>,
+}
+
+impl Shared {
+    /// Records the use of a dialplan application or function that is not simulated.
+    pub(crate) fn record_unsupported(&self, name: String) {
+        tracing::warn!("the simulated Asterisk does not support {name}");
+        self.unsupported.lock().insert(name);
+    }
 }
 
 impl SimAsterisk {
@@ -91,6 +113,7 @@ impl SimAsterisk {
             dialplan: Mutex::new(Dialplan::parse(&config.dialplan)),
             sip_address: sip.local_addr()?,
             running: tokio::sync::watch::Sender::new(true),
+            unsupported: Mutex::default(),
         });
         let app = http::router(Arc::clone(&shared));
         let door = Door::open(config.http, inner).await?;
@@ -109,8 +132,17 @@ impl SimAsterisk {
             inner,
             address,
             door: tokio::sync::Mutex::new(Some(door)),
+            strict: false,
             _tasks: tasks,
         })
+    }
+
+    /// For tests: dropping the simulator panics if a call ran an application or read a function that it lacks.
+    /// Otherwise such an application hangs up and such a function is empty, which can make a test pass by accident.
+    #[must_use]
+    pub fn strict(mut self) -> Self {
+        self.strict = true;
+        self
     }
 
     /// Address of its HTTP server, for `AriConfig`.

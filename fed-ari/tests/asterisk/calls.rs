@@ -130,3 +130,11 @@ async fn a_call_from_an_unknown_address_is_not_taken() {
     assert_eq!(outcome(&here, "bob").await, failed(21, 403));
     assert!(there.rings().is_empty());
 }
+
+#[tokio::test]
+#[should_panic(expected = r#"does not support {"application Queue", "function DB(queues/sales)"}"#)]
+async fn an_unsupported_application_or_function_fails_the_test() {
+    let (sim, _client) = office(SimVersion::V22, "127.0.0.1:9").await;
+    sim.load_dialplan("[fed-users]\nexten => 100,1,Queue(${DB(queues/sales)})\n");
+    outcome(&sim, "100").await;
+}

@@ -13,7 +13,10 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
 /// A simulated Asterisk and a client for it.
 pub(crate) async fn sim(version: SimVersion) -> (SimAsterisk, AriClient) {
-    let sim = SimAsterisk::start(SimConfig::new(version)).await.expect("starts");
+    let sim = SimAsterisk::start(SimConfig::new(version))
+        .await
+        .expect("starts")
+        .strict();
     let client = AriClient::new(sim.ari_config("fed")).expect("a client");
     (sim, client)
 }

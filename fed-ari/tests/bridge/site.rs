@@ -83,7 +83,8 @@ impl Site {
             ..SimConfig::new(version)
         })
         .await
-        .expect("starts");
+        .expect("starts")
+        .strict();
         let client = AriClient::new(sim.ari_config("fed")).expect("a client");
         put_node(map, id, &sim.sip_address().to_string());
         let agi = tokio::spawn(agi.run(router.clone()));

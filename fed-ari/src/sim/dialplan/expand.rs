@@ -98,7 +98,10 @@ impl Expander<'_> {
             "CHANNEL" if args == "linkedid" => self.channel.linked.clone(),
             "TIMEOUT" if args == "absolute" => seconds_left(self.channel.limit()),
             "PJSIP_DIAL_CONTACTS" => self.dial_contacts(args),
-            _ => String::new(),
+            _ => {
+                self.shared.record_unsupported(format!("function {function}({args})"));
+                String::new()
+            }
         }
     }
 

@@ -138,7 +138,10 @@ async fn perform(shared: &Arc<Shared>, channel: &Arc<Channel>, step: &Step, args
         // 0 is no cause.
         "hangup" => return Some(args.trim().parse().ok().filter(|cause| *cause > 0).unwrap_or(16)),
         // Asterisk ends a call at an application that it does not have.
-        _ => return Some(16),
+        _ => {
+            shared.record_unsupported(format!("application {}", step.app));
+            return Some(16);
+        }
     }
     None
 }

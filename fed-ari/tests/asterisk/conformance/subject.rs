@@ -244,7 +244,10 @@ impl Subject {
 pub(crate) async fn subjects(app: &str) -> Vec<Subject> {
     let mut subjects = Vec::new();
     for version in [SimVersion::V16, SimVersion::V22] {
-        let sim = SimAsterisk::start(SimConfig::new(version)).await.expect("starts");
+        let sim = SimAsterisk::start(SimConfig::new(version))
+            .await
+            .expect("starts")
+            .strict();
         sim.load_dialplan(DIALPLAN);
         let config = sim.ari_config(app);
         subjects.push((format!("simulated {version:?}"), config, Registrar::Sim(Arc::new(sim))));
