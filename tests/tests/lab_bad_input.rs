@@ -274,7 +274,7 @@ fn wrong_ari_password(lab: &mut Lab) -> Result<()> {
 /// As docs/security.md says for a password that got out.
 fn changed_ari_password(lab: &mut Lab) -> Result<()> {
     let (host, node) = (&lab.hosts[0], lab.hosts[0].node()?);
-    let losses = |said: &str| said.matches("the bridge lost its Asterisk").count();
+    let losses = |said: &str| said.matches("lost the link to Asterisk").count();
     let (old, lost) = (host.asterisk.ari_credentials()?, losses(&node.said()?));
     std::fs::remove_file(node.data_dir().join("ari-password"))?;
     node.run(&["asterisk-config", "--write"])?;

@@ -2,6 +2,9 @@
 
 use std::{path::PathBuf, time::Duration};
 
+/// First and longest delay between attempts to reach Asterisk or the map. It doubles in between.
+pub(super) const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
+
 /// What a bridge needs besides its Asterisk and the map.
 #[derive(Clone, Debug)]
 pub struct BridgeConfig {

@@ -15,7 +15,10 @@ mod supervisor;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use fed_core::ids::{DeviceId, Revision};
-use tokio::{sync::watch, task::JoinHandle};
+use tokio::{
+    sync::{mpsc, watch},
+    task::JoinHandle,
+};
 use tokio_util::sync::CancellationToken;
 
 pub use config::{BridgeConfig, Rhythm};
@@ -24,14 +27,14 @@ pub use provision::{
     owner::owner_of,
 };
 pub use registration::{
+    Heard,
     drift::{Drift, DriftError, check_drift, drift},
-    heard::Heard,
 };
 pub use status::{BridgeCounts, BridgeFault, BridgeStatus, Phase};
 
 use self::{
     registration::Registrations,
-    supervisor::{link, withdraw},
+    supervisor::{Supervisor, withdraw},
 };
 use crate::{client::AriClient, port::MapPort, router::Router};
 
@@ -57,7 +60,7 @@ pub struct Comparing(Arc<Registrations>);
 impl Comparing {
     /// Compares the registrations of these devices with their bindings, as soon as there is a link, and mends what differs.
     pub fn ask(&self, devices: BTreeSet<DeviceId>) {
-        self.0.want_resync_of(devices);
+        devices.iter().for_each(|device| self.0.check_now(device));
     }
 }
 
@@ -68,10 +71,11 @@ impl Bridge {
         let (sender, status) = watch::channel(BridgeStatus::default());
         let (written_sender, written) = watch::channel(None);
         let (own_client, identity) = (client.clone(), config.identity.clone());
-        let life = link::Life::new(client, port, router, config, sender, written_sender);
-        let (stop, heard) = (CancellationToken::new(), Arc::clone(&life.registrations.heard));
-        let comparing = Comparing(Arc::clone(&life.registrations));
-        let task = tokio::spawn(link::run(life, stop.clone()));
+        let (reroute, triggers) = mpsc::unbounded_channel();
+        let supervisor = Supervisor::new(client, port, router, config, sender, written_sender, reroute);
+        let (stop, heard) = (CancellationToken::new(), Arc::clone(&supervisor.registrations.heard));
+        let comparing = Comparing(Arc::clone(&supervisor.registrations));
+        let task = tokio::spawn(supervisor.run(triggers, stop.clone()));
         Self {
             client: own_client,
             identity,

@@ -1,4 +1,4 @@
-//! What the bridge tells of itself: how its Asterisk is, and every fault with its remedy.
+//! The state of the bridge and its Asterisk, and every fault with its remedy.
 
 use fed_core::ids::{NodeId, SessionId};
 
@@ -72,7 +72,7 @@ pub enum BridgeFault {
     Refused(String),
     /// An object type cannot be pushed.
     #[error(
-        "Asterisk takes no PJSIP {object} over ARI: sorcery.conf lacks a line `{object}=memory` after the one of pjsip.conf; run `fed-node asterisk-config --write` and restart Asterisk"
+        "Asterisk does not accept a PJSIP {object} over ARI: sorcery.conf lacks a line `{object}=memory` after the pjsip.conf mapping; run `fed-node asterisk-config --write` and restart Asterisk"
     )]
     MissingMapping {
         /// The object type.
@@ -80,7 +80,7 @@ pub enum BridgeFault {
     },
     /// An object of the same name stands in a file.
     #[error(
-        "PJSIP {object} {id:?} stands in Asterisk's own configuration files and cannot be replaced; remove it there, or give the device another id"
+        "PJSIP {object} {id:?} is defined in Asterisk's own configuration files and cannot be replaced; remove it there, or give the device another id"
     )]
     NameTaken {
         /// The object type.
@@ -100,7 +100,7 @@ pub enum BridgeFault {
     },
     /// Another fed-node serves this Asterisk.
     #[error(
-        "another fed-node ({owner}) serves this Asterisk already; stop it, or give this node an Asterisk of its own (it takes over by itself {after_s} s after the other one has stopped)"
+        "another fed-node ({owner}) already serves this Asterisk; stop it, or give this node its own Asterisk (this node takes over {after_s} s after the other one stops)"
     )]
     SecondFedNode {
         /// The other one, as it calls itself.
@@ -110,7 +110,7 @@ pub enum BridgeFault {
     },
     /// Some other program uses the same Stasis application.
     #[error(
-        "another program took over the Stasis application {app:?}; give that program, or this node, an application name of its own"
+        "another program took over the Stasis application {app:?}; configure a different application name for that program or this node"
     )]
     ApplicationTaken {
         /// The application.
@@ -118,7 +118,7 @@ pub enum BridgeFault {
     },
     /// This node is not in the map.
     #[error(
-        "node {node} is not in the map, so it can have no session: it has only just joined and is being added, or it is being taken out; `fed-node node list` says who is in"
+        "node {node} is not in the map, so it cannot open a session: it is still joining or is being removed; see `fed-node node list`"
     )]
     UnknownNode {
         /// The node.
@@ -128,7 +128,7 @@ pub enum BridgeFault {
     #[error("{0}")]
     Map(String),
     /// Asterisk does not answer in time.
-    #[error("Asterisk has not answered a sign of life for {seconds} s; look at its load and its log")]
+    #[error("Asterisk has not answered a ping for {seconds} s; check its load and its log")]
     Unresponsive {
         /// For how long.
         seconds: u64,

@@ -80,7 +80,7 @@ pub(crate) fn harmless(uri: &str) -> String {
 
 impl Contact {
     /// Reads a contact object's fields.
-    fn from_fields(aor: &str, uri: &str, fields: &Fields) -> Self {
+    pub(crate) fn from_fields(aor: &str, uri: &str, fields: &Fields) -> Self {
         let text = |name: &str| fields.get(name).filter(|v| !v.is_empty()).map(str::to_owned);
         Self {
             aor: aor.to_owned(),

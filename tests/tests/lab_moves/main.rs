@@ -257,7 +257,7 @@ fn name_in_a_file(lab: &mut Lab) -> Result<()> {
     let at = lab.hosts.len() - 1;
     let says_so = |lab: &Lab| -> Result<bool> {
         let status = lab.hosts[at].node()?.run(&["-o", "json", "status"])?;
-        Ok(status.contains("stands in Asterisk's own configuration files"))
+        Ok(status.contains("is defined in Asterisk's own configuration files"))
     };
     ensure!(!says_so(lab)?, "before there is such a device");
     lab.add_device(0, "static-h1", "alice")?;

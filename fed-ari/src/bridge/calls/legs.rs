@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// The legs to a node that are silent: over its trunk, and those of devices that the redirect server sent there.
-pub(crate) async fn silent(client: &AriClient, router: &Router, node: NodeId) -> Result<Vec<Channel>, AriError> {
+pub(super) async fn silent(client: &AriClient, router: &Router, node: NodeId) -> Result<Vec<Channel>, AriError> {
     let mut silent = Vec::new();
     let over_trunk = trunk(node);
     for name in router.endpoints_to(node) {
@@ -28,8 +28,8 @@ pub(crate) async fn silent(client: &AriClient, router: &Router, node: NodeId) ->
     Ok(silent)
 }
 
-/// Ends one: the generated dialplan asks again, and one of the customer's own dials once more.
-pub(crate) async fn take_back(client: &AriClient, router: &Router, leg: &Channel) -> Result<(), AriError> {
+/// Cancels a leg. The generated dialplan then asks for a new route; a custom dialplan repeats its `Dial`.
+pub(super) async fn cancel(client: &AriClient, router: &Router, leg: &Channel) -> Result<(), AriError> {
     let device = leg.name.strip_prefix("PJSIP/").and_then(|name| name.rsplit_once('-'));
     if let Some(device) = device.and_then(|(endpoint, _)| DeviceId::new(endpoint).ok())
         && router.was_redirected(&leg.protocol_id)

@@ -1,6 +1,65 @@
 //! Cancels and reroutes calls that were sent where they cannot be answered.
+//!
+//! There are three triggers: a phone has moved, a node's session has ended, or a node does not answer SIP.
 
-pub(super) mod legs;
-pub(super) mod moved;
-pub(super) mod node_down;
-pub(super) mod unresponsive;
+mod legs;
+mod moved;
+mod unreachable;
+
+use std::{sync::Arc, time::Duration};
+
+use fed_core::ids::{DeviceId, NodeId};
+use tokio::{
+    sync::mpsc,
+    task::JoinSet,
+    time::{Instant, sleep_until},
+};
+
+use crate::{client::AriClient, port::MapPort, router::Router};
+
+/// Calls sent to one node within this time share one check.
+const COALESCE: Duration = Duration::from_millis(200);
+
+pub(crate) enum Trigger {
+    /// The device's contact at this node was superseded.
+    Moved(DeviceId),
+    SessionEnded(NodeId),
+    /// Calls were sent to the node, which may turn out not to answer.
+    CallsSent(NodeId),
+}
+
+/// Handles triggers concurrently until dropped.
+pub(super) async fn reroute(
+    client: AriClient,
+    port: Arc<dyn MapPort>,
+    router: Arc<Router>,
+    mut triggers: mpsc::UnboundedReceiver<Trigger>,
+) {
+    // The probes of an earlier bridge on this router have stopped.
+    router.forget_silent();
+    let (mut tasks, mut next_check) = (JoinSet::new(), Instant::now());
+    loop {
+        let sent = async {
+            sleep_until(next_check).await;
+            router.sent_beyond().await
+        };
+        let fired = tokio::select! {
+            Some(trigger) = triggers.recv() => vec![trigger],
+            nodes = sent => {
+                next_check = Instant::now() + COALESCE;
+                nodes.into_iter().map(Trigger::CallsSent).collect()
+            }
+        };
+        for trigger in fired {
+            let (client, port, router) = (client.clone(), Arc::clone(&port), Arc::clone(&router));
+            tasks.spawn(async move {
+                match trigger {
+                    Trigger::Moved(device) => moved::reroute(&client, &*port, &router, &device).await,
+                    Trigger::SessionEnded(node) => unreachable::session_ended(&client, &*port, &router, node).await,
+                    Trigger::CallsSent(node) => unreachable::probe(&client, &*port, &router, node).await,
+                }
+            });
+        }
+        while tasks.try_join_next().is_some() {}
+    }
+}

@@ -1,6 +1,6 @@
 //! Reroutes calls that ring a phone which has just registered at another node.
 
-use std::{collections::HashSet, sync::Arc, time::Duration};
+use std::{collections::HashSet, time::Duration};
 
 use fed_core::ids::{DeviceId, Number};
 
@@ -11,58 +11,50 @@ use crate::{
     router::Router,
 };
 
-/// The generated dialplan takes this cause as the wish to be asked again.
-pub(crate) const MOVED: HangupReason = HangupReason::Unspecified;
+/// The hangup cause on which the generated dialplan asks for a new route.
+pub(super) const MOVED: HangupReason = HangupReason::Unspecified;
 
-/// Pauses before each look for calls that still ring a phone that has moved.
-const RECALLS: [Duration; 6] = [
-    Duration::ZERO,
-    Duration::from_millis(10),
-    Duration::from_millis(20),
-    Duration::from_millis(60),
-    Duration::from_millis(150),
-    Duration::from_millis(300),
-];
+/// Delays before each scan: a leg can appear shortly after the routing decision that caused it.
+const SCAN_DELAYS_MS: [u64; 6] = [0, 10, 20, 60, 150, 300];
 
-/// Takes back the calls that ring a device's phone here although it has just registered elsewhere: whoever dialled it dials again.
+/// Cancels the legs that were sent here before the move was known, so that their callers dial again.
 ///
-/// They were sent here before the move was known. A leg may appear a little later than the answer that sent it, so they are looked for more than
-/// once; and one that does not ring yet is left until the next look, because `Dial` forgets the cause of a channel that ends before it has called
-/// it. Where another phone of the device is registered here, nothing is taken back: it may be the one that rings.
-pub(crate) async fn recall(client: AriClient, port: Arc<dyn MapPort>, router: Arc<Router>, device: DeviceId) {
+/// A leg that is not ringing yet is left for the next scan, because `Dial` ignores the cause of a channel that ends
+/// before it is called. Nothing is cancelled while the device has another contact here, which may be the one ringing.
+pub(super) async fn reroute(client: &AriClient, port: &dyn MapPort, router: &Router, device: &DeviceId) {
     let mut silent: HashSet<String> = HashSet::new();
-    // Of others only a dialplan of the customer's own can have sent one, which had it before the contact ended.
-    let was_sent = router.rang_here(&device);
-    for (look, pause) in RECALLS.into_iter().enumerate() {
-        tokio::time::sleep(pause).await;
-        let bound = port.local().view().bindings_of(&device).unwrap_or_default();
+    // Unless the router sent a call, only a custom dialplan can have, and its leg exists already.
+    let was_sent = router.rang_here(device);
+    for (scan, delay) in SCAN_DELAYS_MS.into_iter().enumerate() {
+        tokio::time::sleep(Duration::from_millis(delay)).await;
+        let bound = port.local().view().bindings_of(device).unwrap_or_default();
         if bound.iter().any(|binding| binding.value.node == port.here()) {
             return;
         }
         let legs = match client.endpoint("PJSIP", device.as_str()).await {
             Ok(endpoint) => endpoint.map(|endpoint| endpoint.channel_ids).unwrap_or_default(),
             Err(error) => {
-                tracing::debug!(%device, %error, "calls to a phone that moved could not be looked for");
+                tracing::debug!(%device, %error, "failed to list calls to a phone that moved");
                 continue;
             }
         };
-        if look == 0 && legs.is_empty() && !was_sent {
+        if scan == 0 && legs.is_empty() && !was_sent {
             return;
         }
         for leg in legs {
-            match take_back(&client, &*port, &router, &device, &leg, &mut silent).await {
-                Ok(true) => tracing::debug!(%device, leg, "a call to the phone that moved was taken back"),
+            match cancel(client, port, router, device, &leg, &mut silent).await {
+                Ok(true) => tracing::debug!(%device, leg, "rerouted a call to a phone that moved"),
                 Ok(false) => {}
                 Err(error) => {
-                    tracing::debug!(%device, leg, %error, "a call to the phone that moved could not be taken back")
+                    tracing::debug!(%device, leg, %error, "failed to reroute a call")
                 }
             }
         }
     }
 }
 
-/// True where the leg was one to take back, and was.
-async fn take_back(
+/// Cancels the leg if it rings the old contact. Returns whether it did.
+async fn cancel(
     client: &AriClient,
     port: &dyn MapPort,
     router: &Router,
@@ -97,7 +89,7 @@ async fn take_back(
 }
 
 /// The channel that a dialplan of the customer's own has call the device by this leg; `None` where the generated one does, or nobody can be found.
-pub(crate) async fn own_caller(
+pub(super) async fn own_caller(
     client: &AriClient,
     device: &DeviceId,
     leg: &Channel,
@@ -145,7 +137,7 @@ fn calls(channel: &Channel, device: &DeviceId) -> bool {
 }
 
 /// Has the caller's dialplan run the same `Dial` once more, which finds the device where it is. A queue calls its members again by itself.
-pub(crate) async fn dial_again(client: &AriClient, caller: &Channel, leg: &str) -> Result<bool, AriError> {
+pub(super) async fn dial_again(client: &AriClient, caller: &Channel, leg: &str) -> Result<bool, AriError> {
     if caller.dialplan.app_name == "Queue" {
         return client.hangup(leg, HangupReason::Normal).await;
     }

@@ -156,10 +156,11 @@ pub async fn check_drift(port: &dyn MapPort, client: &AriClient) -> Result<Vec<D
 async fn once(port: &dyn MapPort, client: &AriClient) -> Result<Vec<Drift>, DriftError> {
     let aors = device_ids(&port.local().view())?;
     let listing = client.live_contacts(aors).await?;
-    if let Some((_, error)) = listing.unread.into_iter().next() {
-        return Err(error.into());
-    }
-    Ok(drift(&port.local().view(), port.here(), &listing.contacts)?)
+    let mut found = drift(&port.local().view(), port.here(), &listing.contacts)?;
+    // Nothing is known about the contacts of an unreadable aor. The object check reports the aor itself.
+    let is_unread = |device: DeviceId| listing.unread.iter().any(|(aor, _)| aor == device.as_str());
+    found.retain(|drift| !drift.device().is_some_and(is_unread));
+    Ok(found)
 }
 
 /// Every device's id.

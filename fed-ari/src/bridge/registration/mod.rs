@@ -1,18 +1,17 @@
 //! Keeps the map's bindings and Asterisk's contacts in agreement.
+//!
+//! `state` is a pure state machine per device and makes every decision. `queue` holds those machines and schedules
+//! their checks. `worker` feeds them events and performs their effects; `resync` runs the checks in batches.
 
-pub(super) mod differences;
 pub(super) mod drift;
-pub(super) mod heard;
-pub(super) mod lanes;
-pub(super) mod look;
-pub(super) mod observe;
-pub(super) mod order;
+mod peers;
+mod queue;
 pub(super) mod resync;
-pub(super) mod returns;
-pub(super) mod seen;
-pub(super) mod stale;
-pub(super) mod subscription;
-pub(super) mod swept;
+mod state;
+#[cfg(test)]
+mod tests;
 pub(super) mod watermark;
+mod worker;
 
-pub(super) use observe::Registrations;
+pub use worker::Heard;
+pub(super) use worker::Registrations;

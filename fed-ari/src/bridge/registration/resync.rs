@@ -1,199 +1,282 @@
-//! Comparing: every registration of this Asterisk against every binding of this node, or those of some devices, and what differs is mended.
+//! Runs the queued checks in batches: lists contacts, syncs the replica and proposes the differences together.
 //!
-//! The whole after each connect and with each session, a device whenever a change of it could not be recorded. Level-triggered: there is no
-//! journal to lose.
+//! A full resync is a batch of all devices. One follows every connect and opens the node's session. Events are
+//! processed while a batch runs, unless there is no session or no quorum.
 
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet},
+    mem,
     sync::Arc,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use fed_core::{
     command::{Command, Refusal, Reply},
-    ids::{ContactUri, DeviceId, Revision, SessionId},
+    ids::{DeviceId, SessionId},
     kv::StoreError,
+};
+use tokio::{
+    sync::watch,
+    task::coop::consume_budget,
+    time::{sleep, timeout_at},
 };
 
 use super::{
-    differences::{Differences, differences},
     drift::device_ids,
-    observe::{Registration, Registrations, Step},
+    peers,
+    queue::Batch,
+    state::{Action, DeviceState, Failure, Input, Job, Listing, Outcome},
+    watermark::Watermark,
+    worker::Registrations,
 };
 use crate::{
-    bridge::BridgeFault,
-    client::AriError,
+    bridge::{
+        config::RETRY_DELAYS,
+        status::{BridgeFault, BridgeStatus, Phase},
+    },
+    client::{AriError, Contact},
     port::{MapPort, PortError},
 };
 
 /// Commands proposed at once.
 const CHUNK: usize = 500;
+const READ_TIMEOUT: Duration = Duration::from_secs(2);
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How long the map may take for the state to compare with.
-pub(crate) const READ_BUDGET: Duration = Duration::from_secs(2);
+/// The object type in a fault about unreadable contacts.
+const CONTACT: &str = "contact";
 
-/// What is to be compared.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Extent {
-    /// Every device.
-    All,
-    /// These, none or more.
-    Devices(BTreeSet<DeviceId>),
-}
-
-impl Extent {
-    /// Nothing.
-    pub(crate) const NONE: Self = Self::Devices(BTreeSet::new());
-
-    /// This and that.
-    pub(crate) fn add(&mut self, more: Self) {
-        match (&mut *self, more) {
-            (Self::Devices(devices), Self::Devices(more)) => devices.extend(more),
-            _ => *self = Self::All,
-        }
-    }
-
-    pub(crate) fn has(&self, device: &DeviceId) -> bool {
-        match self {
-            Self::All => true,
-            Self::Devices(devices) => devices.contains(device),
-        }
-    }
-}
-
-/// Why a comparison could not be finished.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ResyncError {
+enum CheckError {
     #[error(transparent)]
     Ari(#[from] AriError),
     #[error(transparent)]
     Port(#[from] PortError),
     #[error("the map cannot be read: {0}")]
     Store(#[from] StoreError),
-    #[error("this node's session ended while its registrations were compared")]
-    SessionEnded,
     #[error(transparent)]
     Fault(#[from] BridgeFault),
 }
 
-/// Opens or keeps this node's session and makes the bindings of these devices here agree with their registrations. The extent becomes all
-/// where the session is another than before: every binding of this node belongs to the one that has ended.
-pub(crate) async fn resync(registrations: &Arc<Registrations>, extent: &mut Extent) -> Result<(), ResyncError> {
-    let (client, port) = (&registrations.client, &*registrations.port);
-    let mut noted = registrations.all_seen();
-    let (mut asked, listing, session) = loop {
-        let devices = match extent {
-            Extent::All => device_ids(&port.local().view())?,
-            Extent::Devices(devices) => devices.iter().map(ToString::to_string).collect(),
+/// Runs checks for the lifetime of a link. Returns only if Asterisk fails during a full resync.
+pub(crate) async fn run(
+    registrations: &Arc<Registrations>,
+    watermark: &Watermark,
+    status: &watch::Sender<BridgeStatus>,
+) -> BridgeFault {
+    registrations.request_resync();
+    let (mut delay, mut expire_at) = (RETRY_DELAYS.0, Instant::now());
+    loop {
+        let batch = next_batch(registrations, &mut expire_at).await;
+        if batch.full {
+            status.send_modify(|status| status.phase = Phase::Reconciling);
+        }
+        match check(registrations, &batch, watermark, status).await {
+            Ok(()) => {
+                delay = RETRY_DELAYS.0;
+                report_up(registrations, status);
+                continue;
+            }
+            Err(CheckError::Ari(error)) if batch.full => return BridgeFault::of_error(&error),
+            Err(CheckError::Ari(error)) => tracing::debug!(%error, "failed to list contacts; will retry"),
+            Err(error) => {
+                registrations.node.lock().online = false;
+                tracing::warn!(%error, "failed to resync registrations; will retry");
+                status.send_modify(|status| {
+                    status.phase = Phase::Reconciling;
+                    status.add_fault(match error {
+                        CheckError::Fault(fault) => fault,
+                        other => BridgeFault::Map(other.to_string()),
+                    });
+                });
+            }
+        }
+        registrations.queue().retry(&batch, Instant::now());
+        sleep(delay).await;
+        delay = (delay * 2).min(RETRY_DELAYS.1);
+    }
+}
+
+async fn next_batch(registrations: &Registrations, expire_at: &mut Instant) -> Batch {
+    loop {
+        let wake_at = {
+            let (mut queue, now) = (registrations.queue(), Instant::now());
+            if now >= *expire_at {
+                queue.expire(registrations.port.applied(), now);
+                *expire_at = now + EXPIRY_INTERVAL;
+            }
+            if let Some(batch) = queue.next_batch(now) {
+                return batch;
+            }
+            queue.next_due().map_or(*expire_at, |due| due.min(*expire_at))
         };
-        let listing = client.live_contacts(devices.clone()).await?;
-        let session = open_session(port).await?;
-        if *extent == Extent::All || registrations.session() == Some(session) {
-            let asked: BTreeSet<DeviceId> = devices
-                .iter()
-                .filter_map(|id| DeviceId::new(id.as_str()).ok())
-                .collect();
-            break (asked, listing, session);
-        }
-        *extent = Extent::All;
-    };
-    for device in registrations.cannot_read(|device| extent.has(device), &listing.unread) {
-        asked.remove(&device);
+        let _ = timeout_at(wake_at.into(), registrations.wake.notified()).await;
     }
-    noted.retain(|(device, _), _| asked.contains(device));
-    registrations.set_session(Some(session));
-    let snapshot = port.linearizable(READ_BUDGET).await?;
-    let order = registrations.order(&snapshot.view(), &listing.contacts).await?;
-    let told = |device: &DeviceId, contact: &ContactUri| registrations.told(&(device.clone(), contact.clone()), &order);
-    let began_after = registrations.settled.at(snapshot.revision);
-    let Differences { commands, left_out, .. } = differences(
-        &snapshot.view(),
-        (port.here(), session),
-        &asked,
-        &listing.contacts,
-        told,
-        began_after,
-        |_| false,
-    )?;
-    // What these take up is theirs: whatever is told of such a registration from here on comes after.
-    let mut taken = Taken {
+}
+
+async fn check(
+    registrations: &Arc<Registrations>,
+    batch: &Batch,
+    watermark: &Watermark,
+    status: &watch::Sender<BridgeStatus>,
+) -> Result<(), CheckError> {
+    let (port, full, started) = (&*registrations.port, batch.full, Instant::now());
+    let found = list(registrations, batch, status).await?;
+    // Open the session after the slow listing: other nodes send calls here from then on.
+    if full {
+        let session = Some(open_session(port).await?);
+        let mut node = registrations.node.lock();
+        node.online &= node.session == session;
+        node.session = session;
+    }
+    let snapshot = port.linearizable(READ_TIMEOUT).await?;
+    // Without the session, a full resync follows and covers this batch.
+    let Some(session) = registrations.session() else {
+        return Ok(());
+    };
+    if snapshot.view().session_of(port.here())? != Some(session) {
+        registrations.session_ended(session);
+        return Ok(());
+    }
+
+    let mut rivals = Vec::new();
+    for device in found.keys() {
+        if registrations
+            .queue()
+            .devices
+            .get(device)
+            .is_some_and(DeviceState::has_deferred)
+        {
+            rivals.extend(registrations.bindings(device).rivals());
+        }
+    }
+    let ages = Arc::new(peers::ages(port, rivals).await);
+    let watermark = watermark.at(snapshot.revision);
+    registrations.node.lock().online = true;
+
+    let mut found = found.into_iter();
+    let mut proposals = Proposals {
         registrations,
-        seen: HashMap::new(),
+        pending: Vec::new(),
     };
-    for command in &commands {
-        if let Command::Bind { device, contact, .. } = command {
-            let registration = (device.clone(), contact.clone());
-            noted.remove(&registration);
-            if let Some(at) = registrations.unsee(&registration) {
-                taken.seen.insert(registration, at);
-            }
+    loop {
+        while proposals.pending.len() < CHUNK
+            && let Some((device, contacts)) = found.next()
+        {
+            let ages = Arc::clone(&ages);
+            proposals.step(
+                device,
+                Input::Listed(Listing {
+                    contacts,
+                    started,
+                    full,
+                    watermark,
+                    ages,
+                }),
+            );
+            consume_budget().await;
         }
-    }
-    mend(port, registrations, &commands).await?;
-    taken.seen.clear();
-    registrations.forget_seen(&noted);
-    registrations.look_soon_at(left_out.into_iter());
-    Ok(())
-}
-
-/// What a comparison takes up, given back unless it comes to its end: it may fail, or the link may go in the middle of it.
-struct Taken<'a> {
-    registrations: &'a Registrations,
-    seen: HashMap<Registration, Revision>,
-}
-
-impl Drop for Taken<'_> {
-    fn drop(&mut self) {
-        self.registrations.see_again(std::mem::take(&mut self.seen));
-    }
-}
-
-async fn mend(port: &dyn MapPort, registrations: &Arc<Registrations>, commands: &[Command]) -> Result<(), ResyncError> {
-    for chunk in commands.chunks(CHUNK) {
-        let replies = port.propose_many(chunk.to_vec()).await?;
-        for (command, proposed) in chunk.iter().zip(replies) {
-            if let Command::Bind { device, .. } | Command::Unbind { device, .. } = command {
-                registrations.answered(device, Some(proposed.revision));
-            }
-            settle(registrations, command, proposed.reply)?;
+        if proposals.pending.is_empty() {
+            return Ok(());
         }
+        proposals.commit().await?;
     }
-    Ok(())
 }
 
-async fn open_session(port: &dyn MapPort) -> Result<SessionId, ResyncError> {
+/// Lists the contacts of a batch. A device whose contacts are unreadable is omitted, reported and checked again.
+async fn list(
+    registrations: &Registrations,
+    batch: &Batch,
+    status: &watch::Sender<BridgeStatus>,
+) -> Result<BTreeMap<DeviceId, Vec<Contact>>, CheckError> {
+    let mut aors: BTreeSet<String> = batch.devices.iter().map(ToString::to_string).collect();
+    if batch.full {
+        aors.extend(device_ids(&registrations.port.local().view())?);
+    }
+    let listing = registrations.client.live_contacts(aors.clone()).await?;
+    status.send_if_modified(|status| {
+        let before = status.faults.len();
+        status
+            .faults
+            .retain(|fault| !matches!(fault.object(), Some((CONTACT, id)) if batch.full || aors.contains(id)));
+        status.faults.len() != before
+    });
+    for (id, error) in listing.unread {
+        tracing::warn!(device = id, %error, "failed to read the device's contacts");
+        aors.remove(&id);
+        if let Ok(device) = DeviceId::new(id.as_str()) {
+            registrations.check_later(&device);
+        }
+        let (object, why) = (CONTACT, format!("its registrations cannot be read: {error}"));
+        status.send_modify(|status| status.add_fault(BridgeFault::Object { object, id, why }));
+    }
+    let mut found: BTreeMap<String, Vec<Contact>> = aors.into_iter().map(|aor| (aor, Vec::new())).collect();
+    for contact in listing.contacts {
+        found.entry(contact.aor.clone()).or_default().push(contact);
+    }
+    let found = found.into_iter();
+    Ok(found
+        .filter_map(|(aor, contacts)| Some((aor.parse().ok()?, contacts)))
+        .collect())
+}
+
+async fn open_session(port: &dyn MapPort) -> Result<SessionId, CheckError> {
     let node = port.here();
-    let snapshot = port.linearizable(READ_BUDGET).await?;
+    let snapshot = port.linearizable(READ_TIMEOUT).await?;
     if let Some(open) = snapshot.view().session_of(node)? {
         return Ok(open);
     }
     match port.propose(Command::OpenSession { node }).await?.reply {
         Reply::SessionOpened { session } => Ok(session),
         Reply::Refused(Refusal::NotFound { .. }) => Err(BridgeFault::UnknownNode { node }.into()),
-        other => Err(BridgeFault::Map(format!("the session was not opened: {other:?}")).into()),
+        other => Err(BridgeFault::Map(format!("failed to open a session: {other:?}")).into()),
     }
 }
 
-/// Follows what came of such a command.
-pub(crate) fn settle(registrations: &Arc<Registrations>, command: &Command, reply: Reply) -> Result<(), ResyncError> {
-    match (command, reply) {
-        (Command::Bind { device, contact, .. }, Reply::BindingRefused { by }) => {
-            // Told of since it was looked at: it is newer, and followed after the comparison.
-            if registrations.seen_at(device, contact).is_some() {
-                return Ok(());
-            }
-            tracing::info!(%device, %contact, node = %by.node, "a stale contact was found: the device is registered elsewhere");
-            // In the device's own lane: there may be thousands, and what phones do meanwhile waits for this comparison.
-            registrations.push(
-                device.clone(),
-                Step::Stale(contact.clone()),
-                registrations.port.applied(),
-            );
-        }
-        (_, Reply::Refused(Refusal::SessionEnded { .. })) => return Err(ResyncError::SessionEnded),
-        (_, Reply::Refused(why)) => tracing::warn!(%why, "a difference between map and Asterisk was not mended"),
-        (Command::Bind { .. }, _) => registrations.count(|counts| counts.bound += 1),
-        _ => registrations.count(|counts| counts.unbound += 1),
+fn report_up(registrations: &Registrations, status: &watch::Sender<BridgeStatus>) {
+    let (session, counts) = (registrations.session(), registrations.counts());
+    if session.is_some() && status.borrow().phase != Phase::Up {
+        status.send_modify(|status| {
+            (status.phase, status.session, status.counts) = (Phase::Up, session, counts);
+            status.faults.retain(|fault| fault.object().is_some());
+        });
     }
-    Ok(())
+}
+
+/// Collects the proposals of many devices. Other jobs run on their own.
+struct Proposals<'a> {
+    registrations: &'a Arc<Registrations>,
+    pending: Vec<(DeviceId, Command)>,
+}
+
+impl Proposals<'_> {
+    fn step(&mut self, device: DeviceId, input: Input) {
+        match self.registrations.step(&device, input) {
+            Some(Job {
+                action: Action::Propose(command),
+                ..
+            }) => self.pending.push((device, *command)),
+            Some(job) => self.registrations.spawn(device, job),
+            None => {}
+        }
+    }
+
+    async fn commit(&mut self) -> Result<(), PortError> {
+        let commands = self.pending.iter().map(|(_, command)| command.clone()).collect();
+        let replies = self.registrations.port.propose_many(commands).await?;
+        for ((device, _), proposed) in mem::take(&mut self.pending).into_iter().zip(replies) {
+            let outcome = self.registrations.committed(&device, proposed);
+            self.step(device, Input::Done(outcome));
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Proposals<'_> {
+    /// Unblocks the devices if the batch fails, or is cancelled with the link.
+    fn drop(&mut self) {
+        while let Some((device, _)) = self.pending.pop() {
+            self.step(device, Input::Done(Outcome::Failed(Failure::Unknown)));
+        }
+    }
 }

@@ -13,7 +13,9 @@ use tokio::task::JoinHandle;
 /// Begins the file.
 const TITLE: &str = "federated-asterisk settled 1";
 
-/// What is in the file, and what is on its way there with whether it got there.
+const CONSEQUENCE: &str = "phones that move here while fed-node is down are found at their next REGISTER";
+
+/// The revision in the file, and the write in progress.
 #[derive(Default)]
 struct FileState {
     written: Option<Revision>,
@@ -21,27 +23,27 @@ struct FileState {
 }
 
 /// Up to where this node's Asterisk and the map agreed.
-pub(crate) struct Settled {
+pub(crate) struct Watermark {
     file: Option<PathBuf>,
     identity: String,
     at: Mutex<Option<Revision>>,
     file_state: Mutex<FileState>,
 }
 
-impl Settled {
+impl Watermark {
     /// What the file says, if it was written under this identity. One that cannot be read is as good as none: what is found standing gives way then.
     pub(crate) fn open(file: Option<PathBuf>, identity: &str) -> Self {
         let at = file.as_ref().and_then(|path| match fs::read_to_string(path) {
             Ok(text) => {
                 let at = parse(&text, identity);
                 if at.is_none() {
-                    tracing::warn!(file = %path.display(), "not written by this node of this federation, or damaged: phones that came here while fed-node was down are found at their next REGISTER; the file is written anew");
+                    tracing::warn!(file = %path.display(), "ignoring a damaged or foreign sync watermark; {CONSEQUENCE}");
                 }
                 at
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => {
-                tracing::warn!(file = %path.display(), %error, "cannot be read: phones that came here while fed-node was down are found at their next REGISTER");
+                tracing::warn!(file = %path.display(), %error, "failed to read the sync watermark; {CONSEQUENCE}");
                 None
             }
         });
@@ -81,7 +83,7 @@ impl Settled {
             let beside = file.with_extension("new");
             let written = fs::write(&beside, text).and_then(|()| fs::rename(&beside, &file));
             if let Err(error) = &written {
-                tracing::warn!(file = %file.display(), %error, "cannot be written: should fed-node be killed, phones that come here before it is back are found at their next REGISTER");
+                tracing::warn!(file = %file.display(), %error, "failed to write the sync watermark; {CONSEQUENCE}");
             }
             written.is_ok()
         });
@@ -139,7 +141,7 @@ mod tests {
     async fn the_next_process_knows_it_and_nobody_elses() {
         let folder = tempfile::tempdir().expect("a folder");
         let file = folder.path().join("settled");
-        let open = |identity: &str| Settled::open(Some(file.clone()), identity);
+        let open = |identity: &str| Watermark::open(Some(file.clone()), identity);
         let first = open("one/1");
         assert_eq!(first.at(Revision(9)), None);
         first.agreed(Revision(7));

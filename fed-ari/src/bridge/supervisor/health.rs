@@ -29,9 +29,9 @@ const PINGS_IN_SILENCE: u32 = 3;
 
 /// When Asterisk last answered.
 #[derive(Clone)]
-pub(crate) struct Pulse(Arc<Mutex<Instant>>);
+pub(crate) struct Heartbeat(Arc<Mutex<Instant>>);
 
-impl Pulse {
+impl Heartbeat {
     pub(crate) fn now() -> Self {
         Self(Arc::new(Mutex::new(Instant::now())))
     }
@@ -42,16 +42,16 @@ impl Pulse {
 }
 
 /// Asks Asterisk for signs of life until it is silent for too long.
-pub(crate) async fn watch_over(client: AriClient, pulse: Pulse, rhythm: Rhythm, fatal: mpsc::Sender<BridgeFault>) {
+pub(crate) async fn ping(client: AriClient, heartbeat: Heartbeat, rhythm: Rhythm, fatal: mpsc::Sender<BridgeFault>) {
     loop {
         tokio::time::sleep(rhythm.ping).await;
         if matches!(
             timeout(rhythm.silence / PINGS_IN_SILENCE, client.ping()).await,
             Ok(Ok(()))
         ) {
-            *pulse.0.lock() = Instant::now();
-        } else if pulse.silent_for() >= rhythm.silence {
-            let seconds = pulse.silent_for().as_secs();
+            *heartbeat.0.lock() = Instant::now();
+        } else if heartbeat.silent_for() >= rhythm.silence {
+            let seconds = heartbeat.silent_for().as_secs();
             // The receiver is gone only when the link is being given up anyway.
             let _ = fatal.send(BridgeFault::Unresponsive { seconds }).await;
             return;
@@ -63,20 +63,23 @@ pub(crate) async fn watch_over(client: AriClient, pulse: Pulse, rhythm: Rhythm, 
 pub(crate) async fn keep_alive(
     port: Arc<dyn MapPort>,
     registrations: Arc<Registrations>,
-    pulse: Pulse,
+    heartbeat: Heartbeat,
     rhythm: Rhythm,
 ) {
     let mut ticks = tokio::time::interval(rhythm.keep_alive);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        let Some(session) = registrations.session().filter(|_| pulse.silent_for() < rhythm.silence) else {
+        let Some(session) = registrations
+            .session()
+            .filter(|_| heartbeat.silent_for() < rhythm.silence)
+        else {
             continue;
         };
         match timeout(rhythm.keep_alive * 2, port.keep_alive(session)).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::debug!(%session, %error, "the session could not be kept alive"),
-            Err(_) => tracing::debug!(%session, "the session could not be kept alive in time"),
+            Ok(Err(error)) => tracing::debug!(%session, %error, "session keep-alive failed"),
+            Err(_) => tracing::debug!(%session, "session keep-alive timed out"),
         }
     }
 }
@@ -84,7 +87,7 @@ pub(crate) async fn keep_alive(
 /// Shows that this Asterisk is taken, and gives up where another took it.
 ///
 /// `cleared` is told when Asterisk's variables are gone while it runs: a reload of a dialplan with `clearglobalvars=yes`.
-pub(crate) async fn show_ownership(
+pub(crate) async fn renew_ownership(
     client: AriClient,
     owner: Owner,
     fatal: mpsc::Sender<BridgeFault>,
@@ -95,7 +98,7 @@ pub(crate) async fn show_ownership(
         match owner.claim(&client).await {
             Ok(Ok(Before::Somebody)) => {}
             Ok(Ok(Before::Nobody)) => {
-                tracing::warn!("the dialplan's variables were cleared; they are written again");
+                tracing::warn!("global dialplan variables were cleared; rewriting them");
                 cleared.notify_one();
             }
             Ok(Err(fault)) => {

@@ -1,8 +1,9 @@
 //! Keeps the link to Asterisk up and runs provisioning, registration tracking and call rerouting on it.
 
-pub(super) mod compare;
-pub(super) mod follow;
-pub(super) mod health;
-pub(super) mod link;
-pub(super) mod qualify;
+mod follow;
+mod health;
+mod link;
+mod qualify;
 pub(super) mod withdraw;
+
+pub(super) use follow::Supervisor;

@@ -4,14 +4,14 @@ use std::collections::HashSet;
 
 use crate::client::ContactStatus;
 
-/// Contacts without an answer. Asterisk tells of an answer as it tells of a registration that was refreshed: after a silence it is the first, since who
-/// refreshes meanwhile is still told of as unreachable.
+/// Asterisk reports both a refresh and a successful qualify as `Reachable`. The first one after a failure is the
+/// qualify, because a refresh of an unreachable contact is still reported as `Unreachable`.
 #[derive(Debug, Default)]
-pub(crate) struct Silence(HashSet<(String, String)>);
+pub(crate) struct FailedQualifies(HashSet<(String, String)>);
 
-impl Silence {
-    /// Whether an event tells of a registration, or of its end, as far as this is known.
-    pub(crate) fn tells(&mut self, aor: &str, uri: &str, status: ContactStatus) -> bool {
+impl FailedQualifies {
+    /// Returns `false` for an event that only reports a recovery.
+    pub(crate) fn is_relevant(&mut self, aor: &str, uri: &str, status: ContactStatus) -> bool {
         if self.0.is_empty() && status != ContactStatus::Unreachable {
             return true;
         }
@@ -33,8 +33,8 @@ mod tests {
 
     #[test]
     fn an_answer_after_silence_is_no_registration() {
-        let mut silence = Silence::default();
-        for (uri, status, tells) in [
+        let mut failed = FailedQualifies::default();
+        for (uri, status, relevant) in [
             ("sip:a", Created, true),
             ("sip:a", Reachable, true),
             ("sip:a", Unreachable, true),
@@ -46,7 +46,7 @@ mod tests {
             ("sip:a", Removed, true),
             ("sip:a", Reachable, true),
         ] {
-            assert_eq!(silence.tells("alice", uri, status), tells, "{uri} {status:?}");
+            assert_eq!(failed.is_relevant("alice", uri, status), relevant, "{uri} {status:?}");
         }
     }
 }

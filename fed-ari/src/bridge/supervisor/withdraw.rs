@@ -54,7 +54,7 @@ pub(crate) async fn withdraw_patiently(client: &AriClient, identity: &str) -> Re
     loop {
         match withdraw(client, identity).await {
             Err(BridgeFault::NoAri(why)) if Instant::now() < end => {
-                tracing::debug!(why, "Asterisk does not answer: tried again");
+                tracing::debug!(why, "Asterisk is not responding; retrying");
                 tokio::time::sleep(PAUSE).await;
             }
             done => return done,

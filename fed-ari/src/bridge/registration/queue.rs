@@ -1,0 +1,112 @@
+//! The state machines of all devices and the queue of their checks. Pure: the time is an argument.
+//!
+//! A device has at most one queued check. Repeated requests keep the higher priority and the earlier time.
+
+use std::{
+    collections::{BTreeSet, HashMap},
+    time::{Duration, Instant},
+};
+
+use fed_core::ids::{DeviceId, Revision};
+
+use super::state::{DeviceState, SOON, When};
+
+/// Priorities, as indexes into [`Queue::by_time`].
+const URGENT: usize = 0;
+const BACKGROUND: usize = 1;
+
+/// Background checks per batch. Bounds how long an urgent check waits behind an import.
+const BACKGROUND_BATCH: usize = 32;
+
+/// Devices to check together.
+pub(super) struct Batch {
+    pub(super) devices: BTreeSet<DeviceId>,
+    /// Whether to check every device in the map as well.
+    pub(super) full: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Queue {
+    pub(super) devices: HashMap<DeviceId, DeviceState>,
+    /// Whether the next batch is a full resync.
+    pub(super) resync: bool,
+    by_device: HashMap<DeviceId, (usize, Instant)>,
+    by_time: [BTreeSet<(Instant, DeviceId)>; 2],
+    background_delay: Duration,
+    batch_running: bool,
+}
+
+impl Queue {
+    pub(super) fn new(background_delay: Duration) -> Self {
+        Self {
+            background_delay,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn schedule(&mut self, device: &DeviceId, when: When, now: Instant) {
+        let mut slot = match when {
+            When::Now => (URGENT, now),
+            When::Soon => (URGENT, now + SOON),
+            When::Later => (BACKGROUND, now + self.background_delay),
+        };
+        if let Some(&(priority, due)) = self.by_device.get(device) {
+            self.by_time[priority].remove(&(due, device.clone()));
+            slot = slot.min((priority, due));
+        }
+        self.by_device.insert(device.clone(), slot);
+        self.by_time[slot.0].insert((slot.1, device.clone()));
+    }
+
+    pub(super) fn next_due(&self) -> Option<Instant> {
+        self.by_time.iter().filter_map(|checks| Some(checks.first()?.0)).min()
+    }
+
+    /// Takes the checks that are due. The batch counts as running until the next call.
+    pub(super) fn next_batch(&mut self, now: Instant) -> Option<Batch> {
+        let full = std::mem::take(&mut self.resync);
+        let mut devices = BTreeSet::new();
+        for (checks, limit) in self.by_time.iter_mut().zip([usize::MAX, BACKGROUND_BATCH]) {
+            let due = checks.iter().take(limit).take_while(|(due, _)| *due <= now).count();
+            for (_, device) in std::iter::from_fn(|| checks.pop_first()).take(due) {
+                self.by_device.remove(&device);
+                devices.insert(device);
+            }
+        }
+        if full {
+            devices.extend(self.devices.keys().cloned());
+        }
+        self.batch_running = full || !devices.is_empty();
+        self.batch_running.then_some(Batch { devices, full })
+    }
+
+    /// Puts back a batch that failed.
+    pub(super) fn retry(&mut self, batch: &Batch, now: Instant) {
+        self.resync |= batch.full;
+        for device in &batch.devices {
+            self.schedule(device, When::Now, now);
+        }
+    }
+
+    /// Whether every known registration is bound and every stale contact deleted.
+    pub(super) fn is_settled(&self) -> bool {
+        !self.resync
+            && !self.batch_running
+            && self.by_device.is_empty()
+            && self.devices.values().all(DeviceState::is_settled)
+    }
+
+    /// Drops expired state. Call it only between batches: tombstones are what marks a listing as outdated.
+    pub(super) fn expire(&mut self, applied: Revision, now: Instant) {
+        let mut lost_events = Vec::new();
+        self.devices.retain(|device, state| {
+            if state.expire(now) {
+                lost_events.push(device.clone());
+            }
+            !state.is_empty(applied)
+        });
+        for device in &lost_events {
+            self.schedule(device, When::Now, now);
+        }
+    }
+}

@@ -1,0 +1,238 @@
+//! The state of one device: its contacts and its queue of tasks.
+
+use std::{
+    collections::VecDeque,
+    time::{Duration, Instant},
+};
+
+use fed_core::ids::{ContactUri, Revision};
+
+use super::{
+    bindings::DeviceBindings,
+    echo::Echoes,
+    io::{Arrival, Effect, When},
+};
+use crate::client::Fields;
+
+/// Under load, Asterisk can report a contact as present more than half a second after reporting its removal. For this
+/// long after a removal, the contact is read before it is bound.
+pub(super) const TOMBSTONE: Duration = Duration::from_secs(3);
+
+/// No registration lasts longer without a refresh (the aor's `maximum_expiration`).
+const MAX_EXPIRY: Duration = Duration::from_hours(2);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum State {
+    /// Present, and a task is about to bind it.
+    Pending,
+    /// Reported by an event, but it takes a check to bind it.
+    Deferred {
+        basis: Revision,
+    },
+    Bound,
+    /// One check found it unwanted, but its event may still be on the way.
+    Suspect {
+        since: Instant,
+    },
+    /// Unwanted by the map and being deleted.
+    Stale,
+    Removed,
+}
+
+#[derive(Debug)]
+pub(super) struct ContactState {
+    pub(super) uri: ContactUri,
+    pub(super) state: State,
+    /// When `state` was last set. An older listing cannot overrule it.
+    pub(super) updated: Instant,
+    /// Counts the phone's events. A task from an earlier epoch cannot set `state` or start a deletion.
+    pub(super) epoch: u64,
+    /// The latest REGISTER, including refreshes.
+    pub(super) registered: Option<Instant>,
+    /// The start of the tombstone.
+    pub(super) removed: Option<Instant>,
+    pub(super) echoes: Echoes,
+}
+
+impl ContactState {
+    pub(super) fn set(&mut self, state: State, now: Instant) {
+        (self.state, self.updated) = (state, now);
+        if state == State::Removed {
+            (self.registered, self.removed) = (None, Some(now));
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Task {
+    pub(super) uri: ContactUri,
+    pub(super) epoch: u64,
+    pub(super) since: Instant,
+    pub(super) stage: Stage,
+}
+
+/// The progress of a task. Stages in brackets are the exception.
+///
+/// ```text
+/// registration:  [Confirm -> [Restore] ->] Bind -> ReadDetails -> BindDetails
+/// eviction:      Evict -> [Contest ->] Backup -> Expire -> Purge or [Delete]
+/// ```
+#[derive(Clone, Debug)]
+pub(super) enum Stage {
+    /// Verify that the contact exists. If it does not, restore it from the backup, if any.
+    Confirm(Arrival, Option<Fields>),
+    Restore(Arrival, Fields),
+    Bind(Arrival),
+    ReadDetails,
+    BindDetails(Details),
+    /// Bind a contact from a listing. If the map refuses, it is evicted or else becomes a suspect.
+    BindListed {
+        basis: Option<Revision>,
+        details: Details,
+        evict: bool,
+    },
+    Unbind,
+    /// Verify against an up-to-date replica that the contact is unbound.
+    Evict,
+    /// Ask whether the registration that superseded this one is in fact older.
+    Contest(Arrival),
+    Backup,
+    /// The arrival dates a refresh that the deletion runs into.
+    Expire(Arrival, Fields),
+    Purge(Arrival),
+    Delete(Arrival, Fields),
+}
+
+/// User agent and path.
+pub(super) type Details = (Option<String>, Option<String>);
+
+#[derive(Debug, Default)]
+pub(crate) struct DeviceState {
+    pub(super) contacts: Vec<ContactState>,
+    pub(super) running: Option<Box<Task>>,
+    pub(super) waiting: VecDeque<Task>,
+    /// The revision of this node's last proposal for the device.
+    pub(super) committed: Revision,
+    /// A proposal has failed since the last check, and may still be committed.
+    pub(super) in_doubt: bool,
+    /// When the last listing was applied.
+    pub(super) listed: Option<Instant>,
+}
+
+impl DeviceState {
+    pub(crate) fn is_busy(&self) -> bool {
+        self.running.is_some()
+    }
+
+    /// Whether no task is running and every deletion has been reported.
+    pub(crate) fn is_settled(&self) -> bool {
+        !self.is_busy() && !self.contacts.iter().any(|contact| contact.echoes.awaits_removal())
+    }
+
+    /// Whether the state can be dropped, given the local replica's revision.
+    pub(crate) fn is_empty(&self, applied: Revision) -> bool {
+        self.contacts.is_empty() && !self.is_ahead_of(applied)
+    }
+
+    /// Whether a replica at `applied` may lack one of this node's own proposals.
+    pub(super) fn is_ahead_of(&self, applied: Revision) -> bool {
+        self.in_doubt || self.committed > applied
+    }
+
+    pub(crate) fn has_deferred(&self) -> bool {
+        self.contacts
+            .iter()
+            .any(|contact| matches!(contact.state, State::Deferred { .. }))
+    }
+
+    pub(crate) fn registered(&self, uri: &ContactUri) -> Option<Instant> {
+        self.contacts.iter().find(|contact| contact.uri == *uri)?.registered
+    }
+
+    /// The event socket is gone, and with it the events that were still expected.
+    pub(crate) fn disconnected(&mut self) {
+        for contact in &mut self.contacts {
+            contact.echoes = Echoes::default();
+        }
+    }
+
+    /// Drops expired entries. Returns whether an expected event was lost, which calls for a check.
+    pub(crate) fn expire(&mut self, now: Instant) -> bool {
+        let mut lost = false;
+        if !self.is_busy() {
+            self.contacts.retain_mut(|contact| {
+                lost |= contact.echoes.expire(now);
+                let lifetime = match contact.state {
+                    State::Deferred { .. } => return true,
+                    State::Removed => TOMBSTONE,
+                    _ => MAX_EXPIRY,
+                };
+                contact.echoes.awaits_removal() || now < contact.updated + lifetime
+            });
+            self.contacts.shrink_to_fit();
+        }
+        lost
+    }
+}
+
+/// One transition in progress.
+pub(super) struct Step<'a> {
+    pub(super) device: &'a mut DeviceState,
+    pub(super) map: &'a DeviceBindings,
+    pub(super) now: Instant,
+    pub(super) effects: Vec<Effect>,
+}
+
+impl Step<'_> {
+    /// The state of a contact, created on first use.
+    pub(super) fn contact(&mut self, uri: &ContactUri) -> &mut ContactState {
+        let contacts = &mut self.device.contacts;
+        let index = contacts
+            .iter()
+            .position(|contact| contact.uri == *uri)
+            .unwrap_or(contacts.len());
+        if index == contacts.len() {
+            contacts.push(ContactState {
+                uri: uri.clone(),
+                state: State::Pending,
+                updated: self.now,
+                epoch: 0,
+                registered: None,
+                removed: None,
+                echoes: Echoes::default(),
+            });
+        }
+        &mut contacts[index]
+    }
+
+    pub(super) fn enqueue(&mut self, uri: &ContactUri, stage: Stage) {
+        let epoch = self.contact(uri).epoch;
+        self.device.waiting.push_back(Task {
+            uri: uri.clone(),
+            epoch,
+            since: self.now,
+            stage,
+        });
+    }
+
+    pub(super) fn check(&mut self, when: When) {
+        self.effects.push(Effect::Check(when));
+    }
+
+    /// Whether the phone has caused no event for the contact since the task was queued.
+    pub(super) fn is_current(&mut self, task: &Task) -> bool {
+        self.contact(&task.uri).epoch == task.epoch
+    }
+
+    /// Sets the state of a task's contact, unless a newer event has.
+    pub(super) fn set(&mut self, task: &Task, state: State) {
+        if self.is_current(task) {
+            let now = self.now;
+            self.contact(&task.uri).set(state, now);
+        }
+    }
+
+    pub(super) fn replica_lags(&self) -> bool {
+        self.device.is_ahead_of(self.map.revision)
+    }
+}

@@ -1,0 +1,333 @@
+//! Feeds events to the state machines and performs their effects. Devices run concurrently.
+
+use std::{
+    panic::AssertUnwindSafe,
+    sync::Arc,
+    time::{Duration, Instant, SystemTime},
+};
+
+use fed_core::{
+    command::{Command, Refusal, Reply},
+    ids::{ContactUri, DeviceId, SessionId},
+};
+use futures::FutureExt;
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::{Notify, mpsc};
+
+use super::{
+    peers,
+    queue::Queue,
+    state::{self, Action, Arrival, DeviceBindings, DeviceState, Effect, Failure, Input, Job, Outcome, When},
+};
+use crate::{
+    bridge::{calls::Trigger, status::BridgeCounts},
+    client::{AriClient, AriError, ContactStatus, Ended, patiently},
+    port::{MapPort, Proposed, Registration, SEEN_AT},
+    render::is_redirect_aor,
+};
+
+/// How long the cluster may take to confirm that a contact is stale. After that the local replica decides.
+const SYNC_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// An event timestamp older than this means that the wall clock was set.
+const MAX_EVENT_DELAY: Duration = Duration::from_hours(2);
+
+/// When phones last registered at this Asterisk, including refreshes if Asterisk reports them.
+#[derive(Default)]
+pub struct Heard(Mutex<Queue>);
+
+impl Heard {
+    /// The age of each registration; `None` if it has ended or had no event since this process started.
+    pub fn ago(&self, registrations: &[Registration]) -> Vec<Option<Duration>> {
+        let queue = self.0.lock();
+        let age = |(device, uri): &Registration| Some(queue.devices.get(device)?.registered(uri)?.elapsed());
+        registrations.iter().map(age).collect()
+    }
+}
+
+/// State that belongs to no single device.
+#[derive(Default)]
+pub(super) struct NodeState {
+    pub(super) session: Option<SessionId>,
+    /// Whether the last check reached the map. Otherwise events are deferred instead of proposed.
+    pub(super) online: bool,
+    /// Event sources that Asterisk does not know yet.
+    unsubscribed: Vec<String>,
+    counts: BridgeCounts,
+}
+
+/// Tracks the registrations of one Asterisk.
+pub(crate) struct Registrations {
+    pub(super) client: AriClient,
+    pub(super) port: Arc<dyn MapPort>,
+    pub(crate) heard: Arc<Heard>,
+    /// Never held while the queue is being locked.
+    pub(super) node: Mutex<NodeState>,
+    /// Notified when a check is queued.
+    pub(super) wake: Notify,
+    reroute: mpsc::UnboundedSender<Trigger>,
+}
+
+impl Registrations {
+    pub(crate) fn new(
+        client: AriClient,
+        port: Arc<dyn MapPort>,
+        reroute: mpsc::UnboundedSender<Trigger>,
+        background_delay: Duration,
+    ) -> Arc<Self> {
+        let heard = Arc::new(Heard(Mutex::new(Queue::new(background_delay))));
+        Arc::new(Self {
+            client,
+            port,
+            heard,
+            node: Mutex::default(),
+            wake: Notify::new(),
+            reroute,
+        })
+    }
+
+    pub(super) fn queue(&self) -> MutexGuard<'_, Queue> {
+        self.heard.0.lock()
+    }
+
+    pub(crate) fn session(&self) -> Option<SessionId> {
+        self.node.lock().session
+    }
+
+    pub(crate) fn counts(&self) -> BridgeCounts {
+        self.node.lock().counts
+    }
+
+    pub(crate) fn count(&self, change: impl FnOnce(&mut BridgeCounts)) {
+        change(&mut self.node.lock().counts);
+    }
+
+    pub(crate) fn check_now(&self, device: &DeviceId) {
+        self.queue().schedule(device, When::Now, Instant::now());
+        self.wake.notify_one();
+    }
+
+    /// Queues a background check for a device that may have contacts for which no event will come.
+    pub(crate) fn check_later(&self, device: &DeviceId) {
+        self.queue().schedule(device, When::Later, Instant::now());
+        self.wake.notify_one();
+    }
+
+    pub(crate) fn request_resync(&self) {
+        self.queue().resync = true;
+        self.wake.notify_one();
+    }
+
+    /// Whether Asterisk and the map agree, as far as events have been received.
+    pub(crate) fn is_settled(&self) -> bool {
+        let queue = self.queue();
+        let node = self.node.lock();
+        node.session.is_some() && node.unsubscribed.is_empty() && queue.is_settled()
+    }
+
+    /// Waits until no job is running.
+    pub(crate) async fn drain(&self) {
+        while self.queue().devices.values().any(DeviceState::is_busy) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    }
+
+    /// A new event socket is open. It delivers nothing from earlier writes, nor from the `unsubscribed` sources.
+    pub(crate) fn connected(&self, unsubscribed: Vec<String>) {
+        self.queue().devices.values_mut().for_each(DeviceState::disconnected);
+        self.node.lock().unsubscribed = unsubscribed;
+    }
+
+    /// Stops proposing and deleting. Returns the session for the caller to end.
+    pub(crate) fn take_session(&self) -> Option<SessionId> {
+        self.node.lock().session.take()
+    }
+
+    /// Requests a new session if `ended` is the current one.
+    pub(crate) fn session_ended(&self, ended: SessionId) {
+        if self.node.lock().session.take_if(|session| *session == ended).is_some() {
+            tracing::warn!(session = %ended, "this node's session has ended; opening another");
+            self.request_resync();
+        }
+    }
+
+    /// Retries the subscriptions that Asterisk refuses until it has an endpoint. Returns whether one succeeded; the
+    /// caller must then resync, because earlier registrations had no event.
+    pub(crate) async fn subscribe_pending(&self, has_endpoints: bool) -> Result<bool, AriError> {
+        if !has_endpoints {
+            return Ok(false);
+        }
+        let pending = self.node.lock().unsubscribed.clone();
+        let mut left = Vec::new();
+        for source in &pending {
+            if !self.client.subscribe(source).await? {
+                tracing::warn!(source, "Asterisk has endpoints but does not know this event source");
+                left.push(source.clone());
+            }
+        }
+        let subscribed = left.len() < pending.len();
+        self.node.lock().unsubscribed = left;
+        Ok(subscribed)
+    }
+
+    /// Handles a `ContactStatusChange` event.
+    pub(crate) fn contact_changed(
+        self: &Arc<Self>,
+        aor: &str,
+        uri: &str,
+        status: ContactStatus,
+        timestamp: Option<SystemTime>,
+    ) {
+        // The static contacts of redirect aors raise the same events.
+        let Some(device) = DeviceId::new(aor).ok().filter(|_| !is_redirect_aor(aor)) else {
+            return;
+        };
+        let uri = match ContactUri::new(uri) {
+            Ok(uri) => uri,
+            Err(error) => return tracing::warn!(%device, %error, "ignoring a registration with an invalid contact"),
+        };
+        let input = match status {
+            ContactStatus::Created | ContactStatus::NonQualified | ContactStatus::Reachable => {
+                let (basis, at) = (self.port.applied(), event_time(timestamp));
+                Input::ContactUp(uri, Arrival { basis, at })
+            }
+            ContactStatus::Removed => Input::ContactDown(uri),
+            ContactStatus::Unreachable | ContactStatus::Unknown => return,
+        };
+        self.feed(&device, input);
+    }
+
+    pub(crate) fn superseded(self: &Arc<Self>, device: &DeviceId, uri: &ContactUri) {
+        self.feed(device, Input::Superseded(uri.clone()));
+    }
+
+    fn feed(self: &Arc<Self>, device: &DeviceId, input: Input) {
+        if let Some(job) = self.step(device, input) {
+            self.spawn(device.clone(), job);
+        }
+    }
+
+    pub(super) fn bindings(&self, device: &DeviceId) -> DeviceBindings {
+        let session = Some(self.node.lock())
+            .filter(|node| node.online)
+            .and_then(|node| node.session);
+        DeviceBindings::read(&self.port.local(), device, self.port.here(), session)
+    }
+
+    /// Applies an input. The device is blocked until the outcome of the returned job is applied in turn.
+    pub(super) fn step(&self, device: &DeviceId, input: Input) -> Option<Job> {
+        let mut queue = self.queue();
+        // Read under the lock, so that a device never sees the map or the clock go backwards.
+        let (map, now) = (self.bindings(device), Instant::now());
+        tracing::trace!(%device, ?input, "registration input");
+        let mut next = None;
+        for effect in state::step(queue.devices.entry(device.clone()).or_default(), input, &map, now) {
+            tracing::trace!(%device, ?effect, "registration effect");
+            match effect {
+                Effect::Run(job) => next = Some(job),
+                Effect::Check(when) => {
+                    queue.schedule(device, when, now);
+                    self.wake.notify_one();
+                }
+                // The receiver ends only with the bridge.
+                Effect::RerouteCalls => drop(self.reroute.send(Trigger::Moved(device.clone()))),
+            }
+        }
+        next
+    }
+
+    /// Runs a job and those that follow from it. The task outlives the link, so a deletion is never left half done.
+    pub(super) fn spawn(self: &Arc<Self>, device: DeviceId, job: Job) {
+        let this = Arc::clone(self);
+        tokio::spawn(async move {
+            let mut next = Some(job);
+            while let Some(Job { uri, action, since }) = next {
+                let run = SEEN_AT.scope(SystemTime::now() - since.elapsed(), this.perform(&device, &uri, action));
+                let outcome = match AssertUnwindSafe(run).catch_unwind().await {
+                    Ok(Ok(outcome)) => outcome,
+                    Ok(Err(error)) => {
+                        tracing::warn!(%device, contact = %uri, %error, "contact request failed; checking the device");
+                        Outcome::Failed(match error {
+                            _ if !error.is_transient() => Failure::Refused,
+                            AriError::Refused { .. } => Failure::Busy,
+                            _ => Failure::Unknown,
+                        })
+                    }
+                    Err(_) => {
+                        tracing::error!(%device, "a registration job panicked; this is a bug");
+                        Outcome::Failed(Failure::Unknown)
+                    }
+                };
+                if matches!(outcome, Outcome::Ended(Ended::Gone)) {
+                    tracing::debug!(%device, contact = %uri, "deleted a stale contact");
+                    this.count(|counts| counts.stale_deleted += 1);
+                }
+                next = this.step(&device, Input::Done(outcome));
+            }
+        });
+    }
+
+    async fn perform(&self, device: &DeviceId, uri: &ContactUri, action: Action) -> Result<Outcome, AriError> {
+        let (client, aor, uri) = (&self.client, device.as_str(), uri.as_str());
+        let read = || patiently(|| client.contact_fields(aor, uri));
+        Ok(match action {
+            Action::Propose(command) => {
+                let details = match &*command {
+                    Command::Bind { user_agent, path, .. } => user_agent.is_some() || path.is_some(),
+                    _ => false,
+                };
+                match self.port.propose(*command).await {
+                    // The registration was counted when it was bound.
+                    Ok(proposed) if details => Outcome::Committed(proposed),
+                    Ok(proposed) => self.committed(device, proposed),
+                    Err(error) => {
+                        tracing::warn!(%device, %error, "failed to record a registration change; will retry");
+                        Outcome::Failed(Failure::Unknown)
+                    }
+                }
+            }
+            Action::SyncReplica => match self.port.linearizable(SYNC_TIMEOUT).await {
+                Ok(_) => Outcome::Synced,
+                Err(_) => Outcome::Failed(Failure::Busy),
+            },
+            Action::AskPeers(rivals) => Outcome::Ages(peers::ages(&*self.port, rivals).await),
+            Action::ReadContact => Outcome::Read(read().await?),
+            // Not retried here: each attempt may cause an event, which the state machine has to expect.
+            Action::ExpireContact => Outcome::Written(client.run_out(aor, uri).await?),
+            Action::PurgeContact => Outcome::Ended(patiently(|| client.clear_away(aor, uri)).await?),
+            Action::DeleteContact(expected) => Outcome::Ended(match read().await? {
+                Some(fields) if fields != expected => Ended::Renewed,
+                Some(_) if client.delete_contact(aor, uri).await? => Ended::Gone,
+                _ => Ended::NotThere,
+            }),
+            Action::RestoreContact(fields) => {
+                tracing::debug!(%device, contact = uri, "restoring a contact that was refreshed during its deletion");
+                patiently(|| client.put_contact_back(aor, uri, &fields)).await?;
+                Outcome::Written(true)
+            }
+        })
+    }
+
+    /// Counts and logs the reply to a bind or an unbind.
+    pub(super) fn committed(&self, device: &DeviceId, proposed: Proposed) -> Outcome {
+        match &proposed.reply {
+            Reply::Bound { .. } => self.count(|counts| counts.bound += 1),
+            Reply::BindingRefused { by } => {
+                tracing::info!(%device, node = %by.node, "contact not bound: the device is registered elsewhere")
+            }
+            Reply::Refused(Refusal::SessionEnded { session, .. }) => self.session_ended(*session),
+            Reply::Refused(why) => tracing::warn!(%device, %why, "the map refused a registration change"),
+            _ => self.count(|counts| counts.unbound += 1),
+        }
+        Outcome::Committed(proposed)
+    }
+}
+
+/// Converts an event's timestamp to the monotonic clock. A process that was paused reads its events late.
+pub(super) fn event_time(timestamp: Option<SystemTime>) -> Instant {
+    let delay = timestamp
+        .and_then(|at| at.elapsed().ok())
+        .filter(|delay| *delay < MAX_EVENT_DELAY);
+    let now = Instant::now();
+    now.checked_sub(delay.unwrap_or_default()).unwrap_or(now)
+}
