@@ -31,6 +31,7 @@ pub(super) enum Verb {
 /// `None` if the command is not that of a kind.
 pub(crate) fn parse(matches: &ArgMatches) -> Option<RecordArgs> {
     let (kind, matches) = matches.subcommand()?;
+    let schema = kinds::named(kind)?;
     let (verb, matches) = matches.subcommand()?;
     let id = || matches.get_one::<String>("id").cloned();
     let verb = match verb {
@@ -43,10 +44,7 @@ pub(crate) fn parse(matches: &ArgMatches) -> Option<RecordArgs> {
         "export" => Verb::Export,
         _ => return None,
     };
-    Some(RecordArgs {
-        schema: kinds::named(kind)?,
-        verb,
-    })
+    Some(RecordArgs { schema, verb })
 }
 
 pub(crate) fn command(schema: &Schema) -> Command {
