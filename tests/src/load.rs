@@ -13,6 +13,17 @@ use crate::phone::{Message, authorise, token};
 /// How long a phone waits for an answer.
 const ANSWER: Duration = Duration::from_secs(1);
 
+/// Turns qualify off. A [`RegisterClient`] reads its socket only while it registers, so it cannot answer OPTIONS.
+///
+/// # Errors
+/// When the setting cannot be changed.
+pub fn disable_qualify(lab: &Lab) -> Result<()> {
+    lab.hosts[0]
+        .node()?
+        .run(&["setting", "set", "qualify_frequency", "0"])
+        .map(drop)
+}
+
 /// What the phones do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {

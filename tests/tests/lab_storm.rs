@@ -59,6 +59,7 @@ fn main() -> ExitCode {
 }
 
 fn storm(lab: &mut Lab) -> Result<()> {
+    fed_tests::load::disable_qualify(lab)?;
     let names = users(lab)?;
     let first = leader(&lab.hosts, patience())?;
     let cut = (first + 1) % 3;

@@ -1,4 +1,4 @@
-//! Writes the realm and the capability key to the map, once, on the first node.
+//! Writes the realm, the capability key and the defaults of a new federation to the map, once, on the first node.
 
 use std::time::Duration;
 
@@ -9,9 +9,15 @@ use fed_core::records::setting;
 
 use crate::base::codes::Code;
 use crate::security::Vault;
+use crate::service::records::write::together;
 
 /// Pause before another try.
 const PAUSE: Duration = Duration::from_millis(300);
+
+/// Settings that a new federation starts with; an existing one keeps the built-in defaults.
+///
+/// OPTIONS every 25 s keeps a phone's NAT binding open: many routers drop an idle UDP binding after 30 s.
+const INITIAL: &[(&str, &str)] = &[(setting::QUALIFY_FREQUENCY, "25")];
 
 /// Writes what is not there yet, each by itself: a realm that somebody has set already stays, and the key is made all the same. Tries until it
 /// knows.
@@ -21,26 +27,34 @@ pub(super) async fn found(port: &dyn MapPort, vault: &Vault, realm: String) {
         tokio::time::sleep(PAUSE).await;
     }
     // The realm first: it can only be set while there are no devices.
-    put_absent(port, setting::REALM, realm).await;
+    put_absent(port, setting::REALM, &realm, &[]).await;
+    // The capability key is never deleted, so its absence identifies a new federation.
     let key: [u8; 32] = rand::random();
-    put_absent(port, setting::CAPABILITY_KEY, HEXLOWER.encode(&key)).await;
+    put_absent(port, setting::CAPABILITY_KEY, &HEXLOWER.encode(&key), INITIAL).await;
 }
 
-async fn put_absent(port: &dyn MapPort, key: &str, value: String) {
+/// Sets `key` unless it is set, atomically with those of `along` that are not set.
+async fn put_absent(port: &dyn MapPort, key: &str, value: &str, along: &[(&str, &str)]) {
+    let put = |key: &str, value: &str| Command::PutSetting {
+        key: key.to_owned(),
+        value: value.into(),
+        expect: Expect::Absent,
+    };
     loop {
         match port.local().view().setting(key) {
             Ok(Some(_)) => return,
             Ok(None) => {}
             Err(error) => return tracing::error!(%error, "the map cannot be read [{}]", Code::StoreDamaged),
         }
-        let put = Command::PutSetting {
-            key: key.to_owned(),
-            value: value.clone().into(),
-            expect: Expect::Absent,
-        };
-        match port.propose(put).await.map(|proposed| proposed.reply) {
-            // Somebody was quicker.
-            Ok(Reply::Refused(Refusal::Conflict { .. })) => return,
+        let mut puts = vec![put(key, value)];
+        for &(key, value) in along {
+            if matches!(port.local().view().setting(key), Ok(None)) {
+                puts.push(put(key, value));
+            }
+        }
+        match port.propose(together(puts)).await.map(|proposed| proposed.reply) {
+            // Set concurrently: the next pass sees which.
+            Ok(Reply::Refused(Refusal::Conflict { .. } | Refusal::InBatch { .. })) => {}
             Ok(Reply::Refused(why)) => {
                 return tracing::error!(key, %why, "failed to write a bootstrap setting");
             }

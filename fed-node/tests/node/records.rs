@@ -302,3 +302,17 @@ fn more_device_options_than_a_page_survive_import_and_export() {
         assert_eq!(rows[n]["auth_name"], format!("mac{n}"));
     }
 }
+
+#[test]
+fn a_new_federation_qualifies_phones_until_that_is_unset() {
+    let mut federation = Federation::start(1);
+    let node = &mut federation.nodes[0];
+    prints(node, "setting get qualify_frequency", "25");
+    run(node, "setting unset qualify_frequency").ok();
+    node.terminate();
+    node.run();
+    federation.settle(1);
+    let node = &federation.nodes[0];
+    node.add_user("alice", "1001").ok();
+    assert_eq!(node.json(&["setting", "get", "qualify_frequency"])["set"], false);
+}

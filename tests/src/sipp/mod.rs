@@ -34,6 +34,8 @@ impl SippPhone {
         let mut command = sipp(lab, &answer, device, server, port, transport);
         let media = (port + 1_000).to_string();
         command.args(["-rtp_echo", "-mp", &media]);
+        // SIPp counts each qualify (OPTIONS) that it answers as a call.
+        command.args(["-aa", "-m", "10"]);
         let mut process = Daemon::start("sipp", &mut command, &lab.folder().join(format!("{device}-sipp.log")))?;
         // A call that comes before SIPp listens ends with 503.
         eventually(LISTENS_WITHIN, || {

@@ -63,8 +63,8 @@ pub const KNOWN: &[Known] = &[
     Known {
         key: setting::QUALIFY_FREQUENCY,
         default: "0",
-        help: "seconds between OPTIONS requests to each registered phone, which keep NAT mappings open; 0: off. \
-            Applies to a registered phone after it unregisters or Asterisk restarts",
+        help: "seconds between OPTIONS requests to each registered phone, which keep its NAT binding open; 0: none. \
+               A new federation starts with 25",
         secret: false,
     },
     Known {

@@ -113,6 +113,7 @@ pub(crate) fn compare(lab: &mut Lab, kinds: &[(Kind, &str)], rounds: usize, time
 
 /// The devices that register, once registered at the first host.
 pub(crate) fn register_load(lab: &Lab, devices: usize) -> Result<Vec<String>> {
+    fed_tests::load::disable_qualify(lab)?;
     let devices: Vec<String> = (0..devices).map(|n| format!("load{n}")).collect();
     let file = lab.folder().join("load.csv");
     let rows: String = devices
