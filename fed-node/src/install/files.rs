@@ -6,7 +6,10 @@ use std::path::{Path, PathBuf};
 use super::staged::{self, Staged};
 use super::text;
 use crate::base::codes::{Code, Coded};
-use fed_ari::stanzas::{ConfigFile, Stanza, StanzaError, StanzaOptions, install, remove, stanzas};
+use fed_ari::client::AsteriskVersion;
+use fed_ari::stanzas::{
+    ConfigFile, Stanza, StanzaError, StanzaOptions, WIZARD_FILE, install, remove, stanzas_for_version,
+};
 
 /// Why the stanzas cannot be installed.
 #[derive(Debug, thiserror::Error)]
@@ -54,6 +57,15 @@ pub(crate) struct Change {
 /// # Errors
 /// When a file cannot be read, or not be extended without changing what it means.
 pub fn plan(folder: &Path, options: &StanzaOptions) -> Result<Plan, InstallError> {
+    plan_for_version(folder, options, None)
+}
+
+/// As [`plan`], for the given version of Asterisk.
+pub(super) fn plan_for_version(
+    folder: &Path,
+    options: &StanzaOptions,
+    version: Option<AsteriskVersion>,
+) -> Result<Plan, InstallError> {
     if !folder.is_dir() {
         return Err(InstallError::File {
             path: folder.display().to_string(),
@@ -73,7 +85,9 @@ pub fn plan(folder: &Path, options: &StanzaOptions) -> Result<Plan, InstallError
         parsed.insert(name, with_included(folder, text.as_deref().unwrap_or_default())?);
         texts.insert(name, text);
     }
-    let needed = stanzas(options, |name| parsed.get(name).cloned().unwrap_or_default())?;
+    let wizards = read(&folder.join(WIZARD_FILE))?.unwrap_or_default();
+    parsed.insert(WIZARD_FILE, with_included(folder, &wizards)?);
+    let needed = stanzas_for_version(options, version, |name| parsed.get(name).cloned().unwrap_or_default())?;
     let mut files = Vec::new();
     for stanza in needed {
         let before = texts.remove(stanza.file).flatten();

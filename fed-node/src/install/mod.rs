@@ -43,7 +43,9 @@ pub struct Wiring {
 pub async fn wiring(config: &Config) -> Result<Wiring, String> {
     let options = options::options(config, &options::Request::default()).await;
     let options = options.map_err(|failure| failure.to_string())?;
-    let plan = plan(&config.asterisk.config_dir, &options.stanzas).map_err(|error| error.to_string())?;
+    let plan = options
+        .plan(&config.asterisk.config_dir)
+        .map_err(|error| error.to_string())?;
     let http = plan.read("http.conf");
     Ok(Wiring {
         files: plan.missing(),

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use fed_ari::client::AsteriskVersion;
 use fed_ari::stanzas::{Asking, StanzaOptions};
 
+use super::files::{InstallError, Plan, plan_for_version};
 use super::version;
 use crate::base::address::Address;
 use crate::base::{Failure, Outcome};
@@ -26,6 +27,7 @@ pub(crate) struct Request {
 /// The options, and the password file that is still to be written.
 pub(crate) struct Options {
     pub(crate) stanzas: StanzaOptions,
+    version: Option<AsteriskVersion>,
     new_password: Option<(PathBuf, String)>,
     /// How the dialplan asks and why, for a person.
     pub(crate) asking_because: String,
@@ -50,6 +52,7 @@ pub(crate) async fn options(config: &Config, request: &Request) -> Outcome<Optio
         asking,
         because: asking_because,
         refresh_events,
+        version,
     } = version::choose(config, request).await?;
     Ok(Options {
         stanzas: StanzaOptions {
@@ -64,10 +67,16 @@ pub(crate) async fn options(config: &Config, request: &Request) -> Outcome<Optio
         },
         asking_because,
         new_password,
+        version,
     })
 }
 
 impl Options {
+    /// What has to change in Asterisk's configuration folder.
+    pub(crate) fn plan(&self, folder: &Path) -> Result<Plan, InstallError> {
+        plan_for_version(folder, &self.stanzas, self.version)
+    }
+
     /// Saves a generated password where `run` finds it, with mode 0600, and returns that path.
     pub(crate) fn keep_password(&self) -> Outcome<Option<&Path>> {
         let Some((path, password)) = &self.new_password else {

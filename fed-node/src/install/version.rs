@@ -22,6 +22,8 @@ pub(super) struct Chosen {
     pub(super) because: String,
     /// It is known to tell of refreshes where it is asked to.
     pub(super) refresh_events: bool,
+    /// The version to write the stanzas for.
+    pub(super) version: Option<AsteriskVersion>,
 }
 
 /// What suits the Asterisk that will read the stanzas. The version is the one given, else what a running Asterisk says, else that
@@ -41,7 +43,16 @@ pub(super) async fn choose(config: &Config, request: &Request) -> Outcome<Chosen
     let mut chosen = decide(known, request.asking)?;
     // What was installed when the version was known is not taken away because nobody tells it now.
     chosen.refresh_events |= !is_known && tells_already(&config.asterisk.config_dir);
+    chosen.version = chosen.version.or_else(|| implied_version(&config.asterisk.config_dir));
     Ok(chosen)
+}
+
+/// A version that yields the stanzas now installed, if these are specific to older versions.
+fn implied_version(config_dir: &Path) -> Option<AsteriskVersion> {
+    let sorcery = std::fs::read(config_dir.join("sorcery.conf")).ok()?;
+    String::from_utf8_lossy(&sorcery)
+        .contains("=memory,pjsip_wizard")
+        .then_some(AsteriskVersion::new(16, 3, 0))
 }
 
 /// Whether Asterisk is asked to tell of refreshes in the files that are there.
@@ -65,7 +76,7 @@ fn decide(known: Option<(AsteriskVersion, String)>, wanted: Option<Asking>) -> O
     };
     let Some((version, source)) = known else {
         let slow = match asking {
-            Asking::Stasis => ": before Asterisk 18 every call waits 200 ms for it",
+            Asking::Stasis => ": before Asterisk 18.25, 20.10 and 21.5 every call waits 200 ms for it",
             Asking::FastAgi => "",
         };
         return Ok(Chosen {
@@ -75,6 +86,7 @@ fn decide(known: Option<(AsteriskVersion, String)>, wanted: Option<Asking>) -> O
                  Asterisk (give --asterisk-version){slow}"
             ),
             refresh_events: false,
+            version: None,
         });
     };
     if version < AsteriskVersion::OLDEST {
@@ -93,6 +105,7 @@ fn decide(known: Option<(AsteriskVersion, String)>, wanted: Option<Asking>) -> O
         asking,
         because: format!("the dialplan of Asterisk {version} ({source}) uses {way}, {because}"),
         refresh_events: capabilities.has(Feature::RefreshEvents),
+        version: Some(version),
     })
 }
 

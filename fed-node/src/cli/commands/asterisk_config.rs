@@ -6,7 +6,7 @@ use serde::Serialize;
 use crate::base::{Exit, Failure, Outcome};
 use crate::cli::{AsteriskConfigArgs, Output, Show, emit, print};
 use crate::config::{Config, RedirectTransport};
-use crate::install::{Installed, Plan, has_transport, options, plan, redirect_transport, second_node};
+use crate::install::{Installed, Plan, has_transport, options, redirect_transport, second_node};
 use crate::talk;
 
 /// `asterisk-config`
@@ -21,7 +21,7 @@ pub async fn command(config: &Config, args: &AsteriskConfigArgs, output: Output)
     };
     let options = options::options(config, &request).await?;
     let folder = &config.asterisk.config_dir;
-    let plan = plan(folder, &options.stanzas).map_err(|error| Failure::of(Exit::Usage, &error))?;
+    let plan = options.plan(folder).map_err(|error| Failure::of(Exit::Usage, &error))?;
     talk!("{}", options.asking_because);
     if has_transport(config) == Ok(false) {
         talk!("{NO_TRANSPORT}");
