@@ -18,6 +18,9 @@ use super::record::Told;
 use crate::base::codes::Coded;
 use crate::service::{AsteriskSide, Drift};
 
+/// The most faults that the status lists. A profile can cause one for each of its devices.
+const FAULTS_SHOWN: usize = 20;
+
 /// An Asterisk with its bridge.
 pub(super) struct Bridged {
     pub(super) status: watch::Receiver<BridgeStatus>,
@@ -35,7 +38,13 @@ pub(super) struct Bridged {
 impl AsteriskSide for Bridged {
     fn status(&self) -> pb::AsteriskStatus {
         let status = self.status.borrow().clone();
-        let mut trouble: Vec<String> = status.faults.iter().map(coded).collect();
+        let mut trouble: Vec<String> = status.faults.iter().take(FAULTS_SHOWN).map(coded).collect();
+        if status.faults.len() > FAULTS_SHOWN {
+            trouble.push(format!(
+                "{} more faults are in the log",
+                status.faults.len() - FAULTS_SHOWN
+            ));
+        }
         match status.phase {
             Phase::Down if trouble.is_empty() => trouble.push(format!(
                 "not connected to {} yet; is Asterisk running?",
@@ -80,7 +89,19 @@ impl AsteriskSide for Bridged {
             let device = device.and_then(|device| view.device(&device).ok().flatten());
             device.is_some_and(|device| changed.contains(id) || changed.contains(device.value.user.as_str()))
         };
-        refused(&self.status.borrow(), is_changed)
+        let mut profiles: BTreeSet<String> = changed.iter().map(ToString::to_string).collect();
+        let devices = changed.iter().filter_map(|id| DeviceId::new(*id).ok());
+        profiles.extend(
+            devices
+                .filter(|id| is_changed(id.as_str()))
+                .filter_map(|id| Some(view.device_options(&id).ok()?.profile_name().to_owned())),
+        );
+        let status = self.status.borrow();
+        let of_profiles = status
+            .faults
+            .iter()
+            .filter(|fault| fault.profile().is_some_and(|name| profiles.contains(name)));
+        of_profiles.map(coded).chain(refused(&status, is_changed)).collect()
     }
 
     async fn drift(&self) -> Result<Drift, String> {
@@ -120,6 +141,7 @@ fn refused(status: &BridgeStatus, is_changed: impl Fn(&str) -> bool) -> Vec<Stri
     let faults = status
         .faults
         .iter()
+        .filter(|fault| fault.profile().is_none())
         .filter_map(|fault| Some((fault.object()?.1, fault)));
     let faults: BTreeMap<&str, &BridgeFault> = faults.filter(|(id, _)| is_changed(id)).collect();
     let postponed = status.postponed.iter().map(|(_, id)| id.as_str());
@@ -130,7 +152,7 @@ fn refused(status: &BridgeStatus, is_changed: impl Fn(&str) -> bool) -> Vec<Stri
     faults.into_values().map(coded).chain(waiting).collect()
 }
 
-/// Devices whose aors may not change while phones are registered to them: Asterisk would throw the registrations away.
+/// Devices whose aors cannot change yet, because a registration on them may be stale.
 fn waiting(devices: &[&str]) -> Option<String> {
     const SHOWN: usize = 3;
     let more = match devices {
