@@ -20,7 +20,7 @@ pub struct BridgeStatus {
     pub desired: usize,
     /// Objects that Asterisk held as wanted when last written or read.
     pub verified: usize,
-    /// Aors that must change but wait for a registration to end.
+    /// Aors that must change but have a registration that may be stale. They are retried.
     pub postponed: Vec<Key>,
     /// What is wrong now; empty where all is well.
     pub faults: Vec<BridgeFault>,

@@ -162,8 +162,7 @@ fn waiting(devices: &[&str]) -> Option<String> {
     };
     let shown = devices[..devices.len().min(SHOWN)].join(", ");
     Some(format!(
-        "changes to {shown}{more} are deferred until no phone is registered there, because Asterisk would drop the \
-         registration; unregister the phones to apply them now"
+        "changes to {shown}{more} are deferred until the federation has confirmed where the phone is registered"
     ))
 }
 
@@ -314,9 +313,9 @@ mod tests {
     fn changes_that_wait_for_phones_are_told_by_device() {
         assert_eq!(waiting(&[]), None);
         let told = |devices: &[&str]| waiting(devices).unwrap_or_default();
-        assert!(told(&["alice"]).starts_with("changes to alice are deferred until no phone"));
-        assert!(told(&["a", "b", "c"]).contains("of a, b, c waits"));
-        assert!(told(&["a", "b", "c", "d", "e"]).contains("of a, b, c and 2 more waits"));
+        assert!(told(&["alice"]).starts_with("changes to alice are deferred until"));
+        assert!(told(&["a", "b", "c"]).contains("to a, b, c are"));
+        assert!(told(&["a", "b", "c", "d", "e"]).contains("to a, b, c and 2 more are"));
     }
 
     #[test]

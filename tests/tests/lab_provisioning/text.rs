@@ -77,6 +77,9 @@ pub(crate) fn thirty_devices_of_one_user_all_ring(lab: &mut Lab) -> Result<()> {
             phone.behave(Behaviour::Ring);
             lab.register(phone, to)?;
         }
+        // Rewriting all their aors at once must not cost a registration either.
+        run(lab, &format!("setting set qualify_frequency {}", 60 + to))?;
+        wait_for_no_drift(lab)?;
         for host in &lab.hosts {
             let mut call = caller.call(host.sip(), "floor")?;
             let ringing: Result<Vec<_>> = phones.iter().map(|phone| phone.incoming(DEADLINE)).collect();

@@ -63,9 +63,6 @@ impl Applying {
         } else {
             self.written.send_replace(Some(snapshot.revision));
         }
-        if !self.status.borrow().postponed.is_empty() {
-            retry_later(&again, Scope::All);
-        }
         let mut ready_at = Instant::now();
         let (mut unfinished, mut portions) = (BTreeSet::new(), 0);
         loop {
