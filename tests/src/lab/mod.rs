@@ -4,6 +4,7 @@
 //! next one. Logs stay when a test failed, and the failure says where.
 
 mod asterisk;
+mod baresip;
 pub mod cases;
 mod command;
 mod customer;
@@ -27,6 +28,7 @@ use std::time::Duration;
 use anyhow::Result;
 
 pub use asterisk::Asterisk;
+pub use baresip::{Audio, Baresip};
 pub use command::{Following, capture, finish, run};
 pub use customer::CONTEXT;
 pub use daemon::Daemon;
