@@ -1,6 +1,6 @@
 //! What a phone writes into its Contact is text of its own choosing, and part of what its callers' `Dial` is given: it must never ring
 //! anybody else, whether fed-node is there to look at it or the generated dialplan is alone. And where a phone may send its callers by a
-//! 302: to an address or nowhere, as the setting `locate` says. Real Asterisks 22 and 16.
+//! 302: to a number or an address, as the setting `locate` says. Real Asterisks 22 and 16.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -52,7 +52,7 @@ fn main() -> ExitCode {
                 body: asked,
             },
             Case {
-                name: "a_phones_302_leads_to_any_address_or_nowhere_as_locate_says",
+                name: "a_phones_302_is_no_dial_string_and_no_address_unless_locate_is_direct",
                 body: redirecting,
             },
             // Last: it changes the Asterisks' files.
@@ -272,8 +272,8 @@ fn asked(lab: &mut Lab) -> Result<()> {
     Ok(())
 }
 
-/// By default Asterisk calls whatever address a phone's 302 names: what the threat model says is not protected, and is told here should it
-/// change. With `locate = ask` the federation's context takes such a phone for busy: `Dial` alone would take the user part for a dial string.
+/// Only with `locate = direct` does Asterisk call the address in a phone's 302. Otherwise its user part is dialled as a
+/// number, and a dial string counts as busy.
 fn redirecting(lab: &mut Lab) -> Result<()> {
     lab.add_user(0, "moved", &[])?;
     let nodes = lab.hosts.len();
@@ -285,17 +285,19 @@ fn redirecting(lab: &mut Lab) -> Result<()> {
         let colleague = lab.registered("moved", Transport::Udp, of)?;
         let thief = lab.phone("thief", "registered nowhere", Transport::Udp)?;
         mallory.behave(Behaviour::Redirect("moved", thief.address()));
-        goes_to(lab, at, &ann, "1002", &thief, PATIENCE).with_context(|| what.clone())?;
-        locate(lab, "ask")?;
-        // Asterisk 16 does not tell what it goes by: a call does.
-        eventually(PATIENCE, || {
-            ann.call(lab.hosts[at].sip(), "1002")?
-                .wait_refusal(Duration::from_secs(1))
-        })?;
-        let before = thief.invites();
+        locate(lab, "direct")?;
+        rings(lab, at, &ann, "1002", &thief).with_context(|| what.clone())?;
+        for how in ["ask", "redirect"] {
+            locate(lab, how)?;
+            rings(lab, at, &ann, "1002", &colleague).with_context(|| format!("{how}: {what}"))?;
+        }
+        let before = (thief.invites(), colleague.invites());
         for named in [
-            "moved",
-            "1003",
+            "1003&PJSIP/moved",
+            "moved%40customer",
+            "moved,1",
+            "moved)",
+            "$%7BEXTEN%7D",
             "PJSIP%2Fmoved",
             "PJSIP/moved",
             "Local%2F7moved%40customer",
@@ -304,10 +306,9 @@ fn redirecting(lab: &mut Lab) -> Result<()> {
             let ended = ann.call(lab.hosts[at].sip(), "1002")?.wait_refusal(PATIENCE);
             let ended = ended.with_context(|| format!("{named} {what}"))?;
             ensure!(ended.status == 486, "{} for {named} {what}", ended.status);
-            let rang = (thief.invites() - before, colleague.invites());
+            let rang = (thief.invites() - before.0, colleague.invites() - before.1);
             ensure!(rang == (0, 0), "{named} rang somebody ({rang:?}) {what}");
         }
-        locate(lab, "redirect")?;
         for (phone, at) in [(&ann, at), (&mallory, of), (&colleague, of)] {
             phone.unregister(lab.hosts[at].sip())?;
         }

@@ -84,6 +84,7 @@ const ATTRIBUTES: &[Attribute] = &[
         readable_with: Some(Feature::RedirectMethodReadable),
         ..row(Endpoint, "redirect_method", Text)
     },
+    row(Endpoint, "contact_user", Text),
     row(Endpoint, "direct_media", Flag),
     row(Endpoint, "rtp_symmetric", Flag),
     row(Endpoint, "force_rport", Flag),

@@ -1,19 +1,23 @@
 //! Devices: auth, aors and endpoint of each, and the global variables of its user's numbers.
 
 use fed_core::{
-    ids::DeviceId,
     kv::StoreError,
     map::MapView,
-    records::{Device, Technology, TransportProfile, User},
+    records::{Device, Technology, TransportProfile, User, setting},
 };
 
 use super::{
-    Desired, Global, NO_MESSAGES, Object, Target, caller_id::caller_id, devices_variable, profile, redirect_aor,
+    Desired, FORWARDING_CONTACT, NO_MESSAGES, Object, Target, caller_id::caller_id, numbers::globals, profile,
+    redirect_aor,
 };
 use crate::client::ObjectType;
 
 /// Codecs of a device that names none.
 const CODECS: &str = "ulaw,alaw,g722";
+
+/// A value of the setting `locate`: the device's own endpoint follows the redirect to the other server, bypassing the
+/// trunk. `Dial` then sees no forward, but a phone's 302 can lead to any SIP address.
+pub const LOCATE_DIRECTLY: &str = "direct";
 
 /// Users read from the map at once.
 const PAGE: usize = 1_000;
@@ -23,6 +27,8 @@ pub(super) struct Settings {
     context: String,
     /// Whether Asterisk follows a redirect to find a device elsewhere.
     redirected: bool,
+    /// See [`LOCATE_DIRECTLY`].
+    direct: bool,
     /// How often a registered phone is asked whether it is there, in seconds; 0: never.
     qualify_frequency: u32,
 }
@@ -32,6 +38,9 @@ impl Settings {
         Ok(Self {
             context: view.dialplan_context()?,
             redirected: view.locates_by_redirect()?,
+            direct: view
+                .setting(setting::LOCATE)?
+                .is_some_and(|how| how.value.as_str() == LOCATE_DIRECTLY),
             qualify_frequency: view.qualify_frequency()?,
         })
     }
@@ -72,27 +81,6 @@ pub(super) fn of_user(
     Ok(())
 }
 
-/// What each number of a user rings while fed-node is down: the user's devices that are registered at this server then. A user id that
-/// is its only device's id needs none: the dialplan tries the name as a device.
-pub(super) fn globals(view: &MapView<'_>, user: &User) -> Result<Vec<(String, Global)>, StoreError> {
-    let devices = view.device_ids_of(&user.id)?;
-    let list = devices.iter().map(DeviceId::as_str).collect::<Vec<_>>().join("&");
-    let plain = matches!(&devices[..], [only] if only.as_str() == user.id.as_str());
-    let own = (!plain && !devices.is_empty()).then_some(user.id.as_str());
-    let names = user.numbers.iter().map(|n| n.as_str()).chain(own);
-    Ok(names
-        .map(|name| {
-            (
-                devices_variable(name),
-                Global {
-                    user: user.id.clone(),
-                    devices: list.clone(),
-                },
-            )
-        })
-        .collect())
-}
-
 /// The objects of one device; none where its technology cannot be pushed. A digest that does not open is an error: without its objects
 /// the device would be taken out of Asterisk.
 pub(super) fn objects(
@@ -108,17 +96,18 @@ pub(super) fn objects(
     let id = device.id.as_str();
     let credentials = &device.credentials;
     let locate = redirect_aor(id);
-    // A leg that is redirected keeps the endpoint's media settings, which a trunk does not speak: such a device is found by asking the route only.
     let web = device.transport == TransportProfile::WebRtc;
-    let redirected = settings.redirected && !web;
+    // A direct leg keeps the endpoint's media settings, and a trunk does not accept those of WebRTC.
+    let redirected = settings.redirected && !(settings.direct && web);
     // Without a contact it is there all the same: by it an endpoint is known as ours.
     let mut locate_fields = vec![("max_contacts", "0".into()), ("qualify_frequency", "0".into())];
     if redirected {
         locate_fields.push(("contact", format!("sip:{id}@{}", target.redirect)));
     }
-    // Asterisk cannot tell the redirect server's answer from a phone's own, and goes to the SIP address that either names. With `user` that is left
-    // to `Dial`, which the federation's contexts forbid it (option `i`); without that it would take the user part for a dial string.
-    let redirect_method = if settings.redirected { "uri_pjsip" } else { "user" };
+    let (redirect_method, contact_user) = match settings.direct {
+        true => ("uri_pjsip", "asterisk"),
+        false => ("user", FORWARDING_CONTACT),
+    };
     let options = view.device_options(&device.id)?;
     let mut objects = vec![
         target.object(
@@ -152,6 +141,7 @@ pub(super) fn objects(
                 ("auth", id.into()),
                 ("allow", codecs(device)),
                 ("redirect_method", redirect_method.into()),
+                ("contact_user", contact_user.into()),
                 ("direct_media", "no".into()),
                 ("rtp_symmetric", "yes".into()),
                 ("force_rport", "yes".into()),

@@ -8,6 +8,7 @@ mod caller_id;
 mod device;
 mod meaning;
 mod name;
+mod numbers;
 mod profile;
 mod scope;
 mod trunk;
@@ -23,13 +24,16 @@ use fed_core::{
 use crate::client::{Capabilities, ObjectType};
 
 pub use attribute::{Attribute, Meaning, attribute};
+pub use device::LOCATE_DIRECTLY;
 pub(crate) use meaning::one_address;
 pub use meaning::same_meaning;
+pub(crate) use name::FORWARDING_CONTACT;
 pub(crate) use name::PROBE;
 pub use name::{
     ASKING_CONTEXT, DEVICES_CONTEXT, NO_MESSAGES, OUTSIDE_CONTEXT, PEERS, PULSE, PUT_EXTEN, TRUNK_CONTEXT,
     device_of_channel, devices_variable, identify, is_ours, is_redirect_aor, redirect_aor, trunk,
 };
+pub(crate) use numbers::NUMBERS_LOADED;
 pub use scope::Scope;
 
 /// Which object: auths sort before aors, aors before endpoints, endpoints before identifies, the order in which they are to be made.
@@ -160,7 +164,7 @@ pub fn render_scope(view: &MapView<'_>, target: &Target, scope: &Scope) -> Resul
                 && let Some(user) = view.user(&found.value.user)?
             {
                 desired.add(device::objects(view, target, &settings, &user.value, &found.value)?);
-                desired.globals.extend(device::globals(view, &user.value)?);
+                desired.globals.extend(numbers::globals(view, &user.value)?);
             }
         }
         Scope::Node(id) => {

@@ -30,6 +30,9 @@ pub const PULSE: &str = "fed-pulse";
 /// The scratch endpoint and aor on which profile options are tried. They exist only during a probe.
 pub(crate) const PROBE: &str = "fed-probe";
 
+/// The `contact_user` by which the redirect server recognizes an endpoint that expects a dial string, not an address.
+pub(crate) const FORWARDING_CONTACT: &str = "fed-device";
+
 const REDIRECT_SUFFIX: &str = "-fed";
 const TRUNK_PREFIX: &str = "fed-node-";
 

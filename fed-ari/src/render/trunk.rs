@@ -48,7 +48,7 @@ fn inbound(target: &Target, codecs: &str, id: &str, aors: &str, addresses: &str,
                 ("context", TRUNK_CONTEXT.into()),
                 ("message_context", NO_MESSAGES.into()),
                 ("aors", aors.into()),
-                ("allow", format!("!all,{codecs}")),
+                ("allow", allow(codecs)),
                 // What the caller prefers and nothing beside it, as on one server: of several, Asterisk takes the first that it has here, and
                 // would have to convert what it cannot. Of what is offered to it, which is several only from older servers and by redirect, it sends
                 // the first that it has here whatever it answered: so it has to answer that.
@@ -70,6 +70,15 @@ fn inbound(target: &Target, codecs: &str, id: &str, aors: &str, addresses: &str,
             vec![("endpoint", id.into()), ("match", addresses.into())],
         ),
     ]
+}
+
+/// The codecs of a trunk, with the common video codecs unless the setting names one itself.
+fn allow(codecs: &str) -> String {
+    const VIDEO: [&str; 4] = ["h264", "vp8", "vp9", "h263"];
+    match codecs.split(',').any(|codec| VIDEO.contains(&codec)) {
+        true => format!("!all,{codecs}"),
+        false => format!("!all,{codecs},{}", VIDEO.join(",")),
+    }
 }
 
 /// The host of `host:port`, `[v6]:port`, `host` or `10.0.0.0/24`, without brackets.

@@ -134,7 +134,11 @@ async fn answer(stream: TcpStream, router: &Router, place: &Place) -> io::Result
         let decision = router.ask(&next).await;
         told = talk.tell(&decision).await?;
     }
-    let mut set = at_once(told.set).into_iter().peekable();
+    let mut set = router
+        .ticket_variables(&ask)
+        .into_iter()
+        .chain(at_once(told.set))
+        .peekable();
     while let Some((name, value)) = set.next() {
         talk.write(&format!("SET VARIABLE {name} {}", quoted(&value))).await?;
         if set.peek().is_none() {

@@ -9,7 +9,9 @@ mod decide;
 mod fastagi;
 mod places;
 mod recent;
+mod resolver;
 mod stasis;
+mod ticket;
 mod turns;
 mod used;
 mod variables;
@@ -37,12 +39,15 @@ pub use decide::{Ask, Decision, Leg, Moment, Question, Stage, decide, in_vain};
 pub use fastagi::FastAgi;
 pub use places::FastAgiStats;
 pub use stasis::answer_stasis;
+pub use ticket::OwnDial;
 pub use turns::Turn;
 pub use variables::{Told, Variables, at_once, contacts, devices, question, told, variables};
 
 use self::{
     beyond::Beyond,
     recent::Recent,
+    resolver::Resolver,
+    ticket::Ticket,
     used::{Noting, UsedFile},
 };
 use crate::{
@@ -92,6 +97,8 @@ pub struct Router {
     recalled: Recent<String>,
     /// Calls that the redirect server sent elsewhere, by Call-ID.
     redirected: Recent<String>,
+    tickets: Recent<String, Ticket>,
+    resolver: Resolver,
     beyond: Beyond,
 }
 
@@ -118,6 +125,8 @@ impl Router {
             recent: Recent::default(),
             recalled: Recent::default(),
             redirected: Recent::default(),
+            tickets: Recent::new(Duration::from_secs(ticket::LIFETIME_S.into())),
+            resolver: Resolver::default(),
             beyond: Beyond::default(),
         }
     }
@@ -164,6 +173,8 @@ impl Router {
             };
             return (refused, Noting::default());
         }
+        let redeemed = self.redeem(ask);
+        let request = redeemed.as_ref().unwrap_or(ask);
         let decide = |snapshot: &MapSnapshot| {
             let mut used = self.used.lock();
             let mut moment = Moment {
@@ -173,7 +184,7 @@ impl Router {
                 spent: None,
                 stale: snapshot.stale,
             };
-            let decided = decide(&snapshot.view(), self.port.here(), ask, &mut moment);
+            let decided = decide(&snapshot.view(), self.port.here(), request, &mut moment);
             (decided, moment.spent)
         };
         let offline = |(decided, _): &(Result<Decision, _>, _)| {
@@ -193,7 +204,8 @@ impl Router {
             why: format!("the map cannot be read: {error}"),
         });
         let silent = self.still_silent(decision.nodes()).await;
-        let decision = decision.without(&silent);
+        let mut decision = decision.without(&silent);
+        self.resolver.resolve(&mut decision).await;
         decision.nodes().for_each(|node| self.beyond.note(node, trunk(node)));
         self.count(ask, &decision, snapshot.stale && ask.question == Question::Route);
         for device in devices(&decision) {

@@ -1,4 +1,4 @@
-//! What happened a moment ago: to which devices a call was sent here, which calls were taken back, and which were redirected.
+//! A map whose entries expire: recently rung devices, rerouted and redirected calls, and tickets.
 
 use std::{
     borrow::Borrow,
@@ -9,34 +9,58 @@ use std::{
 
 use parking_lot::Mutex;
 
-/// How long a call may take from its answer to its ringing phone, with room for a busy Asterisk.
-const MOMENT: Duration = Duration::from_secs(10);
+/// How long a call may take from its routing decision to its ringing phone, on a busy Asterisk.
+const CALL_SETUP: Duration = Duration::from_secs(10);
 
-/// What is remembered before what is old is looked for and forgotten.
+/// Expired entries are removed only from this size on.
 const MANY: usize = 1_024;
 
-/// Names, each with the time when it happened last.
-pub(super) struct Recent<K>(Mutex<HashMap<K, Instant>>);
+pub(super) struct Recent<K, V = ()> {
+    entries: Mutex<HashMap<K, (Instant, V)>>,
+    lifetime: Duration,
+}
 
-impl<K> Default for Recent<K> {
+impl<K: Eq + Hash> Default for Recent<K> {
     fn default() -> Self {
-        Self(Mutex::default())
+        Self::new(CALL_SETUP)
+    }
+}
+
+impl<K: Eq + Hash, V: Clone> Recent<K, V> {
+    pub(super) fn new(lifetime: Duration) -> Self {
+        Self {
+            entries: Mutex::default(),
+            lifetime,
+        }
+    }
+
+    pub(super) fn insert(&self, key: K, value: V) {
+        let mut entries = self.entries.lock();
+        if entries.len() >= MANY && entries.len().is_power_of_two() {
+            entries.retain(|_, (at, _)| at.elapsed() < self.lifetime);
+        }
+        entries.insert(key, (Instant::now(), value));
+    }
+
+    pub(super) fn get<Q: Eq + Hash + ?Sized>(&self, key: &Q) -> Option<V>
+    where
+        K: Borrow<Q>,
+    {
+        let entries = self.entries.lock();
+        let (at, value) = entries.get(key)?;
+        (at.elapsed() < self.lifetime).then(|| value.clone())
     }
 }
 
 impl<K: Eq + Hash> Recent<K> {
-    pub(super) fn note(&self, name: K) {
-        let mut names = self.0.lock();
-        if names.len() >= MANY && names.len().is_power_of_two() {
-            names.retain(|_, at| at.elapsed() < MOMENT);
-        }
-        names.insert(name, Instant::now());
+    pub(super) fn note(&self, key: K) {
+        self.insert(key, ());
     }
 
-    pub(super) fn holds<Q: Eq + Hash + ?Sized>(&self, name: &Q) -> bool
+    pub(super) fn holds<Q: Eq + Hash + ?Sized>(&self, key: &Q) -> bool
     where
         K: Borrow<Q>,
     {
-        self.0.lock().get(name).is_some_and(|at| at.elapsed() < MOMENT)
+        self.get(key).is_some()
     }
 }

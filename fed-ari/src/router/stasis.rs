@@ -45,7 +45,7 @@ async fn tell(client: &AriClient, router: &Router, channel: &Channel, ask: Ask) 
     {
         told = answer(client, router, channel, &next).await?;
     }
-    for (name, value) in at_once(told.set) {
+    for (name, value) in router.ticket_variables(&ask).into_iter().chain(at_once(told.set)) {
         client.set_channel_variable(&channel.id, &name, &value).await?;
     }
     Ok(())

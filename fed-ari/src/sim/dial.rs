@@ -11,6 +11,7 @@ use super::{
     phone::{LegEnd, PhoneScript},
     sip::Leg,
 };
+use crate::render::FORWARDING_CONTACT;
 
 /// Stands for the cause of a leg that a redirect ended: busy, without one.
 const REDIRECTED: u16 = 0;
@@ -79,7 +80,8 @@ pub(crate) async fn dial(shared: &Arc<Shared>, channel: &Arc<Channel>, args: &st
         .and_then(|t| t.trim().parse::<f64>().ok())
         .filter(|s| *s > 0.0)
         .unwrap_or(86_400.0);
-    let options = args.next().unwrap_or_default();
+    // Pre-dial handlers are not run.
+    let options = args.next().and_then(|all| all.split("b(").next()).unwrap_or_default();
     let (goes_on, stays) = (options.contains('g'), options.contains('i'));
     let deadline = tokio::time::sleep(Duration::from_secs_f64(timeout));
     tokio::pin!(deadline);
@@ -136,11 +138,10 @@ async fn leg(shared: &Arc<Shared>, channel: &Arc<Channel>, target: &str, stays: 
     };
     let (uri, phone, follow) = {
         let world = shared.world.lock();
-        let follow = world
-            .object("endpoint", endpoint)
-            .ok_or(3_u16)?
-            .value(world.version, "redirect_method")
-            == "uri_pjsip";
+        let object = world.object("endpoint", endpoint).ok_or(3_u16)?;
+        // There are no Local channels here: instead of a dial string, the redirect server is asked for an address.
+        let follow = object.value(world.version, "redirect_method") == "uri_pjsip"
+            || (!stays && object.value(world.version, "contact_user") == FORWARDING_CONTACT);
         let aors = world.aors_of(endpoint);
         // Without a URI, the first aor that has a contact.
         let uri = parts

@@ -14,7 +14,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{Shared, http_channels, http_objects, journal::Request, socket};
-use crate::client::MODULES_NEEDED;
+use crate::{client::MODULES_NEEDED, stanzas::DIALPLAN_MODULES};
 
 /// The whole ARI.
 pub(crate) fn router(shared: Arc<Shared>) -> Router {
@@ -150,7 +150,10 @@ async fn ping() -> Json<Value> {
 
 /// Modules that run here: those that the federation needs, and the one for a dialplan that asks by Stasis.
 fn running() -> impl Iterator<Item = &'static str> {
-    MODULES_NEEDED.into_iter().chain(["app_stasis.so"])
+    MODULES_NEEDED
+        .into_iter()
+        .chain(DIALPLAN_MODULES.iter().copied())
+        .chain(["app_stasis.so"])
 }
 
 async fn modules() -> Json<Value> {

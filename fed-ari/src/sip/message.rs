@@ -50,6 +50,11 @@ impl Message {
             .ok()
     }
 
+    /// All headers in order, with long names.
+    pub fn headers(&self) -> &[(String, String)] {
+        &self.headers
+    }
+
     /// Every value of a header, in order. `name` is the long form, in any case.
     pub fn all<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a str> {
         let named = self

@@ -15,6 +15,7 @@ mod trunks;
 use std::net::SocketAddr;
 
 pub use block::{BEGIN, END, install, installed, remove};
+pub use dialplan::{DIALPLAN_MODULES, context_names};
 pub use file::{ConfigFile, ConfigObject};
 pub use refreshes::{REFRESH_OPTION, Refreshes};
 pub use trunks::{OpenLine, OwnTrunk, open_lines, own_trunks};

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use fed_ari::{
     port::MapPort,
-    router::{Ask, Decision, Question},
+    router::{Ask, Decision, OwnDial, Question},
     sim::{CallOutcome, PhoneScript},
 };
 use fed_core::{
@@ -288,6 +288,32 @@ async fn a_cut_off_side_rings_a_phone_that_registered_meanwhile_beside_one_that_
     b.register("bob-cell", "sip:bob-cell@127.0.0.1:6999");
     assert_eq!(status(&b, "alice", "1002").await, 200);
     assert!(b.sim.rings().iter().any(|(device, _)| device == "bob-cell"));
+}
+
+#[tokio::test]
+async fn a_ticket_leads_to_the_trunk_once_and_only_at_its_own_node() {
+    let map = map_with(&["alice", "bob"]);
+    let (a, b) = pair(&map).await;
+    two_users(&a, &b, &map).await;
+    let dial = OwnDial::from_headers(&[("Contact".into(), "<sip:fed-device@h>".into())]).expect("an own Dial");
+    let forward = |id: &str| {
+        a.router
+            .forward(&DeviceId::new(id).expect("an id"), &dial)
+            .expect("a target")
+    };
+    assert!(forward(&"x".repeat(40)).len() <= 79, "Asterisk would truncate it");
+    let ask = Ask {
+        question: Question::Trunk,
+        dialled: forward("bob").split(['/', '@']).nth(1).expect("a ticket").to_owned(),
+        device: None,
+        number: None,
+        rang: Vec::new(),
+        again: false,
+    };
+    assert!(matches!(b.router.ask(&ask).await, Decision::Refuse { cause: 21, .. }));
+    let decision = format!("{:?}", a.router.ask(&ask).await);
+    assert!(decision.contains("PJSIP/fed-node-2/sip:bob~"), "{decision}");
+    assert!(matches!(a.router.ask(&ask).await, Decision::Refuse { cause: 21, .. }));
 }
 
 fn claims(device: &str, expires_unix_s: u32, hops: u8) -> Claims {

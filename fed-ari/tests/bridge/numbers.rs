@@ -44,8 +44,9 @@ async fn numbers_are_told_again_when_a_reload_has_cleared_the_variables() {
         all.retain(|_, value| !value.is_empty());
         all
     };
-    until("the numbers are there", || variables(&a).len() >= 3).await;
+    until("the numbers are there", || a.sim.global("FED_NUMBERS_LOADED").is_some()).await;
     let before = variables(&a);
+    assert!(before.len() >= 3, "{before:?}");
     a.sim.clear_globals();
     until("all of them are there again", || variables(&a) == before).await;
     assert_eq!(a.status().counts.link_losses, 0);

@@ -72,6 +72,7 @@ async fn where_dialplans_ask_no_endpoint_goes_after_a_redirect() {
     web.transport = TransportProfile::WebRtc;
     let expect = Expect::Any;
     done(&map, Command::PutDevice { device: web, expect });
+    locate(&map, "direct");
     let (a, b) = pair(&map).await;
     let follows = |site: &Site, id: &str| {
         let method = site.sim.holds("endpoint", id, "redirect_method");
@@ -84,14 +85,17 @@ async fn where_dialplans_ask_no_endpoint_goes_after_a_redirect() {
         assert_eq!(browser, (true, false), "its media are nothing for another server");
     }
     a.register("alice", "sip:alice@127.0.0.1:6001");
-    for (how, redirected) in [("ask", false), ("redirect", true), ("ask", false)] {
+    for (how, direct, redirected) in [("ask", false, false), ("direct", true, true), ("redirect", false, true)] {
         locate(&map, how);
         for site in [&a, &b] {
             until("every endpoint is as the setting says", || {
-                follows(site, "alice") == (redirected, redirected)
+                follows(site, "alice") == (direct, redirected)
             })
             .await;
-            until("the browser's too", || follows(site, "bob") == (redirected, false)).await;
+            until("the browser's too", || {
+                follows(site, "bob") == (direct, redirected && !direct)
+            })
+            .await;
             assert_eq!(
                 field(site, "endpoint", "alice", "aors").as_deref(),
                 Some("alice,alice-fed")

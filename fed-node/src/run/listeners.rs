@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fed_ari::port::MapPort;
-use fed_ari::router::{FastAgi, Router};
-use fed_core::ids::NodeId;
+use fed_ari::router::{FastAgi, OwnDial, Router};
+use fed_core::ids::{DeviceId, NodeId};
 use tokio::net::UdpSocket;
 
 use super::node::RunError;
@@ -51,6 +51,10 @@ impl Stamper for RouterStamper {
 
     fn redirected(&self, call_id: &str, asked: &str, to: Option<NodeId>) {
         self.0.redirected(call_id, asked, to);
+    }
+
+    fn forward(&self, device: &DeviceId, dial: &OwnDial) -> Option<String> {
+        self.0.forward(device, dial)
     }
 
     async fn silent(&self, among: BTreeSet<NodeId>) -> BTreeSet<NodeId> {

@@ -14,10 +14,9 @@ pub(crate) fn codecs(lab: &mut Lab) -> Result<()> {
     use Codec::{Alaw, G722, G729, Ulaw};
     let all = [0, 1, 2];
     let (wide, narrow) = (phones_of(lab, &[G722, Alaw, Ulaw])?, phones_of(lab, &[G729, Alaw])?);
-    // By number, from the servers that can leave it to the caller.
-    each_hears_each(lab, &wide, &all[..2], &[""])?;
-    each_hears_each(lab, &narrow, &all[..2], &[""])?;
-    // Where phones prefer what cannot be converted, this has it also from older servers, and by a dialplan of one's own.
+    each_hears_each(lab, &wide, &all, &["", "7"])?;
+    each_hears_each(lab, &narrow, &all, &["", "7"])?;
+    // The same with a restricted list of trunk codecs.
     lab.hosts[0]
         .node()?
         .run(&["setting", "set", "trunk_codecs", "g729,alaw"])?;

@@ -228,7 +228,12 @@ impl Applier {
 
     /// Users whose numbers may ring otherwise than before.
     fn users_of(&self, scope: &Scope, part: &Desired) -> BTreeSet<UserId> {
-        let mut users: BTreeSet<UserId> = part.globals.values().map(|global| global.user.clone()).collect();
+        let mut users: BTreeSet<UserId> = part
+            .globals
+            .values()
+            .filter(|global| !global.is_shared())
+            .map(|global| global.user.clone())
+            .collect();
         match scope {
             Scope::User(id) => {
                 users.insert(id.clone());

@@ -97,6 +97,8 @@ impl Expander<'_> {
             "CHANNEL" if args == "name" => self.channel.name.clone(),
             "CHANNEL" if args == "linkedid" => self.channel.linked.clone(),
             "TIMEOUT" if args == "absolute" => seconds_left(self.channel.limit()),
+            // Simulated calls carry no extra headers.
+            "PJSIP_HEADER" => String::new(),
             "PJSIP_DIAL_CONTACTS" => self.dial_contacts(args),
             _ => {
                 self.shared.record_unsupported(format!("function {function}({args})"));

@@ -53,6 +53,8 @@ pub(crate) struct Step {
 
 impl Dialplan {
     /// Reads `exten =>`, `same =>`, `include =>` with priorities 1, 2, .. or `n`, labelled or not. Anything else is passed over.
+    ///
+    /// Steps are numbered from 1 whatever their priority, and switches are ignored, so `fed-users` claims every number.
     pub(crate) fn parse(text: &str) -> Self {
         let mut dialplan = Self::default();
         for line in text

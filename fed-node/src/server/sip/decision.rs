@@ -22,6 +22,7 @@ const LONGEST_ADDRESS: usize = 120;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Status {
     Ok = 200,
+    MultipleChoices = 300,
     MovedTemporarily = 302,
     BadRequest = 400,
     NotFound = 404,
@@ -57,6 +58,15 @@ impl Reply {
             contacts: Vec::new(),
             retry_after_s: None,
             stale: false,
+        }
+    }
+
+    /// Makes Asterisk's `Dial` continue with a dial string. Not a 302, which Asterisk would show as a diversion.
+    pub(super) fn forward(dial: &str, stale: bool) -> Self {
+        Self {
+            contacts: vec![format!("<sip:{}@fed-node.invalid>", dial.replace('@', "%40"))],
+            stale,
+            ..Self::plain(Status::MultipleChoices)
         }
     }
 

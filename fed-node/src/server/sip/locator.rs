@@ -5,6 +5,7 @@ use std::future::Future;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use fed_ari::router::OwnDial;
 use fed_core::ids::{DeviceId, NodeId};
 use fed_core::route::Cause;
 
@@ -112,6 +113,13 @@ pub trait Stamper: Send + Sync + 'static {
     /// Asterisk calls.
     fn redirected(&self, call_id: &str, asked: &str, to: Option<NodeId>) {
         let _ = (call_id, asked, to);
+    }
+
+    /// The dial string by which this node's own Asterisk reaches `device` over a trunk. With `None`, it is sent the
+    /// device's SIP address like any other client.
+    fn forward(&self, device: &DeviceId, dial: &OwnDial) -> Option<String> {
+        let _ = (device, dial);
+        None
     }
 
     /// Those of these nodes that calls of this node's own Asterisk do not reach.

@@ -4,6 +4,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use fed_ari::router::OwnDial;
 use fed_ari::sip::{Message, head_end};
 use sip_header::sip_uri::{SipUri, Uri, decode_user};
 use sip_header::{SipHeaderAddr, SipVia, split_comma_entries};
@@ -52,6 +53,8 @@ pub(super) struct Request {
     pub(super) cseq: String,
     /// Hops left, where the request says so.
     pub(super) max_forwards: Option<u32>,
+    /// Present if the sender expects a dial string instead of a SIP address.
+    pub(super) own_dial: Option<OwnDial>,
 }
 
 /// The topmost Via: who sent the request, and where the answer goes.
@@ -117,6 +120,7 @@ impl Request {
             call_id: call_id.to_owned(),
             cseq: cseq.to_owned(),
             max_forwards: max_forwards.and_then(number),
+            own_dial: OwnDial::from_headers(message.headers()),
         })
     }
 }

@@ -13,6 +13,7 @@ impl Status {
     fn line(self) -> (u16, &'static str) {
         let reason = match self {
             Self::Ok => "OK",
+            Self::MultipleChoices => "Multiple Choices",
             Self::MovedTemporarily => "Moved Temporarily",
             Self::BadRequest => "Bad Request",
             Self::NotFound => "Not Found",

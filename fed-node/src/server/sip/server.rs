@@ -20,7 +20,7 @@ use super::connections::Connections;
 use super::decision::{Asker, Need, Reply, Status, decide, triage};
 use super::limiter::Limiter;
 use super::local_address::is_own;
-use super::locator::{Locator, Stamper};
+use super::locator::{Located, Locator, Place, Stamper};
 use super::message::{Method, Request};
 use super::stats::{Stats, add};
 use super::{response, tcp, udp};
@@ -243,6 +243,10 @@ impl<L: Locator, S: Stamper> Core<L, S> {
                 let core = self.clone();
                 Some(Answer::Later(async move {
                     let mut located = core.locator.locate(&asked).await;
+                    if let Some(reply) = core.forward(&request, &located, source) {
+                        core.stamper.redirected(&request.call_id, &asked, None);
+                        return core.write(&request, &reply, source);
+                    }
                     let own = core.config.is_own_asterisk(source, request.top_via.port, is_own);
                     if own {
                         let silent = core.stamper.silent(located.nodes()).await;
@@ -262,10 +266,23 @@ impl<L: Locator, S: Stamper> Core<L, S> {
         }
     }
 
+    /// The reply to a `Dial(PJSIP/device)` of this host's Asterisk; `None` for other requests and for refusals.
+    fn forward(&self, request: &Request, located: &Located, source: SocketAddr) -> Option<Reply> {
+        let (Method::Invite, Some(dial), Place::At(targets)) = (request.method, &request.own_dial, &located.place)
+        else {
+            return None;
+        };
+        let target = targets.first().filter(|_| is_own(source.ip().to_canonical()))?;
+        Some(Reply::forward(
+            &self.stamper.forward(&target.device, dial)?,
+            located.stale,
+        ))
+    }
+
     /// Puts an answer into words and counts it.
     pub(super) fn write(&self, request: &Request, reply: &Reply, source: SocketAddr) -> Vec<u8> {
         add(match reply.status {
-            Status::MovedTemporarily => &self.stats.redirected,
+            Status::MultipleChoices | Status::MovedTemporarily => &self.stats.redirected,
             Status::Ok => &self.stats.accepted,
             _ => &self.stats.refused,
         });

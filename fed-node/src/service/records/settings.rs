@@ -2,7 +2,8 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use fed_ari::render::{ASKING_CONTEXT, DEVICES_CONTEXT, OUTSIDE_CONTEXT, TRUNK_CONTEXT};
+use fed_ari::render::{DEVICES_CONTEXT, LOCATE_DIRECTLY};
+use fed_ari::stanzas::context_names;
 use fed_core::records::setting;
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
@@ -43,8 +44,8 @@ pub const KNOWN: &[Known] = &[
     Known {
         key: setting::LOCATE,
         default: setting::LOCATE_BY_REDIRECT,
-        help: "redirect: a plain Dial(PJSIP/alice) also reaches other servers; ask: only the federation's contexts \
-            do, and a phone's 302 counts as busy",
+        help: "how your own Dial(PJSIP/alice) reaches another server. redirect: forwarded to the trunk; direct: \
+            without a forward or the trunk, and a phone's 302 can lead to any SIP address; ask: not at all",
         secret: false,
     },
     Known {
@@ -130,13 +131,13 @@ pub fn check_realm(realm: &str) -> Result<(), String> {
 /// Checks how dialplans find somebody elsewhere.
 ///
 /// # Errors
-/// When it is neither of the two ways.
+/// When it is none of the three ways.
 pub fn check_locate(how: &str) -> Result<(), String> {
-    if [setting::LOCATE_BY_REDIRECT, setting::LOCATE_BY_ASKING].contains(&how) {
+    if [setting::LOCATE_BY_REDIRECT, setting::LOCATE_BY_ASKING, LOCATE_DIRECTLY].contains(&how) {
         return Ok(());
     }
     Err(format!(
-        "use {} or {}",
+        "use {LOCATE_DIRECTLY}, {} or {}",
         setting::LOCATE_BY_REDIRECT,
         setting::LOCATE_BY_ASKING
     ))
@@ -179,11 +180,10 @@ pub fn check_qualify_frequency(seconds: &str) -> Result<(), String> {
 /// When it cannot be a name of one, or is the federation's own.
 pub fn check_outside_context(context: &str) -> Result<(), String> {
     let fine = |byte: u8| byte.is_ascii_alphanumeric() || b"_-".contains(&byte);
-    let own = [DEVICES_CONTEXT, TRUNK_CONTEXT, OUTSIDE_CONTEXT, ASKING_CONTEXT];
     if !(1..=79).contains(&context.len()) || !context.bytes().all(fine) {
         return Err("use the name of a context in extensions.conf, of letters, digits, - and _".to_owned());
     }
-    if own.iter().any(|own| own.eq_ignore_ascii_case(context)) {
+    if context_names().any(|own| own.eq_ignore_ascii_case(context)) {
         return Err(format!(
             "{context} is reserved for the federation and cannot dial external numbers; use your own context"
         ));
@@ -203,8 +203,8 @@ const MOST_COVERED: u128 = 16;
 /// # Errors
 /// When calls of other nodes arrive there, who have shown no password: a phone would call as one of them.
 pub fn check_dialplan_context(context: &str) -> Result<(), String> {
-    let taken = [TRUNK_CONTEXT, OUTSIDE_CONTEXT, ASKING_CONTEXT];
-    if !taken.iter().any(|taken| taken.eq_ignore_ascii_case(context)) {
+    let mut taken = context_names().filter(|name| *name != DEVICES_CONTEXT);
+    if !taken.any(|taken| taken.eq_ignore_ascii_case(context)) {
         return Ok(());
     }
     Err(format!(

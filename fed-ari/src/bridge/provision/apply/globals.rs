@@ -8,7 +8,7 @@ use super::{Applied, Applier, ApplyError, told, told::Lists};
 use crate::{
     client::{AriError, IN_BULK},
     port::MapSnapshot,
-    render::{Global, render},
+    render::{Global, NUMBERS_LOADED, render},
 };
 
 impl Applier {
@@ -22,7 +22,8 @@ impl Applier {
         let desired = render(&snapshot.view(), &self.target)?;
         let gone = left.into_iter().filter(|name| !desired.globals.contains_key(name));
         let gone: Vec<String> = gone.collect();
-        Ok(self.write_globals(desired.globals, |_| true, gone, applied).await?)
+        self.write_globals(desired.globals, |_| true, gone, applied).await?;
+        Ok(self.client.set_global(NUMBERS_LOADED, "1").await?)
     }
 
     /// Asks Asterisk, once, which variables somebody before this process set.

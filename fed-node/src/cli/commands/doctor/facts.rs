@@ -330,7 +330,11 @@ pub(super) mod testing {
         AsteriskFacts {
             version: Some(Ok(AsteriskVersion::new(22, 10, 1))),
             may_write: Some(Ok(())),
-            modules: Some(Ok(fed_ari::client::MODULES_NEEDED.map(str::to_owned).to_vec())),
+            modules: Some(Ok(fed_ari::client::MODULES_NEEDED
+                .iter()
+                .chain(fed_ari::stanzas::DIALPLAN_MODULES)
+                .map(|name| (*name).to_owned())
+                .collect())),
             files: Some(Ok(files.map(|file| (file.to_owned(), false)).to_vec())),
             refreshes: Some(Refreshes::Told),
             contexts: Some(Vec::new()),

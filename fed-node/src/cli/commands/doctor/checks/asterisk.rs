@@ -192,6 +192,7 @@ fn modules(facts: &Facts) -> Finding {
         Ok(Some(Ok(running))) => {
             let missing: Vec<&str> = MODULES_NEEDED
                 .into_iter()
+                .chain(fed_ari::stanzas::DIALPLAN_MODULES.iter().copied())
                 .filter(|needed| !running.iter().any(|module| module == needed))
                 .collect();
             if missing.is_empty() {

@@ -1,5 +1,6 @@
 //! Checks the trunks that the administrator configured.
 
+use fed_ari::render::LOCATE_DIRECTLY;
 use fed_ari::stanzas::{OpenLine, OwnTrunk};
 use fed_core::records::setting;
 
@@ -45,12 +46,9 @@ pub(super) fn open(facts: &Facts) -> Finding {
         .node
         .as_ref()
         .map_or((&[][..], &[][..]), |node| (&node.settings[..], &node.sip_addresses[..]));
-    if settings
+    let direct = settings
         .iter()
-        .any(|known| known.key == setting::LOCATE && known.value == setting::LOCATE_BY_ASKING)
-    {
-        return ok("redirects from phones are not followed");
-    }
+        .any(|known| known.key == setting::LOCATE && known.value == LOCATE_DIRECTLY);
     let between_servers = |line: &&OpenLine| {
         let hosts = nodes.iter().filter_map(|(_, address)| address.parse::<Address>().ok());
         hosts
@@ -59,13 +57,14 @@ pub(super) fn open(facts: &Facts) -> Finding {
     };
     match asterisk.open_lines.iter().find(|line| !between_servers(line)) {
         None => ok("none found"),
+        Some(_) if !direct => ok("Asterisk ignores the address in a phone's redirect"),
         Some(OpenLine { endpoint, to }) => warn(
             format!(
                 "{endpoint} ({to}) authenticates by this server's address, so anyone with a phone's password could \
                  call through it"
             ),
-            "require a password on the trunk (outbound_auth), or, if your dialplans use fed-users, run `fed-node \
-             setting set locate ask`; see Security in the manual",
+            "require a password on the trunk (outbound_auth), or run `fed-node setting unset locate`; see Security \
+             in the manual",
         ),
     }
 }
@@ -103,16 +102,13 @@ mod tests {
             to: to.to_owned(),
         };
         facts.asterisk.as_mut().unwrap().open_lines = vec![line("sip:192.0.2.2:5060")];
-        assert_eq!(open(&facts).grade, Grade::Ok, "another server of the federation");
         facts
             .asterisk
             .as_mut()
             .unwrap()
             .open_lines
             .push(line("sip:carrier.example"));
-        let found = open(&facts);
-        assert_eq!(found.grade, Grade::Warn);
-        assert!(found.mend.contains("outbound_auth"), "{found:?}");
+        assert_eq!(open(&facts).grade, Grade::Ok);
         facts
             .node
             .as_mut()
@@ -120,9 +116,13 @@ mod tests {
             .settings
             .push(fed_proto::client::SettingRecord {
                 key: "locate".to_owned(),
-                value: "ask".to_owned(),
+                value: "direct".to_owned(),
                 ..Default::default()
             });
-        assert_eq!(open(&facts).grade, Grade::Ok);
+        let found = open(&facts);
+        assert_eq!(found.grade, Grade::Warn);
+        assert!(found.mend.contains("outbound_auth"), "{found:?}");
+        facts.asterisk.as_mut().unwrap().open_lines.pop();
+        assert_eq!(open(&facts).grade, Grade::Ok, "another server of the federation");
     }
 }

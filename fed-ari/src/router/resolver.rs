@@ -1,0 +1,96 @@
+//! Resolves the names of other servers before Asterisk dials them. Asterisk's default SIP resolver asks only the
+//! DNS, so it does not find a name that is in `/etc/hosts`.
+
+use std::{
+    collections::HashMap,
+    net::SocketAddr,
+    ops::Range,
+    time::{Duration, Instant},
+};
+
+use futures::future::join_all;
+use parking_lot::Mutex;
+use tokio::{net::lookup_host, time::timeout};
+
+use super::{Decision, Leg};
+
+/// How long the result of a lookup is reused.
+const CACHED: Duration = Duration::from_secs(10);
+
+/// The longest a lookup may delay a call.
+const TIMEOUT: Duration = Duration::from_millis(250);
+
+/// The system resolver with a cache, by `host:port`.
+#[derive(Default)]
+pub(super) struct Resolver(Mutex<HashMap<String, (Instant, Option<SocketAddr>)>>);
+
+impl Resolver {
+    /// Replaces host names by addresses in the legs to other nodes. A name that does not resolve is left to Asterisk.
+    pub(super) async fn resolve(&self, decision: &mut Decision) {
+        let Decision::Dial { stages, .. } = decision else {
+            return;
+        };
+        let mut lookups = Vec::new();
+        for leg in stages.iter_mut().flat_map(|stage| &mut stage.legs) {
+            if let Leg::There { dial, .. } = leg {
+                lookups.push(self.rewrite(dial));
+            }
+        }
+        join_all(lookups).await;
+    }
+
+    async fn rewrite(&self, dial: &mut String) {
+        if let Some(name) = host_name(dial)
+            && let Some(address) = self.lookup(&dial[name.clone()]).await
+        {
+            dial.replace_range(name, &address.to_string());
+        }
+    }
+
+    async fn lookup(&self, name: &str) -> Option<SocketAddr> {
+        let cached = self.0.lock().get(name).copied();
+        if let Some((at, address)) = cached
+            && at.elapsed() < CACHED
+        {
+            return address;
+        }
+        let address = match timeout(TIMEOUT, lookup_host(name)).await {
+            // IPv4 first: not every Asterisk has an IPv6 transport.
+            Ok(Ok(found)) => found.min_by_key(SocketAddr::is_ipv6),
+            Ok(Err(_)) => None,
+            Err(_) => cached.and_then(|(_, address)| address),
+        };
+        self.0.lock().insert(name.to_owned(), (Instant::now(), address));
+        address
+    }
+}
+
+/// Where `host:port` is in a dial string, unless the host is an IP address.
+fn host_name(dial: &str) -> Option<Range<usize>> {
+    let start = dial.rfind('@')? + 1;
+    let host = dial[start..].split(';').next()?;
+    host.parse::<SocketAddr>().is_err().then(|| start..start + host.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_resolved_names_are_replaced() {
+        let resolver = Resolver::default();
+        for (name, address) in [("pbx:5060", "192.0.2.7:5060".parse().ok()), ("gone:5060", None)] {
+            resolver.0.lock().insert(name.to_owned(), (Instant::now(), address));
+        }
+        for (host, expected) in [
+            ("pbx:5060", "192.0.2.7:5060"),
+            ("pbx:5060;transport=tcp", "192.0.2.7:5060;transport=tcp"),
+            ("gone:5060", "gone:5060"),
+            ("[2001:db8::1]:5060", "[2001:db8::1]:5060"),
+        ] {
+            let mut dial = format!("PJSIP/fed-node-2/sip:a~b@{host}");
+            resolver.rewrite(&mut dial).await;
+            assert_eq!(dial, format!("PJSIP/fed-node-2/sip:a~b@{expected}"));
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! The generated dialplan, assembled from the fragments in this folder.
+
+use super::{Asking, ConfigFile, StanzaError, StanzaOptions};
+
+/// A context with a catch-all pattern also has `h,1,Hangup()`; otherwise the pattern would run again after each call.
+const FRAGMENTS: [&str; 7] = [
+    include_str!("numbers.conf"),
+    include_str!("call.conf"),
+    include_str!("fallback.conf"),
+    include_str!("trunk.conf"),
+    include_str!("leg.conf"),
+    include_str!("forward.conf"),
+    include_str!("ask.conf"),
+];
+
+/// Modules that the dialplan needs in addition to [`MODULES_NEEDED`](crate::client::MODULES_NEEDED).
+pub const DIALPLAN_MODULES: &[&str] = &[
+    "app_channelredirect.so",
+    "func_callerid.so",
+    "func_channel.so",
+    "func_frame_trace.so",
+    "func_hangupcause.so",
+    "func_md5.so",
+    "func_pjsip_endpoint.so",
+    "func_sorcery.so",
+    "func_uri.so",
+    "pbx_loopback.so",
+    "res_pjsip_diversion.so",
+    "res_pjsip_header_funcs.so",
+];
+
+/// Replaces `@NAME@`: the dialled extension, without the characters that no number or name contains.
+const NAME: &str = r"${FILTER(0-9A-Za-z+*#._\x2D,${EXTEN})}";
+
+/// The names of all generated contexts.
+pub fn context_names() -> impl Iterator<Item = &'static str> {
+    let lines = FRAGMENTS.into_iter().flat_map(str::lines);
+    lines.filter_map(|line| line.strip_prefix('[')?.strip_suffix(']'))
+}
+
+/// The text of all contexts.
+pub(super) fn contexts(options: &StanzaOptions, file: &ConfigFile) -> Result<String, StanzaError> {
+    if let Some(section) = context_names().find(|section| file.has_section(section)) {
+        return Err(StanzaError::SectionTaken {
+            file: "extensions.conf",
+            section: section.to_owned(),
+        });
+    }
+    let ask = match options.asking {
+        Asking::FastAgi => format!("AGI(agi://{}/${{EXTEN}},${{ARG1}},${{FED_RANG}})", options.agi),
+        Asking::Stasis => format!("Stasis({},${{EXTEN}},${{ARG1}},${{FED_RANG}})", options.app),
+    };
+    Ok(FRAGMENTS.join("\n").replace("@NAME@", NAME).replace("@ASK@", &ask))
+}
