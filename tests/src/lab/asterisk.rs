@@ -266,6 +266,11 @@ impl Asterisk {
         self.version
     }
 
+    /// Its `/etc/hosts`.
+    pub(super) fn hosts_file(&self) -> PathBuf {
+        self.home.join("hosts")
+    }
+
     /// Its `/etc/asterisk`.
     pub fn etc(&self) -> PathBuf {
         self.home.join("etc")

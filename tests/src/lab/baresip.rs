@@ -51,7 +51,7 @@ impl Baresip {
         fs::create_dir_all(&home)?;
         fs::write(
             home.join("config"),
-            config(SocketAddr::new(lab.phones_ip(), port), control),
+            config(SocketAddr::new(lab.phones_ip(), port), control, account),
         )?;
         let password = password_of(id);
         fs::write(
@@ -104,12 +104,11 @@ impl Baresip {
         eventually(DEADLINE, || {
             let report = self.command("audio_debug", "")?;
             let (_, received) = report.split_once("decode: ").context("no audio stream")?;
-            let (_, time) = received.split_once("time = ").context("no audio received")?;
-            let seconds: f64 = time.split(' ').next().unwrap_or_default().parse()?;
-            ensure!(
-                (seconds - *first.get_or_insert(seconds)).abs() >= 0.2,
-                "the audio stopped"
-            );
+            let counts = report
+                .lines()
+                .filter_map(|line| line.split_once("rcvd=")?.1.parse::<u64>().ok());
+            let packets: u64 = counts.sum();
+            ensure!(packets >= *first.get_or_insert(packets) + 10, "only {packets} packets");
             Ok(Audio {
                 codec: received.split(' ').next().unwrap_or_default().to_owned(),
                 encrypted: report.contains("secure=yes"),
@@ -178,11 +177,18 @@ fn read_netstring(input: &mut BufReader<TcpStream>) -> Result<Value> {
     Ok(serde_json::from_str(&String::from_utf8_lossy(&body[..length]))?)
 }
 
-fn config(sip: SocketAddr, control: SocketAddr) -> String {
-    let modules = ["g711", "g722", "ausine", "aubridge", "srtp", "dtls_srtp", "ice"];
+/// The jitter buffer is off: that of baresip 1.0 can drop all audio after an early change of SSRC.
+fn config(sip: SocketAddr, control: SocketAddr, account: &str) -> String {
+    // Loading dtls_srtp generates a key, which is slow.
+    let encryption = if account.contains("dtls_srtp") {
+        "dtls_srtp"
+    } else {
+        "srtp"
+    };
+    let modules = ["g711", "g722", "ausine", "aubridge", "ice", encryption];
     let modules = modules.map(|name| format!("module {name}.so\n")).concat();
     format!(
-        "sip_listen {sip}\nnet_interface {ip}\nctrl_tcp_listen {control}\nrtcp_mux yes\n\
+        "sip_listen {sip}\nnet_interface {ip}\nctrl_tcp_listen {control}\nrtcp_mux yes\njitter_buffer_delay 0-0\n\
          audio_source ausine,400\nausrc_srate 48000\nausrc_channels 2\n\
          audio_player aubridge,call\naudio_alert aubridge,alert\n\
          module_path /usr/lib/baresip/modules\n{modules}\

@@ -85,7 +85,7 @@ pub enum Reached {
     V4,
     /// By its IPv6 address.
     V6,
-    /// By a name, which stands in the `/etc/hosts` of every Asterisk.
+    /// By a name, which is only in `/etc/hosts`.
     Name,
 }
 
@@ -116,6 +116,8 @@ impl From<Version> for Wanted {
 pub struct Lab {
     /// The hosts, in the order asked for.
     pub hosts: Vec<Host>,
+    /// Hosts outside the federation, from [`Lab::add_control`].
+    pub controls: Vec<Host>,
     /// The wires between them.
     pub network: Network,
     phones: Namespace,
@@ -202,6 +204,7 @@ impl Lab {
         let (phones, phones_ip) = network.attach("phones", 200)?;
         let mut lab = Self {
             hosts: Vec::new(),
+            controls: Vec::new(),
             network,
             phones,
             phones_ip,
@@ -270,6 +273,19 @@ impl Lab {
         })
     }
 
+    /// Boots a plain Asterisk without a fed-node, after `configure` has edited its `/etc/asterisk`.
+    ///
+    /// # Errors
+    /// If it cannot be configured or does not boot.
+    pub fn add_control(&mut self, version: Version, configure: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
+        let number = u8::try_from(self.hosts.len() + self.controls.len() + 1)?;
+        let mut host = self.make_host(number, number, version.into())?;
+        configure(&host.asterisk.etc())?;
+        host.restart_asterisk()?;
+        self.controls.push(host);
+        Ok(())
+    }
+
     /// A phone for that device.
     ///
     /// # Errors
@@ -309,7 +325,7 @@ impl Lab {
 
 impl Drop for Lab {
     fn drop(&mut self) {
-        for host in &mut self.hosts {
+        for host in self.hosts.iter_mut().chain(&mut self.controls) {
             let _ = host.node.as_mut().map(FedNode::kill);
             let _ = host.asterisk.kill();
         }

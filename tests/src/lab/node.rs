@@ -3,7 +3,7 @@
 
 use std::fs;
 use std::io::Write as _;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::thread;
@@ -31,6 +31,8 @@ pub struct FedNode {
     data: PathBuf,
     log: PathBuf,
     namespace: Namespace,
+    /// Its `/etc/hosts`, if servers are reached by name.
+    hosts_file: Option<PathBuf>,
     client: u16,
     /// Where it speaks clear text, if it does.
     clear: Option<IpAddr>,
@@ -77,6 +79,7 @@ impl FedNode {
             data,
             log: home.with_extension("log"),
             namespace: host.namespace.clone(),
+            hosts_file: sip.parse::<SocketAddr>().is_err().then(|| host.asterisk.hosts_file()),
             client,
             clear: host.clear,
             process: None,
@@ -255,7 +258,15 @@ impl FedNode {
     }
 
     fn command(&self, args: &[&str]) -> Command {
-        let mut command = self.namespace.command(&self.binary.to_string_lossy());
+        let mut command = match &self.hosts_file {
+            None => self.namespace.command(&self.binary.to_string_lossy()),
+            Some(hosts) => {
+                let mut command = self.namespace.command("unshare");
+                command.args(["--mount", "sh", "-c", r#"mount --bind "$0" /etc/hosts && exec "$@""#]);
+                command.args([hosts, &self.binary]);
+                command
+            }
+        };
         command.arg("--config").arg(&self.config);
         let own = matches!(args.first(), Some(&"run" | &"init" | &"join" | &"asterisk-config"));
         if !own {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 
 use super::sdp::{media_of, sdp};
-use super::{Arrived, Inner, Message, RESEND, Rtp, Transport, token};
+use super::{Arrived, Incoming, Inner, Message, RESEND, Rtp, Transport, token};
 
 /// How a call that was placed ended before it was answered.
 #[derive(Debug, Clone)]
@@ -214,6 +214,24 @@ impl Call {
         Ok(())
     }
 
+    /// Completes an attended transfer: connects this call's other party to that of `other`.
+    ///
+    /// # Errors
+    /// If the server does not take this phone out of the call.
+    pub fn transfer_to(&mut self, other: &Incoming) -> Result<()> {
+        let answer = self.answer.as_ref().context("the call was never answered")?;
+        let replaces = other.replaces().context("the other call has no From tag")?;
+        let refer = self
+            .within("REFER", answer)
+            .with("Contact", format!("<{}>", self.phone.contact()))
+            .with(
+                "Refer-To",
+                format!("<sip:transfer@{}?Replaces={replaces}>", self.server),
+            );
+        self.phone.wire.send(&refer, self.server)?;
+        other.wait_hang_up(Duration::from_secs(20)).map(drop)
+    }
+
     /// Waits until the other side hangs up.
     ///
     /// # Errors
@@ -322,7 +340,11 @@ impl Call {
             .uri_in("Contact")
             .unwrap_or_else(|| format!("sip:{}", self.server));
         let invited = self.invite.cseq().map_or(1, |(n, _)| n);
-        let sequence = if method == "ACK" { invited } else { invited + 1 };
+        let sequence = match method {
+            "ACK" => invited,
+            "REFER" => invited + 1,
+            _ => invited + 2,
+        };
         Message::new(format!("{method} {target} SIP/2.0"))
             .with("Via", self.phone.via())
             .with("Max-Forwards", "70")

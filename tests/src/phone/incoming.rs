@@ -1,6 +1,7 @@
 //! A call that came in at a phone.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 
@@ -122,8 +123,31 @@ impl Incoming {
     /// # Errors
     /// When the other side does not confirm.
     pub fn hang_up(&self) -> Result<()> {
+        self.request("BYE", &[])
+            .context("the end of the call was not confirmed")?;
+        *self.answered.lock() = false;
+        Ok(())
+    }
+
+    /// Requests a blind transfer to a URI and returns the status of the response.
+    ///
+    /// # Errors
+    /// If the server does not respond.
+    pub fn transfer(&self, uri: &str) -> Result<u16> {
+        let headers = [
+            // Without a subscription, the response itself tells the outcome (RFC 4488).
+            ("Refer-Sub", "false".to_owned()),
+            ("Refer-To", format!("<{uri}>")),
+            ("Contact", format!("<{}>", self.phone.contact())),
+        ];
+        self.request("REFER", &headers)
+    }
+
+    /// Sends a request within the dialog and returns the status of its response.
+    fn request(&self, method: &str, headers: &[(&str, String)]) -> Result<u16> {
         let target = self.invite.uri_in("Contact").context("the INVITE has no Contact")?;
-        let bye = Message::new(format!("BYE {target} SIP/2.0"))
+        let sequence = self.phone.sequence.fetch_add(1, Ordering::Relaxed);
+        let mut request = Message::new(format!("{method} {target} SIP/2.0"))
             .with("Via", self.phone.via())
             .with("Max-Forwards", "70")
             .with(
@@ -132,17 +156,20 @@ impl Incoming {
             )
             .with("To", self.invite.header("From").unwrap_or_default())
             .with("Call-ID", self.invite.call_id())
-            .with("CSeq", "7001 BYE");
-        self.phone.wire.reply(&bye, &self.origin)?;
+            .with("CSeq", format!("{sequence} {method}"));
+        for (name, value) in headers {
+            request = request.with(name, value.as_str());
+        }
+        self.phone.wire.reply(&request, &self.origin)?;
         let deadline = Instant::now() + Duration::from_secs(5);
         loop {
             let (_, message) = self
                 .events
-                .recv_timeout(deadline.saturating_duration_since(Instant::now()))
-                .context("the end of the call was not confirmed")?;
-            if message.status().is_some() && message.cseq() == bye.cseq() {
-                *self.answered.lock() = false;
-                return Ok(());
+                .recv_timeout(deadline.saturating_duration_since(Instant::now()))?;
+            if let Some(status) = message.status()
+                && message.cseq() == request.cseq()
+            {
+                return Ok(status);
             }
         }
     }
@@ -180,6 +207,16 @@ impl Incoming {
     /// The media of this side.
     pub fn rtp(&self) -> &Rtp {
         &self.rtp
+    }
+
+    /// This dialog as the value of `Replaces` in a URI (RFC 3891).
+    pub(super) fn replaces(&self) -> Option<String> {
+        let (_, server_tag) = self.invite.header("From")?.split_once(";tag=")?;
+        Some(format!(
+            "{}%3Bto-tag%3D{server_tag}%3Bfrom-tag%3D{}",
+            self.invite.call_id(),
+            self.tag
+        ))
     }
 
     fn reply(&self, status: u16, reason: &str) -> Result<()> {

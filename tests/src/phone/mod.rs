@@ -14,7 +14,7 @@ mod sdp;
 mod wire;
 
 use std::collections::HashMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
@@ -29,6 +29,7 @@ pub(crate) use digest::authorise;
 pub use incoming::Incoming;
 pub use message::{Message, byte};
 pub use rtp::Rtp;
+pub use sdp::H264;
 pub use wire::{Origin, Transport};
 
 use crate::lab::Namespace;
@@ -91,6 +92,7 @@ pub(crate) struct Inner {
     invites: AtomicU64,
     questions: AtomicU64,
     is_muted: AtomicBool,
+    video_port: Mutex<Option<u16>>,
     registration: String,
 }
 
@@ -121,6 +123,7 @@ impl Phone {
             invites: AtomicU64::new(0),
             questions: AtomicU64::new(0),
             is_muted: AtomicBool::new(false),
+            video_port: Mutex::default(),
             registration: format!("reg-{}", token()),
         });
         // The reading threads hold the phone weakly: they end when the test lets go of it.
@@ -179,6 +182,17 @@ impl Phone {
     /// Sets the codecs that it speaks from now on, best first. Until then it speaks mu-law alone.
     pub fn speak(&self, codecs: &[Codec]) {
         *self.inner.codecs.lock() = codecs.to_vec();
+    }
+
+    /// Adds an H.264 stream to every later offer and answer. The test sends and receives it on the returned socket.
+    ///
+    /// # Errors
+    /// If the socket cannot be opened.
+    pub fn enable_video(&self) -> Result<UdpSocket> {
+        let ip = self.address().ip();
+        let socket = self.inner.namespace.enter(move || UdpSocket::bind((ip, 0)))??;
+        *self.inner.video_port.lock() = Some(socket.local_addr()?.port());
+        Ok(socket)
     }
 
     /// Sets what it calls itself from now on.

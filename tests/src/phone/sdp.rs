@@ -7,6 +7,9 @@ use anyhow::Result;
 
 use super::{Codec, Inner, Message, Rtp};
 
+/// The RTP payload type of H.264, the same that Asterisk offers.
+pub const H264: u8 = 99;
+
 /// The answer to a new offer inside a call (the server may move the media); `None` for a repetition of the first INVITE.
 pub(super) fn answer_new_offer(phone: &Inner, offer: &Message, media: Option<&Rtp>) -> Option<Message> {
     let (rtp, _) = (media?, offer.header("To")?.find(";tag=")?);
@@ -35,7 +38,11 @@ pub(super) fn sdp(phone: &Inner, rtp: &Rtp, codecs: &[Codec]) -> Result<String> 
     for codec in codecs {
         write!(text, "\r\na=rtpmap:{} {}/8000", codec.payload_type(), codec.name())?;
     }
-    Ok(text + "\r\na=ptime:20\r\na=sendrecv\r\n")
+    text += "\r\na=ptime:20\r\na=sendrecv\r\n";
+    if let Some(port) = *phone.video_port.lock() {
+        write!(text, "m=video {port} RTP/AVP {H264}\r\na=rtpmap:{H264} H264/90000\r\n")?;
+    }
+    Ok(text)
 }
 
 /// Where the other side wants its packets, and the first of its codecs that this phone speaks.
