@@ -37,7 +37,8 @@ impl Intent {
             return Ok(());
         }
         if !std::io::stdin().is_terminal() {
-            let text = "this cannot be undone: repeat the command with --yes to do it without being asked, or with --dry-run to see what it would do";
+            let text =
+                "this cannot be undone: repeat the command with --yes to confirm, or with --dry-run to preview it";
             return Err(Failure::usage(text).coded(Code::ConfirmationMissing));
         }
         crate::base::terminal::ask(format_args!("{question} [y/N] "));

@@ -48,11 +48,12 @@ const LARGEST_ANSWER: usize = 16 << 20;
 /// What to say of somebody who is not whom the command line meant.
 fn not_believed(address: &Address, NotBelieved { why, another }: &NotBelieved) -> String {
     let remedy = if *another {
-        "; if it is the right one, reached by another name or through a tunnel: --server-name with a host that its certificate holds"
+        "; if you reach the right node under another name or through a tunnel, pass --server-name with a host from \
+         its certificate"
     } else {
         ""
     };
-    format!("what answers at {address} is not believed to be the node that is meant: {why}{remedy}")
+    format!("cannot verify the node at {address}: {why}{remedy}")
 }
 
 impl Client {
@@ -134,7 +135,7 @@ impl Client {
                 let answer = answer.map_err(Failure::of_read)?;
                 // A command that asks several times says it once.
                 if !self.said_stale.swap(true, Ordering::Relaxed) {
-                    talk!("stale: no quorum at {}; this is what that node knew last", self.address);
+                    talk!("stale: no quorum at {}; showing its local replica", self.address);
                 }
                 Ok(answer.into_inner())
             }

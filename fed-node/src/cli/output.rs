@@ -53,7 +53,7 @@ pub fn emit(text: &str) -> Outcome {
         Ok(()) => Ok(()),
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => std::process::exit(0),
         Err(error) => Err(Failure::failed(format!(
-            "the answer could not be written to stdout: {error}; a change that was asked for was made"
+            "the result could not be written to stdout: {error}; any requested change was applied"
         ))),
     }
 }

@@ -215,7 +215,7 @@ impl BindingView {
 
 fn places(devices: &[DeviceView]) -> String {
     if devices.iter().all(|device| device.bindings.is_empty()) {
-        return "registered nowhere".to_owned();
+        return "not registered".to_owned();
     }
     table(
         ["DEVICE", "NODE", "CONTACT", "STATE", "USER AGENT"],

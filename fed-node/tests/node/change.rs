@@ -33,7 +33,7 @@ fn who_is_named_and_is_not_there_is_warned_of_and_found_by_doctor() {
         ])
         .ok();
     assert!(
-        loose.err.contains("--forward-busy 5555 leads nowhere") && loose.err.contains("service class gold"),
+        loose.err.contains("--forward-busy 5555 matches no number") && loose.err.contains("service class gold"),
         "{loose:?}"
     );
     let back = node.asks(&["user", "set", "alice", "--forward-offline", "alice"]).ok();
@@ -135,7 +135,7 @@ fn a_dry_run_tells_what_would_change_in_the_maps_terms_and_changes_nothing() {
     );
     let measuring = node.asks(&["check", "perf", "--dry-run"]);
     assert!(
-        measuring.code == 2 && measuring.err.contains("leave --dry-run out"),
+        measuring.code == 2 && measuring.err.contains("omit --dry-run"),
         "{measuring:?}"
     );
 }

@@ -34,7 +34,7 @@ fn a_user_added_at_any_node_is_known_at_every_node() {
         "no digest is shown"
     );
 
-    assert_eq!(n2.asks(&["where", "1001"]).ok().out, "user alice\nregistered nowhere\n");
+    assert_eq!(n2.asks(&["where", "1001"]).ok().out, "user alice\nnot registered\n");
     for node in [n1, n2, n3] {
         until("every node knows who leads and how far each is behind", || {
             let status = node.json(&["status"]);
@@ -307,7 +307,7 @@ fn what_would_be_ignored_or_never_end_is_refused() {
     for ignored in [["--codec", "alaw"], ["--password-file", "nowhere"]] {
         let said = node.asks(&[&["user", "add", "alice", "--no-device"], ignored.as_slice()].concat());
         assert_eq!(said.code, 2, "{said:?}");
-        assert!(said.err.contains("--no-device adds no device"), "{said:?}");
+        assert!(said.err.contains("--no-device cannot be combined"), "{said:?}");
     }
     let said = node.asks(&["user", "add", "alice", "--no-device", "--preferred-node", "99"]);
     assert_eq!(said.code, 2, "{said:?}");

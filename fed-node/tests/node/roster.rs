@@ -40,6 +40,10 @@ fn a_thousand_users_are_imported_once_and_exported_to_the_same() {
         "no progress bar without a terminal: {first:?}"
     );
     assert_eq!(first.json()["added"], 2_000);
+    assert!(
+        first.err.contains("no node has an Asterisk") && !first.err.contains("every Asterisk"),
+        "{first:?}"
+    );
 
     let again = node.json(&["user", "import", path]);
     assert_eq!(
@@ -173,7 +177,7 @@ fn with_keep_going_the_right_users_are_imported_and_the_wrong_lines_are_kept_in_
     assert_eq!(node.json(&["user", "list"]).as_array().unwrap().len(), 1);
     let said = node.asks(&["user", "import", path, "--keep-going", "--errors", kept]);
     assert!(
-        said.code == 1 && said.err.contains("3 lines are wrong; their users were left out"),
+        said.code == 1 && said.err.contains("3 lines are wrong; their users were skipped"),
         "{said:?}"
     );
     let ids: Vec<String> = numbers(node).into_iter().map(|(id, _)| id).collect();
@@ -221,7 +225,7 @@ fn what_the_map_would_refuse_is_said_before_the_first_write_and_numbers_may_chan
         let said = node.asks(&arguments);
         assert_eq!(said.code, 3, "{said:?}");
         assert!(
-            said.err.contains("user u0003: 10003 already leads to user carol")
+            said.err.contains("user u0003: 10003 already belongs to user carol")
                 && said.err.contains("nothing was changed"),
             "{said:?}"
         );

@@ -93,9 +93,11 @@ fn a_map_of_before_opens_and_is_sealed_by_the_way() {
     let export = node.asks(&["user", "export"]).ok().out;
     assert_eq!(export.matches(HA1).count(), 450, "every digest opens, sealed or not");
     until("everything is sealed", || {
-        node.log().contains("sealed secrets that stood open").then_some(())
+        node.log()
+            .contains("sealed secrets that were unencrypted")
+            .then_some(())
     });
-    assert!(node.log().contains("made the key"), "{}", node.log());
+    assert!(node.log().contains("created the sealing key"), "{}", node.log());
     let export = node.asks(&["user", "export"]).ok().out;
     assert_eq!(export.matches(HA1).count(), 450, "and after it");
     // An import of what is there changes nothing, whatever nonce it was sealed with.
@@ -135,7 +137,7 @@ fn a_new_key_takes_the_place_of_the_old_one_while_the_federation_lives() {
     std::fs::write(&wanted, "").unwrap();
     until("it says who lacks the key", || {
         let log = federation.nodes[leader].log();
-        log.contains("a new key seals once every node has it").then_some(())
+        log.contains("key rotation is waiting for node").then_some(())
     });
     assert_eq!(keys(&federation.nodes[leader])[0], old[0]);
     federation.nodes[(leader + 1) % 3].run();
@@ -152,7 +154,7 @@ fn a_new_key_takes_the_place_of_the_old_one_while_the_federation_lives() {
         federation
             .nodes
             .iter()
-            .any(|node| node.log().contains("or under an older key"))
+            .any(|node| node.log().contains("or used an older key"))
             .then_some(())
     });
     federation.nodes[1].add_user("bob", "1002").ok();
@@ -195,7 +197,7 @@ fn without_its_key_a_node_says_what_to_do_and_takes_nothing_away() {
 
     node.run();
     until("it says so", || {
-        node.log().contains("cannot open credentials").then_some(())
+        node.log().contains("cannot decrypt credentials").then_some(())
     });
     let export = node.asks(&["user", "export"]);
     assert!(

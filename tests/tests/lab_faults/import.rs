@@ -25,7 +25,7 @@ pub(crate) fn import(lab: &mut Lab) -> Result<()> {
     ensure!(imported.status.success(), "{told}");
     let waited = told
         .lines()
-        .find_map(|line| line.strip_prefix("every Asterisk has them, ")?.split(' ').next());
+        .find_map(|line| line.strip_prefix("provisioned on every Asterisk ")?.split(' ').next());
     let waited: f64 = waited.with_context(|| format!("said: {told}"))?.parse()?;
     ensure!(
         waited <= TOO_LONG_S,

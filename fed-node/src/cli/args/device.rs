@@ -9,7 +9,7 @@ use super::user::PasswordArgs;
 pub enum DeviceCommand {
     /// Add a device to a user
     Add(DeviceAddArgs),
-    /// Change fields of a device, or its password; what is not named stays
+    /// Change the given fields or the password of a device
     Set(DeviceSetArgs),
     /// Show a device and where it is registered
     Show {
@@ -18,7 +18,7 @@ pub enum DeviceCommand {
     },
     /// List devices
     List {
-        /// Only those of this user
+        /// List only this user's devices
         #[arg(long)]
         user: Option<String>,
     },
@@ -34,7 +34,7 @@ pub enum DeviceCommand {
 pub struct DeviceAddArgs {
     /// Device id: SIP user name, and the name of its endpoint in Asterisk
     pub id: String,
-    /// Whose it is
+    /// User that owns the device
     #[arg(long)]
     pub user: String,
     /// The device's fields.
@@ -50,7 +50,7 @@ pub struct DeviceAddArgs {
 pub struct DeviceSetArgs {
     /// Device id
     pub id: String,
-    /// Give it to this user
+    /// Move the device to this user
     #[arg(long)]
     pub user: Option<String>,
     /// What to change.
@@ -64,16 +64,16 @@ pub struct DeviceSetArgs {
 /// Fields of a device.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
 pub struct DeviceFields {
-    /// pjsip
+    /// Channel driver; only pjsip is supported
     #[arg(long)]
     pub technology: Option<String>,
-    /// Codec in order of preference; repeat for several. Replaces all there were
+    /// Codec, in order of preference; repeatable, replaces the list
     #[arg(long = "codec", value_name = "CODEC")]
     pub codecs: Vec<String>,
-    /// any, udp, tcp, tls or webrtc, which alone changes what Asterisk does: the others are a note, and the transports in pjsip.conf say over what phones register
+    /// any, udp, tcp, tls or webrtc; only webrtc changes the endpoint
     #[arg(long)]
     pub transport: Option<String>,
-    /// Places it may be registered at, 1 to 10
+    /// Maximum number of registered contacts, 1 to 10
     #[arg(long, value_name = "COUNT")]
     pub max_contacts: Option<u32>,
     /// Profile of PJSIP options (`fed-node profile`); empty clears, and the profile `default` applies

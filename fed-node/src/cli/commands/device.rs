@@ -42,7 +42,7 @@ pub(super) async fn device(client: &Client, command: DeviceCommand, intent: Inte
             print(output, &Devices(views.collect()))
         }
         DeviceCommand::Remove { id } => {
-            intent.confirm(&format!("Device {id} goes with its password and registrations. Go on?"))?;
+            intent.confirm(&format!("Remove device {id} with its password and registrations?"))?;
             let done = format!("device {id} removed");
             let delete = What::DeleteDevice(pb::DeleteRequest { id, expect: None });
             change(client, intent, vec![delete], done).await

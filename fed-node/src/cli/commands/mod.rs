@@ -76,11 +76,11 @@ pub async fn dispatch(cli: Cli) -> Outcome {
     }
     match cli.command {
         Command::Generate(_) | Command::Check(CheckCommand::Perf(_)) if intent.dry_run => Err(Failure::usage(
-            "this has to write files to do what it is for, and changes nothing of the federation: leave --dry-run out",
+            "this command must write files and does not change the federation: omit --dry-run",
         )),
         Command::Generate(args) => super::reference::generate(&args),
         Command::ExampleConfig if output == Output::Json => Err(Failure::usage(
-            "what this prints is a file, in TOML: leave `-o json` out (the keys are in `fed-node generate reference`, and in the book)",
+            "this command prints TOML: omit `-o json` (`fed-node generate reference` also lists the keys)",
         )),
         Command::ExampleConfig => emit(config::example().trim_end()),
         Command::Init(args) if intent.dry_run => {
@@ -89,13 +89,13 @@ pub async fn dispatch(cli: Cli) -> Outcome {
         }
         Command::Join(args) if intent.dry_run => {
             init::check_invitation(&config(&args.flags)?, &args.with)?;
-            let what = "a further node, with an id from the federation,";
+            let what = "a new node, with an id from the federation,";
             init::would_make(&config(&args.flags)?, what, output)
         }
         Command::Init(args) => init::init(&owned(&args.flags)?, &args.realm, output),
         Command::Join(args) => init::join(&owned(&args.flags)?, &args.with, output).await,
         Command::Run(_) | Command::Dev(_) if intent.dry_run => Err(Failure::usage(
-            "this serves until it is stopped, it changes nothing by itself: leave --dry-run out",
+            "this command runs a server and has no dry run: omit --dry-run",
         )),
         Command::Run(args) => {
             let config = config(&args.flags)?;

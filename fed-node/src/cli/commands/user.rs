@@ -31,7 +31,7 @@ pub(super) async fn user(client: &Client, command: UserCommand, intent: Intent) 
 async fn add(client: &Client, args: UserAddArgs, intent: Intent) -> Outcome {
     if args.no_device && (args.device_fields != DeviceFields::default() || args.password != PasswordArgs::default()) {
         return Err(Failure::usage(
-            "--no-device adds no device: leave out the password and the options of a device, or --no-device",
+            "--no-device cannot be combined with a password or device options",
         ));
     }
     let preferred = preferred(client, &args.fields.preferred_nodes).await?;
@@ -105,11 +105,11 @@ async fn warn_of_loose_ends(client: &Client, user: &str, fields: &UserFields) {
         }
         match place_of(client, to).await {
             Ok(place) if place.user == user => {
-                talk!("warning: {flag} {to} leads back to {user}: a call that goes this way ends as a loop");
+                talk!("warning: {flag} {to} leads back to {user}: such calls fail as a forwarding loop");
             }
             Err(failure) if failure.exit == Exit::NotFound => match outside_context(client).await {
                 Ok(context) if context.is_empty() => talk!(
-                    "warning: {flag} {to} leads nowhere: no user has that number, and no user or device is called so; numbers of the world outside need the setting {}",
+                    "warning: {flag} {to} matches no number, user or device; external numbers need the setting {}",
                     setting::OUTSIDE_CONTEXT
                 ),
                 Ok(_) | Err(_) => {}
@@ -118,7 +118,7 @@ async fn warn_of_loose_ends(client: &Client, user: &str, fields: &UserFields) {
         }
     }
     if let Some(class) = fields.service_class.as_deref().filter(|class| !class.is_empty()) {
-        talk!("warning: service class {class} is kept and changes nothing: this version knows no service classes");
+        talk!("warning: service class {class} is stored but has no effect in this version");
     }
 }
 
@@ -250,7 +250,7 @@ async fn remove(client: &Client, id: String, intent: Intent) -> Outcome {
             .collect();
         if !ids.is_empty() {
             intent.confirm(&format!(
-                "User {id} goes with its devices ({}), their passwords and registrations. Go on?",
+                "Remove user {id} with its devices ({}), passwords and registrations?",
                 ids.join(", ")
             ))?;
         }

@@ -53,7 +53,7 @@ pub async fn keep(cluster: Cluster<FederationMap>, vault: Arc<Vault>) {
         let pause = keeper.step().await.unwrap_or_else(|why| {
             // The same trouble is said once, not each time it is met.
             if keeper.said != why {
-                tracing::warn!("secrets of the map: {why}");
+                tracing::warn!("sealing: {why}");
                 keeper.said = why;
             }
             LATER
@@ -84,7 +84,7 @@ impl Keeper {
             && self.vault.key().is_some_and(|key| key.id() != id)
             && self.vault.seal_with(id).map_err(text)?
         {
-            tracing::info!(id, "another key seals the map's secrets from now on");
+            tracing::info!(id, "switched to a new sealing key");
             self.looked_at = None;
         }
         let (named, here) = (named.as_deref(), self.vault.key());
@@ -106,7 +106,8 @@ impl Keeper {
                 Ok(LATER)
             }
             (Some(id), Some(key)) => Err(format!(
-                "security/cluster.key is key {}, the federation's is {id}: move the file away and start this node again, then it asks the others for theirs",
+                "security/cluster.key is key {}, the federation's is {id}: move the file away and restart this node \
+                 to fetch the right key",
                 key.id()
             )),
             (Some(id), None) => self.ask_for(id).await.map(|()| Duration::ZERO),
@@ -122,7 +123,7 @@ impl Keeper {
             None => {
                 let key = SealKey::new(rand::random());
                 self.vault.install(key.clone()).map_err(text)?;
-                tracing::info!(id = key.id(), "made the key that seals the map's secrets");
+                tracing::info!(id = key.id(), "created the sealing key");
                 Arc::new(key)
             }
         };
@@ -141,7 +142,8 @@ impl Keeper {
             self.next = None;
             return match wanted {
                 Some(file) => Err(format!(
-                    "{} asks for a new key, which only the leader makes: give this node the leadership (`fed-node node lead`)",
+                    "{} requests a new key, which only the leader creates: make this node the leader (`fed-node \
+                     node lead`)",
                     file.display()
                 )),
                 None => Ok(false),
@@ -168,7 +170,7 @@ impl Keeper {
         .await?;
         let named = MapView::new(&self.cluster.local()).seal_key().map_err(text)?;
         if named.as_deref() != Some(next.id()) {
-            return Err("a new key was not named, because the map had changed meanwhile: it is tried again".to_owned());
+            return Err("the map changed during key rotation; retrying".to_owned());
         }
         self.next = None;
         Ok(true)
@@ -184,7 +186,7 @@ impl Keeper {
                 let taken = self.cluster.ask(member.id, question.clone().into(), WITHIN).await;
                 taken.map_err(|why| {
                     format!(
-                        "a new key seals once every node has it, and node {} has not: {why}",
+                        "key rotation is waiting for node {} to receive the new key: {why}",
                         member.id
                     )
                 })?;
@@ -207,12 +209,13 @@ impl Keeper {
                 .and_then(|reply| SealKey::from_hex(&reply.key))
                 .filter(|key| key.id() == id)
             {
-                tracing::info!(id, from = %member.id, "got the key that seals the map's secrets");
+                tracing::info!(id, from = %member.id, "received the sealing key");
                 return self.vault.install(key).map_err(text);
             }
         }
         Err(format!(
-            "no member could give key {id}: this node cannot open credentials until one can, or until security/cluster.key is copied from one"
+            "no member could provide key {id}: this node cannot decrypt credentials until one does, or until you \
+             copy security/cluster.key from one"
         ))
     }
 
@@ -250,7 +253,7 @@ impl Keeper {
             tracing::info!(
                 sealed,
                 id = key.id(),
-                "sealed secrets that stood open in the map, or under an older key"
+                "sealed secrets that were unencrypted or used an older key"
             );
         }
         Ok(sealed)
@@ -302,7 +305,7 @@ impl Keeper {
                 Ok(ha1) => device.credentials.md5_ha1 = ha1,
                 // A new password is all that helps it.
                 Err(why) => {
-                    tracing::warn!("not sealed anew: {why}");
+                    tracing::warn!("resealing failed: {why}");
                     return None;
                 }
             }
@@ -320,7 +323,7 @@ impl Keeper {
         match self.cluster.propose(command).await {
             // Somebody was first; the next look sees it.
             Ok(proposed) if matches!(proposed.reply, Reply::Refused(_)) => {
-                tracing::debug!(reply = ?proposed.reply, "the map had changed meanwhile");
+                tracing::debug!(reply = ?proposed.reply, "the map changed concurrently");
                 Ok(())
             }
             Ok(_) => Ok(()),

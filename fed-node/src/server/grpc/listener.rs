@@ -30,7 +30,7 @@ const SILENCE: (Duration, Duration) = (Duration::from_secs(20), Duration::from_s
 
 /// Why the API cannot be served.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot serve clients on {address}: {source}; change client.listen or stop what uses it")]
+#[error("cannot serve clients on {address}: {source}; change client.listen or stop the process that uses it")]
 pub struct ServeError {
     address: Address,
     source: std::io::Error,

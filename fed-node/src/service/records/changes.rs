@@ -20,9 +20,9 @@ use crate::service::{ApiService, ServiceError};
 const CHANGES_PER_CALL: usize = 16;
 
 /// What a node without the federation's key answers to a secret: in clear text it would lie on every disk.
-const NO_KEY: &str = "this node does not have the key that the federation seals its secrets with (security/cluster.key in its data folder), \
-     so it takes no password and no secret; nothing was changed: ask another node, and put that node's cluster.key here, readable by fed-node \
-     alone, or let this node join anew";
+const NO_KEY: &str = "this node lacks the sealing key (security/cluster.key in its data folder) and cannot accept \
+    passwords or secrets; nothing was changed: use another node, and either copy its cluster.key here, readable \
+    only by fed-node, or rejoin this node";
 
 /// Changes of one call that are looked through without a thought; more are work for a while.
 const USUAL: usize = 64;

@@ -19,7 +19,7 @@ pub(crate) fn wrong(codecs: &[String]) -> Option<String> {
         .enumerate()
         .find(|(at, codec)| codecs[..*at].contains(codec));
     if let Some((_, codec)) = twice {
-        return Some(format!("{} is named twice", codec.escape_debug()));
+        return Some(format!("{} is listed twice", codec.escape_debug()));
     }
     let wrong = codecs.iter().find(|codec| !CODECS.contains(&codec.as_str()))?;
     let nearest = CODECS
@@ -48,7 +48,7 @@ mod tests {
         );
         assert_eq!(
             wrong(&["alaw".into(), "ulaw".into(), "alaw".into()]).as_deref(),
-            Some("alaw is named twice")
+            Some("alaw is listed twice")
         );
         assert!(wrong(&["nonexistent".into()]).is_some_and(|why| why.contains("core show codecs")));
     }

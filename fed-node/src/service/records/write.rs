@@ -287,7 +287,7 @@ mod tests {
             ("alaw,,ulaw", "such as g729,alaw"),
             ("alaw,foo", "Asterisk has no codec foo"),
             ("!all,alaw", "Asterisk has no codec !all"),
-            ("alaw,alaw", "alaw is named twice"),
+            ("alaw,alaw", "alaw is listed twice"),
             ("h264", "an audio codec"),
         ] {
             let told = set(wrong).unwrap_err().to_string();

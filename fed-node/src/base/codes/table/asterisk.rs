@@ -82,6 +82,7 @@ pub(super) static ROWS: &[Explanation] = &[
         &[
             "sorcery.conf lacks `TYPE=memory`",
             "Asterisk was not restarted after asterisk-config",
+            "Asterisk was upgraded while sorcery.conf shares the pjsip_wizard store",
         ],
         &["fed-node asterisk-config --write", "systemctl restart asterisk"],
     ),
@@ -97,8 +98,15 @@ pub(super) static ROWS: &[Explanation] = &[
     row(
         Code::ObjectRefused,
         "Asterisk rejected an object.",
-        &["an attribute that this version does not know"],
-        &["see the error message", "fed-node drift --here"],
+        &[
+            "an attribute that this version does not know",
+            "a profile option that this Asterisk lacks or rejects",
+        ],
+        &[
+            "see the error message",
+            "fed-node profile set NAME --unset OPTION   (or upgrade Asterisk)",
+            "fed-node drift --here",
+        ],
     ),
     row(
         Code::SecondFedNode,

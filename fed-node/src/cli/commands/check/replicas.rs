@@ -242,7 +242,7 @@ mod tests {
         assert_eq!(verdicts(&all), [Verdict::Same, Verdict::Differs, Verdict::Same]);
         let failure = compare(&all).outcome().unwrap_err();
         assert_eq!(failure.exit.code(), 10);
-        assert!(failure.message.contains("damaged: n2;"), "{failure}");
+        assert!(failure.message.contains("damaged replicas: n2;"), "{failure}");
     }
 
     #[test]

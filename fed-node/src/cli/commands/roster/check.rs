@@ -135,7 +135,7 @@ fn comments(text: &str) -> Option<u8> {
 }
 
 /// What is wrong where everything that follows would silently be part of one value.
-const UNCLOSED: &str = "a value goes over the end of the line: close its quote";
+const UNCLOSED: &str = "a value spans several lines: close its quote";
 
 /// The line on which a record stands: the reader's position is before the empty lines and comments that it skipped.
 fn line_of(text: &str, position: Option<&csv::Position>) -> u64 {
@@ -170,7 +170,7 @@ fn check_header(reader: &mut csv::Reader<&[u8]>) -> Result<(), Vec<LineError>> {
     let mut errors = Vec::new();
     for (index, column) in header.iter().enumerate() {
         if header.iter().take(index).any(|before| before == column) {
-            errors.extend(wrong(format!("column {column:?} is there twice")));
+            errors.extend(wrong(format!("column {column:?} appears twice")));
         } else if !COLUMNS.contains(&column) {
             let near = |known: &&&str| strsim::damerau_levenshtein(known, column) <= column.len() / 3 + 1;
             let nearest = COLUMNS
@@ -256,7 +256,10 @@ impl Checker<'_> {
             Some(_) if row.user_columns_are_empty() => {}
             Some((before, line)) if *before != user => {
                 let line = *line;
-                self.wrong(format!("user {} says something else than on line {line}: make the lines agree, or leave the user's columns empty here", user.id));
+                self.wrong(format!(
+                    "user {} differs from line {line}: make the lines agree, or leave the user's columns empty here",
+                    user.id
+                ));
             }
             Some(_) => {}
             None => {
@@ -275,7 +278,7 @@ impl Checker<'_> {
         match self.names.get(&name) {
             Some((other, line)) if other != user => {
                 let text =
-                    format!("{name} leads to user {user} here and to user {other} on line {line}: choose another");
+                    format!("{name} belongs to user {user} here and to user {other} on line {line}: choose another");
                 self.wrong(text);
             }
             _ => {
@@ -299,10 +302,10 @@ impl Checker<'_> {
         let known = (device.id.clone(), self.line);
         match self.devices.insert(device.id.to_ascii_lowercase(), known) {
             Some((other, line)) if other == device.id => {
-                self.wrong(format!("device {other} is there already, on line {line}"));
+                self.wrong(format!("device {other} is already defined on line {line}"));
             }
             Some((other, line)) => self.wrong(format!(
-                "device {}: Asterisk does not tell it from {other} on line {line}: choose another",
+                "device {}: differs only in case from {other} on line {line}: choose another",
                 device.id
             )),
             None => {}
@@ -319,9 +322,9 @@ fn numbers(text: &str) -> Result<Vec<String>, String> {
     let words: Vec<String> = text.split_whitespace().map(str::to_owned).collect();
     match words.iter().find(|word| word.starts_with('+') && word.len() <= CODE) {
         Some(part) if words.len() > 1 => Err(format!(
-            "numbers {text:?}: blanks stand between numbers, and {part} is none alone: write each without blanks"
+            "numbers {text:?}: spaces separate numbers, and {part} is not a number: write each without spaces"
         )),
-        _ if text.contains([';', ',']) => Err(format!("numbers {text:?}: separate numbers with blanks")),
+        _ if text.contains([';', ',']) => Err(format!("numbers {text:?}: separate numbers with spaces")),
         _ => Ok(words),
     }
 }

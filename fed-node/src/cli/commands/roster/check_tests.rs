@@ -55,11 +55,11 @@ fn everything_wrong_is_told_at_once_with_its_line() {
         "{errors:#?}"
     );
     assert!(
-        errors[1].contains("1001 leads to user bob here and to user alice on line 2"),
+        errors[1].contains("1001 belongs to user bob here and to user alice on line 2"),
         "{errors:#?}"
     );
     assert!(
-        errors[2].contains("device alice is there already, on line 2"),
+        errors[2].contains("device alice is already defined on line 2"),
         "{errors:#?}"
     );
     assert!(errors[4].contains("no password and no md5_ha1"), "{errors:#?}");
@@ -70,7 +70,7 @@ fn two_devices_that_are_one_to_asterisk_are_refused() {
     let found = errors("user,device,password\nnina,nina,a\nother,NINA,b\n");
     assert_eq!(found.len(), 1, "{found:?}");
     assert!(
-        found[0].contains("line 3: device NINA: Asterisk does not tell it from nina on line 2"),
+        found[0].contains("line 3: device NINA: differs only in case from nina on line 2"),
         "{found:?}"
     );
 }

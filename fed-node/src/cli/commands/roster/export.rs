@@ -32,7 +32,7 @@ pub async fn export(client: &Client, output: Output) -> Outcome {
         .filter_map(|record| record.node)
         .collect();
     talk!(
-        "{} users, {} devices; the digests are as good as passwords: keep the file secret",
+        "{} users, {} devices; the digests are equivalent to passwords: keep the file secret",
         users.len(),
         devices.len()
     );

@@ -58,7 +58,7 @@ impl Show for Imported {
         let verb = if self.dry_run { "would be " } else { "" };
         let mut lines = change_lines(&self.changes);
         lines.push(format!(
-            "{} users and {} devices: {} {verb}added, {} {verb}changed, {} as they were ({:.1} s)",
+            "{} users and {} devices: {} {verb}added, {} {verb}changed, {} unchanged ({:.1} s)",
             self.users, self.devices, self.added, self.changed, self.unchanged, self.seconds
         ));
         lines.join("\n")
@@ -148,7 +148,7 @@ pub async fn import(client: &Client, args: &ImportArgs, intent: Intent) -> Outco
     if errors.is_empty() {
         Ok(())
     } else {
-        Err(told(&file, &errors, Exit::Failed, "their users were left out"))
+        Err(told(&file, &errors, Exit::Failed, "their users were skipped"))
     }
 }
 
@@ -226,16 +226,32 @@ async fn write_all(client: &Client, mut plan: Plan) -> Outcome<Option<u64>> {
 /// Waits until the Asterisks have what was written, and says how long that took.
 async fn wait(client: &Client, revision: u64, changed: Vec<String>) {
     let acknowledged = Instant::now();
-    let turning = ProgressBar::new_spinner().with_message("waiting until every Asterisk has them");
+    let turning = ProgressBar::new_spinner().with_message("waiting for provisioning");
     turning.enable_steady_tick(Duration::from_millis(100));
     let ready = wait_for_asterisks(client, revision, changed, READY).await;
     turning.finish_and_clear();
-    if ready {
+    if ready && has_no_asterisk(client).await {
+        talk!("no node has an Asterisk, so nothing was provisioned");
+    } else if ready {
         talk!(
-            "every Asterisk has them, {:.1} s after the last was acknowledged",
+            "provisioned on every Asterisk {:.1} s after the last write",
             acknowledged.elapsed().as_secs_f64()
         );
     }
+}
+
+/// Whether every member runs without an Asterisk, by its own report or else by its record. Such nodes are always ready.
+async fn has_no_asterisk(client: &Client) -> bool {
+    let status = client.api.clone().status(pb::StatusRequest {}).await;
+    let without = |member: &pb::Member| {
+        member
+            .asterisk
+            .as_ref()
+            .map_or(member.asterisk_version.is_empty(), |asterisk| {
+                asterisk.version == "none"
+            })
+    };
+    status.is_ok_and(|status| status.get_ref().members.iter().all(without))
 }
 
 /// Writes in batches; the revision of each change.
@@ -281,7 +297,7 @@ async fn write(
     let count = refusals.len();
     refusals.truncate(MOST_ERRORS);
     let text = format!(
-        "{}\n{count} changes were refused, {} were written: the map was changed meanwhile; run the import again",
+        "{}\n{count} changes were refused, {} were written: the map was changed concurrently; run the import again",
         refusals.join("\n"),
         written.len()
     );

@@ -265,7 +265,8 @@ fn taken(roster: &Roster, present: &Present) -> Vec<Taken> {
             taken.push(Taken {
                 user: user.to_owned(),
                 why: format!(
-                    "user {user}: {name} already leads to user {holder}: choose another, or take it from {holder} first"
+                    "user {user}: {name} already belongs to user {holder}: choose another, or remove it from \
+                     {holder} first"
                 ),
             });
         }
@@ -402,8 +403,11 @@ mod tests {
         );
         let taken = taken.unwrap_err();
         assert_eq!(taken.len(), 2, "{taken:?}");
-        assert!(taken[0].why.contains("1003 already leads to user carol"), "{taken:?}");
-        assert!(taken[1].why.contains("phone already leads to user carol"), "{taken:?}");
+        assert!(taken[0].why.contains("1003 already belongs to user carol"), "{taken:?}");
+        assert!(
+            taken[1].why.contains("phone already belongs to user carol"),
+            "{taken:?}"
+        );
     }
 
     #[test]
@@ -442,7 +446,10 @@ mod tests {
         };
         let taken = Plan::new(file("mallory"), &there).unwrap_err();
         assert_eq!(taken.len(), 1, "{taken:?}");
-        assert!(taken[0].why.contains("phone already leads to user carol"), "{taken:?}");
+        assert!(
+            taken[0].why.contains("phone already belongs to user carol"),
+            "{taken:?}"
+        );
         assert!(Plan::new(file("carol"), &there).is_ok());
     }
 

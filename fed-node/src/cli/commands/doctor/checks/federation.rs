@@ -485,6 +485,9 @@ mod tests {
             })));
         });
         let found = replicas(&facts);
-        assert!(found.grade == Grade::Fail && found.seen.starts_with("n2 "), "{found:?}");
+        assert!(
+            found.grade == Grade::Fail && found.seen.ends_with("replicas: n2"),
+            "{found:?}"
+        );
     }
 }
