@@ -72,10 +72,10 @@ impl Request {
     /// Reads one message. The error says why it deserves no answer: it is no request, or too little of it can be read.
     pub(super) fn parse(bytes: &[u8]) -> Result<Self, &'static str> {
         if bytes.len() > MAX_MESSAGE {
-            return Err("larger than any message may be");
+            return Err("message too large");
         }
         let body = head_end(bytes).map(|end| &bytes[end..]);
-        let message = Message::parse(bytes).ok_or("no line")?;
+        let message = Message::parse(bytes).ok_or("empty message")?;
         let line = RequestLine::parse(message.start_line())?;
 
         let mut vias: Vec<&str> = message
@@ -102,10 +102,10 @@ impl Request {
         let asked = line.asked();
         let flaw = line.flaw.or(asked.as_ref().err().copied()).or_else(|| {
             header_flaw(&message, line.method, cseq, body)
-                .or(to_address.is_err().then_some("To is no address"))
+                .or(to_address.is_err().then_some("invalid To header"))
                 .or(max_forwards
                     .is_some_and(|text| number(text).is_none())
-                    .then_some("Max-Forwards is no number"))
+                    .then_some("invalid Max-Forwards"))
                 .map(Flaw::Malformed)
         });
         Ok(Self {
@@ -188,11 +188,11 @@ fn required<'a>(message: &'a Message, name: &str) -> Result<&'a str, &'static st
 
 fn header_flaw(message: &Message, method: &str, cseq: &str, body: Option<&[u8]>) -> Option<&'static str> {
     let Some(body) = body else {
-        return Some("the headers do not end");
+        return Some("unterminated headers");
     };
     let twice = |name| message.all(name).nth(1).is_some();
     if twice("From") || twice("To") || twice("Call-ID") || twice("CSeq") {
-        return Some("a header stands there twice");
+        return Some("duplicate header");
     }
     let mut words = cseq.split_ascii_whitespace();
     if words
@@ -202,13 +202,13 @@ fn header_flaw(message: &Message, method: &str, cseq: &str, body: Option<&[u8]>)
         || words.next() != Some(method)
         || words.next().is_some()
     {
-        return Some("CSeq does not fit the request");
+        return Some("CSeq does not match the request");
     }
     match message.all("Content-Length").map(number).collect::<Vec<_>>().as_slice() {
         [] => None,
         [Some(length)] if usize::try_from(*length).is_ok_and(|length| length <= body.len()) => None,
         [Some(_)] => Some("the body is shorter than Content-Length says"),
-        _ => Some("Content-Length is no number"),
+        _ => Some("invalid Content-Length"),
     }
 }
 
