@@ -312,7 +312,7 @@ fn what_would_be_ignored_or_never_end_is_refused() {
     let said = node.asks(&["user", "add", "alice", "--no-device", "--preferred-node", "99"]);
     assert_eq!(said.code, 2, "{said:?}");
     let name = node.json(&["node", "list"])[0]["name"].as_str().unwrap().to_owned();
-    let known = format!("no node 99 to prefer: there are {name} (id 1)");
+    let known = format!("unknown preferred node 99: the nodes are {name} (id 1)");
     assert!(said.err.contains(&known), "{said:?}");
     assert_eq!(node.asks(&["user", "show", "alice"]).code, 4, "nothing was added");
     node.asks(&["user", "add", "alice", "--no-device", "--preferred-node", &name])

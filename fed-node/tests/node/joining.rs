@@ -259,9 +259,10 @@ fn an_address_that_another_node_has_is_refused_with_its_name_and_the_token_stays
     let said = second.setup(&["join", &token]);
     assert_eq!(said.code, 3, "{said:?}");
     assert!(
-        said.err
-            .contains(&format!("find node n1 (id 1) at {}", first.peer_address()))
-            && said.err.contains("--peer-advertise"),
+        said.err.contains(&format!(
+            "node n1 (id 1) already uses the address {}",
+            first.peer_address()
+        )) && said.err.contains("--peer-advertise"),
         "{said:?}"
     );
     // The same place, written in another way.
@@ -270,7 +271,7 @@ fn an_address_that_another_node_has_is_refused_with_its_name_and_the_token_stays
     second.flags.push(format!("--peer-advertise={name}"));
     let said = second.setup(&["join", &token]);
     let words = format!(
-        "find node n1 (id 1) at {} already, where {name} leads too",
+        "node n1 (id 1) already uses the address {}, to which {name} also resolves",
         first.peer_address()
     );
     assert!(said.code == 3 && said.err.contains(&words), "{said:?}");

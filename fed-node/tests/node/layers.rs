@@ -49,7 +49,7 @@ fn violations(path: &str, source: &str) -> Vec<String> {
     let own = layer(module).unwrap_or_else(|| panic!("{module} is in no layer"));
     let code: Vec<&str> = source
         .lines()
-        .take_while(|line| !line.ends_with("mod tests {"))
+        .take_while(|line| !line.ends_with("mod tests {") && *line != "mod fuzz {")
         .filter(|line| !line.trim_start().starts_with("//") && !COMPATIBILITY.iter().any(|text| line.starts_with(text)))
         .collect();
     let to_root = "super::".repeat(path.trim_end_matches("/mod.rs").split('/').count());

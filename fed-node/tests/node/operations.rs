@@ -201,7 +201,7 @@ fn a_replica_that_was_damaged_where_it_lies_is_named() {
     let found = federation.nodes[0].asks(&["check", "replicas"]);
     assert_eq!(found.code, 10, "{found:?}");
     assert!(
-        found.err.contains("damaged: n3;") && found.err.contains("fed-node leave"),
+        found.err.contains("damaged replicas: n3;") && found.err.contains("fed-node leave"),
         "{found:?}"
     );
     let row = |name: &str| found.out.lines().find(|line| line.contains(name)).unwrap().to_owned();
