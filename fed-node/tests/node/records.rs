@@ -192,6 +192,14 @@ fn profiles_are_edited_at_any_node_and_bad_input_changes_nothing() {
         2,
         "line 3",
     );
+    fails(
+        node,
+        &import(node, "profile", "id,option\nsrtp,{}\n"),
+        2,
+        "no column \"option\"",
+    );
+    let spreadsheet = import(node, "profile", "\u{feff}ID;Options\r\nfax;\r\n;\r\n \r\n");
+    prints(node, &format!("{spreadsheet} --dry-run"), "profile fax would be");
     for line in ["setting list", "audit list"] {
         let out = run(node, line).ok().out;
         assert!(!out.contains("record/"), "{out}");

@@ -41,23 +41,31 @@ pub(super) fn write(schema: &Schema, records: &[Fetched]) -> Result<String, csv:
 }
 
 pub(super) fn read(schema: &Schema, bytes: &[u8]) -> Result<Vec<Row>, String> {
-    let mut reader = csv::ReaderBuilder::new().trim(csv::Trim::Headers).from_reader(bytes);
-    let header = reader.headers().map_err(|error| error.to_string())?.clone();
-    let (known, mut seen) = (columns(schema), HashSet::new());
-    if !header
-        .iter()
-        .all(|column| known.contains(&column) && seen.insert(column))
-        || !seen.contains("id")
-    {
-        return Err(format!(
-            "line 1: the header needs the column id, and may name each of these once: {}",
-            known.join(",")
-        ));
-    }
+    // Spreadsheets choose the delimiter by locale. No column name contains one.
+    let mut first_line = bytes.iter().copied().take_while(|byte| *byte != b'\n');
+    let delimiter = first_line.find(|byte| b",;\t".contains(byte)).unwrap_or(b',');
+    let mut reader = csv::ReaderBuilder::new()
+        .delimiter(delimiter)
+        .flexible(true)
+        .from_reader(bytes);
+    let header = reader.headers().map_err(|error| error.to_string())?;
+    let header: Vec<String> = header.iter().map(|column| column.trim().to_lowercase()).collect();
+    check_header(schema, &header)
+        .map_err(|why| format!("line 1: {why}; the columns are {}", columns(schema).join(",")))?;
     let (mut rows, mut ids) = (Vec::new(), HashSet::new());
     for record in reader.records() {
         let record = record.map_err(|error| error.to_string())?;
         let line = record.position().map_or(0, csv::Position::line);
+        if record.iter().all(|cell| cell.trim().is_empty()) {
+            continue;
+        }
+        if record.len() != header.len() {
+            return Err(format!(
+                "line {line}: {} columns, the header has {}",
+                record.len(),
+                header.len()
+            ));
+        }
         let (mut id, mut body) = (String::new(), Body::new());
         for (column, cell) in header.iter().zip(&record) {
             if let Some(field) = schema.field(column) {
@@ -67,6 +75,9 @@ pub(super) fn read(schema: &Schema, bytes: &[u8]) -> Result<Vec<Row>, String> {
                 cell.trim().clone_into(&mut id);
             }
         }
+        if id.is_empty() {
+            return Err(format!("line {line}: the id is empty"));
+        }
         if !ids.insert(id.clone()) {
             return Err(format!("line {line}: {id:?} is in the file twice"));
         }
@@ -75,9 +86,24 @@ pub(super) fn read(schema: &Schema, bytes: &[u8]) -> Result<Vec<Row>, String> {
     Ok(rows)
 }
 
+fn check_header(schema: &Schema, header: &[String]) -> Result<(), String> {
+    if !header.iter().any(|column| column == "id") {
+        return Err("the header needs a column \"id\"".to_owned());
+    }
+    for (index, column) in header.iter().enumerate() {
+        if column != "id" && schema.field(column).is_none() {
+            return Err(format!("there is no column {column:?}"));
+        }
+        if header[..index].contains(column) {
+            return Err(format!("column {column:?} is there twice"));
+        }
+    }
+    Ok(())
+}
+
 fn value(field: &Field, cell: &str) -> Option<Value> {
     match field.ty {
-        _ if cell.is_empty() => Some(Value::Null),
+        _ if cell.trim().is_empty() => Some(Value::Null),
         FieldType::Text => Some(cell.strip_prefix('\'').unwrap_or(cell).into()),
         _ => serde_json::from_str(cell).ok(),
     }
