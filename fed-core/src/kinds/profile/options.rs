@@ -16,7 +16,7 @@ const OWNED: &[(&str, &str)] = &[
         "identify_by",
         "devices are identified by their SIP user; see --auth-name",
     ),
-    ("redirect_method", "calls between servers depend on it"),
+    ("contact_user redirect_method", "calls between servers depend on it"),
     ("callerid", "use `user set --name` and `--number`"),
     ("mailboxes", "use `user set --mailbox`"),
     ("webrtc", "use `device set --transport webrtc`"),
@@ -51,7 +51,7 @@ const OPTIONS: &[(Syntax, &str)] = &[
     ),
     (
         Name(79),
-        "aor.voicemail_extension contact_user from_user geoloc_incoming_call_profile geoloc_outgoing_call_profile \
+        "aor.voicemail_extension from_user geoloc_incoming_call_profile geoloc_outgoing_call_profile \
          incoming_mwi_mailbox moh_suggest mwi_from_user record_off_feature record_on_feature rtp_engine sdp_owner \
          stir_shaken_profile transport voicemail_extension",
     ),
