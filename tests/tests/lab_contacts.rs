@@ -285,11 +285,17 @@ fn redirecting(lab: &mut Lab) -> Result<()> {
         let colleague = lab.registered("moved", Transport::Udp, of)?;
         let thief = lab.phone("thief", "registered nowhere", Transport::Udp)?;
         mallory.behave(Behaviour::Redirect("moved", thief.address()));
+        // Until Asterisk has the new setting, the other phone answers.
+        let reaches = |phone: &Phone| {
+            eventually(PATIENCE, || {
+                goes_to(lab, at, &ann, "1002", phone, Duration::from_secs(1))
+            })
+        };
         locate(lab, "direct")?;
-        rings(lab, at, &ann, "1002", &thief).with_context(|| what.clone())?;
+        reaches(&thief).with_context(|| what.clone())?;
         for how in ["ask", "redirect"] {
             locate(lab, how)?;
-            rings(lab, at, &ann, "1002", &colleague).with_context(|| format!("{how}: {what}"))?;
+            reaches(&colleague).with_context(|| format!("{how}: {what}"))?;
         }
         let before = (thief.invites(), colleague.invites());
         for named in [
