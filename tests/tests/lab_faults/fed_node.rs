@@ -120,13 +120,10 @@ fn calls_alone(lab: &Lab, at: usize, caller: &Phone, desk: &Phone, mobile: &Phon
     incoming.wait_hang_up(SOON)?;
 
     let (elsewhere, _) = others(at);
-    for nobody in [
-        format!("100{elsewhere}"),
-        USERS[elsewhere].to_owned(),
-        "5999".to_owned(),
-    ] {
+    for nobody in [format!("100{elsewhere}"), USERS[elsewhere].to_owned()] {
         refused(lab, caller, at, &nobody, 480).context("somebody who is not here, without fed-node")?;
     }
+    refused(lab, caller, at, "5999", 404).context("an unknown number, without fed-node")?;
     Ok(())
 }
 
