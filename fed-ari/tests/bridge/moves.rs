@@ -315,7 +315,10 @@ async fn after_a_change_that_could_not_be_recorded_only_its_own_device_is_compar
     let others: Vec<String> = (0..20).map(|number| format!("other{number}")).collect();
     let users: Vec<&str> = others.iter().map(String::as_str).chain(["alice"]).collect();
     let map = map_with(&users);
-    let (a, _b) = pair(&map).await;
+    let mut a = Site::new(&map, 1, fed_ari::sim::SimVersion::V22).await;
+    // Periodic verification would read the other aors too.
+    a.start_looking_again(Duration::from_secs(600));
+    a.up().await;
     for other in &others {
         a.register(other, &format!("sip:{other}@127.0.0.1:6001"));
     }

@@ -137,7 +137,7 @@ impl Applying {
         let applied = self.applier.apply(wanted, waits).await?;
         for aor in &applied.aors {
             if let Ok(device) = DeviceId::new(aor.as_str()) {
-                self.registrations.check_later(&device);
+                self.registrations.aor_written(&device);
             }
         }
         if self

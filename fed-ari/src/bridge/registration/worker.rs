@@ -113,6 +113,15 @@ impl Registrations {
         self.wake.notify_one();
     }
 
+    /// Contacts return with a written aor, possibly without an event. A device that had any is checked at once.
+    pub(crate) fn aor_written(&self, device: &DeviceId) {
+        if self.queue().devices.get(device).is_some_and(DeviceState::has_contacts) {
+            self.check_now(device);
+        } else {
+            self.check_later(device);
+        }
+    }
+
     pub(crate) fn request_resync(&self) {
         self.queue().resync = true;
         self.wake.notify_one();
@@ -191,7 +200,7 @@ impl Registrations {
                 let (basis, at) = (self.port.applied(), event_time(timestamp));
                 Input::ContactUp(uri, Arrival { basis, at })
             }
-            ContactStatus::Removed => Input::ContactDown(uri),
+            ContactStatus::Removed => Input::ContactDown(uri, event_time(timestamp)),
             ContactStatus::Unreachable | ContactStatus::Unknown => return,
         };
         self.feed(&device, input);

@@ -139,6 +139,14 @@ impl DeviceState {
         self.in_doubt || self.committed > applied
     }
 
+    pub(super) fn was_listed_after(&self, at: Instant) -> bool {
+        self.listed.is_some_and(|listed| at < listed)
+    }
+
+    pub(crate) fn has_contacts(&self) -> bool {
+        !self.contacts.is_empty()
+    }
+
     pub(crate) fn has_deferred(&self) -> bool {
         self.contacts
             .iter()

@@ -1,5 +1,7 @@
 //! Transitions for events from Asterisk and the map.
 
+use std::time::Instant;
+
 use fed_core::ids::ContactUri;
 
 use super::{
@@ -30,12 +32,16 @@ pub(super) fn contact_up(step: &mut Step<'_>, uri: &ContactUri, arrival: Arrival
     step.enqueue(uri, stage);
 }
 
-pub(super) fn contact_down(step: &mut Step<'_>, uri: &ContactUri) {
+pub(super) fn contact_down(step: &mut Step<'_>, uri: &ContactUri, at: Instant) {
     let now = step.now;
     let contact = step.contact(uri);
     if !contact.echoes.down() {
         contact.epoch += 1;
         contact.set(State::Removed, now);
+        if step.device.was_listed_after(at) {
+            // The listing may have seen the contact return without an event, as it can after an aor update.
+            step.check(When::Soon);
+        }
         return step.enqueue(uri, Stage::Unbind);
     }
     (contact.removed, contact.updated) = (Some(now), now);

@@ -23,8 +23,8 @@ pub(crate) const SOON: Duration = Duration::from_millis(250);
 pub(crate) enum Input {
     /// Asterisk reports a contact as present: a registration, a refresh or the echo of the bridge's own write.
     ContactUp(ContactUri, Arrival),
-    /// Asterisk reports a contact as removed.
-    ContactDown(ContactUri),
+    /// Asterisk reports a contact as removed at this time.
+    ContactDown(ContactUri, Instant),
     /// The map replaced this node's binding of the contact.
     Superseded(ContactUri),
     /// The result of a check.

@@ -30,7 +30,7 @@ pub(super) fn step(device: &mut DeviceState, input: Input, map: &DeviceBindings,
     };
     match input {
         Input::ContactUp(uri, arrival) => events::contact_up(&mut step, &uri, arrival),
-        Input::ContactDown(uri) => events::contact_down(&mut step, &uri),
+        Input::ContactDown(uri, at) => events::contact_down(&mut step, &uri, at),
         Input::Superseded(uri) => events::superseded(&mut step, &uri),
         Input::Listed(listing) => listing::reconcile(&mut step, &listing),
         Input::Done(outcome) => tasks::finish(&mut step, outcome),

@@ -70,7 +70,7 @@ fn start_bind(step: &mut Step<'_>, task: &Task, Arrival { basis, at }: Arrival) 
         return end(step, task, State::Bound);
     }
     // If a listing overtook the event, the contact may have been bound already, and the phone may have moved on.
-    if map.session.is_none() || step.device.listed.is_some_and(|listed| at < listed) {
+    if map.session.is_none() || step.device.was_listed_after(at) {
         return defer(step, task, basis);
     }
     // Ignore an endpoint that is not a device of the federation. Adding the device triggers a check.

@@ -214,7 +214,7 @@ impl World {
                 let basis = node.replica.revision;
                 match node.events.pop_front()? {
                     (uri, true, at) => self.feed(n, Input::ContactUp(uri, Arrival { basis, at })),
-                    (uri, false, _) => self.feed(n, Input::ContactDown(uri)),
+                    (uri, false, at) => self.feed(n, Input::ContactDown(uri, at)),
                 }
             }
             Move::LoseEvent => drop(node.events.pop_front()?),

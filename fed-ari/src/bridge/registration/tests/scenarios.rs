@@ -141,6 +141,12 @@ const INVARIANTS: &[Case] = &[
         "",
     ),
     (
+        "a late removal does not outlast a silent return",
+        "+a settle | -a +a check event lose settle",
+        "unbind a, offer a",
+        "0a",
+    ),
+    (
         "a surplus contact is deleted and the bound one stays",
         "+a settle | &b reconnect settle",
         "offer a, sync b, read b, expire b, delete b",
@@ -186,6 +192,7 @@ fn run(max_contacts: u8, (name, script, jobs, registered): &Case) -> Option<Stri
             "events" => while play(&[Move::Event]) {},
             "replicate" => while play(&[Move::Replicate]) {},
             "run" => while play(&[Move::Work]) {},
+            "event" => must(&[Move::Event]),
             "work" => must(&[Move::Work]),
             "job" => must(&[Move::Work, Move::Work]),
             "fail" => must(&[Move::Fail]),
