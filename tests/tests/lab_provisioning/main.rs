@@ -31,6 +31,7 @@ fn main() -> ExitCode {
             profiles::an_acl_is_enforced_and_survives_other_changes,
             profiles::a_rejected_security_option_is_never_left_out,
             profiles::the_default_profile_reaches_registered_phones_during_a_call,
+            profiles::baresip_uses_an_auth_name_and_the_codec_and_encryption_of_its_profile,
             isolation::unreadable_endpoints_are_replaced_or_deleted_without_restarting_asterisk,
             isolation::wizard_objects_coexist_with_the_federation,
         ],

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
-use fed_tests::lab::{Host, Lab};
+use fed_tests::lab::{Baresip, Host, Lab};
 use fed_tests::phone::Transport;
 use fed_tests::{both_hear, eventually};
 
@@ -191,4 +191,25 @@ pub(crate) fn the_default_profile_reaches_registered_phones_during_a_call(lab: &
         }
     }
     wait_for_no_drift(lab)
+}
+
+pub(crate) fn baresip_uses_an_auth_name_and_the_codec_and_encryption_of_its_profile(lab: &mut Lab) -> Result<()> {
+    run(lab, "profile add srtp --set media_encryption=sdes --set allow=alaw")?;
+    let mut phones = Vec::new();
+    for (host, id) in lab.hosts.iter().zip(["east", "west"]) {
+        let auth_name = format!("0004f2{id}");
+        lab.add_user(0, id, &["--profile", "srtp", "--auth-name", &auth_name])?;
+        wait_for_value(host, &format!("endpoint/{id}"), "allow", "(alaw)")?;
+        let under_its_sip_user = lab.phone_of(id, Transport::Udp)?.register(host.sip());
+        ensure!(under_its_sip_user.is_err(), "the SIP user still authenticates");
+        let account = format!(";mediaenc=srtp-mand;auth_user={auth_name}");
+        phones.push(Baresip::registered(lab, id, host.sip(), &account)?);
+        eventually(DEADLINE, || lab.hosts[0].expect_located(id, host))?;
+    }
+    phones[0].dial("west")?;
+    for phone in &phones {
+        let audio = phone.hears()?;
+        ensure!(audio.encrypted && audio.codec == "PCMA", "{audio:?}");
+    }
+    Ok(())
 }
