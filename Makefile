@@ -44,7 +44,7 @@ UNCHECKED_SCRIPTS := $(addprefix scripts/,env.sh etcd lab-roots package prerequi
 
 # With the features that only add code, so that nothing is compiled twice.
 lint: lint-prerequisites ## rustfmt, shellcheck, clippy and rustdoc, each without a warning
-	shellcheck .ci/run $(filter-out $(UNCHECKED_SCRIPTS),$(wildcard scripts/*))
+	shellcheck .ci/run fed-node/tests/fixtures/create $(filter-out $(UNCHECKED_SCRIPTS),$(wildcard scripts/*))
 	$(ENV); cargo fmt --all --check
 	$(ENV); cargo clippy --workspace --all-targets --test lab_storm --features fed-node/otel --locked -- -D warnings
 	$(ENV); cargo check -p fed-chaos --features simulation --locked

@@ -32,6 +32,7 @@ mod paused;
 mod pipeline;
 mod records;
 mod recover;
+mod released;
 mod roles;
 mod roster;
 mod sealing;
