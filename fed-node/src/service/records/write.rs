@@ -255,14 +255,14 @@ mod tests {
     }
 
     #[test]
-    fn dialplans_find_people_in_one_of_two_ways() {
+    fn an_unknown_locate_mode_is_refused() {
         let set = |value: &str| put("locate", value);
         for fine in ["redirect", "ask"] {
             assert!(set(fine).is_ok(), "{fine}");
         }
         for wrong in ["", "asked", "Ask", "no"] {
             let told = set(wrong).unwrap_err().to_string();
-            assert!(told.contains("use redirect or ask"), "{wrong}: {told}");
+            assert!(told.contains("use direct, redirect or ask"), "{wrong}: {told}");
         }
     }
 

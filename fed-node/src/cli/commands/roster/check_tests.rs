@@ -153,7 +153,7 @@ fn a_preferred_node_is_named_by_name_or_id_and_exported_by_name() {
     let roster = checked("user,preferred_nodes\nalice,2 berlin\n", "federated").unwrap();
     assert_eq!(roster.users[0].preferred_nodes, [2, 1]);
     let exported = write(&rows(&roster.users, &[], &nodes(&["berlin", "2"]))).unwrap();
-    assert!(exported.ends_with(",2 berlin\n"), "{exported}");
+    assert!(exported.ends_with(",2 berlin,,\n"), "{exported}");
     let found = errors("user,preferred_nodes\nalice,berlin\nbob,berlyn\n");
     assert_eq!(found.len(), 1, "{found:?}");
     assert!(
