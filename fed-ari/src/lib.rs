@@ -13,3 +13,4 @@ pub mod router;
 pub mod sim;
 pub mod sip;
 pub mod stanzas;
+pub mod trunk_encryption;

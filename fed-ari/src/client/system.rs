@@ -150,6 +150,21 @@ impl AriClient {
         .await
     }
 
+    /// Whether a PJSIP transport is loaded. One that failed to start is not.
+    ///
+    /// # Errors
+    /// As every call.
+    pub async fn has_transport(&self, id: &str) -> Result<bool, AriError> {
+        let path = format!("asterisk/config/dynamic/res_pjsip/transport/{}", encode(id));
+        match self
+            .perform(Call::new(Method::GET, path, format!("transport {id}")))
+            .await
+        {
+            Err(error) if error.is_not_found() => Ok(false),
+            other => other.map(|()| true),
+        }
+    }
+
     /// Sets a global variable of the dialplan.
     ///
     /// # Errors

@@ -8,7 +8,7 @@ use fed_core::{
 };
 
 use super::{Key, PEERS, identify, redirect_aor, trunk};
-use crate::client::ObjectType;
+use crate::{client::ObjectType, trunk_encryption};
 
 /// A part of the map that one change can make differ from Asterisk.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -65,6 +65,7 @@ impl Scope {
                 setting::DIALPLAN_CONTEXT | setting::LOCATE | setting::QUALIFY_FREQUENCY | setting::TRUNK_CODECS => {
                     Some(Self::All)
                 }
+                trunk_encryption::SETTING | trunk_encryption::PORT_SETTING => Some(Self::All),
                 setting::SIP_PEERS => Some(Self::Peers),
                 _ => None,
             },

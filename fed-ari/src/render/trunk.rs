@@ -3,7 +3,7 @@
 use fed_core::{kv::StoreError, map::MapView, records::Node};
 
 use super::{NO_MESSAGES, Object, PEERS, TRUNK_CONTEXT, Target, identify, trunk};
-use crate::client::ObjectType;
+use crate::{client::ObjectType, trunk_encryption};
 
 /// Endpoint, aor and identify for another node.
 pub(super) fn to_node(view: &MapView<'_>, target: &Target, node: &Node) -> Result<Vec<Object>, StoreError> {
@@ -14,11 +14,22 @@ pub(super) fn to_node(view: &MapView<'_>, target: &Target, node: &Node) -> Resul
         vec![
             ("max_contacts", "0".into()),
             ("qualify_frequency", "0".into()),
-            ("contact", format!("sip:{}", node.sip_address)),
+            (
+                "contact",
+                format!("sip:{}", trunk_encryption::destination(view, &node.sip_address)?),
+            ),
         ],
     )];
     let codecs = view.trunk_codecs()?;
     objects.extend(inbound(target, &codecs, &id, &id, host(&node.sip_address), "yes"));
+    if let Some(port) = trunk_encryption::port(view)?
+        && let Some(endpoint) = objects.iter_mut().find(|object| object.kind == ObjectType::Endpoint)
+    {
+        endpoint.fields.extend([
+            ("transport", trunk_encryption::transport_id(port)),
+            ("media_encryption", "sdes".into()),
+        ]);
+    }
     Ok(objects)
 }
 

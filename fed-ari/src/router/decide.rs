@@ -12,6 +12,7 @@ use fed_core::{
 
 use super::turns::{Turn, left};
 use crate::render::{OUTSIDE_CONTEXT, trunk};
+use crate::trunk_encryption::destination;
 
 /// Seconds for which a capability outlives the moment at which it will be dialled: the way to the other node, with a slack for its clock.
 const CAPABILITY_SLACK_S: u32 = 20;
@@ -260,7 +261,7 @@ fn route(view: &MapView<'_>, here: NodeId, ask: &Ask, moment: &mut Moment<'_>) -
                         nonce,
                         hops: caller.hops.saturating_add(1),
                     };
-                    legs.push(crossing(&key, node, &sip_address, &claims));
+                    legs.push(crossing(&key, node, &destination(view, &sip_address)?, &claims));
                 }
             }
         }
@@ -463,7 +464,7 @@ fn onward(
             nonce,
             hops: claims.hops + 1,
         };
-        legs.push(crossing(key, id, &node.value.sip_address, &next));
+        legs.push(crossing(key, id, &destination(view, &node.value.sip_address)?, &next));
     }
     Ok(if legs.is_empty() {
         Onward::Nowhere

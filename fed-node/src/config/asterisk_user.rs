@@ -58,6 +58,16 @@ impl AsteriskUser {
     }
 }
 
+/// The group through which Asterisk reads its files: that of its configuration folder or, if that is root's, the
+/// primary group of its account.
+pub(crate) fn asterisk_group(config_dir: &Path) -> Option<u32> {
+    let of_folder = std::fs::metadata(config_dir).ok().map(|folder| folder.gid());
+    of_folder.filter(|group| *group != 0).or_else(|| {
+        let account = run_user(config_dir).unwrap_or_else(|| USUAL.to_owned());
+        Some(User::from_name(&account).ok()??.gid.as_raw())
+    })
+}
+
 /// The account that `asterisk.conf` has Asterisk change to.
 fn run_user(config_dir: &Path) -> Option<String> {
     let text = std::fs::read(config_dir.join("asterisk.conf")).ok()?;

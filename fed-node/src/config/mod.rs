@@ -16,6 +16,7 @@ mod value;
 mod whole;
 
 pub use asterisk_user::AsteriskUser;
+pub(crate) use asterisk_user::asterisk_group;
 pub use effective::effective;
 pub use error::{ConfigError, ConfigErrors, Origin};
 pub use example::example;

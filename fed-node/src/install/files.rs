@@ -8,8 +8,9 @@ use super::text;
 use crate::base::codes::{Code, Coded};
 use fed_ari::client::AsteriskVersion;
 use fed_ari::stanzas::{
-    ConfigFile, Stanza, StanzaError, StanzaOptions, WIZARD_FILE, install, remove, stanzas_for_version,
+    ConfigFile, END, Stanza, StanzaError, StanzaOptions, WIZARD_FILE, install, remove, stanzas_for_version,
 };
+use fed_ari::trunk_encryption::{FOLDER, TRANSPORT_FILE};
 
 /// Why the stanzas cannot be installed.
 #[derive(Debug, thiserror::Error)]
@@ -89,10 +90,21 @@ pub(super) fn plan_for_version(
     parsed.insert(WIZARD_FILE, with_included(folder, &wizards)?);
     let needed = stanzas_for_version(options, version, |name| parsed.get(name).cloned().unwrap_or_default())?;
     let mut files = Vec::new();
-    for stanza in needed {
+    for mut stanza in needed {
         let before = texts.remove(stanza.file).flatten();
+        let mut text = before.clone().unwrap_or_default();
+        if stanza.file == "pjsip.conf" && !(text.is_empty() && stanza.text.is_empty()) {
+            // Endpoints that name no transport use the first TLS transport, so the trunks' must come last.
+            let below = with_included(folder, text.split_once(END).map_or("", |(_, below)| below))?;
+            if below.objects().any(|object| object.option("protocol") == Some("tls")) {
+                text = remove(&text)?;
+            }
+            stanza
+                .text
+                .push_str(&format!("#tryinclude {FOLDER}/{TRANSPORT_FILE}\n"));
+        }
         let path = folder.join(stanza.file);
-        let after = install(before.as_deref().unwrap_or_default(), &stanza.text).map_err(|why| InstallError::File {
+        let after = install(&text, &stanza.text).map_err(|why| InstallError::File {
             path: path.display().to_string(),
             why: why.to_string(),
         })?;

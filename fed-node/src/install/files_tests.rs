@@ -53,6 +53,28 @@ fn every_line_of_the_administrator_stays_and_a_copy_is_kept() {
 }
 
 #[test]
+fn the_block_moves_below_a_tls_transport_of_the_administrator() {
+    let folder = asterisk();
+    let pjsip = folder.path().join("pjsip.conf");
+    let install = || {
+        plan(folder.path(), &options())
+            .unwrap()
+            .stage()
+            .unwrap()
+            .commit()
+            .unwrap();
+        std::fs::read_to_string(&pjsip).unwrap()
+    };
+    std::fs::write(&pjsip, install() + "[own]\ntype=transport\nprotocol=tls\n").unwrap();
+    let text = install();
+    assert!(
+        text.find("[own]").unwrap() < text.find("#tryinclude").unwrap(),
+        "{text}"
+    );
+    assert_eq!(install(), text);
+}
+
+#[test]
 fn a_second_run_changes_nothing() {
     let folder = asterisk();
     plan(folder.path(), &options())

@@ -8,6 +8,7 @@ pub(crate) mod options;
 pub(crate) mod second_node;
 mod staged;
 mod text;
+mod tls_folder;
 mod transport;
 mod version;
 
@@ -16,8 +17,10 @@ use fed_ari::stanzas::{OpenLine, OwnTrunk, Refreshes, http_warning, open_lines, 
 use crate::config::Config;
 
 pub use crate::compat::in_install::*;
+pub(crate) use files::parsed;
 pub use files::{InstallError, Plan, plan};
 pub use staged::Installed;
+pub(crate) use tls_folder::TlsFolder;
 pub use transport::{has_transport, redirect_transport};
 
 /// How Asterisk's files stand to what fed-node needs.

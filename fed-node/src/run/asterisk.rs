@@ -15,6 +15,7 @@ use fed_proto::client as pb;
 use tokio::sync::watch;
 
 use super::record::Told;
+use super::trunk_encryption::EncryptionStatus;
 use crate::base::codes::Coded;
 use crate::service::{AsteriskSide, Drift};
 
@@ -32,6 +33,7 @@ pub(super) struct Bridged {
     pub(super) port: Arc<dyn MapPort>,
     /// The redirect server as that Asterisk reaches it.
     pub(super) redirect: String,
+    pub(super) encryption: watch::Receiver<EncryptionStatus>,
 }
 
 #[async_trait]
@@ -58,6 +60,7 @@ impl AsteriskSide for Bridged {
             }
             _ => {}
         }
+        trouble.extend(self.encryption.borrow().fault.clone());
         trouble.extend(waiting(
             &status.postponed.iter().map(|(_, id)| id.as_str()).collect::<Vec<_>>(),
         ));
@@ -234,12 +237,22 @@ impl AsteriskSide for NoAsterisk {
 }
 
 /// Tells the node's record what the bridge learns of its Asterisk.
-pub(super) async fn tell(mut status: watch::Receiver<BridgeStatus>, told: watch::Sender<Told>) {
+pub(super) async fn tell(
+    mut status: watch::Receiver<BridgeStatus>,
+    mut encryption: watch::Receiver<EncryptionStatus>,
+    told: watch::Sender<Told>,
+) {
     loop {
         if let Some(version) = status.borrow_and_update().version {
             let capabilities = Capabilities::of_version(version)
                 .names()
                 .into_iter()
+                .chain(
+                    encryption
+                        .borrow_and_update()
+                        .ready
+                        .then_some(fed_ari::trunk_encryption::SETTING),
+                )
                 .map(str::to_owned)
                 .collect();
             let now = Told {
@@ -252,7 +265,11 @@ pub(super) async fn tell(mut status: watch::Receiver<BridgeStatus>, told: watch:
                 changed
             });
         }
-        if status.changed().await.is_err() {
+        let changed = tokio::select! {
+            changed = status.changed() => changed,
+            changed = encryption.changed() => changed,
+        };
+        if changed.is_err() {
             return;
         }
     }
@@ -337,7 +354,7 @@ mod tests {
         };
         let told = refused(&status, |id| id == "alice" || id == "carol");
         assert_eq!(told.len(), 2, "{told:?}");
-        assert!(told[0].starts_with("PJSIP endpoint \"alice\" stands in"));
+        assert!(told[0].starts_with("PJSIP endpoint \"alice\" is defined in"));
         assert!(told[1].starts_with("changes to carol are deferred"));
         assert!(refused(&status, |_| false).is_empty());
     }

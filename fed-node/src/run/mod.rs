@@ -11,6 +11,7 @@ mod port;
 mod record;
 mod service_manager;
 mod session;
+mod trunk_encryption;
 
 pub use node::{RunError, Running};
 pub use port::RaftPort;

@@ -21,6 +21,7 @@ use super::leave::Leaver;
 use super::listeners::{agi_failed, bind_agi, own_address, redirect_reached, start_redirect};
 use super::observer::Observer;
 use super::record::{self, Told};
+use super::trunk_encryption::TrunkEncryption;
 use super::{RaftPort, bootstrap, session};
 use crate::backup::{Schedule, Scheduled, Source};
 use crate::base::address::remedy;
@@ -217,7 +218,15 @@ impl Running {
             Some(client) => {
                 let redirect = redirect_reached(config, redirect.addresses(), own_address);
                 let bridge = start_bridge(config, &client, &port, &router, &redirect, &cluster);
-                tasks.spawn(asterisk::tell(bridge.watch_status(), told));
+                let (encryption_status, encryption) = watch::channel(Default::default());
+                let transport = TrunkEncryption {
+                    map: port.clone(),
+                    client: client.clone(),
+                    config_dir: config.asterisk.config_dir.clone(),
+                    retry_at: None,
+                };
+                tasks.spawn(transport.run(encryption_status));
+                tasks.spawn(asterisk::tell(bridge.watch_status(), encryption.clone(), told));
                 tasks.spawn(asterisk::log(bridge.watch_status()));
                 let (status, written, heard) = (bridge.watch_status(), bridge.watch_written(), bridge.heard());
                 let comparing = bridge.comparing();
@@ -231,6 +240,7 @@ impl Running {
                         client,
                         port: port.clone(),
                         redirect,
+                        encryption,
                     }),
                 )
             }

@@ -99,6 +99,9 @@ impl Expander<'_> {
             "TIMEOUT" if args == "absolute" => seconds_left(self.channel.limit()),
             // Simulated calls carry no extra headers.
             "PJSIP_HEADER" => String::new(),
+            // Nor are they encrypted.
+            "CHANNEL" if matches!(args, "endpoint" | "pjsip,secure") => String::new(),
+            "PJSIP_ENDPOINT" if args.ends_with(",transport") => String::new(),
             "PJSIP_DIAL_CONTACTS" => self.dial_contacts(args),
             _ => {
                 self.shared.record_unsupported(format!("function {function}({args})"));

@@ -6,7 +6,7 @@ use serde::Serialize;
 use crate::base::{Exit, Failure, Outcome};
 use crate::cli::{AsteriskConfigArgs, Output, Show, emit, print};
 use crate::config::{Config, RedirectTransport};
-use crate::install::{Installed, Plan, has_transport, options, redirect_transport, second_node};
+use crate::install::{Installed, Plan, TlsFolder, has_transport, options, redirect_transport, second_node};
 use crate::talk;
 
 /// `asterisk-config`
@@ -47,6 +47,12 @@ pub async fn command(config: &Config, args: &AsteriskConfigArgs, output: Output)
         talk!("generated an ARI password and saved it in {}", path.display());
     }
     let installed = staged.commit().map_err(failed)?;
+    if let Err(error) = TlsFolder::create(config) {
+        talk!(
+            "trunk encryption is unavailable: cannot create fed-tls in {}: {error}",
+            config.asterisk.config_dir.display()
+        );
+    }
     print(output, &Report(installed))
 }
 

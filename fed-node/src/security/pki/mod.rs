@@ -10,4 +10,5 @@ pub(super) mod lifetime;
 pub(super) mod material;
 pub(super) mod pending_nodes;
 pub(super) mod renewal;
+pub(super) mod trunk;
 pub(super) mod validity;

@@ -9,7 +9,7 @@ use fed_proto::client as pb;
 use fed_raft::Proposed;
 
 use super::lookup::missing;
-use super::{auth_name, dry_run, reserved, write};
+use super::{auth_name, dry_run, reserved, trunk_encryption, write};
 use crate::security::{self, SameDigest};
 use crate::service::auth::caller::Caller;
 use crate::service::auth::rules;
@@ -181,6 +181,7 @@ impl ApiService {
         let is_long = commands.len() > USUAL;
         let sealed = commands.into_iter().map(|mut command| {
             reserved::check(&command, &view)?;
+            trunk_encryption::check(&command, &view)?;
             together.check(&command)?;
             keep_digest(&mut command, &view)?;
             self.complete_record(&mut command, &view)?;

@@ -19,5 +19,6 @@ pub(crate) mod read;
 pub(crate) mod reserved;
 pub(crate) mod route;
 pub mod settings;
+mod trunk_encryption;
 pub(crate) mod watch;
 pub(crate) mod write;

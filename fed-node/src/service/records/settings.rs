@@ -4,6 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use fed_ari::render::{DEVICES_CONTEXT, LOCATE_DIRECTLY};
 use fed_ari::stanzas::context_names;
+use fed_ari::trunk_encryption;
 use fed_core::records::setting;
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
@@ -59,6 +60,18 @@ pub const KNOWN: &[Known] = &[
         default: setting::DEFAULT_TRUNK_CODECS,
         help: "comma-separated codecs for calls between servers; if phones prefer one that Asterisk cannot \
             transcode, such as g729, list it first",
+        secret: false,
+    },
+    Known {
+        key: trunk_encryption::SETTING,
+        default: "off",
+        help: "on: calls between servers use mutual TLS and SRTP, with certificates that fed-node issues and renews",
+        secret: false,
+    },
+    Known {
+        key: trunk_encryption::PORT_SETTING,
+        default: "5062",
+        help: "TCP port on which every Asterisk accepts TLS from the other servers",
         secret: false,
     },
     Known {
