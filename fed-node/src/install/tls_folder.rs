@@ -71,7 +71,7 @@ impl TlsFolder {
     }
 
     /// Removes a file if it exists.
-    pub(crate) fn remove(&self, name: &str) -> io::Result<()> {
+    fn remove(&self, name: &str) -> io::Result<()> {
         match unlinkat(&self.0, name, AtFlags::empty()) {
             Err(rustix::io::Errno::NOENT) => Ok(()),
             removed => Ok(removed?),

@@ -10,20 +10,17 @@ use std::time::{Duration, Instant, SystemTime};
 
 use fed_ari::client::AriClient;
 use fed_ari::port::{MapEvent, MapPort};
-use fed_ari::render::trunk;
 use fed_ari::trunk_encryption::{self, CA_FILE, FOLDER, IDENTITY_FILE, TRANSPORT_FILE, transport_id};
 use fed_core::event::Change;
 use tokio::sync::watch;
 
 use crate::base::address::Address;
 use crate::install::{self, TlsFolder};
-use crate::security::{RENEW_AFTER, RENEW_AT_LATEST, TrunkCa};
+use crate::security::{RENEW_AFTER, TrunkCa};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// The pause before a reload is repeated. Reloading is expensive with many endpoints.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
-/// Exists while Asterisk's listener may still use a replaced certificate.
-const RESTART_MARKER: &str = "restart-pending";
 
 type Fallible<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -88,26 +85,24 @@ impl TrunkEncryption {
             )
         })?;
         let (bind, hosts) = self.addresses().await?;
+        let loaded = self.client.has_transport(&transport_id(port)).await?;
         // Asterisk 16 reports success for a TLS transport whose port is taken.
-        if !self.client.has_transport(&transport_id(port)).await?
-            && TcpListener::bind((bind, port)).is_err_and(|error| error.kind() == ErrorKind::AddrInUse)
-        {
+        if !loaded && TcpListener::bind((bind, port)).is_err_and(|error| error.kind() == ErrorKind::AddrInUse) {
             return Err(format!("TCP port {port} is in use; choose another with the setting trunk_tls_port").into());
         }
         let config_dir = self.client.get_global("ASTETCDIR").await?;
         let pjsip = install::parsed(&self.config_dir, "pjsip.conf")?;
         let transport = trunk_encryption::transport(SocketAddr::new(bind, port), &config_dir, &pjsip);
-        let changed = self.renew(&folder, &hosts).await? || folder.read(TRANSPORT_FILE) != transport;
+        let changed = self.renew(&folder, &hosts)? || folder.read(TRANSPORT_FILE) != transport;
 
-        if changed || self.retry_at.is_none_or(|at| Instant::now() >= at) {
-            // Asterisk 16 loads a new certificate only by recreating the listener, which calls in progress refer to.
-            let restart = !folder.read(RESTART_MARKER).is_empty() && self.trunks_are_idle().await?;
-            if changed || restart || !self.client.has_transport(&transport_id(port)).await? {
-                self.retry_at = Some(Instant::now() + RETRY_INTERVAL);
-                self.reload(&folder, &transport, restart).await?;
-                if self.client.has_transport(&transport_id(port)).await? {
-                    self.retry_at = None;
-                }
+        // Never with `allow_reload`: after a listener is recreated, requests on its old connections are lost.
+        if changed || self.retry_at.map_or(!loaded, |at| Instant::now() >= at) {
+            self.retry_at = Some(Instant::now() + RETRY_INTERVAL);
+            // Asterisk skips the reload unless a configuration file is newer.
+            folder.write(TRANSPORT_FILE, &transport)?;
+            self.client.reload_module("res_pjsip.so").await?;
+            if self.client.has_transport(&transport_id(port)).await? {
+                self.retry_at = None;
             }
         }
         if self.client.has_transport(&transport_id(port)).await? {
@@ -158,50 +153,22 @@ impl TrunkEncryption {
     }
 
     /// Issues a certificate if the current one is old, from another CA or lacks a host. Returns whether it did.
-    async fn renew(&self, folder: &TlsFolder, hosts: &BTreeSet<String>) -> Fallible<bool> {
+    fn renew(&self, folder: &TlsFolder, hosts: &BTreeSet<String>) -> Fallible<bool> {
         let key = self.map.local().view().capability_key()?;
         let ca = TrunkCa::derive(&key.ok_or("the setting capability_key is missing")?)?;
         let identity = folder.read(IDENTITY_FILE);
         // PEM allows text before the first block.
         let labels: Vec<String> = hosts.iter().map(|host| format!("Host: {host}\n")).collect();
-        // Loading a certificate can break the signalling of calls in progress, so routine renewal waits for them.
-        let age = folder.age(IDENTITY_FILE).unwrap_or(RENEW_AFTER);
-        let due = age >= RENEW_AT_LATEST || (age >= RENEW_AFTER && self.trunks_are_idle().await?);
-        if labels.iter().all(|label| identity.contains(label)) && folder.read(CA_FILE) == ca.certificate() && !due {
+        let suitable = labels.iter().all(|label| identity.contains(label)) && folder.read(CA_FILE) == ca.certificate();
+        if suitable && folder.age(IDENTITY_FILE).is_some_and(|age| age < RENEW_AFTER) {
             return Ok(false);
         }
-        if !identity.is_empty() {
-            folder.write(RESTART_MARKER, "Asterisk has yet to load the new certificate.\n")?;
+        if !suitable && !identity.is_empty() {
+            tracing::warn!("the trunk CA or this server's address changed; Asterisk 16 must be restarted to apply it");
         }
         folder.write(IDENTITY_FILE, &(labels.concat() + &ca.issue(hosts, SystemTime::now())?))?;
         folder.write(CA_FILE, &ca.certificate())?;
         tracing::info!(?hosts, "issued a trunk certificate");
         Ok(true)
-    }
-
-    async fn trunks_are_idle(&self) -> Fallible<bool> {
-        let nodes = self.map.local().view().nodes()?;
-        for node in nodes {
-            let endpoint = self.client.endpoint("PJSIP", &trunk(node.value.id)).await?;
-            if endpoint.is_some_and(|endpoint| !endpoint.channel_ids.is_empty()) {
-                return Ok(false);
-            }
-        }
-        Ok(true)
-    }
-
-    /// Makes Asterisk read the transport and, with `restart`, recreate its listener. Asterisk does that only if an
-    /// option differs from the previous reload, and `allow_reload` must not stay set for the administrator's reloads.
-    async fn reload(&self, folder: &TlsFolder, transport: &str, restart: bool) -> Fallible<()> {
-        folder.write(TRANSPORT_FILE, transport)?;
-        self.client.reload_module("res_pjsip.so").await?;
-        if restart && self.trunks_are_idle().await? {
-            folder.write(TRANSPORT_FILE, &format!("{transport}allow_reload=yes\n"))?;
-            let reloaded = self.client.reload_module("res_pjsip.so").await;
-            folder.write(TRANSPORT_FILE, transport)?;
-            reloaded?;
-            folder.remove(RESTART_MARKER)?;
-        }
-        Ok(())
     }
 }

@@ -21,7 +21,7 @@ pub(crate) use pki::ca_rotation::succeed;
 pub(crate) use pki::joining::{JoinError, join};
 pub(crate) use pki::material::{Source, certificate_expires, security};
 pub(crate) use pki::renewal::{CertificateKeeper, keep_fresh};
-pub(crate) use pki::trunk::{RENEW_AFTER, RENEW_AT_LATEST, TrunkCa};
+pub(crate) use pki::trunk::{RENEW_AFTER, TrunkCa};
 pub(crate) use pki::validity::Validity;
 pub use sealing::key_manager::keep;
 pub(crate) use sealing::key_manager::{by_node, in_the_name_of, names_known, origin};

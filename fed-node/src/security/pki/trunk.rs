@@ -15,11 +15,10 @@ use rcgen::{
 use sha2::Sha256;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
-/// The age at which a certificate is replaced, as soon as the trunks are idle.
+/// The age at which a certificate is replaced.
 pub(crate) const RENEW_AFTER: Duration = DAY.saturating_mul(90);
-/// The age at which it is replaced even during calls.
-pub(crate) const RENEW_AT_LATEST: Duration = DAY.saturating_mul(600);
-const LIFETIME: Duration = DAY.saturating_mul(730);
+/// Much longer than [`RENEW_AFTER`], because Asterisk 16 presents a new certificate only after a restart.
+const LIFETIME: Duration = DAY.saturating_mul(5 * 365);
 /// The PKCS #8 encoding of an Ed25519 key, up to its seed (RFC 8410).
 const ED25519_PKCS8: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
 
