@@ -2,7 +2,7 @@
 
 use fed_core::ids::{DeviceId, NodeId};
 
-use super::moved::{MOVED, dial_again, own_caller};
+use super::moved::{MOVED, dial_again, dialled, own_caller};
 use crate::{
     client::{AriClient, AriError, Channel, LegState},
     render::trunk,
@@ -37,6 +37,6 @@ pub(super) async fn cancel(client: &AriClient, router: &Router, leg: &Channel) -
     {
         return dial_again(client, &caller, &leg.id).await.map(drop);
     }
-    router.recalling(&leg.dialplan.exten);
+    router.recalling(&dialled(client, leg).await?);
     client.hangup(&leg.id, MOVED).await.map(drop)
 }

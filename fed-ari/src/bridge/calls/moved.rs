@@ -72,7 +72,8 @@ async fn cancel(
     if channel.leg() == Some(LegState::Silent) && silent.insert(leg.to_owned()) {
         return Ok(false);
     }
-    if !is_capability(&channel.dialplan.exten, device)
+    let dialled = dialled(client, &channel).await?;
+    if !is_capability(&dialled, device)
         && let Some(caller) = own_caller(client, device, &channel).await?
     {
         // Without its Call-ID it may be on the right way as well.
@@ -81,11 +82,22 @@ async fn cancel(
             _ => dial_again(client, &caller, leg).await,
         };
     }
-    if !sent_here(port, device, &channel.dialplan.exten) {
+    if !sent_here(port, device, &dialled) {
         return Ok(false);
     }
-    router.recalling(&channel.dialplan.exten);
+    router.recalling(&dialled);
     client.hangup(leg, MOVED).await
+}
+
+/// The extension that the leg's caller dialled. Until the leg rings, its snapshot may still show the pre-dial handler.
+pub(super) async fn dialled(client: &AriClient, leg: &Channel) -> Result<String, AriError> {
+    let current = match leg.leg() {
+        Some(LegState::Silent) => client.channel_variable(&leg.id, "EXTEN").await?,
+        _ => None,
+    };
+    Ok(current
+        .filter(|exten| !exten.is_empty())
+        .unwrap_or_else(|| leg.dialplan.exten.clone()))
 }
 
 /// The channel that a dialplan of the customer's own has call the device by this leg; `None` where the generated one does, or nobody can be found.
