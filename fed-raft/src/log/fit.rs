@@ -127,7 +127,7 @@ mod tests {
                 .expect("the rest may go");
             assert_eq!(failures.lock().len(), 0);
             let refused = log.truncate_after(Some(log_id(1, 1, 4))).await.expect_err("refused");
-            assert!(refused.to_string().contains("all up to 5 are settled"), "{refused}");
+            assert!(refused.to_string().contains("has committed up to 5"), "{refused}");
             assert_eq!(*failures.lock(), [refused.to_string()]);
             assert_eq!(log.id_at(5).expect("readable"), Some(log_id(1, 1, 5)));
         }

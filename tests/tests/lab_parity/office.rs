@@ -68,6 +68,13 @@ impl Office<'_> {
         if host.node().is_ok_and(|node| node.was_started()) {
             for asker in &self.lab.hosts {
                 eventually(DEADLINE, || asker.expect_located(id, host))?;
+                // An Originate is not rerouted, so it must not find the contact that an earlier case left.
+                eventually(DEADLINE, || {
+                    let stale =
+                        asker.name != host.name && asker.asterisk.contacts()?.iter().any(|(device, _)| device == id);
+                    anyhow::ensure!(!stale, "{} still has a contact of {id}", asker.name);
+                    Ok(())
+                })?;
             }
         }
         Ok(())
