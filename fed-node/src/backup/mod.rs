@@ -1,7 +1,7 @@
 //! Backups: the whole map at one revision in one file, compressed and encrypted, and a new federation made from it.
 //!
 //! [`source`] makes one at a running node, [`archive`] packs it, [`seal`] encrypts, [`file`] brings it to the disk and back,
-//! [`crate::cli::commands::backup::create`], [`crate::cli::commands::backup::read`] and [`crate::cli::commands::backup::restore`] are the commands, [`schedule`] is the node that makes them by itself. What is in the
+//! and [`schedule`] takes them periodically. The commands are in `cli::commands::backup`. What is in the
 //! state's files is fed-raft's affair ([`fed_raft::Backup`]).
 
 mod archive;
