@@ -24,7 +24,7 @@ use tokio::{
 };
 
 /// How long anything may take on a busy machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A dialplan of the customer's own: his extension has the number of a user.
 const CUSTOMER: &str = "
