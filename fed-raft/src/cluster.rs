@@ -382,4 +382,10 @@ impl<M: Machine> Cluster<M> {
     pub async fn shutdown(&self) {
         self.node.shutdown().await;
     }
+
+    /// The configured [`propose_timeout`](crate::Config::propose_timeout), for callers that queue proposals.
+    #[must_use]
+    pub fn propose_timeout(&self) -> Duration {
+        self.node.config.propose_timeout
+    }
 }

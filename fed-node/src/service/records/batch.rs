@@ -152,7 +152,11 @@ impl ApiService {
                 let done = self.propose_named(caller, vec![*command]).await?.pop();
                 done.ok_or_else(lost)
             }
-            Entered::Wait(answered) => answered.await.unwrap_or_else(|_| Err(lost())),
+            Entered::Wait(answered) => {
+                // Time in the queue counts towards the write timeout.
+                let answer = tokio::time::timeout(self.0.cluster.propose_timeout(), answered).await;
+                answer.ok().and_then(Result::ok).unwrap_or_else(|| Err(lost()))
+            }
         }
     }
 }
