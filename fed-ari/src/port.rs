@@ -159,10 +159,10 @@ impl std::fmt::Debug for MapSnapshot {
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum PortError {
     /// No answer in time: the command may or may not have taken effect.
-    #[error("the outcome of the change is unknown: {0}; look at the map before trying again")]
+    #[error("the outcome of the change is unknown: {0}; check the map before retrying")]
     OutcomeUnknown(String),
     /// There is no leader to ask: this side of the federation has no quorum.
-    #[error("the federation has no quorum here ({0}); calls go on from the last known map, changes wait")]
+    #[error("the federation has no quorum here ({0}); calls use the local replica, and changes must wait")]
     NoQuorum(String),
     /// Too much is queued.
     #[error("the federation is overloaded; try again in {retry_after:?}")]

@@ -276,7 +276,7 @@ fn a_refusal_says_who_may_not_do_what() {
     assert_eq!(why, "node 2 may not tell the registrations of node 3");
     let bare = Command::DeleteNode { id: NodeId(OTHER) };
     let why = leader.at_level(2, &bare).unwrap_err();
-    assert_eq!(why, "node 2 may not propose the deletion of a node in nobody's name");
+    assert_eq!(why, "node 2 may not propose the deletion of a node without an origin");
 }
 
 #[test]

@@ -81,7 +81,7 @@ pub enum StartError {
         needs: String,
     },
     /// The state holds what only newer programs understand.
-    #[error("{} uses feature level {found}; this program knows up to {known}: use the version that wrote it, or a later one", .path.display())]
+    #[error("{} uses feature level {found}; this version supports up to {known}: use the version that wrote it, or a later one", .path.display())]
     NewerLevel {
         /// The folder of the state.
         path: PathBuf,

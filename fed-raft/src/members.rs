@@ -153,7 +153,7 @@ impl<M: Machine> Node<M> {
         }
         match members.iter().find(|m| m.id.0 == id) {
             Some(known) if known.incarnation != peer.incarnation => refused(format!(
-                "node {id} has another data folder than the one that was let in: remove node {id}, empty the folder and join again"
+                "node {id} uses a different data folder than the one it joined with: remove node {id}, empty the folder and join again"
             )),
             Some(known) if known.address == peer.address => Ok(self.done()),
             Some(known) if self.is_twice(id, [&known.address, &peer.address]).await => {
@@ -161,7 +161,7 @@ impl<M: Machine> Node<M> {
                     node = id,
                     at = known.address,
                     copy_at = peer.address,
-                    "there are two of a node"
+                    "duplicate node detected"
                 );
                 refused(format!("node {id} runs at {} {COPIED}", known.address))
             }
@@ -176,7 +176,7 @@ impl<M: Machine> Node<M> {
                     && known < needed
                 {
                     return refused(format!(
-                        "node {id} runs a program that knows feature level {known}, this cluster uses {needed}: install the version that the others run"
+                        "node {id} supports only feature level {known}, this cluster uses {needed}: install the version that the others run"
                     ));
                 }
                 let what = format!("member {id} let in at {}", peer.address);
@@ -194,7 +194,7 @@ impl<M: Machine> Node<M> {
             Role::Leader | Role::Voter => Ok(self.done()),
             // A vote that nobody casts: three voters of which one is dead would be two of four.
             Role::Learner if !self.is_alive(&member) => refused(format!(
-                "node {id} does not answer, and with its vote a majority takes more of the others: start it first"
+                "node {id} does not answer, and promoting it would raise the quorum: start it first"
             )),
             Role::Learner => {
                 let change = ChangeMembers::AddVoterIds(BTreeSet::from([id]));
@@ -320,7 +320,7 @@ impl<M: Machine> Node<M> {
 
     fn member(&self, id: u64) -> Result<Member, Changed> {
         let found = self.members().into_iter().find(|m| m.id.0 == id);
-        found.ok_or_else(|| Changed::Refused(format!("node {id} is no member of the cluster")))
+        found.ok_or_else(|| Changed::Refused(format!("node {id} is not a member of the cluster")))
     }
 
     /// Whether the member answered the leader lately.

@@ -19,7 +19,7 @@ pub enum AriError {
     },
     /// Something else than Asterisk has its port. Nothing was sent there.
     #[error(
-        "Asterisk's ARI at {url} is served by {who}, which is no account that Asterisk may run under: nothing was sent there for {object}, and no password shown"
+        "Asterisk's ARI at {url} is served by {who}, which is not an account that Asterisk may run under; the request for {object} and the password were not sent"
     )]
     Stranger {
         /// Address tried.
@@ -45,7 +45,7 @@ pub enum AriError {
     },
     /// There is a web server, and no ARI.
     #[error(
-        "what answers at {url} has no ARI (asked for {object}): enabled=yes is missing in the section [general] of ari.conf, its `prefix` in http.conf is another than in asterisk.url, or another program has that port"
+        "the HTTP server at {url} has no ARI (request for {object}): enabled=yes is missing in the section [general] of ari.conf, `prefix` in http.conf differs from asterisk.url, or another program has that port"
     )]
     NoAri {
         /// Address asked.
@@ -75,7 +75,7 @@ pub enum AriError {
     },
     /// No complete answer in time. The call may have had its effect.
     #[error(
-        "Asterisk did not answer {object} within {after:?} and may still carry it out; read the object back, and look at Asterisk's load"
+        "Asterisk did not answer {object} within {after:?} and may still carry it out; read the object back, and check Asterisk's load"
     )]
     Timeout {
         /// What was asked.
@@ -84,7 +84,7 @@ pub enum AriError {
         after: Duration,
     },
     /// An answer that cannot be understood.
-    #[error("the answer for {object} cannot be understood: {why}; check that the address is an Asterisk's ARI")]
+    #[error("malformed response for {object}: {why}; check that the address is an Asterisk's ARI")]
     Malformed {
         /// What was asked.
         object: String,
@@ -120,8 +120,8 @@ impl AriError {
             403 => {
                 "the object's type has no writable sorcery wizard, or the user may only read: see sorcery.conf and ari.conf"
             }
-            409 => "the object or channel is in another state than the call needs: look at it again",
-            412 | 422 => "the arguments do not fit together: see the API documentation of this call",
+            409 => "the object or channel is in the wrong state for this request: read it again",
+            412 | 422 => "invalid combination of arguments: see the ARI documentation",
             503 => "Asterisk is starting or overloaded: try again",
             _ => "see Asterisk's log for the cause",
         }

@@ -99,7 +99,7 @@ pub enum StanzaError {
     },
     /// Objects of this type go to a database first.
     #[error(
-        "{file} maps {object} to {wizard}, which would take what fed-node pushes into its database; put a line `{object}=memory` before that one, or take the database out; then run this command again"
+        "{file} maps {object} to {wizard}, which would store fed-node's objects in its database; put a line `{object}=memory` before that one, or remove the database mapping; then run this command again"
     )]
     MappedElsewhere {
         /// The file.
@@ -110,7 +110,7 @@ pub enum StanzaError {
         wizard: String,
     },
     /// A name or password that could change the meaning of the file.
-    #[error("{what} {value:?} cannot stand in a configuration file; use letters, digits, - and _ only")]
+    #[error("{what} {value:?} is not allowed in a configuration file; use letters, digits, - and _ only")]
     Unsafe {
         /// What it is.
         what: &'static str,
@@ -119,7 +119,7 @@ pub enum StanzaError {
     },
     /// An end without a begin, or the other way round.
     #[error(
-        "{what} in the file has no partner; remove both marker lines and what stands between them, then run this command again"
+        "{what} in the file has no matching marker; remove the marker lines and everything between them, then run this command again"
     )]
     BrokenMarkers {
         /// The marker.

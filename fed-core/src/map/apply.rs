@@ -194,7 +194,7 @@ impl Applier<'_> {
         let (from, to) = (from as u64, to as u64);
         let count = (self.view().count(what)? + to)
             .checked_sub(from)
-            .ok_or_else(|| StoreError::Inconsistent(format!("the count of {what:?} is less than there are")))?;
+            .ok_or_else(|| StoreError::Inconsistent(format!("the count of {what:?} is too low")))?;
         rows::write(self.store, keys::COUNTS, what.key().to_vec(), &Count(count))
     }
 }

@@ -44,7 +44,7 @@ impl Powers<'_> {
             // Members of before name nobody.
             command if self.level < NAMED => self.asked(command),
             command => Err(format!(
-                "node {} may not propose {} in nobody's name",
+                "node {} may not propose {} without an origin",
                 self.member,
                 kind(command)
             )),
@@ -155,7 +155,7 @@ impl Powers<'_> {
                 commands.iter().try_for_each(|command| self.asked(command))
             }
             // The leader lets nodes in.
-            Command::UseToken { .. } => Err(format!("node {} may not use tokens up", self.member)),
+            Command::UseToken { .. } => Err(format!("node {} may not consume tokens", self.member)),
             Command::By { .. } => Err("a change has one origin".to_owned()),
         }
     }
@@ -199,7 +199,7 @@ fn kind(command: &Command) -> &'static str {
         Command::PutToken { .. } => "a token",
         Command::RevokeToken { .. } => "the revocation of a token",
         Command::UseToken { .. } => "the use of a token",
-        Command::By { .. } => "a change in somebody's name",
+        Command::By { .. } => "a change on behalf of a client",
         Command::Note { .. } => "an entry of the audit log",
     }
 }

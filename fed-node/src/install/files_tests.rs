@@ -238,7 +238,7 @@ fn a_block_that_lost_an_end_is_named_and_not_its_contexts() {
     std::fs::write(&path, text.replace("; END fed-node\n", "")).unwrap();
     let why = plan(folder.path(), &options()).unwrap_err().to_string();
     assert!(
-        why.contains("extensions.conf") && why.contains("has no partner"),
+        why.contains("extensions.conf") && why.contains("has no matching marker"),
         "{why}"
     );
 }

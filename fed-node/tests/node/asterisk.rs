@@ -205,7 +205,7 @@ fn an_object_that_was_taken_from_asterisk_or_changed_there_is_drift() {
         "{drift:?}"
     );
     assert!(
-        drift.out.contains("object_differs") && drift.out.contains("context is not as the map wants it"),
+        drift.out.contains("object_differs") && drift.out.contains("context differs from the map"),
         "{drift:?}"
     );
 }

@@ -186,7 +186,7 @@ fn a_member_that_somebody_else_controls_changes_nothing_in_nobodys_name() {
         Ok(reply) => panic!("{reply:?}"),
         Err(_) => None,
     });
-    assert!(why.contains("in nobody's name"), "{why}");
+    assert!(why.contains("without an origin"), "{why}");
     for forged in [
         Command::DeleteNode { id: NodeId(1) },
         Command::OpenSession { node: NodeId(1) },

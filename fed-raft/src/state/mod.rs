@@ -188,7 +188,7 @@ impl<M: Machine> State<M> {
             return Ok(());
         }
         Err(format!(
-            "the cluster uses feature level {level}, this program knows up to {known}: use the version that the other nodes run"
+            "the cluster uses feature level {level}, this version supports up to {known}: use the version that the other nodes run"
         ))
     }
 

@@ -16,7 +16,7 @@ use crate::{
 /// The `attribute` of the drift of an object that Asterisk cannot return.
 const UNREADABLE: &str = "*";
 
-/// How an object is not as the map wants it.
+/// How an object differs from the map.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ObjectDrift {
     /// The map wants it, and Asterisk has none.
@@ -30,7 +30,7 @@ pub enum ObjectDrift {
     },
     /// An endpoint of the federation's that the map does not want.
     Unknown(Key),
-    /// The global variable of a number is not as the map wants it: without fed-node the number would ring somebody else, or nobody.
+    /// The global variable of a number differs from the map: without fed-node the number would ring somebody else, or nobody.
     Global(String),
 }
 
@@ -60,10 +60,10 @@ impl std::fmt::Display for ObjectDrift {
                 key: (kind, id),
                 attribute,
             } => {
-                write!(f, "{kind} {id}: {attribute} is not as the map wants it")
+                write!(f, "{kind} {id}: {attribute} differs from the map")
             }
             Self::Unknown((kind, id)) => write!(f, "{kind} {id} is in Asterisk, and the map does not want it"),
-            Self::Global(name) => write!(f, "the global variable {name} is not as the map wants it"),
+            Self::Global(name) => write!(f, "the global variable {name} differs from the map"),
         }
     }
 }
