@@ -132,6 +132,15 @@ pub fn verify(key: &[u8; 32], here: NodeId, user_part: &str, now_unix_s: u32) ->
     }
 }
 
+/// The key for capabilities that lead to the service `target` instead of a device.
+#[must_use]
+pub fn service_key(key: &[u8; 32], target: &str) -> [u8; 32] {
+    let mut mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes a key of any length");
+    mac.update(b"federated asterisk service 1");
+    mac.update(target.as_bytes());
+    mac.finalize().into_bytes().into()
+}
+
 fn mac(key: &[u8; 32], target: NodeId, device: &str, claims: &[u8]) -> Hmac<Sha256> {
     let mut mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes a key of any length");
     mac.update(PURPOSE);

@@ -17,28 +17,47 @@ use crate::command::{Object, Refusal};
 use crate::ids::{Number, UserId};
 use crate::records::Role;
 
+mod class;
 mod command;
 mod device_options;
+mod feature_codes;
 mod field;
+mod group;
 mod profile;
+mod queue;
+mod room;
+mod rules;
 mod schema;
 mod secrets;
 #[cfg(test)]
 mod tests;
+mod user_options;
 
+pub use class::Class;
 pub(crate) use command::level_of;
 pub use command::{RecordChange, RecordCommand};
 pub use device_options::DeviceOptions;
+pub use feature_codes::FeatureCodes;
 pub use field::{Body, Field, FieldType, InvalidField};
+pub use group::Group;
 pub use profile::Profile;
+pub use queue::Queue;
+pub use room::Room;
 pub(crate) use schema::Links;
 pub use schema::Schema;
 pub use secrets::REDACTED;
+pub use user_options::UserOptions;
 
 static REGISTRY: LazyLock<Vec<Schema>> = LazyLock::new(|| {
     vec![
         Schema::new::<Profile>(),
         Schema::new::<DeviceOptions>(),
+        Schema::new::<Class>(),
+        Schema::new::<FeatureCodes>(),
+        Schema::new::<Group>(),
+        Schema::new::<Queue>(),
+        Schema::new::<Room>(),
+        Schema::new::<UserOptions>(),
         #[cfg(test)]
         Schema::new::<tests::Room>(),
     ]
@@ -72,6 +91,8 @@ pub trait Kind: Serialize + DeserializeOwned + Default + 'static {
     const EXAMPLE: &'static str;
     /// Makes it a companion: each record extends the user or device with the same id, and is deleted with it.
     const OWNER: Option<Owner> = None;
+    /// Lets a node write it in its own name, for what users do from their phones.
+    const NODE_WRITABLE: bool = false;
 
     /// Checks a record before it is proposed. Never called during apply, so rules may change between versions.
     /// Secret fields may be sealed here: their rule is given to [`Field::secret`].

@@ -21,4 +21,5 @@ pub mod map;
 pub mod records;
 pub mod route;
 pub mod sealing;
+pub mod services;
 mod stored;

@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::ids::{DeviceId, NodeId, Number};
 
-mod decide;
+pub(crate) mod decide;
 mod locate;
 mod resolve;
 

@@ -171,7 +171,7 @@ fn a_node_that_is_down_is_not_rung() {
     federation.end(2);
     assert_eq!(stages(&federation, "100"), ["0: alice-cell@3"]);
     let explanation = plan(&federation, "100").explanation.join("\n");
-    assert!(explanation.contains("alice-desk is left out at n2"), "{explanation}");
+    assert!(explanation.contains("alice-desk is skipped at n2"), "{explanation}");
     federation.end(3);
     assert_eq!(refused(&federation, "100"), Cause::Offline);
     federation.open(2);
@@ -531,7 +531,7 @@ fn the_explanation_tells_each_step() {
             "101 leads to user bob",
             "device bob is not registered",
             "no device of user bob is registered at a live node",
-            "the forward to 101 is left out: offline",
+            "the forward to 101 is skipped: offline",
         ]
     );
     assert_eq!(

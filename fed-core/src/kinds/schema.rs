@@ -28,6 +28,7 @@ pub struct Schema {
     pub owner: Option<Owner>,
     /// The default of every field.
     pub defaults: Body,
+    pub(crate) node_writable: bool,
     put_event: String,
     deleted_event: String,
     validate: fn(&str) -> Result<(), InvalidField>,
@@ -51,6 +52,7 @@ impl Schema {
             fields: K::FIELDS,
             example: K::EXAMPLE,
             owner: K::OWNER,
+            node_writable: K::NODE_WRITABLE,
             defaults: serde_json::from_str(&to_json(&K::default())).expect("a kind is a struct"),
             put_event: format!("{stem}_put"),
             deleted_event: format!("{stem}_deleted"),

@@ -2,14 +2,15 @@
 //!
 //! A node proposes two kinds of things. What it observes, bare: its own registrations, its own session, its own record.
 //! And what somebody asked it for, in their name ([`Command::By`]), so that it is in the audit log whoever it was. In its own name it
-//! founds a federation, and no more. A member that was taken over can still say that its administrator asked for something:
+//! founds a federation and stores what users change from their phones.
+//! A member that was taken over can still say that its administrator asked for something:
 //! but not without an entry that names the member.
 
 use std::fmt::Display;
 
 use crate::audit::{Actor, Origin};
 use crate::command::{Command, Expect};
-use crate::ids::NodeId;
+use crate::ids::{NodeId, Revision};
 use crate::kinds::RecordCommand;
 use crate::kv::ReadStore;
 use crate::map::MapView;
@@ -111,7 +112,14 @@ impl Powers<'_> {
 
     /// What a node does in its own name.
     fn by_itself(&self, command: &Command) -> Judged {
+        if let Some(command) = RecordCommand::of(command).filter(|command| command.schema.node_writable) {
+            return sound(command.check());
+        }
         match command {
+            Command::PutUser {
+                user,
+                expect: Expect::Revision(revision),
+            } if self.is_self_service(user, *revision) => as_of_today(user),
             Command::PutSetting { key, expect, .. } if FOUNDED.contains(&key.as_str()) && *expect == Expect::Absent => {
                 Ok(())
             }
@@ -123,6 +131,16 @@ impl Powers<'_> {
                 kind(other)
             )),
         }
+    }
+
+    /// Whether the put changes only what feature codes do. With an older revision, apply refuses it anyway.
+    fn is_self_service(&self, user: &User, expected: Revision) -> bool {
+        let Ok(Some(mut stored)) = MapView::new(self.store).user(&user.id) else {
+            return false;
+        };
+        stored.value.do_not_disturb = user.do_not_disturb;
+        stored.value.forwards.clone_from(&user.forwards);
+        expected <= stored.modified && stored.value == *user
     }
 
     /// What somebody who may can ask a node for.

@@ -4,9 +4,17 @@ use super::locate::places_of;
 use super::resolve::{Dialled, resolve};
 use super::{Caller, Cause, Outcome, Outside, Place, RoutePlan, Stage, StageCondition, Target};
 use crate::ids::{DeviceId, NodeId, Number, UserId};
+use crate::kinds::{Owner, RecordRef};
 use crate::kv::StoreError;
 use crate::map::MapView;
-use crate::records::{RingStrategy, User};
+use crate::records::{Forwards, RingStrategy, User};
+use crate::services::{Call, Code, Origin, has_mailbox, may_forward};
+
+mod groups;
+mod services;
+
+/// The kind whose numbers park and retrieve calls.
+pub(crate) const PARKING_LOT: &str = "parking-lot";
 
 /// How many forwards a call may follow, one after another.
 pub const MOST_FORWARDS: usize = 5;
@@ -23,7 +31,13 @@ pub const MOST_FORWARDS: usize = 5;
 /// # Errors
 /// [`StoreError`] when the store fails.
 pub fn route(view: &MapView<'_>, here: NodeId, caller: &Caller, dialled: &str) -> Result<RoutePlan, StoreError> {
-    decide(view, here, caller, dialled, Knows::All)
+    plan(
+        view,
+        &Call {
+            services: false,
+            ..Call::new(here, caller, dialled)
+        },
+    )
 }
 
 /// As [`route`], at a node that is cut off from the others: a device may have registered at its Asterisk without the map
@@ -35,35 +49,32 @@ pub fn route(view: &MapView<'_>, here: NodeId, caller: &Caller, dialled: &str) -
 /// # Errors
 /// As [`route`].
 pub fn route_alone(view: &MapView<'_>, here: NodeId, caller: &Caller, dialled: &str) -> Result<RoutePlan, StoreError> {
-    decide(view, here, caller, dialled, Knows::NotHere)
+    plan(
+        view,
+        &Call {
+            services: false,
+            isolated: true,
+            ..Call::new(here, caller, dialled)
+        },
+    )
 }
 
-/// What the map knows of registrations.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Knows {
-    All,
-    /// Not those made here since the others were lost.
-    NotHere,
-}
-
-fn decide(
-    view: &MapView<'_>,
-    here: NodeId,
-    caller: &Caller,
-    dialled: &str,
-    knows: Knows,
-) -> Result<RoutePlan, StoreError> {
+/// Decides a call, with services. The numbers that the actor may dial are checked earlier, by
+/// [`admit`](crate::services::admit), because the administrator's dialplan may rewrite them in between.
+///
+/// # Errors
+/// [`StoreError`] when the store fails.
+pub fn plan(view: &MapView<'_>, call: &Call<'_>) -> Result<RoutePlan, StoreError> {
     let mut router = Router {
         view,
-        here,
-        caller,
-        knows,
+        call,
+        has_mailbox: false,
         guesses: 0,
         stages: Vec::new(),
         chain: Vec::new(),
         explanation: Vec::new(),
     };
-    let refused = router.call(dialled)?.err();
+    let refused = router.start(call.dialled)?.err();
     let Router {
         stages,
         guesses,
@@ -78,7 +89,7 @@ fn decide(
         None => Outcome::Ring {
             stages,
             otherwise: match guesses {
-                0 if knows == Knows::All => Cause::NoAnswer,
+                0 if !call.isolated => Cause::NoAnswer,
                 _ => Cause::Offline,
             },
         },
@@ -94,22 +105,25 @@ type Decided = Result<Result<(), Cause>, StoreError>;
 
 struct Router<'r> {
     view: &'r MapView<'r>,
-    here: NodeId,
-    caller: &'r Caller,
-    knows: Knows,
+    call: &'r Call<'r>,
+    /// A mailbox earlier in the chain takes unanswered calls.
+    has_mailbox: bool,
     /// Targets that are here only if Asterisk says so.
     guesses: usize,
     stages: Vec<Stage>,
-    /// The users whose wishes led here, first to last.
-    chain: Vec<UserId>,
+    /// The users, groups and queues that led here, first to last.
+    chain: Vec<RecordRef>,
     explanation: Vec<String>,
 }
 
 impl Router<'_> {
-    fn call(&mut self, dialled: &str) -> Decided {
+    fn start(&mut self, dialled: &str) -> Decided {
         let limit = self.view.hop_limit()?;
-        if self.caller.hops >= limit {
-            self.explain(format!("the call has crossed {} nodes, the limit", self.caller.hops));
+        if self.call.caller.hops >= limit {
+            self.explain(format!(
+                "the call has reached the hop limit after {} nodes",
+                self.call.caller.hops
+            ));
             return Ok(Err(Cause::TooManyHops));
         }
         self.dial(dialled, None)
@@ -117,57 +131,79 @@ impl Router<'_> {
 
     fn dial(&mut self, dialled: &str, follows: Follows) -> Decided {
         match resolve(self.view, dialled)? {
+            Some(Dialled::User(id)) if self.call.origin == Origin::Queue => self.agent(&id),
             Some(Dialled::User(id)) => {
                 self.explain(format!("{dialled} leads to user {id}"));
-                self.user(id, follows)
+                self.user(&id, follows)
             }
             Some(Dialled::Device(id)) => {
-                self.explain(format!("{dialled} is a device: it rings, whatever its user wishes"));
+                self.explain(format!(
+                    "{dialled} is a device: forwards and do-not-disturb do not apply"
+                ));
                 self.device(&id, follows)
             }
-            None => {
-                let shown: String = dialled.chars().take(60).collect();
-                self.explain(format!("{} is no number, user or device", shown.escape_debug()));
-                Ok(Err(Cause::UnknownUser))
-            }
+            None => self.other(dialled, follows),
         }
     }
 
-    fn user(&mut self, id: UserId, follows: Follows) -> Decided {
-        if self.chain.contains(&id) {
-            self.explain(format!("the forwards lead back to user {id}"));
+    /// Routes through a user, group or queue, unless the call has been there or has come too far.
+    fn visit(&mut self, place: RecordRef, route: impl FnOnce(&mut Self) -> Decided) -> Decided {
+        if self.chain.contains(&place) {
+            self.explain(format!("the forwards loop back to {place}"));
             return Ok(Err(Cause::Loop));
         }
         if self.chain.len() > MOST_FORWARDS {
-            self.explain(format!("more than {MOST_FORWARDS} forwards, one after another"));
+            self.explain(format!("more than {MOST_FORWARDS} consecutive forwards"));
             return Ok(Err(Cause::Loop));
         }
-        let user = self
-            .view
-            .user(&id)?
-            .ok_or_else(|| StoreError::Inconsistent(format!("a number leads to user {id}, who does not exist")))?;
-        self.chain.push(id);
-        let decided = self.wishes(&user.value, follows);
+        self.chain.push(place);
+        let decided = route(self);
         self.chain.pop();
         decided
     }
 
-    fn wishes(&mut self, user: &User, follows: Follows) -> Decided {
-        let (id, forwards) = (&user.id, &user.forwards);
-        if let Some(to) = &forwards.always {
-            return self.forward(id, "all calls", to, follows);
+    fn existing_user(&self, id: &UserId) -> Result<User, StoreError> {
+        let user = self.view.user(id)?.map(|user| user.value);
+        user.ok_or_else(|| StoreError::Inconsistent(format!("user {id} is referenced but does not exist")))
+    }
+
+    fn user(&mut self, id: &UserId, follows: Follows) -> Decided {
+        self.visit(Owner::User.reference(id.as_str()), |router| {
+            let user = router.existing_user(id)?;
+            let mailbox = (router.call.services && has_mailbox(router.view, &user)?).then(|| id.clone());
+            router.with_mailbox(mailbox, follows, |router| router.ring_or_forward(&user, follows))
+        })
+    }
+
+    /// The forwards that the user's class allows.
+    fn allowed_forwards(&mut self, user: &User) -> Result<Forwards, StoreError> {
+        let mut all = user.forwards.clone();
+        for forward in [&mut all.always, &mut all.busy, &mut all.no_answer, &mut all.offline] {
+            if let Some(to) = forward.as_ref()
+                && let Err(reason) = may_forward(self.view, user, to)?
+            {
+                self.explain(format!("the forward to {to} is ignored: {reason}"));
+                *forward = None;
+            }
         }
-        if user.do_not_disturb {
-            self.explain(format!("user {id} does not want to be disturbed"));
+        Ok(all)
+    }
+
+    fn ring_or_forward(&mut self, user: &User, follows: Follows) -> Decided {
+        let (id, forwards) = (&user.id, self.allowed_forwards(user)?);
+        if let Some(to) = &forwards.always {
+            return self.forward(user, "all calls", to, follows);
+        }
+        if let Some(cause) = self.busy(user)? {
             return match &forwards.busy {
-                Some(to) => self.forward(id, "calls when busy", to, follows),
-                None => Ok(Err(Cause::DoNotDisturb)),
+                Some(to) => self.forward(user, "calls when busy", to, follows),
+                None => Ok(Err(cause)),
             };
         }
         let guesses = self.guesses;
         let Some(last) = self.ring(user, follows)? else {
             return match &forwards.offline {
-                Some(to) => self.forward(id, "calls when offline", to, follows),
+                Some(to) => self.forward(user, "calls when offline", to, follows),
                 None => Ok(Err(Cause::Offline)),
             };
         };
@@ -185,9 +221,9 @@ impl Router<'_> {
         ] {
             // The user rings in any case: a forward that leads nowhere takes nothing away.
             if let Some(to) = to
-                && let Err(cause) = self.forward(id, what, to, Some((last, on)))?
+                && let Err(cause) = self.forward(user, what, to, Some((last, on)))?
             {
-                self.explain(format!("the forward to {to} is left out: {cause}"));
+                self.explain(format!("the forward to {to} is skipped: {cause}"));
             }
         }
         Ok(Ok(()))
@@ -203,25 +239,33 @@ impl Router<'_> {
         Ok(false)
     }
 
-    fn forward(&mut self, user: &UserId, what: &str, to: &Number, follows: Follows) -> Decided {
-        self.explain(format!("user {user} forwards {what} to {to}"));
-        if resolve(self.view, to.as_str())?.is_none()
-            && let Some(context) = self.view.outside_context()?
-        {
-            return self.outside(user, to.clone(), context, follows).map(Ok);
-        }
-        self.dial(to.as_str(), follows)
+    fn forward(&mut self, user: &User, what: &str, to: &Number, follows: Follows) -> Decided {
+        self.explain(format!("user {} forwards {what} to {to}", user.id));
+        self.divert(to, user.numbers.first().cloned(), user.ring_timeout_s, follows)
     }
 
-    /// The administrator's own dialplan dials a number that nobody here has, for as long as the user who forwards would ring.
-    fn outside(&mut self, user: &UserId, number: Number, context: String, follows: Follows) -> Result<(), StoreError> {
-        let user = self.view.user(user)?.map(|user| user.value);
-        let timeout_s = user.as_ref().map_or(30, |user| user.ring_timeout_s);
-        let by = user.and_then(|user| user.numbers.into_iter().next());
-        let whom = format!("{number} outside, by context {context}");
-        let outside = Outside { number, context, by };
-        self.add(Vec::new(), Some(outside), &whom, timeout_s, follows);
-        Ok(())
+    /// Continues at `to`. The administrator's dialplan dials an external number, for `timeout_s`.
+    fn divert(&mut self, to: &Number, by: Option<Number>, timeout_s: u16, follows: Follows) -> Decided {
+        if resolve(self.view, to.as_str())?.is_none()
+            && self.view.record_of_number(to)?.is_none()
+            && let Some(context) = self.view.outside_context()?
+            && Code::parse(self.view, to.as_str())?.is_none()
+        {
+            let action = format!("dial the external number {to} in context {context} for {timeout_s} s");
+            self.add(
+                Vec::new(),
+                Some(Outside {
+                    number: to.clone(),
+                    context,
+                    by,
+                }),
+                &action,
+                timeout_s,
+                follows,
+            );
+            return Ok(Ok(()));
+        }
+        self.dial(to.as_str(), follows)
     }
 
     /// Rings the devices of a user; the last stage of it, `None` when none can be reached.
@@ -234,11 +278,11 @@ impl Router<'_> {
             }
         }
         if devices.len() > 1
-            && let Some(own) = &self.caller.device
+            && let Some(own) = &self.call.caller.device
             && let Some(at) = devices.iter().position(|(device, _)| device == own)
         {
             devices.remove(at);
-            self.explain(format!("device {own} is calling: it does not ring itself"));
+            self.explain(format!("device {own} is skipped: it is the caller"));
         }
         if devices.is_empty() {
             self.explain(format!("no device of user {} is registered at a live node", user.id));
@@ -264,7 +308,7 @@ impl Router<'_> {
                 let mut stages: Vec<_> = devices.into_iter().map(|(_, targets)| targets).collect();
                 stages.sort_by_key(|targets| {
                     let ranks = targets.iter().filter_map(|target| {
-                        let node = target.place.node(self.here);
+                        let node = target.place.node(self.call.here);
                         user.preferred_nodes.iter().position(|preferred| *preferred == node)
                     });
                     ranks.min().unwrap_or(usize::MAX)
@@ -293,15 +337,16 @@ impl Router<'_> {
             .iter()
             .map(|target| self.whom(target))
             .collect::<Result<_, _>>()?;
-        Ok(self.add(targets, None, &whom.join(", "), timeout_s, follows))
+        let action = format!("ring {} for {timeout_s} s", whom.join(", "));
+        Ok(self.add(targets, None, &action, timeout_s, follows))
     }
 
-    /// Adds a stage; `whom` says in words who rings.
+    /// Adds a stage; `action` describes it.
     fn add(
         &mut self,
         targets: Vec<Target>,
         outside: Option<Outside>,
-        whom: &str,
+        action: &str,
         timeout_s: u16,
         follows: Follows,
     ) -> usize {
@@ -313,7 +358,7 @@ impl Router<'_> {
             (_, StageCondition::Busy) => format!("when stage {} is busy", after + 1),
             (_, StageCondition::NoAnswer) => format!("when stage {} does not answer", after + 1),
         };
-        self.explain(format!("stage {}, {when}: ring {whom} for {timeout_s} s", index + 1));
+        self.explain(format!("stage {}, {when}: {action}", index + 1));
         self.stages.push(Stage {
             targets,
             outside,
@@ -350,26 +395,26 @@ impl Router<'_> {
         for binding in bindings {
             if self.view.session(binding.value.session)?.is_some() {
                 live.push(binding);
-            } else if binding.value.node == self.here {
+            } else if binding.value.node == self.call.here {
                 unconfirmed_here = true;
             } else {
                 let node = self.called(binding.value.node)?;
                 self.explain(format!(
-                    "device {device} is left out at {node}: not confirmed since that node was down"
+                    "device {device} is skipped at {node}: its registration is unconfirmed since that node's session ended"
                 ));
             }
         }
-        let places = places_of(self.view, self.here, live)?;
+        let places = places_of(self.view, self.call.here, live)?;
         let target = |place| Target {
             device: device.clone(),
             place,
         };
         let mut targets: Vec<Target> = places.into_iter().map(target).collect();
-        let why_here = match self.knows {
-            Knows::NotHere => Some("cut off, the map cannot say"),
+        let why_here = match self.call.isolated {
+            true => Some("this node is cut off, so its replica may be stale"),
             // The others ended this node's session: its Asterisk may have kept serving all the while.
-            Knows::All if unconfirmed_here && targets.is_empty() => Some("not confirmed since this node was down"),
-            Knows::All => None,
+            false if unconfirmed_here && targets.is_empty() => Some("unconfirmed since this node's session ended"),
+            false => None,
         };
         if let Some(why) = why_here
             && targets.iter().all(|target| target.place != Place::Here)

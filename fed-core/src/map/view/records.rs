@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 use super::MapView;
 use crate::ids::{DeviceId, Number};
 use crate::kinds::{Body, DeviceOptions, Kind, Owner, Profile, RecordRef, Schema};
-use crate::kv::{StoreError, Table, scan_prefix};
+use crate::kv::{ReadStore, StoreError, Table, scan_prefix};
 use crate::map::{keys, rows};
 use crate::records::Record;
 use crate::stored::Count;
@@ -18,22 +18,25 @@ impl MapView<'_> {
     /// # Errors
     /// [`StoreError`] when the store fails, or the key of this view does not open a secret.
     pub fn record<K: Kind>(&self, id: &str) -> Result<Option<Record<K>>, StoreError> {
+        self.record_body(Schema::of::<K>(), id)?
+            .map(|body| self.typed(id, body))
+            .transpose()
+    }
+
+    fn typed<K: Kind>(&self, id: &str, body: Record<Body>) -> Result<Record<K>, StoreError> {
         let schema = Schema::of::<K>();
-        let Some(Record {
+        let Record {
             created,
             modified,
             mut value,
-        }) = self.record_body(schema, id)?
-        else {
-            return Ok(None);
-        };
+        } = body;
         self.open_secrets(schema, id, &mut value)?;
         let value = serde_json::from_value(value.into_iter().collect()).map_err(|_| unreadable(schema, id))?;
-        Ok(Some(Record {
+        Ok(Record {
             created,
             modified,
             value,
-        }))
+        })
     }
 
     /// A record as it is stored: secrets are sealed, and fields at their default are omitted.
@@ -116,7 +119,40 @@ impl MapView<'_> {
         self.record_or_default(options.profile_name())
     }
 
-    fn record_or_default<K: Kind>(&self, id: &str) -> Result<K, StoreError> {
+    /// Every record of a kind with its id, in id order and with its secrets opened.
+    ///
+    /// # Errors
+    /// As [`MapView::record`].
+    pub fn records<K: Kind>(&self) -> Result<Vec<(String, Record<K>)>, StoreError> {
+        let bodies = self.record_bodies(Schema::of::<K>(), "", usize::MAX)?.into_iter();
+        bodies
+            .map(|(id, body)| self.typed(&id, body).map(|record| (id, record)))
+            .collect()
+    }
+
+    /// Every number that leads to a record.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails.
+    pub fn record_numbers(&self) -> Result<Vec<Number>, StoreError> {
+        let mut numbers = Vec::new();
+        self.store.scan(
+            keys::RECORD_NUMBERS,
+            Bound::Unbounded,
+            Bound::Unbounded,
+            &mut |key, _| {
+                numbers.push(Number::stored(String::from_utf8_lossy(key).into_owned()));
+                ControlFlow::Continue(())
+            },
+        )?;
+        Ok(numbers)
+    }
+
+    pub(crate) fn store(&self) -> &dyn ReadStore {
+        self.store
+    }
+
+    pub(crate) fn record_or_default<K: Kind>(&self, id: &str) -> Result<K, StoreError> {
         Ok(self.record::<K>(id)?.map(|record| record.value).unwrap_or_default())
     }
 

@@ -1,0 +1,80 @@
+//! Validation rules that the service kinds share.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+
+use super::field::printable;
+use super::{Access, ID_RULE, InvalidField, is_id};
+use crate::ids::Number;
+use crate::records::Role;
+
+/// The same roles as for users.
+pub(super) const OPERATOR: Access = Access {
+    read: Role::Reader,
+    write: Role::Operator,
+};
+
+type Checked = Result<(), InvalidField>;
+
+/// At most `most` distinct items, each of which passes `rule`.
+pub(super) fn list(field: &str, items: &[String], most: usize, rule: impl Fn(&str) -> Result<(), String>) -> Checked {
+    if items.len() > most {
+        return Err(InvalidField::new(field, format!("give at most {most}")));
+    }
+    let mut seen = BTreeSet::new();
+    for item in items {
+        let checked = if seen.insert(item) {
+            rule(item)
+        } else {
+            Err("it is given twice".to_owned())
+        };
+        checked.map_err(|why| InvalidField::new(field, format!("`{}`: {why}", printable(item))))?;
+    }
+    Ok(())
+}
+
+pub(super) fn optional(field: &str, value: &Option<String>, rule: impl Fn(&str) -> Result<(), String>) -> Checked {
+    list(field, value.as_slice(), 1, rule)
+}
+
+pub(super) fn range(field: &str, value: u64, range: RangeInclusive<u64>) -> Checked {
+    if range.contains(&value) {
+        return Ok(());
+    }
+    Err(InvalidField::new(
+        field,
+        format!("use {} to {}", range.start(), range.end()),
+    ))
+}
+
+/// The numbers of a record that is useless without one.
+pub(super) fn required_numbers(items: &[String]) -> Checked {
+    if items.is_empty() {
+        return Err(InvalidField::new("number", "give at least one"));
+    }
+    list("number", items, 100, number)
+}
+
+pub(super) fn id(text: &str) -> Result<(), String> {
+    is_id(text).then_some(()).ok_or_else(|| ID_RULE.to_owned())
+}
+
+pub(super) fn number(text: &str) -> Result<(), String> {
+    Number::new(text).map(drop).map_err(|error| error.rule.to_owned())
+}
+
+pub(super) fn one_of(text: &str, known: &[&str]) -> Result<(), String> {
+    known
+        .contains(&text)
+        .then_some(())
+        .ok_or_else(|| format!("use one of {}", known.join(", ")))
+}
+
+pub(super) fn stored_numbers<'a>(texts: impl IntoIterator<Item = &'a String>) -> Vec<Number> {
+    texts.into_iter().cloned().map(Number::stored).collect()
+}
+
+pub(super) fn node_name(text: &str) -> Result<(), String> {
+    let valid = (1..=63).contains(&text.len()) && text.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
+    valid.then_some(()).ok_or_else(|| "use the name of a node".to_owned())
+}

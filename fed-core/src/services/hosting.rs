@@ -1,0 +1,54 @@
+//! Which node hosts a queue or room, and which members serve a queue.
+
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::ids::NodeId;
+use crate::kinds::{Queue, RecordRef, UserOptions, named};
+use crate::kv::StoreError;
+use crate::map::MapView;
+
+/// The capability of a node whose Asterisk has the configuration for services.
+pub const CAPABILITY: &str = "services";
+
+/// The live nodes in the order in which they host a queue or room; the first is its owner.
+///
+/// The order follows from the map alone, so a takeover needs no write. Nodes whose sessions are older than the record
+/// share the records by hash. Later sessions come last, so a node that returns takes nothing back.
+///
+/// # Errors
+/// [`StoreError`] when the store fails.
+pub fn hosts(view: &MapView<'_>, hosted: &RecordRef) -> Result<Vec<NodeId>, StoreError> {
+    let record = named(hosted.kind).map(|schema| view.record_body(schema, &hosted.id));
+    let Some(record) = record.transpose()?.flatten() else {
+        return Ok(Vec::new());
+    };
+    let preferred = record.value.get("node").and_then(|name| name.as_str());
+    let mut ranked = Vec::new();
+    for session in view.sessions()? {
+        let node = view.node(session.node)?.map(|node| node.value);
+        let Some(node) = node.filter(|node| node.asterisk_version.is_some()) else {
+            continue;
+        };
+        let ready = node.capabilities.iter().any(|name| name == CAPABILITY);
+        let chosen = preferred == Some(node.name.as_str()) && session.id.0 < record.modified.0;
+        let hash = xxh3_64_with_seed(hosted.key().as_bytes(), node.id.0);
+        ranked.push(((!ready, !chosen, session.id.0.max(record.created.0), hash), node.id));
+    }
+    ranked.sort_unstable();
+    Ok(ranked.into_iter().map(|(_, node)| node).collect())
+}
+
+/// The members who are logged in to the queue `id`, each with whether they are paused.
+///
+/// # Errors
+/// [`StoreError`] when the store fails.
+pub fn logged_in<'q>(view: &MapView<'_>, id: &str, queue: &'q Queue) -> Result<Vec<(&'q str, bool)>, StoreError> {
+    let mut members = Vec::new();
+    for member in &queue.member {
+        let options: UserOptions = view.record_or_default(member)?;
+        if !options.logged_out.iter().any(|queue| queue == id) {
+            members.push((member.as_str(), options.paused));
+        }
+    }
+    Ok(members)
+}
