@@ -156,6 +156,7 @@ pub(super) fn objects(
         ),
     ];
     profile::apply(view, device, &options, &mut objects)?;
+    super::class::apply(view, user, &mut objects)?;
     Ok(objects)
 }
 

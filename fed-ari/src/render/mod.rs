@@ -5,6 +5,7 @@
 pub(crate) mod annotation;
 mod attribute;
 mod caller_id;
+mod class;
 mod device;
 mod meaning;
 mod name;
@@ -145,6 +146,7 @@ pub fn render_scope(view: &MapView<'_>, target: &Target, scope: &Scope) -> Resul
         Scope::All => {
             let settings = device::Settings::read(view)?;
             device::all(view, target, &settings, &mut desired)?;
+            desired.globals.extend(numbers::of_records(view)?);
             for node in view.nodes()? {
                 if node.value.id != target.here {
                     desired.add(trunk::to_node(view, target, &node.value)?);

@@ -2,9 +2,11 @@
 
 use fed_core::{
     ids::{DeviceId, Number, UserId},
+    kinds::FeatureCodes,
     kv::StoreError,
     map::MapView,
     records::User,
+    services::{Patterns, has_mailbox},
 };
 
 use super::{Global, devices_variable};
@@ -44,15 +46,46 @@ pub(super) fn globals(view: &MapView<'_>, user: &User) -> Result<Vec<(String, Gl
         user: user.id.clone(),
         devices,
     };
-    let shared = Global {
+    let mut globals: Vec<_> = names.map(|name| (devices_variable(name), owned.clone())).collect();
+    globals.extend(numbers.clone().chain([id]).flat_map(prefix_variables));
+    if has_mailbox(view, user)? {
+        let mailbox = Global {
+            devices: id.to_owned(),
+            ..owned
+        };
+        globals.extend(
+            numbers
+                .chain([id])
+                .map(|name| (format!("FED_MAILBOX_{name}"), mailbox.clone())),
+        );
+    }
+    Ok(globals)
+}
+
+/// The numbers of groups, queues and other records, and the feature codes that a number may follow.
+pub(super) fn of_records(view: &MapView<'_>) -> Result<Vec<(String, Global)>, StoreError> {
+    let mut globals = Vec::new();
+    for number in view.record_numbers()? {
+        globals.push((devices_variable(number.as_str()), shared(NO_DEVICES)));
+        globals.extend(prefix_variables(number.as_str()));
+    }
+    let sets = view.records::<FeatureCodes>()?;
+    if !sets.is_empty() {
+        let codes = Patterns::of(sets.iter().flat_map(|(_, set)| set.value.prefixes()));
+        globals.push(("FED_CODES".to_owned(), shared(&format!("|{}", codes.regex()))));
+    }
+    Ok(globals)
+}
+
+fn shared(value: &str) -> Global {
+    Global {
         user: UserId::new(SHARED).expect("the constant is a valid id"),
-        devices: NO_DEVICES.to_owned(),
-    };
-    let prefixes = numbers.chain([id]).flat_map(prefixes);
-    Ok(names
-        .map(|name| (devices_variable(name), owned.clone()))
-        .chain(prefixes.map(|prefix| (format!("FED_PREFIX_{prefix}"), shared.clone())))
-        .collect())
+        devices: value.to_owned(),
+    }
+}
+
+fn prefix_variables(number: &str) -> impl Iterator<Item = (String, Global)> {
+    prefixes(number).map(|prefix| (format!("FED_PREFIX_{prefix}"), shared(NO_DEVICES)))
 }
 
 /// The proper prefixes of a number that can be dialled on a keypad.

@@ -3,8 +3,9 @@
 use fed_core::{
     event::Change,
     ids::{DeviceId, NodeId, UserId},
-    kinds::{DeviceOptions, Kind, Profile, RecordChange},
+    kinds::{Class, DeviceOptions, FeatureCodes, Group, Kind, Profile, Queue, RecordChange, Room},
     records::setting,
+    services::EMERGENCY_NUMBERS,
 };
 
 use super::{Key, PEERS, identify, redirect_aor, trunk};
@@ -52,7 +53,9 @@ impl Scope {
     pub fn of_change(change: &Change) -> Option<Self> {
         if let Some(RecordChange { record, .. }) = RecordChange::of(change) {
             return match record.kind {
-                Profile::NAME => Some(Self::All),
+                Profile::NAME | Class::NAME => Some(Self::All),
+                // These have numbers.
+                FeatureCodes::NAME | Group::NAME | Queue::NAME | Room::NAME | "parking-lot" => Some(Self::All),
                 DeviceOptions::NAME => DeviceId::new(record.id).ok().map(Self::Device),
                 _ => None,
             };
@@ -65,7 +68,7 @@ impl Scope {
                 setting::DIALPLAN_CONTEXT | setting::LOCATE | setting::QUALIFY_FREQUENCY | setting::TRUNK_CODECS => {
                     Some(Self::All)
                 }
-                trunk_encryption::SETTING | trunk_encryption::PORT_SETTING => Some(Self::All),
+                trunk_encryption::SETTING | trunk_encryption::PORT_SETTING | EMERGENCY_NUMBERS => Some(Self::All),
                 setting::SIP_PEERS => Some(Self::Peers),
                 _ => None,
             },

@@ -3,25 +3,23 @@
 use std::collections::BTreeSet;
 
 use fed_core::{
-    capability::{self, CapabilityError, Claims, Path, ReplayGuard, Spent},
+    capability::{self, Claims, Path, ReplayGuard, Spent},
     ids::{DeviceId, NodeId, Number},
     kv::StoreError,
     map::MapView,
-    route::{self, Caller, Cause, Outcome, Outside, Place, StageCondition},
+    route::{Caller, Cause, Outcome, Outside, Place, StageCondition},
+    services::{self, Call, Live, Service, ServiceCall},
 };
 
+use super::source::Source;
 use super::turns::{Turn, left};
 use crate::render::{OUTSIDE_CONTEXT, trunk};
 use crate::trunk_encryption::destination;
 
+mod incoming;
+
 /// Seconds for which a capability outlives the moment at which it will be dialled: the way to the other node, with a slack for its clock.
-const CAPABILITY_SLACK_S: u32 = 20;
-
-/// Seconds a call from another node rings here at most; its own server decides when to give up.
-const TRUNK_TIMEOUT_S: u16 = 300;
-
-/// Q.850: call rejected, which a phone sees as 403.
-const REJECTED: u8 = 21;
+pub(super) const CAPABILITY_SLACK_S: u32 = 20;
 
 /// What is asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -138,6 +136,16 @@ pub struct Stage {
     pub on: StageCondition,
 }
 
+impl Stage {
+    /// The service that takes the call in this stage, if any.
+    pub(super) fn service(&self) -> Option<Service> {
+        match self.legs.first()? {
+            Leg::Outside { context, .. } => Service::at(context),
+            _ => None,
+        }
+    }
+}
+
 /// What the dialplan is to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
@@ -186,10 +194,22 @@ impl Decision {
 /// # Errors
 /// Where the map cannot be read.
 pub fn decide(view: &MapView<'_>, here: NodeId, ask: &Ask, moment: &mut Moment<'_>) -> Result<Decision, StoreError> {
+    decide_from(view, here, ask, &Source::default(), None, moment)
+}
+
+/// [`decide`] with services.
+pub(super) fn decide_from(
+    view: &MapView<'_>,
+    here: NodeId,
+    ask: &Ask,
+    source: &Source,
+    live: Option<&dyn Live>,
+    moment: &mut Moment<'_>,
+) -> Result<Decision, StoreError> {
     match ask.question {
-        Question::Route => route(view, here, ask, moment),
-        Question::Trunk => admit(view, here, ask, moment),
-        Question::Moved => follow(view, here, ask, moment),
+        Question::Route => route(view, here, ask, source, live, moment),
+        Question::Trunk => incoming::admit(view, here, ask, moment),
+        Question::Moved => incoming::follow(view, here, ask, moment),
     }
 }
 
@@ -215,25 +235,31 @@ fn refuse(cause: Cause, why: String) -> Decision {
     }
 }
 
-fn route(view: &MapView<'_>, here: NodeId, ask: &Ask, moment: &mut Moment<'_>) -> Result<Decision, StoreError> {
+fn route(
+    view: &MapView<'_>,
+    here: NodeId,
+    ask: &Ask,
+    source: &Source,
+    live: Option<&dyn Live>,
+    moment: &mut Moment<'_>,
+) -> Result<Decision, StoreError> {
     let caller = Caller {
         device: ask.device.clone(),
         number: ask.number.clone(),
         hops: 0,
     };
+    let mut call = Call::new(here, &caller, &ask.dialled);
+    (call.origin, call.actor, call.services) = (source.origin, source.actor(ask), source.services);
+    call.live = live;
     // Without an open session of its own (the others ended it while this node was cut off) the map knows of no registration here either.
-    let alone = moment.stale || view.session_of(here)?.is_none();
-    let plan = if alone {
-        route::route_alone(view, here, &caller, &ask.dialled)?
-    } else {
-        route::route(view, here, &caller, &ask.dialled)?
-    };
+    call.isolated = moment.stale || view.session_of(here)?.is_none();
+    let plan = services::plan(view, &call)?;
     let (stages, otherwise) = match plan.outcome {
         Outcome::Refuse(cause) => return Ok(refuse(cause, plan.explanation.join("; "))),
         Outcome::Ring { stages, otherwise } => (left(stages, &ask.rang), otherwise),
     };
     if stages.is_empty() {
-        return Ok(refuse(otherwise, "nobody comes next".into()));
+        return Ok(refuse(otherwise, "no stage is left".into()));
     }
     let Some(key) = view.capability_key()? else {
         return Ok(no_key());
@@ -242,12 +268,7 @@ fn route(view: &MapView<'_>, here: NodeId, ask: &Ask, moment: &mut Moment<'_>) -
     let mut written = Vec::with_capacity(stages.len());
     for stage in stages {
         let mut legs = Vec::with_capacity(stage.targets.len() + 1);
-        legs.extend(stage.outside.map(|Outside { number, context, by }| Leg::Outside {
-            dial: format!("Local/{number}@{OUTSIDE_CONTEXT}"),
-            number,
-            context,
-            by,
-        }));
+        legs.extend(stage.outside.map(dialplan_leg));
         for target in stage.targets {
             match target.place {
                 Place::Here => legs.push(Leg::Registered(target.device)),
@@ -279,6 +300,26 @@ fn route(view: &MapView<'_>, here: NodeId, ask: &Ask, moment: &mut Moment<'_>) -
     })
 }
 
+/// An external number, or a service in the form that `fed-service` reads.
+fn dialplan_leg(outside: Outside) -> Leg {
+    let service = ServiceCall::of(&outside);
+    let Outside { number, context, by } = outside;
+    let dial = match service {
+        Some(call) => format!(
+            "{context}/{}/{}",
+            call.argument,
+            call.user.map(String::from).unwrap_or_default()
+        ),
+        None => format!("Local/{number}@{OUTSIDE_CONTEXT}"),
+    };
+    Leg::Outside {
+        number,
+        context,
+        by,
+        dial,
+    }
+}
+
 /// A leg to a device at another node, with the capability that opens its door.
 fn crossing(key: &[u8; 32], node: NodeId, sip_address: &str, claims: &Claims) -> Leg {
     let user = capability::mint(key, node, claims);
@@ -289,186 +330,9 @@ fn crossing(key: &[u8; 32], node: NodeId, sip_address: &str, claims: &Claims) ->
     }
 }
 
-/// A call that another node sent: it rings the device's own registrations here.
-///
-/// Where there are none because the device moved while the call was on its way, it goes on to where the map says it is now, with one more
-/// hop and this node in its capability ([`onward`] says what ends that).
-fn admit(view: &MapView<'_>, here: NodeId, ask: &Ask, moment: &mut Moment<'_>) -> Result<Decision, StoreError> {
-    let (key, claims) = match entitled(view, here, ask, moment, Uses::First)? {
-        Ok(entitled) => entitled,
-        Err(refused) => return Ok(refused),
-    };
-    let mut stages = vec![registered_stage(&claims.device)];
-    // What rings here rings in any case; where nothing does, the call asks again, and is told why it goes no further.
-    if let Onward::To(legs) = onward(view, here, ask, &key, &claims, moment)? {
-        // Follows only where nothing is registered here: a stage of which nothing is left gives its place to the next.
-        stages.push(Stage {
-            legs,
-            timeout_s: TRUNK_TIMEOUT_S,
-            after: 0,
-            on: StageCondition::NoAnswer,
-        });
-    }
-    Ok(Decision::Dial {
-        stages,
-        cause: Cause::Offline.q850(),
-    })
-}
-
-/// A call that was let in and found the device gone goes on to where it is now. Its capability was used when it was let in.
-fn follow(view: &MapView<'_>, here: NodeId, ask: &Ask, moment: &mut Moment<'_>) -> Result<Decision, StoreError> {
-    let (key, claims) = match entitled(view, here, ask, moment, Uses::Second)? {
-        Ok(entitled) => entitled,
-        Err(refused) => return Ok(refused),
-    };
-    let stage = match onward(view, here, ask, &key, &claims, moment)? {
-        // Perhaps it came back.
-        Onward::Nowhere => registered_stage(&claims.device),
-        Onward::To(legs) => Stage {
-            legs,
-            timeout_s: TRUNK_TIMEOUT_S,
-            after: 0,
-            on: StageCondition::Always,
-        },
-        Onward::Refused(cause, why) => return Ok(refuse(cause, why)),
-    };
-    Ok(Decision::Dial {
-        stages: vec![stage],
-        cause: Cause::Offline.q850(),
-    })
-}
-
-fn registered_stage(device: &DeviceId) -> Stage {
-    Stage {
-        legs: vec![Leg::Registered(device.clone())],
-        timeout_s: TRUNK_TIMEOUT_S,
-        after: 0,
-        on: StageCondition::Always,
-    }
-}
-
-/// Whether a call spends its capability or has done so already.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Uses {
-    First,
-    Second,
-}
-
-/// The capability's key and claims, where the call may ring the device it names.
-fn entitled(
-    view: &MapView<'_>,
-    here: NodeId,
-    ask: &Ask,
-    moment: &mut Moment<'_>,
-    uses: Uses,
-) -> Result<Result<([u8; 32], Claims), Decision>, StoreError> {
-    let Some(key) = view.capability_key()? else {
-        return Ok(Err(no_key()));
-    };
-    let checked = capability::verify(&key, here, &ask.dialled, moment.unix_s).and_then(|claims| match uses {
-        Uses::First => {
-            moment.used.check(&claims, moment.unix_s)?;
-            moment.spent = Some(Spent::of(&claims));
-            Ok(claims)
-        }
-        Uses::Second => Ok(claims),
-    });
-    let claims = match checked {
-        Ok(claims) => claims,
-        Err(error @ (CapabilityError::Overloaded | CapabilityError::Doubtful)) => {
-            return Ok(Err(refuse(Cause::Unavailable, error.to_string())));
-        }
-        Err(error) => {
-            return Ok(Err(Decision::Refuse {
-                cause: REJECTED,
-                why: error.to_string(),
-            }));
-        }
-    };
-    let limit = view.hop_limit()?;
-    if claims.hops > limit {
-        return Ok(Err(refuse(
-            Cause::TooManyHops,
-            format!("the call has crossed {} nodes, the limit is {limit}", claims.hops),
-        )));
-    }
-    if view.device(&claims.device)?.is_none() {
-        return Ok(Err(refuse(
-            Cause::UnknownUser,
-            format!("there is no device {}", claims.device),
-        )));
-    }
-    Ok(Ok((key, claims)))
-}
-
 fn no_key() -> Decision {
     refuse(
         Cause::Unavailable,
         "the setting capability_key is missing; run fed-node init, or set it".into(),
     )
-}
-
-/// Where a call from another node goes when the device is not registered here.
-enum Onward {
-    /// Nowhere else: the map says here, or nowhere.
-    Nowhere,
-    /// To where it is now.
-    To(Vec<Leg>),
-    /// It is elsewhere, but this call has gone far enough.
-    Refused(Cause, String),
-}
-
-/// Where the map says the device is, when that is not here.
-///
-/// A node sends a call for a device on once. A call that comes back may ring, for the device may have come back too, but without having rung it is sent nowhere any
-/// more: the nodes that sent it to each other do not agree on where the device is. So every circle ends where it closes, and every chase at the hop limit.
-fn onward(
-    view: &MapView<'_>,
-    here: NodeId,
-    ask: &Ask,
-    key: &[u8; 32],
-    claims: &Claims,
-    moment: &mut Moment<'_>,
-) -> Result<Onward, StoreError> {
-    let bindings = view.live_bindings_of(&claims.device)?;
-    if bindings.is_empty() || bindings.iter().any(|binding| binding.value.node == here) {
-        return Ok(Onward::Nowhere);
-    }
-    if claims.path.holds(here) && !ask.again {
-        let why = format!(
-            "the call for {} goes in a circle: nodes {} sent it on, and node {here} is asked again; if it happens often, `fed-node check replicas`",
-            claims.device, claims.path
-        );
-        return Ok(Onward::Refused(Cause::Loop, why));
-    }
-    let limit = view.hop_limit()?;
-    if claims.hops >= limit {
-        let why = format!(
-            "the call for {} has crossed {} nodes (the last were {}), the limit",
-            claims.device, claims.hops, claims.path
-        );
-        return Ok(Onward::Refused(Cause::TooManyHops, why));
-    }
-    let mut nodes: Vec<NodeId> = bindings.iter().map(|binding| binding.value.node).collect();
-    nodes.sort_unstable();
-    nodes.dedup();
-    let mut legs = Vec::with_capacity(nodes.len());
-    for id in nodes {
-        let Some(node) = view.node(id)? else { continue };
-        let expires_unix_s = moment.unix_s.saturating_add(CAPABILITY_SLACK_S);
-        let nonce = (moment.nonce)();
-        let next = Claims {
-            device: claims.device.clone(),
-            path: claims.path.then(here),
-            expires_unix_s,
-            nonce,
-            hops: claims.hops + 1,
-        };
-        legs.push(crossing(key, id, &destination(view, &node.value.sip_address)?, &next));
-    }
-    Ok(if legs.is_empty() {
-        Onward::Nowhere
-    } else {
-        Onward::To(legs)
-    })
 }

@@ -12,7 +12,10 @@ use tokio::{
 };
 
 use super::places::{FastAgiStats, Place, Places};
-use super::{Ask, Decision, Question, Router, Told, Turn, at_once, devices, in_vain, told, variables::questions};
+use super::{
+    AgiReply, Ask, Decision, Question, Router, Session, Source, Told, Turn, at_once, devices, in_vain, session, told,
+    variables::questions,
+};
 use crate::render::device_of_channel;
 
 /// Calls asking at the same time; for further ones others give way.
@@ -70,7 +73,7 @@ impl FastAgi {
                 Ok((stream, _)) => stream,
                 Err(error) => {
                     // Out of descriptors, say: give calls in progress the time to end.
-                    tracing::warn!(%error, "no call could be accepted on the FastAGI port");
+                    tracing::warn!(%error, "failed to accept a FastAGI connection");
                     tokio::time::sleep(Duration::from_millis(50)).await;
                     continue;
                 }
@@ -79,14 +82,18 @@ impl FastAgi {
             let router = Arc::clone(&router);
             tokio::spawn(async move {
                 let answered = timeout(DEADLINE, answer(stream, &router, &place));
-                match place.cut.run_until_cancelled(answered).await {
-                    Some(Ok(Ok(()))) => {}
+                let answered = place.cut.run_until_cancelled(answered).await;
+                // A session has limits of its own.
+                drop(place);
+                match answered {
+                    Some(Ok(Ok(Some(session)))) => session.run().await,
+                    Some(Ok(Ok(None))) => {}
                     Some(Ok(Err(error))) if error.kind() == io::ErrorKind::InvalidData => {
                         tracing::warn!(%error, "FastAGI command failed; the call falls back to local routing");
                     }
                     Some(Ok(Err(error))) => tracing::debug!(%error, "a FastAGI call ended early"),
                     Some(Err(_)) => tracing::warn!("a FastAGI call took longer than {DEADLINE:?}"),
-                    None => tracing::debug!("a FastAGI connection gave way to a newer one"),
+                    None => tracing::debug!("FastAGI connection evicted by a newer one"),
                 }
             });
         }
@@ -94,27 +101,39 @@ impl FastAgi {
 }
 
 /// What a call says of itself before anything else.
-type Environment = HashMap<String, String>;
+pub(super) type Environment = HashMap<String, String>;
 
 /// The line that says what is asked. It is among the first: Asterisk's own, not what the caller can choose.
-const SCRIPT: &str = "agi_network_script";
+pub(super) const SCRIPT: &str = "agi_network_script";
 
 /// One call's conversation.
-struct Talk {
+pub(super) struct Talk {
     input: tokio::io::Split<BufReader<tokio::io::Take<OwnedReadHalf>>>,
     output: OwnedWriteHalf,
 }
 
-async fn answer(stream: TcpStream, router: &Router, place: &Place) -> io::Result<()> {
+/// Answers a routing request, or returns the session of a service request.
+async fn answer<'r>(stream: TcpStream, router: &'r Router, place: &Place) -> io::Result<Option<Session<'r>>> {
     stream.set_nodelay(true)?;
     let (input, output) = stream.into_split();
     let mut talk = Talk {
         input: BufReader::new(input.take(LONGEST_TALK)).split(b'\n'),
         output,
     };
-    let mut environment = HashMap::new();
+    let mut environment = Environment::new();
     let Some(question) = talk.question(&mut environment).await? else {
-        return Err(asked_nothing());
+        if !environment
+            .get(SCRIPT)
+            .is_some_and(|script| script.starts_with(session::PREFIX))
+        {
+            return Err(asked_nothing());
+        }
+        talk.environment(&mut environment).await?;
+        return Ok(Some(Session {
+            router,
+            talk,
+            environment,
+        }));
     };
     // What it wants to know comes before the rest of what it says: the map is asked meanwhile.
     let rest = async {
@@ -125,13 +144,15 @@ async fn answer(stream: TcpStream, router: &Router, place: &Place) -> io::Result
     let look = async { io::Result::Ok(router.look(question).await) };
     let ((), snapshot) = tokio::try_join!(rest, look)?;
     let ask = ask(&environment).ok_or_else(asked_nothing)?;
-    let (decision, noting) = router.answer(&ask, snapshot).await;
+    let channel = environment.get("agi_channel").map_or("", String::as_str);
+    let source = Source::read(channel, environment.get("agi_arg_3"));
+    let (decision, noting) = router.answer(&ask, &source, snapshot).await;
     let (told, ()) = tokio::join!(talk.tell(&decision), noting.done());
     let mut told = told?;
     if told.in_vain
         && let Some(next) = in_vain(&ask)
     {
-        let decision = router.ask(&next).await;
+        let decision = router.ask_from(&next, &source).await;
         told = talk.tell(&decision).await?;
     }
     let mut set = router
@@ -147,7 +168,7 @@ async fn answer(stream: TcpStream, router: &Router, place: &Place) -> io::Result
         }
         talk.answered().await?;
     }
-    Ok(())
+    Ok(None)
 }
 
 impl Talk {
@@ -193,11 +214,11 @@ impl Talk {
         Ok(line.map(|line| String::from_utf8_lossy(line.strip_suffix(b"\r").unwrap_or(&line)).into_owned()))
     }
 
-    async fn write(&mut self, command: &str) -> io::Result<()> {
+    pub(super) async fn write(&mut self, command: &str) -> io::Result<()> {
         self.output.write_all(format!("{command}\n").as_bytes()).await
     }
 
-    async fn answered(&mut self) -> io::Result<String> {
+    pub(super) async fn answered(&mut self) -> io::Result<String> {
         loop {
             match self.read_line().await? {
                 Some(line) if line == "HANGUP" => return Err(io::Error::other("the caller hung up")),
@@ -216,21 +237,14 @@ impl Talk {
     }
 
     /// What an expression of the dialplan gives now; empty where it gives nothing.
-    async fn evaluate(&mut self, expression: &str) -> io::Result<String> {
+    pub(super) async fn evaluate(&mut self, expression: &str) -> io::Result<String> {
         self.write(&format!("GET FULL VARIABLE {}", quoted(expression))).await?;
-        let answer = self.answered().await?;
-        let value = answer
-            .split_once('(')
-            .and_then(|(_, rest)| rest.rsplit_once(')'))
-            .map(|(value, _)| value);
-        Ok(value.unwrap_or_default().to_owned())
+        Ok(AgiReply::parse(&self.answered().await?).data)
     }
 }
 
 fn asked_nothing() -> io::Error {
-    io::Error::other(
-        "the dialplan asked none of /route, /next, /again, /trunk and /moved; install fed-node's contexts again",
-    )
+    io::Error::other("unknown FastAGI request; run `fed-node asterisk-config --write`")
 }
 
 /// The question, and whether it is asked a second time, in the last part of the address that the dialplan called.
@@ -260,7 +274,7 @@ fn ask(environment: &Environment) -> Option<Ask> {
 }
 
 /// A value as one AGI argument.
-fn quoted(value: &str) -> String {
+pub(super) fn quoted(value: &str) -> String {
     let escaped: String = value
         .chars()
         .filter(|c| !c.is_control())

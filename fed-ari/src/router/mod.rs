@@ -9,7 +9,10 @@ mod decide;
 mod fastagi;
 mod places;
 mod recent;
+mod remote;
 mod resolver;
+mod session;
+mod source;
 mod stasis;
 mod ticket;
 mod turns;
@@ -21,7 +24,7 @@ use std::{
     hash::{BuildHasher, RandomState},
     path::PathBuf,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU32, AtomicU64, Ordering},
     },
     time::{Duration, SystemTime, UNIX_EPOCH},
@@ -31,13 +34,18 @@ use fed_core::{
     capability::ReplayGuard,
     ids::{DeviceId, NodeId},
     route::Cause,
+    services::{Live, Service},
 };
 use futures::future::join_all;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 pub use decide::{Ask, Decision, Leg, Moment, Question, Stage, decide, in_vain};
 pub use fastagi::FastAgi;
 pub use places::FastAgiStats;
+pub(crate) use recent::Recent;
+pub use session::{AgiReply, Handler, Session};
+pub(crate) use source::LiveState;
 pub use stasis::answer_stasis;
 pub use ticket::OwnDial;
 pub use turns::Turn;
@@ -45,8 +53,10 @@ pub use variables::{Told, Variables, at_once, contacts, devices, question, told,
 
 use self::{
     beyond::Beyond,
-    recent::Recent,
+    decide::decide_from,
     resolver::Resolver,
+    session::Handlers,
+    source::{ChannelView, Source},
     ticket::Ticket,
     used::{Noting, UsedFile},
 };
@@ -100,6 +110,10 @@ pub struct Router {
     tickets: Recent<String, Ticket>,
     resolver: Resolver,
     beyond: Beyond,
+    handlers: Handlers,
+    /// Notified when a service call crosses a trunk.
+    crossed: Notify,
+    pub(crate) live_state: OnceLock<Arc<dyn LiveState>>,
 }
 
 impl Router {
@@ -116,7 +130,7 @@ impl Router {
     pub fn new(port: Arc<dyn MapPort>) -> Self {
         // Begins anywhere, so that a restart does not repeat what is still good.
         let start = RandomState::new().hash_one(std::process::id()) as u32;
-        Self {
+        let router = Self {
             port,
             used: Mutex::new(ReplayGuard::default()),
             list: None,
@@ -128,7 +142,17 @@ impl Router {
             tickets: Recent::new(Duration::from_secs(ticket::LIFETIME_S.into())),
             resolver: Resolver::default(),
             beyond: Beyond::default(),
-        }
+            handlers: Handlers::default(),
+            crossed: Notify::new(),
+            live_state: OnceLock::new(),
+        };
+        router.register_built_in();
+        router
+    }
+
+    /// The federation's calls and round-robin positions as this channel sees them; `""` for a dry run.
+    pub fn live<'a>(&'a self, channel: &'a str) -> impl Live + 'a {
+        ChannelView(self.live_state.get().map(|state| &**state), channel)
     }
 
     /// A number for the next capability, different from all that this node gives out within the life of one.
@@ -148,8 +172,12 @@ impl Router {
 
     /// Decides a call. Never fails: where the map cannot be read, the call is refused as unavailable.
     pub async fn ask(&self, ask: &Ask) -> Decision {
+        self.ask_from(ask, &Source::default()).await
+    }
+
+    async fn ask_from(&self, ask: &Ask, source: &Source) -> Decision {
         let snapshot = self.look(ask.question).await;
-        let (decision, noting) = self.answer(ask, snapshot).await;
+        let (decision, noting) = self.answer(ask, source, snapshot).await;
         noting.done().await;
         decision
     }
@@ -164,12 +192,12 @@ impl Router {
     }
 
     /// Nothing is to be told of the decision before the capability that it took is noted.
-    async fn answer(&self, ask: &Ask, snapshot: MapSnapshot) -> (Decision, Noting) {
+    async fn answer(&self, ask: &Ask, source: &Source, snapshot: MapSnapshot) -> (Decision, Noting) {
         if ask.again && !self.recalled.holds(&ask.dialled) {
             // The cause by which the dialplan knows a call that was taken back came from somewhere else this time.
             let refused = Decision::Refuse {
                 cause: NORMAL_UNSPECIFIED,
-                why: "the call was not taken back by this node".into(),
+                why: "this node did not cancel the call for rerouting".into(),
             };
             return (refused, Noting::default());
         }
@@ -184,14 +212,26 @@ impl Router {
                 spent: None,
                 stale: snapshot.stale,
             };
-            let decided = decide(&snapshot.view(), self.port.here(), request, &mut moment);
+            let live = self.live(&source.channel);
+            let decided = decide_from(
+                &snapshot.view(),
+                self.port.here(),
+                request,
+                source,
+                Some(&live),
+                &mut moment,
+            );
             (decided, moment.spent)
         };
         let offline = |(decided, _): &(Result<Decision, _>, _)| {
-            let offline = Cause::Offline.q850();
-            ask.question == Question::Route
-                && ask.rang.is_empty()
-                && matches!(decided, Ok(Decision::Refuse { cause, .. }) if *cause == offline)
+            let offline = match decided {
+                Ok(Decision::Refuse { cause, .. }) => *cause == Cause::Offline.q850(),
+                Ok(Decision::Dial { stages, .. }) => {
+                    stages.first().and_then(Stage::service) == Some(Service::MailboxUnavailable)
+                }
+                Err(_) => false,
+            };
+            offline && ask.question == Question::Route && ask.rang.is_empty()
         };
         let settled = decide_settled(&*self.port, READ_BUDGET, snapshot, decide, offline);
         let ((decided, spent), snapshot) = settled.await;
@@ -291,7 +331,7 @@ impl Router {
                         tracing::info!(dialled = ?ask.dialled, device, cause, why, "call refused");
                     }
                     Question::Trunk | Question::Moved => {
-                        tracing::warn!(dialled = ?ask.dialled, cause, why, "call from outside refused");
+                        tracing::warn!(dialled = ?ask.dialled, cause, why, "incoming trunk call refused");
                     }
                 }
                 &self.counters.refused

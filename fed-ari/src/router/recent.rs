@@ -15,7 +15,7 @@ const CALL_SETUP: Duration = Duration::from_secs(10);
 /// Expired entries are removed only from this size on.
 const MANY: usize = 1_024;
 
-pub(super) struct Recent<K, V = ()> {
+pub(crate) struct Recent<K, V = ()> {
     entries: Mutex<HashMap<K, (Instant, V)>>,
     lifetime: Duration,
 }
@@ -27,14 +27,14 @@ impl<K: Eq + Hash> Default for Recent<K> {
 }
 
 impl<K: Eq + Hash, V: Clone> Recent<K, V> {
-    pub(super) fn new(lifetime: Duration) -> Self {
+    pub(crate) fn new(lifetime: Duration) -> Self {
         Self {
             entries: Mutex::default(),
             lifetime,
         }
     }
 
-    pub(super) fn insert(&self, key: K, value: V) {
+    pub(crate) fn insert(&self, key: K, value: V) {
         let mut entries = self.entries.lock();
         if entries.len() >= MANY && entries.len().is_power_of_two() {
             entries.retain(|_, (at, _)| at.elapsed() < self.lifetime);
@@ -42,7 +42,7 @@ impl<K: Eq + Hash, V: Clone> Recent<K, V> {
         entries.insert(key, (Instant::now(), value));
     }
 
-    pub(super) fn get<Q: Eq + Hash + ?Sized>(&self, key: &Q) -> Option<V>
+    pub(crate) fn get<Q: Eq + Hash + ?Sized>(&self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
     {
@@ -53,11 +53,11 @@ impl<K: Eq + Hash, V: Clone> Recent<K, V> {
 }
 
 impl<K: Eq + Hash> Recent<K> {
-    pub(super) fn note(&self, key: K) {
+    pub(crate) fn note(&self, key: K) {
         self.insert(key, ());
     }
 
-    pub(super) fn holds<Q: Eq + Hash + ?Sized>(&self, key: &Q) -> bool
+    pub(crate) fn holds<Q: Eq + Hash + ?Sized>(&self, key: &Q) -> bool
     where
         K: Borrow<Q>,
     {

@@ -39,7 +39,7 @@ impl Resolver {
         join_all(lookups).await;
     }
 
-    async fn rewrite(&self, dial: &mut String) {
+    pub(super) async fn rewrite(&self, dial: &mut String) {
         if let Some(name) = host_name(dial)
             && let Some(address) = self.lookup(&dial[name.clone()]).await
         {

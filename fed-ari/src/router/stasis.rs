@@ -1,6 +1,6 @@
 //! The Stasis shell: a call enters the application, its variables are set, and it goes on in the dialplan.
 
-use super::{Ask, Question, Router, Told, Turn, at_once, devices, in_vain, told, variables::questions};
+use super::{Ask, Question, Router, Source, Told, Turn, at_once, devices, in_vain, told, variables::questions};
 use crate::{
     client::{AriClient, AriError, Channel},
     render::device_of_channel,
@@ -28,7 +28,7 @@ pub async fn answer_stasis(
                     rang: rang.first().map(|rang| Turn::read(rang)).unwrap_or_default(),
                     again,
                 };
-                tell(client, router, channel, ask).await
+                tell(client, router, channel, ask, &Source::read(&channel.name, rang.get(1))).await
             }
             None => Ok(()),
         },
@@ -38,12 +38,18 @@ pub async fn answer_stasis(
     done.and(back)
 }
 
-async fn tell(client: &AriClient, router: &Router, channel: &Channel, ask: Ask) -> Result<(), AriError> {
-    let mut told = answer(client, router, channel, &ask).await?;
+async fn tell(
+    client: &AriClient,
+    router: &Router,
+    channel: &Channel,
+    ask: Ask,
+    source: &Source,
+) -> Result<(), AriError> {
+    let mut told = answer(client, router, channel, &ask, source).await?;
     if told.in_vain
         && let Some(next) = in_vain(&ask)
     {
-        told = answer(client, router, channel, &next).await?;
+        told = answer(client, router, channel, &next, source).await?;
     }
     for (name, value) in router.ticket_variables(&ask).into_iter().chain(at_once(told.set)) {
         client.set_channel_variable(&channel.id, &name, &value).await?;
@@ -51,8 +57,14 @@ async fn tell(client: &AriClient, router: &Router, channel: &Channel, ask: Ask) 
     Ok(())
 }
 
-async fn answer(client: &AriClient, router: &Router, channel: &Channel, ask: &Ask) -> Result<Told, AriError> {
-    let decision = router.ask(ask).await;
+async fn answer(
+    client: &AriClient,
+    router: &Router,
+    channel: &Channel,
+    ask: &Ask,
+    source: &Source,
+) -> Result<Told, AriError> {
+    let decision = router.ask_from(ask, source).await;
     let devices = devices(&decision);
     let mut registered = String::new();
     for question in questions(&devices) {

@@ -1,6 +1,9 @@
 //! Whose turn it is: a call that somebody did not answer is asked about anew, since who comes next may have moved, come or gone meanwhile.
 
-use fed_core::route::{Stage, StageCondition};
+use fed_core::{
+    route::{Stage, StageCondition},
+    services::Service,
+};
 
 /// Devices and numbers that a call rang together, and how that ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,7 +32,7 @@ impl Turn {
             || stage
                 .outside
                 .as_ref()
-                .is_some_and(|outside| rang(outside.number.as_str()))
+                .is_some_and(|outside| Service::at(&outside.context).is_none() && rang(outside.number.as_str()))
     }
 
     fn leads_to(&self, stage: &Stage) -> bool {
@@ -37,7 +40,8 @@ impl Turn {
     }
 }
 
-/// What is left of a plan after these turns: the stage that comes next, and those that may follow it. Nobody who rang rings again.
+/// What is left of a plan after these turns: the stage that comes next, and those that may follow it.
+/// Each turn accounts for one stage, so a member of two groups rings in both.
 ///
 /// Nothing where it does not begin with somebody who rang: whoever did has left meanwhile, or another has come. Then the stages that the call knows go on,
 /// which have what was to follow those.
@@ -45,10 +49,12 @@ pub(super) fn left(stages: Vec<Stage>, rang: &[Turn]) -> Vec<Stage> {
     if rang.is_empty() {
         return stages;
     }
+    let mut rang: Vec<&Turn> = rang.iter().collect();
     let mut next = 0;
     while let Some(stage) = stages.get(next)
-        && let Some(turn) = rang.iter().rfind(|turn| turn.rang_in(stage))
+        && let Some(index) = rang.iter().position(|turn| turn.rang_in(stage))
     {
+        let turn = rang.remove(index);
         let follows = |(at, stage): &(usize, &Stage)| *at > next && stage.after == next && turn.leads_to(stage);
         let Some((following, _)) = stages.iter().enumerate().find(follows) else {
             return Vec::new();
@@ -125,6 +131,16 @@ mod tests {
         ] {
             assert_eq!(left(plan(&all), &Turn::read(rang)), plan(&expected), "{rang}");
         }
+    }
+
+    #[test]
+    fn an_overflow_rings_a_member_of_the_first_group_again() {
+        let groups = plan(&[("alice", 0, Always), ("alice&bob", 0, Always)]);
+        assert_eq!(
+            left(groups.clone(), &Turn::read("alice:NOANSWER|")),
+            plan(&[("alice&bob", 0, Always)])
+        );
+        assert_eq!(left(groups, &Turn::read("alice:NOANSWER|alice&bob:NOANSWER|")), []);
     }
 
     #[test]

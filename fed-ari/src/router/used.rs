@@ -52,7 +52,8 @@ impl UsedFile {
         let there = read(&path, now);
         if let Some(damage) = &there.damage {
             tracing::error!(
-                "{}: {damage}; calls from other nodes with a capability that may have been on the list are refused for {DOUBT_S} s. The list is written anew: nothing is to be done, unless it happens again (then look at the disk)",
+                "{}: {damage}; calls from other nodes that could be replays are refused for {DOUBT_S} s. The list \
+                 is recreated; check the disk if this happens again",
                 path.display()
             );
             guard.doubt(now.saturating_add(DOUBT_S));
@@ -85,7 +86,7 @@ impl Noting {
     pub(super) async fn done(self) {
         let Some(written) = self.0 else { return };
         if tokio::time::timeout(PATIENCE, written).await.is_err() {
-            tracing::warn!("the list of used capabilities is not written in time: is the disk slow?");
+            tracing::warn!("writing the list of used capabilities timed out; the disk may be slow");
         }
     }
 }
@@ -239,7 +240,7 @@ impl Writer {
             Ok(()) if self.failing => {
                 self.failing = false;
                 tracing::info!(
-                    "{}: the list of used capabilities is written again",
+                    "{}: the list of used capabilities is writable again",
                     self.path.display()
                 );
             }

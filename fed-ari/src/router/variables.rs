@@ -60,7 +60,7 @@ pub fn contacts<'a>(devices: &'a [DeviceId], answer: &str) -> HashMap<&'a Device
         .filter_map(|(device, dial)| {
             let own = own_contacts(device, dial);
             if own.is_none() {
-                tracing::warn!(%device, "registered with a contact that cannot be dialled safely: it is not called");
+                tracing::warn!(%device, "device skipped: its contact is not safe to dial");
             }
             Some((device, own?))
         })
@@ -89,10 +89,13 @@ pub struct Told {
 
 /// A decision in the dialplan's words, with what Asterisk answered to the [`question`] about its devices.
 pub fn told(decision: &Decision, devices: &[DeviceId], registered: &str) -> Told {
-    let set = variables(decision, &contacts(devices, registered));
+    let contacts = contacts(devices, registered);
+    let set = variables(decision, &contacts);
+    let rings = |stage: &Stage| stage.service().is_none() && !legs(stage, &contacts).is_empty();
     let dials = set.iter().any(|(name, value)| name == "FED_ACTION" && value == "dial");
     Told {
-        in_vain: matches!(decision, Decision::Dial { .. }) && !dials,
+        // A mailbox must not take the call of a phone that has only moved.
+        in_vain: matches!(decision, Decision::Dial { stages, .. } if !dials || !(devices.is_empty() || stages.iter().any(rings))),
         set,
     }
 }
@@ -217,10 +220,14 @@ fn who(stage: &Stage) -> String {
 
 /// The context that dials numbers of the world outside, where the call goes to one, and the number of whoever forwards there.
 fn outside(stages: &[Stage]) -> Option<(&str, &str)> {
-    stages.iter().flat_map(|stage| &stage.legs).find_map(|leg| match leg {
-        Leg::Outside { context, by, .. } => Some((context.as_str(), by.as_ref().map_or("", Number::as_str))),
-        Leg::Registered(_) | Leg::There { .. } => None,
-    })
+    stages
+        .iter()
+        .filter(|stage| stage.service().is_none())
+        .flat_map(|stage| &stage.legs)
+        .find_map(|leg| match leg {
+            Leg::Outside { context, by, .. } => Some((context.as_str(), by.as_ref().map_or("", Number::as_str))),
+            Leg::Registered(_) | Leg::There { .. } => None,
+        })
 }
 
 /// The same in one assignment, where the values allow it: each assignment is a round trip of its own. A list

@@ -3,7 +3,7 @@
 use super::{Asking, ConfigFile, StanzaError, StanzaOptions};
 
 /// A context with a catch-all pattern also has `h,1,Hangup()`; otherwise the pattern would run again after each call.
-const FRAGMENTS: [&str; 7] = [
+const FRAGMENTS: &[&str] = &[
     include_str!("numbers.conf"),
     include_str!("call.conf"),
     include_str!("fallback.conf"),
@@ -11,6 +11,12 @@ const FRAGMENTS: [&str; 7] = [
     include_str!("leg.conf"),
     include_str!("forward.conf"),
     include_str!("ask.conf"),
+    include_str!("service.conf"),
+    include_str!("class.conf"),
+    include_str!("feature.conf"),
+    include_str!("hosted.conf"),
+    include_str!("queue.conf"),
+    include_str!("room.conf"),
 ];
 
 /// Modules that the dialplan needs in addition to [`MODULES_NEEDED`](crate::client::MODULES_NEEDED).
@@ -32,9 +38,12 @@ pub const DIALPLAN_MODULES: &[&str] = &[
 /// Replaces `@NAME@`: the dialled extension, without the characters that no number or name contains.
 const NAME: &str = r"${FILTER(0-9A-Za-z+*#._\x2D,${EXTEN})}";
 
+/// What `fed-ask` sends: the number, the stages that have rung, and where the call comes from.
+const ARGUMENTS: &str = "${ARG1},${FED_RANG},${BLINDTRANSFER}|${FORWARDERNAME}|${TRANSFERERNAME}|${FED_ORIGIN}";
+
 /// The names of all generated contexts.
 pub fn context_names() -> impl Iterator<Item = &'static str> {
-    let lines = FRAGMENTS.into_iter().flat_map(str::lines);
+    let lines = FRAGMENTS.iter().copied().flat_map(str::lines);
     lines.filter_map(|line| line.strip_prefix('[')?.strip_suffix(']'))
 }
 
@@ -47,8 +56,12 @@ pub(super) fn contexts(options: &StanzaOptions, file: &ConfigFile) -> Result<Str
         });
     }
     let ask = match options.asking {
-        Asking::FastAgi => format!("AGI(agi://{}/${{EXTEN}},${{ARG1}},${{FED_RANG}})", options.agi),
-        Asking::Stasis => format!("Stasis({},${{EXTEN}},${{ARG1}},${{FED_RANG}})", options.app),
+        Asking::FastAgi => format!("AGI(agi://{}/${{EXTEN}},{ARGUMENTS})", options.agi),
+        Asking::Stasis => format!("Stasis({},${{EXTEN}},{ARGUMENTS})", options.app),
     };
-    Ok(FRAGMENTS.join("\n").replace("@NAME@", NAME).replace("@ASK@", &ask))
+    Ok(FRAGMENTS
+        .join("\n")
+        .replace("@NAME@", NAME)
+        .replace("@ASK@", &ask)
+        .replace("@AGI@", &options.agi.to_string()))
 }
