@@ -19,6 +19,10 @@ use super::daemon::Daemon;
 use super::http;
 use super::namespace::Namespace;
 use super::roots::Version;
+use crate::phone::prompt;
+
+/// The stock prompts, relative to the root folder.
+const PROMPTS: &str = "usr/share/asterisk/sounds/en_US_f_Allison";
 
 /// Folders of one instance, under its host's folder.
 #[derive(Debug)]
@@ -49,7 +53,7 @@ impl Asterisk {
     pub(super) fn prepare(version: Version, place: &Place<'_>) -> Result<Self> {
         let root = version.root()?;
         let home = place.folder.join("asterisk");
-        for folder in ["lib", "spool", "run", "log"] {
+        for folder in ["lib", "spool", "run", "log", "cache"] {
             fs::create_dir_all(home.join(folder))?;
         }
         // The package's own configuration first: what stands in it on a real server stands in it here.
@@ -88,6 +92,20 @@ impl Asterisk {
         })
     }
 
+    /// From the next start, replaces each stock prompt with a labelled one and logs each dialplan step to `log/steps`.
+    pub(super) fn label_prompts(&self) -> Result<()> {
+        let stock = path(&self.root.join(PROMPTS));
+        let files = command::run("find", &[&stock, "-type", "f", "-printf", "%P\\n"])?;
+        for name in files.lines().filter_map(|file| file.strip_suffix(".gsm")) {
+            let file = self.home.join(format!("prompts/{name}.ulaw"));
+            fs::create_dir_all(file.parent().context("a prompt has a folder")?)?;
+            fs::write(file, prompt::labelled(name))?;
+        }
+        let logger = self.etc().join("logger.conf");
+        let text = fs::read_to_string(&logger)? + "steps => notice,warning,error,verbose(3)\n";
+        Ok(fs::write(logger, text)?)
+    }
+
     /// Starts it; [`Asterisk::wait_ready`] waits until it works.
     ///
     /// # Errors
@@ -105,6 +123,9 @@ impl Asterisk {
              mount --bind {home}/lib {root}/var/lib/asterisk\n\
              mount --bind {home}/spool {root}/var/spool/asterisk\n\
              mount --bind {home}/log {root}/var/log/asterisk\n\
+             mount --bind {home}/cache {root}/tmp\n\
+             [ ! -d {root}/var/cache/asterisk ] || mount --bind {home}/cache {root}/var/cache/asterisk\n\
+             [ ! -d {home}/prompts ] || mount --bind {home}/prompts {root}/{PROMPTS}\n\
              mount -t tmpfs tmpfs {root}/run\n\
              mkdir -p {root}/run/asterisk\n\
              mount --bind {home}/run {root}/run/asterisk\n\
@@ -269,6 +290,11 @@ impl Asterisk {
     /// Its `/etc/hosts`.
     pub(super) fn hosts_file(&self) -> PathBuf {
         self.home.join("hosts")
+    }
+
+    /// Its `/var/spool/asterisk`.
+    pub fn spool(&self) -> PathBuf {
+        self.home.join("spool")
     }
 
     /// Its `/etc/asterisk`.

@@ -4,14 +4,16 @@
 //! the standard one as far as they make sense: words filter the cases by name, `--list` lists them.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
 use std::process::ExitCode;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Error, Result, anyhow};
 
 use super::{Lab, available};
 
 /// One test: its name says the behaviour.
+#[derive(Clone, Copy)]
 pub struct Case {
     /// As printed and filtered by.
     pub name: &'static str,
@@ -70,12 +72,39 @@ pub fn main(start: fn() -> Result<Lab>, cases: &[Case]) -> ExitCode {
         wanted.len(),
         started.elapsed().as_secs_f64()
     );
+    if let Some(file) = std::env::var_os("FED_LAB_HOLD")
+        && let Err(why) = hold(&lab, Path::new(&file))
+    {
+        println!("failed to keep the lab up: {why:#}");
+    }
     if failed.is_empty() {
         return ExitCode::SUCCESS;
     }
     println!("failed: {}", failed.join(", "));
     lab.keep_logs();
     ExitCode::FAILURE
+}
+
+/// Creates `file` and keeps the lab running until it is deleted.
+fn hold(lab: &Lab, file: &Path) -> Result<()> {
+    std::fs::File::create_new(file)?;
+    for host in &lab.hosts {
+        for shell in [host.asterisk.shell(), host.node().map(super::FedNode::shell)]
+            .into_iter()
+            .flatten()
+        {
+            println!("{}: {shell}", host.name);
+        }
+    }
+    println!(
+        "the lab in {} runs until you delete {}",
+        lab.folder().display(),
+        file.display()
+    );
+    while file.exists() {
+        std::thread::sleep(Duration::from_millis(200));
+    }
+    Ok(())
 }
 
 /// The cases whose name holds one of the words; all of them without a word.

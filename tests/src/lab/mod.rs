@@ -187,6 +187,19 @@ impl Lab {
         Self::make_federated(hosts.iter().map(reached), by_stasis)
     }
 
+    /// As [`Lab::start_federated`]; each stock prompt lasts 100 ms and carries its name, which the test phone reads.
+    ///
+    /// # Errors
+    /// As [`Lab::start_federated`].
+    pub fn start_with_labelled_prompts(versions: &[Version]) -> Result<Self> {
+        let lab = Self::make(versions.iter().copied().map(Wanted::from), |lab| {
+            lab.hosts.iter().try_for_each(|host| host.asterisk.label_prompts())?;
+            lab.federate(&[])
+        })?;
+        lab.wait_healthy(BOOT)?;
+        Ok(lab)
+    }
+
     fn make_federated(wanted: impl Iterator<Item = Wanted>, by_stasis: &[usize]) -> Result<Self> {
         let lab = Self::make(wanted, |lab| lab.federate(by_stasis))?;
         lab.wait_healthy(Duration::from_secs(30))?;

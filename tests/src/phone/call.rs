@@ -214,6 +214,28 @@ impl Call {
         Ok(())
     }
 
+    /// Requests a blind transfer to a URI and returns the status of the response.
+    ///
+    /// # Errors
+    /// If the server does not respond.
+    pub fn transfer(&mut self, uri: &str) -> Result<u16> {
+        let answer = self.answer.as_ref().context("the call was never answered")?;
+        let refer = self
+            .within("REFER", answer)
+            .with("Contact", format!("<{}>", self.phone.contact()))
+            .with("Refer-Sub", "false")
+            .with("Refer-To", format!("<{uri}>"));
+        self.phone.wire.send(&refer, self.server)?;
+        let deadline = Instant::now() + Duration::from_secs(20);
+        loop {
+            let (at, message) = self.next(deadline)?;
+            match message.status() {
+                Some(status) if message.cseq() == refer.cseq() => return Ok(status),
+                _ => self.note(at, message)?,
+            }
+        }
+    }
+
     /// Completes an attended transfer: connects this call's other party to that of `other`.
     ///
     /// # Errors

@@ -9,8 +9,10 @@ mod codec;
 mod digest;
 mod incoming;
 mod message;
+pub(crate) mod prompt;
 mod rtp;
 mod sdp;
+mod subscription;
 mod wire;
 
 use std::collections::HashMap;
@@ -30,6 +32,7 @@ pub use incoming::Incoming;
 pub use message::{Message, byte};
 pub use rtp::Rtp;
 pub use sdp::H264;
+pub use subscription::Subscription;
 pub use wire::{Origin, Transport};
 
 use crate::lab::Namespace;
@@ -92,6 +95,9 @@ pub(crate) struct Inner {
     invites: AtomicU64,
     questions: AtomicU64,
     is_muted: AtomicBool,
+    has_keypad: AtomicBool,
+    /// MESSAGE and NOTIFY requests outside a dialog that no test has taken yet.
+    requests: Mutex<Vec<Message>>,
     video_port: Mutex<Option<u16>>,
     registration: String,
 }
@@ -123,6 +129,8 @@ impl Phone {
             invites: AtomicU64::new(0),
             questions: AtomicU64::new(0),
             is_muted: AtomicBool::new(false),
+            has_keypad: AtomicBool::new(false),
+            requests: Mutex::default(),
             video_port: Mutex::default(),
             registration: format!("reg-{}", token()),
         });
@@ -177,6 +185,11 @@ impl Phone {
     /// Sends no media in the calls from now on, as phones do that keep quiet until somebody talks.
     pub fn mute(&self) {
         self.inner.is_muted.store(true, Ordering::Relaxed);
+    }
+
+    /// Negotiates telephone events in every later call, for [`Rtp::press`].
+    pub fn enable_keypad(&self) {
+        self.inner.has_keypad.store(true, Ordering::Relaxed);
     }
 
     /// Sets the codecs that it speaks from now on, best first. Until then it speaks mu-law alone.
@@ -428,6 +441,8 @@ impl Inner {
             (Some(method), None) => {
                 if method == "OPTIONS" {
                     self.questions.fetch_add(1, Ordering::SeqCst);
+                } else {
+                    self.requests.lock().push(message.clone());
                 }
                 let _ = self.wire.reply(&message.response(200, "OK", &token()), &origin);
             }

@@ -1,19 +1,27 @@
 //! Real RTP: a socket that sends 50 packets a second and counts, by speaker, what it hears. What was converted on its way has lost its speaker.
 
+use std::collections::VecDeque;
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use parking_lot::Mutex;
 
-use super::{Codec, Inner};
+use super::prompt::Prompts;
+use super::sdp::TELEPHONE_EVENT;
+use super::{Codec, Inner, Phone};
+use crate::eventually;
 
 const PACKET: Duration = Duration::from_millis(20);
 /// Bytes before the payload.
 const HEADER: usize = 12;
+/// The keys, in the order of their event codes.
+const KEYS: &str = "0123456789*#";
+/// A key press lasts this many packets, and so does the pause after it.
+const KEY_PACKETS: u16 = 6;
 
 /// One side of a conversation. Every packet it sends is filled with its `voice`, so that the other side can tell whom it hears.
 #[derive(Debug)]
@@ -23,6 +31,9 @@ pub struct Rtp {
     is_muted: bool,
     remote: Arc<Mutex<Option<(SocketAddr, Codec)>>>,
     heard: Arc<[AtomicU64; 256]>,
+    prompts: Arc<Mutex<Prompts>>,
+    /// For each of the next packets: an event code and the packet's position in the key press, or `None` for voice.
+    keys: Arc<Mutex<VecDeque<Option<(u8, u16)>>>>,
     sent: Arc<AtomicU64>,
     stop: Arc<AtomicBool>,
 }
@@ -42,6 +53,8 @@ impl Rtp {
             is_muted: phone.is_muted.load(Ordering::Relaxed),
             remote: Arc::default(),
             heard: Arc::new(std::array::from_fn(|_| AtomicU64::new(0))),
+            prompts: Arc::default(),
+            keys: Arc::default(),
             sent: Arc::default(),
             stop: Arc::default(),
         };
@@ -69,6 +82,7 @@ impl Rtp {
             self.stop.clone(),
             self.voice,
         );
+        let keys = self.keys.clone();
         thread::spawn(move || {
             let mut packet = [voice; HEADER + 160];
             packet[0] = 0x80;
@@ -78,7 +92,10 @@ impl Rtp {
                 packet[2..4].copy_from_slice(&sequence.to_be_bytes());
                 packet[4..8].copy_from_slice(&timestamp.to_be_bytes());
                 let to = *remote.lock();
-                if let Some((to, codec)) = to {
+                let key = keys.lock().pop_front().flatten();
+                if let (Some((to, _)), Some((code, position))) = (to, key) {
+                    let _ = socket.send_to(&telephone_event(&packet[..HEADER], timestamp, code, position), to);
+                } else if let Some((to, codec)) = to {
                     packet[1] = codec.payload_type();
                     if socket.send_to(&packet[..HEADER + codec.payload()], to).is_ok() {
                         sent.fetch_add(1, Ordering::Relaxed);
@@ -89,6 +106,53 @@ impl Rtp {
                 thread::sleep(PACKET);
             }
         });
+    }
+
+    /// Presses keys and returns when they are sent. Needs [`Phone::enable_keypad`].
+    ///
+    /// # Errors
+    /// If there is no such key, or the phone sends no media.
+    pub fn press(&self, keys: &str) -> Result<()> {
+        for key in keys.chars() {
+            let code = u8::try_from(KEYS.find(key).context("no such key")?)?;
+            let packets = (0..2 * KEY_PACKETS).map(|position| (position < KEY_PACKETS).then_some((code, position)));
+            self.keys.lock().extend(packets);
+        }
+        eventually(Duration::from_secs(30), || {
+            ensure!(self.keys.lock().is_empty(), "the phone sends no media");
+            Ok(())
+        })
+    }
+
+    /// Waits for 20 more packets of a phone's voice, live or recorded.
+    ///
+    /// # Errors
+    /// If they do not arrive in time.
+    pub fn wait_voice(&self, speaker: &Phone, timeout: Duration) -> Result<()> {
+        let before = self.heard_from(speaker.voice());
+        eventually(timeout, || {
+            let packets = self.heard_from(speaker.voice()) - before;
+            ensure!(
+                packets >= 20,
+                "heard {packets} packets of {}, and {:?}",
+                speaker.id(),
+                self.prompts()
+            );
+            Ok(())
+        })
+    }
+
+    /// Waits for a labelled prompt that follows the one last waited for.
+    ///
+    /// # Errors
+    /// If it is not played in time.
+    pub fn wait_prompt(&self, name: &str, timeout: Duration) -> Result<()> {
+        eventually(timeout, || self.prompts.lock().advance_to(name))
+    }
+
+    /// The labelled prompts heard so far (see [`crate::lab::Lab::start_with_labelled_prompts`]).
+    pub fn prompts(&self) -> Vec<String> {
+        self.prompts.lock().names.clone()
     }
 
     /// Packets heard so far from the phone with that voice.
@@ -108,6 +172,7 @@ impl Rtp {
 
     fn listen(&self) {
         let (socket, heard, stop) = (self.socket.clone(), self.heard.clone(), self.stop.clone());
+        let prompts = self.prompts.clone();
         thread::spawn(move || {
             let mut packet = [0u8; 2048];
             while !stop.load(Ordering::Relaxed) {
@@ -116,12 +181,24 @@ impl Rtp {
                     && let Some(codec) = Codec::of(packet[1] & 0x7f)
                     && length == HEADER + codec.payload()
                 {
+                    prompts.lock().receive(&packet[HEADER..length]);
                     let middle = packet[HEADER + codec.payload() / 2];
                     heard[usize::from(middle)].fetch_add(1, Ordering::Relaxed);
                 }
             }
         });
     }
+}
+
+/// The packet at `position` of a key press. All of them carry the timestamp of the first.
+fn telephone_event(header: &[u8], timestamp: u32, code: u8, position: u16) -> Vec<u8> {
+    let mut packet = header.to_vec();
+    packet[1] = TELEPHONE_EVENT | if position == 0 { 0x80 } else { 0 };
+    packet[4..8].copy_from_slice(&timestamp.wrapping_sub(u32::from(position) * 160).to_be_bytes());
+    let end = if position + 1 == KEY_PACKETS { 0x80 } else { 0 };
+    packet.extend([code, end | 0x0a]);
+    packet.extend(((position + 1) * 160).to_be_bytes());
+    packet
 }
 
 impl Drop for Rtp {

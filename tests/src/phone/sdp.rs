@@ -2,6 +2,7 @@
 
 use std::fmt::Write;
 use std::net::SocketAddr;
+use std::sync::atomic::Ordering;
 
 use anyhow::Result;
 
@@ -9,6 +10,8 @@ use super::{Codec, Inner, Message, Rtp};
 
 /// The RTP payload type of H.264, the same that Asterisk offers.
 pub const H264: u8 = 99;
+/// Likewise for telephone events (RFC 4733).
+pub(super) const TELEPHONE_EVENT: u8 = 101;
 
 /// The answer to a new offer inside a call (the server may move the media); `None` for a repetition of the first INVITE.
 pub(super) fn answer_new_offer(phone: &Inner, offer: &Message, media: Option<&Rtp>) -> Option<Message> {
@@ -34,6 +37,12 @@ pub(super) fn sdp(phone: &Inner, rtp: &Rtp, codecs: &[Codec]) -> Result<String> 
         format!("v=0\r\no=- 1 1 IN {family} {ip}\r\ns=-\r\nc=IN {family} {ip}\r\nt=0 0\r\nm=audio {port} RTP/AVP");
     for codec in codecs {
         write!(text, " {}", codec.payload_type())?;
+    }
+    if phone.has_keypad.load(Ordering::Relaxed) {
+        write!(
+            text,
+            " {TELEPHONE_EVENT}\r\na=rtpmap:{TELEPHONE_EVENT} telephone-event/8000"
+        )?;
     }
     for codec in codecs {
         write!(text, "\r\na=rtpmap:{} {}/8000", codec.payload_type(), codec.name())?;
