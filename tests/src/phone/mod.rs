@@ -82,6 +82,7 @@ struct Dialog {
 
 pub(crate) struct Inner {
     id: String,
+    auth_name: Mutex<String>,
     password: String,
     pub(crate) namespace: Namespace,
     pub(crate) voice: u8,
@@ -115,6 +116,7 @@ impl Phone {
         let (sender, receiver) = mpsc::channel();
         let inner = Arc::new(Inner {
             id: id.to_owned(),
+            auth_name: Mutex::new(id.to_owned()),
             password: password.to_owned(),
             namespace: namespace.clone(),
             // 0x7f and 0xff are silence in mu-law; a voice is never silent.
@@ -206,6 +208,11 @@ impl Phone {
         let socket = self.inner.namespace.enter(move || UdpSocket::bind((ip, 0)))??;
         *self.inner.video_port.lock() = Some(socket.local_addr()?.port());
         Ok(socket)
+    }
+
+    /// Sets the digest user name, which is the device id until then.
+    pub fn authenticate_as(&self, name: &str) {
+        name.clone_into(&mut self.inner.auth_name.lock());
     }
 
     /// Sets what it calls itself from now on.
@@ -367,7 +374,7 @@ impl Inner {
         };
         let value = response
             .all(challenge)
-            .find_map(|c| digest::authorise(c, method, uri, &self.id, &self.password))?;
+            .find_map(|c| digest::authorise(c, method, uri, &self.auth_name.lock(), &self.password))?;
         Some((answer.to_owned(), value))
     }
 
