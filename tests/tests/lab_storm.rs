@@ -125,6 +125,19 @@ fn users(lab: &mut Lab) -> Result<Vec<String>> {
     let rows: String = names.iter().map(row).collect();
     fed_tests::write_private(&file, &format!("user,device,password\n{rows}"))?;
     lab.hosts[0].node()?.run(&["user", "import", &file.to_string_lossy()])?;
+    // Endpoints are written last, in order. Polling for drift meanwhile would double the time.
+    let last = format!("pjsip show endpoint {}", names.iter().max().context("no users")?);
+    for host in &lab.hosts {
+        eventually(patience(), || {
+            sleep(Duration::from_secs(1));
+            ensure!(
+                host.asterisk.cli(&last)?.contains("ParameterName"),
+                "{} is not provisioned",
+                host.name
+            );
+            Ok(())
+        })?;
+    }
     eventually(patience(), || lab.expect_no_drift(3))?;
     Ok(names)
 }

@@ -5,6 +5,7 @@
 //! Events are hints: every connect is followed by a full resync, which opens the node's session. The session stays
 //! open while Asterisk is healthy.
 
+mod blocking;
 mod calls;
 mod config;
 mod provision;

@@ -16,16 +16,17 @@ use std::{
 use fed_core::{ids::UserId, kv::StoreError};
 use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
+use tokio::task::coop::consume_budget;
 
 pub(crate) use self::known::Known;
 use self::{probe::Probes, write::Done};
 use super::{backpressure::Pulse, owner::Before, read};
 use crate::{
-    bridge::BridgeFault,
+    bridge::{BridgeFault, blocking},
     client::{AriClient, AriError, Fields, IN_BULK, ObjectType},
     plan::{Action, Actual, Plan, holds, plan},
     port::{MapPort, MapSnapshot},
-    render::{Desired, Key, Object, Scope, Target, identify, is_redirect_aor, redirect_aor, render, render_scope},
+    render::{Desired, Key, Object, Scope, Target, identify, is_redirect_aor, redirect_aor, render_scope},
 };
 
 /// Parts of the map that are cheaper to look at one by one than all together.
@@ -136,7 +137,7 @@ impl Applier {
         before: Before,
         waits: Waits<'_>,
     ) -> Result<Applied, ApplyError> {
-        let desired = render(&snapshot.view(), &self.target)?;
+        let desired = blocking::render(snapshot, &self.target).await?;
         let listed: BTreeSet<String> = self
             .client
             .endpoints("PJSIP")
@@ -150,13 +151,6 @@ impl Applier {
             .deviations
             .retain(|key, _| desired.objects.contains_key(key));
         let mut look = Vec::new();
-        for (key, object) in &desired.objects {
-            // Asterisk forgot everything when it restarted; only what has an endpoint (of a file, say) can be there.
-            let possible = before == Before::Somebody || listed.contains(endpoint_of(&key.1));
-            if possible && !self.is_known(object) {
-                look.push(key.clone());
-            }
-        }
         // An identify was called like its endpoint once.
         if before == Before::Somebody {
             let trunks = desired.objects.keys().filter(|key| key.0 == ObjectType::Identify);
@@ -180,11 +174,18 @@ impl Applier {
             .cloned()
             .collect();
         look.extend(gone);
-        let wanted = desired
-            .objects
-            .into_iter()
-            .filter(|(_, object)| !self.is_known(object))
-            .collect();
+        let mut wanted = BTreeMap::new();
+        for (key, object) in desired.objects {
+            consume_budget().await;
+            if self.is_known(&object) {
+                continue;
+            }
+            // After a restart, Asterisk can only hold objects whose endpoint it lists (from a file, for example).
+            if before == Before::Somebody || listed.contains(endpoint_of(&key.1)) {
+                look.push(key.clone());
+            }
+            wanted.insert(key, object);
+        }
         Ok(self.reconcile(wanted, look, waits).await?)
     }
 
@@ -258,6 +259,7 @@ impl Applier {
         self.known.lock().deviations.retain(|key, _| !look.contains(key));
         let mut actual = self.read(look).await?;
         for (key, fields) in &actual.objects {
+            consume_budget().await;
             let Some(object) = desired.get(key) else { continue };
             if holds(object, fields, &self.target.capabilities) {
                 self.known.lock().remember(object, fields);
@@ -269,7 +271,8 @@ impl Applier {
         if !actual.registered.is_empty() && self.port.linearizable(READ_BUDGET).await.is_ok() {
             actual.registered.clear();
         }
-        let plan = plan(&desired, &actual, &self.target.capabilities);
+        let capabilities = self.target.capabilities.clone();
+        let (plan, actual) = blocking::run(move || (plan(&desired, &actual, &capabilities), actual)).await;
         Ok(self.execute(plan, &actual, waits).await)
     }
 

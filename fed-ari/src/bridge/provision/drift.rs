@@ -6,11 +6,11 @@ use futures::{StreamExt, TryStreamExt, stream};
 
 use super::read;
 use crate::{
-    bridge::registration::drift::DriftError,
+    bridge::{blocking, registration::drift::DriftError},
     client::{AriClient, Capabilities, Fields, IN_BULK, ObjectType},
     plan::{differing, left_out},
     port::MapPort,
-    render::{Desired, Key, Object, PROBE, PULSE, Target, annotation::WRITTEN, render},
+    render::{Desired, Key, Object, PROBE, PULSE, Target, annotation::WRITTEN},
 };
 
 /// The `attribute` of the drift of an object that Asterisk cannot return.
@@ -62,7 +62,7 @@ impl std::fmt::Display for ObjectDrift {
             } => {
                 write!(f, "{kind} {id}: {attribute} differs from the map")
             }
-            Self::Unknown((kind, id)) => write!(f, "{kind} {id} is in Asterisk, and the map does not want it"),
+            Self::Unknown((kind, id)) => write!(f, "{kind} {id} is in Asterisk, but not in the map"),
             Self::Global(name) => write!(f, "the global variable {name} differs from the map"),
         }
     }
@@ -109,7 +109,7 @@ pub async fn check_objects(
 }
 
 async fn once(port: &dyn MapPort, client: &AriClient, target: &Target) -> Result<Compared, DriftError> {
-    let Desired { objects, globals } = render(&port.local().view(), target)?;
+    let Desired { objects, globals } = blocking::render(&port.local(), target).await?;
     let endpoints: BTreeSet<Key> = objects
         .keys()
         .filter(|key| key.0 == ObjectType::Endpoint)

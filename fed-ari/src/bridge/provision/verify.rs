@@ -30,7 +30,7 @@ pub(crate) async fn write_again(cleared: Arc<Notify>, known: Arc<Mutex<Known>>, 
 
 /// Compares all objects with the map once per `every`. Those that differ, and trunks whose host names resolve to new
 /// addresses, are marked unknown, and a reconciliation is requested through `scopes`.
-pub(crate) async fn look_again(
+pub(crate) async fn verify_periodically(
     client: AriClient,
     port: Arc<dyn MapPort>,
     redirect: String,

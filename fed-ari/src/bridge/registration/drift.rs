@@ -10,6 +10,7 @@ use fed_core::{
 };
 
 use crate::{
+    bridge::blocking,
     client::{AriClient, AriError, Contact},
     port::MapPort,
 };
@@ -154,9 +155,10 @@ pub async fn check_drift(port: &dyn MapPort, client: &AriClient) -> Result<Vec<D
 }
 
 async fn once(port: &dyn MapPort, client: &AriClient) -> Result<Vec<Drift>, DriftError> {
-    let aors = device_ids(&port.local().view())?;
+    let aors = device_ids(port).await?;
     let listing = client.live_contacts(aors).await?;
-    let mut found = drift(&port.local().view(), port.here(), &listing.contacts)?;
+    let (snapshot, here) = (port.local(), port.here());
+    let mut found = blocking::run(move || drift(&snapshot.view(), here, &listing.contacts)).await?;
     // Nothing is known about the contacts of an unreadable aor. The object check reports the aor itself.
     let is_unread = |device: DeviceId| listing.unread.iter().any(|(aor, _)| aor == device.as_str());
     found.retain(|drift| !drift.device().is_some_and(is_unread));
@@ -164,7 +166,12 @@ async fn once(port: &dyn MapPort, client: &AriClient) -> Result<Vec<Drift>, Drif
 }
 
 /// Every device's id.
-pub(crate) fn device_ids(view: &MapView<'_>) -> Result<Vec<String>, StoreError> {
+pub(crate) async fn device_ids(port: &dyn MapPort) -> Result<Vec<String>, StoreError> {
+    let snapshot = port.local();
+    blocking::run(move || read_device_ids(&snapshot.view())).await
+}
+
+fn read_device_ids(view: &MapView<'_>) -> Result<Vec<String>, StoreError> {
     const PAGE: usize = 1_000;
     let mut ids = Vec::new();
     let mut after: Option<DeviceId> = None;

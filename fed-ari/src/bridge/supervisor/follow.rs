@@ -20,7 +20,7 @@ use crate::{
         provision::{
             apply::{Applier, ApplyError, Known},
             owner::{Before, Owner},
-            verify::{look_again, write_again},
+            verify::{verify_periodically, write_again},
             worker::{Applying, report, retry_later, send},
         },
         registration::{
@@ -122,7 +122,7 @@ impl Supervisor {
         };
         let applying = applying.keep_applied(snapshot.clone(), scope_receiver, scopes.clone(), to_follow);
         let applying = AbortOnDropHandle::new(tokio::spawn(applying));
-        let looking = AbortOnDropHandle::new(tokio::spawn(look_again(
+        let looking = AbortOnDropHandle::new(tokio::spawn(verify_periodically(
             self.client.clone(),
             Arc::clone(&self.port),
             self.config.redirect.clone(),

@@ -6,6 +6,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 
 use super::{Applied, Applier, ApplyError, told, told::Lists};
 use crate::{
+    bridge::blocking,
     client::{AriError, IN_BULK},
     port::MapSnapshot,
     render::{Global, NUMBERS_LOADED, render},
@@ -19,10 +20,11 @@ impl Applier {
     pub(crate) async fn apply_globals(&self, snapshot: &MapSnapshot, applied: &mut Applied) -> Result<(), ApplyError> {
         self.recall().await?;
         let left = self.known.lock().left.clone();
-        let desired = render(&snapshot.view(), &self.target)?;
-        let gone = left.into_iter().filter(|name| !desired.globals.contains_key(name));
+        let (snapshot, target) = (snapshot.clone(), self.target.clone());
+        let globals = blocking::run(move || render(&snapshot.view(), &target).map(|all| all.globals)).await?;
+        let gone = left.into_iter().filter(|name| !globals.contains_key(name));
         let gone: Vec<String> = gone.collect();
-        self.write_globals(desired.globals, |_| true, gone, applied).await?;
+        self.write_globals(globals, |_| true, gone, applied).await?;
         Ok(self.client.set_global(NUMBERS_LOADED, "1").await?)
     }
 
