@@ -1,7 +1,9 @@
 //! Asterisk for the federation: the ARI client, the bridge, rendering, the call router and a simulated Asterisk.
 
+pub mod ami;
 pub mod bridge;
 pub mod client;
+mod digest;
 #[cfg(test)]
 #[path = "../../tests/fuzz/mod.rs"]
 mod fuzzing;
@@ -10,6 +12,7 @@ pub mod plan;
 pub mod port;
 pub mod render;
 pub mod router;
+pub mod services;
 pub mod sim;
 pub mod sip;
 pub mod stanzas;

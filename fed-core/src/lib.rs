@@ -18,6 +18,7 @@ pub mod kinds;
 pub mod kv;
 pub mod machine;
 pub mod map;
+pub mod presence;
 pub mod records;
 pub mod route;
 pub mod sealing;

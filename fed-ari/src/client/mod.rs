@@ -117,8 +117,23 @@ impl AriClient {
         &self.inner.config
     }
 
+    /// Checks that another port of Asterisk is held by an account that may serve ARI.
+    pub(crate) async fn check_port_owner(
+        &self,
+        address: std::net::SocketAddr,
+    ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        let url = reqwest::Url::parse(&format!("tcp://{address}"))?;
+        check(
+            self.config()
+                .accounts
+                .clone()
+                .map(|accounts| Guard::new(&url, accounts)),
+        )
+        .await
+    }
+
     /// The password in use.
-    fn password(&self) -> String {
+    pub(crate) fn password(&self) -> String {
         self.inner.password.lock().clone()
     }
 

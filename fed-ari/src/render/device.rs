@@ -147,7 +147,6 @@ pub(super) fn objects(
                 ("force_rport", "yes".into()),
                 ("rewrite_contact", "yes".into()),
                 ("callerid", caller_id(user)),
-                ("mailboxes", user.mailbox.clone().unwrap_or_default()),
                 ("webrtc", if web { "yes" } else { "no" }.into()),
                 ("identify_by", "username".into()),
                 ("trust_id_inbound", "no".into()),
@@ -156,6 +155,7 @@ pub(super) fn objects(
         ),
     ];
     profile::apply(view, device, &options, &mut objects)?;
+    super::lamps::apply(view, user, id, &mut objects)?;
     super::class::apply(view, user, &mut objects)?;
     Ok(objects)
 }

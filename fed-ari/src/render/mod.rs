@@ -7,6 +7,7 @@ mod attribute;
 mod caller_id;
 mod class;
 mod device;
+pub(crate) mod lamps;
 mod meaning;
 mod name;
 mod numbers;

@@ -9,6 +9,7 @@ mod comment;
 mod dialplan;
 mod file;
 mod refreshes;
+pub(crate) mod services;
 mod sorcery;
 mod trunks;
 
@@ -18,6 +19,7 @@ pub use block::{BEGIN, END, install, installed, remove};
 pub use dialplan::{DIALPLAN_MODULES, context_names};
 pub use file::{ConfigFile, ConfigObject};
 pub use refreshes::{REFRESH_OPTION, Refreshes};
+pub use services::{SERVICE_FILES, SERVICE_MODULES, add_service_stanzas};
 pub use trunks::{OpenLine, OwnTrunk, open_lines, own_trunks};
 
 use crate::client::{AsteriskVersion, Capabilities, Feature};

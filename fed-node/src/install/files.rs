@@ -8,7 +8,8 @@ use super::text;
 use crate::base::codes::{Code, Coded};
 use fed_ari::client::AsteriskVersion;
 use fed_ari::stanzas::{
-    ConfigFile, END, Stanza, StanzaError, StanzaOptions, WIZARD_FILE, install, remove, stanzas_for_version,
+    ConfigFile, END, FILES, SERVICE_FILES, Stanza, StanzaError, StanzaOptions, WIZARD_FILE, add_service_stanzas,
+    install, remove, stanzas_for_version,
 };
 use fed_ari::trunk_encryption::{FOLDER, TRANSPORT_FILE};
 
@@ -75,7 +76,7 @@ pub(super) fn plan_for_version(
     }
     let mut texts = BTreeMap::new();
     let mut parsed = BTreeMap::new();
-    for name in fed_ari::stanzas::FILES {
+    for name in FILES.iter().chain(SERVICE_FILES).copied() {
         let path = folder.join(name);
         let text = read(&path)?;
         // Before anything is made of what such a block holds: its contexts would count as somebody else's.
@@ -88,12 +89,14 @@ pub(super) fn plan_for_version(
     }
     let wizards = read(&folder.join(WIZARD_FILE))?.unwrap_or_default();
     parsed.insert(WIZARD_FILE, with_included(folder, &wizards)?);
-    let needed = stanzas_for_version(options, version, |name| parsed.get(name).cloned().unwrap_or_default())?;
+    let file = |name: &str| parsed.get(name).cloned().unwrap_or_default();
+    let mut needed = stanzas_for_version(options, version, file)?;
+    add_service_stanzas(&mut needed, options, file)?;
     let mut files = Vec::new();
     for mut stanza in needed {
         let before = texts.remove(stanza.file).flatten();
         let mut text = before.clone().unwrap_or_default();
-        if stanza.file == "pjsip.conf" && !(text.is_empty() && stanza.text.is_empty()) {
+        if stanza.file == "pjsip.conf" {
             // Endpoints that name no transport use the first TLS transport, so the trunks' must come last.
             let below = with_included(folder, text.split_once(END).map_or("", |(_, below)| below))?;
             if below.objects().any(|object| object.option("protocol") == Some("tls")) {

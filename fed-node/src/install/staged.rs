@@ -229,7 +229,8 @@ fn folder_of(path: &Path) -> &Path {
 }
 
 fn holds_password(path: &Path) -> bool {
-    path.file_name().is_some_and(|name| name == "ari.conf")
+    path.file_name()
+        .is_some_and(|name| name == "ari.conf" || name == "manager.conf")
 }
 
 /// Root's own file may be read by an Asterisk of another user only because everybody may; any other one is Asterisk's.

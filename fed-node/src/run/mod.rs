@@ -10,6 +10,7 @@ mod observer;
 mod port;
 mod record;
 mod service_manager;
+mod services;
 mod session;
 mod trunk_encryption;
 

@@ -22,7 +22,7 @@ use super::listeners::{agi_failed, bind_agi, own_address, redirect_reached, star
 use super::observer::Observer;
 use super::record::{self, Told};
 use super::trunk_encryption::TrunkEncryption;
-use super::{RaftPort, bootstrap, session};
+use super::{RaftPort, bootstrap, services, session};
 use crate::backup::{Schedule, Scheduled, Source};
 use crate::base::address::remedy;
 use crate::base::codes::{Code, Coded};
@@ -181,6 +181,7 @@ impl Running {
         let (refusals, refused) = Refusals::channel();
         let refusals = Arc::new(refusals);
         let door = Arc::new(door(config, &cluster, refusals.clone())?);
+        let services = services::new(config, &cluster, &port, client.clone());
         let used = datadir::used_capabilities(&config.data_dir);
         let router = Arc::new(Router::remembering(port.clone(), used));
         let agi = bind_agi(config).await?;
@@ -254,6 +255,8 @@ impl Running {
             }
         };
 
+        services::start(&services, bridge.as_ref(), &mut tasks);
+
         let diary = Arc::new(EventLog::default());
         let observer = Observer {
             cluster: cluster.clone(),
@@ -285,6 +288,7 @@ impl Running {
             stop: stop.clone(),
             batcher: Batcher::default(),
             asked: Asked::default(),
+            services: services.clone(),
         };
         let service = ApiService::new(view);
         service.answer_members();

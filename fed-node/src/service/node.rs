@@ -104,6 +104,8 @@ pub struct NodeView {
     pub(crate) batcher: Batcher,
     /// Who asks how everybody is, and what differs.
     pub(crate) asked: Asked,
+    /// The telephone services.
+    pub(crate) services: Arc<fed_ari::services::Services>,
 }
 
 /// Answers that cost the other members or the Asterisk something, each shared by all who wait for it; and what takes long.

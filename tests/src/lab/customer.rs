@@ -126,6 +126,6 @@ fn extensions(place: &Place<'_>) -> Result<String> {
             "exten => _8{other}.,1,Dial(PJSIP/${{EXTEN:2}}@static-h{other},30)\n same => n,Hangup()"
         )?;
     }
-    writeln!(text, "include => fed-users")?;
+    writeln!(text, "include => fed-users\ninclude => fed-hints")?;
     Ok(text)
 }

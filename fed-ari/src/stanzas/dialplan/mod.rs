@@ -11,6 +11,7 @@ const FRAGMENTS: &[&str] = &[
     include_str!("leg.conf"),
     include_str!("forward.conf"),
     include_str!("ask.conf"),
+    include_str!("hints.conf"),
     include_str!("service.conf"),
     include_str!("class.conf"),
     include_str!("feature.conf"),

@@ -7,3 +7,4 @@ mod methods;
 pub(crate) mod peers;
 pub(crate) mod ready;
 pub(crate) mod registration_age;
+pub(crate) mod service_requests;

@@ -11,7 +11,7 @@ use fed_raft::Consistency;
 use pb::member_question::What;
 use prost::Message;
 
-use super::{ready, registration_age};
+use super::{ready, registration_age, service_requests};
 use crate::security::{answer_authority_key, answer_certificate};
 use crate::service::diagnostics::{drift, history, node_info, perf, replicas};
 use crate::service::error::not_answered;
@@ -61,9 +61,9 @@ fn take_seal_key(node: &NodeView, from: NodeId, offer: &pb::SealKeyOffer) -> Res
     }
 }
 
-async fn answer(node: &Weak<NodeView>, from: NodeId, question: Bytes) -> Result<Bytes, String> {
+async fn answer(node: &Weak<NodeView>, from: NodeId, request: Bytes) -> Result<Bytes, String> {
     let node = node.upgrade().ok_or_else(|| "this node is stopping".to_owned())?;
-    let question = pb::MemberQuestion::decode(question);
+    let question = pb::MemberQuestion::decode(request.clone());
     let question = question.map_err(|error| format!("malformed request: {error}"))?;
     match question.what {
         Some(What::Drift(_)) => Ok(drift::here(&node).await?.encode_to_vec().into()),
@@ -99,6 +99,6 @@ async fn answer(node: &Weak<NodeView>, from: NodeId, question: Bytes) -> Result<
             let key = answer_authority_key(&node.cluster, node.certificates.as_ref(), from)?;
             Ok(pb::AuthorityKeyReply { key }.encode_to_vec().into())
         }
-        None => Err("this node does not support the request: upgrade the nodes to the same version".to_owned()),
+        None => service_requests::answer(&node.services.peers, from, request).await,
     }
 }

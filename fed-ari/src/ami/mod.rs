@@ -1,0 +1,219 @@
+//! A client for the Asterisk Manager Interface (AMI).
+//!
+//! An [`Ami`] is one logged-in connection. It never reconnects, because a caller must resynchronize after missing
+//! events anyway.
+
+mod packet;
+#[cfg(test)]
+mod tests;
+
+use std::{collections::HashMap, io, sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
+use tokio::{
+    io::{AsyncBufRead, AsyncRead, AsyncWrite, AsyncWriteExt, BufReader},
+    sync::{mpsc, oneshot},
+    time::timeout,
+};
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
+
+pub use packet::{Action, Packet};
+
+use crate::digest::{md5_hex, random_hex};
+
+/// Asterisk runs one action at a time, so exceeding this ends the connection.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Why an action failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum AmiError {
+    /// Nothing was sent.
+    #[error("the AMI header {0:?} is too long or contains an invalid character")]
+    InvalidHeader(String),
+    /// Asterisk responded with an error.
+    #[error("Asterisk refused the AMI action {action}: {message}")]
+    Refused {
+        /// The action's name.
+        action: &'static str,
+        /// Asterisk's message.
+        message: String,
+    },
+    /// The connection ended or timed out. The action may have been carried out.
+    #[error("the AMI connection was lost")]
+    Closed,
+}
+
+/// A connection. It closes when the last clone is dropped.
+#[derive(Clone, Debug)]
+pub struct Ami {
+    receivers: Arc<Mutex<Receivers>>,
+    requests: mpsc::UnboundedSender<String>,
+    closed: CancellationToken,
+    _task: Arc<AbortOnDropHandle<()>>,
+}
+
+/// A response, and the list events that followed it.
+type Reply = (Packet, Vec<Packet>);
+
+#[derive(Debug, Default)]
+struct Receivers {
+    /// By action id, with the part of the reply that has arrived.
+    pending: HashMap<String, (oneshot::Sender<Reply>, Reply)>,
+    subscribers: Vec<(&'static [&'static str], mpsc::UnboundedSender<Packet>)>,
+}
+
+impl Ami {
+    /// Logs in by challenge and response, so the password is not sent.
+    ///
+    /// # Errors
+    /// [`AmiError::Refused`] for wrong credentials.
+    pub async fn login(
+        stream: impl AsyncRead + AsyncWrite + Send + 'static,
+        user: &str,
+        password: &str,
+    ) -> Result<Self, AmiError> {
+        let ami = Self::over(stream);
+        let challenge = ami.send(Action::new("Challenge").with("AuthType", "MD5")).await?;
+        let key = md5_hex(&format!("{}{password}", challenge.get("Challenge")));
+        let login = Action::new("Login").with("AuthType", "MD5").with("Username", user);
+        ami.send(login.with("Key", key)).await?;
+        Ok(ami)
+    }
+
+    fn over(stream: impl AsyncRead + AsyncWrite + Send + 'static) -> Self {
+        let (input, output) = tokio::io::split(stream);
+        let (requests, queue) = mpsc::unbounded_channel();
+        let (receivers, closed) = (Arc::<Mutex<Receivers>>::default(), CancellationToken::new());
+        let (shared, end) = (Arc::clone(&receivers), closed.clone());
+        let task = tokio::spawn(async move {
+            let result = tokio::select! {
+                result = read(BufReader::new(input), &shared) => result,
+                result = write(output, queue) => result,
+                () = end.cancelled() => Ok(()),
+            };
+            tracing::debug!(?result, "the AMI connection ended");
+            end.cancel();
+            *shared.lock() = Receivers::default();
+        });
+        Self {
+            receivers,
+            requests,
+            closed,
+            _task: Arc::new(AbortOnDropHandle::new(task)),
+        }
+    }
+
+    /// Sends an action and returns its response.
+    ///
+    /// # Errors
+    /// See [`AmiError`].
+    pub async fn send(&self, action: Action) -> Result<Packet, AmiError> {
+        Ok(self.request(action).await?.0)
+    }
+
+    /// Sends an action that is answered by a list of events, and returns them without the closing one.
+    ///
+    /// # Errors
+    /// See [`AmiError`].
+    pub async fn list(&self, action: Action) -> Result<Vec<Packet>, AmiError> {
+        Ok(self.request(action).await?.1)
+    }
+
+    /// Runs a console command and returns its output.
+    ///
+    /// # Errors
+    /// See [`AmiError`].
+    pub async fn command(&self, line: &str) -> Result<String, AmiError> {
+        let response = self.send(Action::new("Command").with("Command", line)).await?;
+        Ok(response.all("Output").collect::<Vec<_>>().join("\n"))
+    }
+
+    /// The events with these names, from now until the connection ends. They queue up until they are received.
+    pub fn events(&self, names: &'static [&'static str]) -> mpsc::UnboundedReceiver<Packet> {
+        let (sender, events) = mpsc::unbounded_channel();
+        let mut receivers = self.receivers.lock();
+        if !self.is_closed() {
+            receivers.subscribers.retain(|(_, sender)| !sender.is_closed());
+            receivers.subscribers.push((names, sender));
+        }
+        events
+    }
+
+    /// Waits until the connection ends.
+    pub async fn closed(&self) {
+        self.closed.cancelled().await;
+    }
+
+    /// Whether the connection has ended.
+    pub fn is_closed(&self) -> bool {
+        self.closed.is_cancelled()
+    }
+
+    /// Ends the connection for all clones.
+    pub fn close(&self) {
+        self.closed.cancel();
+    }
+
+    async fn request(&self, action: Action) -> Result<Reply, AmiError> {
+        // Random, because Asterisk copies dialled text into events unescaped, where it could pose as a response.
+        let id = random_hex();
+        let text = action.encode(&id)?;
+        let (sender, reply) = oneshot::channel();
+        self.receivers.lock().pending.insert(id, (sender, Reply::default()));
+        self.requests.send(text).map_err(|_| AmiError::Closed)?;
+        let Ok(Ok(reply)) = timeout(TIMEOUT, reply).await else {
+            self.close();
+            return Err(AmiError::Closed);
+        };
+        match reply.0.get("Response") {
+            "Error" => Err(AmiError::Refused {
+                action: action.name,
+                message: reply.0.get("Message").to_owned(),
+            }),
+            _ => Ok(reply),
+        }
+    }
+}
+
+impl Receivers {
+    fn dispatch(&mut self, packet: Packet) {
+        let Some((id, (sender, mut reply))) = self.pending.remove_entry(packet.get("ActionID")) else {
+            self.subscribers
+                .retain(|(names, sender)| !names.contains(&packet.event()) || sender.send(packet.clone()).is_ok());
+            return;
+        };
+        let is_list = |phase| packet.get("EventList").eq_ignore_ascii_case(phase);
+        let is_response = packet.event().is_empty();
+        let is_last = if is_response {
+            !is_list("start")
+        } else {
+            is_list("complete")
+        };
+        if is_response {
+            reply.0 = packet;
+        } else if !is_last {
+            reply.1.push(packet);
+        }
+        if is_last {
+            // The caller may have been cancelled.
+            let _ = sender.send(reply);
+        } else {
+            self.pending.insert(id, (sender, reply));
+        }
+    }
+}
+
+async fn read(mut input: impl AsyncBufRead + Unpin, receivers: &Mutex<Receivers>) -> io::Result<()> {
+    loop {
+        let packet = Packet::read(&mut input).await?;
+        receivers.lock().dispatch(packet);
+    }
+}
+
+async fn write(mut output: impl AsyncWrite + Unpin, mut queue: mpsc::UnboundedReceiver<String>) -> io::Result<()> {
+    while let Some(request) = queue.recv().await {
+        output.write_all(request.as_bytes()).await?;
+    }
+    Ok(())
+}

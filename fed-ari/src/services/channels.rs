@@ -1,0 +1,66 @@
+//! Turns the channels and parked calls of this node's Asterisk into presence entries.
+//!
+//! Device state events would not do: they echo what this node publishes, and hide a local call behind a remote one.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use fed_core::presence::{CallState, Entry, Key, Subject};
+
+use super::{Fault, Services};
+use crate::{
+    ami::{Action, Ami, Packet},
+    render::device_of_channel,
+    stanzas::services::PARKING_LOT,
+};
+
+const EVENTS: &[&str] = &[
+    "Newchannel",
+    "Newstate",
+    "Hold",
+    "Unhold",
+    "Hangup",
+    "ParkedCall",
+    "UnParkedCall",
+    "ParkedCallGiveUp",
+    "ParkedCallTimeOut",
+];
+
+/// Lists what exists, then follows events until the connection ends.
+pub(super) async fn track(services: &Services, ami: &Ami) -> Result<(), Fault> {
+    let apply = |event: &Packet| {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        if let Some((key, entry)) = entry_of(event, now.as_millis() as u64) {
+            services.presence.set(key, entry);
+        }
+    };
+    let mut events = ami.events(EVENTS);
+    let channels = ami.list(Action::new("CoreShowChannels")).await?;
+    // Without res_parking the action is refused, and nothing is parked.
+    let parked = ami.list(Action::new("ParkedCalls")).await.unwrap_or_default();
+    channels.iter().chain(&parked).for_each(apply);
+    while let Some(event) = events.recv().await {
+        apply(&event);
+    }
+    Ok(())
+}
+
+/// The entry that an event sets or removes.
+fn entry_of(event: &Packet, now_ms: u64) -> Option<(Key, Option<Entry>)> {
+    if event.get("Parkinglot") == PARKING_LOT {
+        let slot = Subject::Slot(event.get("ParkingSpace").parse().ok()?);
+        let entry = (event.event() == "ParkedCall").then_some(Entry::Parked);
+        return Some(((slot, String::new()), entry));
+    }
+    let channel = event.get("Channel");
+    let key = (Subject::Device(device_of_channel(channel)?), channel.to_owned());
+    let state = match (event.event(), event.get("ChannelStateDesc")) {
+        ("Hangup", _) => None,
+        ("Hold", "Up") => Some(CallState::Held),
+        (_, "Up") => Some(CallState::Up),
+        (_, "Ring") => Some(CallState::Calling),
+        (_, "Ringing") => Some(CallState::Ringing),
+        // A leg that is still `Down` may only be asking the redirect server.
+        _ => None,
+    };
+    Some((key, state.map(|state| Entry::Call(state, now_ms))))
+}

@@ -1,0 +1,101 @@
+//! The lifecycle of the AMI connection, and of the tasks that depend on it.
+
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+use fed_core::ids::Revision;
+use tokio::{
+    net::TcpStream,
+    sync::watch,
+    time::{sleep, timeout},
+};
+
+use super::{Fault, Services, busy_lamps, channels, message_lamps, publisher::Account};
+use crate::{
+    ami::Ami,
+    client::{AriClient, ObjectType},
+    stanzas::services::{AMI_ADDRESS, AMI_USER, PUBLISHER},
+};
+
+const RETRY: Duration = Duration::from_secs(2);
+
+/// How often an Asterisk without the service stanzas is checked for them.
+const RECHECK: Duration = Duration::from_secs(10);
+
+/// The revision up to which the bridge has provisioned Asterisk; `None` while it has no link.
+pub(super) type Written = watch::Receiver<Option<Revision>>;
+
+/// Checks that the running Asterisk has the service stanzas and accepts the AMI login.
+///
+/// # Errors
+/// What is missing.
+pub async fn check(ari: &AriClient) -> Result<(), String> {
+    match timeout(ari.config().timeouts.request, connect(ari)).await {
+        Ok(Ok(Some(_))) => Ok(()),
+        Ok(Ok(None)) => Err(format!("Asterisk has not loaded [{PUBLISHER}] from pjsip.conf")),
+        Ok(Err(fault)) => Err(fault.to_string()),
+        Err(_) => Err("the AMI login timed out".to_owned()),
+    }
+}
+
+/// Asks Asterisk for its AMI address and logs in. Returns `None` if it lacks the service stanzas.
+async fn connect(ari: &AriClient) -> Result<Option<Ami>, Fault> {
+    let endpoint = ari.get_object(ObjectType::Endpoint, PUBLISHER).await?;
+    let Some(address) = endpoint.as_ref().and_then(|fields| fields.get(AMI_ADDRESS)) else {
+        return Ok(None);
+    };
+    let address: SocketAddr = address.parse()?;
+    let stream = TcpStream::connect(address).await;
+    let stream = stream.map_err(|error| format!("cannot connect to AMI at {address}: {error}"))?;
+    stream.set_nodelay(true)?;
+    let owner = ari.check_port_owner(address).await;
+    owner.map_err(|owner| format!("the AMI port {address} is held by {owner}"))?;
+    Ok(Some(Ami::login(stream, AMI_USER, &ari.password()).await?))
+}
+
+/// Keeps AMI connected while the bridge has a link, and so only while this node owns the Asterisk.
+pub(super) async fn run(services: &Arc<Services>, ari: &AriClient, written: Written) {
+    let mut link = written.clone();
+    while link.wait_for(Option::is_some).await.is_ok() {
+        let connections = repeat("AMI", || async {
+            let result = serve(services, ari, &written).await;
+            services.disconnect();
+            result
+        });
+        tokio::select! {
+            () = connections => {}
+            _ = link.wait_for(Option::is_none) => {}
+        }
+        services.disconnect();
+    }
+}
+
+/// Runs one connection to its end.
+async fn serve(services: &Arc<Services>, ari: &AriClient, written: &Written) -> Result<(), Fault> {
+    let Some(ami) = connect(ari).await? else {
+        sleep(RECHECK).await;
+        return Ok(());
+    };
+    tracing::debug!("connected to AMI");
+    services.ami.send_replace(Some(ami.clone()));
+    let account = Account::new(ari, &ami);
+    tokio::select! {
+        biased;
+        () = ami.closed() => Ok(()),
+        result = channels::track(services, &ami) => result,
+        () = repeat("busy lamps", || busy_lamps::run(services, &ami, &account)) => Ok(()),
+        () = repeat("message lamps", || message_lamps::run(services, ari, &ami, &account, written.clone())) => Ok(()),
+    }
+}
+
+/// Restarts a task whenever it ends. A repeated failure is logged once.
+async fn repeat<F: Future<Output = Result<(), Fault>>>(name: &str, task: impl Fn() -> F) {
+    let mut previous = None;
+    loop {
+        let fault = task().await.err().map(|fault| fault.to_string());
+        if let Some(why) = fault.as_ref().filter(|_| fault != previous) {
+            tracing::warn!("{name} unavailable: {why}; see `fed-node doctor`");
+        }
+        previous = fault;
+        sleep(RETRY).await;
+    }
+}

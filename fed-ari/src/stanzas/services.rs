@@ -1,0 +1,162 @@
+//! The stanzas that telephone services need: an AMI user, an endpoint for PUBLISH, queues and a parking lot.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+
+use super::{ConfigFile, Stanza, StanzaError, StanzaOptions, header, is_plain};
+use crate::render::{Meaning, NO_MESSAGES, same_meaning};
+
+/// The files that [`add_service_stanzas`] extends in addition to [`FILES`](super::FILES).
+pub const SERVICE_FILES: &[&str] = &["manager.conf", "queues.conf", "res_parking.conf"];
+
+/// Modules without which calls work, but a service does not.
+pub const SERVICE_MODULES: &[&str] = &[
+    "app_directed_pickup.so",
+    "app_userevent.so",
+    "bridge_holding.so",
+    "func_base64.so",
+    "res_manager_devicestate.so",
+    "res_parking.so",
+    "res_pjsip_dialog_info_body_generator.so",
+    "res_pjsip_exten_state.so",
+    "res_pjsip_messaging.so",
+    "res_pjsip_mwi.so",
+    "res_pjsip_mwi_body_generator.so",
+    "res_pjsip_pidf_body_generator.so",
+    "res_pjsip_publish_asterisk.so",
+];
+
+pub(crate) const AMI_USER: &str = "fed-node";
+pub(crate) const PARKING_LOT: &str = "fed";
+
+/// The endpoint, auth and publication by which fed-node sets device and mailbox states.
+pub(crate) const PUBLISHER: &str = "fed-publisher";
+
+/// The field of that endpoint that holds the AMI address. fed-node reads it over ARI, so it needs no access to
+/// `manager.conf`, and never tries to log in to an Asterisk without these stanzas.
+pub(crate) const AMI_ADDRESS: &str = "@fed_ami";
+
+/// The AMI events that fed-node receives, by the start of their names.
+const EVENTS: &str = "Newchannel|Newstate|Hold|Unhold|Hangup|ParkedCall|UnParkedCall|ExtensionStatus|MessageWaiting|\
+                      UserEvent";
+
+const AMI_PORT: u16 = 5038;
+
+/// Extends the result of [`stanzas`](super::stanzas) by what the services need.
+///
+/// # Errors
+/// [`StanzaError`] if a file cannot be extended without changing its meaning.
+pub fn add_service_stanzas(
+    stanzas: &mut Vec<Stanza>,
+    options: &StanzaOptions,
+    read: impl Fn(&'static str) -> ConfigFile,
+) -> Result<(), StanzaError> {
+    if !is_plain(&options.ari_password) {
+        let (what, value) = ("the ARI password", "***".into());
+        return Err(StanzaError::Unsafe { what, value });
+    }
+    if let Some(file) = SERVICE_FILES.iter().copied().find(|file| read(file).ends_in_comment()) {
+        return Err(StanzaError::OpenComment { file });
+    }
+    for (file, section) in [
+        ("manager.conf", AMI_USER),
+        ("pjsip.conf", PUBLISHER),
+        ("res_parking.conf", PARKING_LOT),
+    ] {
+        if read(file).has_section(section) {
+            let section = section.to_owned();
+            return Err(StanzaError::SectionTaken { file, section });
+        }
+    }
+    let (general, address) = ami_listener(&read("manager.conf"));
+    if let Some(pjsip) = stanzas.iter_mut().find(|stanza| stanza.file == "pjsip.conf") {
+        pjsip.text.push_str(&publisher(address));
+    }
+    let manager = general + &ami_user(&options.ari_password, address.ip());
+    // fed-node chooses the slots. Without `parkext`, the lot creates no extensions for its range.
+    let parking = format!("[{PARKING_LOT}]\ncontext=fed-parked\nparkpos=1-99999999\n");
+    let added = [
+        ("manager.conf", manager, "manager"),
+        (
+            "queues.conf",
+            "#tryinclude fed-queues.conf\n".to_owned(),
+            "app_queue.so",
+        ),
+        ("res_parking.conf", parking, "res_parking.so"),
+    ];
+    stanzas.extend(added.map(|(file, text, module)| Stanza {
+        file,
+        text,
+        reload: Some(module),
+    }));
+    Ok(())
+}
+
+/// The lines that enable AMI on loopback, none if it is enabled already, and the address at which it is reached.
+fn ami_listener(file: &ConfigFile) -> (String, SocketAddr) {
+    let option = |name| file.option("general", name).unwrap_or_default();
+    let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, option("port").parse().unwrap_or(AMI_PORT)));
+    if !same_meaning(Meaning::Flag, "yes", &option("enabled")) {
+        let header = header(file, "general");
+        return (
+            format!("{header}enabled=yes\nwebenabled=no\ntlsenable=no\nbindaddr=127.0.0.1\n\n"),
+            loopback,
+        );
+    }
+    let host = option("bindaddr")
+        .trim_matches(['[', ']'])
+        .parse()
+        .unwrap_or(loopback.ip());
+    (String::new(), reachable(SocketAddr::new(host, loopback.port())))
+}
+
+/// The address at which this host reaches a socket that is bound to `address`.
+pub(crate) fn reachable(address: SocketAddr) -> SocketAddr {
+    match address.ip() {
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => (Ipv4Addr::LOCALHOST, address.port()).into(),
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => (Ipv6Addr::LOCALHOST, address.port()).into(),
+        _ => address,
+    }
+}
+
+fn ami_user(password: &str, host: IpAddr) -> String {
+    let source = if host.is_loopback() && host.is_ipv4() {
+        Ipv4Addr::LOCALHOST.into()
+    } else {
+        host
+    };
+    format!(
+        "[{AMI_USER}]\nsecret={password}\ndeny=0.0.0.0/0,::/0\npermit={source}\nread=call,agent,user\n\
+         write=system,call,agent,config,command,reporting\nwritetimeout=5000\neventfilter=^Event: ({EVENTS})\n"
+    )
+}
+
+/// Asterisk refuses the endpoint's requests until fed-node has pushed its auth.
+fn publisher(ami: SocketAddr) -> String {
+    format!(
+        "[{PUBLISHER}]\ntype=endpoint\nauth={PUBLISHER}\nidentify_by=username\ndeny=0.0.0.0/0,::/0\n\
+         permit=127.0.0.0/8,::1\ncontext={NO_MESSAGES}\nallow=ulaw\n{AMI_ADDRESS}={ami}\n\n\
+         [{PUBLISHER}]\ntype=inbound-publication\nendpoint={PUBLISHER}\nevent_asterisk-devicestate={PUBLISHER}\n\
+         event_asterisk-mwi={PUBLISHER}\n\n\
+         [{PUBLISHER}]\ntype=asterisk-publication\ndevice_state=yes\nmailbox_state=yes\n"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ami_keeps_its_address_or_is_enabled_on_loopback() {
+        for (general, is_changed, address) in [
+            ("", true, "127.0.0.1:5038"),
+            ("enabled=no\nbindaddr=0.0.0.0\nport=6000", true, "127.0.0.1:6000"),
+            ("enabled=yes", false, "127.0.0.1:5038"),
+            ("enabled=on\nbindaddr=::", false, "[::1]:5038"),
+            ("enabled=yes\nbindaddr=10.0.0.1\nport=6000", false, "10.0.0.1:6000"),
+        ] {
+            let (lines, found) = ami_listener(&ConfigFile::parse(&format!("[general]\n{general}"), |_| Vec::new()));
+            assert_eq!(lines.contains("bindaddr=127.0.0.1"), is_changed, "{general}");
+            assert_eq!(found.to_string(), address, "{general}");
+        }
+    }
+}

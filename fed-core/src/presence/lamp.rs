@@ -1,0 +1,77 @@
+//! What a busy lamp shows.
+
+use super::{Call, CallState, Table};
+use crate::kv::StoreError;
+use crate::map::MapView;
+use crate::route::{Dialled, resolve};
+
+/// The state of a busy lamp.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Lamp {
+    /// Unknown, or not registered at any live node.
+    Unavailable,
+    /// Registered and without a call, or a free parking slot.
+    Idle,
+    /// Do-not-disturb is on.
+    Busy,
+    /// Ringing.
+    Ringing,
+    /// In a call, or an occupied parking slot.
+    InUse,
+    /// In a call while another one rings.
+    RingingInUse,
+    /// Every call is on hold.
+    OnHold,
+}
+
+impl Lamp {
+    /// The lamp for these calls; `None` if there are none.
+    #[must_use]
+    pub fn of_calls(calls: &[Call]) -> Option<Self> {
+        let count = |state| calls.iter().filter(|call| call.state == state).count();
+        Some(match count(CallState::Ringing) {
+            _ if calls.is_empty() => return None,
+            0 if count(CallState::Held) == calls.len() => Self::OnHold,
+            0 => Self::InUse,
+            ringing if ringing == calls.len() => Self::Ringing,
+            _ => Self::RingingInUse,
+        })
+    }
+
+    /// The lamp for a number, user, device or parking slot.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails.
+    pub fn of_name(view: &MapView<'_>, table: &Table, name: &str) -> Result<Self, StoreError> {
+        let (devices, user) = match resolve(view, name)? {
+            Some(Dialled::User(user)) => (view.device_ids_of(&user)?, view.user(&user)?),
+            Some(Dialled::Device(device)) => (vec![device], None),
+            None => return Ok(Self::Unavailable),
+        };
+        if let Some(lamp) = Self::of_calls(&table.calls(&devices)) {
+            return Ok(lamp);
+        }
+        let do_not_disturb = user.is_some_and(|user| user.value.do_not_disturb);
+        for device in &devices {
+            if !view.live_bindings_of(device)?.is_empty() {
+                return Ok(if do_not_disturb { Self::Busy } else { Self::Idle });
+            }
+        }
+        Ok(Self::Unavailable)
+    }
+
+    /// Asterisk's name for the device state.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Unavailable => "UNAVAILABLE",
+            Self::Idle => "NOT_INUSE",
+            Self::Busy => "BUSY",
+            Self::Ringing => "RINGING",
+            Self::InUse => "INUSE",
+            Self::RingingInUse => "RINGINUSE",
+            Self::OnHold => "ONHOLD",
+        }
+    }
+}

@@ -1,0 +1,29 @@
+//! Wires up the telephone services.
+
+use std::sync::Arc;
+
+use fed_ari::bridge::Bridge;
+use fed_ari::client::AriClient;
+use fed_ari::port::MapPort;
+use fed_ari::services::Services;
+use fed_core::map::FederationMap;
+use fed_raft::Cluster;
+use tokio::task::JoinSet;
+
+use crate::config::Config;
+use crate::service::cluster::service_requests::ClusterTransport;
+
+pub(super) fn new(
+    config: &Config,
+    cluster: &Cluster<FederationMap>,
+    port: &Arc<dyn MapPort>,
+    ari: Option<AriClient>,
+) -> Arc<Services> {
+    let transport = Box::new(ClusterTransport(cluster.clone()));
+    Services::new(port.clone(), ari, transport, config.data_dir.clone())
+}
+
+/// Starts their background tasks.
+pub(super) fn start(services: &Arc<Services>, bridge: Option<&Bridge>, tasks: &mut JoinSet<()>) {
+    tasks.spawn(services.clone().run(bridge));
+}
