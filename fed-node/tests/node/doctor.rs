@@ -61,6 +61,8 @@ fn what_is_really_broken_is_named_with_what_mends_it() {
     assert_eq!(nothing["peer port"].0, "ok", "free for it: {nothing:?}");
     assert_eq!(nothing["sorcery wiring"].0, "fail");
     assert!(nothing["sorcery wiring"].1.contains("asterisk-config --write"));
+    assert_eq!(nothing["service wiring"].0, "warn");
+    assert!(nothing["service wiring"].1.contains("manager.conf"));
 
     node.setup(&["init"]).ok();
     node.setup(&["asterisk-config", "--write"]).ok();

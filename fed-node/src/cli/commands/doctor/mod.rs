@@ -7,6 +7,7 @@ mod checks;
 mod facts;
 mod probe;
 mod report;
+mod services;
 
 use std::path::Path;
 
@@ -100,5 +101,11 @@ pub async fn command(config: Option<&Path>, flags: &ConfigFlags, access: &Access
 
 /// Gathers the facts and judges them.
 pub async fn examine(config: Option<&Path>, flags: &ConfigFlags, access: &Access) -> Report {
-    Report::of(&probe::gather(config, flags, access).await)
+    let facts = probe::gather(config, flags, access).await;
+    let mut report = Report::of(&facts);
+    for row in services::rows(&facts).await {
+        report.worst = report.worst.max(row.grade);
+        report.checks.push(row);
+    }
+    report
 }
