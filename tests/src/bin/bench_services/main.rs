@@ -1,0 +1,20 @@
+//! `make bench-services`: how quickly the services react across servers.
+
+mod lamps;
+
+use anyhow::{Context, Result};
+use fed_tests::lab::{Lab, Version, available};
+
+fn main() -> Result<()> {
+    available().context("the benchmark needs real Asterisks")?;
+    let mut lab = Lab::start_federated(&[Version::V22, Version::V16, Version::V22])?;
+    let outcome = measure(&mut lab);
+    if outcome.is_err() {
+        lab.keep_logs();
+    }
+    outcome
+}
+
+fn measure(lab: &mut Lab) -> Result<()> {
+    lamps::measure(lab)
+}
