@@ -23,6 +23,8 @@ mod device_options;
 mod feature_codes;
 mod field;
 mod group;
+mod parking_lot;
+mod pickup_group;
 mod profile;
 mod queue;
 mod room;
@@ -40,6 +42,8 @@ pub use device_options::DeviceOptions;
 pub use feature_codes::FeatureCodes;
 pub use field::{Body, Field, FieldType, InvalidField};
 pub use group::Group;
+pub use parking_lot::ParkingLot;
+pub use pickup_group::PickupGroup;
 pub use profile::Profile;
 pub use queue::Queue;
 pub use room::Room;
@@ -55,6 +59,8 @@ static REGISTRY: LazyLock<Vec<Schema>> = LazyLock::new(|| {
         Schema::new::<Class>(),
         Schema::new::<FeatureCodes>(),
         Schema::new::<Group>(),
+        Schema::new::<ParkingLot>(),
+        Schema::new::<PickupGroup>(),
         Schema::new::<Queue>(),
         Schema::new::<Room>(),
         Schema::new::<UserOptions>(),

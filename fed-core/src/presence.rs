@@ -4,6 +4,8 @@
 //! while the session in which they were sent is open.
 
 mod lamp;
+mod parking;
+mod pickup;
 mod table;
 
 use serde::{Deserialize, Serialize};
@@ -11,6 +13,8 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{DeviceId, NodeId};
 
 pub use lamp::Lamp;
+pub use parking::Slot;
+pub use pickup::{directed_pickup, group_pickup, pull};
 pub use table::{Table, Update};
 
 /// What an entry describes.

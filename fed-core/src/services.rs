@@ -14,6 +14,7 @@ mod mailbox;
 mod pattern;
 mod service;
 mod settings;
+mod text;
 
 pub use crate::route::decide::plan;
 pub use class::{
@@ -27,6 +28,7 @@ pub use mailbox::has_mailbox;
 pub use pattern::{Pattern, Patterns};
 pub use service::{Service, ServiceCall};
 pub use settings::{ChangeError, change};
+pub use text::{Undeliverable, route_text};
 
 /// A call to decide.
 #[derive(Clone)]

@@ -39,6 +39,17 @@ pub enum EndpointState {
 }
 
 impl AriClient {
+    /// Sends a SIP MESSAGE. Asterisk does not report the recipient's response.
+    pub(crate) async fn send_message(&self, to: &str, from: &str, text: &str) -> Result<(), AriError> {
+        let call = Call::new(Method::PUT, "endpoints/sendMessage".to_owned(), "a text message");
+        self.perform(
+            call.query("to", to)
+                .query("from", from)
+                .body(serde_json::json!({ "body": text })),
+        )
+        .await
+    }
+
     /// Every endpoint of a technology.
     ///
     /// # Errors

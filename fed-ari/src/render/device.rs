@@ -7,7 +7,7 @@ use fed_core::{
 };
 
 use super::{
-    Desired, FORWARDING_CONTACT, NO_MESSAGES, Object, Target, caller_id::caller_id, numbers::globals, profile,
+    Desired, FORWARDING_CONTACT, MESSAGES_CONTEXT, Object, Target, caller_id::caller_id, numbers::globals, profile,
     redirect_aor,
 };
 use crate::client::ObjectType;
@@ -136,7 +136,7 @@ pub(super) fn objects(
             id,
             vec![
                 ("context", settings.context.clone()),
-                ("message_context", NO_MESSAGES.into()),
+                ("message_context", MESSAGES_CONTEXT.into()),
                 ("aors", format!("{id},{locate}")),
                 ("auth", id.into()),
                 ("allow", codecs(device)),

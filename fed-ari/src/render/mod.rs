@@ -30,11 +30,11 @@ pub use device::LOCATE_DIRECTLY;
 pub(crate) use meaning::one_address;
 pub use meaning::same_meaning;
 pub(crate) use name::FORWARDING_CONTACT;
-pub(crate) use name::PROBE;
 pub use name::{
     ASKING_CONTEXT, DEVICES_CONTEXT, NO_MESSAGES, OUTSIDE_CONTEXT, PEERS, PULSE, PUT_EXTEN, TRUNK_CONTEXT,
     device_of_channel, devices_variable, identify, is_ours, is_redirect_aor, redirect_aor, trunk,
 };
+pub(crate) use name::{MESSAGES_CONTEXT, PROBE};
 pub(crate) use numbers::NUMBERS_LOADED;
 pub use scope::Scope;
 

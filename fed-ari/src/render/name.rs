@@ -5,8 +5,10 @@ use fed_core::ids::{DeviceId, NodeId};
 /// Context from which devices call, unless the setting `dialplan_context` says otherwise.
 pub const DEVICES_CONTEXT: &str = "fed-users";
 
-/// Context for SIP's text messages, in which there is nothing. Without it Asterisk has them run the context for calls, and a message to a colleague
-/// would ring there. It answers 202 all the same: it takes fed-node, which listens for what endpoints do, for their receiver.
+/// The context for text messages from devices.
+pub(crate) const MESSAGES_CONTEXT: &str = "fed-messages";
+
+/// An empty context for text messages from trunks, which would otherwise run the context for calls.
 pub const NO_MESSAGES: &str = "fed-no-messages";
 
 /// Context in which calls of other nodes and of other SIP software arrive.

@@ -2,7 +2,13 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use fed_core::{event::Change, ids::DeviceId, kinds::RecordChange, kv::StoreError, presence::Lamp};
+use fed_core::{
+    event::Change,
+    ids::DeviceId,
+    kinds::{Kind, ParkingLot, RecordChange},
+    kv::StoreError,
+    presence::Lamp,
+};
 use parking_lot::Mutex;
 
 use super::{Fault, Services, dirty::Dirty, publisher::Account};
@@ -53,7 +59,9 @@ impl BusyLamps {
             // The event does not say which names led to the user before.
             Change::UserPut { .. } | Change::UserDeleted { .. } => self.refresh_all(),
             Change::DevicePut { .. } | Change::DeviceDeleted { .. } => self.refresh_all(),
-            _ if RecordChange::of(change).is_some_and(|change| change.record.kind == "parking") => self.refresh_all(),
+            _ if RecordChange::of(change).is_some_and(|change| change.record.kind == ParkingLot::NAME) => {
+                self.refresh_all()
+            }
             _ => {}
         }
     }

@@ -9,7 +9,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{Fault, Services, busy_lamps, channels, message_lamps, publisher::Account};
+use super::{Fault, Services, busy_lamps, channels, message_lamps, publisher::Account, texts};
 use crate::{
     ami::Ami,
     client::{AriClient, ObjectType},
@@ -81,6 +81,7 @@ async fn serve(services: &Arc<Services>, ari: &AriClient, written: &Written) -> 
     tokio::select! {
         biased;
         () = ami.closed() => Ok(()),
+        () = texts::run(services, ami.events(&["UserEvent"])) => Ok(()),
         result = channels::track(services, &ami) => result,
         () = repeat("busy lamps", || busy_lamps::run(services, &ami, &account)) => Ok(()),
         () = repeat("message lamps", || message_lamps::run(services, ari, &ami, &account, written.clone())) => Ok(()),

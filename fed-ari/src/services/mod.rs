@@ -7,9 +7,12 @@ mod channels;
 mod dirty;
 mod link;
 mod message_lamps;
+mod parking;
 mod peers;
+mod pickup;
 mod presence;
 mod publisher;
+mod texts;
 
 use std::{path::PathBuf, sync::Arc};
 
@@ -74,6 +77,13 @@ impl Services {
             };
             tokio::join!(presence::follow_map(services), link);
         }
+    }
+
+    /// Installs the handlers for pickup, call pull, parking and text messages.
+    pub fn register_handlers(self: &Arc<Self>, router: &crate::router::Router) {
+        router.register("pickup", Arc::new(pickup::Pickup(Arc::clone(self))));
+        router.register("parking", Arc::new(parking::Parking::start(self)));
+        texts::serve(self);
     }
 
     /// The open AMI connection, if there is one.

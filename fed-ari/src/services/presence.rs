@@ -11,7 +11,9 @@ use parking_lot::Mutex;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{PeerError, Services, busy_lamps::BusyLamps, dirty::Dirty, message_lamps::MessageLamps};
+use super::{
+    PeerError, Services, busy_lamps::BusyLamps, dirty::Dirty, message_lamps::MessageLamps, parking::Reservations,
+};
 use crate::port::{MapEvent, MapPort};
 
 const SERVICE: &str = "presence";
@@ -25,6 +27,7 @@ pub(super) struct Presence {
     pub(super) table: Mutex<Table>,
     pub(super) busy_lamps: BusyLamps,
     pub(super) message_lamps: MessageLamps,
+    pub(super) reservations: Reservations,
     /// By this node's session and the peer's: if either changes, the peer needs a snapshot.
     senders: Mutex<BTreeMap<(SessionId, SessionId), Sender>>,
 }
@@ -40,6 +43,7 @@ impl Presence {
             table: Mutex::new(Table::new(here)),
             busy_lamps: BusyLamps::default(),
             message_lamps: MessageLamps::default(),
+            reservations: Reservations::default(),
             senders: Mutex::default(),
         }
     }
@@ -70,7 +74,10 @@ impl Presence {
         for subject in subjects {
             match subject {
                 Subject::Device(device) => self.busy_lamps.device_changed(device),
-                Subject::Slot(slot) => self.busy_lamps.name_changed(slot.to_string()),
+                Subject::Slot(slot) => {
+                    self.reservations.release(slot);
+                    self.busy_lamps.name_changed(slot.to_string());
+                }
                 Subject::Mailbox(mailbox) => self.message_lamps.mailbox_changed(mailbox),
                 _ => {}
             }

@@ -1,6 +1,6 @@
 //! What a busy lamp shows.
 
-use super::{Call, CallState, Table};
+use super::{Call, CallState, Slot, Table};
 use crate::kv::StoreError;
 use crate::map::MapView;
 use crate::route::{Dialled, resolve};
@@ -47,7 +47,13 @@ impl Lamp {
         let (devices, user) = match resolve(view, name)? {
             Some(Dialled::User(user)) => (view.device_ids_of(&user)?, view.user(&user)?),
             Some(Dialled::Device(device)) => (vec![device], None),
-            None => return Ok(Self::Unavailable),
+            None => {
+                return Ok(match Slot::named(view, name)? {
+                    Some(slot) if table.parked_at(slot.number).is_some() => Self::InUse,
+                    Some(_) => Self::Idle,
+                    None => Self::Unavailable,
+                });
+            }
         };
         if let Some(lamp) = Self::of_calls(&table.calls(&devices)) {
             return Ok(lamp);

@@ -184,6 +184,7 @@ impl Running {
         let services = services::new(config, &cluster, &port, client.clone());
         let used = datadir::used_capabilities(&config.data_dir);
         let router = Arc::new(Router::remembering(port.clone(), used));
+        services.register_handlers(&router);
         let agi = bind_agi(config).await?;
         let agi_address = agi.local_addr().map_err(|source| agi_failed(config, source))?;
         let own_address = own_address(config).await;

@@ -1,7 +1,11 @@
 //! The services, with their parties on different servers and Asterisk 16 and 22 in both roles.
 
+mod lamps;
+mod parking;
 mod phone;
+mod pickup;
 mod support;
+mod texts;
 
 use std::process::ExitCode;
 
@@ -10,7 +14,12 @@ use fed_tests::lab::{Lab, Version};
 
 const CASES: &[&[Case]] = &[
     phone::CASES,
+    lamps::CASES,
+    pickup::CASES,
+    parking::CASES,
+    texts::CASES,
     // The cases that kill or isolate a server run last.
+    lamps::DESTRUCTIVE,
 ];
 
 fn main() -> ExitCode {
