@@ -34,6 +34,7 @@ mod secrets;
 #[cfg(test)]
 mod tests;
 mod user_options;
+mod voicemail;
 
 pub use class::Class;
 pub(crate) use command::level_of;
@@ -51,6 +52,7 @@ pub(crate) use schema::Links;
 pub use schema::Schema;
 pub use secrets::REDACTED;
 pub use user_options::UserOptions;
+pub use voicemail::{Greeting, Mailbox, SmtpServer, VoiceMessage, VoicemailReceipts};
 
 static REGISTRY: LazyLock<Vec<Schema>> = LazyLock::new(|| {
     vec![
@@ -64,6 +66,10 @@ static REGISTRY: LazyLock<Vec<Schema>> = LazyLock::new(|| {
         Schema::new::<Queue>(),
         Schema::new::<Room>(),
         Schema::new::<UserOptions>(),
+        Schema::new::<Mailbox>(),
+        Schema::new::<SmtpServer>(),
+        Schema::new::<VoiceMessage>(),
+        Schema::new::<VoicemailReceipts>(),
         #[cfg(test)]
         Schema::new::<tests::Room>(),
     ]
@@ -99,6 +105,8 @@ pub trait Kind: Serialize + DeserializeOwned + Default + 'static {
     const OWNER: Option<Owner> = None;
     /// Lets a node write it in its own name, for what users do from their phones.
     const NODE_WRITABLE: bool = false;
+    /// Marks the nodes' own bookkeeping: they write it without audit entries, and the help omits its commands.
+    const INTERNAL: bool = false;
 
     /// Checks a record before it is proposed. Never called during apply, so rules may change between versions.
     /// Secret fields may be sealed here: their rule is given to [`Field::secret`].

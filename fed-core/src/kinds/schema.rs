@@ -26,6 +26,8 @@ pub struct Schema {
     pub example: &'static str,
     /// [`Kind::OWNER`].
     pub owner: Option<Owner>,
+    /// [`Kind::INTERNAL`].
+    pub internal: bool,
     /// The default of every field.
     pub defaults: Body,
     pub(crate) node_writable: bool,
@@ -52,6 +54,7 @@ impl Schema {
             fields: K::FIELDS,
             example: K::EXAMPLE,
             owner: K::OWNER,
+            internal: K::INTERNAL,
             node_writable: K::NODE_WRITABLE,
             defaults: serde_json::from_str(&to_json(&K::default())).expect("a kind is a struct"),
             put_event: format!("{stem}_put"),

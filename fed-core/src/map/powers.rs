@@ -36,6 +36,9 @@ type Judged = Result<(), String>;
 impl Powers<'_> {
     /// Whether the member may propose this.
     pub(super) fn judge(&self, command: &Command) -> Judged {
+        if let Some(command) = RecordCommand::of(command).filter(|command| command.schema.internal) {
+            return sound(command.check());
+        }
         match command {
             Command::By { origin, command } => self.named(origin, command),
             Command::Batch(commands) | Command::Each(commands) => {
