@@ -111,7 +111,7 @@ impl AriClient {
         request
     }
 
-    async fn send(&self, call: Call<'_>) -> Result<bytes::Bytes, AriError> {
+    pub(super) async fn send(&self, call: Call<'_>) -> Result<bytes::Bytes, AriError> {
         let password = self.password();
         let request = self.request(&call, &password);
         let object = call.object.clone();

@@ -17,6 +17,7 @@ mod listening;
 mod objects;
 mod paced;
 mod patience;
+mod recordings;
 mod system;
 mod version;
 

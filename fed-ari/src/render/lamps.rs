@@ -1,6 +1,6 @@
 //! The attributes that a device's busy lamps and message lamp need.
 
-use fed_core::{kv::StoreError, map::MapView, records::User};
+use fed_core::{kv::StoreError, map::MapView, records::User, services::has_mailbox};
 
 use super::{DEVICES_CONTEXT, Object};
 use crate::client::ObjectType;
@@ -20,9 +20,9 @@ pub(crate) struct Mailboxes {
 
 impl Mailboxes {
     /// `None` for a user without a mailbox, who is spared the NOTIFY that follows each REGISTER.
-    pub(crate) fn of(_view: &MapView<'_>, user: &User) -> Result<Option<Self>, StoreError> {
+    pub(crate) fn of(view: &MapView<'_>, user: &User) -> Result<Option<Self>, StoreError> {
         let own = user.mailbox.as_ref().filter(|name| !name.ends_with(LAMP_SUFFIX));
-        Ok(user.mailbox.is_some().then(|| Self {
+        Ok((user.mailbox.is_some() || has_mailbox(view, user)?).then(|| Self {
             own: own.map(|name| {
                 if name.contains('@') {
                     name.clone()

@@ -10,6 +10,7 @@ use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 
 use super::archive::Unpacker;
+use super::audio::{self, Unpacked};
 use super::head::{self, Head};
 use super::scratch::Scratch;
 use super::seal::{Sealing, Unsealing};
@@ -206,7 +207,8 @@ pub(crate) struct Opened {
     pub(crate) head: Head,
     pub(crate) cluster_key: Option<Vec<u8>>,
     pub(crate) backup: Backup,
-    _scratch: Scratch,
+    pub(crate) audio: Unpacked,
+    _scratch: [Scratch; 2],
 }
 
 impl Opened {
@@ -214,6 +216,7 @@ impl Opened {
     pub(crate) fn unpack(file: File, path: &Path, key: &Secret, parent: &Path) -> Outcome<Self> {
         let (head, mut contents) = begin(file, path, key)?;
         let scratch = Scratch::new(parent).map_err(|error| at(parent, &error))?;
+        let audio_scratch = Scratch::new(parent).map_err(|error| at(parent, &error))?;
         let mut cluster_key = None;
         while let Some((name, size)) = contents.next_file().map_err(|error| broken(path, &error))? {
             if name == CLUSTER_KEY && size <= SMALL {
@@ -222,18 +225,32 @@ impl Opened {
                 cluster_key = Some(bytes);
                 continue;
             }
-            let to = scratch.path().join(&name);
+            let folder = if name.starts_with(audio::PREFIX) {
+                &audio_scratch
+            } else {
+                &scratch
+            };
+            let to = folder.path().join(&name);
             let mut out = BufWriter::new(File::create(&to).map_err(|error| at(&to, &error))?);
             contents.content(&mut out).map_err(|error| broken(path, &error))?;
             out.flush().map_err(|error| at(&to, &error))?;
         }
         contents.ends().map_err(|error| broken(path, &error))?;
         let backup = Backup::open(scratch.path()).map_err(|error| not_whole(path, &error))?;
+        let audio = Unpacked::verify(audio_scratch.path(), &backup).map_err(|error| not_whole(path, &error))?;
+        if let Some(first) = audio.missing.first() {
+            talk!(
+                "warning: the backup lacks the audio of {} voicemail message(s), such as {first}: no reachable node \
+                 had it when the backup was created",
+                audio.missing.len()
+            );
+        }
         Ok(Self {
             head,
             cluster_key,
             backup,
-            _scratch: scratch,
+            audio,
+            _scratch: [scratch, audio_scratch],
         })
     }
 

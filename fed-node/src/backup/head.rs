@@ -1,5 +1,6 @@
 //! What is in a backup, in words: the first thing in it.
 
+use fed_core::kinds::{Schema, VoiceMessage};
 use fed_core::kv::StoreError;
 use fed_core::map::MapView;
 use fed_raft::Backup;
@@ -7,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::time;
 
-/// The newest contents that this program reads and those it writes.
-pub(crate) const FORMAT: u32 = 1;
+/// The newest content format. It adds voicemail audio; a backup without any has format 1.
+pub(crate) const FORMAT: u32 = 2;
 
 /// What a backup holds. Fields are only ever added.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,8 +56,9 @@ impl Head {
     pub(crate) fn of(backup: &Backup, node_name: &str, complete: bool, cluster_key: bool) -> Result<Self, StoreError> {
         let (info, view) = (backup.info(), MapView::new(backup));
         let counts = view.counts()?;
+        let has_audio = view.record_count(Schema::of::<VoiceMessage>())? > 0;
         Ok(Self {
-            format: FORMAT,
+            format: if has_audio { FORMAT } else { 1 },
             program: env!("CARGO_PKG_VERSION").to_owned(),
             made_at: time::utc(time::unix_now()),
             federation: info.cluster.to_string(),

@@ -5,6 +5,7 @@
 //! state's files is fed-raft's affair ([`fed_raft::Backup`]).
 
 mod archive;
+mod audio;
 pub(crate) mod file;
 #[cfg(test)]
 mod fuzz;
@@ -15,6 +16,7 @@ mod seal;
 mod source;
 
 pub use crate::compat::in_backup::*;
+pub(crate) use audio::FetchAudio;
 pub use file::at_path;
 pub use head::Head;
 pub use schedule::{Schedule, Scheduled};

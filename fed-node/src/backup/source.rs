@@ -2,16 +2,21 @@
 
 use std::fs::File;
 use std::io::{self, Write};
+use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
+use fed_core::kinds::VoiceMessage;
 use fed_core::map::FederationMap;
 use fed_raft::{Cluster, Consistency};
 
 use super::archive::Packer;
+use super::audio::{self, FetchAudio};
 use super::file::{CLUSTER_KEY, HEAD};
 use super::head::Head;
 use super::scratch::Scratch;
+use crate::datadir::audio::AudioStore;
 
 /// Longest wait for a majority to confirm that nothing acknowledged is missing.
 const CONFIRMED_WITHIN: Duration = Duration::from_secs(5);
@@ -27,6 +32,7 @@ pub struct Source {
     cluster: Cluster<FederationMap>,
     data_dir: PathBuf,
     node_name: String,
+    audio: FetchAudio,
 }
 
 impl Source {
@@ -40,11 +46,18 @@ impl Source {
             }
             _ => {}
         }
+        let store = AudioStore::new(data_dir);
         Self {
+            audio: Arc::new(move |id, message| store.read(id, message).ok()),
             cluster,
             data_dir: data_dir.to_owned(),
             node_name: node_name.to_owned(),
         }
+    }
+
+    /// Takes voicemail audio from `audio`, and not only from this node's data folder.
+    pub(crate) fn with_audio(self, audio: FetchAudio) -> Self {
+        Self { audio, ..self }
     }
 
     /// Takes the state as it is now. With a quorum, everything that was acknowledged before this call is in it.
@@ -65,9 +78,15 @@ impl Source {
             Err(error) => return Err(words(&format!("{CLUSTER_KEY}: {error}"))),
         };
         let head = Head::of(&backup, &self.node_name, complete, key.is_some()).map_err(|error| words(&error))?;
+        let files = backup.info().files.clone();
+        let messages = tokio::task::spawn_blocking(move || audio::messages(&backup)).await;
         Ok(Making {
+            messages: messages
+                .map_err(|error| words(&error))?
+                .map_err(|error| words(&error))?,
+            audio: AssertUnwindSafe(self.audio.clone()),
             head,
-            files: backup.info().files.clone(),
+            files,
             folder,
             key,
             _scratch: scratch,
@@ -81,6 +100,9 @@ pub struct Making {
     files: Vec<(String, u64)>,
     folder: PathBuf,
     key: Option<Vec<u8>>,
+    messages: Vec<(String, VoiceMessage)>,
+    /// It only reads. The wrapper keeps the auto traits of this public type.
+    audio: AssertUnwindSafe<FetchAudio>,
     _scratch: Scratch,
 }
 
@@ -105,6 +127,7 @@ impl Making {
         for (name, size) in &self.files {
             packer.add(name, *size, File::open(self.folder.join(name))?)?;
         }
+        audio::pack(&mut packer, &self.messages, &self.audio.0)?;
         packer.finish().map(drop)
     }
 }

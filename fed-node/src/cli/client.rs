@@ -9,6 +9,7 @@ use fed_proto::client as pb;
 use fed_proto::client::federation_client::FederationClient;
 use fed_proto::client::operations_client::OperationsClient;
 use fed_proto::client::records_client::RecordsClient;
+use fed_proto::client::voicemail_client::VoicemailClient;
 use fed_raft::security::{Connector, NotBelieved};
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
@@ -31,6 +32,7 @@ pub struct Client {
     pub operations: OperationsClient<InterceptedService<Channel, Bearer>>,
     /// The calls for records of any kind.
     pub records: RecordsClient<InterceptedService<Channel, Bearer>>,
+    pub(crate) voicemail: VoicemailClient<InterceptedService<Channel, Bearer>>,
     /// The node asked.
     pub address: Address,
     /// Whether it has been said that answers are old.
@@ -82,11 +84,13 @@ impl Client {
         let operations = operations.max_decoding_message_size(LARGEST_ANSWER);
         let records = RecordsClient::with_interceptor(channel.clone(), bearer.clone());
         let records = records.max_decoding_message_size(LARGEST_ANSWER);
+        let voicemail = VoicemailClient::with_interceptor(channel.clone(), bearer.clone());
         let api = FederationClient::with_interceptor(channel, bearer).max_decoding_message_size(LARGEST_ANSWER);
         Ok(Self {
             api,
             operations,
             records,
+            voicemail: voicemail.max_decoding_message_size(LARGEST_ANSWER),
             address: address.clone(),
             said_stale: Arc::default(),
         })

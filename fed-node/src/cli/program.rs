@@ -2,9 +2,10 @@
 
 use std::path::PathBuf;
 
-use clap::{ArgMatches, Command, CommandFactory, FromArgMatches};
+use clap::{ArgMatches, Command, CommandFactory, FromArgMatches, Subcommand};
+use fed_core::kinds::{Kind, Mailbox};
 
-use super::commands::{connect, dispatch, health, record, version};
+use super::commands::{connect, dispatch, health, record, version, voicemail};
 use super::{Access, Cli, Client, Intent, Output, help};
 use crate::base::{Exit, Failure, Outcome};
 use crate::config::{self, ConfigFlags};
@@ -14,6 +15,7 @@ use crate::config::{self, ConfigFlags};
 pub fn command() -> Command {
     let root = Cli::command()
         .subcommands(fed_core::kinds::all().iter().map(record::command))
+        .mut_subcommand(Mailbox::NAME, voicemail::MessageCommand::augment_subcommands)
         .subcommand(Command::new("version").about("Print the version of this program"))
         .subcommand(health::command());
     help::decorate(root)
@@ -25,8 +27,11 @@ pub fn command() -> Command {
 /// The command's failure, with its exit code.
 pub async fn execute(matches: &ArgMatches) -> Outcome {
     let output = matches.get_one("output").copied().unwrap_or(Output::Table);
+    let (dry_run, yes) = (matches.get_flag("dry_run"), matches.get_flag("yes"));
+    if let Some(command) = voicemail::parse(matches) {
+        return voicemail::run(&client(matches).await?, command, Intent { output, dry_run, yes }).await;
+    }
     if let Some(args) = record::parse(matches) {
-        let (dry_run, yes) = (matches.get_flag("dry_run"), matches.get_flag("yes"));
         return record::record(&client(matches).await?, args, Intent { output, dry_run, yes }).await;
     }
     match matches.subcommand() {

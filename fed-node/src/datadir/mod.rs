@@ -1,5 +1,6 @@
 //! The data folder: its paths, its owner, and staging and temporary files.
 
+pub(crate) mod audio;
 pub mod owner;
 pub(crate) mod staging;
 pub(crate) mod temporary;

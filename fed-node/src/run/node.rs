@@ -32,6 +32,7 @@ use crate::security::{self, Admission, FileError, LocalToken, Refusals, Vault};
 use crate::server::grpc::ServeError;
 use crate::server::http::metrics;
 use crate::server::sip::{self, RedirectServer};
+use crate::service::voicemail::Voicemail;
 use crate::service::{ApiService, Asked, AsteriskSide, Authenticator, Batcher, Guard, Limits, NodeView};
 use crate::telemetry::event_log::EventLog;
 
@@ -265,7 +266,9 @@ impl Running {
             asterisk: asterisk.clone(),
             diary: diary.clone(),
         };
-        let source = Source::new(cluster.clone(), &config.data_dir, &config.node.name);
+        let voicemail = Voicemail::start(&cluster, &services, &vault, &router, agi_address.ip(), &mut tasks);
+        let source =
+            Source::new(cluster.clone(), &config.data_dir, &config.node.name).with_audio(voicemail.audio_for_backups());
         let view = NodeView {
             cluster: cluster.clone(),
             name: config.node.name.clone(),
@@ -289,6 +292,7 @@ impl Running {
             stop: stop.clone(),
             batcher: Batcher::default(),
             asked: Asked::default(),
+            voicemail,
             services: services.clone(),
         };
         let service = ApiService::new(view);

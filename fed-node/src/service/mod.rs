@@ -14,6 +14,7 @@ pub(crate) mod error;
 mod fuzz;
 pub(crate) mod node;
 pub(crate) mod records;
+pub(crate) mod voicemail;
 
 use std::sync::Arc;
 use std::time::Duration;

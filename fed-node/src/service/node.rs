@@ -106,6 +106,7 @@ pub struct NodeView {
     pub(crate) asked: Asked,
     /// The telephone services.
     pub(crate) services: Arc<fed_ari::services::Services>,
+    pub(crate) voicemail: Arc<super::voicemail::Voicemail>,
 }
 
 /// Answers that cost the other members or the Asterisk something, each shared by all who wait for it; and what takes long.

@@ -22,6 +22,7 @@ const FRAGMENTS: &[&str] = &[
     include_str!("hosted.conf"),
     include_str!("queue.conf"),
     include_str!("room.conf"),
+    include_str!("voicemail.conf"),
 ];
 
 /// Modules that the dialplan needs in addition to [`MODULES_NEEDED`](crate::client::MODULES_NEEDED).

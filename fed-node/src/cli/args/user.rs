@@ -93,7 +93,7 @@ pub struct UserFields {
     /// Refuse calls as busy
     #[arg(long, value_name = "true|false", num_args = 0..=1, default_missing_value = "true")]
     pub do_not_disturb: Option<bool>,
-    /// Voice mailbox, box@context; empty clears
+    /// Any name enables voicemail; box@context is in app_voicemail; empty clears
     #[arg(long)]
     pub mailbox: Option<String>,
     /// Service class (stored, has no effect yet); empty clears

@@ -28,6 +28,7 @@ mod token;
 mod top;
 mod user;
 pub(super) mod version;
+pub(super) mod voicemail;
 mod watch;
 
 pub(super) use audit::Noted;

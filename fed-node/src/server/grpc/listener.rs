@@ -7,6 +7,7 @@ use std::time::Duration;
 use fed_proto::client::federation_server::FederationServer;
 use fed_proto::client::operations_server::OperationsServer;
 use fed_proto::client::records_server::RecordsServer;
+use fed_proto::client::voicemail_server::VoicemailServer;
 use fed_raft::security::{self, Limits, Security};
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
@@ -62,6 +63,7 @@ pub async fn serve(
     let operations = AuthMiddleware::new(door.clone(), cluster.clone(), OperationsServer::new(service.clone()));
     let records = RecordsServer::new(service.clone()).max_decoding_message_size(LARGEST_REQUEST);
     let records = AuthMiddleware::new(door.clone(), cluster.clone(), records);
+    let voicemail = AuthMiddleware::new(door.clone(), cluster.clone(), VoicemailServer::new(service.clone()));
     let service = FederationServer::new(service).max_decoding_message_size(LARGEST_REQUEST);
     let service = AuthMiddleware::new(door, cluster, service);
     let served = Server::builder()
@@ -78,6 +80,7 @@ pub async fn serve(
         .add_service(service)
         .add_service(operations)
         .add_service(records)
+        .add_service(voicemail)
         .serve_with_incoming_shutdown(Box::pin(listener.incoming()), stop.cancelled_owned());
     let task = tokio::spawn(async move {
         if let Err(error) = served.await {

@@ -4,6 +4,7 @@ use fed_proto::client as pb;
 use fed_proto::client::federation_server::Federation;
 use fed_proto::client::operations_server::Operations;
 use fed_proto::client::records_server::Records;
+use fed_proto::client::voicemail_server::Voicemail;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -85,4 +86,10 @@ rpcs! {
     put_record(pb::PutRecordRequest) -> pb::WriteReply;
     delete_record(pb::DeleteRecordRequest) -> pb::WriteReply;
     write_records(pb::WriteRecordsRequest) -> pb::WriteManyReply;
+}
+
+rpcs! {
+    Voicemail {}
+    list_messages(pb::ListMessagesRequest) -> pb::ListMessagesReply;
+    get_audio(pb::GetAudioRequest) -> pb::GetAudioReply;
 }

@@ -14,6 +14,7 @@ pub const RULES: &[(&str, &[(&str, Role)])] = &[
     ("Federation", FEDERATION),
     ("Operations", OPERATIONS),
     ("Records", RECORDS),
+    ("Voicemail", VOICEMAIL),
 ];
 
 /// The page of metrics, which is no call of a service and has a port of its own.
@@ -79,8 +80,12 @@ const RECORDS: &[(&str, Role)] = &[
     ("WriteRecords", Role::Operator),
 ];
 
+/// An operator can set a mailbox's PIN, and so hear its messages anyway.
+const VOICEMAIL: &[(&str, Role)] = &[("ListMessages", Role::Operator), ("GetAudio", Role::Operator)];
+
 /// The calls that change something, or hand everything out: refusing one of them is noted in the audit log.
-const CHANGES: [&str; 21] = [
+const CHANGES: [&str; 22] = [
+    "GetAudio",
     "PutRecord",
     "DeleteRecord",
     "WriteRecords",
@@ -209,7 +214,15 @@ mod tests {
     #[test]
     fn what_a_reader_may_not_do_is_a_change_or_only_looks() {
         // Neither changes anything nor hands out what opens lines.
-        const LOOKS: [&str; 6] = ["PlanMembers", "ListAudit", "Drift", "Logs", "Perf", "Replicas"];
+        const LOOKS: [&str; 7] = [
+            "ListMessages",
+            "PlanMembers",
+            "ListAudit",
+            "Drift",
+            "Logs",
+            "Perf",
+            "Replicas",
+        ];
         for call in calls() {
             let name = call.rsplit('/').next().unwrap();
             let looks = rule(&call) == Some(Role::Reader) && name != "Pipeline" || LOOKS.contains(&name);

@@ -130,6 +130,10 @@ pub fn restore(config: &Config, file: File, path: &Path, key: &Secret, intent: I
             &format!("failed to prepare the restored map: {why}; use another backup"),
         ));
     }
+    opened
+        .audio
+        .restore(&config.data_dir)
+        .map_err(|error| at(&config.data_dir, &error))?;
     init::adopt_cluster_key(&config.data_dir, opened.cluster_key.as_deref())?;
     security::found(config, &restored.identity).map_err(|error| Failure::of(Exit::Usage, &error))?;
     let note = format!(

@@ -80,6 +80,7 @@ pub(crate) fn command(schema: &Schema) -> Command {
     };
     Command::new(kind)
         .about(schema.help)
+        .hide(schema.internal)
         .subcommand_required(true)
         .arg_required_else_help(true)
         .subcommands([

@@ -1,0 +1,47 @@
+//! Files in Asterisk's `recording` folder. A name is the path within that folder, without the extension.
+
+use bytes::Bytes;
+use reqwest::Method;
+use serde::Deserialize;
+
+use super::http::{Call, encode};
+use super::{AriClient, AriError};
+
+impl AriClient {
+    /// The names of all stored recordings, including those that are still being written.
+    ///
+    /// # Errors
+    /// If Asterisk cannot be asked.
+    pub async fn recordings(&self) -> Result<Vec<String>, AriError> {
+        #[derive(Deserialize)]
+        struct Stored {
+            name: String,
+        }
+        let call = Call::new(Method::GET, "recordings/stored".to_owned(), "the list of recordings");
+        match self.fetch::<Vec<Stored>>(call).await {
+            // The folder does not exist before the first recording.
+            Err(AriError::Refused { status: 500, .. }) => Ok(Vec::new()),
+            listed => Ok(listed?.into_iter().map(|stored| stored.name).collect()),
+        }
+    }
+
+    /// The content of a recording.
+    ///
+    /// # Errors
+    /// If it does not exist, or Asterisk cannot be asked.
+    pub async fn recording(&self, name: &str) -> Result<Bytes, AriError> {
+        let path = format!("recordings/stored/{}/file", encode(name));
+        self.send(Call::new(Method::GET, path, format!("recording {name}")))
+            .await
+    }
+
+    /// Deletes a recording.
+    ///
+    /// # Errors
+    /// If it does not exist, or Asterisk cannot delete it.
+    pub async fn delete_recording(&self, name: &str) -> Result<(), AriError> {
+        let path = format!("recordings/stored/{}", encode(name));
+        self.perform(Call::new(Method::DELETE, path, format!("recording {name}")))
+            .await
+    }
+}

@@ -1,0 +1,242 @@
+//! Moves recordings from Asterisk's spool into mailboxes, each exactly once:
+//!
+//! 1. commit a pending record together with a receipt;
+//! 2. write the audio here and at a second node;
+//! 3. commit the record as stored;
+//! 4. delete the recording.
+//!
+//! After an interruption the map shows where to resume. A receipt without a record means that the message was deleted.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use fed_ari::client::AriClient;
+use fed_core::command::Expect;
+use fed_core::kinds::{Mailbox, RecordCommand, VoiceMessage, VoicemailReceipts};
+use fed_core::map::MapView;
+use fed_core::services::has_mailbox;
+use tokio::time::timeout;
+
+use super::recording::{self, Recording};
+use super::{Result, Voicemail, messages};
+
+const RETRY: Duration = Duration::from_secs(3);
+/// How often the spool is listed while AMI cannot report new recordings.
+const POLL: Duration = Duration::from_secs(30);
+/// An unclosed file that has no channel and does not grow for this long was left by a crash. A transfer can change
+/// the id of a channel that is still recording.
+const ABANDONED: Duration = Duration::from_secs(5);
+
+/// What is known about the files in the spool, by message id.
+#[derive(Default)]
+pub(super) struct Spool(HashMap<String, Progress>);
+
+#[derive(Default)]
+struct Progress {
+    /// The dialplan or the menu has reported the end of the recording.
+    finished: bool,
+    /// The size of an unclosed file, and since when it has had it.
+    size: Option<(usize, Instant)>,
+    /// The last error that was logged.
+    error: String,
+}
+
+impl Progress {
+    fn is_abandoned(&mut self, size: usize) -> bool {
+        self.size = self.size.filter(|(before, _)| *before == size);
+        self.size.get_or_insert((size, Instant::now())).1.elapsed() >= ABANDONED
+    }
+}
+
+impl Voicemail {
+    /// Wakes the collector when a recording ends, and whenever that event may have been missed.
+    pub(super) async fn follow_recordings(self: Arc<Self>) {
+        loop {
+            let Ok(ami) = timeout(POLL, self.services.connected()).await else {
+                self.collect_if_in_use().await;
+                continue;
+            };
+            let mut events = ami.events(&["UserEvent"]);
+            self.collect_if_in_use().await;
+            while let Some(event) = events.recv().await {
+                if event.get("UserEvent") == "FedVoicemail"
+                    && let Some(recording) = Recording::parse(event.get("Recording"))
+                {
+                    self.mark_finished(&recording).await;
+                }
+            }
+        }
+    }
+
+    /// Listing a spool that was never used makes Asterisk log an error, so a federation without mailboxes does not.
+    async fn collect_if_in_use(&self) {
+        let snapshot = self.services.port.local();
+        if self
+            .on_disk(move |_| has_any_mailbox(&snapshot.view()))
+            .await
+            .unwrap_or(true)
+        {
+            self.collect_due.notify_one();
+        }
+    }
+
+    pub(super) async fn mark_finished(&self, recording: &Recording) {
+        self.spool
+            .lock()
+            .await
+            .0
+            .entry(recording.id.clone())
+            .or_default()
+            .finished = true;
+        self.collect_due.notify_one();
+    }
+
+    pub(super) async fn run_collector(self: Arc<Self>) {
+        loop {
+            self.collect_due.notified().await;
+            let mut logged = false;
+            loop {
+                match self.collect().await {
+                    Ok(0) => break,
+                    Err(error) if !std::mem::replace(&mut logged, true) => {
+                        tracing::warn!(%error, "failed to collect voicemail from Asterisk's spool; retrying");
+                    }
+                    _ => {}
+                }
+                let _ = timeout(RETRY, self.collect_due.notified()).await;
+            }
+        }
+    }
+
+    /// Delivers what it can, and returns the number of recordings that it found.
+    pub(super) async fn collect(&self) -> Result<usize> {
+        let ari = self.services.ari.as_ref().ok_or("this node has no Asterisk")?;
+        let mut spool = self.spool.lock().await;
+        let names = ari.recordings().await?;
+        let mut recordings: Vec<_> = names.iter().filter_map(|name| Recording::parse(name)).collect();
+        recordings.sort_by_key(|recording| recording.received);
+        let ids: HashSet<String> = recordings.iter().map(|recording| recording.id.clone()).collect();
+        spool.0.retain(|id, _| ids.contains(id));
+        for recording in &recordings {
+            let snapshot = self.linearizable().await?;
+            let progress = spool.0.entry(recording.id.clone()).or_default();
+            if let Err(error) = self.collect_one(ari, &snapshot.view(), recording, progress, &ids).await
+                && progress.error != error.to_string()
+            {
+                tracing::warn!(recording = recording.name, %error, "a voicemail stays in Asterisk's spool; retrying");
+                progress.error = error.to_string();
+            }
+        }
+        Ok(recordings.len())
+    }
+
+    async fn collect_one(
+        &self,
+        ari: &AriClient,
+        view: &MapView<'_>,
+        recording: &Recording,
+        progress: &mut Progress,
+        spool: &HashSet<String>,
+    ) -> Result {
+        let record = view.record::<VoiceMessage>(&recording.id)?;
+        let delivered = match &record {
+            Some(record) => !record.value.pending,
+            // All nodes' receipts count: this server may have had another node id.
+            None => view
+                .records::<VoicemailReceipts>()?
+                .iter()
+                .any(|(_, node)| node.value.messages.contains(&recording.id)),
+        };
+        if !delivered {
+            view.user(&recording.user)?.ok_or("its user does not exist")?;
+            self.check_space()?;
+            if !progress.finished && ari.channel(&recording.channel).await?.is_some() {
+                return Ok(());
+            }
+            let file = ari.recording(&recording.name).await?;
+            if !(progress.finished || recording::is_closed(&file) || progress.is_abandoned(file.len())) {
+                return Ok(());
+            }
+            if let Some(audio) = recording::playable(&file) {
+                let message = recording.message(&audio);
+                if record.is_none() {
+                    self.reserve(view, &recording.id, message.clone(), spool).await?;
+                }
+                self.store_twice(&recording.id, &message, audio).await?;
+                self.publish(recording, message).await?;
+            }
+        }
+        Ok(ari.delete_recording(&recording.name).await?)
+    }
+
+    /// Step 1. The compare-and-set on the receipts also refuses an earlier attempt that is applied late.
+    async fn reserve(
+        &self,
+        view: &MapView<'_>,
+        id: &str,
+        mut message: VoiceMessage,
+        spool: &HashSet<String>,
+    ) -> Result {
+        let node = self.cluster.id().to_string();
+        let (mut receipts, expect) = match view.record::<VoicemailReceipts>(&node)? {
+            Some(record) => (record.value, Expect::Revision(record.modified)),
+            None => (VoicemailReceipts::default(), Expect::Absent),
+        };
+        receipts.add(id, |id| spool.contains(id));
+        message.pending = true;
+        let commands = vec![
+            RecordCommand::put(id, &message, Expect::Absent)?,
+            RecordCommand::put(&node, &receipts, expect)?,
+        ];
+        self.commit(commands).await
+    }
+
+    /// Step 3. A greeting replaces the previous one of its kind.
+    async fn publish(&self, recording: &Recording, mut message: VoiceMessage) -> Result {
+        let snapshot = self.linearizable().await?;
+        let view = snapshot.view();
+        let Some(reserved) = view
+            .record::<VoiceMessage>(&recording.id)?
+            .filter(|record| record.value.pending)
+        else {
+            return Ok(());
+        };
+        let mut commands = Vec::new();
+        if message.greeting.is_some() {
+            for (id, other) in messages(&view, &recording.user)? {
+                if other.greeting == message.greeting && !other.pending {
+                    commands.push(RecordCommand::delete::<VoiceMessage>(&id, Expect::Any));
+                }
+            }
+        } else {
+            message.email_due = view
+                .record::<Mailbox>(&message.user)?
+                .is_some_and(|mailbox| mailbox.value.email.is_some());
+        }
+        commands.push(RecordCommand::put(
+            &recording.id,
+            &message,
+            Expect::Revision(reserved.modified),
+        )?);
+        self.commit(commands).await?;
+        tracing::info!(user = message.user, id = recording.id, "stored a voicemail");
+        Ok(())
+    }
+}
+
+fn has_any_mailbox(view: &MapView<'_>) -> Result<bool> {
+    let mut after = None;
+    loop {
+        let page = view.users(after.as_ref(), 1_000)?;
+        if page.is_empty() {
+            return Ok(false);
+        }
+        for user in page {
+            if has_mailbox(view, &user.value)? {
+                return Ok(true);
+            }
+            after = Some(user.value.id);
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! Voicemail. Asterisk records into its spool; [`collect`] turns each recording into a record in the map and audio on
+//! two nodes, which [`replicas`] transfers and [`upkeep`] maintains. [`greeting`] and [`menu`] talk to callers.
+
+mod collect;
+mod email;
+mod greeting;
+mod lamps;
+mod lockout;
+mod media;
+mod menu;
+mod methods;
+mod recording;
+mod replicas;
+mod upkeep;
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fed_ari::port::MapSnapshot;
+use fed_ari::router::Router;
+use fed_ari::services::Services;
+use fed_core::command::{Command, Expect, Reply};
+use fed_core::ids::UserId;
+use fed_core::kinds::{Mailbox, RecordCommand, VoiceMessage};
+use fed_core::map::{FederationMap, MapView};
+use fed_core::services::has_mailbox;
+use fed_raft::Cluster;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+
+use super::records::lookup::READ_WITHIN;
+use crate::backup::FetchAudio;
+use crate::datadir::audio::AudioStore;
+use crate::security::Vault;
+
+/// Every failure is handled alike: it is logged, and then retried or announced to the caller.
+type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+/// How long a caller waits for a linearizable read before the local replica is used.
+const CALLER_READ: Duration = Duration::from_secs(1);
+
+pub(crate) struct Voicemail {
+    cluster: Cluster<FederationMap>,
+    services: Arc<Services>,
+    vault: Arc<Vault>,
+    store: AudioStore,
+    media: media::MediaServer,
+    lockout: Mutex<lockout::Lockout>,
+    spool: tokio::sync::Mutex<collect::Spool>,
+    collect_due: Notify,
+    upkeep_due: Notify,
+    email_due: Notify,
+}
+
+impl Voicemail {
+    /// Registers the handlers and starts the tasks. `agi` is the address at which Asterisk reaches this node.
+    pub(crate) fn start(
+        cluster: &Cluster<FederationMap>,
+        services: &Arc<Services>,
+        vault: &Arc<Vault>,
+        router: &Router,
+        agi: IpAddr,
+        tasks: &mut JoinSet<()>,
+    ) -> Arc<Self> {
+        let voicemail = Arc::new(Self {
+            cluster: cluster.clone(),
+            services: services.clone(),
+            vault: vault.clone(),
+            store: AudioStore::new(&services.data_dir),
+            media: media::MediaServer::new(agi, services.clone()),
+            lockout: Mutex::default(),
+            spool: tokio::sync::Mutex::default(),
+            collect_due: Notify::new(),
+            upkeep_due: Notify::new(),
+            email_due: Notify::new(),
+        });
+        voicemail.serve_peers();
+        router.register("voicemail-greeting", Arc::new(greeting::Greeter(voicemail.clone())));
+        router.register("voicemail-menu", Arc::new(menu::MenuHandler(voicemail.clone())));
+        if services.ari.is_some() {
+            tasks.spawn(voicemail.clone().follow_recordings());
+            tasks.spawn(voicemail.clone().run_collector());
+        }
+        tasks.spawn(voicemail.clone().follow_messages());
+        tasks.spawn(voicemail.clone().run_upkeep());
+        tasks.spawn(voicemail.clone().run_mailer());
+        voicemail
+    }
+
+    /// For backups, which are packed on a blocking thread.
+    pub(crate) fn audio_for_backups(self: &Arc<Self>) -> FetchAudio {
+        let (voicemail, runtime) = (self.clone(), tokio::runtime::Handle::current());
+        Arc::new(move |id, message| runtime.block_on(voicemail.audio(id, message)).ok())
+    }
+
+    async fn linearizable(&self) -> Result<MapSnapshot> {
+        Ok(self.services.port.linearizable(READ_WITHIN).await?)
+    }
+
+    async fn snapshot_for_caller(&self) -> MapSnapshot {
+        let port = &self.services.port;
+        port.linearizable(CALLER_READ).await.unwrap_or_else(|_| port.local())
+    }
+
+    /// Changes internal records, all or nothing. There is no audit entry: callers could flood that log.
+    async fn commit(&self, commands: Vec<RecordCommand>) -> Result {
+        let batch = Command::Batch(commands.into_iter().map(Into::into).collect());
+        accepted(self.cluster.propose(batch).await?.reply)
+    }
+
+    /// Edits a message, unless it has been deleted.
+    async fn update(&self, id: &str, edit: fn(&mut VoiceMessage)) -> Result {
+        let attempt = || async {
+            let snapshot = self.linearizable().await?;
+            let Some(mut record) = snapshot.view().record::<VoiceMessage>(id)? else {
+                return Ok(());
+            };
+            edit(&mut record.value);
+            let put = RecordCommand::put(id, &record.value, Expect::Revision(record.modified))?;
+            self.commit(vec![put]).await
+        };
+        // The menu and the mailer each change a message once, so one retry resolves a conflict between them.
+        match attempt().await {
+            Err(_) if self.cluster.status().quorum => attempt().await,
+            result => result,
+        }
+    }
+
+    /// Runs file operations off the async workers.
+    async fn on_disk<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&AudioStore) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let store = self.store.clone();
+        tokio::task::spawn_blocking(move || work(&store)).await?
+    }
+}
+
+fn accepted(reply: Reply) -> Result {
+    match reply {
+        Reply::Refused(why) => Err(why.into()),
+        _ => Ok(()),
+    }
+}
+
+/// The options of a user's mailbox; `None` if there is no such user or mailbox.
+fn mailbox(view: &MapView<'_>, user: &UserId) -> Result<Option<Mailbox>> {
+    match view.user(user)? {
+        Some(record) if has_mailbox(view, &record.value)? => {
+            let options = view.record::<Mailbox>(user.as_str())?;
+            Ok(Some(options.map(|record| record.value).unwrap_or_default()))
+        }
+        _ => Ok(None),
+    }
+}
+
+/// A user's messages and greetings with their ids, oldest first.
+fn messages(view: &MapView<'_>, user: &UserId) -> Result<Vec<(String, VoiceMessage)>> {
+    let records = VoiceMessage::of_user(view, user)?;
+    Ok(records.into_iter().map(|(id, record)| (id, record.value)).collect())
+}

@@ -1,0 +1,193 @@
+//! Audio between nodes. The map does not record who has a copy; nodes ask each other, so the answer is never stale.
+
+use std::collections::{BTreeMap, HashSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use fed_core::ids::NodeId;
+use fed_core::kinds::VoiceMessage;
+use futures::stream::FuturesUnordered;
+use futures::{Stream, StreamExt};
+use serde::{Deserialize, Serialize};
+
+use super::{Result, Voicemail};
+
+const SERVICE: &str = "voicemail";
+/// Small enough not to delay the session keep-alives on the same connection.
+const CHUNK: usize = 256 << 10;
+const INVENTORY_TIMEOUT: Duration = Duration::from_secs(3);
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
+const COPY_TIMEOUT: Duration = Duration::from_secs(120);
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Request {
+    /// Which of these messages does the receiver have? The reply is a JSON array.
+    Inventory { ids: Vec<String> },
+    /// The reply is a chunk of audio.
+    Read {
+        id: String,
+        message: VoiceMessage,
+        offset: u64,
+    },
+    /// The receiver reads the audio from the sender, and replies when it is on disk.
+    Copy { id: String, message: VoiceMessage },
+}
+
+/// The nodes that answered, each with the messages that it has.
+pub(super) type Inventory = BTreeMap<NodeId, HashSet<String>>;
+
+impl Voicemail {
+    pub(super) fn serve_peers(self: &Arc<Self>) {
+        let voicemail = Arc::downgrade(self);
+        self.services.peers.serve(SERVICE, move |from, body: Bytes| {
+            let voicemail = voicemail.upgrade();
+            async move {
+                let voicemail = voicemail.ok_or_else(|| "the node is stopping".to_owned())?;
+                voicemail
+                    .answer(from, &body)
+                    .await
+                    .map(Bytes::from)
+                    .map_err(|error| error.to_string())
+            }
+        });
+    }
+
+    async fn answer(&self, from: NodeId, body: &[u8]) -> Result<Vec<u8>> {
+        match serde_json::from_slice(body)? {
+            Request::Inventory { mut ids } => {
+                let list = self.on_disk(move |store| {
+                    ids.retain(|id| store.contains(id));
+                    Ok(serde_json::to_vec(&ids)?)
+                });
+                list.await
+            }
+            Request::Read { id, message, offset } => {
+                let chunk = self.on_disk(move |store| {
+                    if offset == 0 {
+                        // Sets a damaged file aside.
+                        store.read(&id, &message)?;
+                    }
+                    Ok(store.read_at(&id, offset, CHUNK)?)
+                });
+                chunk.await
+            }
+            Request::Copy { id, message } => {
+                self.check_space()?;
+                let audio = self.download(from, &id, &message).await?;
+                self.on_disk(move |store| Ok(store.write(&id, &audio)?)).await?;
+                Ok(Vec::new())
+            }
+        }
+    }
+
+    /// Audio must not take the space that the Raft log needs.
+    pub(super) fn check_space(&self) -> Result {
+        if self.cluster.status().low_space {
+            return Err("free disk space is below disk.min_free_mb".into());
+        }
+        Ok(())
+    }
+
+    async fn ask(&self, node: NodeId, request: Request, timeout: Duration) -> Result<Bytes> {
+        let body = Bytes::from(serde_json::to_vec(&request)?);
+        Ok(self.services.peers.request(node, SERVICE, body, timeout).await?)
+    }
+
+    async fn inventory_of(&self, node: NodeId, ids: Vec<String>) -> Option<(NodeId, HashSet<String>)> {
+        let reply = self
+            .ask(node, Request::Inventory { ids }, INVENTORY_TIMEOUT)
+            .await
+            .ok()?;
+        Some((node, serde_json::from_slice(&reply).ok()?))
+    }
+
+    /// The answers of all members, this node included, as they arrive.
+    fn inventories(&self, ids: Vec<String>) -> impl Stream<Item = (NodeId, HashSet<String>)> + Send + Unpin {
+        let members = self.cluster.members().into_iter();
+        let answers: FuturesUnordered<_> = members
+            .map(|member| self.inventory_of(member.id, ids.clone()))
+            .collect();
+        answers.filter_map(std::future::ready)
+    }
+
+    pub(super) async fn inventory(&self, ids: Vec<String>) -> Inventory {
+        self.inventories(ids).collect().await
+    }
+
+    async fn download(&self, node: NodeId, id: &str, message: &VoiceMessage) -> Result<Vec<u8>> {
+        let mut audio = Vec::new();
+        while (audio.len() as u64) < message.bytes.min(VoiceMessage::MAX_BYTES) {
+            let request = Request::Read {
+                id: id.to_owned(),
+                message: message.clone(),
+                offset: audio.len() as u64,
+            };
+            let chunk = self.ask(node, request, CHUNK_TIMEOUT).await?;
+            if chunk.is_empty() {
+                break;
+            }
+            audio.extend_from_slice(&chunk);
+        }
+        if !message.matches(&audio) {
+            return Err(format!("the audio from node {node} does not match its checksum").into());
+        }
+        Ok(audio)
+    }
+
+    /// A message's verified audio, from this node or from the first one that reports a copy.
+    pub(super) async fn audio(&self, id: &str, message: &VoiceMessage) -> Result<Vec<u8>> {
+        let (own_id, own_message) = (id.to_owned(), message.clone());
+        if let Ok(audio) = self.on_disk(move |store| Ok(store.read(&own_id, &own_message)?)).await {
+            return Ok(audio);
+        }
+        let mut answers = self.inventories(vec![id.to_owned()]);
+        while let Some((node, held)) = answers.next().await {
+            if held.contains(id) {
+                match self.download(node, id, message).await {
+                    Ok(audio) => return Ok(audio),
+                    Err(error) => tracing::warn!(%node, id, %error, "failed to read voicemail audio from a node"),
+                }
+            }
+        }
+        Err(format!("no reachable node has the audio of voicemail message {id}").into())
+    }
+
+    /// Writes audio here and, unless this is the only member, at one more node.
+    pub(super) async fn store_twice(&self, id: &str, message: &VoiceMessage, audio: Vec<u8>) -> Result {
+        let own_id = id.to_owned();
+        self.on_disk(move |store| Ok(store.write(&own_id, &audio)?)).await?;
+        self.copy_to_peer(id, message, &self.inventory(Vec::new()).await).await
+    }
+
+    /// Copies this node's audio to the first reachable peer that accepts it, in an order that spreads messages evenly.
+    pub(super) async fn copy_to_peer(&self, id: &str, message: &VoiceMessage, reachable: &Inventory) -> Result {
+        if self.cluster.members().len() == 1 {
+            return Ok(());
+        }
+        let mut peers: Vec<NodeId> = reachable
+            .keys()
+            .copied()
+            .filter(|node| *node != self.cluster.id())
+            .collect();
+        peers.sort_by_key(|node| {
+            let mut hasher = DefaultHasher::new();
+            (id, node).hash(&mut hasher);
+            hasher.finish()
+        });
+        let mut why = "no other node is reachable".to_owned();
+        for node in peers {
+            let request = Request::Copy {
+                id: id.to_owned(),
+                message: message.clone(),
+            };
+            match self.ask(node, request, COPY_TIMEOUT).await {
+                Ok(_) => return Ok(()),
+                Err(error) => why = format!("node {node}: {error}"),
+            }
+        }
+        Err(format!("no second copy of message {id}: {why}").into())
+    }
+}
