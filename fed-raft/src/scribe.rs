@@ -60,7 +60,9 @@ impl<M: Machine> Node<M> {
             Ok(Err(why)) => why,
             Err(_) => "no majority confirmed it in time".to_owned(),
         };
-        Err(Changed::Unknown(format!("the audit entry cannot be written yet: {why}")))
+        Err(Changed::Unknown(format!(
+            "the audit entry cannot be written yet: {why}"
+        )))
     }
 
     /// Tells the scribe what became of the change, where that is known and not what was written.

@@ -47,3 +47,4 @@ mod tokens;
 mod traces;
 mod upgrade;
 mod validation;
+mod voicemail;

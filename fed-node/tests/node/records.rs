@@ -12,7 +12,7 @@ use tonic::Code;
 use crate::support::{Federation, Node, Said, client, records, until, write_private};
 
 /// Runs a command line, with the password `secret` on stdin if it asks for one.
-fn run(node: &Node, line: &str) -> Said {
+pub(crate) fn run(node: &Node, line: &str) -> Said {
     let args: Vec<&str> = line.split(' ').collect();
     if line.contains("--password-stdin") {
         node.hears(&args, "secret\n")
@@ -22,19 +22,19 @@ fn run(node: &Node, line: &str) -> Said {
 }
 
 #[track_caller]
-fn fails(node: &Node, line: &str, code: i32, why: &str) {
+pub(crate) fn fails(node: &Node, line: &str, code: i32, why: &str) {
     let said = run(node, line);
     assert!(said.code == code && said.err.contains(why), "{line}: {said:?}");
 }
 
 #[track_caller]
-fn prints(node: &Node, line: &str, text: &str) {
+pub(crate) fn prints(node: &Node, line: &str, text: &str) {
     let said = run(node, line).ok();
     assert!(said.out.contains(text), "{line}: no {text:?} in {said:?}");
 }
 
 /// The command line that imports `csv`.
-fn import(node: &Node, noun: &str, csv: &str) -> String {
+pub(crate) fn import(node: &Node, noun: &str, csv: &str) -> String {
     let file = node.dir.join("import.csv");
     write_private(&file, csv);
     format!("{noun} import {}", file.display())

@@ -6,6 +6,7 @@ mod phone;
 mod pickup;
 mod support;
 mod texts;
+mod voicemail;
 
 use std::process::ExitCode;
 
@@ -18,13 +19,18 @@ const CASES: &[&[Case]] = &[
     pickup::CASES,
     parking::CASES,
     texts::CASES,
+    voicemail::CASES,
     // The cases that kill or isolate a server run last.
     lamps::DESTRUCTIVE,
+    voicemail::DESTRUCTIVE,
 ];
 
 fn main() -> ExitCode {
-    cases::main(
-        || Lab::start_with_labelled_prompts(&[Version::V22, Version::V16, Version::V22]),
-        &CASES.concat(),
-    )
+    cases::main(start, &CASES.concat())
+}
+
+fn start() -> anyhow::Result<Lab> {
+    let lab = Lab::start_with_labelled_prompts(&[Version::V22, Version::V16, Version::V22])?;
+    lab.hosts[0].node()?.run(&["feature-codes", "add", "default"])?;
+    Ok(lab)
 }

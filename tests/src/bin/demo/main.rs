@@ -1,8 +1,9 @@
-//! `make demo`: three real hosts, phones that register, call and move, a host that dies, each step with its time.
+//! `make demo`: three real hosts, phones that register, call and move, services, a host that dies, each step with its time.
 //!
 //! Afterwards the federation stays up and the commands to try are printed; `WAIT=0` ends it instead. Without root or Debian, or with
-//! `--simulated`, the same is shown on simulated Asterisks.
+//! `--simulated`, all but the services is shown on simulated Asterisks.
 
+mod services;
 mod simulated;
 
 use std::io::BufRead as _;
@@ -13,7 +14,7 @@ use fed_tests::lab::{Lab, Version, available, password_of};
 use fed_tests::phone::{Phone, Transport};
 use fed_tests::{both_hear, eventually};
 
-const SOON: Duration = Duration::from_secs(5);
+const SOON: Duration = Duration::from_secs(20);
 
 fn main() -> Result<()> {
     let wait = std::env::var("WAIT").map_or(true, |v| v != "0");
@@ -23,7 +24,7 @@ fn main() -> Result<()> {
         Some(other) => bail!("{other}: the demo knows --simulated alone, and WAIT=0 in the environment"),
     }
     if let Err(why) = available() {
-        println!("No real Asterisks here: {why:#}\nThe same on simulated Asterisks:\n");
+        println!("No real Asterisks here: {why:#}\nThe same without the services, on simulated Asterisks:\n");
         return simulated::show(wait);
     }
     let clock = Instant::now();
@@ -62,6 +63,8 @@ fn show(lab: &mut Lab) -> Result<()> {
     let alice = lab.phone_of("alice", Transport::Udp)?;
     let bob = lab.phone_of("bob", Transport::Tcp)?;
     let carol = lab.phone_of("carol", Transport::Udp)?;
+    bob.enable_keypad();
+    carol.enable_keypad();
     for (phone, at, how) in [(&alice, 0, "UDP"), (&bob, 1, "TCP"), (&carol, 2, "UDP")] {
         let clock = Instant::now();
         lab.register(phone, at)?;
@@ -81,6 +84,8 @@ fn show(lab: &mut Lab) -> Result<()> {
     call(lab, &carol, 2, "1002", &bob)?;
     call(lab, &bob, 1, "1001", &alice)?;
 
+    services::lamp_and_queue(lab, &alice, &bob, &carol)?;
+
     println!("\nAlice moves from h1 to h3");
     let elsewhere = lab.phone_of("alice", Transport::Udp)?;
     let moved = elsewhere.register(lab.hosts[2].sip())?;
@@ -93,6 +98,8 @@ fn show(lab: &mut Lab) -> Result<()> {
     );
     call(lab, &bob, 1, "1001", &elsewhere)?;
     ensure!(alice.invites() == 1, "her old phone rang");
+
+    services::leave_voicemail(lab, &carol, &bob)?;
 
     println!("\nThe host h3 dies (kill -9 of everything, cable pulled)");
     let died = Instant::now();
@@ -114,6 +121,7 @@ fn show(lab: &mut Lab) -> Result<()> {
         died,
         "from the death of h3 until calls for carol (last seen there) are refused at once",
     );
+    services::hear_voicemail(lab, &bob, &carol)?;
 
     println!("\nThe host h3 comes back");
     let clock = Instant::now();
@@ -166,6 +174,7 @@ fn stay(lab: &Lab) -> Result<()> {
         "user list",
         "where alice",
         "route 1001 --explain",
+        "voicemail messages bob",
         "drift",
         "watch",
     ] {
