@@ -11,9 +11,15 @@ pub const SERVICE_FILES: &[&str] = &["manager.conf", "queues.conf", "res_parking
 /// Modules without which calls work, but a service does not.
 pub const SERVICE_MODULES: &[&str] = &[
     "app_directed_pickup.so",
+    "app_exec.so",
+    "app_read.so",
+    "app_record.so",
     "app_userevent.so",
     "bridge_holding.so",
+    "format_wav.so",
     "func_base64.so",
+    "res_ari_recordings.so",
+    "res_http_media_cache.so",
     "res_manager_devicestate.so",
     "res_parking.so",
     "res_pjsip_dialog_info_body_generator.so",
