@@ -13,6 +13,7 @@ mod pickup;
 mod presence;
 mod publisher;
 mod texts;
+mod routing;
 
 use std::{path::PathBuf, sync::Arc};
 

@@ -10,6 +10,7 @@ use fed_ari::bridge::{
 };
 use fed_ari::client::{AriClient, Capabilities};
 use fed_ari::port::{MapPort, Registration};
+use fed_ari::services::Services;
 use fed_core::ids::{DeviceId, Revision, SessionId};
 use fed_proto::client as pb;
 use tokio::sync::watch;
@@ -240,8 +241,10 @@ impl AsteriskSide for NoAsterisk {
 pub(super) async fn tell(
     mut status: watch::Receiver<BridgeStatus>,
     mut encryption: watch::Receiver<EncryptionStatus>,
+    services: Arc<Services>,
     told: watch::Sender<Told>,
 ) {
+    let mut has_services = false;
     loop {
         if let Some(version) = status.borrow_and_update().version {
             let capabilities = Capabilities::of_version(version)
@@ -253,6 +256,7 @@ pub(super) async fn tell(
                         .ready
                         .then_some(fed_ari::trunk_encryption::SETTING),
                 )
+                .chain(has_services.then_some(fed_core::services::CAPABILITY))
                 .map(str::to_owned)
                 .collect();
             let now = Told {
@@ -268,6 +272,10 @@ pub(super) async fn tell(
         let changed = tokio::select! {
             changed = status.changed() => changed,
             changed = encryption.changed() => changed,
+            _ = services.connected(), if !has_services => {
+                has_services = true;
+                Ok(())
+            }
         };
         if changed.is_err() {
             return;

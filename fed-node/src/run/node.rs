@@ -229,7 +229,12 @@ impl Running {
                     retry_at: None,
                 };
                 tasks.spawn(transport.run(encryption_status));
-                tasks.spawn(asterisk::tell(bridge.watch_status(), encryption.clone(), told));
+                tasks.spawn(asterisk::tell(
+                    bridge.watch_status(),
+                    encryption.clone(),
+                    services.clone(),
+                    told,
+                ));
                 tasks.spawn(asterisk::log(bridge.watch_status()));
                 let (status, written, heard) = (bridge.watch_status(), bridge.watch_written(), bridge.heard());
                 let comparing = bridge.comparing();
@@ -258,6 +263,8 @@ impl Running {
         };
 
         services::start(&services, bridge.as_ref(), &mut tasks);
+
+        tasks.spawn(services.clone().route_with(router.clone()));
 
         let diary = Arc::new(EventLog::default());
         let observer = Observer {
@@ -293,6 +300,7 @@ impl Running {
             batcher: Batcher::default(),
             asked: Asked::default(),
             voicemail,
+            router: router.clone(),
             services: services.clone(),
         };
         let service = ApiService::new(view);

@@ -104,6 +104,8 @@ pub struct NodeView {
     pub(crate) batcher: Batcher,
     /// Who asks how everybody is, and what differs.
     pub(crate) asked: Asked,
+    /// The call router.
+    pub(crate) router: Arc<fed_ari::router::Router>,
     /// The telephone services.
     pub(crate) services: Arc<fed_ari::services::Services>,
     pub(crate) voicemail: Arc<super::voicemail::Voicemail>,

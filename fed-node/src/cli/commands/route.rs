@@ -2,6 +2,7 @@
 
 use std::fmt::Write;
 
+use fed_core::services::ServiceCall;
 use fed_proto::client as pb;
 use serde::Serialize;
 
@@ -29,6 +30,8 @@ struct StageView {
     outside: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     outside_context: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    service: Option<String>,
     timeout_s: u32,
     on: String,
     after: u32,
@@ -86,9 +89,11 @@ fn stage(stage: pb::Stage) -> StageView {
         device: target.device,
         here: target.here,
     };
+    let service = ServiceCall::decode(&stage.outside_context, &stage.outside).map(|call| call.to_string());
     StageView {
-        outside: Some(stage.outside).filter(|number| !number.is_empty()),
-        outside_context: Some(stage.outside_context).filter(|context| !context.is_empty()),
+        outside: Some(stage.outside).filter(|number| !number.is_empty() && service.is_none()),
+        outside_context: Some(stage.outside_context).filter(|context| !context.is_empty() && service.is_none()),
+        service,
         targets: stage.targets.into_iter().map(target).collect(),
         timeout_s: stage.timeout_s,
         on: stage.on,
@@ -106,12 +111,16 @@ impl Show for RouteView {
                 "no_answer" => format!(" when step {} did not answer", stage.after + 1),
                 _ => format!(" after step {}", stage.after + 1),
             };
+            if let Some(service) = &stage.service {
+                let _ = writeln!(text, "{}. {service}{when}", index + 1);
+                continue;
+            }
             let targets = stage.targets.iter().map(|target| match &target.sip_address {
                 Some(address) => format!("{} at {} ({address})", target.device, target.node_name),
                 None => format!("{} here", target.device),
             });
             let outside = stage.outside.iter().zip(&stage.outside_context);
-            let outside = outside.map(|(number, context)| format!("{number} outside, by context {context}"));
+            let outside = outside.map(|(number, context)| format!("the external number {number} in context {context}"));
             let targets = targets.chain(outside).collect::<Vec<_>>().join(" and ");
             let _ = writeln!(text, "{}. ring {targets} for {} s{when}", index + 1, stage.timeout_s);
         }
@@ -121,6 +130,15 @@ impl Show for RouteView {
             "{lead}: {} (SIP {})",
             self.otherwise.name, self.otherwise.sip_status
         );
+        // A service as the only step cannot go unanswered.
+        if let [
+            StageView {
+                service: Some(service), ..
+            },
+        ] = &self.stages[..]
+        {
+            text = format!("1. {service}");
+        }
         if self.stale {
             text.push_str("\nstale: no quorum; based on the node's local replica");
         }

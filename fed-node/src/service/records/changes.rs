@@ -9,7 +9,7 @@ use fed_proto::client as pb;
 use fed_raft::Proposed;
 
 use super::lookup::missing;
-use super::{auth_name, dry_run, reserved, trunk_encryption, write};
+use super::{auth_name, dry_run, reserved, services, trunk_encryption, write};
 use crate::security::{self, SameDigest};
 use crate::service::auth::caller::Caller;
 use crate::service::auth::rules;
@@ -178,6 +178,7 @@ impl ApiService {
         let cannot_seal = agreed && self.0.vault.sealing_key().is_none();
         let mut together = reserved::Together::default();
         let stated = auth_name::Stated::of(&commands);
+        let mut checker = services::Checker::new(&snapshot, snapshot.revision(), &commands);
         let is_long = commands.len() > USUAL;
         let sealed = commands.into_iter().map(|mut command| {
             reserved::check(&command, &view)?;
@@ -185,6 +186,7 @@ impl ApiService {
             together.check(&command)?;
             keep_digest(&mut command, &view)?;
             self.complete_record(&mut command, &view)?;
+            checker.check(&command)?;
             if cannot_seal && security::carries_secret(&command) {
                 return Err(ServiceError::failed_precondition(NO_KEY));
             }

@@ -18,6 +18,7 @@ pub(crate) mod pipeline;
 pub(crate) mod read;
 pub(crate) mod reserved;
 pub(crate) mod route;
+mod services;
 pub mod settings;
 mod trunk_encryption;
 pub(crate) mod watch;

@@ -3,7 +3,8 @@
 use fed_core::ids::{DeviceId, NodeId};
 use fed_core::kv::StoreError;
 use fed_core::map::MapView;
-use fed_core::route::{Caller, Cause, Outcome, Place, RoutePlan, Stage, StageCondition, Target, route, route_alone};
+use fed_core::route::{Caller, Cause, Outcome, Place, RoutePlan, Stage, StageCondition, Target};
+use fed_core::services::{self, Call};
 use fed_proto::client as pb;
 
 use super::lookup::found;
@@ -28,7 +29,7 @@ impl ApiService {
         };
         // As a call would: fresh if it can be had, else from what this node has.
         let fresh = self.snapshot(pb::Consistency::Linearizable as i32).await;
-        let decide = if fresh.is_ok() { route } else { route_alone };
+        let isolated = fresh.is_err();
         let (snapshot, freshness) = match fresh {
             Ok(fresh) => fresh,
             Err(_) => self.snapshot(pb::Consistency::Local as i32).await?,
@@ -38,10 +39,32 @@ impl ApiService {
             let known = view.device(caller).map_err(|error| damaged(&error))?;
             found("device", caller.as_str(), known)?;
         }
-        let planned = decide(&view, here, &caller, &asked.dialled);
-        let reply = planned.and_then(|planned| route_reply(planned, &view, here, freshness));
-        reply.map_err(|error| damaged(&error))
+        let live = self.0.router.live("");
+        let mut call = Call::new(here, &caller, &asked.dialled);
+        call.isolated = isolated;
+        call.live = Some(&live);
+        decide(&view, &call, freshness).map_err(|error| damaged(&error))
     }
+}
+
+/// The class check and then the plan, in the order in which the dialplan requests them.
+fn decide(view: &MapView<'_>, call: &Call<'_>, freshness: pb::Freshness) -> Result<pb::RouteReply, StoreError> {
+    let verdict = services::admit(view, call)?;
+    let mut reply = if verdict.as_ref().is_none_or(|verdict| verdict.allowed) {
+        route_reply(services::plan(view, call)?, view, call.here, freshness)?
+    } else {
+        pb::RouteReply {
+            cause: Some(pb::Cause {
+                name: "barred".to_owned(),
+                sip_status: 403,
+                q850: 21,
+            }),
+            freshness: Some(freshness),
+            ..pb::RouteReply::default()
+        }
+    };
+    reply.explanation.splice(..0, verdict.map(|verdict| verdict.reason));
+    Ok(reply)
 }
 
 /// The plan made at node `here` from `view`, with the freshness of that.

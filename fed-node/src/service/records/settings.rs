@@ -6,6 +6,7 @@ use fed_ari::render::{DEVICES_CONTEXT, LOCATE_DIRECTLY};
 use fed_ari::stanzas::context_names;
 use fed_ari::trunk_encryption;
 use fed_core::records::setting;
+use fed_core::services::{DEFAULT_EMERGENCY_NUMBERS, EMERGENCY_NUMBERS};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
 use super::codecs;
@@ -53,6 +54,12 @@ pub const KNOWN: &[Known] = &[
         key: setting::OUTSIDE_CONTEXT,
         default: "",
         help: "your dialplan context for forwards to external numbers; without it such forwards fail",
+        secret: false,
+    },
+    Known {
+        key: EMERGENCY_NUMBERS,
+        default: DEFAULT_EMERGENCY_NUMBERS,
+        help: "comma-separated numbers or patterns that no service class bars, as they are dialled",
         secret: false,
     },
     Known {

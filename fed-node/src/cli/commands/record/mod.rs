@@ -26,7 +26,7 @@ pub(crate) async fn record(client: &Client, args: RecordArgs, intent: Intent) ->
     let kind = schema.name;
     let (writes, done) = match verb {
         Verb::Add(id, edits) => {
-            let mut body = Body::new();
+            let mut body = schema.defaults.clone();
             edits.apply(schema.fields, &mut body)?;
             (
                 vec![records::put(schema, &id, &body, None)?],

@@ -1,0 +1,30 @@
+//! Classes, feature codes, ring groups, queues and rooms: the I/O around [`fed_core::services`].
+
+mod class;
+mod failover;
+mod feature;
+mod hosting;
+mod live;
+mod queues;
+mod room;
+
+use std::sync::Arc;
+
+use super::Services;
+use crate::router::Router;
+
+impl Services {
+    /// Registers these services with the router. The future maintains queues and rooms until it is dropped.
+    pub fn route_with(self: Arc<Self>, router: Arc<Router>) -> impl Future<Output = ()> + Send + use<> {
+        router.live_state.get_or_init(|| live::Federation::serve(Arc::clone(&self)));
+        router.register("class", Arc::new(class::Check));
+        router.register("feature", Arc::new(feature::ChangeSetting));
+        router.register("host", Arc::new(hosting::SendToOwner));
+        router.register("room", Arc::new(room::CheckPin));
+        async move {
+            if let Some(ari) = &self.ari {
+                tokio::join!(hosting::maintain(&self, ari, &router), failover::watch(&*self.port, ari, &router));
+            }
+        }
+    }
+}

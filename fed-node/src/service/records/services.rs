@@ -1,0 +1,129 @@
+//! Checks of classes, groups, queues, rooms and forwards that need more than the record itself.
+
+use fed_core::command::{Command, Reply};
+use fed_core::ids::Revision;
+use fed_core::kinds::{Class, Group, Kind, Owner, Queue, RecordCommand, RecordRef, Room, Schema};
+use fed_core::kv::{Overlay, ReadStore, StoreError};
+use fed_core::machine::Machine;
+use fed_core::map::{FederationMap, MapView};
+use fed_core::records::Forwards;
+use fed_core::services::{CAPABILITY, EMERGENCY_NUMBERS, Pattern, Patterns, find_loop};
+
+use super::reserved::RESERVED;
+use crate::service::ServiceError;
+use crate::service::error::damaged;
+
+/// Checks the commands of one request, each against the map as the earlier ones leave it.
+pub(super) struct Checker<'s> {
+    overlay: Overlay<'s>,
+    revision: Revision,
+    /// Without groups and queues there are no loops to find, and no command is tried.
+    may_loop: bool,
+}
+
+impl<'s> Checker<'s> {
+    pub(super) fn new(store: &'s dyn ReadStore, revision: Revision, commands: &[Command]) -> Self {
+        let exists = |schema| MapView::new(store).record_count(schema) != Ok(0);
+        let mut starts = commands.iter().filter_map(loop_start).peekable();
+        let may_loop = starts.peek().is_some()
+            && (exists(Schema::of::<Group>())
+                || exists(Schema::of::<Queue>())
+                || starts.any(|start| start.kind != Owner::User.name()));
+        Self {
+            overlay: Overlay::new(store),
+            revision: revision.next(),
+            may_loop,
+        }
+    }
+
+    pub(super) fn check(&mut self, command: &Command) -> Result<(), ServiceError> {
+        match self.objection(command).map_err(|error| damaged(&error))? {
+            Some(why) => Err(ServiceError::invalid_argument(why)),
+            None => Ok(()),
+        }
+    }
+
+    fn objection(&mut self, command: &Command) -> Result<Option<String>, StoreError> {
+        if let Command::PutSetting { key, value, .. } = command
+            && key == EMERGENCY_NUMBERS
+        {
+            let texts = value.as_str().split(',').map(str::trim);
+            let valid = texts.clone().try_for_each(|text| Pattern::parse(text).map(drop));
+            let why = valid.and(Patterns::of(texts).check_size()).err();
+            return Ok(why.map(|why| format!("value of setting {key}: {why}")));
+        }
+        if let Some(put) = RecordCommand::of(command)
+            && let Some(why) = record_objection(&put, &MapView::new(&self.overlay))?
+        {
+            return Ok(Some(format!("{}: {why}", put.record)));
+        }
+        if !self.may_loop {
+            return Ok(None);
+        }
+        if let Some(start) = loop_start(command) {
+            let mut trial = Overlay::new(&self.overlay);
+            let reply = FederationMap.apply(self.revision, command.clone(), &mut trial, &mut Vec::new())?;
+            if !matches!(reply, Reply::Refused(_))
+                && let Some(path) = find_loop(&MapView::new(&trial), &start)?
+            {
+                return Ok(Some(format!("{start} would form a loop: {path}")));
+            }
+        }
+        FederationMap.apply(self.revision, command.clone(), &mut self.overlay, &mut Vec::new())?;
+        Ok(None)
+    }
+}
+
+/// The object through which the command could close a loop.
+fn loop_start(command: &Command) -> Option<RecordRef> {
+    match command {
+        Command::PutUser { user, .. } if user.forwards != Forwards::default() => {
+            Some(Owner::User.reference(user.id.as_str()))
+        }
+        _ => {
+            Some(RecordCommand::of(command)?.record).filter(|record| [Group::NAME, Queue::NAME].contains(&record.kind))
+        }
+    }
+}
+
+fn record_objection(put: &RecordCommand, view: &MapView<'_>) -> Result<Option<String>, StoreError> {
+    let id = &put.record.id;
+    if put.value::<Class>().is_some() && view.record_body(put.schema, id)?.is_none() {
+        return unready_servers(view);
+    }
+    let (numbers, node) = match (put.value::<Group>(), put.value::<Queue>(), put.value::<Room>()) {
+        (Some(group), ..) => (group.number, None),
+        (_, Some(queue), _) => (queue.number, queue.node),
+        (.., Some(room)) => (room.number, room.node),
+        _ => return Ok(None),
+    };
+    if let Some(number) = numbers.iter().find(|number| RESERVED.contains(&number.as_str())) {
+        return Ok(Some(format!(
+            "{number:?} is a reserved extension in Asterisk's dialplan"
+        )));
+    }
+    if let Some(name) = node
+        && view.node_by_name(&name)?.is_none()
+    {
+        return Ok(Some(format!("node {name} does not exist")));
+    }
+    let mut others = view.record_bodies(put.schema, "", usize::MAX)?.into_iter();
+    let twin = others.find(|(other, _)| other != id && other.eq_ignore_ascii_case(id));
+    Ok(twin.map(|(other, _)| format!("it differs only in case from {other}, and Asterisk ignores case")))
+}
+
+/// A class moves its users' devices to the context `fed-class`. On a server without it they could make no call.
+fn unready_servers(view: &MapView<'_>) -> Result<Option<String>, StoreError> {
+    let nodes = view.nodes()?.into_iter().map(|node| node.value);
+    let unready: Vec<String> = nodes
+        .filter(|node| node.asterisk_version.is_some() && !node.capabilities.iter().any(|name| name == CAPABILITY))
+        .map(|node| node.name)
+        .collect();
+    Ok((!unready.is_empty()).then(|| {
+        format!(
+            "these servers cannot enforce classes: {}; on each, run `fed-node asterisk-config --write` and reload \
+             Asterisk (a simulated Asterisk has no services)",
+            unready.join(", ")
+        )
+    }))
+}
