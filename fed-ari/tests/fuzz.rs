@@ -228,3 +228,30 @@ fn damaged_fastagi_calls_end_and_the_next_one_is_answered() {
         said.starts_with(b"SET VARIABLE") || said.starts_with(b"GET FULL VARIABLE")
     });
 }
+
+/// The dialplan applies a class by regular expression while fed-node is down.
+#[test]
+fn a_number_pattern_and_its_regular_expression_agree() {
+    use fed_core::services::{Pattern, Patterns};
+    let corpus = ["_0[1-8]X. 0301", "+49ZN! +4912", "*[0#]1 *#1", ". 7"].map(|line| line.as_bytes().to_vec());
+    fuzz(
+        "number pattern",
+        &corpus,
+        &["X", "N", "[", "]", "-", "!", "0", "*", "+"],
+        |bytes| {
+            let line = String::from_utf8_lossy(bytes);
+            let (text, number) = line.split_once(' ').unwrap_or((&line, "1"));
+            let Ok(pattern) = Pattern::parse(text) else {
+                return false;
+            };
+            let number: String = number
+                .chars()
+                .filter(|c| c.is_ascii_alphanumeric() || "+*#".contains(*c))
+                .collect();
+            let regex =
+                regex::Regex::new(&format!("^({})$", Patterns::of([text]).regex())).expect("a valid expression");
+            assert_eq!(pattern.matches(&number), regex.is_match(&number));
+            true
+        },
+    );
+}

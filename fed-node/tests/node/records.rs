@@ -324,3 +324,54 @@ fn a_new_federation_qualifies_phones_until_that_is_unset() {
     node.add_user("alice", "1001").ok();
     assert_eq!(node.json(&["setting", "get", "qualify_frequency"])["set"], false);
 }
+
+#[test]
+fn bad_input_for_services_names_the_record() {
+    let federation = Federation::start(1);
+    let node = &federation.nodes[0];
+    for line in [
+        "user add ann --number 101 --password-stdin",
+        "group add inner --number 500 --member ann --overflow 101",
+        "group add outer --member group:inner",
+        "queue add help --number 600 --member ann --overflow 500",
+        "feature-codes add default --set pull=*12",
+    ] {
+        run(node, line).ok();
+    }
+    let revision = node.json(&["status"])["revision"].clone();
+    for (line, why) in [
+        ("queue set help --member nobody", "user nobody does not exist"),
+        ("room add r --number 101", "101 already leads to user ann"),
+        ("room add r --number *78", "*78 is in use by feature-codes default"),
+        ("user set ann --number 600", "600 is in use by queue help"),
+        (
+            "user set ann --forward-busy 600",
+            "user ann -> queue help -> group inner -> user ann",
+        ),
+        (
+            "group set inner --member group:outer --dry-run",
+            "group inner -> group outer -> group inner",
+        ),
+        ("user remove ann --yes", "user ann is in use by group inner"),
+        ("group remove inner --yes", "group inner is in use by group outer"),
+        ("queue add HELP --number 601", "differs only in case from help"),
+        ("room add r --number h", "reserved extension"),
+        (
+            "room add r --number 900 --node nowhere",
+            "room r: node nowhere does not exist",
+        ),
+        ("room add r", "number of room r"),
+        ("group set inner --strategy random", "all, in-order, round-robin"),
+        ("class add c --allow 0[9", "allow of class c"),
+        ("class add c --feature fax", "feature of class c"),
+        ("feature-codes set default --set pul=*13", "did you mean pull?"),
+        ("feature-codes set default --set pull=*721", "followed by a number"),
+        ("setting set emergency_numbers 112,police", "setting emergency_numbers"),
+    ] {
+        let said = run(node, line);
+        assert!(said.code != 0 && said.err.contains(why), "{line}: {said:?}");
+    }
+    assert_eq!(node.json(&["status"])["revision"], revision);
+    prints(node, "route 600", "1. wait in the queue (help)");
+    prints(node, "route *12 --from ann --explain", "*12 is the feature code pull");
+}

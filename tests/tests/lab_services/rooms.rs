@@ -1,0 +1,78 @@
+//! Conference rooms.
+
+use anyhow::{Context, Result, ensure};
+use fed_tests::lab::cases::Case;
+use fed_tests::lab::{Host, Lab};
+use fed_tests::{eventually, write_private};
+
+use crate::office::{add, shows};
+use crate::support::{DEADLINE, Roles, User, cases, isolate, kill_server, restore};
+
+pub(crate) const CASES: &[Case] = cases![both callers_with_the_pin_meet_from_any_server];
+pub(crate) const DESTRUCTIVE: &[Case] = cases![once a_conference_survives_its_owner_and_a_partition];
+
+fn callers_with_the_pin_meet_from_any_server(t: &Roles<'_>) -> Result<()> {
+    let (ann, bob) = (t.user("ann", t.near, "")?, t.user("bob", t.far, "")?);
+    let pin = t.lab.folder().join(t.name("pin"));
+    write_private(&pin, "4711")?;
+    let (name, number) = add(t, "room", &format!("--node {} --max-members 2 --pin-file {}", t.far.name, pin.display()))?;
+    let enter = |user: &User, pin: &str| {
+        let call = user.connect(&number)?;
+        call.rtp().wait_prompt("conf-getpin", DEADLINE)?;
+        call.rtp().press(pin).map(|()| call)
+    };
+    let mut wrong = enter(&ann, "1234#")?;
+    wrong.rtp().wait_prompt("conf-invalidpin", DEADLINE)?;
+    wrong.hang_up()?;
+    let (mut first, mut second) = (enter(&ann, "4711#")?, enter(&bob, "4711#")?);
+    first.rtp().wait_voice(&bob.phone, DEADLINE)?;
+    second.rtp().wait_voice(&ann.phone, DEADLINE)?;
+    enter(&ann, "4711#")?.wait_hang_up(DEADLINE).context("the room is full")?;
+
+    // Knowing the header is not enough to bypass the PIN.
+    t.run(&format!("profile add {name} --set context={name}"))?;
+    crate::support::append_config(t.near, "extensions.conf", &format!("[{name}]\ninclude => fed-trunk\n"))?;
+    t.near.asterisk.cli("dialplan reload")?;
+    let forger = t.user("forger", t.near, &format!("--profile {name}"))?;
+    let (token, target) = (format!("0~s~{}", "0".repeat(37)), format!("fed-room/{name}~0/"));
+    let ended = forger.phone.call_with(t.near.sip(), &token, &[("X-Fed-Service", &target)])?.wait_refusal(DEADLINE)?;
+    ensure!(ended.status == 403, "a forged capability got {}", ended.status);
+    first.hang_up()?;
+    second.hang_up()
+}
+
+/// Waits until the servers' bridges hold these numbers of participants, in ascending order.
+fn holds(hosts: &[Host], room: &str, expected: [usize; 2]) -> Result<()> {
+    eventually(DEADLINE, || {
+        let count = |host: &Host| Ok(host.asterisk.cli(&format!("confbridge list fed-{room}"))?.matches("PJSIP/").count());
+        let mut counts = hosts.iter().map(count).collect::<Result<Vec<_>>>()?;
+        counts.sort_unstable();
+        ensure!(counts == expected, "{counts:?} participants instead of {expected:?}");
+        Ok(())
+    })
+}
+
+fn a_conference_survives_its_owner_and_a_partition(lab: &mut Lab) -> Result<()> {
+    let t = Roles::new(lab, 0, 1);
+    let (ann, bob) = (t.user("ann", t.near, "")?, t.user("bob", t.far, "")?);
+    let (name, number) = add(&t, "room", &format!("--node {}", t.third.name))?;
+    let (mut first, mut second) = (ann.connect(&number)?, bob.connect(&number)?);
+    let talk = || {
+        first.rtp().wait_voice(&bob.phone, DEADLINE)?;
+        second.rtp().wait_voice(&ann.phone, DEADLINE)
+    };
+    talk()?;
+    shows(t.third, "confbridge list", &name)?;
+
+    kill_server(lab, 2)?;
+    holds(&lab.hosts[..2], &name, [0, 2])?;
+    talk().context("after the takeover")?;
+
+    restore(lab)?;
+    isolate(lab, 1)?;
+    holds(&lab.hosts[..2], &name, [1, 1])?;
+    restore(lab)?;
+    talk().context("after the partition")?;
+    first.hang_up()?;
+    second.hang_up()
+}
