@@ -12,8 +12,8 @@ mod peers;
 mod pickup;
 mod presence;
 mod publisher;
-mod texts;
 mod routing;
+mod texts;
 
 use std::{path::PathBuf, sync::Arc};
 

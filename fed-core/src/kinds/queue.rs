@@ -105,7 +105,7 @@ impl Kind for Queue {
             "Name of the node that hosts it until that node fails",
         ),
     ];
-    const EXAMPLE: &'static str = r#"{"mailbox":"example","max_callers":9,"max_wait":60,"member":["example"],"node":"pbx1","number":["600"],"overflow":"example","ring_timeout":10,"strategy":"in-order","wrap_up":5}"#;
+    const EXAMPLE: &'static str = r#"{"mailbox":"example","max_callers":9,"max_wait":60,"member":["example"],"node":"n1","number":["600"],"overflow":"example","ring_timeout":10,"strategy":"in-order","wrap_up":5}"#;
 
     fn validate(&self) -> Result<(), InvalidField> {
         rules::required_numbers(&self.number)?;

@@ -43,7 +43,7 @@ impl Kind for Room {
             "Name of the node that hosts it until that node fails",
         ),
     ];
-    const EXAMPLE: &'static str = r#"{"max_members":10,"node":"pbx1","number":["900"],"pin":"4711"}"#;
+    const EXAMPLE: &'static str = r#"{"max_members":10,"node":"n1","number":["900"],"pin":"4711"}"#;
 
     fn validate(&self) -> Result<(), InvalidField> {
         rules::required_numbers(&self.number)?;

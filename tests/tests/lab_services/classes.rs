@@ -19,8 +19,15 @@ pub(crate) const DESTRUCTIVE: &[Case] = cases![once emergency_calls_pass_without
 fn restricted(t: &Roles<'_>, host: &Host, flags: &str) -> Result<(User, String)> {
     prepare(t)?;
     let class = t.name("class");
-    eventually(DEADLINE, || t.run(&format!("class add {class} --allow 2XXX --allow 0Z. --deny 0900. {flags}")))?;
-    Ok((t.user("lobby", host, &format!("--profile lines --service-class {class}"))?, class))
+    eventually(DEADLINE, || {
+        t.run(&format!(
+            "class add {class} --allow 2XXX --allow 0Z. --deny 0900. {flags}"
+        ))
+    })?;
+    Ok((
+        t.user("lobby", host, &format!("--profile lines --service-class {class}"))?,
+        class,
+    ))
 }
 
 fn numbers_features_and_calls_are_limited_at_every_server(t: &Roles<'_>) -> Result<()> {
@@ -42,7 +49,11 @@ fn numbers_features_and_calls_are_limited_at_every_server(t: &Roles<'_>) -> Resu
     call.hang_up()?;
 
     t.run(&format!("class remove {class} --yes"))?;
-    shows(t.near, &format!("pjsip show endpoint {}", lobby.id), "allow_transfer                     : true")?;
+    shows(
+        t.near,
+        &format!("pjsip show endpoint {}", lobby.id),
+        "allow_transfer                     : true",
+    )?;
     hears(&lobby, "0900123", OUTSIDE)
 }
 
@@ -53,7 +64,10 @@ fn forwards_and_transfers_have_the_class_of_their_user(t: &Roles<'_>) -> Result<
     t.run(&format!("user set {} --forward-always 0900123", lobby.id))?;
 
     let mut call = ann.connect(&lobby.number)?;
-    for (target, step) in [("0900123", "the barred forward is ignored"), ("030123", "the barred transfer returns")] {
+    for (target, step) in [
+        ("0900123", "the barred forward is ignored"),
+        ("030123", "the barred transfer returns"),
+    ] {
         let incoming = lobby.incoming().context(step)?;
         incoming.rtp().wait_voice(&ann.phone, DEADLINE)?;
         ensure!(call.rtp().prompts().is_empty(), "the call left the federation");
@@ -65,8 +79,12 @@ fn forwards_and_transfers_have_the_class_of_their_user(t: &Roles<'_>) -> Result<
     // The administrator's own Dial follows a phone's 302 by itself.
     let own_dial = || ann.phone.call_with(t.far.sip(), "8", &[("X-Device", &lobby.id)]);
     lobby.phone.behave(Behaviour::Redirect("0900123", t.far.sip()));
-    ann.call(&lobby.number)?.wait_refusal(DEADLINE).context("a barred 302")?;
-    own_dial()?.wait_refusal(DEADLINE).context("a barred 302 to an own Dial")?;
+    ann.call(&lobby.number)?
+        .wait_refusal(DEADLINE)
+        .context("a barred 302")?;
+    own_dial()?
+        .wait_refusal(DEADLINE)
+        .context("a barred 302 to an own Dial")?;
     lobby.phone.behave(Behaviour::Redirect("030123", t.far.sip()));
     hears(&ann, &lobby.number, OUTSIDE)?;
     let mut call = own_dial()?;
@@ -76,7 +94,9 @@ fn forwards_and_transfers_have_the_class_of_their_user(t: &Roles<'_>) -> Result<
 
 fn emergency_calls_pass_without_a_quorum_and_without_fed_node(lab: &mut Lab) -> Result<()> {
     let t = Roles::new(lab, 0, 1);
-    let users = [t.near, t.far, t.third].into_iter().map(|host| Ok(restricted(&t, host, "")?.0));
+    let users = [t.near, t.far, t.third]
+        .into_iter()
+        .map(|host| Ok(restricted(&t, host, "")?.0));
     let users = users.collect::<Result<Vec<_>>>()?;
     for host in &mut lab.hosts[..2] {
         host.node_mut()?.kill()?;

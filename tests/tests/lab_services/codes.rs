@@ -11,7 +11,11 @@ pub(crate) const CASES: &[Case] = cases![both a_code_takes_effect_at_other_serve
 
 fn a_code_takes_effect_at_other_servers(t: &Roles<'_>) -> Result<()> {
     prepare(t)?;
-    let (ann, bob, cat) = (t.user("ann", t.near, "")?, t.user("bob", t.far, "")?, ringing_user(t, "cat", t.third)?);
+    let (ann, bob, cat) = (
+        t.user("ann", t.near, "")?,
+        t.user("bob", t.far, "")?,
+        ringing_user(t, "cat", t.third)?,
+    );
     hears(&bob, "*78", "activated")?;
     refused(&ann, &bob.number, 486)?;
     hears(&bob, "*79", "de-activated")?;

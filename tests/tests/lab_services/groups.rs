@@ -30,7 +30,11 @@ fn members_ring_together_in_order_or_in_turn(t: &Roles<'_>) -> Result<()> {
     t.run(&format!("group set {name} --strategy round-robin"))?;
     for (server, member) in [(t.far, &bob), (t.near, &cat), (t.near, &bob)] {
         explains(t, &ann, &number, &format!("first: ring {} ", member.id))?;
-        let mut call = User { server: server.sip(), ..ann.clone() }.call(&number)?;
+        let mut call = User {
+            server: server.sip(),
+            ..ann.clone()
+        }
+        .call(&number)?;
         takes(member, &call, &ann)?;
         call.wait_answer(DEADLINE)?;
         call.hang_up()?;

@@ -1,9 +1,15 @@
 //! The services, with their parties on different servers and Asterisk 16 and 22 in both roles.
 
+mod classes;
+mod codes;
+mod groups;
 mod lamps;
+mod office;
 mod parking;
 mod phone;
 mod pickup;
+mod queues;
+mod rooms;
 mod support;
 mod texts;
 mod voicemail;
@@ -15,12 +21,20 @@ use fed_tests::lab::{Lab, Version};
 
 const CASES: &[&[Case]] = &[
     phone::CASES,
+    classes::CASES,
+    codes::CASES,
+    groups::CASES,
+    queues::CASES,
+    rooms::CASES,
     lamps::CASES,
     pickup::CASES,
     parking::CASES,
     texts::CASES,
     voicemail::CASES,
     // The cases that kill or isolate a server run last.
+    classes::DESTRUCTIVE,
+    queues::DESTRUCTIVE,
+    rooms::DESTRUCTIVE,
     lamps::DESTRUCTIVE,
     voicemail::DESTRUCTIVE,
 ];

@@ -31,7 +31,8 @@ pub(crate) fn prepare(t: &Roles<'_>) -> Result<()> {
         }
         t.run("profile add lines --set context=lines")?;
         t.run("setting set outside_context lines")?;
-        t.run("feature-codes show default").or_else(|_| t.run("feature-codes add default"))?;
+        t.run("feature-codes show default")
+            .or_else(|_| t.run("feature-codes add default"))?;
         known_everywhere(t, "*97")?;
         *done = true;
     }
@@ -55,7 +56,9 @@ pub(crate) fn add(t: &Roles<'_>, kind: &str, flags: &str) -> Result<(String, Str
 fn known_everywhere(t: &Roles<'_>, number: &str) -> Result<()> {
     t.lab.hosts.iter().try_for_each(|host| {
         eventually(DEADLINE, || {
-            let (_, body) = host.asterisk.ari("GET", &format!("/asterisk/variable?variable=FED_DEVICES_{number}"))?;
+            let (_, body) = host
+                .asterisk
+                .ari("GET", &format!("/asterisk/variable?variable=FED_DEVICES_{number}"))?;
             ensure!(body.contains('&'), "{} does not know {number}", host.name);
             Ok(())
         })
@@ -71,21 +74,41 @@ pub(crate) fn ringing_user(t: &Roles<'_>, stem: &str, host: &Host) -> Result<Use
 
 pub(crate) fn hears(user: &User, dialled: &str, prompt: &str) -> Result<()> {
     let mut call = user.connect(dialled)?;
-    call.rtp().wait_prompt(prompt, DEADLINE).with_context(|| format!("{} dials {dialled}", user.id))?;
-    if prompt == OUTSIDE { call.hang_up() } else { call.wait_hang_up(DEADLINE).map(drop) }
+    call.rtp()
+        .wait_prompt(prompt, DEADLINE)
+        .with_context(|| format!("{} dials {dialled}", user.id))?;
+    if prompt == OUTSIDE {
+        call.hang_up()
+    } else {
+        call.wait_hang_up(DEADLINE).map(drop)
+    }
 }
 
 pub(crate) fn refused(user: &User, dialled: &str, status: u16) -> Result<()> {
-    let ended = user.call(dialled)?.wait_refusal(DEADLINE).with_context(|| format!("{} dials {dialled}", user.id))?;
-    ensure!(ended.status == status, "{} dials {dialled}: {} instead of {status}", user.id, ended.status);
+    let ended = user
+        .call(dialled)?
+        .wait_refusal(DEADLINE)
+        .with_context(|| format!("{} dials {dialled}", user.id))?;
+    ensure!(
+        ended.status == status,
+        "{} dials {dialled}: {} instead of {status}",
+        user.id,
+        ended.status
+    );
     Ok(())
 }
 
 /// Answers the callee's next call, which must be `call`.
 pub(crate) fn takes(callee: &User, call: &Call, caller: &User) -> Result<Incoming> {
-    let incoming = callee.incoming().with_context(|| format!("{} waits for {}", callee.id, caller.id))?;
+    let incoming = callee
+        .incoming()
+        .with_context(|| format!("{} waits for {}", callee.id, caller.id))?;
     let from = incoming.invite.header("From").unwrap_or_default();
-    ensure!(from.contains(&format!(":{}@", caller.number)), "{from} calls instead of {}", caller.id);
+    ensure!(
+        from.contains(&format!(":{}@", caller.number)),
+        "{from} calls instead of {}",
+        caller.id
+    );
     incoming.answer()?;
     call.rtp().wait_voice(&callee.phone, DEADLINE)?;
     Ok(incoming)
@@ -95,7 +118,11 @@ pub(crate) fn takes(callee: &User, call: &Call, caller: &User) -> Result<Incomin
 pub(crate) fn shows(host: &Host, command: &str, text: &str) -> Result<()> {
     eventually(DEADLINE, || {
         let output = host.asterisk.cli(command)?;
-        ensure!(output.contains(text), "{command} at {}: no {text:?} in {output}", host.name);
+        ensure!(
+            output.contains(text),
+            "{command} at {}: no {text:?} in {output}",
+            host.name
+        );
         Ok(())
     })
 }

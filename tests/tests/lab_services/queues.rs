@@ -13,8 +13,15 @@ pub(crate) const DESTRUCTIVE: &[Case] = cases![once callers_keep_their_order_whe
 
 fn callers_at_different_servers_wait_in_one_order(t: &Roles<'_>) -> Result<()> {
     prepare(t)?;
-    let (ann, bob, agent) = (t.user("ann", t.near, "")?, t.user("bob", t.far, "")?, ringing_user(t, "agent", t.near)?);
-    let flags = format!("--member {} --node {} --max-callers 2 --overflow 030123", agent.id, t.far.name);
+    let (ann, bob, agent) = (
+        t.user("ann", t.near, "")?,
+        t.user("bob", t.far, "")?,
+        ringing_user(t, "agent", t.near)?,
+    );
+    let flags = format!(
+        "--member {} --node {} --max-callers 2 --overflow 030123",
+        agent.id, t.far.name
+    );
     let (name, number) = add(t, "queue", &flags)?;
     let status = |text| shows(t.far, &format!("queue show fed-{name}"), text);
     hears(&agent, "*47", "activated")?;
@@ -47,8 +54,16 @@ fn callers_at_different_servers_wait_in_one_order(t: &Roles<'_>) -> Result<()> {
 
 fn callers_keep_their_order_when_the_owner_dies(lab: &mut Lab) -> Result<()> {
     let t = Roles::new(lab, 0, 1);
-    let (ann, bob, agent) = (t.user("ann", t.far, "")?, t.user("bob", t.near, "")?, ringing_user(&t, "agent", t.far)?);
-    let (name, number) = add(&t, "queue", &format!("--member {} --node {} --ring-timeout 60", agent.id, t.third.name))?;
+    let (ann, bob, agent) = (
+        t.user("ann", t.far, "")?,
+        t.user("bob", t.near, "")?,
+        ringing_user(&t, "agent", t.far)?,
+    );
+    let (name, number) = add(
+        &t,
+        "queue",
+        &format!("--member {} --node {} --ring-timeout 60", agent.id, t.third.name),
+    )?;
     let status = format!("queue show fed-{name}");
     let mut first = ann.connect(&number)?;
     let ringing = agent.incoming()?;

@@ -15,7 +15,11 @@ fn callers_with_the_pin_meet_from_any_server(t: &Roles<'_>) -> Result<()> {
     let (ann, bob) = (t.user("ann", t.near, "")?, t.user("bob", t.far, "")?);
     let pin = t.lab.folder().join(t.name("pin"));
     write_private(&pin, "4711")?;
-    let (name, number) = add(t, "room", &format!("--node {} --max-members 2 --pin-file {}", t.far.name, pin.display()))?;
+    let (name, number) = add(
+        t,
+        "room",
+        &format!("--node {} --max-members 2 --pin-file {}", t.far.name, pin.display()),
+    )?;
     let enter = |user: &User, pin: &str| {
         let call = user.connect(&number)?;
         call.rtp().wait_prompt("conf-getpin", DEADLINE)?;
@@ -27,7 +31,9 @@ fn callers_with_the_pin_meet_from_any_server(t: &Roles<'_>) -> Result<()> {
     let (mut first, mut second) = (enter(&ann, "4711#")?, enter(&bob, "4711#")?);
     first.rtp().wait_voice(&bob.phone, DEADLINE)?;
     second.rtp().wait_voice(&ann.phone, DEADLINE)?;
-    enter(&ann, "4711#")?.wait_hang_up(DEADLINE).context("the room is full")?;
+    enter(&ann, "4711#")?
+        .wait_hang_up(DEADLINE)
+        .context("the room is full")?;
 
     // Knowing the header is not enough to bypass the PIN.
     t.run(&format!("profile add {name} --set context={name}"))?;
@@ -35,7 +41,10 @@ fn callers_with_the_pin_meet_from_any_server(t: &Roles<'_>) -> Result<()> {
     t.near.asterisk.cli("dialplan reload")?;
     let forger = t.user("forger", t.near, &format!("--profile {name}"))?;
     let (token, target) = (format!("0~s~{}", "0".repeat(37)), format!("fed-room/{name}~0/"));
-    let ended = forger.phone.call_with(t.near.sip(), &token, &[("X-Fed-Service", &target)])?.wait_refusal(DEADLINE)?;
+    let ended = forger
+        .phone
+        .call_with(t.near.sip(), &token, &[("X-Fed-Service", &target)])?
+        .wait_refusal(DEADLINE)?;
     ensure!(ended.status == 403, "a forged capability got {}", ended.status);
     first.hang_up()?;
     second.hang_up()
@@ -44,7 +53,13 @@ fn callers_with_the_pin_meet_from_any_server(t: &Roles<'_>) -> Result<()> {
 /// Waits until the servers' bridges hold these numbers of participants, in ascending order.
 fn holds(hosts: &[Host], room: &str, expected: [usize; 2]) -> Result<()> {
     eventually(DEADLINE, || {
-        let count = |host: &Host| Ok(host.asterisk.cli(&format!("confbridge list fed-{room}"))?.matches("PJSIP/").count());
+        let count = |host: &Host| {
+            Ok(host
+                .asterisk
+                .cli(&format!("confbridge list fed-{room}"))?
+                .matches("PJSIP/")
+                .count())
+        };
         let mut counts = hosts.iter().map(count).collect::<Result<Vec<_>>>()?;
         counts.sort_unstable();
         ensure!(counts == expected, "{counts:?} participants instead of {expected:?}");

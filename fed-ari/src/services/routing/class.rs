@@ -3,7 +3,11 @@
 use std::io;
 
 use async_trait::async_trait;
-use fed_core::{ids::DeviceId, route::Caller, services::{Call, Origin, admit}};
+use fed_core::{
+    ids::DeviceId,
+    route::Caller,
+    services::{Call, Origin, admit},
+};
 
 use crate::router::{Handler, Session};
 
@@ -20,7 +24,11 @@ impl Handler for Check {
 
 /// Reads the local replica: the check precedes every call, and must not add a round trip to the leader.
 fn is_allowed(session: &Session<'_>) -> io::Result<bool> {
-    let (port, caller, live) = (session.port(), Caller::default(), session.router.live(session.channel()));
+    let (port, caller, live) = (
+        session.port(),
+        Caller::default(),
+        session.router.live(session.channel()),
+    );
     let mut call = Call::new(port.here(), &caller, session.parameter(2));
     call.actor = Some(DeviceId::new(session.parameter(0)).map_err(io::Error::other)?);
     call.origin = match session.parameter(1) {

@@ -2,11 +2,20 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use fed_core::{ids::NodeId, kinds::{Queue, Schema}};
+use fed_core::{
+    ids::NodeId,
+    kinds::{Queue, Schema},
+};
 use futures::future::join_all;
 use tokio::time::{sleep, timeout};
 
-use crate::{client::{AriClient, AriError, HangupReason}, port::MapPort, render::trunk, router::Router, sip};
+use crate::{
+    client::{AriClient, AriError, HangupReason},
+    port::MapPort,
+    render::trunk,
+    router::Router,
+    sip,
+};
 
 const INTERVAL: Duration = Duration::from_millis(250);
 const QUORUM_TIMEOUT: Duration = Duration::from_millis(500);
@@ -15,7 +24,12 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Idle until a queue exists or a service call crosses a trunk.
 pub(super) async fn watch(port: &dyn MapPort, ari: &AriClient, router: &Router) {
-    let has_queues = || port.local().view().record_count(Schema::of::<Queue>()).is_ok_and(|count| count > 0);
+    let has_queues = || {
+        port.local()
+            .view()
+            .record_count(Schema::of::<Queue>())
+            .is_ok_and(|count| count > 0)
+    };
     while !has_queues() && timeout(4 * INTERVAL, router.service_crossed()).await.is_err() {}
     let mut failed = BTreeSet::new();
     loop {
@@ -25,7 +39,9 @@ pub(super) async fn watch(port: &dyn MapPort, ari: &AriClient, router: &Router) 
             router.set_silent(*recovered, false);
         }
         failed.retain(|node| suspects.contains(node));
-        let checks = suspects.into_iter().map(|node| async move { (node, check(port, ari, router, node).await) });
+        let checks = suspects
+            .into_iter()
+            .map(|node| async move { (node, check(port, ari, router, node).await) });
         for (node, result) in join_all(checks).await {
             match result {
                 Ok(true) => failed.extend([node]),
@@ -42,7 +58,9 @@ async fn suspects(port: &dyn MapPort) -> BTreeSet<NodeId> {
     let snapshot = port.local();
     let view = snapshot.view();
     let nodes = view.nodes().unwrap_or_default().into_iter().map(|node| node.value.id);
-    nodes.filter(|node| *node != port.here() && (!quorum || matches!(view.session_of(*node), Ok(None)))).collect()
+    nodes
+        .filter(|node| *node != port.here() && (!quorum || matches!(view.session_of(*node), Ok(None))))
+        .collect()
 }
 
 /// Returns whether the server has failed. If only its fed-node is down, its calls continue.
@@ -54,7 +72,10 @@ async fn check(port: &dyn MapPort, ari: &AriClient, router: &Router, node: NodeI
         tracing::warn!(%node, "another node's Asterisk does not answer SIP; its queue and room callers are moved");
     }
     for leg in legs(ari, node).await? {
-        let is_service = ari.channel_variable(&leg, "FED_SERVICE_LEG").await?.is_some_and(|set| set == "1");
+        let is_service = ari
+            .channel_variable(&leg, "FED_SERVICE_LEG")
+            .await?
+            .is_some_and(|set| set == "1");
         // A member whom the dead queue still rings would look busy to the next owner.
         if is_service || ari.channel(&leg).await?.is_some_and(|channel| channel.state == "Ring") {
             ari.hangup(&leg, HangupReason::Normal).await?;

@@ -3,10 +3,17 @@
 use std::{io, time::Duration};
 
 use async_trait::async_trait;
-use fed_core::{command::Reply, ids::UserId, services::{ChangeError, Service, change}};
+use fed_core::{
+    command::Reply,
+    ids::UserId,
+    services::{ChangeError, Service, change},
+};
 use tokio::time::timeout;
 
-use crate::{port::MapPort, router::{Handler, Session}};
+use crate::{
+    port::MapPort,
+    router::{Handler, Session},
+};
 
 /// Without a quorum the read fails first, so nothing is proposed that could take effect later.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
@@ -28,7 +35,9 @@ impl Handler for ChangeSetting {
         let port = session.port();
         let mut stored = store(&*port, &user, service, session.argument()).await?;
         if matches!(stored, Err(ChangeError::NeedsNumber)) {
-            let entered = session.command("GET DATA", &["vm-enter-num-to-call", "6000", "40"]).await?;
+            let entered = session
+                .command("GET DATA", &["vm-enter-num-to-call", "6000", "40"])
+                .await?;
             stored = store(&*port, &user, service, &entered.result).await?;
         }
         let prompt = match (stored, service) {
@@ -47,14 +56,21 @@ impl Handler for ChangeSetting {
 }
 
 /// The outer error means that the change could not be stored.
-async fn store(port: &dyn MapPort, user: &UserId, service: Service, number: &str) -> io::Result<Result<(), ChangeError>> {
+async fn store(
+    port: &dyn MapPort,
+    user: &UserId,
+    service: Service,
+    number: &str,
+) -> io::Result<Result<(), ChangeError>> {
     for _ in 0..ATTEMPTS {
         let snapshot = port.linearizable(READ_TIMEOUT).await.map_err(io::Error::other)?;
         let command = match change(&snapshot.view(), user, service, number) {
             Ok(command) => command,
             Err(why) => return Ok(Err(why)),
         };
-        let proposed = timeout(WRITE_TIMEOUT, port.propose(command)).await?.map_err(io::Error::other)?;
+        let proposed = timeout(WRITE_TIMEOUT, port.propose(command))
+            .await?
+            .map_err(io::Error::other)?;
         if !matches!(proposed.reply, Reply::Refused(_)) {
             return Ok(Ok(()));
         }

@@ -1,6 +1,9 @@
 //! Keeps all callers of a queue or room at its owner.
 
-use std::{io, time::{Duration, SystemTime, UNIX_EPOCH}};
+use std::{
+    io,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
 
 use async_trait::async_trait;
 use fed_core::{
@@ -43,14 +46,24 @@ pub(super) struct SendToOwner;
 #[async_trait]
 impl Handler for SendToOwner {
     async fn handle(&self, session: &mut Session<'_>) -> io::Result<()> {
-        let (port, kind, id) = (session.port(), session.parameter(0).to_owned(), session.parameter(1).to_owned());
+        let (port, kind, id) = (
+            session.port(),
+            session.parameter(0).to_owned(),
+            session.parameter(1).to_owned(),
+        );
         let earlier: Option<u32> = session.parameter(2).parse().ok();
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() / 100;
+        let now = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default()
+            .as_millis()
+            / 100;
         let joined = earlier.unwrap_or((now % u128::from(TIME_RANGE)) as u32);
         // Callers who rejoin keep their order and precede new ones, whose order depends on no clock.
         let priority = earlier.map_or(0, |joined| TIME_RANGE.saturating_sub(joined));
         let argument = argument(&*port, &kind, &id, joined, priority).map_err(io::Error::other)?;
-        let node = owner(&*port, session.router, &kind, &id).await.map_err(io::Error::other)?;
+        let node = owner(&*port, session.router, &kind, &id)
+            .await
+            .map_err(io::Error::other)?;
         session.set("FED_JOINED", &joined.to_string()).await?;
         session.send_to(node, &format!("fed-{kind}"), &argument).await
     }
@@ -64,9 +77,19 @@ fn argument(port: &dyn MapPort, kind: &str, id: &str, joined: u32, priority: u32
         return Ok(format!("{id}~{}", room.max_members));
     }
     let queue = snapshot.view().record::<Queue>(id)?.ok_or_else(missing)?.value;
-    let timeout = if queue.max_wait > 0 { queue.max_wait.to_string() } else { String::new() };
-    let overflow = queue.number.first().filter(|_| queue.overflow.is_some() || queue.mailbox.is_some());
-    Ok(format!("{id}~{joined}~{priority}~{timeout}~{}", overflow.map_or("", String::as_str)))
+    let timeout = if queue.max_wait > 0 {
+        queue.max_wait.to_string()
+    } else {
+        String::new()
+    };
+    let overflow = queue
+        .number
+        .first()
+        .filter(|_| queue.overflow.is_some() || queue.mailbox.is_some());
+    Ok(format!(
+        "{id}~{joined}~{priority}~{timeout}~{}",
+        overflow.map_or("", String::as_str)
+    ))
 }
 
 /// Provisions the queues, and hands callers over when this node is no longer the owner.
@@ -114,13 +137,22 @@ async fn follow(services: &Services, ari: &AriClient, ami: &Ami, router: &Router
 fn matters(change: &Change) -> bool {
     match RecordChange::of(change) {
         Some(change) => [Queue::NAME, Room::NAME, UserOptions::NAME].contains(&change.record.kind),
-        None => matches!(change, Change::SessionOpened { .. } | Change::SessionEnded { .. } | Change::NodePut { .. }),
+        None => matches!(
+            change,
+            Change::SessionOpened { .. } | Change::SessionEnded { .. } | Change::NodePut { .. }
+        ),
     }
 }
 
 /// Makes callers rejoin if their queue or room is now elsewhere, or their queue was `dropped` from Asterisk. This
 /// reunites the halves after a partition or a restart of fed-node.
-async fn hand_over(port: &dyn MapPort, ari: &AriClient, ami: &Ami, router: &Router, dropped: &[String]) -> Result<(), Fault> {
+async fn hand_over(
+    port: &dyn MapPort,
+    ari: &AriClient,
+    ami: &Ami,
+    router: &Router,
+    dropped: &[String],
+) -> Result<(), Fault> {
     for channel in ari.channels().await? {
         let place = &channel.dialplan;
         let kind = match (place.context.as_str(), place.app_name.as_str()) {
@@ -128,17 +160,31 @@ async fn hand_over(port: &dyn MapPort, ari: &AriClient, ami: &Ami, router: &Rout
             ("fed-room", "ConfBridge") => Room::NAME,
             _ => continue,
         };
-        let Some(id) = place.app_data.split(',').next().and_then(|name| name.strip_prefix(PREFIX)) else { continue };
+        let Some(id) = place
+            .app_data
+            .split(',')
+            .next()
+            .and_then(|name| name.strip_prefix(PREFIX))
+        else {
+            continue;
+        };
         let is_queue = kind == Queue::NAME;
         let is_dropped = is_queue && dropped.iter().any(|queue| queue == id);
         if !is_dropped && owner(port, router, kind, id).await? == port.here() {
             continue;
         }
         // A caller who talks to a member is still in the application.
-        if is_queue && ari.channel_variable(&channel.id, "BRIDGEPEER").await?.is_some_and(|peer| !peer.is_empty()) {
+        if is_queue
+            && ari
+                .channel_variable(&channel.id, "BRIDGEPEER")
+                .await?
+                .is_some_and(|peer| !peer.is_empty())
+        {
             continue;
         }
-        let redirect = Action::new("Redirect").with("Channel", &channel.name).with("Context", "fed-hosted");
+        let redirect = Action::new("Redirect")
+            .with("Channel", &channel.name)
+            .with("Context", "fed-hosted");
         match ami.send(redirect.with("Exten", "s").with("Priority", 1)).await {
             Ok(_) => tracing::info!(kind, id, channel = channel.name, "moved a caller to the current owner"),
             Err(error) => tracing::debug!(channel = channel.name, %error, "failed to move a caller"),

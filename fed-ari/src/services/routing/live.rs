@@ -5,7 +5,10 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use fed_core::{ids::UserId, presence::CallState};
 use parking_lot::Mutex;
 
-use crate::{router::{LiveState, Recent}, services::Services};
+use crate::{
+    router::{LiveState, Recent},
+    services::Services,
+};
 
 const SERVICE: &str = "group-turn";
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -23,12 +26,19 @@ pub(super) struct Federation {
 
 impl Federation {
     pub(super) fn serve(services: Arc<Services>) -> Arc<dyn LiveState> {
-        let state = Arc::new(Self { services, next: Mutex::default(), taken: Recent::new(RINGING) });
-        let receiver = Arc::clone(&state);
-        state.services.peers.serve_json(SERVICE, move |_, (group, next): (String, usize)| {
-            receiver.next.lock().insert(group, next);
-            std::future::ready(Ok(()))
+        let state = Arc::new(Self {
+            services,
+            next: Mutex::default(),
+            taken: Recent::new(RINGING),
         });
+        let receiver = Arc::clone(&state);
+        state
+            .services
+            .peers
+            .serve_json(SERVICE, move |_, (group, next): (String, usize)| {
+                receiver.next.lock().insert(group, next);
+                std::future::ready(Ok(()))
+            });
         state
     }
 
@@ -37,7 +47,11 @@ impl Federation {
         for node in self.services.live_nodes().into_iter().filter(|node| *node != here) {
             let (services, message) = (Arc::clone(&self.services), (group.to_owned(), next));
             tokio::spawn(async move {
-                if let Err(error) = services.peers.request_json::<_, ()>(node, SERVICE, &message, TIMEOUT).await {
+                if let Err(error) = services
+                    .peers
+                    .request_json::<_, ()>(node, SERVICE, &message, TIMEOUT)
+                    .await
+                {
                     tracing::debug!(%node, %error, "failed to announce a round-robin position");
                 }
             });

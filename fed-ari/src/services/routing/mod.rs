@@ -16,14 +16,19 @@ use crate::router::Router;
 impl Services {
     /// Registers these services with the router. The future maintains queues and rooms until it is dropped.
     pub fn route_with(self: Arc<Self>, router: Arc<Router>) -> impl Future<Output = ()> + Send + use<> {
-        router.live_state.get_or_init(|| live::Federation::serve(Arc::clone(&self)));
+        router
+            .live_state
+            .get_or_init(|| live::Federation::serve(Arc::clone(&self)));
         router.register("class", Arc::new(class::Check));
         router.register("feature", Arc::new(feature::ChangeSetting));
         router.register("host", Arc::new(hosting::SendToOwner));
         router.register("room", Arc::new(room::CheckPin));
         async move {
             if let Some(ari) = &self.ari {
-                tokio::join!(hosting::maintain(&self, ari, &router), failover::watch(&*self.port, ari, &router));
+                tokio::join!(
+                    hosting::maintain(&self, ari, &router),
+                    failover::watch(&*self.port, ari, &router)
+                );
             }
         }
     }

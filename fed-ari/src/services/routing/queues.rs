@@ -6,7 +6,10 @@ use std::collections::BTreeMap;
 
 use fed_core::{kinds::Queue, services::logged_in};
 
-use crate::{ami::{Action, Ami, AmiError}, services::{Fault, Services}};
+use crate::{
+    ami::{Action, Ami, AmiError},
+    services::{Fault, Services},
+};
 
 /// Precedes the ids of queues and rooms in Asterisk.
 pub(super) const PREFIX: &str = "fed-";
@@ -31,7 +34,10 @@ pub(super) struct QueueFile(BTreeMap<String, Written>);
 impl QueueFile {
     pub(super) async fn open(ami: &Ami) -> Result<Self, AmiError> {
         let listed = unless_refused(ami.send(Action::new("ListCategories").with("Filename", FILE)).await)?;
-        let names = listed.iter().flat_map(|packet| packet.headers()).filter(|(key, _)| key.starts_with("Category-"));
+        let names = listed
+            .iter()
+            .flat_map(|packet| packet.headers())
+            .filter(|(key, _)| key.starts_with("Category-"));
         let ids = names.filter_map(|(_, name)| name.strip_prefix(PREFIX));
         Ok(Self(ids.map(|id| (id.to_owned(), Written::default())).collect()))
     }
@@ -44,7 +50,10 @@ impl QueueFile {
         for (id, written) in &self.0 {
             // A reload cannot change a strategy to `linear`.
             let old = written.section.first();
-            if queues.get(id).is_none_or(|queue| old.is_some() && old != section(&queue.value).first()) {
+            if queues
+                .get(id)
+                .is_none_or(|queue| old.is_some() && old != section(&queue.value).first())
+            {
                 write(ami, id, &[]).await?;
                 dropped.push(id.clone());
             }
@@ -56,7 +65,10 @@ impl QueueFile {
             if written.section != section {
                 queue.member.iter().for_each(|member| services.watch(member));
                 write(ami, id, &section).await?;
-                *written = Written { section, paused: BTreeMap::new() };
+                *written = Written {
+                    section,
+                    paused: BTreeMap::new(),
+                };
             }
             // Logging out pauses the member too: a reload would reset every member's wrap-up time and statistics.
             let present = logged_in(&snapshot.view(), id, queue)?;
@@ -64,7 +76,8 @@ impl QueueFile {
                 let paused = !present.contains(&(member.as_str(), false));
                 if written.paused.insert(member.clone(), paused) != Some(paused) {
                     let pause = Action::new("QueuePause").with("Queue", format!("{PREFIX}{id}"));
-                    ami.send(pause.with("Interface", interface(member)).with("Paused", paused)).await?;
+                    ami.send(pause.with("Interface", interface(member)).with("Paused", paused))
+                        .await?;
                 }
             }
         }
@@ -93,14 +106,23 @@ fn section(queue: &Queue) -> Section {
         // With `ringall`, a later caller could otherwise ring every member before the first caller does.
         ("autofill", (strategy != "ringall").to_string()),
     ];
-    section.extend(queue.member.iter().map(|user| ("member", format!("{},0,{user},Fed:{user}", interface(user)))));
+    section.extend(
+        queue
+            .member
+            .iter()
+            .map(|user| ("member", format!("{},0,{user},Fed:{user}", interface(user)))),
+    );
     section
 }
 
 /// Replaces a queue's section, or deletes it if `section` is empty, and reloads only that queue.
 async fn write(ami: &Ami, id: &str, section: &[(&'static str, String)]) -> Result<(), AmiError> {
     let name = format!("{PREFIX}{id}");
-    let update = || Action::new("UpdateConfig").with("SrcFilename", FILE).with("DstFilename", FILE);
+    let update = || {
+        Action::new("UpdateConfig")
+            .with("SrcFilename", FILE)
+            .with("DstFilename", FILE)
+    };
     let category = |verb: &str| update().with("Action-000000", verb).with("Cat-000000", &name);
     unless_refused(ami.send(Action::new("CreateConfig").with("Filename", FILE)).await)?;
     unless_refused(ami.send(category("DelCat")).await)?;
@@ -117,7 +139,9 @@ async fn write(ami: &Ami, id: &str, section: &[(&'static str, String)]) -> Resul
         ami.send(action).await?;
     }
     let reload = Action::new("QueueReload").with("Queue", &name);
-    ami.send(reload.with("Parameters", "yes").with("Members", "yes")).await.map(drop)
+    ami.send(reload.with("Parameters", "yes").with("Members", "yes"))
+        .await
+        .map(drop)
 }
 
 /// For actions that Asterisk refuses when there is nothing to do.

@@ -1,6 +1,7 @@
 //! `make bench-services`: how quickly the services react across servers.
 
 mod lamps;
+mod queue;
 
 use anyhow::{Context, Result};
 use fed_tests::lab::{Lab, Version, available};
@@ -16,5 +17,6 @@ fn main() -> Result<()> {
 }
 
 fn measure(lab: &mut Lab) -> Result<()> {
+    queue::measure(lab)?;
     lamps::measure(lab)
 }
