@@ -113,6 +113,8 @@ pub struct Router {
     handlers: Handlers,
     /// Notified when a service call crosses a trunk.
     crossed: Notify,
+    /// Authenticates sessions.
+    pub(crate) ari: OnceLock<crate::client::AriClient>,
     pub(crate) live_state: OnceLock<Arc<dyn LiveState>>,
 }
 
@@ -144,6 +146,7 @@ impl Router {
             beyond: Beyond::default(),
             handlers: Handlers::default(),
             crossed: Notify::new(),
+            ari: OnceLock::new(),
             live_state: OnceLock::new(),
         };
         router.register_built_in();

@@ -79,6 +79,10 @@ pub(super) struct Arrival;
 
 #[async_trait]
 impl Handler for Arrival {
+    fn is_privileged(&self) -> bool {
+        false
+    }
+
     async fn handle(&self, session: &mut Session<'_>) -> io::Result<()> {
         let (router, now) = (session.router, unix_s());
         let token = session.parameter(0).strip_prefix(MARK).unwrap_or_default();
@@ -103,6 +107,10 @@ pub(super) struct Lost;
 
 #[async_trait]
 impl Handler for Lost {
+    fn is_privileged(&self) -> bool {
+        false
+    }
+
     async fn handle(&self, session: &mut Session<'_>) -> io::Result<()> {
         let lost = session
             .router

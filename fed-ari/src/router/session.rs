@@ -3,7 +3,13 @@
 //! The dialplan calls `agi://HOST/service/NAME/USER/ARGUMENT/PARAMETER...`. Everything is in the URL because Asterisk
 //! sends that before any text that the caller chose, which could contain forged lines.
 
-use std::{collections::HashMap, io, sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    hash::{BuildHasher, RandomState},
+    io,
+    sync::Arc,
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use fed_core::ids::{DeviceId, UserId};
@@ -21,6 +27,7 @@ pub(super) const PREFIX: &str = "service/";
 
 /// Concurrent sessions of one handler, so that a busy service cannot block another.
 const CONCURRENT: usize = 256;
+const AUTHENTICATION: Duration = Duration::from_secs(5);
 const LONGEST: Duration = Duration::from_secs(3_600);
 
 /// Serves the sessions of one service.
@@ -28,6 +35,12 @@ const LONGEST: Duration = Duration::from_secs(3_600);
 pub trait Handler: Send + Sync + 'static {
     /// The dialplan continues when this returns.
     async fn handle(&self, session: &mut Session<'_>) -> io::Result<()>;
+
+    /// Whether the client must first prove that it is this node's Asterisk, which costs an ARI request. Only a handler
+    /// that changes and grants nothing may go without.
+    fn is_privileged(&self) -> bool {
+        true
+    }
 }
 
 struct Registered {
@@ -92,11 +105,39 @@ impl Session<'_> {
         let Ok(_permit) = registered.permits.try_acquire() else {
             return tracing::warn!(service, "call refused: the service already has {CONCURRENT} sessions");
         };
+        if registered.handler.is_privileged()
+            && let Err(error) = timeout(AUTHENTICATION, self.authenticate())
+                .await
+                .unwrap_or_else(|late| Err(late.into()))
+        {
+            return tracing::info!(service, %error, "service session not authenticated");
+        }
         match timeout(LONGEST, registered.handler.handle(&mut self)).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::info!(service, %error, "service session ended early"),
             Err(_) => tracing::warn!(service, "service session exceeded {LONGEST:?}"),
         }
+    }
+
+    /// Any local process can connect and name a user, but only Asterisk can set a variable that ARI then returns.
+    async fn authenticate(&mut self) -> io::Result<()> {
+        let nonce = RandomState::new().hash_one(self.router.next_nonce()).to_string();
+        self.set("FED_NONCE", &nonce).await?;
+        let ari = self
+            .router
+            .ari
+            .get()
+            .ok_or_else(|| io::Error::other("this node has no Asterisk"))?;
+        let found = ari
+            .channel_variable(self.unique_id(), "FED_NONCE")
+            .await
+            .map_err(io::Error::other)?;
+        if found != Some(nonce) {
+            return Err(io::Error::other(
+                "the client is not this node's Asterisk, or the call has ended",
+            ));
+        }
+        Ok(())
     }
 
     fn get(&self, name: &str) -> &str {

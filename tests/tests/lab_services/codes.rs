@@ -4,13 +4,12 @@ use anyhow::{Result, ensure};
 use fed_tests::lab::cases::Case;
 use fed_tests::phone::Behaviour;
 
-use crate::office::{explains, hears, prepare, refused, ringing_user, takes};
+use crate::office::{explains, hears, refused, ringing_user, takes};
 use crate::support::{DEADLINE, Roles, cases};
 
 pub(crate) const CASES: &[Case] = cases![both a_code_takes_effect_at_other_servers];
 
 fn a_code_takes_effect_at_other_servers(t: &Roles<'_>) -> Result<()> {
-    prepare(t)?;
     let (ann, bob, cat) = (
         t.user("ann", t.near, "")?,
         t.user("bob", t.far, "")?,

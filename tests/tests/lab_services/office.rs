@@ -1,4 +1,4 @@
-//! What the routing cases share: outside lines, feature codes, and assertions on calls.
+//! What the routing cases share: outside lines and assertions on calls.
 
 use std::sync::Mutex;
 
@@ -20,7 +20,7 @@ exten => 8,1,Dial(PJSIP/${PJSIP_HEADER(read,X-Device)},20)
 include => fed-users
 ";
 
-/// Turns the feature codes on, and adds the profile `lines` with a context that has outside lines.
+/// Adds the profile `lines` with a context that has outside lines.
 pub(crate) fn prepare(t: &Roles<'_>) -> Result<()> {
     static DONE: Mutex<bool> = Mutex::new(false);
     let mut done = DONE.lock().map_err(|_| anyhow!("the preparation panicked"))?;
@@ -31,9 +31,6 @@ pub(crate) fn prepare(t: &Roles<'_>) -> Result<()> {
         }
         t.run("profile add lines --set context=lines")?;
         t.run("setting set outside_context lines")?;
-        t.run("feature-codes show default")
-            .or_else(|_| t.run("feature-codes add default"))?;
-        known_everywhere(t, "*97")?;
         *done = true;
     }
     Ok(())

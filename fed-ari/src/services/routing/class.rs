@@ -16,6 +16,10 @@ pub(super) struct Check;
 
 #[async_trait]
 impl Handler for Check {
+    fn is_privileged(&self) -> bool {
+        false
+    }
+
     async fn handle(&self, session: &mut Session<'_>) -> io::Result<()> {
         let verdict = if is_allowed(session)? { "allowed" } else { "barred" };
         session.set("FED_VERDICT", verdict).await

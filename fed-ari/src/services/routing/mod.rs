@@ -19,6 +19,9 @@ impl Services {
         router
             .live_state
             .get_or_init(|| live::Federation::serve(Arc::clone(&self)));
+        if let Some(ari) = &self.ari {
+            router.ari.get_or_init(|| ari.clone());
+        }
         router.register("class", Arc::new(class::Check));
         router.register("feature", Arc::new(feature::ChangeSetting));
         router.register("host", Arc::new(hosting::SendToOwner));

@@ -54,7 +54,6 @@ struct Menu<'a, 's> {
 
 impl Menu<'_, '_> {
     async fn run(&mut self) -> Result {
-        self.verify_channel().await?;
         self.log_in().await?;
         let mut other_folder = false;
         loop {
@@ -82,19 +81,6 @@ impl Menu<'_, '_> {
 
     async fn stored(&mut self) -> Result<Folder> {
         messages(&self.voicemail.snapshot_for_caller().await.view(), &self.user)
-    }
-
-    /// Any local process can connect to the FastAGI port and name a user, but only Asterisk can set a variable that
-    /// ARI then returns.
-    async fn verify_channel(&mut self) -> Result {
-        let (channel, nonce) = (self.session.unique_id().to_owned(), rand::random::<u128>().to_string());
-        self.session.set("FED_VM_NONCE", &nonce).await?;
-        let ari = self.voicemail.services.ari.as_ref();
-        let ari = ari.ok_or("this node has no Asterisk")?;
-        if ari.channel_variable(&channel, "FED_VM_NONCE").await? != Some(nonce) {
-            return Err("the FastAGI client is not this node's Asterisk".into());
-        }
-        Ok(())
     }
 
     /// Ends the call unless the caller may open the mailbox.
