@@ -115,39 +115,48 @@ pub(super) async fn run(
             }
             stale = queue.take() => stale,
         };
-        let mut rewired = Vec::new();
-        for user in worker.affected(&stale)? {
+        // Asterisk has no subscription to update for a new lamp, unless a phone is registered already.
+        let (mut rewired, mut subscribed) = (Vec::new(), stale.contains(&Stale::All));
+        for user in worker.affected(&stale).await? {
+            let existed = worker.lamps.contains_key(&user);
             if worker.read_lamp(ami, &user).await? {
                 rewired.push(user.clone());
+                subscribed |= existed;
             }
             worker.publish(&user).await?;
         }
-        if !rewired.is_empty() {
-            // Asterisk notices an endpoint's changed `mailboxes` only in a reload, and then notifies nobody.
-            let revision = services.port.applied();
-            written.wait_for(|written| *written >= Some(revision)).await?;
-            ari.reload_module("res_pjsip_mwi.so").await?;
-            for user in rewired {
-                if worker.is_registered_here(&user) {
-                    worker.republish(user);
-                }
+        if rewired.is_empty() {
+            continue;
+        }
+        let revision = services.port.applied();
+        written.wait_for(|written| *written >= Some(revision)).await?;
+        for user in rewired {
+            if worker.is_registered_here(ari, &user).await {
+                worker.republish(user);
+                subscribed = true;
             }
+        }
+        // Only a reload makes Asterisk notice an endpoint's changed `mailboxes`. It notifies nobody; republishing does.
+        if subscribed {
+            ari.reload_module("res_pjsip_mwi.so").await?;
         }
     }
 }
 
 impl Worker<'_> {
-    fn affected(&self, stale: &BTreeSet<Stale>) -> Result<BTreeSet<UserId>, StoreError> {
+    async fn affected(&self, stale: &BTreeSet<Stale>) -> Result<BTreeSet<UserId>, Fault> {
         let snapshot = self.services.port.local();
-        let (view, mut users, mut mailboxes) = (snapshot.view(), BTreeSet::new(), BTreeSet::new());
+        let (mut users, mut mailboxes) = (BTreeSet::new(), BTreeSet::new());
         for item in stale {
             match item {
                 Stale::User(user) => users.extend([user.clone()]),
-                Stale::Device(device) => users.extend(view.device(device)?.map(|device| device.value.user)),
+                Stale::Device(device) => users.extend(snapshot.view().device(device)?.map(|device| device.value.user)),
                 Stale::Mailbox(mailbox) => mailboxes.extend([Some(mailbox)]),
                 Stale::All => {
                     users.extend(self.lamps.keys().cloned());
-                    users.extend(view.users(None, usize::MAX)?.into_iter().map(|user| user.value.id));
+                    let snapshot = snapshot.clone();
+                    let all = tokio::task::spawn_blocking(move || snapshot.view().users(None, usize::MAX)).await??;
+                    users.extend(all.into_iter().map(|user| user.value.id));
                 }
             }
         }
@@ -219,11 +228,15 @@ impl Worker<'_> {
         self.services.presence.message_lamps.stale.mark(Stale::User(user));
     }
 
-    fn is_registered_here(&self, user: &UserId) -> bool {
-        let snapshot = self.services.port.local();
-        let devices = self.lamps.get(user).into_iter().flat_map(|lamp| &lamp.devices);
-        let mut bindings = devices.flat_map(|device| snapshot.view().bindings_of(device).unwrap_or_default());
-        bindings.any(|binding| binding.value.node == self.services.port.here())
+    /// Asks Asterisk, because a binding is missing from the map for a moment after its aor has changed.
+    async fn is_registered_here(&self, ari: &AriClient, user: &UserId) -> bool {
+        let Some(lamp) = self.lamps.get(user) else { return false };
+        for device in &lamp.devices {
+            if matches!(ari.contact_uris(device.as_str()).await, Ok(Some(uris)) if !uris.is_empty()) {
+                return true;
+            }
+        }
+        false
     }
 
     fn observe(&mut self, event: &Packet) {

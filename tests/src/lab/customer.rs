@@ -20,7 +20,7 @@ pub const CONTEXT: &str = "customer";
 const NO_LOAD: &str = "chan_sip chan_skinny chan_mgcp chan_unistim chan_oss chan_alsa chan_console chan_motif chan_dahdi chan_mobile \
     chan_vpb cdr_pgsql cdr_radius cdr_tds cel_pgsql cel_radius cel_tds res_config_ldap res_config_pgsql res_xmpp res_snmp \
     res_phoneprov res_calendar res_fax app_jack res_hep res_hep_pjsip res_hep_rtcp pbx_lua pbx_ael res_smdi app_sms app_festival \
-    res_corosync res_resolver_unbound";
+    res_corosync res_resolver_unbound app_voicemail_odbc";
 
 /// The second address of a host, for static trunks: fed-node's trunks identify by the first one.
 pub(super) fn static_ip(number: u8) -> String {
