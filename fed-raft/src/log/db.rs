@@ -13,6 +13,7 @@ use crate::raft::stored;
 pub(super) const VOTE: &[u8] = b"vote";
 pub(super) const PURGED: &[u8] = b"purged";
 pub(super) const COMMITTED: &[u8] = b"committed";
+pub(super) const TRUNCATED: &[u8] = b"truncated";
 pub(super) const OWNER: &[u8] = b"owner";
 
 pub(super) fn create(folder: &Path, identity: &Identity) -> Result<(), StartError> {
@@ -80,6 +81,7 @@ pub(super) fn load_marks(db: &Db, folder: &Path) -> Result<Marks, StartError> {
         vote,
         purged,
         last: last.map(|entry| entry.log_id).or(purged),
+        truncated: log_id(TRUNCATED)?,
         committed,
         committed_waits: false,
         applied: None,

@@ -63,18 +63,22 @@ mod tests {
         (folder, log)
     }
 
-    type Failures = Arc<Mutex<Vec<String>>>;
-
-    /// The same, with what it says when it can no longer go on.
-    async fn watched_log(last: u64) -> (tempfile::TempDir, LogStore, Failures) {
-        let folder = tempfile::tempdir().expect("a folder");
-        let identity = Identity {
+    fn identity() -> Identity {
+        Identity {
             cluster: ClusterId(1),
             node: NodeId(1),
             incarnation: 1,
             founder: true,
             seeds: Vec::new(),
-        };
+        }
+    }
+
+    type Failures = Arc<Mutex<Vec<String>>>;
+
+    /// The same, with what it says when it can no longer go on.
+    async fn watched_log(last: u64) -> (tempfile::TempDir, LogStore, Failures) {
+        let folder = tempfile::tempdir().expect("a folder");
+        let identity = identity();
         let path = folder.path().join("log");
         LogStore::create(&path, &identity).expect("made");
         let failures = Failures::default();
@@ -130,6 +134,30 @@ mod tests {
             assert!(refused.to_string().contains("has committed up to 5"), "{refused}");
             assert_eq!(*failures.lock(), [refused.to_string()]);
             assert_eq!(log.id_at(5).expect("readable"), Some(log_id(1, 1, 5)));
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn truncated_entries_count_for_majority_reads_after_a_restart_until_superseded() {
+        let (folder, mut log) = log(7).await;
+        log.truncate_after(Some(log_id(1, 1, 2))).await.expect("truncated");
+        for (before, next, after) in [
+            (7, log_id(1, 1, 3), 7),
+            (7, log_id(2, 2, 4), 4),
+            (4, log_id(2, 2, 5), 5),
+        ] {
+            log.flush().await.expect("synced");
+            drop(log);
+            let path = folder.path().join("log");
+            log =
+                LogStore::open(&path, &identity(), Faults::default(), Arc::new(drop), &Metrics::new()).expect("opens");
+            assert_eq!(log.newest(), before, "before {next}");
+            let entry = Entry {
+                log_id: next,
+                payload: Payload::Blank,
+            };
+            log.append([entry], IOFlushed::noop()).await.expect("appended");
+            assert_eq!(log.newest(), after, "after {next}");
         }
     }
 }

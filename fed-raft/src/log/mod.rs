@@ -60,6 +60,8 @@ struct Marks {
     vote: Option<Vote>,
     purged: Option<LogId>,
     last: Option<LogId>,
+    /// The greatest log id that was ever truncated.
+    truncated: Option<LogId>,
     committed: Option<LogId>,
     /// Whether `committed` is newer than in the database: it is written along with the next entries.
     committed_waits: bool,
@@ -68,6 +70,13 @@ struct Marks {
 }
 
 impl Marks {
+    /// Before it installs a conflicting snapshot, openraft truncates every entry that it does not know to be
+    /// committed, including some that are. They count until the log reaches a greater log id, which follows them all.
+    fn newest(&self) -> u64 {
+        let index = |id: Option<LogId>| id.map_or(0, |id| id.index);
+        index(self.last).max(index(self.last.max(self.truncated)))
+    }
+
     /// The last entry that can never go: somebody was told of what is in it.
     fn settled(&self) -> Option<LogId> {
         self.committed.max(self.applied).max(self.purged)
@@ -101,14 +110,13 @@ impl LogStore {
             marks: Mutex::new(marks),
             syncer,
             appended: AtomicU64::new(0),
-            newest: AtomicU64::new(marks.last.map_or(0, |id| id.index)),
+            newest: AtomicU64::new(marks.newest()),
             on_failure,
         };
         Ok(Self { inner: Arc::new(inner) })
     }
 
-    /// The index of the newest entry, 0 before the first: no entry that this node ever acknowledged and that is committed lies beyond it. Entries that
-    /// were cut off count until others take their place: a snapshot may be about to bring what was among them.
+    /// An upper bound on the index of every committed entry that this node has acknowledged; 0 for an empty log.
     pub(crate) fn newest(&self) -> u64 {
         self.inner.newest.load(Ordering::Acquire)
     }

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 
 use super::LogStore;
-use super::db::{COMMITTED, PURGED, VOTE, key, other};
+use super::db::{COMMITTED, PURGED, TRUNCATED, VOTE, key, other};
 use super::sync::Job;
 use crate::platform::{Database, ENTRIES, META, Reads};
 use crate::raft::{Entry, LogId, TypeConfig, Vote, stored};
@@ -199,9 +199,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 tail.push(entry, bytes.len());
             }
             // Before the callback, by which it is acknowledged.
-            if let Some(last) = marks.last {
-                inner.newest.store(last.index, Ordering::Release);
-            }
+            inner.newest.store(marks.newest(), Ordering::Release);
         }
         inner.syncer.send(Job::Appended(callback))
     }
@@ -228,10 +226,16 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             (inner.on_failure)(why.clone());
             return Err(io::Error::other(why));
         }
-        let write = inner
-            .db
-            .write(|changes| changes.delete_range(ENTRIES, &key(from), &key(u64::MAX)));
+        let truncated = marks.truncated.max(marks.last);
+        let mark = truncated.map(stored::encode_log_id).transpose().map_err(other)?;
+        let write = inner.db.write(|changes| {
+            changes.delete_range(ENTRIES, &key(from), &key(u64::MAX));
+            if let Some(bytes) = mark {
+                changes.put(META, TRUNCATED, &bytes);
+            }
+        });
         write.map_err(other)?;
+        marks.truncated = truncated;
         tail.truncate_from(from);
         #[cfg(feature = "simulation")]
         saw(inner.node, Happened::Truncated(from));
@@ -260,10 +264,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         if marks.last.is_none_or(|id| id.index < upto.index) {
             marks.last = Some(upto);
         }
-        // Nothing is left but a snapshot, which has brought what was cut off before, as far as that was settled.
-        if marks.last == Some(upto) {
-            inner.newest.store(upto.index, Ordering::Release);
-        }
+        inner.newest.store(marks.newest(), Ordering::Release);
         Ok(())
     }
 }
