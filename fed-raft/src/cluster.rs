@@ -223,6 +223,33 @@ impl<M: Machine> Cluster<M> {
         self.node.local()
     }
 
+    /// The local state, once it has applied every commit that the leader has announced here. Sends no request, so it
+    /// is not linearizable: it lacks commits whose announcement is still on its way.
+    ///
+    /// # Errors
+    /// [`ReadError::NoQuorum`] if no commit was announced since the start; [`ReadError::CatchingUp`] after `within`.
+    pub async fn caught_up(&self, within: Duration) -> Result<Snapshot, ReadError> {
+        self.node.caught_up(within).await
+    }
+
+    /// The shortest of the last eight round trips to another member; `None` until it has answered.
+    #[must_use]
+    pub fn round_trip(&self, node: NodeId) -> Option<Duration> {
+        self.node.distances.round_trip(node.0)
+    }
+
+    /// The round trip to the nearest majority, which a linearizable read takes at least; `None` while none answers.
+    #[must_use]
+    pub fn majority_round_trip(&self) -> Option<Duration> {
+        self.node.distances.majority()
+    }
+
+    /// What to add to a LAN timeout for a request to this member: three round trips, or zero on a LAN.
+    #[must_use]
+    pub fn margin(&self, node: NodeId) -> Duration {
+        self.node.distances.margin(node.0)
+    }
+
     /// Writes the state as this node has it now into `folder`, which must not be there yet while the one above it is; on the
     /// file system of the data folder it takes next to no space at first. Nobody waits for it. What is in the folder is on the
     /// disk when it returns.

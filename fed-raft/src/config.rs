@@ -28,6 +28,7 @@ pub struct Config {
     pub heartbeat: Duration,
     /// A follower that heard nothing for a random time between these two starts an election. Defaults 600 and
     /// 1,000 ms: ordinary VM disks stall for 100 ms and more. At least three heartbeats and more than `election_min`.
+    /// Beyond a LAN, [`Cluster::margin`](crate::Cluster::margin) is added to both, and to `session_ttl`.
     pub election_min: Duration,
     /// See [`Config::election_min`].
     pub election_max: Duration,

@@ -224,7 +224,8 @@ impl<M: Machine> Node<M> {
         Badge::of(&self.identity, 0).write(request.metadata_mut());
         let client = self.channels.client(0, seed, Lane::Client);
         let mut client = client.map_err(|_| Changed::NotLeader)?;
-        let call = tokio::time::timeout(Duration::from_secs(1), client.describe(request));
+        // The distance is unknown, and the connection is new: allow for three long round trips.
+        let call = tokio::time::timeout(Duration::from_secs(2), client.describe(request));
         match call.await {
             Ok(Ok(reply)) => Ok(reply.into_inner()),
             Ok(Err(status)) if status.code() == Code::Unauthenticated => {

@@ -12,6 +12,7 @@ mod batch;
 mod cluster;
 mod config;
 mod disk;
+mod distance;
 mod doorkeeper;
 mod error;
 #[cfg(test)]
@@ -44,6 +45,7 @@ pub mod simulation;
 mod start;
 mod state;
 mod status;
+mod timers;
 mod tolerance;
 mod transport;
 mod upkeep;

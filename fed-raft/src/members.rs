@@ -281,7 +281,8 @@ impl<M: Machine> Node<M> {
         self.write_down(&mut one_at_a_time, what, asked).await?;
         let stopped = |e: &dyn std::fmt::Display| Changed::Unknown(e.to_string());
         self.raft.trigger().transfer_leader(id).await.map_err(|e| stopped(&e))?;
-        let until = Instant::now() + self.config.election_max + self.config.election_min;
+        let until =
+            Instant::now() + self.config.election_max + self.config.election_min + self.distances.voter_margin();
         while Instant::now() < until {
             let leader = self.raft.metrics().borrow_watched().current_leader;
             if leader == Some(id) {
@@ -325,7 +326,12 @@ impl<M: Machine> Node<M> {
 
     /// Whether the member answered the leader lately.
     pub(crate) fn is_alive(&self, member: &Member) -> bool {
-        member.silent.is_some_and(|silent| silent < self.config.election_max)
+        member.silent.is_some_and(|silent| silent < self.silence_limit(member))
+    }
+
+    /// How long a live member may go without answering the leader.
+    pub(crate) fn silence_limit(&self, member: &Member) -> Duration {
+        self.config.election_max + self.distances.margin(member.id.0)
     }
 
     /// Makes the second step of a change of voters.

@@ -15,6 +15,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::config::{Config, OnFailure};
 use crate::disk::Disk;
+use crate::distance::Distances;
 use crate::error::StartError;
 use crate::identity::Identity;
 use crate::lanes::Lanes;
@@ -42,6 +43,7 @@ pub(crate) struct Node<M: Machine> {
     pub(crate) log: LogStore,
     pub(crate) state: Arc<State<M>>,
     pub(crate) channels: Arc<Channels>,
+    pub(crate) distances: Distances,
     pub(crate) lanes: Lanes,
     pub(crate) queue: Queue<M>,
     pub(crate) read_index: ReadIndex,
@@ -149,6 +151,7 @@ impl<M: Machine> Node<M> {
     pub(crate) fn new(parts: Parts<M>) -> Self {
         Self {
             disk: Arc::new(Disk::new(&parts.config)),
+            distances: Distances::new(parts.identity.node.0),
             metrics: parts.metrics,
             config: parts.config,
             identity: parts.identity,
@@ -285,6 +288,13 @@ impl<M: Machine> Node<M> {
 
     /// Whether the rest of the cluster may have gone on without this node.
     pub(crate) fn is_cut_off(&self) -> bool {
-        self.out_of_touch() > self.config.election_max
+        self.is_too_long(self.out_of_touch())
+    }
+
+    /// Whether this time without contact exceeds the election timeout.
+    pub(crate) fn is_too_long(&self, silence: Duration) -> bool {
+        // Takes no lock in the usual case: every local read asks.
+        let excess = silence.checked_sub(self.config.election_max);
+        excess.is_some_and(|excess| excess > self.distances.voter_margin())
     }
 }

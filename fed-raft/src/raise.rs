@@ -51,7 +51,10 @@ impl<M: Machine> Node<M> {
     pub(crate) async fn newest_level_of(&self, id: u64, address: &str) -> Option<u32> {
         let mut client = self.channels.client(id, address, Lane::Client).ok()?;
         let call = client.describe(self.channels.request(id, proto::DescribeRequest::default()));
-        let reply = tokio::time::timeout(PATIENCE, call).await.ok()?.ok()?;
+        let reply = tokio::time::timeout(PATIENCE + self.distances.margin(id), call)
+            .await
+            .ok()?
+            .ok()?;
         Some(reply.into_inner().newest_level.max(1))
     }
 }

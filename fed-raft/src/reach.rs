@@ -41,7 +41,10 @@ impl<M: Machine> Node<M> {
         let members = self.members();
         // Twice as long as what counts as silent: one that has too much to do is no reason to change leaders.
         let lost = |member: &Member| {
-            member.id != me && member.silent.is_none_or(|silent| silent > 2 * self.config.election_max)
+            member.id != me
+                && member
+                    .silent
+                    .is_none_or(|silent| silent > 2 * self.silence_limit(member))
         };
         let asked_at = *asked.get_or_insert_with(Instant::now);
         if asked_at.elapsed() < AGAIN || !members.iter().any(lost) {
@@ -69,7 +72,8 @@ impl<M: Machine> Node<M> {
         let mut client = self.channels.client(id, &voter.address, Lane::Client).ok()?;
         let reach = all.to_vec();
         let request = self.channels.request(id, proto::DescribeRequest { reach });
-        let reply = timeout(TRIED, client.describe(request)).await.ok()?.ok()?;
+        let within = TRIED + self.distances.margin(id) + self.distances.member_margin();
+        let reply = timeout(within, client.describe(request)).await.ok()?.ok()?;
         let reached = reply.into_inner().reached.into_iter().chain([id]);
         Some((id, reached.collect()))
     }
@@ -82,7 +86,8 @@ impl<M: Machine> Node<M> {
             let id = member.id.0;
             let mut client = self.channels.client(id, &member.address, Lane::Client).ok()?;
             let request = self.channels.request(id, proto::DescribeRequest::default());
-            timeout(ANSWER, client.describe(request)).await.ok()?.ok()?;
+            let within = ANSWER + self.distances.margin(id);
+            timeout(within, client.describe(request)).await.ok()?.ok()?;
             Some(id)
         });
         join_all(tried).await.into_iter().flatten().collect()

@@ -14,6 +14,7 @@ use fed_core::ids::Revision;
 use fed_core::machine::Machine;
 use fed_proto::peer as proto;
 use openraft::LinearizerOption;
+use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{LinearizableReadError, RaftError};
 use proto::read_index_reply::Result as Reply;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
@@ -148,9 +149,22 @@ impl<M: Machine> Node<M> {
         self.marked(self.state.view())
     }
 
+    pub(crate) async fn caught_up(&self, within: Duration) -> Result<Snapshot, ReadError> {
+        let committed = self.raft.metrics().borrow_watched().cluster_committed;
+        let index = committed.ok_or(ReadError::NoQuorum)?.index;
+        let view = self
+            .wait_for(Instant::now() + within, |view| view.index() >= index)
+            .await?;
+        Ok(self.marked(view.ok_or(ReadError::CatchingUp)?))
+    }
+
+    fn round_timeout(&self) -> Duration {
+        ROUND + self.distances.voter_margin()
+    }
+
     fn marked(&self, view: Arc<View>) -> Snapshot {
         let age = self.out_of_touch();
-        Snapshot::new(view, age, age > self.config.election_max)
+        Snapshot::new(view, age, self.is_too_long(age))
     }
 
     /// The view that fulfils the condition; `None` when there is none in time.
@@ -197,7 +211,7 @@ impl<M: Machine> Node<M> {
             return Err(NotConfirmed::NotLeader);
         }
         let (reply, answer) = oneshot::channel();
-        let (until, wants) = (Instant::now() + ROUND, Wants::Index(reply));
+        let (until, wants) = (Instant::now() + self.round_timeout(), Wants::Index(reply));
         // Where too many wait, the asker tries again, as it does when another leads.
         let asked = self.read_index.ask(until, wants);
         asked.map_err(|_| NotConfirmed::NotLeader)?;
@@ -270,7 +284,7 @@ impl<M: Machine> Node<M> {
 
     /// The leader's part, for itself and for the others.
     pub(crate) async fn confirm_leadership(&self) -> Result<u64, NotConfirmed> {
-        let round = LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(ROUND);
+        let round = LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(self.round_timeout());
         match self.raft.get_read_linearizer(round).await {
             Ok(linearizer) => Ok(linearizer.read_log_id().index()),
             Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => Err(NotConfirmed::NoQuorum),
@@ -284,8 +298,9 @@ impl<M: Machine> Node<M> {
             .client(leader, address, Lane::Client)
             .map_err(|_| NotConfirmed::NotLeader)?;
         let request = self.channels.request(leader, proto::ReadIndexRequest {});
+        let within = self.round_timeout() + self.distances.margin(leader);
         let answered = tokio::select! {
-            answered = tokio::time::timeout(ROUND, client.read_index(request)) => answered,
+            answered = tokio::time::timeout(within, client.read_index(request)) => answered,
             () = self.led_by_another(leader) => return Err(NotConfirmed::NotLeader),
         };
         match answered {

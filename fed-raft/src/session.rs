@@ -59,7 +59,7 @@ impl<M: Machine> Node<M> {
         let no_leader = |why: &str| Err(KeepAliveError::NoLeader(why.to_owned()));
         let (id, address) = match self.leader() {
             Leader::Here => {
-                return match self.keep_here(session) {
+                return match self.keep_here(session, self.id().0) {
                     Kept::Yes => Ok(self.config.session_ttl),
                     Kept::Ended => Err(KeepAliveError::Ended(session)),
                     Kept::NotLeader => no_leader("this node is only just becoming leader"),
@@ -73,7 +73,7 @@ impl<M: Machine> Node<M> {
         };
         let message = proto::KeepAliveRequest { session: session.0 };
         let call = client.keep_alive(self.channels.request(id, message));
-        let reply = match tokio::time::timeout(self.config.session_ttl / 2, call).await {
+        let reply = match tokio::time::timeout(self.config.session_ttl / 2 + self.distances.margin(id), call).await {
             Ok(Ok(reply)) => reply.into_inner().result,
             Ok(Err(status)) => return no_leader(status.message()),
             Err(_) => return no_leader("the leader did not answer in time"),
@@ -86,12 +86,12 @@ impl<M: Machine> Node<M> {
     }
 
     /// The leader's part, for itself and for the others.
-    pub(crate) fn keep_here(&self, session: SessionId) -> Kept {
+    pub(crate) fn keep_here(&self, session: SessionId, from: u64) -> Kept {
         // A leader that no majority follows must not let anybody believe in it.
         if self.is_cut_off() {
             return Kept::NotLeader;
         }
-        let ends = Instant::now() + self.config.session_ttl;
+        let ends = Instant::now() + self.config.session_ttl + self.distances.margin(from);
         let mut timers = self.sessions.timers.lock();
         if timers.term.is_none() {
             return Kept::NotLeader;
@@ -140,7 +140,7 @@ impl<M: Machine> Node<M> {
             };
             timers.open = (view.applied(), open);
         }
-        let ttl = self.config.session_ttl;
+        let ttl = self.config.session_ttl + self.distances.member_margin();
         let end = |session: &SessionId| timers.ends.get(session).map_or(now + ttl, |end| *end + lost);
         let ends: BTreeMap<_, _> = timers.open.1.iter().map(|session| (*session, end(session))).collect();
         let over = ends.iter().filter(|(_, end)| **end <= now);
@@ -161,10 +161,12 @@ pub(crate) async fn run<M: Machine>(node: Arc<Node<M>>) {
         }
         let since = last.elapsed();
         last = Instant::now();
+        // Heartbeats are sent one at a time, so the last acknowledged one is up to two round trips old.
+        let unanswered = node.config.heartbeat * UNANSWERED + 2 * node.distances.majority().unwrap_or_default();
         let lost = match since {
             // Nobody can reach a leader that is cut off. Not only once it counts as cut off: a session that was kept some time before would
             // run out until then.
-            _ if node.out_of_touch() > node.config.heartbeat * UNANSWERED => since,
+            _ if node.out_of_touch() > unanswered => since,
             _ if since > every * 3 => since - every,
             _ => Duration::ZERO,
         };

@@ -22,9 +22,10 @@ use crate::read::ReadIndex;
 use crate::security::{Door, Limits, Security};
 use crate::state::{State, StateMachine};
 use crate::status::{Member, Role};
+use crate::timers::{self, Timeouts};
 use crate::transport::{Channels, Network, serve};
 use crate::watch::Capacity;
-use crate::{disk, propose, read, recover, session, shut_out, upkeep};
+use crate::{disk, distance, propose, read, recover, session, shut_out, upkeep};
 
 pub(crate) async fn start<M: Machine>(config: Config, machine: M) -> Result<Arc<Node<M>>, StartError> {
     config.check()?;
@@ -126,6 +127,8 @@ pub(crate) async fn start<M: Machine>(config: Config, machine: M) -> Result<Arc<
         node.life.stop.clone(),
     );
     tasks.spawn(serving);
+    tasks.spawn(timers::run(node.clone()));
+    tasks.spawn(distance::run(node.clone()));
     tasks.spawn(propose::run(node.clone(), waiting));
     tasks.spawn(read::run(node.clone(), asking));
     tasks.spawn(session::run(node.clone()));
@@ -242,24 +245,15 @@ fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The shortest and longest time that openraft is to draw from, in milliseconds, so that the silence before an election lies between
-/// `election_min` and `election_max`. It waits for the leader's lease first, which is as long as the longest time, and only then for the time drawn.
-fn election_range(config: &Config) -> (u64, u64) {
-    let lease = millis(config.election_max) / 2;
-    let shortest = millis(config.election_min).saturating_sub(lease);
-    // It is also the time that openraft gives a voter for its answer, which a busy machine needs.
-    let answer = (lease * 3 / 5).max(millis(config.heartbeat) + 1);
-    (shortest.clamp(answer, lease - 1), lease)
-}
-
 fn raft_config(config: &Config, identity: &Identity) -> RaftConfig {
-    let (election_timeout_min, election_timeout_max) = election_range(config);
+    let timeouts = Timeouts::of(config);
     RaftConfig {
         cluster_name: identity.cluster.to_string(),
-        heartbeat_interval: millis(config.heartbeat),
-        election_timeout_min,
-        election_timeout_max,
-        enable_pre_vote: Some(true),
+        // Without the tick (see `timers`), these are the heartbeat timeout, the vote timeout and the lease.
+        enable_tick: false,
+        heartbeat_interval: millis(timeouts.heartbeat_reply()),
+        election_timeout_min: millis(timeouts.lease()) - 1,
+        election_timeout_max: millis(timeouts.lease()),
         enable_leader_restore: Some(false),
         allow_log_reversion: Some(false),
         snapshot_policy: SnapshotPolicy::Never,
@@ -312,11 +306,13 @@ impl<M: Machine> Node<M> {
 
     /// Gives leadership to the voter that has most, if this node leads.
     pub(crate) async fn hand_over(&self) {
+        self.distances.abstain();
         self.hand_over_to(|member| member.lag.unwrap_or(u64::MAX)).await;
     }
 
     /// Gives leadership to the next voter in the order of their ids, if this node leads: so all have their turn.
     pub(crate) async fn pass_on(&self) {
+        self.distances.abstain();
         let here = self.identity.node;
         self.hand_over_to(|member| (member.id < here, member.id)).await;
     }
@@ -337,41 +333,6 @@ impl<M: Machine> Node<M> {
         }
         while self.raft.metrics().borrow_watched().state.is_leader() {
             self.leader_changed(Duration::from_millis(50)).await;
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_election_begins_within_the_configured_silence() {
-        for (heartbeat, min, max) in [
-            (150, 750, 1250),
-            (5, 15, 16),
-            (50, 150, 2_000),
-            (100, 900, 1_000),
-            (20, 1_999, 2_000),
-        ] {
-            let mut config = Config::new("data", "127.0.0.1:0");
-            config.heartbeat = Duration::from_millis(heartbeat);
-            config.election_min = Duration::from_millis(min);
-            config.election_max = Duration::from_millis(max);
-            config.check().expect("a configuration");
-            let (shortest, longest) = election_range(&config);
-            assert!(
-                heartbeat < shortest && shortest < longest,
-                "openraft refuses {shortest}..{longest}"
-            );
-            let lease = longest;
-            assert!(lease + longest <= max, "{max}: {} at the latest", lease + longest);
-            // With almost no room between the two, the random part matters more than the shortest time.
-            assert!(
-                lease + shortest >= min || max < min + heartbeat + 2,
-                "{min}: {} at the soonest",
-                lease + shortest
-            );
         }
     }
 }

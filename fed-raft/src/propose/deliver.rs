@@ -155,7 +155,7 @@ async fn forward<M: Machine>(node: &Node<M>, leader: u64, address: &str, groups:
     let message = proto::ProposeRequest { requests };
     let call = client.propose(node.channels.request(leader, message));
     let answered = tokio::select! {
-        answered = tokio::time::timeout(ATTEMPT, call) => answered,
+        answered = tokio::time::timeout(ATTEMPT + node.distances.voter_margin(), call) => answered,
         () = node.life.stop.cancelled() => {
             return Attempt::Perhaps(format!("this node stopped before leader {leader} had answered"));
         }

@@ -23,8 +23,7 @@ use crate::transport::Lane;
 
 /// Others are asked too where somebody has not answered by then.
 const HURRY: Duration = Duration::from_millis(5);
-/// Who has not answered by then does not count; the leader is asked instead. Longer than between sites of one country: asking the leader takes twice as
-/// long, and a call waits 50 ms.
+/// The timeout for a reply on a LAN. Without a majority of replies, the leader is asked instead.
 const ANSWER: Duration = Duration::from_millis(45);
 /// An entry on its way is there by then, between neighbours; it may never be.
 const COMMITTED_WITHIN: Duration = Duration::from_millis(5);
@@ -145,7 +144,8 @@ impl Majority {
 async fn ask_one<M: Machine>(node: &Node<M>, id: u64, address: &str) -> Option<u64> {
     let mut client = node.channels.client(id, address, Lane::Client).ok()?;
     let request = node.channels.request(id, proto::NewestRequest {});
-    let answer = timeout(ANSWER, client.newest(request)).await.ok()?.ok()?;
+    let within = ANSWER + node.distances.margin(id);
+    let answer = timeout(within, client.newest(request)).await.ok()?.ok()?;
     Some(answer.into_inner().index)
 }
 

@@ -5,11 +5,13 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tonic::codegen::Service;
@@ -23,13 +25,17 @@ use crate::platform::net;
 #[derive(Debug, Clone)]
 pub struct Connector {
     tls: Option<Arc<ClientConfig>>,
+    timeout: Option<Duration>,
 }
 
 impl Connector {
     /// Unprotected connections.
     #[must_use]
     pub fn plain() -> Self {
-        Self { tls: None }
+        Self {
+            tls: None,
+            timeout: None,
+        }
     }
 
     /// Connections to whoever can prove what is expected.
@@ -38,7 +44,23 @@ impl Connector {
     /// When TLS cannot be set up.
     pub fn tls(trust: Trust) -> io::Result<Self> {
         let config = trust.connecting().map_err(io::Error::other)?;
-        Ok(Self { tls: Some(config) })
+        Ok(Self {
+            tls: Some(config),
+            timeout: None,
+        })
+    }
+
+    /// Limits the TCP handshake to this time, and the TLS handshake to this time plus three TCP handshakes.
+    pub(crate) fn with_timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = Some(timeout);
+        self
+    }
+}
+
+async fn within<T>(limit: Option<Duration>, step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    match limit {
+        Some(limit) => timeout(limit, step).await?,
+        None => step.await,
     }
 }
 
@@ -57,10 +79,11 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, to: Uri) -> Connecting {
-        let tls = self.tls.clone();
+        let (tls, limit) = (self.tls.clone(), self.timeout);
         Box::pin(async move {
             let address = to.authority().ok_or_else(|| io::Error::other("no address"))?;
-            let stream = net::connect(address.as_str()).await?;
+            let begun = Instant::now();
+            let stream = within(limit, net::connect(address.as_str())).await?;
             let Some(config) = tls else {
                 return Ok(TokioIo::new(Outgoing::Plain(stream)));
             };
@@ -68,7 +91,8 @@ impl Service<Uri> for Connector {
             let host = address.host().trim_start_matches('[').trim_end_matches(']');
             let name = ServerName::try_from(host).or_else(|_| ServerName::try_from(UNNAMED));
             let name = name.map_err(io::Error::other)?.to_owned();
-            let stream = TlsConnector::from(config).connect(name, stream).await?;
+            let limit = limit.map(|limit| limit + 3 * begun.elapsed().min(limit));
+            let stream = within(limit, TlsConnector::from(config).connect(name, stream)).await?;
             Ok(TokioIo::new(Outgoing::Tls(Box::new(stream))))
         })
     }

@@ -34,6 +34,11 @@ pub(crate) enum Lane {
 /// How often a member's name is looked up ahead.
 const LOOKED_UP_EVERY: Duration = Duration::from_secs(60);
 
+/// Shorter than TCP's first SYN retransmission: a new attempt finds a healed link sooner.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(700);
+/// For a connection that is not retried, and must survive a lost SYN.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// A peer's service as this node calls it.
 pub(crate) type Client = PeerClient<Channel>;
 
@@ -107,7 +112,8 @@ impl Channels {
         {
             return Ok(client(open.channel.clone()));
         }
-        let channel = endpoint(address)?.connect_with_connector_lazy(self.connector(node)?);
+        let connector = self.connector(node)?.with_timeout(CONNECT_TIMEOUT);
+        let channel = endpoint(address)?.connect_with_connector_lazy(connector);
         let new = Open {
             address: address.to_owned(),
             authority,
@@ -149,6 +155,7 @@ pub(crate) fn never_sent(status: &Status) -> bool {
 
 /// A client for whoever is at the address.
 pub(crate) fn dial(address: &str, connector: Connector) -> Result<Client, Status> {
+    let connector = connector.with_timeout(DIAL_TIMEOUT);
     Ok(client(endpoint(address)?.connect_with_connector_lazy(connector)))
 }
 
@@ -162,7 +169,6 @@ fn endpoint(address: &str) -> Result<Endpoint, Status> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
         .map_err(|e| Status::invalid_argument(format!("the address {address}: {e}")))?;
     Ok(endpoint
-        .connect_timeout(Duration::from_millis(700))
         .http2_keep_alive_interval(Duration::from_secs(1))
         .keep_alive_timeout(Duration::from_secs(2))
         .keep_alive_while_idle(true)

@@ -233,7 +233,9 @@ impl<M: Machine> Peer for Service<M> {
 
     async fn newest(&self, request: Request<proto::NewestRequest>) -> Result<Response<proto::NewestReply>, Status> {
         let (node, _) = self.admit(&request)?;
-        Ok(Response::new(proto::NewestReply { index: node.newest() }))
+        let mut reply = Response::new(proto::NewestReply { index: node.newest() });
+        node.answer_probe(request.metadata(), reply.metadata_mut());
+        Ok(reply)
     }
 
     async fn keep_alive(
@@ -246,7 +248,7 @@ impl<M: Machine> Peer for Service<M> {
         let kept = SessionId(session);
         let owner = (node.state.machine).may_keep(NodeId(badge.from), kept, &*node.state.view());
         owner.map_err(Status::permission_denied)?;
-        let result = match node.keep_here(kept) {
+        let result = match node.keep_here(kept, badge.from) {
             Kept::Yes => Reply::Kept(Ttl {
                 ttl_ms: u32::try_from(node.config.session_ttl.as_millis()).unwrap_or(u32::MAX),
             }),

@@ -267,7 +267,7 @@ async fn a_learner_that_does_not_answer_gets_no_vote() {
     let id = lab.id(learner);
     lab.kill(learner);
     lab.kill(voter);
-    let patience = lab.hosts[leader].config.election_max;
+    let patience = lab.hosts[leader].config.election_max + node.margin(id);
     until("the leader misses both", async || {
         let silent = node.members().into_iter().filter_map(|m| m.silent);
         silent.filter(|silent| *silent > patience).count() == 2

@@ -1,0 +1,252 @@
+//! Measures the round trip to each member. Timeouts and the choice of leader derive from it; safety never does.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use fed_core::machine::Machine;
+use fed_proto::peer as proto;
+use futures::stream::{FuturesUnordered, StreamExt};
+use parking_lot::Mutex;
+use tokio::time::{Instant, MissedTickBehavior, timeout};
+use tonic::metadata::MetadataMap;
+
+use crate::node::Node;
+use crate::status::{Member, Role};
+use crate::transport::Lane;
+
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// Learners probe each other in one of this many rounds.
+const LEARNER_ROUNDS: usize = 10;
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The estimate is the minimum of this many samples, so that load and packet loss do not look like distance.
+const SAMPLES: usize = 8;
+/// The configured timeouts already allow for round trips up to this.
+const LAN: Duration = Duration::from_millis(5);
+/// How long a node that gave up leading does not ask to lead again.
+const ABSTENTION: Duration = Duration::from_secs(600);
+/// Marks a probe. In the reply, it holds the sender's round trip to a majority in microseconds, if it offers to lead.
+const PROBE_KEY: &str = "fed-probe";
+
+/// What a timeout needs on top of its LAN value: the round trip itself and a TCP retransmission.
+fn margin(round_trip: Option<Duration>) -> Duration {
+    round_trip.filter(|time| *time > LAN).unwrap_or_default() * 3
+}
+
+struct Link {
+    samples: VecDeque<Duration>,
+    replied: Instant,
+    /// See [`PROBE_KEY`].
+    offer: Option<Duration>,
+}
+
+impl Link {
+    fn round_trip(&self) -> Option<Duration> {
+        self.samples.iter().min().copied()
+    }
+
+    fn is_up(&self) -> bool {
+        self.replied.elapsed() < PROBE_TIMEOUT
+    }
+}
+
+#[derive(Default)]
+struct Table {
+    links: BTreeMap<u64, Link>,
+    voters: BTreeSet<u64>,
+    abstained: Option<Instant>,
+}
+
+/// The round trips from this node.
+pub(crate) struct Distances {
+    here: u64,
+    table: Mutex<Table>,
+}
+
+impl Distances {
+    pub(crate) fn new(here: u64) -> Self {
+        Self {
+            here,
+            table: Mutex::default(),
+        }
+    }
+
+    fn set_members(&self, members: &[Member]) {
+        let voters = members.iter().filter(|member| member.role != Role::Learner);
+        let mut table = self.table.lock();
+        table.voters = voters.map(|member| member.id.0).collect();
+        table
+            .links
+            .retain(|id, _| members.iter().any(|member| member.id.0 == *id));
+    }
+
+    fn record(&self, id: u64, sample: Duration, offer: Option<Duration>) {
+        let mut table = self.table.lock();
+        let mut samples = table.links.remove(&id).map(|link| link.samples).unwrap_or_default();
+        samples.truncate(SAMPLES - 1);
+        samples.push_front(sample);
+        let replied = Instant::now();
+        table.links.insert(
+            id,
+            Link {
+                samples,
+                replied,
+                offer,
+            },
+        );
+    }
+
+    /// The last estimate, even if the member has stopped replying.
+    pub(crate) fn round_trip(&self, id: u64) -> Option<Duration> {
+        self.table.lock().links.get(&id)?.round_trip()
+    }
+
+    /// The round trip to the nearest majority of voters that reply.
+    pub(crate) fn majority(&self) -> Option<Duration> {
+        let table = self.table.lock();
+        let round_trip = |id: &u64| {
+            if *id == self.here {
+                return Some(Duration::ZERO);
+            }
+            table.links.get(id).filter(|link| link.is_up())?.round_trip()
+        };
+        let mut times: Vec<Duration> = table.voters.iter().filter_map(round_trip).collect();
+        times.sort_unstable();
+        times.get(table.voters.len() / 2).copied()
+    }
+
+    /// The time to add to a timeout for a request to this member.
+    pub(crate) fn margin(&self, id: u64) -> Duration {
+        margin(self.round_trip(id))
+    }
+
+    /// The margin of the farthest voter.
+    pub(crate) fn voter_margin(&self) -> Duration {
+        let table = self.table.lock();
+        margin(
+            table
+                .voters
+                .iter()
+                .filter_map(|id| table.links.get(id)?.round_trip())
+                .max(),
+        )
+    }
+
+    /// The margin of the farthest member.
+    pub(crate) fn member_margin(&self) -> Duration {
+        margin(self.table.lock().links.values().filter_map(Link::round_trip).max())
+    }
+
+    /// The member's own round trip to a majority, if it offers to lead.
+    pub(crate) fn offer(&self, id: u64) -> Option<Duration> {
+        self.table.lock().links.get(&id).filter(|link| link.is_up())?.offer
+    }
+
+    /// Stops offering to lead for a while, so that leadership does not return to a node with a bad disk.
+    pub(crate) fn abstain(&self) {
+        self.table.lock().abstained = Some(Instant::now());
+    }
+}
+
+impl<M: Machine> Node<M> {
+    /// Adds this node's offer to the reply, if the request is a probe.
+    pub(crate) fn answer_probe(&self, request: &MetadataMap, reply: &mut MetadataMap) {
+        if !request.contains_key(PROBE_KEY) || self.disk.is_low() || self.life.is_closing() {
+            return;
+        }
+        let abstained = self.distances.table.lock().abstained;
+        if abstained.is_none_or(|at| at.elapsed() > ABSTENTION)
+            && let Some(time) = self.distances.majority()
+        {
+            reply.insert(PROBE_KEY, u32::try_from(time.as_micros()).unwrap_or(u32::MAX).into());
+        }
+    }
+
+    /// Times a `Newest` request, which every version answers from memory.
+    async fn sample(&self, member: &Member, lane: Lane) -> Option<(Duration, Option<Duration>)> {
+        let mut client = self.channels.client(member.id.0, &member.address, lane).ok()?;
+        let mut request = self.channels.request(member.id.0, proto::NewestRequest {});
+        request.metadata_mut().insert(PROBE_KEY, 0_u32.into());
+        let sent = Instant::now();
+        let reply = timeout(PROBE_TIMEOUT, client.newest(request)).await.ok()?.ok()?;
+        let offer = reply.metadata().get(PROBE_KEY);
+        let micros = offer.and_then(|value| value.to_str().ok()?.parse::<u32>().ok());
+        Some((
+            sent.elapsed(),
+            micros.map(|micros| Duration::from_micros(micros.into())),
+        ))
+    }
+
+    async fn probe(&self, member: Member, lane: Lane) -> Option<()> {
+        let (mut time, offer) = self.sample(&member, lane).await?;
+        if self.distances.round_trip(member.id.0).is_none() {
+            // The first request includes the handshakes.
+            time = time.min(self.sample(&member, lane).await?.0);
+        }
+        self.distances.record(member.id.0, time, offer);
+        Some(())
+    }
+}
+
+/// Probes the members until the node stops.
+pub(crate) async fn run<M: Machine>(node: Arc<Node<M>>) {
+    let mut ticks = tokio::time::interval(PROBE_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut probes = FuturesUnordered::new();
+    let mut round = 0_usize;
+    loop {
+        tokio::select! {
+            biased;
+            () = node.life.stop.cancelled() => return,
+            Some(_) = probes.next() => continue,
+            _ = ticks.tick() => {}
+        }
+        let members = node.members();
+        node.distances.set_members(&members);
+        let votes = members
+            .iter()
+            .any(|member| member.id == node.id() && member.role != Role::Learner);
+        for member in members.into_iter().filter(|member| member.id != node.id()) {
+            let lane = match (votes, member.role != Role::Learner) {
+                // Keeps these connections open, so that a failover does not begin with handshakes.
+                (true, true) => [Lane::Control, Lane::Client, Lane::Append][round % 3],
+                (false, false) if !round.is_multiple_of(LEARNER_ROUNDS) => continue,
+                _ => Lane::Client,
+            };
+            probes.push(node.probe(member, lane));
+        }
+        round += 1;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: Duration = Duration::from_millis(1);
+
+    #[test]
+    fn only_a_lasting_delay_extends_timeouts() {
+        let distances = Distances::new(1);
+        distances.record(2, MS, None);
+        for _ in 0..SAMPLES {
+            assert_eq!(distances.margin(2), Duration::ZERO);
+            distances.record(2, 300 * MS, None);
+        }
+        assert_eq!(distances.margin(2), 900 * MS);
+    }
+
+    #[test]
+    fn the_nearest_majority_consists_of_voters_that_reply() {
+        let distances = Distances::new(1);
+        distances.table.lock().voters = [1, 2, 3].into();
+        for (id, millis) in [(2, 80), (3, 250), (4, 1)] {
+            distances.record(id, millis * MS, None);
+        }
+        assert_eq!(distances.majority(), Some(80 * MS));
+        for (lost, left) in [(2, Some(250 * MS)), (3, None)] {
+            distances.table.lock().links.get_mut(&lost).expect("probed").replied -= PROBE_TIMEOUT;
+            assert_eq!(distances.majority(), left);
+        }
+    }
+}
