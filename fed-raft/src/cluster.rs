@@ -195,6 +195,11 @@ impl<M: Machine> Cluster<M> {
         drop(self.node.scribe.set(scribe));
     }
 
+    /// Spreads the voters over the zones that this function reports, while this node leads. The first function stays.
+    pub fn spread_over(&self, zone_of: crate::ZoneOf) {
+        self.node.zone_of.get_or_init(|| zone_of);
+    }
+
     /// Whether a node was removed from the cluster, as far as this one knows.
     #[must_use]
     pub fn was_removed(&self, node: NodeId) -> bool {

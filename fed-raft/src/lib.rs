@@ -27,6 +27,7 @@ mod log;
 mod members;
 mod metrics;
 mod node;
+mod placement;
 #[cfg(feature = "planted-bugs")]
 pub mod planted;
 mod platform;
@@ -73,6 +74,7 @@ pub use doorkeeper::{Doorkeeper, Turned};
 pub use error::{BackupError, ConfigError, KeepAliveError, MembersError, ProposeError, ReadError, StartError};
 pub use identity::{ClusterId, Identity, inspect};
 pub use join::Application;
+pub use placement::ZoneOf;
 pub use read::Consistency;
 pub use recover::{GivenUp, Recovery, plan_recovery, recover};
 pub use scribe::{Notice, Scribe};

@@ -253,14 +253,13 @@ impl<M: Machine> Node<M> {
         Err(MembersError::Refused(no_majority_without(id, alive, rest.len())))
     }
 
-    /// Lets a learner vote in place of a voter that is dead, in one change: there is no moment with fewer voters. The
-    /// dead one stays as a learner.
-    pub(crate) async fn replace_here(&self, dead: u64, by: u64) -> Changed {
+    /// Exchanges the roles of a voter and a learner in one change, so that there are never fewer voters.
+    pub(crate) async fn replace_here(&self, voter: u64, by: u64, why: &str) -> Changed {
         let members = self.members();
-        let voters = members.iter().filter(|m| m.role != Role::Learner && m.id.0 != dead);
+        let voters = members.iter().filter(|m| m.role != Role::Learner && m.id.0 != voter);
         let voters = voters.map(|m| m.id.0).chain([by]).collect();
         let change = ChangeMembers::ReplaceAllVoters(voters);
-        let what = format!("member {by} promoted to voter in place of {dead}, which does not answer");
+        let what = format!("member {by} promoted to voter in place of {voter}, {why}");
         self.change_by_itself(change, what).await
     }
 

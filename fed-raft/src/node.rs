@@ -63,6 +63,7 @@ pub(crate) struct Node<M: Machine> {
     pub(crate) doorkeeper: OnceLock<Arc<dyn crate::doorkeeper::Doorkeeper>>,
     /// Writes changes of the members down.
     pub(crate) scribe: OnceLock<Arc<dyn Scribe>>,
+    pub(crate) zone_of: OnceLock<crate::ZoneOf>,
     _lock: fs::Lock,
 }
 
@@ -170,6 +171,7 @@ impl<M: Machine> Node<M> {
             heard: Mutex::new(None),
             answerer: OnceLock::new(),
             doorkeeper: OnceLock::new(),
+            zone_of: OnceLock::new(),
             scribe: OnceLock::new(),
             receiving: tokio::sync::Mutex::new(()),
             changing: tokio::sync::Mutex::default(),

@@ -22,7 +22,7 @@ const TRIED: Duration = Duration::from_millis(800);
 /// Between two rounds of questions: a member that nobody reaches may be dead for days.
 const AGAIN: Duration = Duration::from_secs(5);
 /// A transfer that takes longer has failed; the next round tries another one.
-const TRANSFER: Duration = Duration::from_millis(1500);
+pub(crate) const TRANSFER: Duration = Duration::from_millis(1500);
 
 /// The voter that reaches whom this leader reaches and others beside. Never one that reaches others instead: two such leaders would take turns.
 fn better_placed(leader: &BTreeSet<u64>, voters: &BTreeMap<u64, BTreeSet<u64>>) -> Option<u64> {
@@ -67,7 +67,7 @@ impl<M: Machine> Node<M> {
     }
 
     /// Whom a voter reaches, itself included; `None` where it does not say.
-    async fn reached_by(&self, voter: &Member, all: &[u64]) -> Option<(u64, BTreeSet<u64>)> {
+    pub(crate) async fn reached_by(&self, voter: &Member, all: &[u64]) -> Option<(u64, BTreeSet<u64>)> {
         let id = voter.id.0;
         let mut client = self.channels.client(id, &voter.address, Lane::Client).ok()?;
         let reach = all.to_vec();

@@ -21,8 +21,6 @@ const EVERY: Duration = Duration::from_millis(250);
 const HALF_MADE: Duration = Duration::from_secs(6);
 /// How often the leader asks whether everybody understands more.
 const ASK_LEVELS: Duration = Duration::from_secs(5);
-/// A learner that lacks fewer entries than this has caught up.
-const CAUGHT_UP: u64 = 1000;
 
 /// What is said of an engine that ended without saying why.
 const ENDED: &str = "the consensus engine panicked (see the log); restart the node";
@@ -148,6 +146,10 @@ struct Logged {
 struct Led {
     /// Since when each voter does not answer.
     absent: HashMap<u64, Instant>,
+    /// Since when the voters could be spread better.
+    uneven_since: Option<Instant>,
+    /// Since when another voter is closer to a majority.
+    distant_since: Option<Instant>,
     asked_levels_at: Option<Instant>,
     /// When others were asked whom they reach.
     asked_reach_at: Option<Instant>,
@@ -312,6 +314,10 @@ impl<M: Machine> Node<M> {
         self.lead_from_the_best_place(&mut led.asked_reach_at).await;
         self.finish_change(led).await;
         self.fill_voters(led).await;
+        if led.half_made.is_none() {
+            self.spread_voters(&mut led.uneven_since).await;
+            self.lead_near_a_majority(&mut led.distant_since).await;
+        }
         if led.asked_levels_at.is_none_or(|at| at.elapsed() > ASK_LEVELS) {
             led.asked_levels_at = Some(Instant::now());
             self.raise_feature_level().await;
@@ -353,13 +359,9 @@ impl<M: Machine> Node<M> {
         if !wanted && dead.is_none() {
             return;
         }
-        let ready = members
-            .iter()
-            .find(|m| m.role == Role::Learner && m.lag.is_some_and(|lag| lag < CAUGHT_UP) && self.is_alive(m));
-        if let Some(learner) = ready {
-            let id = learner.id;
+        if let Some(id) = self.next_voter(&members, dead) {
             let made = match dead {
-                Some(dead) if !wanted => self.replace_here(dead, id.0).await,
+                Some(dead) if !wanted => self.replace_here(dead, id.0, "which does not answer").await,
                 _ => self.change_here(&Order::by(self.id(), Change::Promote(id.0))).await,
             };
             match made {

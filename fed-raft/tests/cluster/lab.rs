@@ -47,6 +47,13 @@ impl Lab {
         Self::tuned(size, |_| {}).await
     }
 
+    pub fn empty() -> Self {
+        Self {
+            hosts: Vec::new(),
+            tune: |_| {},
+        }
+    }
+
     pub async fn tuned(size: usize, tune: fn(&mut Config)) -> Self {
         let mut lab = Self {
             hosts: Vec::new(),
@@ -77,10 +84,16 @@ impl Lab {
 
     /// One more node: the first makes the cluster, the others join it over the first that is up.
     pub async fn add(&mut self) -> usize {
+        self.add_behind(String::new(), drop).await
+    }
+
+    /// Adds a node that advertises a proxy's address; `bound` is given its own.
+    pub async fn add_behind(&mut self, proxy: String, bound: impl FnOnce(std::net::SocketAddr)) -> usize {
         let folder = tempfile::tempdir().expect("a folder");
         let mut config = Config::new(folder.path().join("data"), "127.0.0.1:0");
         config.on_failure = OnFailure::StopNode;
         config.propose_timeout = PATIENCE;
+        config.advertise = proxy;
         (self.tune)(&mut config);
         match self.hosts.iter().find_map(|host| host.cluster.as_ref()) {
             None => {
@@ -94,6 +107,7 @@ impl Lab {
         }
         let (runtime, started) = run(config.clone(), Values::default()).await;
         let cluster = started.expect("starts");
+        bound(cluster.address());
         // The port stays the same over restarts.
         config.listen = cluster.address().to_string();
         let first = self.hosts.is_empty();

@@ -5,6 +5,7 @@ mod backups;
 mod basics;
 mod damaged_snapshots;
 mod disk;
+mod distance;
 mod engine;
 mod faults;
 mod features;
