@@ -182,6 +182,12 @@ impl<M: Machine> Cluster<M> {
         drop(self.node.answerer.set(answerer));
     }
 
+    /// Passes this the [questions](Self::ask) of disconnected learners whose certificates expired within the last 90
+    /// days. It should answer only requests for a new certificate. Without it they are refused. The first one stays.
+    pub fn renew_with(&self, renewer: Answerer) {
+        self.node.renewer.get_or_init(|| renewer);
+    }
+
     /// Has this decide who may join, while this node leads. The first one stays. Without one everybody may where connections
     /// are not protected, and nobody where they are.
     pub fn admit_with(&self, doorkeeper: Arc<dyn Doorkeeper>) {

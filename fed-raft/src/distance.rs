@@ -101,6 +101,11 @@ impl Distances {
         self.table.lock().links.get(&id)?.round_trip()
     }
 
+    /// Whether the member has answered a recent probe.
+    pub(crate) fn is_up(&self, id: u64) -> bool {
+        self.table.lock().links.get(&id).is_some_and(Link::is_up)
+    }
+
     /// The round trip to the nearest majority of voters that reply.
     pub(crate) fn majority(&self) -> Option<Duration> {
         let table = self.table.lock();

@@ -59,6 +59,8 @@ pub(crate) struct Node<M: Machine> {
     pub(crate) changing: tokio::sync::Mutex<Written>,
     /// Answers what other members' programs ask.
     pub(crate) answerer: OnceLock<crate::ask::Answerer>,
+    /// Answers learners whose certificates have expired.
+    pub(crate) renewer: OnceLock<crate::ask::Answerer>,
     /// Decides who may join.
     pub(crate) doorkeeper: OnceLock<Arc<dyn crate::doorkeeper::Doorkeeper>>,
     /// Writes changes of the members down.
@@ -170,6 +172,7 @@ impl<M: Machine> Node<M> {
             life: parts.life,
             heard: Mutex::new(None),
             answerer: OnceLock::new(),
+            renewer: OnceLock::new(),
             doorkeeper: OnceLock::new(),
             zone_of: OnceLock::new(),
             scribe: OnceLock::new(),

@@ -395,4 +395,37 @@ mod tests {
         let refused = Authority::from_pem(CLUSTER, &old, other.key_pem());
         assert_eq!(refused.expect_err("another's key"), CredentialsError::OtherKey);
     }
+
+    #[test]
+    fn only_a_recently_expired_certificate_of_a_trusted_ca_is_renewable() {
+        use crate::security::credentials::{Credentials, certificates};
+        let day = Duration::from_secs(24 * 3600);
+        let name = NodeName {
+            cluster: ClusterId(7),
+            node: fed_core::ids::NodeId(2),
+        };
+        let signing = Signing {
+            name,
+            hosts: &[],
+            lifetime: 7 * day,
+        };
+        let key = request_key(None).expect("a key");
+        let [ours, other] = [(); 2].map(|()| Authority::make(name.cluster).expect("a CA"));
+        let [own, foreign] = [&ours, &other].map(|ca| ca.sign(&key.public_key, &signing).expect("signed"));
+        let credentials = Credentials::from_pem(ours.certificate_pem(), &own, &key.key).expect("valid");
+        for (pem, days, expected) in [
+            (&own, 6, false),
+            (&own, 8, true),
+            (&own, 96, true),
+            (&own, 98, false),
+            (&foreign, 8, false),
+        ] {
+            let chain = certificates(pem, "certificate").expect("PEM");
+            assert_eq!(
+                credentials.renewable(&chain, SystemTime::now() + days * day).is_some(),
+                expected,
+                "day {days}"
+            );
+        }
+    }
 }

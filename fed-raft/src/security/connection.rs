@@ -40,6 +40,8 @@ pub struct Caller {
 pub struct Visit {
     /// Who is at the other end.
     pub caller: Caller,
+    /// The node and CA of a recently expired certificate. It authenticates nothing but a request for a new one.
+    pub(crate) renewable: Option<(NodeName, [u8; 32])>,
     known: Known,
     refused: Arc<AtomicU32>,
     cut: CancellationToken,
@@ -68,6 +70,7 @@ impl Visit {
 pub struct Connection {
     stream: Bytes,
     caller: Caller,
+    pub(super) renewable: Option<(NodeName, [u8; 32])>,
     seat: Seat,
     cut: Pin<Box<WaitForCancellationFutureOwned>>,
     /// None once the connection is known.
@@ -118,6 +121,7 @@ impl Connection {
             caller,
             seat,
             cut,
+            renewable: None,
             allowance: None,
             refused: Arc::default(),
         }
@@ -166,6 +170,7 @@ impl Connected for Connection {
     fn connect_info(&self) -> Visit {
         Visit {
             caller: self.caller,
+            renewable: self.renewable,
             known: self.seat.known.clone(),
             refused: self.refused.clone(),
             cut: self.seat.cut.clone(),

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustls::RootCertStore;
 use rustls::crypto::CryptoProvider;
@@ -16,6 +16,9 @@ use webpki::{EndEntityCert, KeyUsage};
 
 use super::NodeName;
 use super::validity::validity;
+
+/// How long after its expiry a certificate can still be exchanged for a new one.
+const RENEWAL_GRACE: Duration = Duration::from_secs(90 * 24 * 3600);
 
 /// Why certificates or keys cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -151,6 +154,15 @@ impl Credentials {
     /// `None`: none that is believed does.
     pub(super) fn standing_for(&self, chain: &[CertificateDer<'_>], now: UnixTime) -> Option<[u8; 32]> {
         standing_for(&self.authorities, &self.fingerprints, chain, judged_at(chain, now))
+    }
+
+    /// The node and CA of a certificate that expired within [`RENEWAL_GRACE`] and is otherwise valid.
+    pub(super) fn renewable(&self, chain: &[CertificateDer<'_>], now: SystemTime) -> Option<(NodeName, [u8; 32])> {
+        let leaf = chain.first()?;
+        let (_, expiry) = validity(leaf)?;
+        now.duration_since(expiry).ok().filter(|age| *age <= RENEWAL_GRACE)?;
+        let last_valid = UnixTime::since_unix_epoch(expiry.duration_since(UNIX_EPOCH).ok()?);
+        Some((name_in(leaf)?, self.standing_for(chain, last_valid)?))
     }
 
     /// The authority of the certificate itself, as SHA-256 ([`fingerprint`]).

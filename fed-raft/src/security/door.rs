@@ -3,7 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use fed_core::ids::NodeId;
 use futures::StreamExt;
@@ -264,7 +264,12 @@ async fn arrive(
         secure: true,
         address: from,
     };
-    let connection = Connection::tls(stream, caller, seat);
+    let renewable = keyring
+        .current()
+        .renewable(chain, SystemTime::now())
+        .filter(|_| name.is_none());
+    let mut connection = Connection::tls(stream, caller, seat);
+    connection.renewable = renewable;
     Some(if member.is_some() {
         connection
     } else {

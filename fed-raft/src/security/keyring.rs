@@ -119,12 +119,14 @@ impl ClientCertVerifier for Guests {
         match current.guests.verify_client_cert(end_entity, intermediates, now) {
             // That its owner has the key is checked all the same. What names a node is believed from an authority alone.
             Err(_) if self.self_signed && name_in(end_entity).is_none() => Ok(ClientCertVerified::assertion()),
-            // A stranger like one who shows none, so that a node that was removed before there was this authority can be told so.
-            Err(Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature))
-                if !self.self_signed && name_in(end_entity).is_some() =>
-            {
-                Ok(ClientCertVerified::assertion())
-            }
+            // A stranger like one who shows none, so that a node that was removed before there was this authority can be told so,
+            // and one whose certificate has expired can ask for a new one.
+            Err(Error::InvalidCertificate(
+                CertificateError::UnknownIssuer
+                | CertificateError::BadSignature
+                | CertificateError::Expired
+                | CertificateError::ExpiredContext { .. },
+            )) if !self.self_signed && name_in(end_entity).is_some() => Ok(ClientCertVerified::assertion()),
             verified => verified,
         }
     }

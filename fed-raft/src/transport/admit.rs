@@ -9,7 +9,8 @@ use super::Badge;
 use super::confirmed::LOST;
 use crate::node::Node;
 use crate::raft::{Vote, wire};
-use crate::security::{Caller, Security};
+use crate::security::{Caller, NodeName, Security};
+use crate::status::Role;
 
 /// How the refusal of a node that was removed ends; this is by what that node knows it.
 pub(crate) const REMOVED: &str = "was removed from the cluster";
@@ -75,7 +76,7 @@ impl<M: Machine> Node<M> {
                 badge.from
             ))),
             None if caller.is_some_and(|caller| caller.certificate.is_some()) => Err(Status::unauthenticated(format!(
-                "the certificate of node {} is from an untrusted CA: if the CA was rotated while it was down, it \
+                "the certificate of node {} has expired or is from an untrusted CA: if it cannot be renewed, the node \
                  must join again with an empty data folder",
                 badge.from
             ))),
@@ -83,6 +84,35 @@ impl<M: Machine> Node<M> {
                 "the caller presented no node certificate: only members may make this request",
             )),
         }
+    }
+
+    /// Admits the holder of an expired certificate, for renewal only. A member that answers at its address has a valid
+    /// certificate, so the caller would be using a copy of an old key.
+    pub(super) fn check_renewal(
+        &self,
+        badge: &Badge,
+        caller: Caller,
+        (name, authority): (NodeName, [u8; 32]),
+    ) -> Result<(), Status> {
+        badge.check(&self.identity)?;
+        self.check_caller(badge)?;
+        let caller = Caller {
+            name: Some(name),
+            authority: Some(authority),
+            ..caller
+        };
+        self.check_proof(badge, Some(&caller))?;
+        let is_learner = self
+            .members()
+            .iter()
+            .any(|member| member.id == name.node && member.role == Role::Learner);
+        if is_learner && !self.distances.is_up(badge.from) {
+            return Ok(());
+        }
+        Err(Status::unauthenticated(format!(
+            "the certificate of node {} has expired, and only a learner that is not connected can renew it",
+            badge.from
+        )))
     }
 
     /// What a caller is told that took this node for the leader.

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use fed_core::ids::NodeId;
 use fed_proto::peer::peer_client::PeerClient;
@@ -52,7 +52,7 @@ struct Place {
 /// A connection, made when it is used.
 struct Open {
     address: String,
-    /// Whose certificate this node showed.
+    /// The CA of the certificate that this node presented; `None` if it had expired, so that renewal reconnects.
     authority: Option<[u8; 32]>,
     channel: Channel,
 }
@@ -102,7 +102,10 @@ impl Channels {
     /// authority: the one before may soon be forgotten, with what it let in.
     pub(crate) fn client(&self, node: u64, address: &str, lane: Lane) -> Result<Client, Status> {
         let authority = match &self.security {
-            Security::Tls(keyring) => keyring.current().authority(),
+            Security::Tls(keyring) => {
+                let current = keyring.current();
+                current.authority().filter(|_| current.expires() > SystemTime::now())
+            }
             Security::Plaintext => None,
         };
         let mut open = self.open.lock();

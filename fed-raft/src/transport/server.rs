@@ -393,6 +393,16 @@ impl<M: Machine> Peer for Service<M> {
     }
 
     async fn ask(&self, request: Request<proto::AskRequest>) -> Result<Response<proto::AskReply>, Status> {
+        let visit = request.extensions().get::<Visit>();
+        if let Some((caller, expired)) = visit.and_then(|visit| Some((visit.caller, visit.renewable?))) {
+            let (node, badge) = (self.here()?, Badge::read(request.metadata())?);
+            node.check_renewal(&badge, caller, expired)?;
+            let renewer = node.renewer.get();
+            let renewer = renewer.ok_or_else(|| Status::unauthenticated("the certificate has expired"))?;
+            let answer = renewer(NodeId(badge.from), request.into_inner().question).await;
+            let answer = answer.map_err(Status::unauthenticated)?;
+            return Ok(Response::new(proto::AskReply { answer }));
+        }
         let (node, badge) = self.admit(&request)?;
         let answer = node.answer(NodeId(badge.from), &request.into_inner().question).await?;
         Ok(Response::new(proto::AskReply { answer }))
