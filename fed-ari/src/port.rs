@@ -48,7 +48,8 @@ pub trait MapPort: Send + Sync + 'static {
     /// Whatever this node has applied, at once. Never waits for the cluster.
     fn local(&self) -> MapSnapshot;
 
-    /// A state that holds everything acknowledged before the call.
+    /// A state that holds everything acknowledged before the call. Budgets in this trait are for a LAN; a port adds
+    /// the time that distance costs.
     ///
     /// # Errors
     /// Any [`PortError`] where that cannot be had within `budget`; the caller decides whether [`MapPort::local`] will do.
@@ -78,6 +79,24 @@ pub trait MapPort: Send + Sync + 'static {
     /// # Errors
     /// See [`PortError`]. A session that has ended is seen in the map, not here.
     async fn keep_alive(&self, session: SessionId) -> Result<(), PortError>;
+
+    /// The measured round trip to another node; zero if unknown.
+    fn round_trip(&self, _node: NodeId) -> Duration {
+        Duration::ZERO
+    }
+
+    /// Whether a majority is reachable, but too far away for a call to wait for it.
+    fn is_distant(&self) -> bool {
+        false
+    }
+
+    /// The local replica, once it has applied every commit announced to this node.
+    ///
+    /// # Errors
+    /// Any [`PortError`] if it is still behind after `budget`.
+    async fn caught_up(&self, budget: Duration) -> Result<MapSnapshot, PortError> {
+        self.linearizable(budget).await
+    }
 }
 
 /// A position in the stream of changes.
@@ -205,12 +224,26 @@ pub async fn decide_settled<T>(
         snapshot = fresh_or_stale(port, budget).await;
         decided = decide(&snapshot);
     }
+    // A registration may still be on its way to a distant replica: ask a majority before refusing the call.
+    if nowhere(&decided)
+        && !snapshot.stale
+        && port.is_distant()
+        && let Ok(confirmed) = port.linearizable(budget).await
+    {
+        return (decide(&confirmed), confirmed);
+    }
     (decided, snapshot)
 }
 
-/// A state for routing: linearizable within `budget`, else local and marked stale.
+/// A state for routing: linearizable, or the current replica on a [distant](MapPort::is_distant) node. If that is not
+/// available within `budget`, it is the local one, marked stale.
 pub async fn fresh_or_stale(port: &dyn MapPort, budget: Duration) -> MapSnapshot {
-    match port.linearizable(budget).await {
+    let read = if port.is_distant() {
+        port.caught_up(budget).await
+    } else {
+        port.linearizable(budget).await
+    };
+    match read {
         Ok(snapshot) => snapshot,
         Err(why) => {
             tracing::debug!(%why, "reading the map locally");

@@ -54,6 +54,7 @@ pub(crate) async fn node_answers(port: &dyn MapPort, node: NodeId, tries: usize,
     let Some(address) = record.map(|record| record.value.sip_address) else {
         return true;
     };
+    let within = within + port.round_trip(node);
     for _ in 0..tries {
         let found = tokio::net::lookup_host(&address).await.ok();
         let Some(server) = found.and_then(|mut found| found.next()) else {

@@ -176,6 +176,7 @@ impl Running {
     ) -> Result<Self, RunError> {
         // Before this node can have changed anything as the leader.
         cluster.write_with(Arc::new(security::MembersLog(cluster.clone())));
+        cluster.spread_over(|state, id| MapView::new(state).node(id).ok()??.value.zone);
         let port: Arc<dyn MapPort> = Arc::new(RaftPort::new(cluster.clone(), vault.clone()));
         #[cfg(feature = "otel")]
         let port = crate::telemetry::traces::around(port, &cluster, &config.node.name);

@@ -15,6 +15,9 @@ use fed_raft::{Cluster, Consistency, KeepAliveError, ProposeError, ReadError, Sn
 use crate::security::{SameDigest, Vault, in_the_name_of};
 use crate::service::cluster::registration_age;
 
+/// The longest round trip to a majority that a call waits for: about the distance across one country.
+const NEAR: Duration = Duration::from_millis(40);
+
 /// [`MapPort`] over the cluster.
 #[derive(Clone)]
 pub struct RaftPort {
@@ -95,11 +98,25 @@ impl MapPort for RaftPort {
     }
 
     async fn linearizable(&self, budget: Duration) -> Result<MapSnapshot, PortError> {
+        // The round in progress, this read's own, and the commit of the newest entry.
+        let budget = budget + 3 * self.cluster.majority_round_trip().unwrap_or_default();
         self.cluster
             .read(Consistency::Linearizable, budget)
             .await
             .map(|snapshot| self.snapshot(snapshot))
             .map_err(not_read)
+    }
+
+    fn round_trip(&self, node: NodeId) -> Duration {
+        self.cluster.round_trip(node).unwrap_or_default()
+    }
+
+    fn is_distant(&self) -> bool {
+        self.cluster.majority_round_trip().is_some_and(|time| time > NEAR)
+    }
+
+    async fn caught_up(&self, budget: Duration) -> Result<MapSnapshot, PortError> {
+        Ok(self.snapshot(self.cluster.caught_up(budget).await.map_err(not_read)?))
     }
 
     async fn propose(&self, command: Command) -> Result<Proposed, PortError> {
@@ -114,7 +131,7 @@ impl MapPort for RaftPort {
     }
 
     async fn heard(&self, node: NodeId, registrations: &[Registration], within: Duration) -> Option<Heard> {
-        registration_age::ask(&self.cluster, node, registrations, within).await
+        registration_age::ask(&self.cluster, node, registrations, within + self.cluster.margin(node)).await
     }
 
     fn watch(&self, from: Revision) -> Box<dyn MapWatch> {

@@ -15,6 +15,7 @@ use crate::base::{Failure, Outcome, time};
 use crate::cli::args::Output;
 use crate::cli::client::Client;
 use crate::cli::output::{Show, print, table};
+use crate::service::diagnostics::node_info::round_trip_ms;
 
 #[derive(Debug, Clone, Serialize)]
 pub(super) struct StatusView {
@@ -80,12 +81,26 @@ struct MemberView {
     /// Log entries behind the leader; none: there is no leader to say, or it has not heard from this member.
     lag: Option<i64>,
     asterisk_version: String,
+    /// From the node asked; none for that node itself and for members that did not answer.
+    round_trip_ms: Option<u64>,
 }
 
 pub(super) async fn status(client: &Client, output: Output) -> Outcome {
     let reply = client.api.clone().status(pb::StatusRequest {}).await;
     let reply = reply.map_err(Failure::of_read)?.into_inner();
-    print(output, &StatusView::from(reply))
+    let mut view = StatusView::from(reply);
+    if view.members.iter().any(|member| member.heard && member.id != view.node)
+        && let Ok(reply) = client.operations.clone().nodes(pb::NodesRequest {}).await
+    {
+        let answers = reply.into_inner().nodes;
+        for member in &mut view.members {
+            member.round_trip_ms = answers
+                .iter()
+                .find(|answer| answer.id == member.id)
+                .and_then(round_trip_ms);
+        }
+    }
+    print(output, &view)
 }
 
 impl From<pb::StatusReply> for StatusView {
@@ -108,6 +123,7 @@ impl From<pb::StatusReply> for StatusView {
             address: member.address,
             lag: Some(member.lag).filter(|lag| *lag >= 0),
             asterisk_version: member.asterisk_version,
+            round_trip_ms: None,
         };
         Self {
             node: reply.node,
@@ -193,6 +209,16 @@ impl StatusView {
         self.revision
     }
 
+    /// One line, or nothing if no other member answered.
+    fn round_trips(&self) -> String {
+        let each = |member: &MemberView| Some(format!("{} {} ms", member.called(), member.round_trip_ms?));
+        let times: Vec<String> = self.members.iter().filter_map(each).collect();
+        if times.is_empty() {
+            return String::new();
+        }
+        format!("round trips: {}\n", times.join(", "))
+    }
+
     fn name_of(&self, id: u64) -> String {
         let member = self.members.iter().find(|member| member.id == id);
         member.map_or_else(|| format!("node {id}"), MemberView::called)
@@ -230,8 +256,9 @@ impl Show for StatusView {
             }),
         );
         format!(
-            "{}\n{nodes}\n{}, cluster {}",
+            "{}\n{nodes}\n{}{}, cluster {}",
             self.words(),
+            self.round_trips(),
             self.counted(),
             self.cluster
         )

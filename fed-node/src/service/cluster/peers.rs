@@ -29,6 +29,7 @@ pub(crate) async fn ask_member<T: Message + Default>(
 ) -> Result<T, ServiceError> {
     let question = pb::MemberQuestion { what: Some(what) };
     let question = question.encode_to_vec().into();
+    let within = within + node.cluster.margin(NodeId(id));
     let answer = node.cluster.ask(NodeId(id), question, within).await;
     let answer = answer.map_err(|error| not_answered(&error))?;
     told(id, answer)

@@ -47,7 +47,7 @@ pub(crate) async fn ask(cluster: &Cluster<FederationMap>, id: NodeId, within: Du
     let question = pb::MemberQuestion {
         what: Some(What::About(pb::AboutRequest {})),
     };
-    let begun = Instant::now();
+    let (begun, within) = (Instant::now(), within + cluster.margin(id));
     let answer = cluster.ask(id, question.encode_to_vec().into(), within).await;
     let about = answer.and_then(told);
     Answer {
@@ -166,6 +166,11 @@ pub(crate) async fn nodes(node: &NodeView) -> Result<pb::NodesReply, StoreError>
         nodes.push(entry);
     }
     Ok(pb::NodesReply { nodes })
+}
+
+/// How long another member took to answer, to 2 ms.
+pub(crate) fn round_trip_ms(answer: &pb::NodeAnswer) -> Option<u64> {
+    Some(answer.clock_within_ms.checked_sub(1)?.saturating_mul(2) + 1)
 }
 
 pub(crate) fn ahead(theirs: u64, ours: u64) -> i64 {

@@ -39,13 +39,15 @@ pub(crate) async fn here(node: &NodeView) -> Result<pb::PerfReply, String> {
     let fsync = fsync.map_err(|error| error.to_string())?;
     let fsync = fsync.map_err(|error| format!("{}: {error}", node.data_dir.display()))?;
     let millis = |ms: u64| u32::try_from(ms).unwrap_or(u32::MAX);
+    let voters = node.cluster.status().voters.into_iter().flatten();
+    let margin = voters.map(|id| node.cluster.margin(id)).max().unwrap_or_default();
     Ok(pb::PerfReply {
         node: node.cluster.id().0,
         node_name: node.name.clone(),
         fsync: latency(fsync),
         commit: latency(commit(node).await),
         heartbeat_ms: millis(node.raft.heartbeat_ms),
-        election_min_ms: millis(node.raft.election_min_ms),
+        election_min_ms: millis(node.raft.election_min_ms + super::node_info::millis(margin)),
     })
 }
 

@@ -22,7 +22,8 @@ pub(crate) async fn status(node: &NodeView) -> Result<pb::StatusReply, StoreErro
     let (lags, answers) = tokio::join!(
         async {
             if status.quorum {
-                node.cluster.lags(LAGS_WITHIN).await
+                let margin = status.leader.map(|leader| node.cluster.margin(leader));
+                node.cluster.lags(LAGS_WITHIN + margin.unwrap_or_default()).await
             } else {
                 BTreeMap::new()
             }

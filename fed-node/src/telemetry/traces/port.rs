@@ -54,6 +54,18 @@ impl MapPort for Traced {
         self.port.linearizable(budget).await
     }
 
+    fn round_trip(&self, node: NodeId) -> Duration {
+        self.port.round_trip(node)
+    }
+
+    fn is_distant(&self) -> bool {
+        self.port.is_distant()
+    }
+
+    async fn caught_up(&self, budget: Duration) -> Result<MapSnapshot, PortError> {
+        self.port.caught_up(budget).await
+    }
+
     async fn propose(&self, command: Command) -> Result<Proposed, PortError> {
         let (subject, proposed) = (Subject::of(&command), SystemTime::now());
         let answer = self.port.propose(command).await?;

@@ -5,6 +5,10 @@ use fed_core::records::setting;
 use fed_proto::client as pb;
 
 use super::super::{Check, Facts, Finding, NodeFacts, Subject, fail, ok, skipped, warn};
+use crate::service::diagnostics::node_info::round_trip_ms;
+
+/// The supported 300 ms, and some room for jitter.
+const LONGEST_ROUND_TRIP_MS: u64 = 400;
 
 pub(super) static CHECKS: &[Check] = &[
     Check {
@@ -42,6 +46,12 @@ pub(super) static CHECKS: &[Check] = &[
         on: Subject::Federation,
         why: "each election pauses writes for about a second; frequent elections indicate a slow disk, CPU or network",
         judge: elections,
+    },
+    Check {
+        name: "round trips",
+        on: Subject::Federation,
+        why: "the default timeouts support round trips of up to 300 ms between nodes",
+        judge: round_trips,
     },
     Check {
         name: "clocks of the nodes",
@@ -236,6 +246,23 @@ fn elections(facts: &Facts) -> Finding {
         return warn(seen, "fed-node events, then: fed-node check perf");
     }
     ok(seen)
+}
+
+fn round_trips(facts: &Facts) -> Finding {
+    let answers = match node(facts) {
+        Ok(node) => &node.nodes,
+        Err(why) => return why,
+    };
+    let each = |answer: &pb::NodeAnswer| Some(format!("{} {} ms", answer.name, round_trip_ms(answer)?));
+    let seen = answers.iter().filter_map(each).collect::<Vec<_>>().join(", ");
+    match answers.iter().filter_map(round_trip_ms).max() {
+        None => skipped("no other node answers"),
+        Some(..=LONGEST_ROUND_TRIP_MS) => ok(seen),
+        Some(_) => warn(
+            seen,
+            "check the link and that node's load; if the delay is permanent, raise raft.election_max_ms on every node",
+        ),
+    }
 }
 
 fn clocks(facts: &Facts) -> Finding {
@@ -450,6 +477,16 @@ mod tests {
             let found = clocks(&facts);
             assert_eq!(found.grade, grade, "{found:?}");
             assert!(found.seen.contains("n2") || grade == Grade::Ok, "{found:?}");
+        }
+    }
+
+    #[test]
+    fn round_trips_are_listed_and_long_ones_are_a_warning() {
+        for (half, shown, grade) in [(151, "n2 301 ms", Grade::Ok), (301, "n2 601 ms", Grade::Warn)] {
+            let mut facts = facts();
+            change(&mut facts, |node| node.nodes[1].clock_within_ms = half);
+            let found = round_trips(&facts);
+            assert!(found.grade == grade && found.seen.contains(shown), "{found:?}");
         }
     }
 
