@@ -231,6 +231,65 @@ fn a_certificate_is_renewed_by_itself_and_nobody_loses_the_leader() {
 }
 
 #[test]
+fn a_learner_that_was_off_until_its_certificate_expired_renews_it_and_catches_up() {
+    use fed_proto::client::{self as pb, member_question::What};
+    use fed_proto::peer::{AskRequest, peer_client::PeerClient};
+    use prost::Message;
+
+    use crate::certificates::{ask, identity, knock, said_by};
+
+    let mut federation = Federation::start_with(1, |_, node| node.flags.push("--raft-voters=1".to_owned()));
+    let voter = federation.nodes.remove(0);
+    let mut learner = Node::new(&voter.dir, "n2");
+    learner.setup(&["join", &voter.invitation()]).ok();
+    learner.run();
+    until("the learner is up", || {
+        (learner.json(&["status"])["members"][1]["up"] == true).then_some(())
+    });
+    learner.kill();
+    let (to, from) = (identity(&voter), identity(&learner));
+    let made = request_key(None).unwrap();
+    let expired = certified(&voter, from.name(), &made.public_key, Duration::ZERO);
+    std::fs::write(folder(&learner).key(), &made.key).unwrap();
+    std::fs::write(folder(&learner).certificate(), expired).unwrap();
+    let keyring = fed_raft::security::Keyring::new(certificate(&learner));
+    voter.add_user("alice", "1001").ok();
+
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let connect = || {
+        runtime
+            .block_on(knock(&voter, fed_raft::security::Trust::cluster(&keyring)))
+            .unwrap()
+    };
+    let channel = until("the certificate has expired", || {
+        let channel = connect();
+        let refused = runtime.block_on(ask(&channel, &to, &from)).err()?;
+        refused.message().contains("has expired").then_some(channel)
+    });
+    let refused = |channel, what, why: &str| {
+        let question = pb::MemberQuestion { what: Some(what) }.encode_to_vec().into();
+        let answer = runtime.block_on(PeerClient::new(channel).ask(said_by(&from, &to, AskRequest { question })));
+        answer.is_err_and(|status| status.message().contains(why)).then_some(())
+    };
+    until("it is refused the cluster key", || {
+        refused(
+            channel.clone(),
+            What::SealKey(Default::default()),
+            "must be renewed first",
+        )
+    });
+
+    learner.spawn();
+    until("the learner has caught up", || {
+        learner.json_if_ok(&["user", "show", "alice"])
+    });
+    learner.add_user("bob", "1002").ok();
+    until("the old certificate is useless while the learner is connected", || {
+        refused(connect(), What::Certificate(Default::default()), "not connected")
+    });
+}
+
+#[test]
 fn a_name_that_another_node_has_is_refused_and_the_token_stays_good() {
     let federation = Federation::start(1);
     let first = &federation.nodes[0];

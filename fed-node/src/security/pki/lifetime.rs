@@ -2,10 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-/// A week, renewed at two thirds of it: whoever steals a node's key can use it for a few days, and a node that is switched off for a
-/// long weekend (at least 56 hours are left at any time) comes back without anybody's help. Who is removed is cut off at once
-/// anyway, by the membership, however long its certificate lasts; so shorter would gain little and cost every node that was
-/// off for longer a visit by its administrator.
+/// A week, renewed after two thirds of it. Removal of a node does not depend on expiry, so less would gain little.
 pub(crate) const DEFAULT: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// Whether it is time for a new certificate: two thirds of the time between its making and its end are over.

@@ -47,6 +47,20 @@ pub(crate) fn answer_members(node: &Arc<NodeView>) {
         let node = weak.clone();
         Box::pin(async move { answer(&node, from, question).await })
     }));
+    let weak = Arc::downgrade(node);
+    node.cluster.renew_with(Arc::new(move |from, question| {
+        let node = weak.clone();
+        Box::pin(async move {
+            let what = pb::MemberQuestion::decode(question.clone()).unwrap_or_default().what;
+            if !matches!(what, Some(What::Certificate(_))) {
+                return Err(format!(
+                    "the certificate of node {from} has expired and must be renewed first"
+                ));
+            }
+            tracing::info!(node = %from, "a learner asks to renew its expired certificate");
+            answer(&node, from, question).await
+        })
+    }));
 }
 
 /// A key that the leader is about to have the map sealed with.
