@@ -62,6 +62,6 @@ fn damaged_plans_are_refused() {
         "n9",
     ];
     fuzz("plan", &corpus, &words, |bytes| {
-        Plan::parse(&String::from_utf8_lossy(bytes)).is_ok()
+        Scenario::parse(&String::from_utf8_lossy(bytes)).is_ok()
     });
 }

@@ -4,7 +4,7 @@
 
 use std::path::{Path, PathBuf};
 
-use fed_chaos::plan::{Action, Plan, ROWS, generate};
+use fed_chaos::plan::{Action, Plan, ROWS, Scenario, generate};
 
 fn plans() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("plans")
@@ -29,7 +29,7 @@ fn every_other_plan_can_be_read() {
     for folder in [plans(), plans().join("ci"), plans().join("exam")] {
         for file in std::fs::read_dir(folder).unwrap().flatten().map(|entry| entry.path()) {
             if file.extension().is_some_and(|ending| ending == "toml") {
-                Plan::read(&file).unwrap_or_else(|error| panic!("{error}"));
+                Scenario::read(&file).unwrap_or_else(|error| panic!("{error}"));
                 read += 1;
             }
         }
@@ -45,7 +45,7 @@ fn no_plan_passes_without_its_faults() {
             if file.extension().is_none_or(|ending| ending != "toml") {
                 continue;
             }
-            let plan = Plan::read(&file).unwrap();
+            let plan = Scenario::read(&file).unwrap().plan;
             // The control passes by a loss alone; damage and a storm are judged by what came of each step.
             let judged = |action: &Action| matches!(action, Action::Damage { .. } | Action::Storm { .. });
             let by_itself = plan.must_lose || plan.steps.iter().any(|step| judged(&step.action));

@@ -4,6 +4,7 @@
 mod action;
 mod bars;
 mod generate;
+mod scenario;
 
 use std::path::{Path, PathBuf};
 
@@ -12,6 +13,7 @@ use serde::{Deserialize, Serialize};
 pub use action::{Action, Clock, Damage, Selector, Shape, Step};
 pub use bars::{Bars, Cover};
 pub use generate::{ROWS, Row, generate};
+pub use scenario::Scenario;
 
 use crate::network::Backend;
 
@@ -112,20 +114,24 @@ pub enum PlanError {
     },
 }
 
+fn read<T>(path: &Path, parse: fn(&str) -> Result<T, String>) -> Result<T, PlanError> {
+    let text = std::fs::read_to_string(path).map_err(|source| PlanError::Unreadable {
+        path: path.to_owned(),
+        source,
+    })?;
+    parse(&text).map_err(|why| PlanError::Wrong {
+        path: path.to_owned(),
+        why,
+    })
+}
+
 impl Plan {
     /// Reads a file.
     ///
     /// # Errors
     /// [`PlanError`], naming the line or the rule.
     pub fn read(path: &Path) -> Result<Self, PlanError> {
-        let text = std::fs::read_to_string(path).map_err(|source| PlanError::Unreadable {
-            path: path.to_owned(),
-            source,
-        })?;
-        Self::parse(&text).map_err(|why| PlanError::Wrong {
-            path: path.to_owned(),
-            why,
-        })
+        read(path, Self::parse)
     }
 
     /// Reads the text of a file.

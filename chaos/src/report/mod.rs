@@ -8,7 +8,7 @@ use std::path::Path;
 
 use crate::history::History;
 use crate::linearizability::{self, Limits};
-use crate::plan::Plan;
+use crate::plan::Scenario;
 use crate::run::journal::{self, Entry};
 use crate::run::{HISTORY, JOURNAL, Judgement, PLAN, VERDICT};
 
@@ -25,7 +25,11 @@ pub fn report(path: &Path) -> Result<String, String> {
     let history = History::read(&history).map_err(|error| error.to_string())?;
     let beside = |name: &str| Some(folder.join(name)).filter(|file| file.exists());
     let plan = beside(PLAN)
-        .map(|file| Plan::read(&file).map_err(|error| error.to_string()))
+        .map(|file| {
+            Scenario::read(&file)
+                .map(|scenario| scenario.plan)
+                .map_err(|error| error.to_string())
+        })
         .transpose()?;
     let judgement = beside(VERDICT).map(|file| read_judgement(&file)).transpose()?;
     let entries: Vec<Entry> = beside(JOURNAL)

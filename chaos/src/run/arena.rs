@@ -44,6 +44,8 @@ pub struct Arena {
     pub(super) nodes: Vec<ArenaNode>,
     /// The wires. Dropped after the nodes.
     pub(super) network: Network,
+    /// The wires at the start, which healing restores.
+    pub(super) healthy: Wires,
     setup: Setup,
     folder: PathBuf,
 }
@@ -83,6 +85,7 @@ impl Arena {
         let folder = network.folder().to_owned();
         let mut arena = Arena {
             nodes: Vec::new(),
+            healthy: network.wires().clone(),
             network,
             setup,
             folder,

@@ -34,7 +34,7 @@ pub use judge::{Finding, Judgement};
 
 use crate::disk::DiskError;
 use crate::network::{Network, NetworkError};
-use crate::plan::Plan;
+use crate::plan::{Plan, Scenario};
 use crate::process::ProcessError;
 use crate::recorder::{Recorder, RecorderError};
 use crate::seeded::Seeded;
@@ -101,23 +101,38 @@ pub enum RunFailure {
 /// # Errors
 /// [`RunFailure`]: the harness failed.
 pub fn run(plan: &Plan, binary: &Path, folder: &Path, said: impl Fn(&str) + Sync) -> Result<Judgement, RunFailure> {
-    std::fs::write(folder.join(PLAN), plan.to_toml()).map_err(|error| at(&folder.join(PLAN), error))?;
+    run_scenario(&plan.clone().into(), binary, folder, said)
+}
+
+/// As [`run`], over the scenario's links.
+///
+/// # Errors
+/// As [`run`].
+pub fn run_scenario(
+    scenario: &Scenario,
+    binary: &Path,
+    folder: &Path,
+    said: impl Fn(&str) + Sync,
+) -> Result<Judgement, RunFailure> {
+    std::fs::write(folder.join(PLAN), scenario.to_toml()).map_err(|error| at(&folder.join(PLAN), error))?;
     // A thread of its own, because it moves to the clients' place for good.
     std::thread::scope(|scope| {
-        let inside = scope.spawn(|| carry_out(plan, binary, folder, &said));
+        let inside = scope.spawn(|| carry_out(scenario, binary, folder, &said));
         inside
             .join()
             .unwrap_or_else(|_| Err(RunFailure::Broken("the director panicked".into())))
     })?;
-    let judgement = judge::judge(plan, folder)?;
+    let judgement = judge::judge(&scenario.plan, folder)?;
     let text = serde_json::to_string_pretty(&judgement).map_err(|error| RunFailure::Broken(error.to_string()))?;
     std::fs::write(folder.join(VERDICT), text).map_err(|error| at(&folder.join(VERDICT), error))?;
     Ok(judgement)
 }
 
-fn carry_out(plan: &Plan, binary: &Path, folder: &Path, said: &dyn Fn(&str)) -> Result<(), RunFailure> {
+fn carry_out(scenario: &Scenario, binary: &Path, folder: &Path, said: &dyn Fn(&str)) -> Result<(), RunFailure> {
+    let plan = &scenario.plan;
     let spare = plan.most_nodes() - plan.nodes;
-    let network = Network::make(plan.backend, plan.nodes + spare, plan.seed)?;
+    let mut network = Network::make(plan.backend, plan.nodes + spare, plan.seed)?;
+    network.set(scenario.wires())?;
     network.enter_clients_place()?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)

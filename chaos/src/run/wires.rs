@@ -81,7 +81,7 @@ impl Director<'_> {
     }
 
     pub(super) fn heal(&mut self) -> Result<(), RunFailure> {
-        self.arena.rewire(|wires| *wires = Wires::whole(wires.nodes()))
+        Ok(self.arena.network.set(self.arena.healthy.clone())?)
     }
 
     /// Writes down what the faults of the wires really took.

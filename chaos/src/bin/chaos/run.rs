@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use clap::Args;
 use fed_chaos::Verdict;
-use fed_chaos::plan::Plan;
+use fed_chaos::plan::{Plan, Scenario};
 use fed_chaos::run::{self, Judgement, RunFailure};
 
 /// Arguments of the command.
@@ -40,9 +40,9 @@ impl Run {
         let mut plans = self
             .plans
             .iter()
-            .map(|path| Plan::read(path))
+            .map(|path| Scenario::read(path))
             .collect::<Result<Vec<_>, _>>()?;
-        for plan in &mut plans {
+        for Scenario { plan, .. } in &mut plans {
             plan.seed = self.seed.unwrap_or(plan.seed);
         }
         let binary = super::fed_node_binary(self.fed_node.as_deref())?;
@@ -51,7 +51,8 @@ impl Run {
             None => std::env::temp_dir().join(format!("chaos-run-{}", std::process::id())),
         };
         let mut all = Vec::new();
-        for plan in plans {
+        for scenario in plans {
+            let plan = scenario.plan.clone();
             let folder = fresh(&out, &plan)?;
             if !self.quiet {
                 println!("{} (seed {}): {}", plan.name, plan.seed, plan.about);
@@ -62,7 +63,7 @@ impl Run {
                     println!("  {:6.1} s  {words}", begin.elapsed().as_secs_f64());
                 }
             };
-            let result = run::run(&plan, &binary, &folder, said);
+            let result = run::run_scenario(&scenario, &binary, &folder, said);
             let interrupted = matches!(result, Err(RunFailure::Interrupted));
             let result = result.map_err(|failure| failure.to_string());
             match &result {
