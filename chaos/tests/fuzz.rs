@@ -7,7 +7,7 @@ mod fuzzing;
 use std::path::{Path, PathBuf};
 
 use fed_chaos::History;
-use fed_chaos::plan::Plan;
+use fed_chaos::plan::Scenario;
 use fuzzing::fuzz;
 
 fn files(folder: &str, extension: &str) -> Vec<PathBuf> {

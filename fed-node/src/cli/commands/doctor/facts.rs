@@ -288,6 +288,7 @@ pub(super) mod testing {
                 resident_bytes: 100 << 20,
                 ..pb::About::default()
             }),
+            clock_within_ms: u64::from(id != 1),
             ..pb::NodeAnswer::default()
         };
         let is_set = |key: &str| pb::SettingRecord {
