@@ -5,6 +5,7 @@
 //! Asked again is for a device that moved away between the answer and the ringing.
 
 mod beyond;
+mod clocks;
 mod decide;
 mod fastagi;
 mod places;
@@ -110,6 +111,7 @@ pub struct Router {
     tickets: Recent<String, Ticket>,
     resolver: Resolver,
     beyond: Beyond,
+    clocks: clocks::Clocks,
     handlers: Handlers,
     /// Notified when a service call crosses a trunk.
     crossed: Notify,
@@ -144,6 +146,7 @@ impl Router {
             tickets: Recent::new(Duration::from_secs(ticket::LIFETIME_S.into())),
             resolver: Resolver::default(),
             beyond: Beyond::default(),
+            clocks: clocks::Clocks::default(),
             handlers: Handlers::default(),
             crossed: Notify::new(),
             ari: OnceLock::new(),
@@ -248,6 +251,7 @@ impl Router {
         });
         let silent = self.still_silent(decision.nodes()).await;
         let mut decision = decision.without(&silent);
+        self.clocks.translate(&mut decision, &snapshot);
         self.resolver.resolve(&mut decision).await;
         decision.nodes().for_each(|node| self.beyond.note(node, trunk(node)));
         self.count(ask, &decision, snapshot.stale && ask.question == Question::Route);

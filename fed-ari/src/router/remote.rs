@@ -33,7 +33,7 @@ impl Router {
         let claims = Claims {
             device: DeviceId::new("s").expect("the constant is a valid id"),
             path: Path::default().then(self.port.here()),
-            expires_unix_s: unix_s().saturating_add(CAPABILITY_SLACK_S),
+            expires_unix_s: self.unix_s_at(node).saturating_add(CAPABILITY_SLACK_S),
             nonce: self.next_nonce(),
             hops: 1,
         };

@@ -49,6 +49,13 @@ impl Stamper for RouterStamper {
         }
     }
 
+    fn stamp_for(&self, node: NodeId) -> Stamp {
+        Stamp {
+            now_unix_s: self.0.unix_s_at(node),
+            ..self.stamp()
+        }
+    }
+
     fn redirected(&self, call_id: &str, asked: &str, to: Option<NodeId>) {
         self.0.redirected(call_id, asked, to);
     }

@@ -273,6 +273,7 @@ impl Running {
             name: config.node.name.clone(),
             asterisk: asterisk.clone(),
             diary: diary.clone(),
+            router: router.clone(),
         };
         let voicemail = Voicemail::start(&cluster, &services, &vault, &router, agi_address.ip(), &mut tasks);
         let source =

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use fed_ari::router::Router;
 use fed_core::event::{Change, UnboundWhy};
 use fed_core::ids::NodeId;
 use fed_core::kv::StoreError;
@@ -31,6 +32,8 @@ pub(super) struct Observer {
     pub(super) name: String,
     pub(super) asterisk: Arc<dyn AsteriskSide>,
     pub(super) diary: Arc<EventLog>,
+    /// Is told how the other nodes' clocks differ.
+    pub(super) router: Arc<Router>,
 }
 
 /// After this a node looks around though it does not know everybody yet.
@@ -86,6 +89,9 @@ impl Observer {
         }
         answers.occasion = Some(occasion);
         for answer in node_info::ask_others(&self.cluster, ANSWER_WITHIN).await {
+            if let Some(seconds) = answer.clock_ahead_ms().and_then(|ms| i32::try_from(ms / 1_000).ok()) {
+                self.router.set_clock_ahead(answer.id, seconds);
+            }
             let asterisk = answer.about.as_ref().ok().and_then(|about| about.asterisk.as_ref());
             let before = answers.by.remove(&answer.id).and_then(|(_, asterisk)| asterisk);
             let asterisk = asterisk.map(node_info::asterisk_seen).or(before);

@@ -152,7 +152,7 @@ pub(super) fn decide(
     asker: Asker,
     here: NodeId,
     config: &RedirectConfig,
-    stamp: &dyn Fn() -> Stamp,
+    stamp: &dyn Fn(NodeId) -> Stamp,
 ) -> Reply {
     let Asker { source, own } = asker;
     let reply = match (&located.place, request.method) {
@@ -194,14 +194,14 @@ fn refuse(cause: Cause, config: &RedirectConfig) -> Reply {
     }
 }
 
-fn redirect(targets: &[&Target], here: NodeId, config: &RedirectConfig, stamp: &dyn Fn() -> Stamp) -> Reply {
+fn redirect(targets: &[&Target], here: NodeId, config: &RedirectConfig, stamp: &dyn Fn(NodeId) -> Stamp) -> Reply {
     let plain = |b: u8| b.is_ascii_alphanumeric() || b"-._:[]%".contains(&b);
     let is_usable =
         |address: &str| !address.is_empty() && address.len() <= LONGEST_ADDRESS && address.bytes().all(plain);
     let usable = targets.iter().filter(|target| is_usable(&target.sip_address));
     let contacts: Vec<String> = usable
         .map(|target| {
-            let contact = contact(target, here, config, stamp());
+            let contact = contact(target, here, config, stamp(target.node));
             // One alone needs no order.
             match targets.len() {
                 1 => contact,

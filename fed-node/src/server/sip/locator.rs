@@ -109,6 +109,11 @@ pub trait Stamper: Send + Sync + 'static {
     /// The present moment and a fresh nonce.
     fn stamp(&self) -> Stamp;
 
+    /// The same by the clock of the node that will check the capability.
+    fn stamp_for(&self, _node: NodeId) -> Stamp {
+        self.stamp()
+    }
+
     /// The call with this Call-ID, to what was asked for, is told where to go on: what was stamped for it is on its way. `to`: the node, where this node's own
     /// Asterisk calls.
     fn redirected(&self, call_id: &str, asked: &str, to: Option<NodeId>) {

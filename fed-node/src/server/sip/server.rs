@@ -253,8 +253,8 @@ impl<L: Locator, S: Stamper> Core<L, S> {
                         located = located.without(&silent);
                     }
                     let asker = Asker { source, own };
-                    let reply = decide(&request, &located, asker, core.here, &core.config, &|| {
-                        core.stamper.stamp()
+                    let reply = decide(&request, &located, asker, core.here, &core.config, &|node| {
+                        core.stamper.stamp_for(node)
                     });
                     if reply.status == Status::MovedTemporarily {
                         let to = located.beyond(core.here).filter(|_| own);

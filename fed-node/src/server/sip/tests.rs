@@ -113,7 +113,7 @@ fn answer(message: &[u8], source: SocketAddr, config: &RedirectConfig) -> Option
         Need::Reply(reply) => reply,
         Need::Lookup(asked) => {
             let given = Cell::new(42);
-            let stamp = || Stamp {
+            let stamp = |_| Stamp {
                 nonce: given.replace(given.get() + 1),
                 ..Fixed.stamp()
             };

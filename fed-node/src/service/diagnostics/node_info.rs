@@ -29,6 +29,12 @@ pub(crate) struct Answer {
 }
 
 impl Answer {
+    /// The member's wall clock minus this node's.
+    pub(crate) fn clock_ahead_ms(&self) -> Option<i64> {
+        let halfway = self.came_unix_ms.saturating_sub(millis(self.took) / 2);
+        Some(ahead(self.about.as_ref().ok()?.clock_unix_ms, halfway))
+    }
+
     /// Whether it spoke to us at all.
     pub(crate) fn heard(&self) -> bool {
         !matches!(&self.about, Err(AskError::Unreachable(_) | AskError::NotAMember(_)))
@@ -152,14 +158,13 @@ pub(crate) async fn nodes(node: &NodeView) -> Result<pb::NodesReply, StoreError>
             None if own => entry.about = Some(here(node)),
             None => entry.why = "it has only just joined".to_owned(),
             Some(Answer { about: Err(error), .. }) => entry.why = error.to_string(),
-            Some(Answer {
-                about: Ok(about),
-                took,
-                came_unix_ms,
-                ..
-            }) => {
+            Some(
+                answer @ Answer {
+                    about: Ok(about), took, ..
+                },
+            ) => {
                 entry.clock_within_ms = millis(*took) / 2 + 1;
-                entry.clock_ahead_ms = ahead(about.clock_unix_ms, came_unix_ms - millis(*took) / 2);
+                entry.clock_ahead_ms = answer.clock_ahead_ms().unwrap_or(0);
                 entry.about = Some(about.clone());
             }
         }

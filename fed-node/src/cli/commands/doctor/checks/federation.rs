@@ -56,7 +56,7 @@ pub(super) static CHECKS: &[Check] = &[
     Check {
         name: "clocks of the nodes",
         on: Subject::Federation,
-        why: "calls between nodes carry a capability with an expiry time, so clock skew causes calls to be refused",
+        why: "tokens and certificates expire by each node's own clock, and logs are hard to compare when clocks differ",
         judge: clocks,
     },
     Check {
