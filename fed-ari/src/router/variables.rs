@@ -119,11 +119,11 @@ fn refusal(cause: u8) -> Variables {
 enum Fate {
     /// It is the stage of this number, from 1, in the dialplan.
     Written(usize),
-    /// Nobody in it can be reached: the first stage that would follow no answer takes its place.
+    /// Nobody in it can be reached: the stage at index `substitute` takes its place.
     Empty {
         after: Option<usize>,
         on: StageCondition,
-        replaced: bool,
+        substitute: Option<usize>,
     },
     /// It can never be come to.
     Dropped,
@@ -134,7 +134,7 @@ fn dialling(stages: &[Stage], contacts: &HashMap<&DeviceId, String>, cause: u8) 
     let mut fates: Vec<Fate> = Vec::with_capacity(stages.len());
     let mut written = 0;
     for (index, stage) in stages.iter().enumerate() {
-        let Some((after, on)) = place(index, stage, &mut fates) else {
+        let Some((after, on)) = place(index, stage, &fates) else {
             fates.push(Fate::Dropped);
             continue;
         };
@@ -143,7 +143,7 @@ fn dialling(stages: &[Stage], contacts: &HashMap<&DeviceId, String>, cause: u8) 
             fates.push(Fate::Empty {
                 after,
                 on,
-                replaced: false,
+                substitute: substitute(stages, index, after.is_some() && on == StageCondition::Always),
             });
             continue;
         }
@@ -172,17 +172,22 @@ fn dialling(stages: &[Stage], contacts: &HashMap<&DeviceId, String>, cause: u8) 
     set
 }
 
+/// Which stage replaces an empty one. If the map cannot tell whether a user is offline, the plan has the no-answer
+/// forward and then the offline forward. The latter applies unless an earlier device of the sequence rang.
+fn substitute(stages: &[Stage], empty: usize, rang: bool) -> Option<usize> {
+    let mut followers =
+        (empty + 1..stages.len()).filter(|&i| stages[i].after == empty && stages[i].on != StageCondition::Busy);
+    if rang { followers.next() } else { followers.next_back() }
+}
+
 /// After which written stage, and on which of its ends, a stage comes; the one that begins comes after none.
-fn place(index: usize, stage: &Stage, fates: &mut [Fate]) -> Option<(Option<usize>, StageCondition)> {
+fn place(index: usize, stage: &Stage, fates: &[Fate]) -> Option<(Option<usize>, StageCondition)> {
     if index == 0 {
         return Some((None, stage.on));
     }
-    match fates.get_mut(stage.after)? {
+    match fates.get(stage.after)? {
         Fate::Written(number) => Some((Some(*number), stage.on)),
-        Fate::Empty { after, on, replaced } if !*replaced && stage.on != StageCondition::Busy => {
-            *replaced = true;
-            Some((*after, *on))
-        }
+        Fate::Empty { after, on, substitute } if *substitute == Some(index) => Some((*after, *on)),
         Fate::Empty { .. } | Fate::Dropped => None,
     }
 }
@@ -466,5 +471,19 @@ mod tests {
                 .chain(&pieces)
                 .all(|value| value.len() < 2_000)
         );
+    }
+
+    #[test]
+    fn the_offline_forward_applies_only_if_no_device_rang() {
+        let stages = [
+            stage(vec![registered("desk")], 0, StageCondition::Always),
+            stage(vec![registered("mobile")], 0, StageCondition::Always),
+            stage(vec![registered("unanswered")], 1, StageCondition::NoAnswer),
+            stage(vec![registered("offline")], 1, StageCondition::NoAnswer),
+        ];
+        let ids = ["desk", "unanswered", "offline"].map(device);
+        let with = |ids: &[DeviceId]| dialling(&stages, &ids.iter().map(|id| (id, id.to_string())).collect(), 20);
+        assert_eq!(get(&with(&ids), "FED_DIAL_2"), Some("unanswered"));
+        assert_eq!(get(&with(&ids[1..]), "FED_DIAL_1"), Some("offline"));
     }
 }
