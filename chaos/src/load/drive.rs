@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use tonic::Status;
 
-use super::Store;
 use crate::seeded::Seeded;
 
 /// How long and how many.
@@ -44,7 +43,7 @@ pub async fn drive<S, F>(
     call: impl Fn(S, Seeded) -> F + Clone + Send + 'static,
 ) -> Result<Sample, Status>
 where
-    S: Store,
+    S: Clone + Send + Sync + 'static,
     F: Future<Output = Result<(), Status>> + Send + 'static,
 {
     let begin = Instant::now() + effort.warm_up;

@@ -4,7 +4,8 @@ use bytes::Bytes;
 use tonic::Status;
 use tonic::transport::Channel;
 
-use super::{Freshness, Store, VALUE_BYTES, endpoint, value};
+use super::{Freshness, Store, VALUE_BYTES, settings, value};
+use crate::process::Access;
 
 /// The part of etcd's API that is spoken here (`proto/etcd.proto`).
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::unwrap_used, clippy::pedantic)]
@@ -26,7 +27,19 @@ impl EtcdStore {
     /// # Errors
     /// When nobody listens there.
     pub async fn connect(address: std::net::SocketAddr) -> Result<Self, tonic::transport::Error> {
-        let channel = endpoint(address).connect().await?;
+        Self::connect_to(&Access {
+            address,
+            authority: None,
+        })
+        .await
+    }
+
+    /// A client on a new connection, over TLS if `access` has an authority.
+    ///
+    /// # Errors
+    /// If the connection fails.
+    pub async fn connect_to(access: &Access) -> Result<Self, tonic::transport::Error> {
+        let channel = settings(access.endpoint()?).connect().await?;
         Ok(Self {
             client: KvClient::new(channel),
         })

@@ -26,9 +26,17 @@ impl FedStore {
     /// # Errors
     /// When nobody listens there.
     pub async fn connect(access: &Access) -> Result<Self, tonic::transport::Error> {
+        Self::connect_as(access, Bearer::of(access.address)).await
+    }
+
+    /// A client on a new connection, with a token of its own.
+    ///
+    /// # Errors
+    /// If the connection fails.
+    pub async fn connect_as(access: &Access, bearer: Bearer) -> Result<Self, tonic::transport::Error> {
         let channel = settings(access.endpoint()?).connect().await?;
         Ok(Self {
-            client: FederationClient::with_interceptor(channel, Bearer::of(access.address)),
+            client: FederationClient::with_interceptor(channel, bearer),
         })
     }
 }
@@ -92,7 +100,7 @@ impl Store for FedStore {
         });
         let request = pb::WriteManyRequest {
             changes: changes.collect(),
-            all_or_nothing: false,
+            all_or_nothing: true,
             dry_run: false,
         };
         let results = client.write(request).await?.into_inner().results;

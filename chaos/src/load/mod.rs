@@ -5,6 +5,7 @@
 
 #[cfg(feature = "embedded")]
 pub mod embedded;
+pub mod empty;
 pub mod etcd;
 pub mod fed;
 pub mod fed_stream;

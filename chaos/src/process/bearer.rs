@@ -35,6 +35,13 @@ impl Bearer {
         }
     }
 
+    pub(super) fn from_file(file: PathBuf) -> Self {
+        Self {
+            file: Some(file),
+            read: Arc::default(),
+        }
+    }
+
     /// Where a node keeps its token in its data folder.
     #[must_use]
     pub fn file(data_dir: &Path) -> PathBuf {

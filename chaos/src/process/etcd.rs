@@ -4,8 +4,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use super::{ProcessError, Program, at, free_ports, leash};
-use crate::load::etcd::api;
+use super::{Access, ProcessError, Program, at, free_ports, leash};
+use crate::load::{etcd::api, settings};
 use api::maintenance_client::MaintenanceClient;
 
 /// Longest wait until a cluster takes itself for healthy and lets a member be added.
@@ -22,6 +22,7 @@ pub struct EtcdMember {
     pub process: Program,
     name: String,
     folder: PathBuf,
+    certificates: Option<PathBuf>,
 }
 
 /// A cluster of them. They end with the thread that started them, at the latest ([`leash`]).
@@ -34,7 +35,7 @@ pub struct Etcd {
 }
 
 impl EtcdMember {
-    fn new(binary: &Path, root: &Path, name: &str) -> Result<Self, ProcessError> {
+    fn new(binary: &Path, root: &Path, name: &str, certificates: Option<&Path>) -> Result<Self, ProcessError> {
         let ports = free_ports::<2>().map_err(|e| at(root, e))?;
         let [client, peer] = ports.map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
         let folder = root.join(name);
@@ -45,17 +46,32 @@ impl EtcdMember {
             process: Program::new(name, binary, folder.join("log")),
             name: name.to_owned(),
             folder,
+            certificates: certificates.map(Path::to_owned),
         })
     }
 
+    /// How clients reach it.
+    #[must_use]
+    pub fn access(&self) -> Access {
+        Access {
+            address: self.client,
+            authority: self.certificates.as_ref().map(|folder| folder.join("ca.crt")),
+        }
+    }
+
+    fn scheme(&self) -> &'static str {
+        if self.certificates.is_some() { "https" } else { "http" }
+    }
+
     fn words(&mut self, binary: &Path, initial: &str, state: &str) {
-        let process = Program::new(&self.name, binary, self.folder.join("log")).args([
+        let scheme = self.scheme();
+        let mut process = Program::new(&self.name, binary, self.folder.join("log")).args([
             format!("--name={}", self.name),
             format!("--data-dir={}", self.folder.join("data").display()),
-            format!("--listen-client-urls=http://{}", self.client),
-            format!("--advertise-client-urls=http://{}", self.client),
-            format!("--listen-peer-urls=http://{}", self.peer),
-            format!("--initial-advertise-peer-urls=http://{}", self.peer),
+            format!("--listen-client-urls={scheme}://{}", self.client),
+            format!("--advertise-client-urls={scheme}://{}", self.client),
+            format!("--listen-peer-urls={scheme}://{}", self.peer),
+            format!("--initial-advertise-peer-urls={scheme}://{}", self.peer),
             format!("--initial-cluster={initial}"),
             format!("--initial-cluster-state={state}"),
             "--initial-cluster-token=bench".to_owned(),
@@ -63,6 +79,19 @@ impl EtcdMember {
             "--logger=zap".to_owned(),
             "--log-level=error".to_owned(),
         ]);
+        if let Some(folder) = &self.certificates {
+            for (flag, file) in [
+                ("cert", "node.crt"),
+                ("key", "node.key"),
+                ("peer-cert", "node.crt"),
+                ("peer-key", "node.key"),
+                ("peer-trusted-ca", "ca.crt"),
+            ] {
+                process = process.arg(format!("--{flag}-file={}", folder.join(file).display()));
+            }
+            // On a TLS port shared with HTTP, etcd serves gRPC through a much slower handler.
+            process = process.arg("--listen-client-http-urls=https://127.0.0.1:0");
+        }
         self.process = process.through(leash());
     }
 
@@ -72,7 +101,7 @@ impl EtcdMember {
     /// When it does not answer.
     pub async fn status(&self) -> Result<api::StatusResponse, tonic::Status> {
         let unreachable = |error: tonic::transport::Error| tonic::Status::unavailable(error.to_string());
-        let endpoint = crate::load::endpoint(self.client).timeout(Duration::from_secs(1));
+        let endpoint = settings(self.access().endpoint().map_err(unreachable)?).timeout(Duration::from_secs(1));
         let mut client = MaintenanceClient::new(endpoint.connect().await.map_err(unreachable)?);
         let status = client.status(api::StatusRequest {}).await?.into_inner();
         Ok(status)
@@ -105,9 +134,22 @@ impl Etcd {
     /// # Errors
     /// When one of them does not start, or they do not find together.
     pub async fn start(binary: &Path, root: &Path, count: usize) -> Result<Self, ProcessError> {
+        Self::start_with(binary, root, count, None).await
+    }
+
+    /// As [`Etcd::start`]. Given a fed-node's `security` folder, clients and peers use TLS with its certificate.
+    ///
+    /// # Errors
+    /// As [`Etcd::start`].
+    pub async fn start_with(
+        binary: &Path,
+        root: &Path,
+        count: usize,
+        certificates: Option<&Path>,
+    ) -> Result<Self, ProcessError> {
         let mut members = Vec::new();
         for n in 1..=count {
-            members.push(EtcdMember::new(binary, root, &format!("e{n}"))?);
+            members.push(EtcdMember::new(binary, root, &format!("e{n}"), certificates)?);
         }
         let mut etcd = Self {
             members,
@@ -132,17 +174,20 @@ impl Etcd {
     pub async fn grow(&mut self) -> Result<usize, ProcessError> {
         let binary = self.binary.clone();
         let name = format!("e{}", self.members.len() + 1);
-        let member = EtcdMember::new(&binary, &self.root, &name)?;
+        let member = EtcdMember::new(&binary, &self.root, &name, self.members[0].certificates.as_deref())?;
         let refused = |why: String| ProcessError::Ended {
             what: format!("adding {name} to etcd"),
             status: "an error".to_owned(),
             said: why,
         };
-        let asked = self.members[0].client;
-        let channel = crate::load::endpoint(asked).connect().await;
+        let asked = self.members[0]
+            .access()
+            .endpoint()
+            .map_err(|e| refused(e.to_string()))?;
+        let channel = settings(asked).connect().await;
         let channel = channel.map_err(|e| refused(e.to_string()))?;
         let request = api::MemberAddRequest {
-            peer_urls: vec![format!("http://{}", member.peer)],
+            peer_urls: vec![format!("{}://{}", member.scheme(), member.peer)],
             is_learner: true,
         };
         let mut cluster = api::cluster_client::ClusterClient::new(channel);
@@ -188,7 +233,7 @@ impl Etcd {
     }
 
     fn initial_cluster(&self) -> String {
-        let each = |m: &EtcdMember| format!("{}=http://{}", m.name, m.peer);
+        let each = |m: &EtcdMember| format!("{}={}://{}", m.name, m.scheme(), m.peer);
         self.members.iter().map(each).collect::<Vec<_>>().join(",")
     }
 }

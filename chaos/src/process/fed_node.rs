@@ -136,11 +136,32 @@ impl FedNode {
         if self.plaintext {
             return Ok(self.addresses.peer.to_string());
         }
-        let what = format!("fed-node token join of {}", self.name);
+        self.token(&["join"])
+    }
+
+    /// The numbered operator identity of this running node, created on first use. Without TLS there are no identities.
+    ///
+    /// # Errors
+    /// If the token cannot be created or saved.
+    pub fn operator(&self, number: usize) -> Result<Bearer, ProcessError> {
+        let file = self.folder.join(format!("operator-{number}"));
+        if self.plaintext {
+            return Ok(Bearer::default());
+        }
+        if !file.exists() {
+            let token = self.token(&["create", "--role=operator", "--without-certificate"])?;
+            std::fs::write(&file, token).map_err(|e| at(&file, e))?;
+        }
+        Ok(Bearer::from_file(file))
+    }
+
+    fn token(&self, arguments: &[&str]) -> Result<String, ProcessError> {
+        let what = format!("fed-node token {} of {}", arguments.join(" "), self.name);
         let asking = Program::new(what, &self.binary, self.folder.join("log"))
             .args(["--server", &self.addresses.client.to_string(), "--token-file"])
             .arg(Bearer::file(&self.data_dir()).display().to_string())
-            .args(["token", "join"])
+            .arg("token")
+            .args(arguments.iter().copied())
             .env("FED_CONFIG", "/dev/null")
             .env("FED_DATA_DIR", self.data_dir().display().to_string())
             .through(&self.prefix);

@@ -46,6 +46,7 @@ impl Federation {
         let addresses = Addresses::loopback().map_err(|e| at(&self.root, e))?;
         let name = format!("n{}", self.nodes.len() + 1);
         let mut node = FedNode::new(&self.binary, &self.root, &name, addresses)?.through(leash().iter().copied());
+        node = node.flag("--client-calls-per-s=0").flag("--client-calls-at-once=0");
         if self.plaintext {
             node = node.plaintext();
         }

@@ -27,9 +27,11 @@ use sides::Sides;
 /// What can be measured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Row {
+    /// gRPC calls that do nothing: the limit for the unary rows.
+    Empty,
     /// One write a call, with 1, 64 and 256 clients.
     Writes,
-    /// 64 writes a call.
+    /// 64 writes in one atomic call.
     Batches,
     /// Linearizable reads, with 64 and 256 clients.
     Reads,
@@ -64,8 +66,7 @@ pub(crate) struct Bench {
     #[cfg(feature = "embedded")]
     #[arg(long, value_delimiter = ',', default_values_t = [10_000, 100_000, 1_000_000])]
     sizes: Vec<u64>,
-    /// With certificates, as in production; otherwise all of it is unprotected on loopback, as the etcd beside it. The rows with a node
-    /// inside this program are left out.
+    /// Use TLS on both sides, and a token per connection on ours. Omits the rows with an embedded node.
     #[arg(long)]
     tls: bool,
     /// What certificates and tokens cost: ours with them beside ours without, instead of etcd.
@@ -139,6 +140,9 @@ impl Bench {
         };
         let etcd = Some(self.etcd.clone()).filter(|program| program.as_os_str() != "none");
         let (root, etcd) = (folder.path(), etcd.as_deref());
+        if self.rows.contains(&Row::Empty) {
+            steady::empty_calls(plan, report).await?;
+        }
         self.on_three_nodes(&fed_node, etcd, root, plan, report).await?;
         if self.rows.contains(&Row::Learners) {
             learners::measure(&fed_node, &subfolder(root, "learners")?, plan, report).await?;
@@ -160,7 +164,7 @@ impl Bench {
         report: &mut Report,
     ) -> Result<(), Box<dyn Error>> {
         let apart = |row: &Row| match row {
-            Row::Learners => true,
+            Row::Empty | Row::Learners => true,
             #[cfg(feature = "embedded")]
             Row::Size => true,
             _ => false,
@@ -175,8 +179,11 @@ impl Bench {
             let theirs = Some(theirs);
             return self.on_both(Sides { fed, theirs }, root, plan, report).await;
         }
+        let certificates = self.tls.then(|| fed.nodes[0].data_dir().join("security"));
         let theirs = match etcd {
-            Some(program) => Some(Etcd::start(program, &subfolder(root, "three-etcd")?, 3).await?),
+            Some(program) => {
+                Some(Etcd::start_with(program, &subfolder(root, "three-etcd")?, 3, certificates.as_deref()).await?)
+            }
             None => None,
         };
         self.on_both(Sides { fed, theirs }, root, plan, report).await

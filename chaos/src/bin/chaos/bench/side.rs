@@ -7,9 +7,9 @@ use fed_chaos::load::Store;
 use fed_chaos::load::etcd::EtcdStore;
 use fed_chaos::load::fed::FedStore;
 use fed_chaos::load::fed_stream::FedStream;
-use fed_chaos::process::{Access, Etcd, Federation, Usage};
+use fed_chaos::process::{Access, Etcd, EtcdMember, Federation, Usage};
 
-use super::sides::from_leader;
+use super::sides::{CONNECTIONS, from_leader};
 
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -67,6 +67,16 @@ pub(super) trait Side {
 impl Side for Federation {
     type Client = FedStore;
     type Stream = FedStream;
+
+    /// One identity per connection, because a node batches the writes of each identity separately.
+    async fn clients(&self, clients: usize) -> Done<Vec<FedStore>> {
+        let nodes = self.nodes.iter().cycle().skip(Side::leader(self).await?);
+        let mut connected = Vec::new();
+        for (number, node) in nodes.take(clients.min(CONNECTIONS)).enumerate() {
+            connected.push(FedStore::connect_as(&node.access(), node.operator(number)?).await?);
+        }
+        Ok(connected)
+    }
 
     async fn streams(&self, clients: usize) -> Done<Vec<FedStream>> {
         let leader = Side::leader(self).await?;
@@ -126,15 +136,11 @@ impl Side for Etcd {
     }
 
     fn addresses(&self) -> Vec<Access> {
-        let plain = |address| Access {
-            address,
-            authority: None,
-        };
-        self.members.iter().map(|member| plain(member.client)).collect()
+        self.members.iter().map(EtcdMember::access).collect()
     }
 
     async fn connect(&self, address: Access) -> Done<EtcdStore> {
-        Ok(EtcdStore::connect(address.address).await?)
+        Ok(EtcdStore::connect_to(&address).await?)
     }
 
     async fn leader(&self) -> Done<usize> {

@@ -8,7 +8,7 @@ use fed_chaos::process::{Access, Federation};
 use super::side::Side;
 
 /// Connections of more than one client, spread over the nodes evenly.
-const CONNECTIONS: usize = 6;
+pub(super) const CONNECTIONS: usize = 6;
 /// Writes in one call while the keys are made.
 const FILL: u64 = 100;
 

@@ -3,10 +3,10 @@
 use std::error::Error;
 use std::time::Duration;
 
-use fed_chaos::load::{Effort, Freshness, KEYS, Report, Sample, Store, drive};
+use fed_chaos::load::{Effort, Freshness, KEYS, Report, Sample, Store, drive, empty};
 
 use super::side::Side;
-use super::sides::Sides;
+use super::sides::{CONNECTIONS, Sides};
 use super::{Plan, Row};
 
 /// Writes in one call.
@@ -90,6 +90,23 @@ pub(super) async fn measure<Theirs: Side>(
                     report.theirs(row, line.clients as u64, unit, figure)
                 });
             }
+        }
+    }
+    Ok(())
+}
+
+/// The limit that gRPC itself sets.
+pub(super) async fn empty_calls(plan: &Plan, report: &mut Report) -> Result<(), Box<dyn Error>> {
+    for clients in [1, 64, 256] {
+        for _ in 0..plan.rounds {
+            let effort = Effort {
+                clients,
+                warm_up: WARM_UP,
+                measured: plan.measured,
+                seed: 1,
+            };
+            let sample = empty::measure(clients.min(CONNECTIONS), effort).await?;
+            report.ours("empty gRPC calls (the limit)", clients as u64, "1/s", sample.rate);
         }
     }
     Ok(())
