@@ -31,7 +31,7 @@ impl PeerTransport for ClusterTransport {
     async fn request(&self, node: NodeId, service: &str, body: Bytes, timeout: Duration) -> Result<Bytes, PeerError> {
         let service = service.to_owned();
         let request = ServiceRequest { service, body }.encode_to_vec();
-        let reply = self.0.ask(node, request.into(), timeout).await;
+        let reply = self.0.ask(node, request.into(), timeout + self.0.margin(node)).await;
         reply.map_err(|error| match error {
             AskError::Failed(why) if why.ends_with(UPGRADE) => PeerError::Unsupported,
             AskError::Failed(why) => PeerError::Failed(why),
