@@ -335,8 +335,11 @@ fn bad_input_for_services_names_the_record() {
         "group add outer --member group:inner",
         "queue add help --number 600 --member ann --overflow 500",
         "feature-codes add default --set pull=*12",
+        "class add lobby",
+        "user add bob --no-device --service-class lobby --forward-busy 600",
     ] {
-        run(node, line).ok();
+        let said = run(node, line).ok();
+        assert!(!said.err.contains("warning"), "{line}: {said:?}");
     }
     let revision = node.json(&["status"])["revision"].clone();
     for (line, why) in [
@@ -353,7 +356,9 @@ fn bad_input_for_services_names_the_record() {
             "group inner -> group outer -> group inner",
         ),
         ("user remove ann --yes", "user ann is in use by group inner"),
-        ("group remove inner --yes", "group inner is in use by group outer"),
+        ("group remove inner --yes", "group inner: it is in use by queue help"),
+        ("queue remove help --yes", "queue help: it is in use by user bob"),
+        ("class remove lobby --yes", "class lobby: it is in use by user bob"),
         ("queue add HELP --number 601", "differs only in case from help"),
         ("room add r --number h", "reserved extension"),
         (

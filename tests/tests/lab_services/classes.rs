@@ -48,7 +48,7 @@ fn numbers_features_and_calls_are_limited_at_every_server(t: &Roles<'_>) -> Resu
     hears(&lobby, "112", OUTSIDE)?;
     call.hang_up()?;
 
-    t.run(&format!("class remove {class} --yes"))?;
+    t.run(&format!("user set {} --service-class not-{class}", lobby.id))?;
     shows(
         t.near,
         &format!("pjsip show endpoint {}", lobby.id),

@@ -1,5 +1,8 @@
 //! Feature codes that change a user's settings.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
 use anyhow::{Result, ensure};
 use fed_tests::lab::cases::Case;
 use fed_tests::phone::Behaviour;
@@ -41,9 +44,27 @@ fn a_code_takes_effect_at_other_servers(t: &Roles<'_>) -> Result<()> {
     // A forward must not dial a code in anybody's name.
     bob.phone.behave(Behaviour::Redirect("*78", t.far.sip()));
     ann.call(&bob.number)?.wait_refusal(DEADLINE)?;
+    impersonate_asterisk(t, &bob.id)?;
     for user in [&ann, &bob] {
         let route = t.run(&format!("route {}", user.number))?;
         ensure!(route.contains("1. ring"), "{route}");
     }
+    Ok(())
+}
+
+/// Requests do-not-disturb for `user` at the lab node's FastAGI port, as any local account could.
+fn impersonate_asterisk(t: &Roles<'_>, user: &str) -> Result<()> {
+    let mut stream = t.near.namespace.enter(|| TcpStream::connect("127.0.0.1:303"))??;
+    stream.set_read_timeout(Some(DEADLINE))?;
+    write!(
+        stream,
+        "agi_network_script: service/feature/{user}//dnd-on\nagi_uniqueid: 1.1\n\n200 result=1\n"
+    )?;
+    let mut commands = String::new();
+    stream.read_to_string(&mut commands)?;
+    ensure!(
+        commands.contains("FED_NONCE") && commands.lines().count() == 1,
+        "{commands}"
+    );
     Ok(())
 }

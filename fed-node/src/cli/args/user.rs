@@ -96,7 +96,7 @@ pub struct UserFields {
     /// Any name enables voicemail; box@context is in app_voicemail; empty clears
     #[arg(long)]
     pub mailbox: Option<String>,
-    /// Service class (stored, has no effect yet); empty clears
+    /// Service class (see `fed-node class`); empty clears
     #[arg(long, value_name = "CLASS")]
     pub service_class: Option<String>,
     /// Node whose devices ring first with --ring sequential; repeatable; empty clears

@@ -1,5 +1,6 @@
 //! `user add|set|show|list|remove` and `where`.
 
+use fed_core::kinds::{Class, Schema};
 use fed_core::records::setting;
 use fed_proto::client as pb;
 
@@ -11,8 +12,8 @@ use crate::cli::change::{Intent, change, change_with_records};
 use crate::cli::client::{Api, Client};
 use crate::cli::nodes::{id_of_node, name_of_node};
 use crate::cli::output::print;
-use crate::cli::pages;
 use crate::cli::views::{UserDetail, UserView, Users, WhereView};
+use crate::cli::{pages, records};
 use crate::service::records::{convert, reserved};
 use crate::talk;
 
@@ -107,18 +108,18 @@ async fn warn_of_loose_ends(client: &Client, user: &str, fields: &UserFields) {
             Ok(place) if place.user == user => {
                 talk!("warning: {flag} {to} leads back to {user}: such calls fail as a forwarding loop");
             }
-            Err(failure) if failure.exit == Exit::NotFound => match outside_context(client).await {
-                Ok(context) if context.is_empty() => talk!(
-                    "warning: {flag} {to} matches no number, user or device; external numbers need the setting {}",
-                    setting::OUTSIDE_CONTEXT
-                ),
-                Ok(_) | Err(_) => {}
-            },
+            Err(_) if matches!(leads_somewhere(client, to).await, Ok(false)) => talk!(
+                "warning: {flag} {to} matches no number, user or device; external numbers need the setting {}",
+                setting::OUTSIDE_CONTEXT
+            ),
             Ok(_) | Err(_) => {}
         }
     }
-    if let Some(class) = fields.service_class.as_deref().filter(|class| !class.is_empty()) {
-        talk!("warning: service class {class} is stored but has no effect in this version");
+    if let Some(class) = fields.service_class.as_deref().filter(|class| !class.is_empty())
+        && let Err(failure) = records::get(client, Schema::of::<Class>(), class).await
+        && failure.exit == Exit::NotFound
+    {
+        talk!("warning: service class {class} is not defined, so it has no effect; see `fed-node class add`");
     }
 }
 
@@ -129,7 +130,22 @@ async fn warn_of_loose_ends(client: &Client, user: &str, fields: &UserFields) {
 pub(crate) async fn leads_somewhere(client: &Client, dialled: &str) -> Outcome<bool> {
     match place_of(client, dialled).await {
         Ok(_) => Ok(true),
-        Err(failure) if failure.exit == Exit::NotFound => Ok(!outside_context(client).await?.is_empty()),
+        Err(failure) if failure.exit == Exit::NotFound => {
+            // Groups, queues and rooms have no location, but a route.
+            let request = pb::RouteRequest {
+                dialled: dialled.to_owned(),
+                ..pb::RouteRequest::default()
+            };
+            let route = client
+                .api
+                .clone()
+                .route(request)
+                .await
+                .map_err(Failure::of_read)?
+                .into_inner();
+            let known = route.cause.is_some_and(|cause| cause.sip_status != 404);
+            Ok(known || !outside_context(client).await?.is_empty())
+        }
         Err(failure) => Err(failure),
     }
 }

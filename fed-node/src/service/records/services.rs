@@ -8,10 +8,14 @@ use fed_core::machine::Machine;
 use fed_core::map::{FederationMap, MapView};
 use fed_core::records::Forwards;
 use fed_core::services::{CAPABILITY, EMERGENCY_NUMBERS, Pattern, Patterns, find_loop};
+use serde_json::Value;
 
 use super::reserved::RESERVED;
 use crate::service::ServiceError;
 use crate::service::error::damaged;
+
+/// Users read from the map at once.
+const PAGE: usize = 1_000;
 
 /// Checks the commands of one request, each against the map as the earlier ones leave it.
 pub(super) struct Checker<'s> {
@@ -88,6 +92,9 @@ fn loop_start(command: &Command) -> Option<RecordRef> {
 
 fn record_objection(put: &RecordCommand, view: &MapView<'_>) -> Result<Option<String>, StoreError> {
     let id = &put.record.id;
+    if put.change().deleted {
+        return Ok(referrer(put, view)?.map(|holder| format!("it is in use by {holder}")));
+    }
     if put.value::<Class>().is_some() && view.record_body(put.schema, id)?.is_none() {
         return unready_servers(view);
     }
@@ -110,6 +117,45 @@ fn record_objection(put: &RecordCommand, view: &MapView<'_>) -> Result<Option<St
     let mut others = view.record_bodies(put.schema, "", usize::MAX)?.into_iter();
     let twin = others.find(|(other, _)| other != id && other.eq_ignore_ascii_case(id));
     Ok(twin.map(|(other, _)| format!("it differs only in case from {other}, and Asterisk ignores case")))
+}
+
+/// A reference that the map does not index: a user's class, or a forward or overflow to the record's number.
+fn referrer(delete: &RecordCommand, view: &MapView<'_>) -> Result<Option<String>, StoreError> {
+    let record = &delete.record;
+    let is_target = [Class::NAME, Group::NAME, Queue::NAME, Room::NAME].contains(&record.kind);
+    let Some(stored) = view.record_body(delete.schema, &record.id)?.filter(|_| is_target) else {
+        return Ok(None);
+    };
+    let numbers = stored.value.get("number").and_then(Value::as_array);
+    let leads_here = |to: &str| numbers.is_some_and(|numbers| numbers.iter().any(|number| number.as_str() == Some(to)));
+    for schema in [Schema::of::<Group>(), Schema::of::<Queue>()] {
+        for (id, other) in view.record_bodies(schema, "", usize::MAX)? {
+            if other
+                .value
+                .get("overflow")
+                .and_then(Value::as_str)
+                .is_some_and(leads_here)
+            {
+                return Ok(Some(format!("{} {id}", schema.name)));
+            }
+        }
+    }
+    let mut page = view.users(None, PAGE)?;
+    while let Some(last) = page.last().map(|user| user.value.id.clone()) {
+        for user in page.into_iter().map(|user| user.value) {
+            let to = user.forwards;
+            if (record.kind == Class::NAME && user.service_class.as_ref() == Some(&record.id))
+                || [to.always, to.busy, to.no_answer, to.offline]
+                    .iter()
+                    .flatten()
+                    .any(|to| leads_here(to.as_str()))
+            {
+                return Ok(Some(format!("user {}", user.id)));
+            }
+        }
+        page = view.users(Some(&last), PAGE)?;
+    }
+    Ok(None)
 }
 
 /// A class moves its users' devices to the context `fed-class`. On a server without it they could make no call.

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use fed_core::kinds::{Class, Schema};
 use fed_proto::client as pb;
 
-use crate::cli::{Client, all_users, leads_somewhere};
+use crate::cli::{Client, all_users, leads_somewhere, records};
 
 /// More users than this are not gone through.
 const MOST_USERS: u64 = 20_000;
@@ -29,7 +30,11 @@ pub(super) async fn loose_ends(client: &Client, users: u64, nodes: &[pb::NodeAns
         }
     }
     let nodes = nodes.iter().map(|node| node.id).collect();
-    Ok(found(&users, &nobody, &nodes))
+    let classes = records::list(client, Schema::of::<Class>(), false)
+        .await
+        .map_err(|failure| failure.to_string())?;
+    let defined: Vec<&str> = classes.iter().map(|class| class.id.as_str()).collect();
+    Ok(found(&users, &nobody, &nodes, &defined))
 }
 
 fn forwards(user: &pb::User) -> impl Iterator<Item = (&'static str, &str)> {
@@ -55,7 +60,7 @@ fn unknown(users: &[pb::User]) -> BTreeSet<&str> {
 }
 
 /// In words, with who names it.
-fn found(users: &[pb::User], nobody: &BTreeSet<&str>, nodes: &BTreeSet<u64>) -> Vec<String> {
+fn found(users: &[pb::User], nobody: &BTreeSet<&str>, nodes: &BTreeSet<u64>, defined: &[&str]) -> Vec<String> {
     let mut ends = Vec::new();
     let mut classes: BTreeMap<&str, usize> = BTreeMap::new();
     for user in users {
@@ -72,14 +77,14 @@ fn found(users: &[pb::User], nobody: &BTreeSet<&str>, nodes: &BTreeSet<u64>) -> 
             *classes.entry(class).or_default() += 1;
         }
     }
-    let classes = classes.into_iter();
+    let classes = classes.into_iter().filter(|(class, _)| !defined.contains(class));
     ends.extend(classes.map(|(class, users)| {
         let users = if users == 1 {
             "1 user".to_owned()
         } else {
             format!("{users} users")
         };
-        format!("service class {class} ({users}) has no effect in this version")
+        format!("service class {class} ({users}) is not defined, so it has no effect")
     }));
     ends
 }
@@ -97,6 +102,7 @@ mod tests {
             forward_no_answer: Some("5555".to_owned()),
             forward_always: Some(String::new()),
             preferred_nodes: vec![1, 9],
+            service_class: Some("silver".to_owned()),
             ..pb::User::default()
         };
         let bob = pb::User {
@@ -109,11 +115,11 @@ mod tests {
         let nobody = unknown(&users);
         assert_eq!(nobody, BTreeSet::from(["5555"]));
         assert_eq!(
-            found(&users, &nobody, &BTreeSet::from([1, 2])),
+            found(&users, &nobody, &BTreeSet::from([1, 2]), &["silver"]),
             [
                 "user alice forwards calls unanswered to 5555, which does not exist",
                 "user alice prefers node 9, which does not exist",
-                "service class gold (1 user) has no effect in this version",
+                "service class gold (1 user) is not defined, so it has no effect",
             ]
         );
     }
