@@ -10,8 +10,11 @@ pub const SERVICE_FILES: &[&str] = &["manager.conf", "queues.conf", "res_parking
 
 /// Modules without which calls work, but a service does not.
 pub const SERVICE_MODULES: &[&str] = &[
+    "app_confbridge.so",
     "app_directed_pickup.so",
     "app_exec.so",
+    "app_playback.so",
+    "app_queue.so",
     "app_read.so",
     "app_record.so",
     "app_userevent.so",
