@@ -13,10 +13,11 @@ const BEGIN_MARK: &str = "; BEGIN fed-node";
 
 /// Where the block stands in the text, in bytes, its marker lines included.
 fn find(text: &str) -> Result<Option<(usize, usize)>, StanzaError> {
-    let mut at = 0;
+    let body = text.trim_start_matches('\u{feff}');
+    let mut at = text.len() - body.len();
     let mut begin = None;
     let mut found = None;
-    for line in text.split_inclusive('\n') {
+    for line in body.split_inclusive('\n') {
         let next = at + line.len();
         if line.starts_with(BEGIN_MARK) {
             if begin.is_some() || found.is_some() {
@@ -38,9 +39,13 @@ fn find(text: &str) -> Result<Option<(usize, usize)>, StanzaError> {
     }
 }
 
-/// The text without our block; with broken markers, the whole text.
+/// The text with empty lines in place of our block; with broken markers, the whole text.
 pub(super) fn without_block(text: &str) -> String {
-    remove(text).unwrap_or_else(|_| text.to_owned())
+    let Ok(Some((start, end))) = find(text) else {
+        return text.to_owned();
+    };
+    let blank = "\n".repeat(text[start..end].lines().count());
+    format!("{}{blank}{}", &text[..start], &text[end..])
 }
 
 /// The file's text with our block holding `block`: in place of the one there is, else at the end. An empty block is taken out.

@@ -1,16 +1,20 @@
-//! One of Asterisk's configuration files, read as far as stanzas need it.
+//! One of Asterisk's configuration files, with its templates and includes resolved.
 
-use super::block::without_block;
-use super::comment::Comments;
+mod parse;
 
-/// Includes of includes that are followed; as many files, at most, are read in all.
-const INCLUDE_DEPTH: usize = 5;
-const INCLUDED_FILES: usize = 1_000;
+use std::collections::HashMap;
+use std::sync::Arc;
+
+/// A file name and a line number.
+type Location = (Arc<str>, u32);
 
 /// A configuration file as its administrator wrote it: our own block is not part of it.
 #[derive(Clone, Debug, Default)]
 pub struct ConfigFile {
     categories: Vec<Category>,
+    /// Positions in `categories`, by lower-case name.
+    index: HashMap<String, Vec<usize>>,
+    problem: Option<(Location, String)>,
     ends_in_comment: bool,
     /// An `#exec` line adds what is not known here.
     runs_programs: bool,
@@ -23,7 +27,8 @@ struct Category {
     /// `[name](!)`: only there to be inherited from.
     template: bool,
     /// What it inherits, then its own, in order.
-    options: Vec<(String, String)>,
+    options: Vec<Arc<(String, String)>>,
+    locations: Vec<Location>,
 }
 
 /// One object of a file: no template, with what it inherits.
@@ -36,18 +41,31 @@ impl<'a> ConfigObject<'a> {
         &self.0.name
     }
 
+    /// The file and line of its header, and of each `(+)` that continues it.
+    pub fn locations(&self) -> impl Iterator<Item = (&'a str, u32)> + use<'a> {
+        self.0.locations.iter().map(|(file, line)| (&**file, *line))
+    }
+
+    /// The name and value of every option, inherited ones first.
+    pub fn entries(&self) -> impl DoubleEndedIterator<Item = (&'a str, &'a str)> + use<'a> {
+        self.0
+            .options
+            .iter()
+            .map(|option| (option.0.as_str(), option.1.as_str()))
+    }
+
     /// Every value of an option that may be there several times, in order.
     pub fn values(&self, name: &str) -> impl Iterator<Item = &'a str> {
-        let options = self.0.options.iter();
+        let options = self.entries();
         let named = options.filter(move |(there, _)| there.eq_ignore_ascii_case(name));
-        named.map(|(_, value)| value.as_str())
+        named.map(|(_, value)| value)
     }
 
     /// The value that counts: the last.
     pub fn option(&self, name: &str) -> Option<&'a str> {
-        let mut options = self.0.options.iter().rev();
+        let mut options = self.entries().rev();
         let found = options.find(|(there, _)| there.eq_ignore_ascii_case(name));
-        found.map(|(_, value)| value.as_str())
+        found.map(|(_, value)| value)
     }
 }
 
@@ -55,84 +73,28 @@ impl ConfigFile {
     /// Reads a file's text; `included` answers the texts of the files that the name or pattern of an `#include` line means. They count
     /// where the line stands, as Asterisk reads them.
     pub fn parse(text: &str, mut included: impl FnMut(&str) -> Vec<String>) -> Self {
-        let mut file = Self::default();
-        let mut left = INCLUDED_FILES;
-        let own = without_block(text);
-        let mut comments = Comments::default();
-        for line in own.lines() {
-            comments.without(line);
-        }
-        file.ends_in_comment = comments.is_open();
-        file.read(&own, None, INCLUDE_DEPTH, &mut left, &mut included);
-        file
+        Self::parse_named("", text, |pattern| {
+            included(pattern)
+                .into_iter()
+                .map(|text| (pattern.to_owned(), text))
+                .collect()
+        })
     }
 
-    fn read(
-        &mut self,
-        text: &str,
-        mut at: Option<usize>,
-        depth: usize,
-        left: &mut usize,
-        included: &mut dyn FnMut(&str) -> Vec<String>,
-    ) {
-        let mut comments = Comments::default();
-        for raw in text.lines() {
-            let line = comments.without(raw);
-            let line = line.trim();
-            if let Some(rest) = line.strip_prefix('[') {
-                at = Some(self.open(rest));
-            } else if line.starts_with("#exec") {
-                self.runs_programs = true;
-            } else if let Some(name) = include(line) {
-                if depth == 0 {
-                    continue;
-                }
-                for text in included(name) {
-                    if *left > 0 {
-                        *left -= 1;
-                        self.read(&text, at, depth - 1, left, included);
-                    }
-                }
-            } else if let Some((name, value)) = line.split_once('=')
-                && let Some(category) = at.and_then(|at| self.categories.get_mut(at))
-            {
-                let value = value.trim_start_matches('>').trim();
-                category.options.push((name.trim().to_owned(), value.to_owned()));
-            }
-        }
+    /// As [`ConfigFile::parse`], with file names for locations: `included` returns the name and text of each file.
+    pub fn parse_named(name: &str, text: &str, mut included: impl FnMut(&str) -> Vec<(String, String)>) -> Self {
+        parse::parse(name, text, &mut included)
     }
 
-    /// The category that a line `[name](!,base,+)` opens or, with `+`, goes on with.
-    fn open(&mut self, rest: &str) -> usize {
-        let (name, rest) = rest.split_once(']').unwrap_or((rest, ""));
-        let mut opened = Category {
-            name: name.trim().to_owned(),
-            template: false,
-            options: Vec::new(),
-        };
-        let words = rest.trim().strip_prefix('(').and_then(|rest| rest.split_once(')'));
-        for word in words.map_or("", |(words, _)| words).split(',').map(str::trim) {
-            match word {
-                "" => {}
-                "!" => opened.template = true,
-                "+" => {
-                    if let Some(at) = self.last(&opened.name) {
-                        return at;
-                    }
-                }
-                base => {
-                    if let Some(base) = self.last(base) {
-                        opened.options.extend_from_slice(&self.categories[base].options);
-                    }
-                }
-            }
-        }
-        self.categories.push(opened);
-        self.categories.len() - 1
+    /// The first defect that leaves the result incomplete, such as a missing template: file, line and description.
+    pub fn problem(&self) -> Option<(&str, u32, &str)> {
+        self.problem
+            .as_ref()
+            .map(|((file, line), why)| (&**file, *line, why.as_str()))
     }
 
-    fn last(&self, name: &str) -> Option<usize> {
-        self.categories.iter().rposition(|category| category.is(name))
+    fn named(&self, name: &str) -> &[usize] {
+        self.index.get(&name.to_ascii_lowercase()).map_or(&[], Vec::as_slice)
     }
 
     /// True where a block comment is open at the end of the file: what is added there is not read.
@@ -152,7 +114,7 @@ impl ConfigFile {
 
     /// True where the section is opened anywhere, be it as a template.
     pub fn has_section(&self, section: &str) -> bool {
-        self.last(section).is_some()
+        !self.named(section).is_empty()
     }
 
     /// True where the section is opened as one that Asterisk reads: templates are not.
@@ -169,10 +131,10 @@ impl ConfigFile {
         let options = self
             .read_categories()
             .filter(|c| c.is(section))
-            .flat_map(|c| &c.options);
+            .flat_map(|c| ConfigObject(c).entries());
         options
             .filter(|(there, _)| there.eq_ignore_ascii_case(name))
-            .map(|(_, value)| value.clone())
+            .map(|(_, value)| value.to_owned())
             .collect()
     }
 
@@ -186,11 +148,4 @@ impl Category {
     fn is(&self, name: &str) -> bool {
         self.name.eq_ignore_ascii_case(name)
     }
-}
-
-/// The name or pattern of an `#include` or `#tryinclude` line.
-fn include(line: &str) -> Option<&str> {
-    let rest = line.strip_prefix("#include").or(line.strip_prefix("#tryinclude"))?;
-    let name = rest.trim().trim_matches(['"', '<', '>']);
-    (!name.is_empty()).then_some(name)
 }
