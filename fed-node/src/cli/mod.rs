@@ -17,6 +17,7 @@ mod program;
 mod ready;
 mod records;
 mod reference;
+mod sheet;
 mod views;
 
 pub use crate::compat::in_cli::*;

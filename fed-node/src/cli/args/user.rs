@@ -25,9 +25,9 @@ pub enum UserCommand {
         /// User id
         id: String,
     },
-    /// Add or change users from a CSV file; the whole file is checked before the first write
+    /// Import users from a spreadsheet or another PBX; checks the whole file before the first write
     Import(ImportArgs),
-    /// Export all users as CSV for `import`, with digests instead of passwords
+    /// Export all users, by default as CSV for `import`, with digests instead of passwords
     Export,
 }
 
@@ -118,7 +118,7 @@ pub struct PasswordArgs {
 /// `user import`
 #[derive(Debug, Args)]
 pub struct ImportArgs {
-    /// CSV file with the columns of `user export`; a `password` column is hashed locally
+    /// CSV, .xlsx, JSON or Asterisk .conf file, or - for stdin; passwords are hashed locally
     pub file: PathBuf,
     /// Also write all errors, with line numbers, to this CSV file
     #[arg(long, value_name = "FILE")]

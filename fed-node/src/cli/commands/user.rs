@@ -164,7 +164,7 @@ async fn outside_context(client: &Client) -> Outcome<String> {
 }
 
 /// What applies of a setting.
-async fn value_of(client: &Client, key: &str) -> Outcome<String> {
+pub(super) async fn value_of(client: &Client, key: &str) -> Outcome<String> {
     let request = pb::GetRequest {
         id: key.to_owned(),
         ..pb::GetRequest::default()

@@ -9,6 +9,7 @@ use fed_core::kinds::{Body, Field, FieldType, Schema};
 use serde_json::Value;
 
 use crate::cli::records::Fetched;
+use crate::cli::sheet::{self, Cells, Sheet, Unreadable, input};
 
 /// One line of a file.
 pub(super) struct Row {
@@ -25,86 +26,79 @@ fn columns(schema: &Schema) -> Vec<&'static str> {
 }
 
 pub(super) fn write(schema: &Schema, records: &[Fetched]) -> Result<String, csv::Error> {
-    let mut writer = csv::Writer::from_writer(Vec::new());
-    writer.write_record(columns(schema))?;
-    for record in records {
+    let rows = records.iter().map(|record| {
         let cells = schema.fields.iter().map(|field| match record.body.get(field.name) {
             None | Some(Value::Null) => String::new(),
-            Some(Value::String(text)) if text.starts_with(['=', '+', '-', '@', '\'']) => format!("'{text}"),
             Some(Value::String(text)) => text.clone(),
             Some(value) => value.to_string(),
         });
-        writer.write_record([record.id.clone()].into_iter().chain(cells))?;
-    }
-    writer.flush()?;
-    Ok(String::from_utf8_lossy(writer.get_ref()).into_owned())
+        [record.id.clone()].into_iter().chain(cells).collect()
+    });
+    sheet::write(&columns(schema), rows)
 }
 
-pub(super) fn read(schema: &Schema, bytes: &[u8]) -> Result<Vec<Row>, String> {
-    // Spreadsheets choose the delimiter by locale. No column name contains one.
-    let mut first_line = bytes.iter().copied().take_while(|byte| *byte != b'\n');
-    let delimiter = first_line.find(|byte| b",;\t".contains(byte)).unwrap_or(b',');
-    let mut reader = csv::ReaderBuilder::new()
-        .delimiter(delimiter)
-        .flexible(true)
-        .from_reader(bytes);
-    let header = reader.headers().map_err(|error| error.to_string())?;
-    let header: Vec<String> = header.iter().map(|column| column.trim().to_lowercase()).collect();
-    check_header(schema, &header)
-        .map_err(|why| format!("line 1: {why}; the columns are {}", columns(schema).join(",")))?;
+/// The rows, and notes on what was assumed or left out.
+pub(super) fn read(schema: &Schema, bytes: &[u8]) -> Result<(Vec<Row>, Vec<String>), Unreadable> {
+    let (content, guessed) = input::decode(bytes.to_vec(), None)?;
+    let columns = columns(schema);
+    let mut sheet = Sheet::read(&content, &columns)?;
+    sheet.check_header(&columns)?;
+    let unused = sheet.unused(&columns)?;
+    sheet.notes.extend(guessed.then(|| input::GUESSED.to_owned()));
+    sheet
+        .notes
+        .extend((!unused.is_empty()).then(|| format!("not imported, columns: {}", unused.join(", "))));
+    let present: Vec<_> = columns
+        .iter()
+        .filter_map(|name| Some((*name, sheet.column(name)?)))
+        .collect();
     let (mut rows, mut ids) = (Vec::new(), HashSet::new());
-    for record in reader.records() {
-        let record = record.map_err(|error| error.to_string())?;
-        let line = record.position().map_or(0, csv::Position::line);
-        if record.iter().all(|cell| cell.trim().is_empty()) {
-            continue;
-        }
-        if record.len() != header.len() {
-            return Err(format!(
-                "line {line}: {} columns, the header has {}",
-                record.len(),
-                header.len()
+    for cells in &sheet.rows {
+        let row = row(schema, &present, cells, sheet.json).map_err(|why| Unreadable::new(cells.line, why))?;
+        if !ids.insert(row.id.clone()) {
+            return Err(Unreadable::new(
+                row.line,
+                format!("{:?} is in the file twice", format!("{:.60}", row.id)),
             ));
         }
-        let (mut id, mut body) = (String::new(), Body::new());
-        for (column, cell) in header.iter().zip(&record) {
-            if let Some(field) = schema.field(column) {
-                let value = value(field, cell).ok_or_else(|| format!("line {line}: {column} is not valid JSON"))?;
-                body.insert(column.to_owned(), value);
-            } else {
-                cell.trim().clone_into(&mut id);
-            }
-        }
-        if id.is_empty() {
-            return Err(format!("line {line}: the id is empty"));
-        }
-        if !ids.insert(id.clone()) {
-            return Err(format!("line {line}: {id:?} is in the file twice"));
-        }
-        rows.push(Row { line, id, body });
+        rows.push(row);
     }
-    Ok(rows)
+    Ok((rows, sheet.notes))
 }
 
-fn check_header(schema: &Schema, header: &[String]) -> Result<(), String> {
-    if !header.iter().any(|column| column == "id") {
-        return Err("the header needs a column \"id\"".to_owned());
-    }
-    for (index, column) in header.iter().enumerate() {
-        if column != "id" && schema.field(column).is_none() {
-            return Err(format!("there is no column {column:?}"));
+fn row(schema: &Schema, columns: &[(&str, usize)], cells: &Cells, json: bool) -> Result<Row, String> {
+    cells.defect.clone().map_or(Ok(()), Err)?;
+    let (mut id, mut body) = (String::new(), Body::new());
+    for &(column, at) in columns {
+        let cell = cells.get(at, column)?;
+        if !json && sheet::is_rewritten(cell) {
+            return Err(format!(
+                "a spreadsheet has rewritten the number in {column}: enter it as text"
+            ));
         }
-        if header[..index].contains(column) {
-            return Err(format!("column {column:?} is there twice"));
+        let cell = if json { cell } else { sheet::unescape(cell) };
+        if let Some(field) = schema.field(column) {
+            let value = value(field, cell).ok_or_else(|| format!("{column} is not valid JSON"))?;
+            body.insert(column.to_owned(), value);
+        } else {
+            cell.trim().clone_into(&mut id);
         }
     }
-    Ok(())
+    if id.is_empty() {
+        return Err("the id is empty".to_owned());
+    }
+    Ok(Row {
+        line: cells.line,
+        id,
+        body,
+    })
 }
 
 fn value(field: &Field, cell: &str) -> Option<Value> {
     match field.ty {
         _ if cell.trim().is_empty() => Some(Value::Null),
-        FieldType::Text => Some(cell.strip_prefix('\'').unwrap_or(cell).into()),
+        FieldType::Text => Some(cell.into()),
+        FieldType::Boolean => sheet::flag(cell.trim()).map(Value::Bool),
         _ => serde_json::from_str(cell).ok(),
     }
 }
@@ -125,19 +119,21 @@ mod tests {
                 write(schema, &[record]).unwrap().into_bytes()
             };
             let example = serde_json::from_str(schema.example).unwrap();
-            assert_eq!(read(schema, &export(&example)).unwrap()[0].body, example);
+            assert_eq!(read(schema, &export(&example)).unwrap().0[0].body, example);
             crate::fuzzing::fuzz(
                 schema.name,
                 &[export(&example)],
                 &["\"", ",", "\n", "'", "="],
                 |bytes| {
-                    let Ok(rows) = read(schema, bytes) else { return false };
+                    let Ok((rows, _)) = read(schema, bytes) else {
+                        return false;
+                    };
                     for row in rows
                         .iter()
                         .filter(|row| crate::cli::records::put(schema, "a", &row.body, None).is_ok())
                     {
                         let file = export(&row.body);
-                        assert_eq!(export(&read(schema, &file).unwrap()[0].body), file);
+                        assert_eq!(export(&read(schema, &file).unwrap().0[0].body), file);
                     }
                     true
                 },

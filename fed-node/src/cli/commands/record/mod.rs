@@ -18,6 +18,7 @@ use crate::cli::change::{Intent, change_with_records};
 use crate::cli::client::Client;
 use crate::cli::output::{Show, dynamic_table, fields, print};
 use crate::cli::records::{self, Fetched};
+use crate::cli::sheet::input;
 use crate::config::refuse_open_file;
 use crate::talk;
 
@@ -89,11 +90,14 @@ pub(crate) async fn record(client: &Client, args: RecordArgs, intent: Intent) ->
 
 async fn import(client: &Client, schema: &'static Schema, path: &Path) -> Outcome<Vec<pb::record_write::What>> {
     let invalid = |why: String| Failure::usage(format!("{}: {why}; nothing was changed", path.display()));
-    let bytes = std::fs::read(path).map_err(|error| invalid(error.to_string()))?;
-    if schema.has_secrets() {
+    let bytes = input::read(path).map_err(|error| invalid(error.to_string()))?;
+    if schema.has_secrets() && !input::is_stdin(path) {
         refuse_open_file(path).map_err(Failure::usage)?;
     }
-    let rows = file::read(schema, &bytes).map_err(invalid)?;
+    let (rows, notes) = file::read(schema, &bytes).map_err(|error| invalid(error.to_string()))?;
+    for note in notes {
+        talk!("{note}");
+    }
     let stored = records::list(client, schema, false).await?.into_iter();
     let mut stored: HashMap<_, _> = stored
         .map(|record| (record.id, (record.body, Some(record.revision))))

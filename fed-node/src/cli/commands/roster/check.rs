@@ -1,12 +1,16 @@
-//! Validates CSV rows and converts them to users and devices, collecting every error. Pure.
+//! Validates rows and converts them to users and devices, collecting every error. Pure.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::path::Path;
 
 use fed_core::kinds::DeviceOptions;
 use fed_proto::client as pb;
 
+use super::numbers;
 use super::plan::Present;
-use super::row::{COLUMNS, Row};
+use super::row::Row;
+use super::source::{Entry, Files, Format, Origin, Source};
+use crate::cli::sheet::flag;
 use crate::cli::{ha1, id_of_node};
 use crate::config::Secret;
 use crate::service::records::convert;
@@ -52,11 +56,37 @@ pub struct LineError {
     pub why: String,
 }
 
+impl LineError {
+    /// Shortens overlong values in the middle, so that the advice at the end of a message stays.
+    pub(super) fn new(line: u64, user: &str, why: &str) -> Self {
+        let shorten = |text: &str, kept: usize| {
+            let text = text.replace(char::is_control, "?");
+            if text.len() <= 2 * kept {
+                return text;
+            }
+            let [head, tail] = [kept, text.len() - kept].map(|at| text.floor_char_boundary(at));
+            format!("{}...{}", &text[..head], &text[tail..])
+        };
+        Self {
+            line,
+            user: shorten(user, 40),
+            why: shorten(why, 150),
+        }
+    }
+}
+
 /// Checks a whole file; `realm` and `nodes` are the federation's. What is right, and everything that is wrong, in the order of the lines; passwords
 /// are in none of it. A user of a wrong line may be among what is right all the same: [`Roster::leave_out`].
 #[must_use]
 pub fn check(text: &str, realm: &str, nodes: &[pb::Node]) -> (Roster, Vec<LineError>) {
-    let (roster, _, errors) = check_against(text, realm, nodes, &Present::default());
+    let origin = Origin {
+        name: "",
+        folder: Path::new("."),
+        format: Some(Format::Csv),
+        encoding: None,
+    };
+    let mut source = Source::read(text.into(), &origin);
+    let (roster, _, errors) = check_against(&mut source, realm, nodes, &Present::default());
     (roster, errors)
 }
 
@@ -66,148 +96,56 @@ pub(super) type Options = BTreeMap<String, DeviceOptions>;
 /// [`check`] with the map's contents: a device keeps the options for which the file has no column, and its digest is
 /// computed from the resulting authentication name.
 pub(super) fn check_against(
-    text: &str,
+    source: &mut Source,
     realm: &str,
     nodes: &[pb::Node],
     present: &Present,
 ) -> (Roster, Options, Vec<LineError>) {
-    let mut reader = csv::ReaderBuilder::new()
-        .trim(csv::Trim::Headers)
-        .comment(comments(text))
-        .from_reader(text.as_bytes());
-    if let Err(errors) = check_header(&mut reader) {
-        return (Roster::default(), Options::new(), errors);
-    }
-    let header = reader.headers().cloned().unwrap_or_default();
     let mut checker = Checker {
+        files: &source.files,
         realm,
         nodes,
-        ..Checker::default()
+        line: 0,
+        about: String::new(),
+        roster: Roster {
+            columns: Some(source.columns.clone()),
+            ..Roster::default()
+        },
+        options: Options::new(),
+        errors: std::mem::take(&mut source.errors),
+        users: HashMap::new(),
+        devices: HashMap::new(),
+        names: BTreeMap::new(),
     };
-    let has = |wanted: &str| header.iter().any(|column| column == wanted);
-    let (names_devices, names_passwords) = (has("device"), has("password") || has("md5_ha1"));
-    for record in reader.records() {
-        match record {
-            Ok(record) => {
-                checker.line = line_of(text, record.position());
-                checker.about.clear();
-                // Most likely a quote that is not closed: what follows would silently be part of this value.
-                if record.iter().any(|field| field.contains(['\n', '\r'])) {
-                    checker.wrong(UNCLOSED);
-                    continue;
-                }
-                match record.deserialize(Some(&header)) {
-                    Ok(row) => {
-                        let mut row = Row::trimmed(row);
-                        // As `user add`, which names the device after the user.
-                        if !names_devices && (row.has_credentials() || names_passwords) {
-                            row.device.clone_from(&row.user);
-                        }
-                        checker.about.clone_from(&row.user);
-                        let profile = has("profile").then_some(row.profile.as_str());
-                        let auth_name = has("auth_name").then_some(row.auth_name.as_str());
-                        checker.row(&row, present.options.edited(&row.device, profile, auth_name), present);
-                    }
-                    Err(error) => checker.wrong(shape(&error)),
-                }
-            }
-            Err(error) => {
-                checker.line = line_of(text, error.position());
-                checker.about.clear();
-                match opens_a_quote(text, error.position()) {
-                    true => checker.wrong(UNCLOSED),
-                    false => checker.wrong(shape(&error)),
-                }
-            }
+    let [devices, profiles, auth_names] =
+        ["device", "profile", "auth_name"].map(|column| source.columns.contains(column));
+    // As `user add`, which names the device after the user.
+    let implicit_devices = !devices && checker.roster.has_credentials();
+    let assumed = format!(
+        "warning: digests without a realm are assumed to be for {realm:?}. Those made for another realm (Asterisk's \
+         default is \"asterisk\") fail with 401: import passwords, or create the federation with `init --realm`. Devices"
+    );
+    for Entry { line, mut row, .. } in std::mem::take(&mut source.entries) {
+        if implicit_devices {
+            row.device.clone_from(&row.user);
         }
+        if !row.md5_ha1.is_empty() && row.realm.is_empty() {
+            source.notes.add(&assumed, &row.device);
+        }
+        checker.line = line;
+        checker.about.clone_from(&row.user);
+        let profile = profiles.then_some(row.profile.as_str());
+        let auth_name = auth_names.then_some(row.auth_name.as_str());
+        checker.row(&row, present.options.edited(&row.device, profile, auth_name), present);
     }
     let mut roster = checker.roster;
-    roster.columns = Some(header.iter().map(str::to_owned).collect());
     roster.lines = checker.users.into_iter().map(|(id, (_, line))| (id, line)).collect();
+    checker.errors.sort_by_key(|error| error.line);
     (roster, checker.options, checker.errors)
 }
 
-/// Lines that begin with `#` are comments, where the first column is the user, whose id cannot begin so; a number can.
-fn comments(text: &str) -> Option<u8> {
-    let header = text.lines().find(|line| !line.is_empty() && !line.starts_with('#'))?;
-    let first = header.trim_start_matches('\u{feff}').split(',').next()?;
-    (first.trim().trim_matches('"') == "user").then_some(b'#')
-}
-
-/// What is wrong where everything that follows would silently be part of one value.
-const UNCLOSED: &str = "a value spans several lines: close its quote";
-
-/// The line on which a record stands: the reader's position is before the empty lines and comments that it skipped.
-fn line_of(text: &str, position: Option<&csv::Position>) -> u64 {
-    let Some(position) = position else { return 0 };
-    position.line() + from(text, position).take_while(|line| skipped(line)).count() as u64
-}
-
-/// Whether the line on which a record begins ends within a quote.
-fn opens_a_quote(text: &str, position: Option<&csv::Position>) -> bool {
-    let line = position.and_then(|position| from(text, position).find(|line| !skipped(line)));
-    line.is_some_and(|line| line.matches('"').count() % 2 == 1)
-}
-
-fn from<'a>(text: &'a str, position: &csv::Position) -> std::str::Lines<'a> {
-    let start = usize::try_from(position.byte()).unwrap_or(usize::MAX);
-    text.get(start..).unwrap_or_default().lines()
-}
-
-fn skipped(line: &str) -> bool {
-    line.is_empty() || line.starts_with('#')
-}
-
-fn check_header(reader: &mut csv::Reader<&[u8]>) -> Result<(), Vec<LineError>> {
-    let wrong = |why: String| {
-        vec![LineError {
-            line: 1,
-            user: String::new(),
-            why,
-        }]
-    };
-    let header = reader.headers().map_err(|error| wrong(shape(&error)))?;
-    let mut errors = Vec::new();
-    for (index, column) in header.iter().enumerate() {
-        if header.iter().take(index).any(|before| before == column) {
-            errors.extend(wrong(format!("column {column:?} appears twice")));
-        } else if !COLUMNS.contains(&column) {
-            let near = |known: &&&str| strsim::damerau_levenshtein(known, column) <= column.len() / 3 + 1;
-            let nearest = COLUMNS
-                .iter()
-                .filter(near)
-                .min_by_key(|known| strsim::damerau_levenshtein(known, column));
-            let separated = header.len() == 1 && column.contains([';', '\t']);
-            let hint = match nearest {
-                _ if separated => "separate the columns with commas".to_owned(),
-                Some(known) => format!("did you mean {known:?}?"),
-                None => format!("the columns are {}", COLUMNS.join(",")),
-            };
-            errors.extend(wrong(format!("there is no column {column:?}; {hint}")));
-        }
-    }
-    if !header.iter().any(|column| column == "user") {
-        errors.extend(wrong(format!(
-            "the header needs a column \"user\"; the columns are {}",
-            COLUMNS.join(",")
-        )));
-    }
-    if errors.is_empty() { Ok(()) } else { Err(errors) }
-}
-
-/// What the CSV reader found, without the line (it is said before) and without the values.
-fn shape(error: &csv::Error) -> String {
-    match error.kind() {
-        csv::ErrorKind::UnequalLengths { expected_len, len, .. } => {
-            format!("{len} columns, the header has {expected_len}")
-        }
-        csv::ErrorKind::Utf8 { .. } => "is not UTF-8 text".to_owned(),
-        _ => "cannot be read as CSV".to_owned(),
-    }
-}
-
-#[derive(Default)]
 struct Checker<'a> {
+    files: &'a Files,
     realm: &'a str,
     nodes: &'a [pb::Node],
     line: u64,
@@ -226,11 +164,8 @@ struct Checker<'a> {
 
 impl Checker<'_> {
     fn wrong(&mut self, why: impl ToString) {
-        self.errors.push(LineError {
-            line: self.line,
-            user: self.about.clone(),
-            why: why.to_string(),
-        });
+        self.errors
+            .push(LineError::new(self.line, &self.about, &why.to_string()));
     }
 
     fn row(&mut self, row: &Row, options: DeviceOptions, present: &Present) {
@@ -255,7 +190,7 @@ impl Checker<'_> {
         match self.users.get(&user.id) {
             Some(_) if row.user_columns_are_empty() => {}
             Some((before, line)) if *before != user => {
-                let line = *line;
+                let line = self.files.short(*line);
                 self.wrong(format!(
                     "user {} differs from line {line}: make the lines agree, or leave the user's columns empty here",
                     user.id
@@ -277,6 +212,7 @@ impl Checker<'_> {
     fn name(&mut self, name: String, user: &str) {
         match self.names.get(&name) {
             Some((other, line)) if other != user => {
+                let line = self.files.short(*line);
                 let text =
                     format!("{name} belongs to user {user} here and to user {other} on line {line}: choose another");
                 self.wrong(text);
@@ -300,7 +236,8 @@ impl Checker<'_> {
         }
         self.options.insert(device.id.clone(), options);
         let known = (device.id.clone(), self.line);
-        match self.devices.insert(device.id.to_ascii_lowercase(), known) {
+        let earlier = self.devices.insert(device.id.to_ascii_lowercase(), known);
+        match earlier.map(|(other, line)| (other, self.files.short(line))) {
             Some((other, line)) if other == device.id => {
                 self.wrong(format!("device {other} is already defined on line {line}"));
             }
@@ -315,26 +252,12 @@ impl Checker<'_> {
     }
 }
 
-/// Numbers, separated by blanks. One that is written with blanks in it (`+49 30 1234567`) would be several, and 30 lead to this user.
-fn numbers(text: &str) -> Result<Vec<String>, String> {
-    /// A country's code with its `+`.
-    const CODE: usize = 4;
-    let words: Vec<String> = text.split_whitespace().map(str::to_owned).collect();
-    match words.iter().find(|word| word.starts_with('+') && word.len() <= CODE) {
-        Some(part) if words.len() > 1 => Err(format!(
-            "numbers {text:?}: spaces separate numbers, and {part} is not a number: write each without spaces"
-        )),
-        _ if text.contains([';', ',']) => Err(format!("numbers {text:?}: separate numbers with spaces")),
-        _ => Ok(words),
-    }
-}
-
 fn user(row: &Row, nodes: &[pb::Node]) -> Result<pb::User, String> {
     let optional = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
     Ok(pb::User {
         id: row.user.clone(),
         display_name: row.name.clone(),
-        numbers: numbers(&row.numbers)?,
+        numbers: numbers::split(&row.numbers)?,
         service_class: optional(&row.service_class),
         ring: if row.ring.is_empty() {
             "all".to_owned()
@@ -347,9 +270,8 @@ fn user(row: &Row, nodes: &[pb::Node]) -> Result<pb::User, String> {
         forward_no_answer: optional(&row.forward_no_answer),
         forward_offline: optional(&row.forward_offline),
         do_not_disturb: match row.do_not_disturb.as_str() {
-            "yes" | "true" | "1" => true,
-            "" | "no" | "false" | "0" => false,
-            other => return Err(format!("do_not_disturb {other:?} must be yes or no")),
+            "" => false,
+            text => flag(text).ok_or_else(|| format!("do_not_disturb {text:?} must be yes or no"))?,
         },
         mailbox: optional(&row.mailbox),
         preferred_nodes: row
@@ -367,7 +289,8 @@ fn device(row: &Row, realm: &str, auth_name: &str) -> Result<pb::Device, String>
         (true, false) if row.realm.is_empty() || row.realm == realm => (realm.to_owned(), row.md5_ha1.to_lowercase()),
         (true, false) => {
             return Err(format!(
-                "device {device:?}: its md5_ha1 was made for realm {:?}, this federation has {realm:?}: give the password instead",
+                "device {device:?}: its md5_ha1 was made for realm {:?}, this federation has {realm:?}: give the \
+                 password instead, or create the federation with `init --realm`",
                 row.realm
             ));
         }

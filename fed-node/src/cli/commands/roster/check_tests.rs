@@ -218,8 +218,11 @@ fn a_line_that_begins_with_a_number_sign_is_a_comment_only_where_users_come_firs
 }
 
 #[test]
-fn columns_separated_by_something_else_are_told_so() {
-    assert!(errors("user;password\na;b\n")[0].contains("with commas"));
+fn semicolons_separate_like_commas() {
+    assert_eq!(
+        checked("user;password\na;b\n", "federated").unwrap(),
+        checked("user,password\na,b\n", "federated").unwrap()
+    );
 }
 
 #[test]

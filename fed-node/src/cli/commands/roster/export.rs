@@ -1,21 +1,50 @@
-//! `user export`: the map as CSV.
+//! `user export`: users and devices as CSV, JSON or Asterisk configuration.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
+use fed_core::kinds::{Profile, Schema};
+use fed_core::records::setting;
 use fed_proto::client as pb;
-use serde::Serialize;
 
+use super::numbers::is_grouped;
 use super::row::{COLUMNS, Row};
+use super::standalone;
 use crate::base::{Failure, Outcome};
+use crate::cli::commands::user::value_of;
 use crate::cli::device_options::StoredOptions;
-use crate::cli::{Client, Output, Show, all_devices, all_nodes, all_users, print};
+use crate::cli::{Client, Output, all_devices, all_nodes, all_users, emit, records, sheet};
 use crate::talk;
+
+#[derive(Debug, Default, clap::Args)]
+pub(crate) struct ExportFlags {
+    /// pjsip and dialplan are for a stand-alone Asterisk
+    #[arg(long)]
+    format: Option<Format>,
+}
+
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+enum Format {
+    Csv,
+    Json,
+    Pjsip,
+    Dialplan,
+}
 
 /// Prints every user and device, as [`import`](super::import()) takes them. Holds digests, which are as good as passwords.
 ///
 /// # Errors
 /// When the node cannot be asked or stdout not be written.
 pub async fn export(client: &Client, output: Output) -> Outcome {
+    export_with(client, &ExportFlags::default(), output).await
+}
+
+/// As [`export`], in the chosen format.
+pub(crate) async fn export_with(client: &Client, flags: &ExportFlags, output: Output) -> Outcome {
+    let format = match (flags.format, output) {
+        (format, Output::Table) => format.unwrap_or(Format::Csv),
+        (None | Some(Format::Json), Output::Json) => Format::Json,
+        (Some(_), Output::Json) => return Err(Failure::usage("this format is not JSON: omit `-o json`")),
+    };
     let users = all_users(client)
         .await?
         .into_iter()
@@ -43,23 +72,31 @@ pub async fn export(client: &Client, output: Output) -> Outcome {
         row.profile = options.profile.unwrap_or_default();
         row.auth_name = options.auth_name.unwrap_or_default();
     }
-    let csv = write(&rows).map_err(Failure::failed)?;
-    print(output, &Export { rows, csv })
+    let text = match format {
+        Format::Json => serde_json::to_string_pretty(&rows).map_err(Failure::failed)?,
+        Format::Csv => write(&rows).map_err(Failure::failed)?,
+        Format::Dialplan => standalone::dialplan(&rows),
+        Format::Pjsip => {
+            let defaults = standalone::Defaults {
+                context: value_of(client, setting::DIALPLAN_CONTEXT).await?,
+                qualify_frequency: value_of(client, setting::QUALIFY_FREQUENCY).await?,
+            };
+            standalone::pjsip(&rows, &all_profiles(client).await?, &defaults)
+        }
+    };
+    emit(text.trim_end())
 }
 
-/// The file, and the same as an array of objects for `-o json`.
-#[derive(Serialize)]
-#[serde(transparent)]
-struct Export {
-    rows: Vec<Row>,
-    #[serde(skip)]
-    csv: String,
-}
-
-impl Show for Export {
-    fn text(&self) -> String {
-        self.csv.trim_end().to_owned()
-    }
+pub(super) async fn all_profiles(client: &Client) -> Outcome<BTreeMap<String, Profile>> {
+    let records = records::list(client, Schema::of::<Profile>(), false).await?.into_iter();
+    records
+        .map(|record| {
+            Ok((
+                record.id,
+                serde_json::from_value(record.body.into_iter().collect()).map_err(Failure::failed)?,
+            ))
+        })
+        .collect()
 }
 
 /// A line for each device, and one for each user without.
@@ -80,15 +117,15 @@ pub(super) fn rows(users: &[pb::User], devices: &[pb::Device], nodes: &[pb::Node
 
 /// The file: where nobody is in it, its header alone.
 pub(super) fn write(rows: &[Row]) -> Result<String, csv::Error> {
-    let mut writer = csv::Writer::from_writer(Vec::new());
-    if rows.is_empty() {
-        writer.write_record(COLUMNS.iter().filter(|column| **column != "password"))?;
-    }
-    for row in rows {
-        writer.serialize(row)?;
-    }
-    let bytes = writer
-        .into_inner()
-        .map_err(|error| csv::Error::from(error.into_error()))?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    let cell = |(column, value): (&str, &str)| match column {
+        "password" => None,
+        "numbers" if is_grouped(value) => Some(value.replace(' ', " & ")),
+        _ => Some(value.to_owned()),
+    };
+    let header: Vec<&str> = COLUMNS.into_iter().filter(|column| *column != "password").collect();
+    sheet::write(
+        &header,
+        rows.iter()
+            .map(|row| COLUMNS.into_iter().zip(row.values()).filter_map(cell).collect()),
+    )
 }

@@ -1,16 +1,25 @@
-//! The roster: users and devices as a CSV file, in (`user import`) and out (`user export`).
+//! `user import` and `user export`.
 //!
-//! One line is one device of one user; a user with several devices has several lines, whose user columns agree. A user
-//! without a device has one line with an empty device column. [`row`] knows the columns, [`check`] turns lines into
-//! users and devices or says everything that is wrong, [`import`](self::import()) writes, [`export`](self::export()) reads.
+//! A [`row`] is one device of one user; a user without a device has one row with an empty device. [`source`] converts
+//! every supported format to rows, [`check`](mod@check) validates them, [`plan`] compares them with the map, and
+//! [`write`](mod@write) applies the difference.
 
+mod adopt;
 mod batches;
 mod check;
+mod cutover;
 mod export;
 mod import;
+mod numbers;
 mod plan;
+mod report;
 mod row;
+mod source;
+mod standalone;
+mod write;
 
 pub use check::{LineError, Roster, check};
 pub use export::export;
+pub(crate) use export::{ExportFlags, export_with};
 pub use import::import;
+pub(crate) use import::{ImportFlags, import_with};

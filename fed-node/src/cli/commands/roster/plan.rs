@@ -90,11 +90,11 @@ impl Present {
         Ok(())
     }
 
-    fn user(&self, id: &str) -> Option<&pb::User> {
+    pub(super) fn user(&self, id: &str) -> Option<&pb::User> {
         self.users.get(id)?.user.as_ref()
     }
 
-    fn device(&self, id: &str) -> Option<&pb::Device> {
+    pub(super) fn device(&self, id: &str) -> Option<&pb::Device> {
         self.devices.get(id)?.device.as_ref()
     }
 }
@@ -218,7 +218,7 @@ pub(super) fn device_of(change: &pb::Change) -> Option<&str> {
 }
 
 /// Takes over what is there already where the file has no column for it.
-fn fill_in(roster: &mut Roster, present: &Present) {
+pub(super) fn fill_in(roster: &mut Roster, present: &Present) {
     let Some(columns) = &roster.columns else { return };
     let lacks = |column: &str| !columns.contains(column);
     macro_rules! keep {

@@ -1,105 +1,63 @@
 //! The columns.
 
 use fed_proto::client as pb;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::cli::name_of_node;
 
-/// One line of the file. Columns may be left out and stand in any order; `user` must be there.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub(super) struct Row {
-    pub(super) user: String,
-    pub(super) name: String,
-    /// Separated by blanks.
-    pub(super) numbers: String,
-    pub(super) device: String,
-    /// Only in, never out.
-    #[serde(skip_serializing)]
-    pub(super) password: String,
-    pub(super) realm: String,
-    pub(super) md5_ha1: String,
-    pub(super) technology: String,
-    pub(super) transport: String,
-    pub(super) codecs: String,
-    pub(super) max_contacts: String,
-    pub(super) ring: String,
-    pub(super) ring_timeout_s: String,
-    pub(super) forward_always: String,
-    pub(super) forward_busy: String,
-    pub(super) forward_no_answer: String,
-    pub(super) forward_offline: String,
-    pub(super) do_not_disturb: String,
-    pub(super) mailbox: String,
-    pub(super) service_class: String,
-    pub(super) preferred_nodes: String,
-    pub(super) profile: String,
-    pub(super) auth_name: String,
+/// Defines [`Row`] and [`COLUMNS`] from one list.
+macro_rules! columns {
+    ($($(#[$attribute:meta])* $name:ident),+) => {
+        /// One device of one user, as text.
+        #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+        pub(super) struct Row {
+            $($(#[$attribute])* pub(super) $name: String),+
+        }
+
+        /// Every column, in the order of an export. Only the first is required.
+        pub(super) const COLUMNS: [&str; 23] = [$(stringify!($name)),+];
+
+        impl Row {
+            /// The values, in the order of [`COLUMNS`].
+            pub(super) fn values(&self) -> [&str; COLUMNS.len()] {
+                [$(&self.$name),+]
+            }
+
+            /// Sets one of [`COLUMNS`].
+            pub(super) fn set(&mut self, column: &str, value: String) {
+                match column {
+                    $(stringify!($name) => self.$name = value,)+
+                    _ => unreachable!("{column} is not a column"),
+                }
+            }
+        }
+    };
 }
 
-/// Every column, for the error about one that does not exist.
-pub(super) const COLUMNS: [&str; 23] = [
+columns! {
+    user, name, numbers, device, #[serde(skip_serializing)] password, realm, md5_ha1, technology, transport, codecs,
+    max_contacts, ring, ring_timeout_s, forward_always, forward_busy, forward_no_answer, forward_offline,
+    do_not_disturb, mailbox, service_class, preferred_nodes, profile, auth_name
+}
+
+/// The columns that a spreadsheet may mistake for quantities. No valid value has an apostrophe.
+pub(super) const IDENTIFIERS: [&str; 9] = [
     "user",
-    "name",
     "numbers",
     "device",
-    "password",
-    "realm",
-    "md5_ha1",
-    "technology",
-    "transport",
-    "codecs",
-    "max_contacts",
-    "ring",
-    "ring_timeout_s",
+    "auth_name",
+    "mailbox",
     "forward_always",
     "forward_busy",
     "forward_no_answer",
     "forward_offline",
-    "do_not_disturb",
-    "mailbox",
-    "service_class",
-    "preferred_nodes",
-    "profile",
-    "auth_name",
 ];
 
 impl Row {
-    /// Without blanks around the values, but for the password: there they count.
-    pub(super) fn trimmed(mut self) -> Self {
-        for value in [
-            &mut self.user,
-            &mut self.name,
-            &mut self.numbers,
-            &mut self.device,
-            &mut self.realm,
-            &mut self.md5_ha1,
-            &mut self.technology,
-            &mut self.transport,
-            &mut self.codecs,
-            &mut self.max_contacts,
-            &mut self.ring,
-            &mut self.ring_timeout_s,
-            &mut self.forward_always,
-            &mut self.forward_busy,
-            &mut self.forward_no_answer,
-            &mut self.forward_offline,
-            &mut self.do_not_disturb,
-            &mut self.mailbox,
-            &mut self.service_class,
-            &mut self.preferred_nodes,
-            &mut self.profile,
-            &mut self.auth_name,
-        ] {
-            if value.trim().len() < value.len() {
-                *value = value.trim().to_owned();
-            }
-        }
-        self
-    }
-
-    pub(super) fn has_credentials(&self) -> bool {
-        !self.password.is_empty() || !self.md5_ha1.is_empty()
+    /// Clears the user's columns that a mapping derives from the extension.
+    pub(super) fn keep_only_device(&mut self) {
+        self.numbers.clear();
+        self.mailbox.clear();
     }
 
     /// What the line says of a device, by the name of the column.

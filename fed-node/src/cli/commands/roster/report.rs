@@ -1,0 +1,122 @@
+//! The summary and the errors of an import.
+
+use std::collections::{HashMap, HashSet};
+use std::path::Path;
+
+use serde::Serialize;
+
+use super::check::LineError;
+use super::cutover::OldStanza;
+use super::source::Files;
+use crate::base::codes::Code;
+use crate::base::{Exit, Failure, Outcome};
+use crate::cli::{ChangeView, Show, change_lines, sheet};
+
+/// Errors shown for each kind, and kinds shown.
+const EXAMPLES: usize = 5;
+const KINDS: usize = 15;
+
+#[derive(Debug, Serialize)]
+pub(super) struct Imported {
+    pub(super) users: usize,
+    pub(super) devices: usize,
+    pub(super) added: usize,
+    pub(super) changed: usize,
+    pub(super) unchanged: usize,
+    /// Lines left out because they were wrong.
+    pub(super) wrong: usize,
+    pub(super) dry_run: bool,
+    pub(super) seconds: f64,
+    /// With a dry run: what would be made and changed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) changes: Vec<ChangeView>,
+    /// The names of new profiles.
+    pub(super) profiles: Vec<String>,
+    /// Also printed to stderr.
+    pub(super) notes: Vec<String>,
+    pub(super) disable: Vec<OldStanza>,
+}
+
+impl Show for Imported {
+    fn text(&self) -> String {
+        let verb = if self.dry_run { "would be " } else { "" };
+        let mut lines = change_lines(&self.changes);
+        if !self.disable.is_empty() {
+            lines.push(
+                "to cut over, disable these sections and restart Asterisk; until then they stay in effect:".to_owned(),
+            );
+            let line = |old: &OldStanza| format!("  {}:{}: [{}] {}", old.file, old.line, old.section, old.kind);
+            lines.extend(self.disable.iter().map(line));
+        }
+        if !self.profiles.is_empty() {
+            lines.push(format!("profiles {verb}added: {}", self.profiles.join(", ")));
+        }
+        lines.push(format!(
+            "{} users and {} devices: {} {verb}added, {} {verb}changed, {} unchanged ({:.1} s)",
+            self.users, self.devices, self.added, self.changed, self.unchanged, self.seconds
+        ));
+        lines.join("\n")
+    }
+}
+
+/// One line may be wrong in several ways.
+pub(super) fn wrong_lines(errors: &[LineError]) -> usize {
+    errors.iter().map(|error| error.line).collect::<HashSet<_>>().len()
+}
+
+/// A message without its quoted values, numbers and ids.
+fn kind(error: &LineError) -> String {
+    let unquoted: String = error.why.split(['"', '`']).step_by(2).collect();
+    let words = || unquoted.split([' ', ':']);
+    let fixed = |(word, before): &(&str, &str)| {
+        *word != error.user && !["user", "device", "from"].contains(before) && !word.contains(char::is_numeric)
+    };
+    words()
+        .zip([""].into_iter().chain(words()))
+        .filter(fixed)
+        .map(|(word, _)| word)
+        .collect()
+}
+
+/// The errors, with repeated ones counted.
+pub(super) fn failure(files: &Files, errors: &[LineError], exit: Exit, outcome: &str) -> Failure {
+    let mut groups: HashMap<String, Vec<&LineError>> = HashMap::new();
+    for error in errors {
+        groups.entry(kind(error)).or_default().push(error);
+    }
+    let mut groups: Vec<_> = groups.into_values().collect();
+    groups.sort_by_key(|group| (group[0].line, &group[0].why));
+    let mut lines = Vec::new();
+    for group in groups.iter().take(KINDS) {
+        lines.extend(
+            group
+                .iter()
+                .take(EXAMPLES)
+                .map(|error| format!("{}: {}", files.long(error.line), error.why)),
+        );
+        if group.len() > EXAMPLES {
+            lines.push(format!(
+                "  and {} more like this; --errors FILE lists all",
+                group.len() - EXAMPLES
+            ));
+        }
+    }
+    if let more @ 1.. = groups.iter().skip(KINDS).map(Vec::len).sum::<usize>() {
+        lines.push(format!("and {more} more"));
+    }
+    let wrong = wrong_lines(errors);
+    let verb = if wrong == 1 { "line is" } else { "lines are" };
+    lines.push(format!("{wrong} {verb} wrong; {outcome}"));
+    Failure::new(exit, lines.join("\n")).coded(Code::ImportStopped)
+}
+
+/// Writes all errors as CSV; only the header if there are none, so that an older file is not mistaken for this one.
+pub(super) fn save_errors(path: Option<&Path>, files: &Files, errors: &[LineError]) -> Outcome {
+    let Some(path) = path else { return Ok(()) };
+    let rows = errors
+        .iter()
+        .map(|error| vec![files.short(error.line), error.user.clone(), error.why.clone()]);
+    let csv = sheet::write(&["line", "user", "error"], rows).map_err(Failure::failed)?;
+    std::fs::write(path, csv)
+        .map_err(|error| Failure::usage(format!("{}: {error}; nothing was changed", path.display())))
+}
