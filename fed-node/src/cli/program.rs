@@ -2,23 +2,43 @@
 
 use std::path::PathBuf;
 
-use clap::{ArgMatches, Command, CommandFactory, FromArgMatches, Subcommand};
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, CommandFactory, FromArgMatches, Subcommand};
 use fed_core::kinds::{Kind, Mailbox};
 
-use super::commands::{connect, dispatch, health, record, version, voicemail};
+use super::commands::roster::{self, ExportFlags, ImportFlags};
+use super::commands::{asterisk_config, connect, dispatch, health, record, version, voicemail};
 use super::{Access, Cli, Client, Intent, Output, help};
 use crate::base::{Exit, Failure, Outcome};
-use crate::config::{self, ConfigFlags};
+use crate::config::{self, Config, ConfigFlags};
 
 /// The parser for every command, with aliases and help.
 #[must_use]
 pub fn command() -> Command {
     let root = Cli::command()
+        .mut_subcommands(add_flags)
         .subcommands(fed_core::kinds::all().iter().map(record::command))
         .mut_subcommand(Mailbox::NAME, voicemail::MessageCommand::augment_subcommands)
         .subcommand(Command::new("version").about("Print the version of this program"))
         .subcommand(health::command());
     help::decorate(root)
+}
+
+/// Adds the flags that the public argument structs cannot hold.
+fn add_flags(command: Command) -> Command {
+    match command.get_name() {
+        "user" => command.mut_subcommands(add_flags),
+        "import" => ImportFlags::augment_args(command),
+        "export" => ExportFlags::augment_args(command),
+        "asterisk-config" => command.arg(
+            Arg::new("remove")
+                .long("remove")
+                .action(ArgAction::SetTrue)
+                .conflicts_with("write")
+                .help_heading(None::<&str>)
+                .help("Remove the installed blocks; backs up each changed file"),
+        ),
+        _ => command,
+    }
 }
 
 /// Runs the command that [`command`] parsed.
@@ -28,13 +48,26 @@ pub fn command() -> Command {
 pub async fn execute(matches: &ArgMatches) -> Outcome {
     let output = matches.get_one("output").copied().unwrap_or(Output::Table);
     let (dry_run, yes) = (matches.get_flag("dry_run"), matches.get_flag("yes"));
+    let intent = Intent { output, dry_run, yes };
     if let Some(command) = voicemail::parse(matches) {
-        return voicemail::run(&client(matches).await?, command, Intent { output, dry_run, yes }).await;
+        return voicemail::run(&client(matches).await?, command, intent).await;
     }
     if let Some(args) = record::parse(matches) {
-        return record::record(&client(matches).await?, args, Intent { output, dry_run, yes }).await;
+        return record::record(&client(matches).await?, args, intent).await;
+    }
+    match matches.subcommand_matches("user").and_then(ArgMatches::subcommand) {
+        Some(("import", own)) => {
+            let config = load(matches, &ConfigFlags::default()).ok();
+            let asterisk = config.as_ref().map(|config| config.asterisk.config_dir.as_path());
+            return roster::import_with(&client(matches).await?, &parse(own)?, &parse(own)?, asterisk, intent).await;
+        }
+        Some(("export", own)) => return roster::export_with(&client(matches).await?, &parse(own)?, output).await,
+        _ => {}
     }
     match matches.subcommand() {
+        Some(("asterisk-config", own)) if own.get_flag("remove") => {
+            asterisk_config::remove(&load(matches, &parse(own)?)?, intent)
+        }
         Some(("version", _)) => version::version(output),
         Some(("health", _)) => health::health(&client(matches).await?, output).await,
         _ => dispatch(Cli::from_arg_matches(matches).map_err(Failure::usage)?).await,
@@ -44,7 +77,14 @@ pub async fn execute(matches: &ArgMatches) -> Outcome {
 /// Connects to the node that the global options select.
 async fn client(matches: &ArgMatches) -> Outcome<Client> {
     let access = Access::from_arg_matches(matches).map_err(Failure::usage)?;
+    connect(&access, load(matches, &ConfigFlags::default())).await
+}
+
+fn load(matches: &ArgMatches, flags: &ConfigFlags) -> Outcome<Config> {
     let file = matches.get_one("config").map(PathBuf::as_path);
-    let config = config::load(file, &ConfigFlags::default());
-    connect(&access, config.map_err(|errors| Failure::of(Exit::Usage, &errors))).await
+    config::load(file, flags).map_err(|errors| Failure::of(Exit::Usage, &errors))
+}
+
+fn parse<T: FromArgMatches>(matches: &ArgMatches) -> Outcome<T> {
+    T::from_arg_matches(matches).map_err(Failure::usage)
 }

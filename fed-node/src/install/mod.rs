@@ -4,6 +4,8 @@
 //! file is replaced atomically.
 
 mod files;
+mod freepbx;
+pub(crate) mod modules;
 pub(crate) mod options;
 pub(crate) mod second_node;
 mod staged;
@@ -17,8 +19,8 @@ use fed_ari::stanzas::{OpenLine, OwnTrunk, Refreshes, http_warning, open_lines, 
 use crate::config::Config;
 
 pub use crate::compat::in_install::*;
-pub(crate) use files::parsed;
 pub use files::{InstallError, Plan, plan};
+pub(crate) use files::{included_paths, parsed, plan_removal};
 pub use staged::Installed;
 pub(crate) use tls_folder::TlsFolder;
 pub use transport::{has_transport, redirect_transport};

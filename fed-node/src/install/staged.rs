@@ -228,9 +228,10 @@ fn folder_of(path: &Path) -> &Path {
     path.parent().unwrap_or(Path::new("."))
 }
 
+/// Also true for FreePBX's custom files, such as `manager_custom.conf`.
 fn holds_password(path: &Path) -> bool {
-    path.file_name()
-        .is_some_and(|name| name == "ari.conf" || name == "manager.conf")
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    matches!(name.split(['.', '_']).next(), Some("ari" | "manager"))
 }
 
 /// Root's own file may be read by an Asterisk of another user only because everybody may; any other one is Asterisk's.

@@ -1,12 +1,16 @@
 //! `asterisk-config`: prints or installs the stanzas that an existing Asterisk needs.
 
+use std::path::Path;
+
 use fed_ari::stanzas::http_warning;
 use serde::Serialize;
 
 use crate::base::{Exit, Failure, Outcome};
-use crate::cli::{AsteriskConfigArgs, Output, Show, emit, print};
+use crate::cli::{AsteriskConfigArgs, Intent, Output, Show, emit, print};
 use crate::config::{Config, RedirectTransport};
-use crate::install::{Installed, Plan, TlsFolder, has_transport, options, redirect_transport, second_node};
+use crate::install::{
+    Installed, Plan, TlsFolder, has_transport, modules, options, plan_removal, redirect_transport, second_node,
+};
 use crate::talk;
 
 /// `asterisk-config`
@@ -34,10 +38,11 @@ pub async fn command(config: &Config, args: &AsteriskConfigArgs, output: Output)
         talk!("{warning}");
     }
     if !args.write {
+        warn_of_modules(folder);
         return if output == Output::Json {
             print(output, &Shown(plan.shown()))
         } else {
-            emit(shown(&plan, config).trim_end())
+            emit(shown(&plan).trim_end())
         };
     }
     second_node::refuse(config, &plan, &options.stanzas).await?;
@@ -53,7 +58,39 @@ pub async fn command(config: &Config, args: &AsteriskConfigArgs, output: Output)
             config.asterisk.config_dir.display()
         );
     }
+    warn_of_modules(folder);
     print(output, &Report(installed))
+}
+
+/// `asterisk-config --remove`
+pub(crate) fn remove(config: &Config, intent: Intent) -> Outcome {
+    let folder = &config.asterisk.config_dir;
+    let plan = plan_removal(folder).map_err(|error| Failure::of(Exit::Usage, &error))?;
+    if plan.blocks().is_empty() {
+        talk!("no file in {} has a block of fed-node", folder.display());
+    }
+    if intent.dry_run {
+        for path in plan.blocks().keys() {
+            talk!("{}: the block would be removed", path.display());
+        }
+        talk!("nothing was changed (--dry-run)");
+        return print(intent.output, &Report(Vec::new()));
+    }
+    let removed = plan.stage().and_then(|staged| staged.commit());
+    print(
+        intent.output,
+        &Report(removed.map_err(|error| Failure::of(Exit::Failed, &error))?),
+    )
+}
+
+fn warn_of_modules(folder: &Path) {
+    let missing = modules::not_loaded(folder);
+    if !missing.is_empty() {
+        talk!(
+            "warning: modules.conf does not load these modules, which fed-node needs: {}",
+            missing.join(", ")
+        );
+    }
 }
 
 /// Which transports somebody has is theirs to choose: they say who reaches the server.
@@ -72,10 +109,9 @@ fn transport_because(config: &Config) -> String {
     }
 }
 
-fn shown(plan: &Plan, config: &Config) -> String {
+fn shown(plan: &Plan) -> String {
     let mut text = String::new();
-    for (file, block) in plan.shown() {
-        let path = config.asterisk.config_dir.join(file);
+    for (path, block) in plan.blocks() {
         if block.is_empty() {
             text.push_str(&format!("; {}: nothing is missing\n\n", path.display()));
         } else {

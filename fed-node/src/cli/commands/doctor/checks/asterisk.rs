@@ -201,7 +201,8 @@ fn modules(facts: &Facts) -> Finding {
             fail(
                 format!("not running: {}", missing.join(", ")),
                 format!(
-                    "asterisk -rx 'module load {}', and remove its noload line from modules.conf",
+                    "asterisk -rx 'module load {}', and remove its noload line from modules.conf; with autoload=no: \
+                     fed-node asterisk-config --write",
                     missing[0]
                 ),
             )

@@ -33,6 +33,20 @@ pub(super) async fn look(config: &Config) -> Option<AsteriskFacts> {
             }
         },
     }
+    // Without ARI, only the files can show that a missing module is the cause.
+    let missing = install::modules::not_loaded(&asterisk.config_dir);
+    if let Some(Err(why)) = &mut facts.version
+        && !missing.is_empty()
+    {
+        let ari = ["res_ari.so", "res_ari_asterisk.so", "res_ari_model.so", "res_stasis.so"];
+        if let Some(module) = missing.iter().find(|module| ari.contains(&module.as_str())) {
+            *why = format!("ARI is unavailable because modules.conf does not load {module}");
+        }
+        let loaded = install::modules::needed()
+            .into_iter()
+            .filter(|module| !missing.contains(module));
+        facts.modules = Some(Ok(loaded.collect()));
+    }
     match install::wiring(config).await {
         Ok(wiring) => {
             facts.http_warning = wiring.http_warning;
