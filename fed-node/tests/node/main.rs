@@ -26,6 +26,7 @@ mod layers;
 mod leave;
 mod logging;
 mod metrics;
+mod migrate;
 mod monitoring;
 mod operations;
 mod paused;

@@ -85,6 +85,33 @@ fn ten_thousand_users_are_acknowledged_within_ten_seconds() {
 }
 
 #[test]
+#[ignore = "a benchmark: make bench-import"]
+fn ten_thousand_and_a_hundred_thousand_rows() {
+    let peak_mib = |pid: u32| {
+        let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+        let kib = status.split_once("VmHWM:")?.1.split_whitespace().next()?;
+        Some(kib.parse::<u64>().ok()? / 1024)
+    };
+    for rows in [10_000, 100_000] {
+        let federation = Federation::start(1);
+        let node = &federation.nodes[0];
+        let file = node.dir.join("users.csv");
+        write_private(&file, &csv(rows));
+        let mut command = node.way(&node.program).command();
+        let (started, mut client) = (Instant::now(), 0);
+        let mut import = command.args(["user", "import"]).arg(&file).spawn().unwrap();
+        while import.try_wait().unwrap().is_none() {
+            client = peak_mib(import.id()).unwrap_or(client);
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        let (time, server) = (started.elapsed(), peak_mib(node.pid()).unwrap());
+        assert!(import.wait().unwrap().success());
+        node.asks(&["user", "show", &format!("u{}", rows - 1)]).ok();
+        println!("{rows} rows: {time:.1?}; peak memory: command {client} MiB, node {server} MiB");
+    }
+}
+
+#[test]
 fn on_a_terminal_a_bar_shows_how_far_the_import_is() {
     const CHANGES: u64 = 2_000;
     let federation = Federation::start(1);
