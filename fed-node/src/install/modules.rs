@@ -11,13 +11,14 @@ use super::files::{read, with_included};
 
 pub(super) const FILE: &str = "modules.conf";
 
-/// The ARI resources and PJSIP parts in use, and dependencies, which Asterisk does not load by itself.
+/// The ARI resources, PJSIP parts and media support in use, and dependencies, which Asterisk does not load by itself.
 const SUPPORTING: &str = "bridge_simple bridge_softmix res_ari_applications res_ari_asterisk res_ari_channels \
     res_ari_endpoints res_ari_events res_ari_model res_http_websocket res_pjproject res_pjsip_authenticator_digest \
     res_pjsip_caller_id res_pjsip_endpoint_identifier_ip res_pjsip_endpoint_identifier_user res_pjsip_nat \
     res_pjsip_outbound_publish res_pjsip_pubsub res_pjsip_rfc3326 res_pjsip_sdp_rtp res_pjsip_session res_rtp_asterisk \
     res_sorcery_astdb res_sorcery_config res_sorcery_memory res_speech res_stasis_answer res_stasis_playback \
-    res_stasis_recording res_stasis_snoop app_stasis";
+    res_stasis_recording res_stasis_snoop app_stasis app_confbridge app_playback app_queue codec_gsm format_gsm \
+    res_curl res_musiconhold res_timing_timerfd";
 
 fn file_name(module: &str) -> String {
     format!("{}.so", module.trim_end_matches(".so"))
