@@ -93,6 +93,7 @@ impl Voicemail {
 
     async fn ask(&self, node: NodeId, request: Request, timeout: Duration) -> Result<Bytes> {
         let body = Bytes::from(serde_json::to_vec(&request)?);
+        let timeout = timeout + self.cluster.margin(node);
         Ok(self.services.peers.request(node, SERVICE, body, timeout).await?)
     }
 
