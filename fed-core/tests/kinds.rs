@@ -153,6 +153,26 @@ fn the_leader_validates_records_from_other_members() {
 }
 
 #[test]
+fn members_write_only_internal_kinds_without_an_audit_entry() {
+    let federation = Federation::of(1);
+    for schema in kinds::all() {
+        let put = Command::Batch(vec![schema.put("example", schema.example, Expect::Any).unwrap().into()]);
+        let allowed = FederationMap.may_propose(NodeId(1), 6, &federation.store, &put).is_ok();
+        assert_eq!(allowed, schema.internal, "{}", schema.name);
+    }
+}
+
+#[test]
+fn a_voicemail_receipt_is_kept_while_its_recording_is_in_the_spool() {
+    let mut receipts = kinds::VoicemailReceipts::default();
+    for id in 0..100 {
+        receipts.add(&id.to_string(), |id| id == "7");
+    }
+    let expected: Vec<_> = (68..100).rev().chain([7]).map(|id| id.to_string()).collect();
+    assert_eq!(receipts.messages, expected);
+}
+
+#[test]
 fn profile_options_are_checked_by_name_and_value() {
     for valid in [
         "dtmf_mode=info",

@@ -22,6 +22,8 @@ use super::recording::{self, Recording};
 use super::{Result, Voicemail, messages};
 
 const RETRY: Duration = Duration::from_secs(3);
+/// After this many retries without a new recording, the interval becomes [`POLL`].
+const QUICK_RETRIES: u64 = 20;
 /// How often the spool is listed while AMI cannot report new recordings.
 const POLL: Duration = Duration::from_secs(30);
 /// An unclosed file that has no channel and does not grow for this long was left by a crash. A transfer can change
@@ -95,7 +97,7 @@ impl Voicemail {
     pub(super) async fn run_collector(self: Arc<Self>) {
         loop {
             self.collect_due.notified().await;
-            let mut logged = false;
+            let (mut logged, mut retries) = (false, 0);
             loop {
                 match self.collect().await {
                     Ok(0) => break,
@@ -104,7 +106,9 @@ impl Voicemail {
                     }
                     _ => {}
                 }
-                let _ = timeout(RETRY, self.collect_due.notified()).await;
+                let pause = if retries < QUICK_RETRIES { RETRY } else { POLL };
+                let woken = timeout(pause, self.collect_due.notified()).await.is_ok();
+                retries = if woken { 0 } else { retries + 1 };
             }
         }
     }
