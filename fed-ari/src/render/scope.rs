@@ -3,7 +3,7 @@
 use fed_core::{
     event::Change,
     ids::{DeviceId, NodeId, UserId},
-    kinds::{Class, DeviceOptions, FeatureCodes, Group, Kind, Mailbox, Profile, Queue, RecordChange, Room},
+    kinds::{Class, DeviceOptions, FeatureCodes, Group, Kind, Mailbox, ParkingLot, Profile, Queue, RecordChange, Room},
     records::setting,
     services::EMERGENCY_NUMBERS,
 };
@@ -55,7 +55,7 @@ impl Scope {
             return match record.kind {
                 Profile::NAME | Class::NAME => Some(Self::All),
                 // These have numbers.
-                FeatureCodes::NAME | Group::NAME | Queue::NAME | Room::NAME | "parking-lot" => Some(Self::All),
+                FeatureCodes::NAME | Group::NAME | Queue::NAME | Room::NAME | ParkingLot::NAME => Some(Self::All),
                 Mailbox::NAME => UserId::new(record.id).ok().map(Self::User),
                 DeviceOptions::NAME => DeviceId::new(record.id).ok().map(Self::Device),
                 _ => None,

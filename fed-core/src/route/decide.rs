@@ -13,9 +13,6 @@ use crate::services::{Call, Code, Origin, has_mailbox, may_forward};
 mod groups;
 mod services;
 
-/// The kind whose numbers park and retrieve calls.
-pub(crate) const PARKING_LOT: &str = "parking-lot";
-
 /// How many forwards a call may follow, one after another.
 pub const MOST_FORWARDS: usize = 5;
 

@@ -2,11 +2,10 @@
 
 use super::{Call, Code, Origin, Patterns};
 use crate::ids::{DeviceId, Number};
-use crate::kinds::{Class, Kind, Room};
+use crate::kinds::{Class, Kind, ParkingLot, Room};
 use crate::kv::StoreError;
 use crate::map::MapView;
 use crate::records::User;
-use crate::route::decide::PARKING_LOT;
 use crate::route::{Dialled, resolve};
 
 /// The setting with the comma-separated patterns that no class bars.
@@ -182,7 +181,7 @@ fn apply(
         .filter(|holder| holder.kind == Room::NAME)
         .map(|_| Feature::Room);
     let invoked = code.or(holder
-        .filter(|holder| holder.kind == PARKING_LOT)
+        .filter(|holder| holder.kind == ParkingLot::NAME)
         .map(|_| Feature::Park));
     if let Some(missing) = [needed, invoked, room]
         .into_iter()

@@ -1,8 +1,8 @@
 //! Feature codes, rooms, parking and mailboxes in a route.
 
-use super::{Decided, Follows, PARKING_LOT, Router};
+use super::{Decided, Follows, Router};
 use crate::ids::{Number, UserId};
-use crate::kinds::{Group, Kind, Queue, RecordRef, Room, UserOptions};
+use crate::kinds::{Group, Kind, ParkingLot, Queue, RecordRef, Room, UserOptions};
 use crate::kv::StoreError;
 use crate::records::User;
 use crate::route::{Cause, Dialled, StageCondition, resolve};
@@ -31,7 +31,7 @@ impl Router<'_> {
                 self.explain_host(&record)?;
                 self.invoke(Service::Room, Feature::Room, &record.id, follows)
             }
-            PARKING_LOT => self.invoke(Service::Unpark, Feature::Park, dialled, follows),
+            ParkingLot::NAME => self.invoke(Service::Unpark, Feature::Park, dialled, follows),
             _ => Ok(Err(Cause::UnknownUser)),
         }
     }
