@@ -64,3 +64,26 @@ fn entry_of(event: &Packet, now_ms: u64) -> Option<(Key, Option<Entry>)> {
     };
     Some((key, state.map(|state| Entry::Call(state, now_ms))))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_channels_of_devices_that_ring_or_talk_are_calls() {
+        for (event, channel, state, expected) in [
+            ("Newchannel", "PJSIP/ann-01", "Ring", Some(CallState::Calling)),
+            ("Newchannel", "PJSIP/ann-01", "Down", None),
+            ("Hold", "PJSIP/ann-01", "Up", Some(CallState::Held)),
+            ("Unhold", "PJSIP/ann-01", "Up", Some(CallState::Up)),
+            ("Hangup", "PJSIP/ann-01", "Up", None),
+            ("Newstate", "PJSIP/fed-node-2-01", "Up", None),
+            ("Newstate", "Local/ann@fed-users-01;1", "Up", None),
+        ] {
+            let headers = [("Event", event), ("Channel", channel), ("ChannelStateDesc", state)];
+            let packet = Packet(headers.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
+            let entry = entry_of(&packet, 7).and_then(|(_, entry)| entry);
+            assert_eq!(entry, expected.map(|state| Entry::Call(state, 7)), "{packet:?}");
+        }
+    }
+}

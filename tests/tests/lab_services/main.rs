@@ -36,6 +36,7 @@ const CASES: &[&[Case]] = &[
     queues::DESTRUCTIVE,
     rooms::DESTRUCTIVE,
     lamps::DESTRUCTIVE,
+    parking::DESTRUCTIVE,
     voicemail::DESTRUCTIVE,
 ];
 

@@ -1,17 +1,18 @@
 //! Parking.
 
 use anyhow::Result;
-use fed_tests::lab::cases::Case;
+use fed_tests::lab::{Lab, cases::Case};
 use fed_tests::phone::Call;
 
 use crate::lamps::{IDLE, IN_USE};
 use crate::pickup::talk;
-use crate::support::{DEADLINE, Roles, User, cases};
+use crate::support::{DEADLINE, Roles, User, cases, isolate, restore};
 
 pub(crate) const CASES: &[Case] = cases![
     both servers_share_the_slots_of_a_lot,
     both an_attended_park_announces_its_slot_and_the_call_returns,
 ];
+pub(crate) const DESTRUCTIVE: &[Case] = cases![once a_server_that_is_cut_off_keeps_parking];
 
 /// Adds a lot of two slots, whose numbers end in 8 and 9, and waits until both servers know them.
 fn add_lot(t: &Roles<'_>, members: [&User; 2], seconds: u32) -> Result<[String; 2]> {
@@ -74,4 +75,31 @@ fn an_attended_park_announces_its_slot_and_the_call_returns(t: &Roles<'_>) -> Re
     park.transfer_to(&incoming)?;
     talk((&ann, ann.incoming()?.rtp()), (&bob, call.rtp()))?;
     call.hang_up()
+}
+
+fn a_server_that_is_cut_off_keeps_parking(lab: &mut Lab) -> Result<()> {
+    let t = Roles::new(lab, 0, 1);
+    let (ann, bob, cid) = (
+        t.user("ann", t.near, "")?,
+        t.user("bob", t.far, "")?,
+        t.user("cid", t.far, "")?,
+    );
+    let slots = add_lot(&t, [&ann, &bob], 600)?;
+    let lamp = ann.subscribe("dialog", &slots[0])?;
+    let mut before = park(&cid, &bob, "*70")?;
+    lamp.wait_for(IN_USE, DEADLINE)?;
+
+    isolate(lab, 1)?;
+    lamp.wait_for(IDLE, DEADLINE)?;
+    let mut during = park(&cid, &bob, "*70")?;
+    bob.subscribe("dialog", &slots[1])?.wait_for(IN_USE, DEADLINE)?;
+    let retrieved = bob.connect(&slots[1])?;
+    talk((&bob, retrieved.rtp()), (&cid, during.rtp()))?;
+    during.hang_up()?;
+
+    restore(lab)?;
+    lamp.wait_for(IN_USE, DEADLINE)?;
+    let retrieved = ann.connect(&slots[0])?;
+    talk((&ann, retrieved.rtp()), (&cid, before.rtp()))?;
+    before.hang_up()
 }
