@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use fed_tests::lab::{Lab, cases::Case};
-use fed_tests::phone::Call;
+use fed_tests::phone::{Behaviour, Call};
 
 use crate::lamps::{IDLE, IN_USE};
 use crate::pickup::talk;
@@ -12,7 +12,10 @@ pub(crate) const CASES: &[Case] = cases![
     both servers_share_the_slots_of_a_lot,
     both an_attended_park_announces_its_slot_and_the_call_returns,
 ];
-pub(crate) const DESTRUCTIVE: &[Case] = cases![once a_server_that_is_cut_off_keeps_parking];
+pub(crate) const DESTRUCTIVE: &[Case] = cases![
+    once a_server_that_is_cut_off_keeps_parking,
+    once without_fed_node_the_call_returns_once_the_parker_is_free,
+];
 
 /// Adds a lot of two slots, whose numbers end in 8 and 9, and waits until both servers know them.
 fn add_lot(t: &Roles<'_>, members: [&User; 2], seconds: u32) -> Result<[String; 2]> {
@@ -102,4 +105,20 @@ fn a_server_that_is_cut_off_keeps_parking(lab: &mut Lab) -> Result<()> {
     let retrieved = ann.connect(&slots[0])?;
     talk((&ann, retrieved.rtp()), (&cid, before.rtp()))?;
     before.hang_up()
+}
+
+fn without_fed_node_the_call_returns_once_the_parker_is_free(lab: &mut Lab) -> Result<()> {
+    let t = Roles::new(lab, 1, 0);
+    let (ann, bob) = (t.user("ann", t.near, "")?, t.user("bob", t.near, "")?);
+    let mut call = bob.connect(&ann.number)?;
+    let incoming = ann.incoming()?;
+    incoming.rtp().wait_voice(&bob.phone, DEADLINE)?;
+
+    lab.hosts[1].node_mut()?.kill()?;
+    ann.phone.behave(Behaviour::Refuse(486));
+    incoming.transfer(&format!("sip:*70@{}", ann.server.ip()))?;
+    let _refused = ann.incoming()?;
+    ann.phone.behave(Behaviour::Answer);
+    talk((&ann, ann.incoming()?.rtp()), (&bob, call.rtp()))?;
+    call.hang_up()
 }
