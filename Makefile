@@ -5,7 +5,7 @@ ENV := . scripts/env.sh
 # The commit whose public API and stored data every later one supports.
 RELEASED := 8f4c0ed9010bfa2b6f71fff2e5d98c43ba0a4b5b
 
-.PHONY: help prerequisites lint-prerequisites lab-prerequisites build test test-fast test-lab lint doc traces demo bench bench-calls bench-check bench-import chaos chaos-ci chaos-prerequisites sim exam fuzz package package-prerequisites test-package test-containers upgrade-test deny book clean
+.PHONY: help prerequisites lint-prerequisites lab-prerequisites build test test-fast test-lab lint doc traces demo bench bench-calls bench-check bench-import chaos chaos-ci chaos-prerequisites sim exam fuzz package package-prerequisites test-package test-containers upgrade-test semver deny book clean
 
 help: ## list the targets
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "%-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -142,6 +142,9 @@ upgrade-test: prerequisites ## three nodes of an older program replaced one by o
 	$(ENV); old=$(if $(OLD),$(abspath $(OLD)),$$(scripts/older $(or $(REV),$(RELEASED)))); \
 	  test -x "$$old" || { echo "upgrade-test: OLD=$$old is no program" >&2; exit 2; }; \
 	  FED_OLD_BINARY="$$old" cargo test --workspace --locked $(if $(FEATURES),--features $(FEATURES)) --test node -- upgrade:: --ignored --nocapture
+
+semver: prerequisites ## check the public API of the library crates against the released commit
+	$(ENV); scripts/semver $(RELEASED)
 
 deny: prerequisites ## check dependencies against deny.toml: bans, licences, sources, advisories
 	$(ENV); scripts/deny
