@@ -9,7 +9,7 @@ use crate::support::{Node, until};
 
 /// Runs `check` with a stopped node for each fixture, unpacked into the node's folder.
 fn with_each_fixture(check: impl Fn(&mut Node)) {
-    for name in ["8f4c0ed", "level-5"] {
+    for name in ["8f4c0ed", "level-5", "level-6"] {
         let root = tempfile::tempdir().unwrap();
         let mut node = Node::new(root.path(), "n1");
         let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/fixtures/{name}.tar.gz"));
