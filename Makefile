@@ -5,7 +5,7 @@ ENV := . scripts/env.sh
 # The commit whose public API and stored data every later one supports.
 RELEASED := 8f4c0ed9010bfa2b6f71fff2e5d98c43ba0a4b5b
 
-.PHONY: help prerequisites lint-prerequisites lab-prerequisites build test test-fast test-lab lint doc traces demo bench bench-calls bench-check bench-import chaos chaos-ci chaos-prerequisites sim exam fuzz package package-prerequisites test-package test-containers upgrade-test semver deny book clean
+.PHONY: help prerequisites lint-prerequisites lab-prerequisites build test test-fast test-lab lint doc traces demo bench bench-calls bench-services bench-check bench-import chaos chaos-ci chaos-prerequisites sim exam fuzz package package-prerequisites test-package test-containers upgrade-test semver deny book clean
 
 help: ## list the targets
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "%-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -58,7 +58,7 @@ traces: prerequisites ## OpenTelemetry (feature otel): one trace from Asterisk's
 	$(ENV); cargo test --workspace --features fed-node/otel --locked --test node -- traces::
 
 # Without the `faults` feature of fed-tests, which would compile the chaos crate.
-demo: lab-prerequisites ## three real Asterisks, phones, calls, a move, a dead host (WAIT=0 ends it at once)
+demo: lab-prerequisites ## three real Asterisks, calls, a move, a lamp, a queue, voicemail, a dead host (WAIT=0 ends it at once)
 	$(ENV); cargo build --workspace --bin fed-node --bin demo --no-default-features --features fed-raft/default --locked
 	$(ENV); WAIT=$${WAIT:-1} "$$CARGO_TARGET_DIR/debug/demo"
 
@@ -73,9 +73,13 @@ bench-calls: lab-prerequisites ## call set-up time and REGISTER rate beside plai
 	$(ENV); cargo build --release --workspace --bins --locked
 	$(ENV); "$$CARGO_TARGET_DIR/release/bench_calls"
 
+bench-services: lab-prerequisites ## busy lamp latency beside a local lamp, and the takeover of a queue (USERS=)
+	$(ENV); cargo build --release --workspace --bins --locked
+	$(ENV); "$$CARGO_TARGET_DIR/release/bench_services"
+
 # With nothing else at work: it fails above ten seconds.
-bench-import: prerequisites ## 10,000 users imported into three nodes of the test profile: the time until they are acknowledged (FEATURES=)
-	$(ENV); cargo test --workspace --locked $(if $(FEATURES),--features $(FEATURES)) --test node -- roster::ten_thousand --ignored --nocapture
+bench-import: prerequisites ## import time into three nodes; time and memory at 10,000 and 100,000 rows (FEATURES=)
+	$(ENV); cargo test --workspace --locked $(if $(FEATURES),--features $(FEATURES)) --test node -- roster::ten_thousand --ignored --nocapture --test-threads=1
 
 # Of the harness alone, which needs no RocksDB: the first time some minutes.
 bench-check: prerequisites ## how long the checker of histories takes, as a table; a missed bar fails

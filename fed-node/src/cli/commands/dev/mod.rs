@@ -37,7 +37,7 @@ pub async fn dev(args: &DevArgs) -> Outcome {
     if failed == 0 || std::io::stdin().is_terminal() {
         Ok(())
     } else {
-        Err(Failure::failed(format!("{failed} lines failed")))
+        Err(Failure::failed(format!("failed console commands: {failed}")))
     }
 }
 

@@ -87,7 +87,8 @@ pub(crate) fn command(schema: &Schema) -> Command {
             verb("add", "Add one KIND record")
                 .arg(&id)
                 .args(schema.fields.iter().map(flag)),
-            verb("set", "Change one KIND record; what is not named stays")
+            verb("set", "Change one KIND record; omitted fields keep their values")
+                .override_usage(format!("fed-node {kind} set [OPTIONS] <NAME>"))
                 .arg(&id)
                 .args(edits)
                 .group(any_edit),

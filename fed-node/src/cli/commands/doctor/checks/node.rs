@@ -202,8 +202,8 @@ fn resident(facts: &Facts) -> Finding {
 fn queue(facts: &Facts) -> Finding {
     match about(facts) {
         Err(why) => why,
-        Ok(about) if about.queued > 1_000 => warn(format!("{} wait", about.queued), "fed-node check perf"),
-        Ok(about) => ok(format!("{} wait", about.queued)),
+        Ok(about) if about.queued > 1_000 => warn(format!("{} queued", about.queued), "fed-node check perf"),
+        Ok(about) => ok(format!("{} queued", about.queued)),
     }
 }
 
