@@ -25,6 +25,12 @@ pub(crate) fn is_rewritten(text: &str) -> bool {
     decimal || is_scientific(text)
 }
 
+/// What a spreadsheet saves for a failed formula, such as a password that begins with `=`.
+pub(crate) fn is_error(text: &str) -> bool {
+    let mut errors = "#N/A #NAME? #REF! #VALUE! #DIV/0! #NUM! #NULL! #SPILL! #ERROR!".split(' ');
+    errors.any(|error| error == text)
+}
+
 /// A boolean as spreadsheets, databases and Asterisk write it.
 pub(crate) fn flag(text: &str) -> Option<bool> {
     match text.to_ascii_lowercase().as_str() {

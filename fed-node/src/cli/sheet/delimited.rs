@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use csv::{ReaderBuilder, StringRecord};
 
-use super::{Cells, HEADER_WITHIN, MAX_COLUMNS, Sheet, UNCLOSED, Unreadable, best, key, rank, too_large};
+use super::{Cells, HEADER_WITHIN, MAX_COLUMNS, Sheet, UNCLOSED, Unreadable, best, is_error, key, rank, too_large};
 
 const SEPARATORS: [u8; 4] = *b",;\t|";
 
@@ -23,6 +23,11 @@ pub(super) fn read(text: &str, known: &[String]) -> Result<Sheet, Unreadable> {
     let padded: Vec<bool> = names.iter().map(|name| name.trim() != *name).collect();
     // An id cannot begin with `#`, but a number or a name can.
     let comments = ["user", "id", "extension", "number", "mode"].contains(&key(names[0]).trim_matches('"'));
+    let failed = |row: &str| comments && row.split(char::from(separator)).next().is_some_and(is_error);
+    if let Some(at) = text.lines().position(failed) {
+        let why = "the first cell holds a spreadsheet error: enter its value as text";
+        return Err(Unreadable::new(line + at as u64, why));
+    }
     let text = match padded.contains(&true) {
         true => Cow::Owned(text.lines().map(|line| tighten(line, separator.into())).collect()),
         false => Cow::Borrowed(text),

@@ -15,7 +15,8 @@ use crate::install::included_paths;
 const PROVIDED: &str = "user name numbers device password transport codecs max_contacts mailbox profile auth_name";
 /// Options of `[general]` in `sip.conf` that are defaults for peers.
 const PEER_DEFAULTS: &str = "context disallow allow dtmfmode language directmedia canreinvite subscribecontext \
-    allowtransfer sendrpid trustrpid rtptimeout rtpholdtimeout rtpkeepalive tos_audio tos_video contactdeny contactpermit";
+    allowtransfer sendrpid trustrpid rtptimeout rtpholdtimeout rtpkeepalive tos_audio tos_video contactdeny \
+    contactpermit contactacl";
 /// Options that become columns, or only describe the file's structure.
 const CONSUMED: &str = "type aor.type auth aors callerid mailboxes mailbox aor.mailboxes aor.max_contacts host secret \
     md5secret fullname cid_number regexten hint_exten accepts_auth accepts_registrations";

@@ -28,6 +28,7 @@ const RENAMED: &[(&str, &str)] = &[
     ("callgroup", "call_group"),
     ("canreinvite", "direct_media"),
     ("codecs", "allow"),
+    ("contactacl", "contact_acl"),
     ("contactdeny", "contact_deny"),
     ("contactpermit", "contact_permit"),
     ("directmedia", "direct_media"),
@@ -83,7 +84,8 @@ pub(super) fn translate(raw: &Raw, profiles: &mut Vec<Profile>, notes: &mut Note
                 add_rules(&mut options, "deny", "0.0.0.0/0,::/0");
                 add_rules(&mut options, "permit", value);
             }
-            _ if value.is_empty() => drop(options.remove(name)),
+            // A device without a context would get the federation's, which might allow more.
+            _ if value.is_empty() && name != "context" => drop(options.remove(name)),
             "set_var" => append(&mut options, name, ';', value),
             "acl" | "contact_acl" => append(&mut options, name, ',', value),
             _ => drop(options.insert(name.to_owned(), value.to_owned())),

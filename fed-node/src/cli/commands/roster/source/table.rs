@@ -8,7 +8,7 @@ use super::super::row::{COLUMNS, IDENTIFIERS, Row};
 use super::mappings::{MAPPINGS, Mapping, Rule, Skip};
 use super::{Entry, Format, Notes, Source, options};
 use crate::cli::sheet::input::Content;
-use crate::cli::sheet::{Cells, Sheet, UNCLOSED, Unreadable, flag, is_rewritten, is_scientific, unescape};
+use crate::cli::sheet::{Cells, Sheet, UNCLOSED, Unreadable, flag, is_error, is_rewritten, is_scientific, unescape};
 
 pub(super) fn read(source: &mut Source, content: &Content, format: Option<Format>) -> Result<(), Unreadable> {
     let marks = MAPPINGS
@@ -220,8 +220,8 @@ impl Table {
         if cells.padded.len() > 1 && cells.padded.contains(&self.index[column]) {
             return Err("blanks surround the password and other values: remove them, or quote the password".to_owned());
         }
-        if is_scientific(password) {
-            return Err("a spreadsheet has rewritten the password as a number: enter it as text".to_owned());
+        if is_scientific(password) || is_error(password) {
+            return Err("a spreadsheet has rewritten the password: enter it as text".to_owned());
         }
         Ok(password.to_owned())
     }

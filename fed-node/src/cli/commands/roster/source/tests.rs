@@ -111,6 +111,12 @@ fn every_format_is_detected_and_mapped() {
 }
 
 #[test]
+fn a_contact_acl_of_chan_sip_is_kept() {
+    let source = read(b"[general]\ncontactacl=lan\n[a]\ntype=friend\nhost=dynamic\nsecret=canary\n");
+    assert_eq!(source.profiles[0].options["contact_acl"], "lan");
+}
+
+#[test]
 fn what_is_left_out_or_assumed_is_said_once() {
     let left_out = [
         "not imported, options: transport",
@@ -135,6 +141,12 @@ fn doubtful_input_is_refused_without_its_password() {
         ("user,numbers\na,309.0", "rewritten"),
         ("user;forward_always\na;4,42079E+11", "rewritten"),
         ("user,password\na,1.23457E+11", "rewritten the password"),
+        ("user,password\na,#NAME?", "rewritten the password"),
+        ("user,password\na,canary\n#N/A,canary", "line 3: the first cell"),
+        (
+            "[a]\ntype=friend\nhost=dynamic\nsecret=canary\ncontext=",
+            "value of context",
+        ),
         ("user,name,password\na, A, canary", "quote the password"),
         ("user,name,notes\na,A,\"x\nb,B,canary\n", "close its quote"),
         ("[{\"user\":\"a\",\"password\":canary}]", "JSON"),
