@@ -146,6 +146,10 @@ fn add(source: &mut Source, line: u64, mut row: Row, mut raw: Raw) {
                 if row.mailbox != *value {
                     source.notes.add("not imported, further mailboxes of", &row.device);
                 }
+                // Without a context, it would name a new mailbox of the federation instead of `app_voicemail`'s.
+                if !row.mailbox.is_empty() && !row.mailbox.contains('@') {
+                    row.mailbox.push_str("@default");
+                }
             }
             _ => {}
         }

@@ -117,6 +117,12 @@ fn a_contact_acl_of_chan_sip_is_kept() {
 }
 
 #[test]
+fn a_mailbox_without_a_context_stays_in_app_voicemail() {
+    let source = read(b"[a]\ntype=friend\nhost=dynamic\nsecret=canary\nmailbox=31\n");
+    assert_eq!(source.entries[0].row.mailbox, "31@default");
+}
+
+#[test]
 fn what_is_left_out_or_assumed_is_said_once() {
     let left_out = [
         "not imported, options: transport",
