@@ -35,8 +35,9 @@ fn better_placed(leader: &BTreeSet<u64>, voters: &BTreeMap<u64, BTreeSet<u64>>) 
 }
 
 impl<M: Machine> Node<M> {
-    /// The leader's part. `asked`: when voters were asked last. Not in its first seconds, in which not everybody has answered it yet.
-    pub(crate) async fn lead_from_the_best_place(&self, asked: &mut Option<Instant>) {
+    /// The leader's part. `asked` holds when the voters were last asked, and how many members there were. It waits
+    /// after an election or a join, because a distant member needs several round trips for its first answer.
+    pub(crate) async fn lead_from_the_best_place(&self, asked: &mut Option<(Instant, usize)>) {
         let me = self.identity.node;
         let members = self.members();
         // Twice as long as what counts as silent: one that has too much to do is no reason to change leaders.
@@ -46,11 +47,13 @@ impl<M: Machine> Node<M> {
                     .silent
                     .is_none_or(|silent| silent > 2 * self.silence_limit(member))
         };
-        let asked_at = *asked.get_or_insert_with(Instant::now);
+        let now = (Instant::now(), members.len());
+        asked.take_if(|(_, count)| *count != members.len());
+        let (asked_at, _) = *asked.get_or_insert(now);
         if asked_at.elapsed() < AGAIN || !members.iter().any(lost) {
             return;
         }
-        *asked = Some(Instant::now());
+        *asked = Some(now);
         let reached = members.iter().filter(|member| !lost(member)).map(|member| member.id.0);
         let reached: BTreeSet<u64> = reached.collect();
         let voters = members

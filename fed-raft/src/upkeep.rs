@@ -151,8 +151,8 @@ struct Led {
     /// Since when another voter is closer to a majority.
     distant_since: Option<Instant>,
     asked_levels_at: Option<Instant>,
-    /// When others were asked whom they reach.
-    asked_reach_at: Option<Instant>,
+    /// When others were asked whom they reach, and the number of members then.
+    asked_reach_at: Option<(Instant, usize)>,
     /// The change of voters that is half made, and since when.
     half_made: Option<(Option<LogId>, Instant)>,
 }

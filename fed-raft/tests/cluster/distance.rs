@@ -49,14 +49,18 @@ async fn until_voters(lab: &Lab, voters: [usize; 3]) {
     }
 }
 
+async fn add_distant(lab: &mut Lab, millis: u64) -> usize {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let address = listener.local_addr().expect("bound").to_string();
+    let serve = |target| drop(tokio::spawn(proxy(listener, target, Duration::from_millis(millis / 2))));
+    lab.add_behind(address, serve).await
+}
+
 /// Three voters; a request to each takes the given round trip.
 async fn apart(round_trips_ms: [u64; 3]) -> Lab {
     let mut lab = Lab::empty();
     for millis in round_trips_ms {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("bound").to_string();
-        let serve = |target| drop(tokio::spawn(proxy(listener, target, Duration::from_millis(millis / 2))));
-        lab.add_behind(address, serve).await;
+        add_distant(&mut lab, millis).await;
     }
     until_voters(&lab, [0, 1, 2]).await;
     lab
@@ -87,6 +91,20 @@ async fn writes_reads_sessions_and_failover_work_at_300_ms() {
         !machine::is_open(&far.local(), session)
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_distant_node_joins_without_a_change_of_leader() {
+    let mut lab = Lab::of(3).await;
+    // A leader looks for unreachable members only after its first five seconds.
+    sleep(Duration::from_secs(6)).await;
+    let leader = lab.leader().await;
+    let far = add_distant(&mut lab, 300).await;
+    for value in ["1", "2", "3"] {
+        lab.put(far, "a", value).await;
+        assert_eq!(lab.get(far, "a").await.as_deref(), Some(value));
+    }
+    assert_eq!(lab.leader().await, leader);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
