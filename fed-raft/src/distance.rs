@@ -183,12 +183,19 @@ impl<M: Machine> Node<M> {
     }
 
     async fn probe(&self, member: Member, lane: Lane) -> Option<()> {
-        let (mut time, offer) = self.sample(&member, lane).await?;
-        if self.distances.round_trip(member.id.0).is_none() {
+        let is_new = self.distances.round_trip(member.id.0).is_none();
+        if is_new {
             // The first request includes the handshakes.
-            time = time.min(self.sample(&member, lane).await?.0);
+            self.sample(&member, lane).await?;
         }
-        self.distances.record(member.id.0, time, offer);
+        // A starting node is busy: take all samples at once, so that a slow one is not the estimate for a second.
+        for _ in 0..if is_new { SAMPLES } else { 1 } {
+            let (time, offer) = self.sample(&member, lane).await?;
+            self.distances.record(member.id.0, time, offer);
+            if time <= LAN {
+                break;
+            }
+        }
         Some(())
     }
 }
