@@ -341,7 +341,13 @@ fn bad_input_for_services_names_the_record() {
         let said = run(node, line).ok();
         assert!(!said.err.contains("warning"), "{line}: {said:?}");
     }
-    let revision = node.json(&["status"])["revision"].clone();
+    // Refusals are audited, so the revision advances even though no record changes.
+    let state = || {
+        let nouns = ["user", "group", "queue", "room", "class", "feature-codes"];
+        let exports = nouns.map(|noun| node.asks(&[noun, "export"]).ok().out);
+        (exports, node.json(&["setting", "list"]))
+    };
+    let before = state();
     for (line, why) in [
         ("queue set help --member nobody", "user nobody does not exist"),
         ("room add r --number 101", "101 already leads to user ann"),
@@ -376,7 +382,7 @@ fn bad_input_for_services_names_the_record() {
         let said = run(node, line);
         assert!(said.code != 0 && said.err.contains(why), "{line}: {said:?}");
     }
-    assert_eq!(node.json(&["status"])["revision"], revision);
+    assert_eq!(state(), before);
     prints(node, "route 600", "1. wait in the queue (help)");
     prints(node, "route *12 --from ann --explain", "*12 is the feature code pull");
 }
