@@ -49,13 +49,11 @@ pub(crate) fn parse(matches: &ArgMatches) -> Option<RecordArgs> {
 
 pub(crate) fn command(schema: &Schema) -> Command {
     let kind = schema.name;
-    let id = match schema.owner {
-        Some(owner) => Arg::new("id")
-            .value_name(owner.name().to_uppercase())
-            .help(format!("Id of the {}", owner.name())),
-        None => Arg::new("id").value_name("NAME").help(format!("Name of the {kind}")),
-    }
-    .required(true);
+    let (id_name, id_help) = match schema.owner {
+        Some(owner) => (owner.name().to_uppercase(), format!("Id of the {}", owner.name())),
+        None => ("NAME".to_owned(), format!("Name of the {kind}")),
+    };
+    let id = Arg::new("id").value_name(id_name.clone()).help(id_help).required(true);
     let file = Arg::new("file")
         .value_name("FILE")
         .required(true)
@@ -88,7 +86,7 @@ pub(crate) fn command(schema: &Schema) -> Command {
                 .arg(&id)
                 .args(schema.fields.iter().map(flag)),
             verb("set", "Change one KIND record; omitted fields keep their values")
-                .override_usage(format!("fed-node {kind} set [OPTIONS] <NAME>"))
+                .override_usage(format!("fed-node {kind} set [OPTIONS] <{id_name}>"))
                 .arg(&id)
                 .args(edits)
                 .group(any_edit),
