@@ -50,22 +50,25 @@ pub async fn answers(server: SocketAddr, expected: &[u8], within: Duration) -> i
 
 /// Whether a node's Asterisk answers, asked so often; true where nobody knows where it is.
 pub(crate) async fn node_answers(port: &dyn MapPort, node: NodeId, tries: usize, within: Duration) -> bool {
-    let record = port.local().view().node(node).ok().flatten();
-    let Some(address) = record.map(|record| record.value.sip_address) else {
-        return true;
-    };
-    let within = within + port.round_trip(node);
     for _ in 0..tries {
-        let found = tokio::net::lookup_host(&address).await.ok();
-        let Some(server) = found.and_then(|mut found| found.next()) else {
-            return true;
-        };
-        match answers(server, b"SIP/2.0 ", within).await {
+        match probe_node(port, node, within).await {
             Ok(true) => return true,
             Ok(false) => {}
-            // Told at once that nobody is there.
-            Err(_) => tokio::time::sleep(within).await,
+            Err(_) => tokio::time::sleep(within + port.round_trip(node)).await,
         }
     }
     false
+}
+
+/// One attempt of [`node_answers`]. It fails at once if the network rejects the request.
+pub(crate) async fn probe_node(port: &dyn MapPort, node: NodeId, within: Duration) -> io::Result<bool> {
+    let record = port.local().view().node(node).ok().flatten();
+    let Some(address) = record.map(|record| record.value.sip_address) else {
+        return Ok(true);
+    };
+    let found = tokio::net::lookup_host(&address).await.ok();
+    let Some(server) = found.and_then(|mut found| found.next()) else {
+        return Ok(true);
+    };
+    answers(server, b"SIP/2.0 ", within + port.round_trip(node)).await
 }

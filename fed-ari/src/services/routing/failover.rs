@@ -1,6 +1,6 @@
 //! Ends service legs to and from a server that has failed. No BYE will come, so callers would wait in silence.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, io::ErrorKind, time::Duration};
 
 use fed_core::{
     ids::NodeId,
@@ -65,7 +65,7 @@ async fn suspects(port: &dyn MapPort) -> BTreeSet<NodeId> {
 
 /// Returns whether the server has failed. If only its fed-node is down, its calls continue.
 async fn check(port: &dyn MapPort, ari: &AriClient, router: &Router, node: NodeId) -> Result<bool, AriError> {
-    if legs(ari, node).await?.is_empty() || sip::node_answers(port, node, PROBE_ATTEMPTS, PROBE_TIMEOUT).await {
+    if legs(ari, node).await?.is_empty() || is_running(port, node).await {
         return Ok(false);
     }
     if router.set_silent(node, true) {
@@ -82,6 +82,15 @@ async fn check(port: &dyn MapPort, ari: &AriClient, router: &Router, node: NodeI
         }
     }
     Ok(true)
+}
+
+/// A closed port is conclusive: a crashed Asterisk may be back for the next attempt, but without its calls.
+async fn is_running(port: &dyn MapPort, node: NodeId) -> bool {
+    match sip::probe_node(port, node, PROBE_TIMEOUT).await {
+        Ok(true) => true,
+        Err(error) if error.kind() == ErrorKind::ConnectionRefused => false,
+        _ => sip::node_answers(port, node, PROBE_ATTEMPTS - 1, PROBE_TIMEOUT).await,
+    }
 }
 
 async fn legs(ari: &AriClient, node: NodeId) -> Result<Vec<String>, AriError> {
