@@ -337,6 +337,8 @@ fn bad_input_for_services_names_the_record() {
         "feature-codes add default --set pull=*12",
         "class add lobby",
         "user add bob --no-device --service-class lobby --forward-busy 600",
+        "user add night --no-device --number 102",
+        "group add reception --member ann --overflow 102",
     ] {
         let said = run(node, line).ok();
         assert!(!said.err.contains("warning"), "{line}: {said:?}");
@@ -362,6 +364,8 @@ fn bad_input_for_services_names_the_record() {
             "group inner -> group outer -> group inner",
         ),
         ("user remove ann --yes", "user ann is in use by group inner"),
+        ("user remove night --yes", "user night is in use by group reception"),
+        ("feature-codes set default --set pull=112", "112 is an emergency number"),
         ("group remove inner --yes", "group inner: it is in use by queue help"),
         ("queue remove help --yes", "queue help: it is in use by user bob"),
         ("class remove lobby --yes", "class lobby: it is in use by user bob"),

@@ -2,12 +2,13 @@
 
 use fed_core::command::{Command, Reply};
 use fed_core::ids::Revision;
-use fed_core::kinds::{Class, Group, Kind, Owner, Queue, RecordCommand, RecordRef, Room, Schema};
+use fed_core::kinds::{Class, FeatureCodes, Group, Kind, Owner, Queue, RecordCommand, RecordRef, Room, Schema};
 use fed_core::kv::{Overlay, ReadStore, StoreError};
 use fed_core::machine::Machine;
 use fed_core::map::{FederationMap, MapView};
 use fed_core::records::Forwards;
-use fed_core::services::{CAPABILITY, EMERGENCY_NUMBERS, Pattern, Patterns, find_loop};
+use fed_core::route::{Dialled, resolve};
+use fed_core::services::{CAPABILITY, EMERGENCY_NUMBERS, Pattern, Patterns, emergency_numbers, find_loop};
 use serde_json::Value;
 
 use super::reserved::RESERVED;
@@ -61,6 +62,15 @@ impl<'s> Checker<'s> {
         {
             return Ok(Some(format!("{}: {why}", put.record)));
         }
+        if let Command::DeleteUser { id, .. } = command {
+            let view = MapView::new(&self.overlay);
+            let user = Some(Dialled::User(id.clone()));
+            if let Some(holder) = overflows_to(&view, |to| Ok(resolve(&view, to)? == user))? {
+                return Ok(Some(format!(
+                    "user {id} is in use by {holder}: change its overflow first"
+                )));
+            }
+        }
         if !self.may_loop {
             return Ok(None);
         }
@@ -98,6 +108,11 @@ fn record_objection(put: &RecordCommand, view: &MapView<'_>) -> Result<Option<St
     if put.value::<Class>().is_some() && view.record_body(put.schema, id)?.is_none() {
         return unready_servers(view);
     }
+    if let Some(set) = put.value::<FeatureCodes>() {
+        let emergency = emergency_numbers(view)?;
+        let taken = set.codes.values().find(|keys| emergency.find(keys).is_some());
+        return Ok(taken.map(|keys| format!("{keys} is an emergency number")));
+    }
     let (numbers, node) = match (put.value::<Group>(), put.value::<Queue>(), put.value::<Room>()) {
         (Some(group), ..) => (group.number, None),
         (_, Some(queue), _) => (queue.number, queue.node),
@@ -128,17 +143,8 @@ fn referrer(delete: &RecordCommand, view: &MapView<'_>) -> Result<Option<String>
     };
     let numbers = stored.value.get("number").and_then(Value::as_array);
     let leads_here = |to: &str| numbers.is_some_and(|numbers| numbers.iter().any(|number| number.as_str() == Some(to)));
-    for schema in [Schema::of::<Group>(), Schema::of::<Queue>()] {
-        for (id, other) in view.record_bodies(schema, "", usize::MAX)? {
-            if other
-                .value
-                .get("overflow")
-                .and_then(Value::as_str)
-                .is_some_and(leads_here)
-            {
-                return Ok(Some(format!("{} {id}", schema.name)));
-            }
-        }
+    if let Some(holder) = overflows_to(view, |to| Ok(leads_here(to)))? {
+        return Ok(Some(holder));
     }
     let mut page = view.users(None, PAGE)?;
     while let Some(last) = page.last().map(|user| user.value.id.clone()) {
@@ -154,6 +160,23 @@ fn referrer(delete: &RecordCommand, view: &MapView<'_>) -> Result<Option<String>
             }
         }
         page = view.users(Some(&last), PAGE)?;
+    }
+    Ok(None)
+}
+
+/// The first group or queue whose overflow number `is_target` accepts.
+fn overflows_to(
+    view: &MapView<'_>,
+    is_target: impl Fn(&str) -> Result<bool, StoreError>,
+) -> Result<Option<String>, StoreError> {
+    for schema in [Schema::of::<Group>(), Schema::of::<Queue>()] {
+        for (id, record) in view.record_bodies(schema, "", usize::MAX)? {
+            if let Some(to) = record.value.get("overflow").and_then(Value::as_str)
+                && is_target(to)?
+            {
+                return Ok(Some(format!("{} {id}", schema.name)));
+            }
+        }
     }
     Ok(None)
 }
