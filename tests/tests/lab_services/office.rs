@@ -17,6 +17,7 @@ exten => _[01]X.,1,Answer()
  same => n,Playback(hello-world)
  same => n,Wait(60)
 exten => 8,1,Dial(PJSIP/${PJSIP_HEADER(read,X-Device)},20)
+exten => h,1,Set(GLOBAL(ENDED_${CHANNEL:6:-9})=${CALLERID(dnid)})
 include => fed-users
 ";
 

@@ -14,8 +14,8 @@ pub(crate) const DESTRUCTIVE: &[Case] = cases![once callers_keep_their_order_whe
 fn callers_at_different_servers_wait_in_one_order(t: &Roles<'_>) -> Result<()> {
     prepare(t)?;
     let (ann, bob, agent) = (
-        t.user("ann", t.near, "")?,
-        t.user("bob", t.far, "")?,
+        t.user("ann", t.near, "--profile lines")?,
+        t.user("bob", t.far, "--profile lines")?,
         ringing_user(t, "agent", t.near)?,
     );
     let flags = format!(
@@ -41,6 +41,10 @@ fn callers_at_different_servers_wait_in_one_order(t: &Roles<'_>) -> Result<()> {
     first.wait_hang_up(DEADLINE)?;
     takes(&agent, &second, &bob)?;
     second.hang_up()?;
+    // The h extension of the callers' own context runs.
+    for (host, caller) in [(t.near, &ann), (t.far, &bob)] {
+        shows(host, "dialplan show globals", &format!("ENDED_{}={number}", caller.id))?;
+    }
 
     hears(&agent, &format!("*46{number}"), "agent-loggedoff")?;
     hears(&bob, &number, OUTSIDE)?;
