@@ -205,6 +205,12 @@ async fn a_fed_node_that_says_nothing_holds_one_call_up_for_its_limit_and_the_ne
     // It would clear what the dialplan notes.
     drop(b.bridge.take());
     until("the bridge is gone", || !b.sim.is_connected("fed")).await;
+    let released = || {
+        b.sim
+            .global("FED_NODE_OWNER")
+            .is_some_and(|owner| owner.starts_with("0 "))
+    };
+    until("the bridge has released Asterisk", released).await;
     let _silent = b.say_nothing().await;
     // It has stopped, and said so: whoever has its port now is asked nothing, since an answer may do anything in Asterisk.
     let mut call = b.sim.call("alice", "1002");
