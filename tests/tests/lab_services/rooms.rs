@@ -79,6 +79,9 @@ fn a_conference_survives_its_owner_and_a_partition(lab: &mut Lab) -> Result<()> 
     talk()?;
     shows(t.third, "confbridge list", &name)?;
 
+    lab.hosts[2].node_mut()?.process()?.stop(DEADLINE)?;
+    talk().context("after the owner's fed-node has stopped")?;
+
     kill_server(lab, 2)?;
     holds(&lab.hosts[..2], &name, [0, 2])?;
     talk().context("after the takeover")?;

@@ -170,7 +170,10 @@ async fn hand_over(
         };
         let is_queue = kind == Queue::NAME;
         let is_dropped = is_queue && dropped.iter().any(|queue| queue == id);
-        if !is_dropped && owner(port, router, kind, id).await? == port.here() {
+        let is_owner = owner(port, router, kind, id).await? == port.here();
+        // A node that is stopping has ended its session, and would be gone when the caller asks for the new owner.
+        let has_session = port.local().view().session_of(port.here())?.is_some();
+        if !is_dropped && (is_owner || !has_session) {
             continue;
         }
         // A caller who talks to a member is still in the application.
