@@ -384,8 +384,16 @@ fn the_commands_of_the_profiles_page_work() {
     assert!(run_page("profiles.md") >= 3);
 }
 
+#[test]
+fn the_commands_of_the_service_pages_work() {
+    assert!(run_page("services.md") >= 8);
+    assert!(run_page("voicemail.md") >= 2);
+}
+
 /// The pages that are run.
-const RUN: [&str; 7] = [
+const RUN: [&str; 9] = [
+    "services.md",
+    "voicemail.md",
     "profiles.md",
     "first-federation.md",
     "operations.md",

@@ -109,6 +109,7 @@ mod tests {
 
     #[test]
     fn whatever_is_read_survives_a_round_trip() {
+        let mut fuzzed_types = std::collections::HashSet::new();
         for schema in fed_core::kinds::all() {
             let export = |body: &Body| {
                 let record = Fetched {
@@ -120,6 +121,12 @@ mod tests {
             };
             let example = serde_json::from_str(schema.example).unwrap();
             assert_eq!(read(schema, &export(&example)).unwrap().0[0].body, example);
+            // All kinds share the reader, so only those with a new type of field are fuzzed.
+            let before = fuzzed_types.len();
+            fuzzed_types.extend(schema.fields.iter().map(|field| std::mem::discriminant(&field.ty)));
+            if fuzzed_types.len() == before {
+                continue;
+            }
             crate::fuzzing::fuzz(
                 schema.name,
                 &[export(&example)],
