@@ -324,10 +324,12 @@ fn nodes_agree(lab: &Lab, storm: &Storm) -> Result<()> {
         .filter_map(|user| Some((user.name.as_str(), &lab.hosts[user.at()?])))
         .collect();
     thread::scope(|scope| {
-        let users = &users;
         let mut asked = Vec::new();
         for host in &lab.hosts {
-            asked.push(scope.spawn(move || host.expect_all_located(users.iter().copied())));
+            // Concurrent lookups share their linearizable reads.
+            for users in users.chunks(users.len().div_ceil(8).max(1)) {
+                asked.push(scope.spawn(move || host.expect_all_located(users.iter().copied())));
+            }
         }
         asked
             .into_iter()
