@@ -23,6 +23,9 @@ const KEYS: &str = "0123456789*#";
 /// A key press lasts this many packets, and so does the pause after it.
 const KEY_PACKETS: u16 = 6;
 
+/// DTMF packets waiting to be sent.
+type KeyPackets = VecDeque<Option<(u8, u16)>>;
+
 /// One side of a conversation. Every packet it sends is filled with its `voice`, so that the other side can tell whom it hears.
 #[derive(Debug)]
 pub struct Rtp {
@@ -33,7 +36,7 @@ pub struct Rtp {
     heard: Arc<[AtomicU64; 256]>,
     prompts: Arc<Mutex<Prompts>>,
     /// For each of the next packets: an event code and the packet's position in the key press, or `None` for voice.
-    keys: Arc<Mutex<VecDeque<Option<(u8, u16)>>>>,
+    keys: Arc<Mutex<KeyPackets>>,
     sent: Arc<AtomicU64>,
     stop: Arc<AtomicBool>,
 }
