@@ -130,7 +130,7 @@ async fn only_a_call_to_what_was_taken_back_may_ask_again() {
     router.recalling("bob");
     let refused = again().await;
     assert!(
-        matches!(&refused, Decision::Refuse { cause: 31, why } if why.contains("not taken back")),
+        matches!(&refused, Decision::Refuse { cause: 31, why } if why.contains("did not cancel the call")),
         "a gateway's own 31, whatever was taken back for others: {refused:?}"
     );
     router.recalling("alice");
