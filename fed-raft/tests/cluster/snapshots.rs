@@ -105,20 +105,29 @@ pub fn complete(snapshots: &Path) -> Vec<PathBuf> {
 /// A node with a state of a few megabytes, all of it in a snapshot and none of it in the log; the snapshot's folder.
 async fn big(lab: &Lab) -> PathBuf {
     let node = lab.node(0).clone();
-    for n in 0..40_u64 {
+    let put = async |n: u64| {
         // Bytes that do not compress, so that there is something to send.
         let value: String = (0..1500_u64)
             .map(|at| format!("{:x}", (n * 7919 + at).wrapping_mul(0x9e37_79b9_7f4a_7c15)))
             .collect();
         lab.put(0, &format!("k{n}"), &value).await;
+    };
+    for n in 0..40 {
+        put(n).await;
     }
     let snapshots = lab.hosts[0].config.data_dir.join("snapshots");
     let mut found = None;
     until("all is in one snapshot", async || {
         let status = node.status();
+        // With more entries after it, another snapshot could be due and replace this one. Write until that is taken.
+        if status.snapshot_index + 10 < status.last_index {
+            put(status.last_index).await;
+            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+            return false;
+        }
         let mut folders = complete(&snapshots);
         found = folders.pop().filter(|_| folders.is_empty());
-        status.snapshot_index + 20 > status.last_index && status.purged_index > 10 && found.is_some()
+        status.purged_index > 10 && found.is_some()
     })
     .await;
     found.expect("there is one")
