@@ -31,6 +31,7 @@ fn statements(lab: &mut Lab) -> Result<()> {
     for host in &mut lab.hosts {
         host.node_mut()?.kill()?;
         extend_dialplan(host)?;
+        disable_publisher(host)?;
         let (user, password) = host.asterisk.ari_credentials()?;
         let socket = host.folder.join("restart.socket");
         let real = format!(
@@ -81,6 +82,13 @@ fn extend_dialplan(host: &Host) -> Result<()> {
     let file = host.asterisk.etc().join("extensions.conf");
     OpenOptions::new().append(true).open(file)?.write_all(&contexts)?;
     host.asterisk.cli("dialplan reload").map(drop)
+}
+
+/// Turns the stanzas' only endpoint into a template: the restart test needs an Asterisk that starts without any.
+fn disable_publisher(host: &Host) -> Result<()> {
+    let file = host.asterisk.etc().join("pjsip.conf");
+    let text = std::fs::read_to_string(&file)?.replace("[fed-publisher]", "[fed-publisher](!)");
+    Ok(std::fs::write(file, text)?)
 }
 
 /// Kills this Asterisk and starts it again for whoever has connected; without anybody it is only a pause.
