@@ -10,7 +10,7 @@ use fed_ari::router::{FastAgi, OwnDial, Router};
 use fed_core::ids::{DeviceId, NodeId};
 use tokio::net::UdpSocket;
 
-use super::node::RunError;
+use super::error::RunError;
 use crate::config::{Config, RedirectTransport};
 use crate::install;
 use crate::server::sip::{self, MapLocator, RedirectServer, Stamp, Stamper};

@@ -2,6 +2,7 @@
 
 mod asterisk;
 mod bootstrap;
+mod error;
 mod leave;
 mod listeners;
 mod logging;
@@ -14,7 +15,8 @@ mod services;
 mod session;
 mod trunk_encryption;
 
-pub use node::{RunError, Running};
+pub use error::RunError;
+pub use node::Running;
 pub use port::RaftPort;
 
 use fed_raft::StartError;

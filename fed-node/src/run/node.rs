@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fed_ari::bridge::{Bridge, BridgeConfig};
-use fed_ari::client::{AriClient, AriError};
+use fed_ari::client::AriClient;
 use fed_ari::port::MapPort;
 use fed_ari::router::Router;
 use fed_core::map::{FederationMap, MapView};
@@ -17,6 +17,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 
 use super::asterisk::{self, Bridged, NoAsterisk};
+use super::error::RunError;
 use super::leave::Leaver;
 use super::listeners::{agi_failed, bind_agi, own_address, redirect_reached, start_redirect};
 use super::observer::Observer;
@@ -24,88 +25,18 @@ use super::record::{self, Told};
 use super::trunk_encryption::TrunkEncryption;
 use super::{RaftPort, bootstrap, services, session};
 use crate::backup::{Schedule, Scheduled, Source};
-use crate::base::address::remedy;
-use crate::base::codes::{Code, Coded};
+use crate::base::codes::Code;
 use crate::config::Config;
 use crate::datadir::{self, staging};
-use crate::security::{self, Admission, FileError, LocalToken, Refusals, Vault};
-use crate::server::grpc::ServeError;
+use crate::security::{self, Admission, LocalToken, Refusals, Vault};
 use crate::server::http::metrics;
-use crate::server::sip::{self, RedirectServer};
+use crate::server::sip::RedirectServer;
 use crate::service::voicemail::Voicemail;
 use crate::service::{ApiService, Asked, AsteriskSide, Authenticator, Batcher, Guard, Limits, NodeView};
 use crate::telemetry::event_log::EventLog;
 
 /// Longest wait for the parts to end; with the cluster's own, a stop takes 5 s at most.
 const STOPPING: Duration = Duration::from_secs(2);
-
-/// Why a node does not start.
-#[derive(Debug, thiserror::Error)]
-pub enum RunError {
-    /// The data folder, or the peers' address.
-    #[error(transparent)]
-    Cluster(#[from] StartError),
-    /// The client API's address.
-    #[error(transparent)]
-    Api(#[from] ServeError),
-    /// The redirect server's address.
-    #[error(transparent)]
-    Redirect(#[from] sip::StartError),
-    /// The FastAGI server's address.
-    #[error(
-        "cannot serve FastAGI on {address}: {source}; {}, or set another address with agi.listen",
-        remedy(source)
-    )]
-    Agi {
-        /// The address.
-        address: String,
-        /// Why.
-        source: std::io::Error,
-    },
-    /// What is said of the Asterisk cannot be used.
-    #[error("{0}")]
-    Asterisk(#[from] AriError),
-    /// No password for the Asterisk.
-    #[error(
-        "there is no password for the ARI user {user:?}: run `fed-node asterisk-config --write`, or set asterisk.password_file (a node without an Asterisk: asterisk.enabled = false)"
-    )]
-    NoPassword {
-        /// The ARI user.
-        user: String,
-    },
-    /// A secret of this node.
-    #[error("{0}")]
-    Secret(String),
-    /// Certificates or keys.
-    #[error(transparent)]
-    Security(#[from] FileError),
-    /// A file of the data folder.
-    #[error("{path}: {source}")]
-    File {
-        /// The file or folder.
-        path: String,
-        /// Why.
-        source: std::io::Error,
-    },
-}
-
-impl Coded for RunError {
-    fn code(&self) -> Code {
-        match self {
-            Self::Cluster(error) => error.code(),
-            Self::Api(_) => Code::ClientAddressTaken,
-            Self::Redirect(error) => match error {
-                sip::StartError::Address { .. } | sip::StartError::Bind { .. } => Code::RedirectAddressTaken,
-            },
-            Self::Agi { .. } => Code::AgiAddressTaken,
-            Self::Asterisk(error) => error.code(),
-            Self::NoPassword { .. } => Code::AriPasswordMissing,
-            Self::Security(error) => error.code(),
-            Self::File { .. } => Code::FolderUnusable,
-            Self::Secret(_) => Code::SecretsUnusable,
-        }
-    }
-}
 
 /// A node that serves.
 pub struct Running {
