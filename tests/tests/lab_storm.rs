@@ -129,6 +129,7 @@ fn users(lab: &mut Lab) -> Result<Vec<String>> {
     let last = format!("pjsip show endpoint {}", names.iter().max().context("no users")?);
     for host in &lab.hosts {
         eventually(patience(), || {
+            // Paces the polling; `eventually` waits for the state.
             sleep(Duration::from_secs(1));
             ensure!(
                 host.asterisk.cli(&last)?.contains("ParameterName"),

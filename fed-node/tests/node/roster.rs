@@ -102,6 +102,7 @@ fn ten_thousand_and_a_hundred_thousand_rows() {
         let mut import = command.args(["user", "import"]).arg(&file).spawn().unwrap();
         while import.try_wait().unwrap().is_none() {
             client = peak_mib(import.id()).unwrap_or(client);
+            // The sampling interval; the loop ends with the import.
             std::thread::sleep(Duration::from_millis(20));
         }
         let (time, server) = (started.elapsed(), peak_mib(node.pid()).unwrap());

@@ -76,6 +76,7 @@ async fn writes_reads_sessions_and_failover_work_at_300_ms() {
     let session = far.propose(Command::Open).await.expect("opened").revision.0;
     for _ in 0..8 {
         far.keep_alive(SessionId(session)).await.expect("kept");
+        // The keep-alive interval, not a wait for a state.
         sleep(Duration::from_millis(100)).await;
     }
     assert!(far.round_trip(lab.id(leader)) >= Some(Duration::from_millis(300)));

@@ -122,6 +122,7 @@ async fn big(lab: &Lab) -> PathBuf {
         // With more entries after it, another snapshot could be due and replace this one. Write until that is taken.
         if status.snapshot_index + 10 < status.last_index {
             put(status.last_index).await;
+            // Paces the writes; `until` waits for the state.
             tokio::time::sleep(std::time::Duration::from_millis(100)).await;
             return false;
         }

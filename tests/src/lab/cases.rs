@@ -102,6 +102,7 @@ fn hold(lab: &Lab, file: &Path) -> Result<()> {
         file.display()
     );
     while file.exists() {
+        // No deadline: the developer ends this by deleting the file.
         std::thread::sleep(Duration::from_millis(200));
     }
     Ok(())

@@ -36,6 +36,7 @@ fn carry(from: Arc<SyncDevice>, to: Arc<SyncDevice>, delay: Duration) {
     });
     thread::spawn(move || {
         for (due, packet) in queue {
+            // This is the delay of the link.
             thread::sleep(due.saturating_duration_since(Instant::now()));
             // A full queue loses the packet, as on a real link.
             let _ = to.send(&packet);
