@@ -90,7 +90,7 @@ impl Machine for FederationMap {
     }
 
     fn newest_level(&self) -> u32 {
-        6
+        7
     }
 
     fn may_propose(&self, from: NodeId, level: u32, store: &dyn ReadStore, command: &Command) -> Result<(), String> {

@@ -1,0 +1,3 @@
+//! Client library for the gRPC API of Federated Asterisk.
+
+pub use fed_proto::client as pb;
