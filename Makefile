@@ -28,8 +28,8 @@ build: prerequisites ## build fed-node and everything beside it
 
 # Always the whole workspace, so that every command sees the dependencies with the same features and nothing is built twice. The programs
 # that the tests start are built with them. FEATURES= adds some, such as fed-node/otel with its tests.
-test: lab-prerequisites ## every test: unit, property, whole-process, and the lab of real Asterisks (FEATURES=)
-	$(ENV); cargo test --workspace --locked --no-fail-fast $(if $(FEATURES),--features $(FEATURES))
+test: lab-prerequisites ## every test: unit, property, whole-process, and the lab of real Asterisks (FEATURES=, LABS=2 at a time)
+	$(ENV); scripts/test $(if $(FEATURES),--features $(FEATURES))
 
 test-fast: prerequisites ## everything that needs no root and no Asterisk
 	$(ENV); cargo build --workspace --bins --locked
