@@ -10,6 +10,7 @@ mod fuzzing;
 mod limits;
 pub mod plan;
 pub mod port;
+pub mod realtime;
 pub mod render;
 pub mod router;
 pub mod services;

@@ -304,7 +304,20 @@ fn installs_runs_and_goes() -> Result<()> {
 
     // As the message says, by root; what is made belongs to the service all the same.
     server.run("fed-node", &["init"])?;
-    server.run("fed-node", &["asterisk-config", "--write"])?;
+    server.run(
+        "fed-node",
+        &["asterisk-config", "--write", "--provisioning", "realtime"],
+    )?;
+    let database = "/var/lib/fed-node-realtime/devices.db";
+    for (account, test, expected) in [
+        ("fed-node", "-w", true),
+        ("asterisk", "-r", true),
+        ("asterisk", "-w", false),
+        ("nobody", "-r", false),
+    ] {
+        let result = server.run("runuser", &["-u", account, "--", "test", test, database]);
+        ensure!(result.is_ok() == expected, "test {test} as {account}: {result:?}");
+    }
     let others = server.run("find", &["/var/lib/fed-node", "!", "-user", "fed-node"])?;
     ensure!(others.is_empty(), "not the service's own: {others}");
     let refused = server.command("fed-node").arg("run").output()?;

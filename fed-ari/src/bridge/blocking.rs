@@ -4,7 +4,7 @@ use fed_core::kv::StoreError;
 
 use crate::{
     port::MapSnapshot,
-    render::{self, Desired, Target},
+    render::{self, Desired, Scope, Target},
 };
 
 /// Runs `work` on the blocking pool.
@@ -17,8 +17,8 @@ pub(super) async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'st
     }
 }
 
-/// Renders the whole map.
-pub(super) async fn render(snapshot: &MapSnapshot, target: &Target) -> Result<Desired, StoreError> {
+/// Renders the whole map, without the users of an Asterisk in `realtime` mode.
+pub(super) async fn render(snapshot: &MapSnapshot, target: &Target, realtime: bool) -> Result<Desired, StoreError> {
     let (snapshot, target) = (snapshot.clone(), target.clone());
-    run(move || render::render(&snapshot.view(), &target)).await
+    run(move || render::render_part(&snapshot.view(), &target, &Scope::All, !realtime)).await
 }

@@ -125,7 +125,8 @@ impl Bridge {
     pub async fn withdraw(self) -> Result<usize, BridgeFault> {
         let (client, identity) = (self.client.clone(), self.identity.clone());
         self.stop().await;
-        withdraw::withdraw_patiently(&client, &identity).await
+        let stored = provision::realtime::withdraw(&client).await;
+        Ok(withdraw::withdraw_patiently(&client.without_realtime(), &identity).await? + stored?)
     }
 
     /// Ends this node's session and lets its Asterisk go, which keeps its objects, registrations and calls. Takes two seconds at most.

@@ -163,6 +163,12 @@ fn contact_status(event: wire::Contact<'_>) -> Option<AriEvent> {
     })
 }
 
+/// The PJSIP endpoint that an event is about.
+pub(super) fn endpoint_of(text: &str) -> Option<String> {
+    let wire::OfEndpoint { endpoint } = read(text)?;
+    (endpoint.technology == "PJSIP").then_some(endpoint.resource)
+}
+
 /// What every event has.
 #[derive(Deserialize)]
 struct Kind<'a> {
@@ -224,6 +230,11 @@ mod wire {
     pub(super) struct DeviceState {
         pub name: String,
         pub state: String,
+    }
+
+    #[derive(Deserialize)]
+    pub(super) struct OfEndpoint {
+        pub endpoint: Endpoint,
     }
 
     #[derive(Deserialize)]

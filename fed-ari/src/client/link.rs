@@ -155,7 +155,7 @@ async fn run(client: AriClient, sources: Vec<String>, sender: mpsc::Sender<Link>
                 if sender.send(Link::Connected { unknown }).await.is_err() {
                     return;
                 }
-                drain(socket, &sender, timeouts.ping).await
+                drain(&client, socket, &sender, timeouts.ping).await
             }
             Err(why) => why,
         };
@@ -247,7 +247,7 @@ fn refused(client: &AriClient, object: String, error: WsError) -> AriError {
 }
 
 /// Passes events on until the link ends, and says why it did.
-async fn drain(mut socket: Socket, sender: &mpsc::Sender<Link>, ping: Duration) -> String {
+async fn drain(client: &AriClient, mut socket: Socket, sender: &mpsc::Sender<Link>, ping: Duration) -> String {
     let mut silent = false;
     loop {
         let message = match timeout(ping, socket.next()).await {
@@ -268,7 +268,7 @@ async fn drain(mut socket: Socket, sender: &mpsc::Sender<Link>, ping: Duration) 
         };
         silent = false;
         let event = match message {
-            Message::Text(text) => AriEvent::parse(&text),
+            Message::Text(text) => AriEvent::parse(&text).filter(|event| !client.intercept(event, &text)),
             Message::Close(_) => return "Asterisk closed the event socket".to_owned(),
             _ => None,
         };

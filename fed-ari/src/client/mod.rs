@@ -17,6 +17,7 @@ mod listening;
 mod objects;
 mod paced;
 mod patience;
+mod realtime;
 mod recordings;
 mod system;
 mod version;
@@ -37,6 +38,7 @@ pub use link::{EventStream, Link};
 pub use objects::{Fields, ObjectType};
 use parking_lot::Mutex;
 pub(crate) use patience::patiently;
+pub(crate) use realtime::{ENDPOINT_EVENT, Listener};
 pub use system::{AsteriskInfo, MODULES_NEEDED, Module};
 use tokio::sync::Semaphore;
 use tower::util::AndThenLayer;
@@ -46,6 +48,7 @@ pub use version::{AsteriskVersion, InvalidVersion};
 #[derive(Clone)]
 pub struct AriClient {
     inner: Arc<Inner>,
+    realtime: Option<Arc<realtime::Realtime>>,
 }
 
 struct Inner {
@@ -57,6 +60,7 @@ struct Inner {
     guard: Option<Guard>,
     places: Semaphore,
     call_places: Semaphore,
+    scratch: tokio::sync::Mutex<()>,
 }
 
 /// REST calls about objects at the same time; further ones wait. Asterisk has a queue of ten for new connections (`main/tcptls.c`), a thread for each, and
@@ -102,7 +106,9 @@ impl AriClient {
             .build()
             .map_err(|e| malformed(e.to_string()))?;
         Ok(Self {
+            realtime: None,
             inner: Arc::new(Inner {
+                scratch: tokio::sync::Mutex::default(),
                 password: Mutex::new(config.password.clone()),
                 config,
                 http,
@@ -116,6 +122,11 @@ impl AriClient {
     /// The configuration this client was made with.
     pub fn config(&self) -> &AriConfig {
         &self.inner.config
+    }
+
+    /// Reserves the scratch objects on which options are probed.
+    pub(crate) async fn reserve_scratch(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        self.inner.scratch.lock().await
     }
 
     /// Checks that another port of Asterisk is held by an account that may serve ARI.

@@ -125,6 +125,9 @@ impl AriClient {
                 value: value.as_ref().to_owned(),
             })
             .collect();
+        if let Some(store) = self.store_for(object_type).await? {
+            return self.store_auth(store, id, tuples.into()).await;
+        }
         let body = serde_json::json!({ "fields": tuples });
         let tuples: Vec<ConfigTuple> = self.fetch(call(Method::PUT, object_type, id).body(body)).await?;
         Ok(tuples.into())
@@ -147,6 +150,9 @@ impl AriClient {
     /// # Errors
     /// [`AriError::Refused`] with 403 for an object that came from a configuration file.
     pub async fn delete_object(&self, object_type: ObjectType, id: &str) -> Result<bool, AriError> {
+        if let Some(store) = self.store_for(object_type).await? {
+            return super::realtime::delete_auth(store, id).await;
+        }
         match self.perform(call(Method::DELETE, object_type, id)).await {
             Ok(()) => Ok(true),
             Err(e) if e.is_not_found() => Ok(false),

@@ -142,11 +142,22 @@ pub fn render(view: &MapView<'_>, target: &Target) -> Result<Desired, StoreError
 /// # Errors
 /// Where the map cannot be read.
 pub fn render_scope(view: &MapView<'_>, target: &Target, scope: &Scope) -> Result<Desired, StoreError> {
+    render_part(view, target, scope, true)
+}
+
+/// As [`render_scope`]. Without `users`, [`Scope::All`] omits what belongs to a [`Scope::User`].
+pub(crate) fn render_part(
+    view: &MapView<'_>,
+    target: &Target,
+    scope: &Scope,
+    users: bool,
+) -> Result<Desired, StoreError> {
     let mut desired = Desired::default();
     match scope {
         Scope::All => {
-            let settings = device::Settings::read(view)?;
-            device::all(view, target, &settings, &mut desired)?;
+            if users {
+                device::all(view, target, &device::Settings::read(view)?, &mut desired)?;
+            }
             desired.globals.extend(numbers::of_records(view)?);
             for node in view.nodes()? {
                 if node.value.id != target.here {

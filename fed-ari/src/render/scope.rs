@@ -27,6 +27,11 @@ pub enum Scope {
 }
 
 impl Scope {
+    /// Whether realtime provisioning puts this part into the database.
+    pub(crate) fn is_of_user(&self) -> bool {
+        matches!(self, Self::User(_) | Self::Device(_))
+    }
+
     /// Every object that this part may own, whether or not it does now. Empty for [`Scope::All`] and [`Scope::User`], whose objects the
     /// map itself lists.
     pub fn keys(&self) -> Vec<Key> {

@@ -38,7 +38,7 @@ pub async fn check(ari: &AriClient) -> Result<(), String> {
 }
 
 /// Asks Asterisk for its AMI address and logs in. Returns `None` if it lacks the service stanzas.
-async fn connect(ari: &AriClient) -> Result<Option<Ami>, Fault> {
+pub(crate) async fn connect(ari: &AriClient) -> Result<Option<Ami>, Fault> {
     let endpoint = ari.get_object(ObjectType::Endpoint, PUBLISHER).await?;
     let Some(address) = endpoint.as_ref().and_then(|fields| fields.get(AMI_ADDRESS)) else {
         return Ok(None);

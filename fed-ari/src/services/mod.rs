@@ -24,6 +24,7 @@ use fed_core::{
 use tokio::sync::watch;
 
 pub use link::check;
+pub(crate) use link::connect;
 pub use peers::{PeerError, PeerTransport, Peers};
 
 use self::presence::Presence;

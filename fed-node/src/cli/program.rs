@@ -10,6 +10,7 @@ use super::commands::{asterisk_config, connect, dispatch, health, record, versio
 use super::{Access, Cli, Client, Intent, Output, help};
 use crate::base::{Exit, Failure, Outcome};
 use crate::config::{self, Config, ConfigFlags};
+use crate::install::realtime::Provisioning;
 
 /// The parser for every command, with aliases and help.
 #[must_use]
@@ -29,14 +30,24 @@ fn add_flags(command: Command) -> Command {
         "user" => command.mut_subcommands(add_flags),
         "import" => ImportFlags::augment_args(command),
         "export" => ExportFlags::augment_args(command),
-        "asterisk-config" => command.arg(
-            Arg::new("remove")
-                .long("remove")
-                .action(ArgAction::SetTrue)
-                .conflicts_with("write")
-                .help_heading(None::<&str>)
-                .help("Remove the installed blocks; backs up each changed file"),
-        ),
+        "asterisk-config" => command
+            .arg(
+                Arg::new("remove")
+                    .long("remove")
+                    .action(ArgAction::SetTrue)
+                    .conflicts_with("write")
+                    .help_heading(None::<&str>)
+                    .help("Remove the installed blocks; backs up each changed file"),
+            )
+            .arg(
+                Arg::new("provisioning")
+                    .long("provisioning")
+                    .value_name("MODE")
+                    .value_parser(clap::value_parser!(Provisioning))
+                    .conflicts_with("remove")
+                    .help_heading(None::<&str>)
+                    .help("How Asterisk gets devices [default: as installed, or push]"),
+            ),
         _ => command,
     }
 }
@@ -67,6 +78,10 @@ pub async fn execute(matches: &ArgMatches) -> Outcome {
     match matches.subcommand() {
         Some(("asterisk-config", own)) if own.get_flag("remove") => {
             asterisk_config::remove(&load(matches, &parse(own)?)?, intent)
+        }
+        Some(("asterisk-config", own)) => {
+            let provisioning = own.get_one("provisioning").copied();
+            asterisk_config::run(&load(matches, &parse(own)?)?, parse(own)?, provisioning, intent).await
         }
         Some(("version", _)) => version::version(output),
         Some(("health", _)) => health::health(&client(matches).await?, output).await,

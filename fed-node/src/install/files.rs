@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};
 
+use super::realtime::Provisioning;
 use super::staged::{self, Staged};
 use super::{freepbx, modules, text};
 use crate::base::codes::{Code, Coded};
 use fed_ari::client::AsteriskVersion;
 use fed_ari::stanzas::{
-    ConfigFile, END, FILES, SERVICE_FILES, Stanza, StanzaError, StanzaOptions, WIZARD_FILE, add_service_stanzas,
-    install, remove, stanzas_for_version,
+    ConfigFile, END, FILES, REALTIME_FILES, REALTIME_MODULES, SERVICE_FILES, Stanza, StanzaError, StanzaOptions,
+    WIZARD_FILE, add_realtime_stanzas, add_service_stanzas, install, remove, stanzas_for_version,
 };
 use fed_ari::trunk_encryption::{FOLDER, TRANSPORT_FILE};
 
@@ -59,19 +60,26 @@ pub(crate) struct Change {
 /// # Errors
 /// When a file cannot be read, or not be extended without changing what it means.
 pub fn plan(folder: &Path, options: &StanzaOptions) -> Result<Plan, InstallError> {
-    plan_for_version(folder, options, None)
+    plan_for_version(folder, options, None, None)
 }
 
-/// As [`plan`], for the given version of Asterisk.
+/// As [`plan`], for the given version of Asterisk, and with realtime provisioning if there is a `database`.
 pub(super) fn plan_for_version(
     folder: &Path,
     options: &StanzaOptions,
     version: Option<AsteriskVersion>,
+    database: Option<&Path>,
 ) -> Result<Plan, InstallError> {
     require_folder(folder)?;
     let managed = freepbx::manages(folder);
     let (mut files, mut targets, mut parsed) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
-    for name in FILES.iter().chain(SERVICE_FILES).copied() {
+    let (realtime_files, realtime_modules) = database.map(|_| (REALTIME_FILES, REALTIME_MODULES)).unwrap_or_default();
+    if database.is_none() && Provisioning::installed(folder) == Provisioning::Realtime {
+        for name in REALTIME_FILES {
+            files.extend(without_block(folder.join(name), name)?);
+        }
+    }
+    for name in FILES.iter().chain(SERVICE_FILES).chain(realtime_files).copied() {
         let text = read_checked(&folder.join(name))?.unwrap_or_default();
         let custom = freepbx::custom_file(name, &text).filter(|_| managed);
         let path = folder.join(custom.as_deref().unwrap_or(name));
@@ -95,9 +103,13 @@ pub(super) fn plan_for_version(
     let file = |name: &str| parsed.get(name).cloned().unwrap_or_default();
     let mut needed = stanzas_for_version(options, version, file)?;
     add_service_stanzas(&mut needed, options, file)?;
+    if let Some(database) = database {
+        add_realtime_stanzas(&mut needed, database, file)
+            .map_err(|conflict| unusable(&folder.join(conflict.file), conflict.why))?;
+    }
     let path = folder.join(modules::FILE);
     if let Some(text) = read_checked(&path)?.filter(|text| !freepbx::is_generated(text)) {
-        let stanza = modules::stanza(&with_included(folder, modules::FILE, &text)?, version);
+        let stanza = modules::stanza(&with_included(folder, modules::FILE, &text)?, version, realtime_modules);
         needed.extend((!stanza.text.is_empty() || text.contains(END)).then_some(stanza));
         targets.insert(modules::FILE, (path, Some(text)));
     }
@@ -157,7 +169,7 @@ fn without_block(path: PathBuf, file: &'static str) -> Result<Option<Change>, In
     }))
 }
 
-fn unusable(path: &Path, why: impl ToString) -> InstallError {
+pub(super) fn unusable(path: &Path, why: impl ToString) -> InstallError {
     InstallError::File {
         path: path.display().to_string(),
         why: why.to_string(),

@@ -7,6 +7,7 @@ mod files;
 mod freepbx;
 pub(crate) mod modules;
 pub(crate) mod options;
+pub(crate) mod realtime;
 pub(crate) mod second_node;
 mod staged;
 mod text;

@@ -5,9 +5,10 @@ use std::path::Path;
 
 use fed_ari::client::{AsteriskVersion, MODULES_NEEDED};
 use fed_ari::render::{Meaning, same_meaning};
-use fed_ari::stanzas::{BEGIN, ConfigFile, DIALPLAN_MODULES, SERVICE_MODULES, Stanza};
+use fed_ari::stanzas::{BEGIN, ConfigFile, DIALPLAN_MODULES, REALTIME_MODULES, SERVICE_MODULES, Stanza};
 
 use super::files::{read, with_included};
+use super::realtime::Provisioning;
 
 pub(super) const FILE: &str = "modules.conf";
 
@@ -51,8 +52,9 @@ fn unlisted(file: &ConfigFile, modules: &BTreeSet<String>) -> BTreeSet<String> {
 }
 
 /// The `load` lines to add. A `noload` is the administrator's decision and stays.
-pub(super) fn stanza(file: &ConfigFile, version: Option<AsteriskVersion>) -> Stanza {
+pub(super) fn stanza(file: &ConfigFile, version: Option<AsteriskVersion>, more: &[&str]) -> Stanza {
     let mut modules = needed();
+    modules.extend(more.iter().copied().map(file_name));
     // Recent releases of these branches need it for ARI. Earlier ones log that it does not exist, and start.
     modules.extend(
         version
@@ -79,7 +81,10 @@ pub(crate) fn not_loaded(folder: &Path) -> Vec<String> {
     let text = read(&folder.join(FILE)).ok().flatten().unwrap_or_default();
     // Without its marker, the parser reads the block too.
     let file = with_included(folder, FILE, &text.replace(BEGIN, "")).unwrap_or_default();
-    let needed = needed();
+    let mut needed = needed();
+    if Provisioning::installed(folder) == Provisioning::Realtime {
+        needed.extend(REALTIME_MODULES.iter().copied().map(file_name));
+    }
     let disabled = &needed & &listed(&file, &["noload"]);
     disabled.union(&unlisted(&file, &needed)).cloned().collect()
 }

@@ -9,6 +9,7 @@ use fed_ari::client::AsteriskVersion;
 use fed_ari::stanzas::{Asking, StanzaOptions};
 
 use super::files::{InstallError, Plan, plan_for_version};
+use super::realtime::{self, Provisioning};
 use super::version;
 use crate::base::address::Address;
 use crate::base::{Failure, Outcome};
@@ -22,12 +23,15 @@ pub(crate) struct Request {
     pub(crate) write: bool,
     pub(crate) version: Option<AsteriskVersion>,
     pub(crate) asking: Option<Asking>,
+    pub(crate) provisioning: Option<Provisioning>,
 }
 
 /// The options, and the password file that is still to be written.
 pub(crate) struct Options {
     pub(crate) stanzas: StanzaOptions,
     version: Option<AsteriskVersion>,
+    /// The realtime database; `None` in push mode.
+    pub(crate) database: Option<PathBuf>,
     new_password: Option<(PathBuf, String)>,
     /// How the dialplan asks and why, for a person.
     pub(crate) asking_because: String,
@@ -54,7 +58,11 @@ pub(crate) async fn options(config: &Config, request: &Request) -> Outcome<Optio
         refresh_events,
         version,
     } = version::choose(config, request).await?;
+    let provisioning = request
+        .provisioning
+        .unwrap_or_else(|| Provisioning::installed(&asterisk.config_dir));
     Ok(Options {
+        database: (provisioning == Provisioning::Realtime).then(|| realtime::store(config).path()),
         stanzas: StanzaOptions {
             ari_user: asterisk.username.clone(),
             ari_password: password,
@@ -74,7 +82,7 @@ pub(crate) async fn options(config: &Config, request: &Request) -> Outcome<Optio
 impl Options {
     /// What has to change in Asterisk's configuration folder.
     pub(crate) fn plan(&self, folder: &Path) -> Result<Plan, InstallError> {
-        plan_for_version(folder, &self.stanzas, self.version)
+        plan_for_version(folder, &self.stanzas, self.version, self.database.as_deref())
     }
 
     /// Saves a generated password where `run` finds it, with mode 0600, and returns that path.

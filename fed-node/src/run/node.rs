@@ -368,7 +368,9 @@ fn ari_client(config: &Config) -> Result<Option<AriClient>, RunError> {
             user: asterisk.username.clone(),
         });
     }
-    Ok(Some(AriClient::new(asterisk.ari())?))
+    Ok(Some(
+        AriClient::new(asterisk.ari())?.with_realtime(crate::install::realtime::store(config)),
+    ))
 }
 
 /// Who comes in: those with a token, or with `security.plaintext` everybody on this machine.

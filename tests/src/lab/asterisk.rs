@@ -115,6 +115,7 @@ impl Asterisk {
             bail!("the Asterisk of {} runs already", self.name);
         }
         let (root, home) = (path(&self.root), path(&self.home));
+        let realtime = path(&self.realtime_folder());
         let script = format!(
             "set -e\n\
              echo {name} >/proc/sys/kernel/hostname\n\
@@ -126,6 +127,7 @@ impl Asterisk {
              mount --bind {home}/cache {root}/tmp\n\
              [ ! -d {root}/var/cache/asterisk ] || mount --bind {home}/cache {root}/var/cache/asterisk\n\
              [ ! -d {home}/prompts ] || mount --bind {home}/prompts {root}/{PROMPTS}\n\
+             [ ! -d {realtime} ] || mount --bind -o X-mount.mkdir {realtime} {root}{realtime}\n\
              mount -t tmpfs tmpfs {root}/run\n\
              mkdir -p {root}/run/asterisk\n\
              mount --bind {home}/run {root}/run/asterisk\n\
@@ -290,6 +292,11 @@ impl Asterisk {
     /// Its `/etc/hosts`.
     pub(super) fn hosts_file(&self) -> PathBuf {
         self.home.join("hosts")
+    }
+
+    /// The folder of its realtime database, which it sees at the same path as fed-node does.
+    pub fn realtime_folder(&self) -> PathBuf {
+        self.home.with_file_name("fed-node").join("data-realtime")
     }
 
     /// Its `/var/spool/asterisk`.

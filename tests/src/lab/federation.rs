@@ -103,6 +103,8 @@ impl Lab {
                 version,
                 "--ask",
                 ask,
+                "--provisioning",
+                &std::env::var("FED_LAB_PROVISIONING").unwrap_or_else(|_| "push".to_owned()),
             ])
             .context("installing the stanzas")?;
             node.start()?;

@@ -15,6 +15,7 @@ mod locate;
 mod namespace;
 mod network;
 mod node;
+mod provisioning;
 mod roots;
 mod run_id;
 mod server;
@@ -38,6 +39,7 @@ pub use locate::{Asker, Located};
 pub use namespace::Namespace;
 pub use network::Network;
 pub use node::{FedNode, binary as fed_node_binary};
+pub use provisioning::Provisioning;
 pub use roots::{Version, available, checkout};
 pub use server::Server;
 

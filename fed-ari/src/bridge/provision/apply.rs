@@ -18,8 +18,11 @@ use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use tokio::task::coop::consume_budget;
 
-pub(crate) use self::known::Known;
-use self::{probe::Probes, write::Done};
+use self::write::Done;
+pub(crate) use self::{
+    known::{Deviation, Known},
+    probe::Probes,
+};
 use super::{backpressure::Pulse, owner::Before, read};
 use crate::{
     bridge::{BridgeFault, blocking},
@@ -82,6 +85,8 @@ pub(crate) struct Applier {
     target: Target,
     known: Arc<Mutex<Known>>,
     probes: Probes,
+    /// Whether users are provisioned through the realtime database instead.
+    realtime: bool,
 }
 
 impl Applier {
@@ -92,9 +97,11 @@ impl Applier {
         target: Target,
         known: Arc<Mutex<Known>>,
         started: &str,
+        realtime: bool,
     ) -> Self {
         {
             let mut known = known.lock();
+            known.realtime_faults.clear();
             if known.started != started {
                 *known = Known {
                     started: started.to_owned(),
@@ -108,6 +115,7 @@ impl Applier {
             target,
             known,
             probes: Probes::default(),
+            realtime,
         }
     }
 
@@ -137,7 +145,7 @@ impl Applier {
         before: Before,
         waits: Waits<'_>,
     ) -> Result<Applied, ApplyError> {
-        let desired = blocking::render(snapshot, &self.target).await?;
+        let desired = blocking::render(snapshot, &self.target, self.realtime).await?;
         let listed: BTreeSet<String> = self
             .client
             .endpoints("PJSIP")
@@ -161,7 +169,11 @@ impl Applier {
             .iter()
             .filter(|id| !desired.objects.contains_key(&(ObjectType::Endpoint, (*id).clone())))
         {
-            if read::is_federation_endpoint(&self.client, id).await? {
+            let is_stored = self.realtime
+                && id
+                    .parse()
+                    .is_ok_and(|id| matches!(snapshot.view().device(&id), Ok(Some(_))));
+            if !is_stored && read::is_federation_endpoint(&self.client, id).await? {
                 look.extend(keys_of_endpoint(id));
             }
         }
@@ -397,7 +409,7 @@ pub(crate) fn keys_of_endpoint(id: &str) -> Vec<Key> {
 }
 
 /// The endpoint that an object belongs to.
-fn endpoint_of(id: &str) -> &str {
+pub(super) fn endpoint_of(id: &str) -> &str {
     let id = id.strip_prefix('~').unwrap_or(id);
     id.strip_suffix("-fed").unwrap_or(id)
 }

@@ -10,7 +10,7 @@ use crate::{
     client::{AriClient, Capabilities, Fields, IN_BULK, ObjectType},
     plan::{differing, left_out},
     port::MapPort,
-    render::{Desired, Key, Object, PROBE, PULSE, Target, annotation::WRITTEN},
+    render::{Desired, Key, Object, PROBE, PULSE, Scope, Target, annotation::WRITTEN, render_scope},
 };
 
 /// The `attribute` of the drift of an object that Asterisk cannot return.
@@ -109,7 +109,16 @@ pub async fn check_objects(
 }
 
 async fn once(port: &dyn MapPort, client: &AriClient, target: &Target) -> Result<Compared, DriftError> {
-    let Desired { objects, globals } = blocking::render(&port.local(), target).await?;
+    let realtime = client.is_realtime().await?;
+    let Desired { mut objects, globals } = blocking::render(&port.local(), target, realtime).await?;
+    let listed = client.endpoints("PJSIP").await?;
+    // Reading any other realtime device would load it.
+    for endpoint in if realtime { listed.as_slice() } else { &[] } {
+        if let Ok(id) = endpoint.resource.parse() {
+            objects.extend(render_scope(&port.local().view(), target, &Scope::Device(id))?.objects);
+            tokio::task::consume_budget().await;
+        }
+    }
     let endpoints: BTreeSet<Key> = objects
         .keys()
         .filter(|key| key.0 == ObjectType::Endpoint)
@@ -134,7 +143,7 @@ async fn once(port: &dyn MapPort, client: &AriClient, target: &Target) -> Result
         .try_collect()
         .await?;
     drift.extend(changed);
-    for endpoint in client.endpoints("PJSIP").await? {
+    for endpoint in listed {
         let key = (ObjectType::Endpoint, endpoint.resource);
         // Scratch endpoints exist only during a write.
         if endpoints.contains(&key) || key.1 == PULSE || key.1 == PROBE {

@@ -6,5 +6,6 @@ pub(super) mod dns;
 pub(super) mod drift;
 pub(super) mod owner;
 pub(super) mod read;
+pub(super) mod realtime;
 pub(super) mod verify;
 pub(super) mod worker;

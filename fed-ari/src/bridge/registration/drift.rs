@@ -155,7 +155,7 @@ pub async fn check_drift(port: &dyn MapPort, client: &AriClient) -> Result<Vec<D
 }
 
 async fn once(port: &dyn MapPort, client: &AriClient) -> Result<Vec<Drift>, DriftError> {
-    let aors = device_ids(port).await?;
+    let aors = device_ids::<DriftError>(port, client).await?;
     let listing = client.live_contacts(aors).await?;
     let (snapshot, here) = (port.local(), port.here());
     let mut found = blocking::run(move || drift(&snapshot.view(), here, &listing.contacts)).await?;
@@ -165,10 +165,33 @@ async fn once(port: &dyn MapPort, client: &AriClient) -> Result<Vec<Drift>, Drif
     Ok(found)
 }
 
-/// Every device's id.
-pub(crate) async fn device_ids(port: &dyn MapPort) -> Result<Vec<String>, StoreError> {
-    let snapshot = port.local();
-    blocking::run(move || read_device_ids(&snapshot.view())).await
+/// The devices that may have a contact or a binding here. In push mode, these are all devices.
+pub(crate) async fn device_ids<E: From<AriError> + From<StoreError>>(
+    port: &dyn MapPort,
+    client: &AriClient,
+) -> Result<Vec<String>, E> {
+    let (snapshot, here) = (port.local(), port.here());
+    if !client.is_realtime().await? {
+        return Ok(blocking::run(move || read_device_ids(&snapshot.view())).await?);
+    }
+    let loaded = client.endpoints("PJSIP").await?;
+    Ok(blocking::run(move || loaded_or_bound(&snapshot.view(), here, &loaded)).await?)
+}
+
+fn loaded_or_bound(
+    view: &MapView<'_>,
+    here: NodeId,
+    loaded: &[crate::client::Endpoint],
+) -> Result<Vec<String>, StoreError> {
+    let mut ids: BTreeSet<DeviceId> = view
+        .bindings_at(here)?
+        .into_iter()
+        .map(|binding| binding.value.device)
+        .collect();
+    for id in loaded.iter().filter_map(|endpoint| endpoint.resource.parse().ok()) {
+        ids.extend(view.device(&id)?.map(|_| id));
+    }
+    Ok(ids.iter().map(ToString::to_string).collect())
 }
 
 fn read_device_ids(view: &MapView<'_>) -> Result<Vec<String>, StoreError> {

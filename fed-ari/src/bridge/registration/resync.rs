@@ -191,7 +191,7 @@ async fn list(
 ) -> Result<BTreeMap<DeviceId, Vec<Contact>>, CheckError> {
     let mut aors: BTreeSet<String> = batch.devices.iter().map(ToString::to_string).collect();
     if batch.full {
-        aors.extend(device_ids(&*registrations.port).await?);
+        aors.extend(device_ids::<CheckError>(&*registrations.port, &registrations.client).await?);
     }
     let listing = registrations.client.live_contacts(aors.clone()).await?;
     status.send_if_modified(|status| {

@@ -8,7 +8,7 @@ use std::{
 
 use fed_core::{
     command::{Command, Refusal, Reply},
-    ids::{ContactUri, DeviceId, SessionId},
+    ids::{ContactUri, DeviceId, Revision, SessionId},
 };
 use futures::FutureExt;
 use parking_lot::{Mutex, MutexGuard};
@@ -204,6 +204,20 @@ impl Registrations {
             ContactStatus::Unreachable | ContactStatus::Unknown => return,
         };
         self.feed(&device, input);
+    }
+
+    /// Handles the contacts that registered after `at`, but before Asterisk raised events for their device.
+    pub(crate) fn arrived(self: &Arc<Self>, device: &DeviceId, uris: &[String], basis: Revision, at: Instant) {
+        for uri in uris.iter().filter_map(|uri| ContactUri::new(uri.as_str()).ok()) {
+            let had_event = self
+                .queue()
+                .devices
+                .get(device)
+                .is_some_and(|state| state.registered(&uri).is_some());
+            if !had_event {
+                self.feed(device, Input::ContactUp(uri, Arrival { basis, at }));
+            }
+        }
     }
 
     pub(crate) fn superseded(self: &Arc<Self>, device: &DeviceId, uri: &ContactUri) {

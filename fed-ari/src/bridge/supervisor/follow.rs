@@ -1,6 +1,6 @@
 //! The main loop of a link: provisions Asterisk, then follows map changes and runs registration checks.
 
-use std::sync::Arc;
+use std::{collections::HashSet, sync::Arc};
 
 use fed_core::{
     event::{Change, UnboundWhy},
@@ -20,6 +20,7 @@ use crate::{
         provision::{
             apply::{Applier, ApplyError, Known},
             owner::{Before, Owner},
+            realtime::{self, Tracker, Writer},
             verify::{verify_periodically, write_again},
             worker::{Applying, report, retry_later, send},
         },
@@ -33,6 +34,9 @@ use crate::{
     render::{Scope, Target},
     router::Router,
 };
+
+/// In realtime mode, the endpoints that Asterisk has loaded.
+type Loaded<'a> = Option<&'a Mutex<HashSet<String>>>;
 
 /// Everything that lives as long as the bridge.
 pub(crate) struct Supervisor {
@@ -48,6 +52,7 @@ pub(crate) struct Supervisor {
     pub(super) written: watch::Sender<Option<Revision>>,
     watermark: Watermark,
     known: Arc<Mutex<Known>>,
+    writer: Option<Writer>,
     reroute: mpsc::UnboundedSender<Trigger>,
 }
 
@@ -61,7 +66,9 @@ impl Supervisor {
         written: watch::Sender<Option<Revision>>,
         reroute: mpsc::UnboundedSender<Trigger>,
     ) -> Self {
+        let start_writer = |store| Writer::start(store, Arc::clone(&port), client.clone(), &config);
         Self {
+            writer: client.store().cloned().map(start_writer),
             owner: Owner::new(config.identity.clone()),
             registrations: Registrations::new(client.clone(), Arc::clone(&port), reroute.clone(), config.rhythm.settle),
             watermark: Watermark::open(config.settled_file.clone(), &config.identity),
@@ -79,6 +86,38 @@ impl Supervisor {
 
     /// Provisions Asterisk and then keeps it in line with the map until a fault ends the link.
     pub(super) async fn follow(&self, info: &AsteriskInfo, before: Before) -> BridgeFault {
+        let writer = match (self.client.is_realtime().await, &self.writer) {
+            (Err(error), _) => return BridgeFault::of_error(&error),
+            (Ok(true), Some(writer)) => writer,
+            _ => {
+                realtime::delete_retired(&self.client);
+                return self.push(info, before, None, self.written.clone()).await;
+            }
+        };
+        let (redirect, started) = (&self.config.redirect, info.started.clone());
+        let tracker =
+            match Tracker::start(&self.client, &self.port, &self.registrations, writer, redirect, started).await {
+                Ok(tracker) => tracker,
+                Err(fault) => return fault,
+            };
+        let (loaded, faults) = (Arc::clone(&tracker.loaded), tracker.faults.subscribe());
+        let ((written, pushed), progress) = (watch::channel(None), writer.progress.clone());
+        tokio::select! {
+            biased;
+            fault = self.push(info, before, Some(&*loaded), written) => fault,
+            fault = realtime::report(progress, faults, pushed, &self.known, &self.status, &self.written) => fault,
+            fault = tracker.run() => fault,
+        }
+    }
+
+    /// Pushes objects and checks registrations until a fault ends the link.
+    async fn push(
+        &self,
+        info: &AsteriskInfo,
+        before: Before,
+        loaded: Loaded<'_>,
+        written: watch::Sender<Option<Revision>>,
+    ) -> BridgeFault {
         let target = Target {
             here: self.port.here(),
             capabilities: Capabilities::of_version(info.version),
@@ -90,6 +129,7 @@ impl Supervisor {
             target,
             Arc::clone(&self.known),
             &info.started,
+            loaded.is_some(),
         );
         let snapshot = self.port.local();
         let applied = match applier.apply_all(&snapshot, before, &|_| false).await {
@@ -117,7 +157,7 @@ impl Supervisor {
             applier,
             debounce: self.config.rhythm.debounce,
             status: self.status.clone(),
-            written: self.written.clone(),
+            written,
             registrations: Arc::clone(&self.registrations),
         };
         let applying = applying.keep_applied(snapshot.clone(), scope_receiver, scopes.clone(), to_follow);
@@ -135,7 +175,7 @@ impl Supervisor {
         let writing = AbortOnDropHandle::new(tokio::spawn(writing));
         let fault = tokio::select! {
             fault = resync::run(&self.registrations, &self.watermark, &self.status) => fault,
-            fault = self.watch_map(snapshot.revision, &followed, &scopes) => fault,
+            fault = self.watch_map(snapshot.revision, &followed, &scopes, loaded) => fault,
         };
         drop((applying, looking, writing));
         fault
@@ -147,6 +187,7 @@ impl Supervisor {
         from: Revision,
         followed: &watch::Sender<Revision>,
         scopes: &mpsc::UnboundedSender<Scope>,
+        loaded: Loaded<'_>,
     ) -> BridgeFault {
         let every = self.config.rhythm.settle;
         let mut rounds = interval_at(Instant::now() + every, every);
@@ -158,7 +199,7 @@ impl Supervisor {
                 event = events.next() => match event {
                     MapEvent::Changes { changes, revision } => {
                         for change in &changes {
-                            self.changed(change, scopes);
+                            self.changed(change, scopes, loaded);
                         }
                         // Publish the revision after its scopes, so that the applier finds them all.
                         followed.send_replace(revision);
@@ -182,7 +223,7 @@ impl Supervisor {
         }
     }
 
-    fn changed(&self, change: &Change, scopes: &mpsc::UnboundedSender<Scope>) {
+    fn changed(&self, change: &Change, scopes: &mpsc::UnboundedSender<Scope>, loaded: Loaded<'_>) {
         let here = self.port.here();
         match change {
             Change::Unbound {
@@ -198,10 +239,14 @@ impl Supervisor {
             // The receiver ends only with the bridge.
             Change::SessionEnded { node, .. } => drop(self.reroute.send(Trigger::SessionEnded(*node))),
             other => {
-                if let Change::DevicePut { id } = other {
+                if let Change::DevicePut { id } = other
+                    && loaded.is_none_or(|loaded| loaded.lock().contains(id.as_str()))
+                {
                     self.registrations.check_later(id);
                 }
-                if let Some(scope) = Scope::of_change(other) {
+                if let Some(scope) = Scope::of_change(other)
+                    && !(loaded.is_some() && scope.is_of_user())
+                {
                     send(scopes, scope);
                 }
             }

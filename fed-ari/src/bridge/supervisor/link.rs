@@ -19,7 +19,7 @@ use crate::{
         provision::owner::Before,
         registration::Registrations,
     },
-    client::{AriClient, AriEvent, AsteriskInfo, Capabilities, EventStream, Feature, Link},
+    client::{AriClient, AriEvent, AsteriskInfo, Capabilities, ENDPOINT_EVENT, EventStream, Feature, Link},
     router::{Router, answer_stasis},
 };
 
@@ -117,8 +117,16 @@ impl Supervisor {
             Link::Connected { unknown } => self.registrations.connected(unknown),
             Link::Event(_) => {}
         }
+        let mut allowed = EVENTS.to_vec();
+        allowed.extend(
+            self.client
+                .is_realtime()
+                .await
+                .map_err(fault)?
+                .then_some(ENDPOINT_EVENT),
+        );
         if Capabilities::of_version(info.version).has(Feature::EventFilter)
-            && let Err(error) = self.client.allow_events(&EVENTS).await
+            && let Err(error) = self.client.allow_events(&allowed).await
         {
             tracing::warn!(%error, "failed to set the event filter; Asterisk will send unneeded events");
         }

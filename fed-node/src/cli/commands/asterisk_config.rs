@@ -8,6 +8,7 @@ use serde::Serialize;
 use crate::base::{Exit, Failure, Outcome};
 use crate::cli::{AsteriskConfigArgs, Intent, Output, Show, emit, print};
 use crate::config::{Config, RedirectTransport};
+use crate::install::realtime::{self, Provisioning};
 use crate::install::{
     Installed, Plan, TlsFolder, has_transport, modules, options, plan_removal, redirect_transport, second_node,
 };
@@ -18,8 +19,34 @@ use crate::talk;
 /// # Errors
 /// What stands in the way, with the file and the remedy; none of Asterisk's files has been changed then.
 pub async fn command(config: &Config, args: &AsteriskConfigArgs, output: Output) -> Outcome {
+    install(config, args, None, output).await
+}
+
+/// As [`command`], with the global options and `--provisioning`.
+pub(crate) async fn run(
+    config: &Config,
+    mut args: AsteriskConfigArgs,
+    provisioning: Option<Provisioning>,
+    intent: Intent,
+) -> Outcome {
+    let is_dry_run = args.write && intent.dry_run;
+    args.write &= !intent.dry_run;
+    install(config, &args, provisioning, intent.output).await?;
+    if is_dry_run {
+        talk!("nothing was changed (--dry-run)");
+    }
+    Ok(())
+}
+
+async fn install(
+    config: &Config,
+    args: &AsteriskConfigArgs,
+    provisioning: Option<Provisioning>,
+    output: Output,
+) -> Outcome {
     let request = options::Request {
         write: args.write,
+        provisioning,
         version: args.asterisk_version,
         asking: args.ask.map(Into::into),
     };
@@ -51,7 +78,20 @@ pub async fn command(config: &Config, args: &AsteriskConfigArgs, output: Output)
     if let Some(path) = options.keep_password()? {
         talk!("generated an ARI password and saved it in {}", path.display());
     }
+    if let Some(database) = &options.database {
+        let is_new = !database.exists();
+        realtime::create(config).map_err(failed)?;
+        if is_new {
+            talk!(
+                "created {}; fed-node fills it, and Asterisk reads it after a restart",
+                database.display()
+            );
+        }
+    }
     let installed = staged.commit().map_err(failed)?;
+    if options.database.is_none() {
+        warn_of_database(config, realtime::store(config).retire());
+    }
     if let Err(error) = TlsFolder::create(config) {
         talk!(
             "trunk encryption is unavailable: cannot create fed-tls in {}: {error}",
@@ -77,10 +117,19 @@ pub(crate) fn remove(config: &Config, intent: Intent) -> Outcome {
         return print(intent.output, &Report(Vec::new()));
     }
     let removed = plan.stage().and_then(|staged| staged.commit());
-    print(
-        intent.output,
-        &Report(removed.map_err(|error| Failure::of(Exit::Failed, &error))?),
-    )
+    let removed = removed.map_err(|error| Failure::of(Exit::Failed, &error))?;
+    warn_of_database(config, realtime::store(config).delete());
+    print(intent.output, &Report(removed))
+}
+
+fn warn_of_database(config: &Config, disposal: std::io::Result<()>) {
+    if let Err(error) = disposal {
+        let folder = realtime::folder(config);
+        talk!(
+            "warning: {}: {error}; it holds digests, so empty it after restarting Asterisk",
+            folder.display()
+        );
+    }
 }
 
 fn warn_of_modules(folder: &Path) {

@@ -49,7 +49,7 @@ use super::output::emit;
 use crate::base::{Exit, Failure, Outcome};
 use crate::config::{self, Config, ConfigFlags, Secret};
 use crate::datadir::{owner, temporary};
-use crate::{run, talk};
+use crate::run;
 use backup::{BackupArgs, BackupCommand};
 
 /// Does what was asked.
@@ -104,15 +104,7 @@ pub async fn dispatch(cli: Cli) -> Outcome {
             run::run(config).await
         }
         Command::Recover(args) => recover::recover(&owned(&args.flags)?, intent),
-        Command::AsteriskConfig(mut args) => {
-            let only_told = args.write && intent.dry_run;
-            args.write &= !intent.dry_run;
-            asterisk_config::command(&config(&args.flags)?, &args, output).await?;
-            if only_told {
-                talk!("nothing was changed (--dry-run)");
-            }
-            Ok(())
-        }
+        Command::AsteriskConfig(args) => asterisk_config::run(&config(&args.flags)?, args, None, intent).await,
         Command::Dev(args) => dev::dev(&args).await,
         Command::Explain(args) => explain::explain(&args, output),
         Command::Doctor(args) => doctor::command(cli.config.as_deref(), &args.flags, &cli.access, output).await,

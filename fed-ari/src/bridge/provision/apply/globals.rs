@@ -9,7 +9,7 @@ use crate::{
     bridge::blocking,
     client::{AriError, IN_BULK},
     port::MapSnapshot,
-    render::{Global, NUMBERS_LOADED, render},
+    render::{Global, NUMBERS_LOADED},
 };
 
 impl Applier {
@@ -20,8 +20,7 @@ impl Applier {
     pub(crate) async fn apply_globals(&self, snapshot: &MapSnapshot, applied: &mut Applied) -> Result<(), ApplyError> {
         self.recall().await?;
         let left = self.known.lock().left.clone();
-        let (snapshot, target) = (snapshot.clone(), self.target.clone());
-        let globals = blocking::run(move || render(&snapshot.view(), &target).map(|all| all.globals)).await?;
+        let globals = blocking::render(snapshot, &self.target, self.realtime).await?.globals;
         let gone = left.into_iter().filter(|name| !globals.contains_key(name));
         let gone: Vec<String> = gone.collect();
         self.write_globals(globals, |_| true, gone, applied).await?;

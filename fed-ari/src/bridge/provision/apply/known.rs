@@ -17,6 +17,15 @@ use crate::{
 const PROFILE_OPTION: &str = "option of profile";
 
 impl BridgeFault {
+    /// A fault about an option of the object's profile.
+    pub(crate) fn of_profile(object: &Object, why: String) -> Self {
+        Self::Object {
+            object: PROFILE_OPTION,
+            id: object.get(PROFILE).unwrap_or_default().to_owned(),
+            why,
+        }
+    }
+
     /// The profile that the fault is about, if it reports an option that this Asterisk rejects.
     pub fn profile(&self) -> Option<&str> {
         self.object()
@@ -26,27 +35,29 @@ impl BridgeFault {
 }
 
 /// An attribute that this Asterisk does not hold as the map wants it, and that writing again would not fix.
-pub(super) struct Deviation {
+pub(crate) struct Deviation {
     pub(super) attribute: &'static str,
-    pub(super) fault: BridgeFault,
+    pub(crate) fault: BridgeFault,
 }
 
 impl Deviation {
     /// A rejected security option, without which the object is not written.
-    pub(super) fn blocked(object: &Object, option: &'static str) -> Self {
+    pub(crate) fn blocked(object: &Object, option: &'static str) -> Self {
         let effect = "it is a security option, so on this server existing endpoints stay unchanged and new ones are not \
                       created until the profile is corrected";
         Self::rejected(object, option, effect)
     }
 
+    /// Any other rejected option.
+    pub(crate) fn left_out(object: &Object, option: &'static str) -> Self {
+        Self::rejected(object, option, "left out on this server")
+    }
+
     fn rejected(object: &Object, attribute: &'static str, effect: &str) -> Self {
         let prefix = if object.kind == ObjectType::Aor { "aor." } else { "" };
         let value = object.get(attribute).unwrap_or_default();
-        let fault = BridgeFault::Object {
-            object: PROFILE_OPTION,
-            id: object.get(PROFILE).unwrap_or_default().to_owned(),
-            why: format!("this Asterisk does not accept {prefix}{attribute}={value} ({effect})"),
-        };
+        let why = format!("this Asterisk does not accept {prefix}{attribute}={value} ({effect})");
+        let fault = BridgeFault::of_profile(object, why);
         Self { attribute, fault }
     }
 }
@@ -65,6 +76,8 @@ pub(crate) struct Known {
     pub(super) told: Option<Lists>,
     /// Those that somebody before this process set.
     pub(super) left: BTreeSet<String>,
+    /// The faults of devices in the realtime database.
+    pub(crate) realtime_faults: Vec<BridgeFault>,
 }
 
 fn digest(object: &Object) -> u64 {
@@ -84,7 +97,7 @@ impl Known {
         self.read_only.remove(&object.key());
         self.objects.insert(object.key(), digest(object));
         for option in left_out(object, fields) {
-            self.deviate(object, Deviation::rejected(object, option, "left out on this server"));
+            self.deviate(object, Deviation::left_out(object, option));
         }
     }
 
@@ -106,7 +119,7 @@ impl Known {
 
     /// The faults of all deviations, each once.
     pub(super) fn standing_faults(&self) -> Vec<BridgeFault> {
-        let mut faults = Vec::new();
+        let mut faults = self.realtime_faults.clone();
         for Deviation { fault, .. } in self.deviations.values().flatten() {
             if !faults.contains(fault) {
                 faults.push(fault.clone());

@@ -26,9 +26,9 @@ const PER_DEVICE: [&str; 6] = ["aors", "auth", "callerid", "contact", "contact_u
 /// No request can use the scratch endpoint: no identify matches it, and its auth does not exist.
 const UNREACHABLE: [(&str, &str); 2] = [("identify_by", "ip"), ("auth", PROBE)];
 
-/// Recent results. The lock also reserves the scratch objects.
+/// Recent results.
 #[derive(Default)]
-pub(super) struct Probes(Mutex<HashMap<Probe, (Instant, Arc<Probed>)>>);
+pub(crate) struct Probes(Mutex<HashMap<Probe, (Instant, Arc<Probed>)>>);
 
 #[derive(PartialEq, Eq, Hash)]
 struct Probe {
@@ -42,7 +42,7 @@ impl Probes {
     ///
     /// # Errors
     /// If Asterisk does not answer, or rejects the object even without options.
-    pub(super) async fn of(&self, client: &AriClient, object: &Object) -> Result<Arc<Probed>, AriError> {
+    pub(crate) async fn of(&self, client: &AriClient, object: &Object) -> Result<Arc<Probed>, AriError> {
         let (base, options) = object.base_and_options();
         let probe = Probe {
             kind: object.kind,
@@ -58,6 +58,7 @@ impl Probes {
         if let Some((_, probed)) = results.get(&probe) {
             return Ok(Arc::clone(probed));
         }
+        let _scratch = client.reserve_scratch().await;
         let probed = probe.run(client).await;
         patiently(|| client.delete_object(probe.kind, PROBE)).await?;
         let probed = Arc::new(probed?);

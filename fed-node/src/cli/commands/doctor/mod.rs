@@ -6,6 +6,7 @@
 mod checks;
 mod facts;
 mod probe;
+mod provisioning;
 mod report;
 mod services;
 

@@ -26,6 +26,11 @@ pub(super) async fn rows(facts: &Facts) -> Vec<Row> {
     };
     vec![
         row(
+            "provisioning",
+            "with push, each Asterisk holds every device; with realtime, only those that it uses",
+            super::provisioning::check(config, facts).await,
+        ),
+        row(
             "service wiring",
             "lamps, queues, pickup, parking, call pull, call limits and text messages need AMI and these stanzas",
             wiring(config, asterisk).await,

@@ -1,0 +1,281 @@
+//! Makes Asterisk track the devices that it loads from the file.
+//!
+//! Asterisk raises contact events, qualifies and keeps a device state only for an aor that it tracks, and only if it
+//! found the endpoint in a listing when the tracking began. It does report each endpoint that it loads. The tracker
+//! then lists the device, touches its aors, and passes on the registration that happened meanwhile.
+
+use std::{
+    collections::{BTreeSet, HashSet},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use fed_core::ids::{DeviceId, Revision};
+use futures::future::try_join_all;
+use parking_lot::Mutex;
+use tokio::{
+    sync::{broadcast, mpsc, watch},
+    time::{sleep, timeout},
+};
+
+use super::{Error, Writer, database_fault};
+use crate::{
+    ami::Action,
+    bridge::{
+        BridgeFault,
+        provision::{apply::endpoint_of, read},
+        registration::Registrations,
+    },
+    client::{AriClient, AriError, Listener, ObjectType},
+    port::MapPort,
+    realtime::{
+        CANARY, Store,
+        tables::{self, RowKey},
+    },
+    render::{is_ours, redirect_aor},
+};
+
+/// Devices that are tracked at once. Asterisk loads all their endpoints for each of their aors.
+const BATCH: usize = 4;
+
+/// How long Asterisk may take to confirm a touch, or to list its contacts.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+const RETRY: Duration = Duration::from_secs(1);
+
+/// An endpoint to track, and the revision and time at which Asterisk loaded it, if that was observed.
+type Pending = (String, Option<(Revision, Instant)>);
+
+/// Lives as long as one link.
+pub(crate) struct Tracker {
+    client: AriClient,
+    port: Arc<dyn MapPort>,
+    registrations: Arc<Registrations>,
+    store: Arc<Store>,
+    redirect: String,
+    /// The endpoints that this Asterisk has loaded. It never forgets one.
+    pub(crate) loaded: Arc<Mutex<HashSet<String>>>,
+    /// The devices whose name is taken in Asterisk's own files.
+    pub(crate) faults: watch::Sender<Vec<BridgeFault>>,
+    arrivals: mpsc::UnboundedReceiver<Pending>,
+    touched: mpsc::UnboundedReceiver<String>,
+    changes: broadcast::Receiver<Arc<Vec<RowKey>>>,
+    /// Endpoints to track when there are no arrivals.
+    backlog: BTreeSet<String>,
+}
+
+impl Tracker {
+    /// Makes Asterisk load every device that has a contact, so that the resync that follows finds it.
+    pub(crate) async fn start(
+        client: &AriClient,
+        port: &Arc<dyn MapPort>,
+        registrations: &Arc<Registrations>,
+        writer: &Writer,
+        redirect: &str,
+        started: String,
+    ) -> Result<Self, BridgeFault> {
+        let (store, changes) = (Arc::clone(&writer.store), writer.changes.subscribe());
+        let tracked = store.run(move |db| tables::drop_outdated(db, &started).and_then(|()| tables::tracked(db)));
+        let tracked = tracked.await.map_err(|error| database_fault(&store, error))?;
+        let registered: HashSet<String> = contacts(client).await.into_iter().map(|(aor, _)| aor).collect();
+        let fault = |error| BridgeFault::of_error(&error);
+        for id in registered.iter().filter(|id| !tracked.contains(*id)) {
+            read::object(client, ObjectType::Endpoint, id).await.map_err(fault)?;
+        }
+        let loaded = Arc::new(Mutex::new(registered));
+        let ((arrive, arrivals), (touch, touched)) = (mpsc::unbounded_channel(), mpsc::unbounded_channel());
+        let (seen, map) = (Arc::clone(&loaded), Arc::clone(port));
+        let endpoint = Box::new(move |id: String| {
+            if seen.lock().insert(id.clone()) {
+                // The receiver ends with the link.
+                let _ = arrive.send((id, Some((map.applied(), Instant::now()))));
+            }
+        });
+        client.listen(Some(Listener {
+            endpoint,
+            touched: touch,
+        }));
+        let listed = client.endpoints("PJSIP").await.map_err(fault)?;
+        loaded
+            .lock()
+            .extend(listed.into_iter().map(|endpoint| endpoint.resource));
+        let mut tracker = Self {
+            client: client.clone(),
+            port: Arc::clone(port),
+            registrations: Arc::clone(registrations),
+            store,
+            redirect: redirect.to_owned(),
+            loaded,
+            faults: watch::Sender::default(),
+            arrivals,
+            touched,
+            changes,
+            backlog: BTreeSet::new(),
+        };
+        let mut backlog: BTreeSet<String> = tracker.loaded.lock().iter().cloned().collect();
+        backlog.retain(|id| !tracked.contains(id) || tracker.device(id).is_none());
+        tracker.backlog = backlog;
+        Ok(tracker)
+    }
+
+    pub(crate) async fn run(mut self) -> BridgeFault {
+        loop {
+            let batch = self.next_batch().await;
+            while let Err(error) = self.track(&batch).await {
+                tracing::warn!(%error, "failed to track realtime devices; retrying");
+                // The link ends by itself if Asterisk is gone.
+                sleep(RETRY).await;
+            }
+        }
+    }
+
+    async fn next_batch(&mut self) -> Vec<Pending> {
+        let mut batch = Vec::new();
+        while batch.is_empty() {
+            tokio::select! {
+                biased;
+                1.. = self.arrivals.recv_many(&mut batch, BATCH) => {}
+                changes = self.changes.recv() => {
+                    let loaded = self.loaded.lock();
+                    match changes {
+                        Ok(rows) => {
+                            let ids = rows.iter().filter(|(table, _)| *table != "auth").map(|(_, id)| endpoint_of(id));
+                            self.backlog.extend(ids.filter_map(|id| loaded.get(id).cloned()));
+                        }
+                        Err(_) => self.backlog.extend(loaded.iter().cloned()),
+                    }
+                }
+                () = std::future::ready(()), if !self.backlog.is_empty() => {
+                    batch.extend(std::iter::from_fn(|| self.backlog.pop_first()).take(BATCH).map(|id| (id, None)));
+                }
+            }
+        }
+        batch
+    }
+
+    fn device(&self, id: &str) -> Option<DeviceId> {
+        let device = self.port.local().view().device(&DeviceId::new(id).ok()?).ok()??.value;
+        Some(device.id)
+    }
+
+    async fn track(&mut self, batch: &[Pending]) -> Result<(), Error> {
+        let (mut devices, mut aors, mut others) = (Vec::new(), Vec::new(), BTreeSet::new());
+        for (id, loaded) in batch {
+            self.faults
+                .send_modify(|faults| faults.retain(|fault| fault.object() != Some(("endpoint", id.as_str()))));
+            match self.device(id) {
+                Some(device) if self.is_from_file(id).await? => {
+                    aors.extend([id.clone(), redirect_aor(id)]);
+                    devices.push((device, *loaded));
+                }
+                Some(_) => {}
+                None => others.extend([id.clone()]),
+            }
+        }
+        let fresh = aors.clone();
+        self.store.run(move |db| tables::set_fresh(db, &fresh)).await?;
+        let confirmed = self.touch(&aors).await;
+        self.store.run(|db| tables::set_fresh(db, &[])).await?;
+        let confirmed = confirmed?;
+        for (device, loaded) in devices {
+            match (loaded, self.client.contact_uris(device.as_str()).await) {
+                (Some((basis, at)), Ok(Some(uris))) => self.registrations.arrived(&device, &uris, basis, at),
+                _ => self.registrations.check_now(&device),
+            }
+        }
+        // A reload that listed only fresh endpoints has disconnected all others, the canary among them.
+        if !confirmed || !self.touch(&[CANARY.to_owned()]).await? {
+            tracing::warn!("Asterisk raises no events for some realtime devices; reloading res_pjsip");
+            self.client.reload_module("res_pjsip.so").await?;
+            self.registrations.request_resync();
+        }
+        self.remove(others).await
+    }
+
+    async fn is_from_file(&self, id: &str) -> Result<bool, AriError> {
+        let Some(fields) = read::object(&self.client, ObjectType::Endpoint, id).await? else {
+            return Ok(false);
+        };
+        let is_ours = fields.is_unreadable() || is_ours(id, &fields.joined("aors"));
+        if !is_ours {
+            let (object, id) = ("endpoint", id.to_owned());
+            self.faults
+                .send_modify(|faults| faults.push(BridgeFault::NameTaken { object, id }));
+        }
+        Ok(is_ours)
+    }
+
+    /// Returns whether each aor raised an event, which shows that it is tracked and connected to its endpoint.
+    async fn touch(&mut self, aors: &[String]) -> Result<bool, AriError> {
+        while self.touched.try_recv().is_ok() {}
+        try_join_all(aors.iter().map(|aor| self.client.touch_aor(aor, &self.redirect))).await?;
+        let (mut silent, started) = (aors.to_vec(), Instant::now());
+        while !silent.is_empty() && started.elapsed() < TIMEOUT {
+            match timeout(RETRY, self.touched.recv()).await {
+                Ok(Some(aor)) => silent.retain(|other| *other != aor),
+                // A device that was deleted meanwhile never answers.
+                _ => silent.retain(|aor| aor == CANARY || self.device(endpoint_of(aor)).is_some()),
+            }
+        }
+        Ok(silent.is_empty())
+    }
+
+    /// Deletes the contacts of those of `ids` that were devices.
+    async fn remove(&mut self, mut ids: BTreeSet<String>) -> Result<(), Error> {
+        if ids.is_empty() {
+            return Ok(());
+        }
+        // One listing of the contacts serves a mass deletion.
+        ids.extend(self.backlog.iter().filter(|id| self.device(id).is_none()).cloned());
+        let gone = &ids & &self.store.run(tables::tracked).await?;
+        if gone.is_empty() {
+            return Ok(());
+        }
+        for (aor, contact) in contacts(&self.client).await {
+            if gone.contains(&aor) && self.device(&aor).is_none() {
+                self.client.delete_object(ObjectType::Contact, &contact).await?;
+            }
+        }
+        Ok(self.store.run(move |db| untrack(db, |id| gone.contains(id))).await?)
+    }
+}
+
+impl Drop for Tracker {
+    /// Stops listing the devices that are not registered here, so that a restarting Asterisk does not load them. If
+    /// Asterisk keeps running, the next tracker lists them again.
+    fn drop(&mut self) {
+        self.client.listen(None);
+        let bindings = self.port.local().view().bindings_at(self.port.here());
+        if let (Some(_), Ok(bindings)) = (self.registrations.session(), bindings) {
+            let bound: HashSet<&str> = bindings.iter().map(|binding| binding.value.device.as_str()).collect();
+            if let Err(error) = self.store.transact(|db| untrack(db, |id| !bound.contains(id))) {
+                tracing::warn!(%error, "failed to prune the list of tracked devices");
+            }
+        }
+    }
+}
+
+fn untrack(db: &rusqlite::Connection, is_unused: impl Fn(&str) -> bool) -> rusqlite::Result<()> {
+    let mut unused = tables::tracked(db)?
+        .into_iter()
+        .filter(|aor| is_unused(endpoint_of(aor)));
+    unused.try_for_each(|aor| tables::delete(db, "tracked", &aor).map(drop))
+}
+
+/// The aor and id of every registration. ARI cannot list them; without AMI, each is found at its next refresh.
+async fn contacts(client: &AriClient) -> Vec<(String, String)> {
+    let list = async {
+        let ami = crate::services::connect(client).await?.ok_or("AMI is not configured")?;
+        let listed = ami.list(Action::new("PJSIPShowContacts")).await;
+        ami.close();
+        match listed {
+            Err(error) if error.to_string().contains("No Contacts") => Ok(Vec::new()),
+            listed => listed.map_err(Error::from),
+        }
+    };
+    let listed = timeout(TIMEOUT, list).await.map_err(Error::from).flatten();
+    let listed = listed.inspect_err(|error| tracing::warn!(%error, "failed to list Asterisk's contacts"));
+    let ids = listed.iter().flatten().map(|contact| contact.get("ObjectName"));
+    ids.filter_map(|id| Some((id.split_once(";@")?.0.to_owned(), id.to_owned())))
+        .collect()
+}

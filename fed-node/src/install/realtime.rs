@@ -1,0 +1,65 @@
+//! A server's provisioning mode, and the folder of its realtime database.
+
+use std::fs::{File, Permissions};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, fchown};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use fed_ari::realtime::Store;
+use rustix::fs::{Mode, OFlags};
+
+use super::files::{InstallError, read, unusable};
+use crate::config::{Config, asterisk_group};
+
+/// How devices get into Asterisk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Provisioning {
+    Push,
+    Realtime,
+}
+
+impl Provisioning {
+    /// The mode of the stanzas in Asterisk's configuration folder.
+    pub(crate) fn installed(config_dir: &Path) -> Self {
+        match read(&config_dir.join("extconfig.conf")) {
+            Ok(Some(text)) if text.lines().any(|line| line.starts_with("fed_endpoint")) => Self::Realtime,
+            _ => Self::Push,
+        }
+    }
+}
+
+/// Beside the data folder, which Asterisk must not enter, and outside `/etc`, which is often copied elsewhere.
+pub(crate) fn folder(config: &Config) -> PathBuf {
+    let data = std::path::absolute(&config.data_dir).unwrap_or_else(|_| config.data_dir.clone());
+    let mut name = data.file_name().unwrap_or_default().to_owned();
+    name.push("-realtime");
+    data.with_file_name(name)
+}
+
+pub(crate) fn store(config: &Config) -> Arc<Store> {
+    Store::new(folder(config))
+}
+
+/// Creates the database for the owner of the data folder to write and for Asterisk's group to read.
+pub(crate) fn create(config: &Config) -> Result<(), InstallError> {
+    let (folder, store) = (folder(config), store(config));
+    create_folder(config, &folder, !store.path().exists()).map_err(|error| unusable(&folder, error))?;
+    store.create().map_err(|error| unusable(&store.path(), error))
+}
+
+fn create_folder(config: &Config, path: &Path, is_new: bool) -> io::Result<()> {
+    match std::fs::DirBuilder::new().mode(0o700).create(path) {
+        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
+        _ => {}
+    }
+    let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let folder = File::from(rustix::fs::open(path, flags, Mode::empty())?);
+    // A group that the administrator has set since stays.
+    if is_new {
+        let owner = std::fs::metadata(&config.data_dir).ok().map(|data| data.uid());
+        fchown(&folder, owner, asterisk_group(&config.asterisk.config_dir))?;
+    }
+    // With the set-group-ID bit, new files get the folder's group.
+    folder.set_permissions(Permissions::from_mode(0o2750))
+}

@@ -1,0 +1,232 @@
+//! Realtime provisioning on Asterisk 22 and 16, both running without root. `lab_calls` and `lab_services` each have a
+//! realtime server too.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use fed_tests::eventually;
+use fed_tests::lab::cases::{self, Case};
+use fed_tests::lab::{Host, Lab, Provisioning, Version, run};
+use fed_tests::phone::{Phone, Transport};
+
+const DEADLINE: Duration = Duration::from_secs(40);
+
+macro_rules! on_each_host {
+    ($($case:ident),* $(,)?) => {
+        [$(Case {
+            name: stringify!($case),
+            body: |lab| (0..2).try_for_each(|at| $case(lab, at).with_context(|| format!("at h{}", at + 1))),
+        }),*]
+    };
+}
+
+fn main() -> ExitCode {
+    cases::main(
+        start,
+        &on_each_host![
+            devices_are_loaded_on_use_and_raise_events_after_a_reload,
+            a_changed_password_and_a_removal_apply_at_once,
+            profiles_apply_and_rejected_options_are_reported,
+            only_asterisk_reads_the_file_and_logs_no_digest,
+            phones_register_and_call_without_fed_node,
+            switching_in_either_direction_keeps_registrations,
+        ],
+    )
+}
+
+fn start() -> Result<Lab> {
+    let mut lab = Lab::start_federated(&[Version::V22, Version::V16])?;
+    for host in &mut lab.hosts {
+        host.install_provisioning(Provisioning::Realtime)?;
+        host.asterisk.kill()?;
+        let (etc, home) = (host.asterisk.etc(), host.folder.join("asterisk"));
+        run(
+            "chown",
+            &["-R", "--reference", &etc.to_string_lossy(), &home.to_string_lossy()],
+        )?;
+        let options = etc.join("asterisk.conf");
+        fs::write(
+            &options,
+            fs::read_to_string(&options)? + "runuser = asterisk\nrungroup = asterisk\n",
+        )?;
+        host.restart_asterisk()?;
+    }
+    lab.wait_healthy(DEADLINE)?;
+    Ok(lab)
+}
+
+fn command(host: &Host, words: &str) -> Result<String> {
+    host.node()?.run(&Vec::from_iter(words.split(' ')))
+}
+
+fn wait_for_output(host: &Host, words: &str, text: &str) -> Result<()> {
+    eventually(DEADLINE, || {
+        let output = host.node()?.try_run(&Vec::from_iter(words.split(' ')))?;
+        let printed = String::from_utf8([output.stdout, output.stderr].concat())?;
+        ensure!(printed.contains(text), "no {text:?} in `{words}`: {printed}");
+        Ok(())
+    })
+}
+
+/// Adds a user with the number `3<id>`.
+fn add(lab: &Lab, at: usize, case: usize) -> Result<Phone> {
+    let id = format!("2{case}{at}");
+    lab.add_user(at, &id, &["--number", &format!("3{id}")])?;
+    lab.phone_of(&id, Transport::Udp)
+}
+
+fn call(caller: &Phone, host: &Host, callee: &Phone) -> Result<()> {
+    let mut call = caller.call(host.sip(), &format!("3{}", callee.id()))?;
+    call.wait_answer(DEADLINE)
+        .with_context(|| format!("calling {} at {}", callee.id(), host.name))?;
+    let incoming = callee.incoming(DEADLINE)?;
+    call.hang_up()?;
+    incoming.wait_hang_up(DEADLINE).map(drop)
+}
+
+fn has_contact(host: &Host, phone: &Phone) -> Result<bool> {
+    Ok(host.asterisk.contacts()?.iter().any(|(id, _)| id == phone.id()))
+}
+
+fn wait_for_no_contact(host: &Host, phone: &Phone) -> Result<()> {
+    eventually(DEADLINE, || {
+        ensure!(!has_contact(host, phone)?, "{} still has the contact", host.name);
+        Ok(())
+    })
+}
+
+/// Stops Asterisk cleanly, so that it saves its latest contacts.
+fn restart(host: &mut Host) -> Result<()> {
+    host.asterisk.process()?.stop(DEADLINE)?;
+    host.restart_asterisk()
+}
+
+fn devices_are_loaded_on_use_and_raise_events_after_a_reload(lab: &mut Lab, at: usize) -> Result<()> {
+    let (caller, phone) = (add(lab, at, 0)?, add(lab, at, 1)?);
+    let (host, other) = (&lab.hosts[at], &lab.hosts[1 - at]);
+    lab.register(&phone, at)?;
+    call(&caller, other, &phone)?;
+    for (host, expected) in [(host, 200), (other, 404)] {
+        let (status, _) = host.asterisk.ari("GET", &format!("/endpoints/PJSIP/{}", phone.id()))?;
+        ensure!(status == expected, "the endpoint at {}: {status}", host.name);
+    }
+    lab.register(&phone, 1 - at).context("moving")?;
+    wait_for_no_contact(host, &phone)?;
+    host.asterisk.cli("module reload res_pjsip.so")?;
+    lab.register(&phone, at).context("returning")?;
+    ensure!(
+        !host.node()?.said()?.contains("reloading res_pjsip"),
+        "tracking needed a repair"
+    );
+    eventually(DEADLINE, || lab.expect_no_drift(2))
+}
+
+fn a_changed_password_and_a_removal_apply_at_once(lab: &mut Lab, at: usize) -> Result<()> {
+    let (host, old) = (&lab.hosts[at], add(lab, at, 2)?);
+    lab.register(&old, at)?;
+    host.node()?
+        .run_with_input(&["device", "set", old.id(), "--password-stdin"], "another-password")?;
+    ensure!(old.register(host.sip()).is_err(), "the old password works");
+    let new = lab.phone(old.id(), "another-password", Transport::Udp)?;
+    new.register(host.sip())?;
+    command(host, &format!("user remove {} --yes", new.id()))?;
+    ensure!(new.register(host.sip()).is_err(), "a removed device registers");
+    wait_for_no_contact(host, &new)?;
+    host.asterisk.cli("module reload res_pjsip.so")?;
+    lab.register(&add(lab, at, 2)?, at).context("added again").map(drop)
+}
+
+fn profiles_apply_and_rejected_options_are_reported(lab: &mut Lab, at: usize) -> Result<()> {
+    let (host, phone) = (&lab.hosts[at], add(lab, at, 3)?);
+    let id = phone.id();
+    command(
+        host,
+        &format!("profile add p{at} --set deny=0.0.0.0/0 --set permit=192.0.2.0/24"),
+    )?;
+    command(host, &format!("device set {id} --profile p{at}"))?;
+    ensure!(phone.register(host.sip()).is_err(), "the ACL is ignored");
+    command(host, &format!("profile set p{at} --set permit={}", lab.phones_ip()))?;
+    lab.register(&phone, at)?;
+    let before = phone.questions();
+    // Asterisk 16 has no tenantid. The command may fail for that reason, after making the change.
+    let change = format!("profile set p{at} --set aor.qualify_frequency=1 --set tenantid=a --set set_var=A=1;B=2");
+    wait_for_output(host, &change, "")?;
+    wait_for_output(&lab.hosts[1], "status", "does not accept tenantid")?;
+    wait_for_output(host, "status", "only the last variable")?;
+    eventually(DEADLINE, || {
+        ensure!(phone.questions() > before + 2, "the phone is not qualified");
+        Ok(())
+    })?;
+    command(host, &format!("user remove {id} --yes")).map(drop)
+}
+
+fn only_asterisk_reads_the_file_and_logs_no_digest(lab: &mut Lab, at: usize) -> Result<()> {
+    let host = &mut lab.hosts[at];
+    let account = fs::metadata(format!("/proc/{}", host.asterisk.process()?.pid()))?;
+    ensure!(account.uid() != 0, "Asterisk runs as root");
+    for (name, mode) in [
+        ("", 0o2750),
+        ("devices.db", 0o640),
+        ("devices.db-wal", 0o640),
+        ("devices.db-shm", 0o660),
+    ] {
+        let file = host.asterisk.realtime_folder().join(name).metadata()?;
+        ensure!(
+            (file.uid(), file.gid(), file.mode() & 0o7777) == (0, account.gid(), mode),
+            "{name}: {file:?}"
+        );
+    }
+    eventually(DEADLINE, || {
+        let (status, _) = host
+            .asterisk
+            .ari("GET", "/asterisk/config/dynamic/res_pjsip/auth/fed-publisher")?;
+        ensure!(status == 200, "no auth has been pushed");
+        Ok(())
+    })?;
+    ensure!(host.asterisk.log_lines("md5_cred")? == 0, "a digest was logged");
+    wait_for_output(host, "doctor", "ok    provisioning")
+}
+
+fn phones_register_and_call_without_fed_node(lab: &mut Lab, at: usize) -> Result<()> {
+    let (early, late) = (add(lab, at, 4)?, add(lab, at, 5)?);
+    let host = &mut lab.hosts[at];
+    host.node_mut()?.process()?.pause()?;
+    let registered = early.register(host.sip()).context("with a frozen node");
+    host.node_mut()?.kill()?;
+    restart(host)?;
+    let called = late.register(host.sip()).and_then(|_| call(&early, host, &late));
+    host.restart_node()?;
+    registered.and(called)?;
+    for phone in [&early, &late] {
+        eventually(DEADLINE, || {
+            lab.hosts[1 - at].expect_located(phone.id(), &lab.hosts[at])
+        })?;
+    }
+    lab.wait_healthy(DEADLINE)
+}
+
+fn switching_in_either_direction_keeps_registrations(lab: &mut Lab, at: usize) -> Result<()> {
+    let phone = add(lab, at, 6)?;
+    lab.register(&phone, at)?;
+    for mode in [Provisioning::Push, Provisioning::Realtime] {
+        let host = &mut lab.hosts[at];
+        let report = host.install_provisioning(mode)?;
+        ensure!(report.contains("restart Asterisk"), "{report}");
+        let again = command(host, "asterisk-config --write")?;
+        ensure!(!again.contains("written"), "the mode is not kept: {again}");
+        wait_for_output(host, "doctor", &format!("{} is installed, but", mode.name()))?;
+        restart(host)?;
+        lab.wait_healthy(DEADLINE)?;
+        let (host, other) = (&lab.hosts[at], &lab.hosts[1 - at]);
+        eventually(DEADLINE, || other.expect_located(phone.id(), host)).context(mode.name())?;
+        let exists = host.asterisk.realtime_folder().join("devices.db").exists();
+        ensure!(
+            exists == (mode == Provisioning::Realtime),
+            "{mode:?}: the file exists: {exists}"
+        );
+    }
+    Ok(())
+}
