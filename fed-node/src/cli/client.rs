@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use fed_client::LARGEST_REPLY as LARGEST_ANSWER;
 use fed_proto::client as pb;
 use fed_proto::client::federation_client::FederationClient;
 use fed_proto::client::operations_client::OperationsClient;
@@ -12,7 +13,7 @@ use fed_proto::client::records_client::RecordsClient;
 use fed_proto::client::voicemail_client::VoicemailClient;
 use fed_raft::security::{Connector, NotBelieved};
 use tonic::service::interceptor::InterceptedService;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
 use super::bearer::Bearer;
@@ -35,17 +36,26 @@ pub struct Client {
     pub(crate) voicemail: VoicemailClient<InterceptedService<Channel, Bearer>>,
     /// The node asked.
     pub address: Address,
+    /// The client library, on the same connection. It does not retry: scripts rely on the exit code of one attempt.
+    pub(crate) library: fed_client::Client,
     /// Whether it has been said that answers are old.
     said_stale: Arc<AtomicBool>,
 }
 
 /// Longest wait for a connection.
 pub(super) const CONNECT_WITHIN: Duration = Duration::from_secs(3);
-/// While an answer is waited for: silence after which the node is asked whether it is there, and how long it may take to answer. A
-/// host that is gone says nothing of it.
-const SILENCE: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(10));
-/// Largest answer: a page of 1,000 records with room to spare.
-const LARGEST_ANSWER: usize = 16 << 20;
+
+impl From<fed_client::Error> for Failure {
+    fn from(error: fed_client::Error) -> Self {
+        use fed_client::Error;
+        match error {
+            Error::Refused(status) | Error::Unavailable(status) => Self::of_read(status),
+            Error::OutcomeUnknown(status) => status.into(),
+            Error::Invalid(why) => Self::usage(why),
+            error => Self::failed(error),
+        }
+    }
+}
 
 /// What to say of somebody who is not whom the command line meant.
 fn not_believed(address: &Address, NotBelieved { why, another }: &NotBelieved) -> String {
@@ -64,11 +74,7 @@ impl Client {
     /// # Errors
     /// When nobody answers there, or it cannot prove that it is a node; the text says what to do.
     pub async fn connect(address: &Address, connector: Connector, bearer: Bearer) -> Outcome<Self> {
-        let endpoint = Endpoint::from_shared(format!("http://{address}"))
-            .map_err(|error| Failure::usage(format!("{address}: {error}")))?
-            .connect_timeout(CONNECT_WITHIN)
-            .http2_keep_alive_interval(SILENCE.0)
-            .keep_alive_timeout(SILENCE.1);
+        let endpoint = fed_client::endpoint(&format!("http://{address}"))?;
         let channel = endpoint.connect_with_connector(connector).await.map_err(|error| {
             let why = std::iter::successors(std::error::Error::source(&error), |error| error.source())
                 .last()
@@ -80,6 +86,8 @@ impl Client {
                 None => Failure::unreachable(address, why),
             }
         })?;
+        let token = bearer.header().and_then(|header| header.strip_prefix("Bearer "));
+        let library = fed_client::Client::new(vec![fed_client::Node::new(channel.clone(), token)?])?;
         let operations = OperationsClient::with_interceptor(channel.clone(), bearer.clone());
         let operations = operations.max_decoding_message_size(LARGEST_ANSWER);
         let records = RecordsClient::with_interceptor(channel.clone(), bearer.clone());
@@ -92,6 +100,7 @@ impl Client {
             records,
             voicemail: voicemail.max_decoding_message_size(LARGEST_ANSWER),
             address: address.clone(),
+            library: library.retry_for(Duration::ZERO),
             said_stale: Arc::default(),
         })
     }

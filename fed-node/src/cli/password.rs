@@ -2,9 +2,6 @@
 
 use std::io::{BufRead, IsTerminal, Write};
 
-use data_encoding::HEXLOWER;
-use md5::{Digest, Md5};
-
 use super::args::PasswordArgs;
 use crate::base::codes::Code;
 use crate::base::{Failure, Outcome};
@@ -13,7 +10,7 @@ use crate::config::{Secret, read_secret_file};
 /// The SIP digest HA1: `MD5(device:realm:password)`, 32 lower-case hex digits.
 #[must_use]
 pub fn ha1(device: &str, realm: &str, password: &Secret) -> String {
-    HEXLOWER.encode(&Md5::digest(format!("{device}:{realm}:{}", password.reveal())))
+    fed_client::ha1(device, realm, password.reveal())
 }
 
 /// The password that was asked for: from stdin, a file, or typed twice at a terminal.

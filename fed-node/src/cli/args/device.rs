@@ -74,7 +74,7 @@ pub struct DeviceFields {
     #[arg(long)]
     pub transport: Option<String>,
     /// Maximum number of registered contacts, 1 to 10
-    #[arg(long, value_name = "COUNT")]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     pub max_contacts: Option<u32>,
     /// Profile of PJSIP options (`fed-node profile`); empty clears, and the profile `default` applies
     #[arg(long, value_name = "NAME")]

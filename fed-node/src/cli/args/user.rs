@@ -76,7 +76,7 @@ pub struct UserFields {
     #[arg(long)]
     pub ring: Option<String>,
     /// Ring timeout, 1 to 300
-    #[arg(long, value_name = "SECONDS")]
+    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..))]
     pub ring_timeout: Option<u32>,
     /// Forward all calls; empty clears
     #[arg(long, value_name = "NUMBER")]

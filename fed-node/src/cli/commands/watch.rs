@@ -1,7 +1,7 @@
 //! `watch`: changes as they happen.
 
+use fed_client::Error;
 use fed_proto::client as pb;
-use pb::watch_item::What;
 use serde::Serialize;
 
 use crate::base::codes::Code;
@@ -24,28 +24,11 @@ struct EventView {
 }
 
 pub(super) async fn watch(client: &Client, args: &WatchArgs, output: Output) -> Outcome {
-    let stream = client.api.clone().watch(pb::WatchRequest { after: args.after }).await;
-    let mut stream = stream.map_err(Failure::of_read)?.into_inner();
+    let mut watch = client.library.watch(args.after).await?;
     talk!("watching at {}; press Ctrl-C to stop", client.address);
     let mut left = args.count.unwrap_or(u64::MAX);
-    let mut last = args.after.unwrap_or_default();
-    while let Some(item) = stream.message().await.map_err(Failure::of_read)? {
-        let events = match item.what {
-            Some(What::Events(events)) => events,
-            Some(What::Progress(revision)) => {
-                last = last.max(revision);
-                continue;
-            }
-            Some(What::Compacted(oldest)) => {
-                let text = format!(
-                    "the changes after revision {last} are no longer kept; list the current state, then watch from \
-                     revision {oldest} or later"
-                );
-                return Err(Failure::new(Exit::Refused, text).coded(Code::WatchEnded));
-            }
-            None => continue,
-        };
-        last = events.revision;
+    loop {
+        let events = watch.next().await.map_err(|error| ended(error, watch.revision()))?;
         // A revision is shown whole: whoever goes on after it has missed nothing.
         left = left.saturating_sub(events.events.len() as u64);
         for event in events.events {
@@ -55,8 +38,24 @@ pub(super) async fn watch(client: &Client, args: &WatchArgs, output: Output) -> 
             return Ok(());
         }
     }
-    let text = format!("the node is stopping and closed the watch; resume at another with --server and --after {last}");
-    Err(Failure::new(Exit::Unavailable, text).coded(Code::WatchEnded))
+}
+
+fn ended(error: Error, last: u64) -> Failure {
+    let (exit, text) = match error {
+        Error::Compacted { oldest } => (
+            Exit::Refused,
+            format!(
+                "the changes after revision {last} are no longer kept; list the current state, then watch from \
+                 revision {oldest} or later"
+            ),
+        ),
+        Error::WatchClosed => (
+            Exit::Unavailable,
+            format!("the node is stopping and closed the watch; resume at another with --server and --after {last}"),
+        ),
+        error => return error.into(),
+    };
+    Failure::new(exit, text).coded(Code::WatchEnded)
 }
 
 fn show(event: pb::Event, revision: u64, output: Output) -> Outcome {
