@@ -17,7 +17,7 @@ use crate::service::{Authenticator, Credentials, Removal};
 pub mod api {
     pub use super::Leave;
     pub use crate::security::audit::refusals::{Refusal, Refusals};
-    pub use crate::server::grpc::{ServeError, serve};
+    pub use crate::server::listener::{ServeError, serve};
     pub use crate::service::records::{convert, settings};
     pub use crate::service::{
         ApiService, AsteriskSide, Authenticator as Door, BadRequest, Credentials as Shown, Drift, Guard, Limits,

@@ -15,6 +15,7 @@ mod http;
 mod link;
 mod listening;
 mod objects;
+mod originate;
 mod paced;
 mod patience;
 mod realtime;

@@ -137,6 +137,14 @@ pub static KEYS: &[Key] = &[
         set: |c, v| set_advertised(&mut c.client.advertise, v),
     },
     Key {
+        name: "http.listen",
+        value: "ADDRESS",
+        default: "127.0.0.1:7380",
+        help: "Listen address of the web console and the HTTP API: plain HTTP on loopback, HTTPS elsewhere. \
+            client.listen serves the HTTP API too, over HTTPS. Empty: disabled.",
+        set: |c, v| set_option(&mut c.security.http_listen, v),
+    },
+    Key {
         name: "sip.advertise",
         value: "ADDRESS",
         default: "",

@@ -175,7 +175,10 @@ fn blank() -> Config {
             listen: None,
             open: false,
         },
-        security: SecurityConfig { plaintext: false },
+        security: SecurityConfig {
+            plaintext: false,
+            http_listen: None,
+        },
         tls: TlsConfig {
             ca: None,
             cert: None,

@@ -287,6 +287,7 @@ fn plaintext_is_for_the_command_line_and_loopback_alone() {
         ("peer.listen", "0.0.0.0:7401"),
         ("client.listen", "0.0.0.0:7400"),
         ("metrics.listen", "192.0.2.1:7402"),
+        ("http.listen", "192.0.2.1:7380"),
     ] {
         let error = flags(listener).unwrap_err().to_string();
         assert!(

@@ -184,6 +184,8 @@ impl BackupConfig {
 pub struct SecurityConfig {
     /// Nobody is asked who they are, and nothing is encrypted on the wire.
     pub plaintext: bool,
+    /// See [`Config::http_listen`]. It is here because the exported structs cannot gain fields.
+    pub(super) http_listen: Option<Address>,
 }
 
 /// `[tls]`: all three or none.
@@ -309,6 +311,11 @@ impl FromStr for LogFormat {
 }
 
 impl Config {
+    /// `http.listen`; `None` if it is disabled.
+    pub(crate) fn http_listen(&self) -> Option<&Address> {
+        self.security.http_listen.as_ref()
+    }
+
     /// What the other nodes are told: `peer.advertise`, or `peer.listen` when that is no wildcard, or this host's name
     /// with the port listened on.
     #[must_use]

@@ -147,6 +147,7 @@ impl Whole<'_> {
         }
         let open = listeners(config)
             .into_iter()
+            .chain(config.http_listen().map(|address| ("http.listen", address)))
             .filter(|(_, address)| !address.is_loopback());
         for (name, address) in open {
             self.contradict(

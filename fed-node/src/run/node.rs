@@ -231,6 +231,7 @@ impl Running {
             started: Instant::now(),
             stop: stop.clone(),
             batcher: Batcher::default(),
+            http_url: Default::default(),
             asked: Asked::default(),
             voicemail,
             router: router.clone(),
@@ -239,7 +240,7 @@ impl Running {
         let service = ApiService::new(view);
         service.answer_members();
         let (client_address, api) =
-            crate::server::grpc::serve(&config.client.listen, service, protection, stop.clone()).await?;
+            crate::server::listener::serve(&config.client.listen, service.clone(), protection, stop.clone()).await?;
         let scheduled = Scheduled::of(&config.backup);
         let metrics = match &config.metrics.listen {
             Some(listen) => {
@@ -261,6 +262,10 @@ impl Running {
             }
             None => None,
         };
+        // Bound last, in case the configuration gives its default port to another listener.
+        if let Some(listen) = config.http_listen() {
+            crate::server::http::listener::serve(listen, &service, protection, &mut tasks).await;
+        }
         let addresses = Addresses {
             peer: cluster.address(),
             client: client_address,

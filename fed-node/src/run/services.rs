@@ -25,5 +25,6 @@ pub(super) fn new(
 
 /// Starts their background tasks.
 pub(super) fn start(services: &Arc<Services>, bridge: Option<&Bridge>, tasks: &mut JoinSet<()>) {
+    crate::service::calls::serve(services);
     tasks.spawn(services.clone().run(bridge));
 }

@@ -6,6 +6,7 @@
 
 pub(crate) mod auth;
 mod blocking;
+pub(crate) mod calls;
 pub(crate) mod cluster;
 mod coalesce;
 pub(crate) mod diagnostics;

@@ -102,6 +102,8 @@ pub struct NodeView {
     pub stop: tokio_util::sync::CancellationToken,
     /// Who changes much by single calls.
     pub(crate) batcher: Batcher,
+    /// The base URL of `http.listen`, once it is bound.
+    pub(crate) http_url: std::sync::OnceLock<String>,
     /// Who asks how everybody is, and what differs.
     pub(crate) asked: Asked,
     /// The call router.

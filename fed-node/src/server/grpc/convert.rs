@@ -27,11 +27,17 @@ impl From<BadRequest> for Status {
     }
 }
 
-/// For [`crate::compat::Leave`], whose released signature returns a status.
+/// For the HTTP API, and for [`crate::compat::Leave`], whose released signature returns a status.
 impl From<Status> for ServiceError {
     fn from(status: Status) -> Self {
         let kind = ErrorKind::ALL.iter().find(|kind| **kind as i32 == status.code() as i32);
-        Self::new(*kind.unwrap_or(&ErrorKind::Internal), status.message()).coded(codes::of_status(&status))
+        let number = |name: &str| status.metadata().get(name)?.to_str().ok()?.parse::<u32>().ok();
+        Self {
+            code: codes::of_status(&status),
+            retry_after_ms: number("retry-after-ms").map(u64::from),
+            refused_change: number("refused-change"),
+            ..Self::new(*kind.unwrap_or(&ErrorKind::Internal), status.message())
+        }
     }
 }
 

@@ -1,9 +1,10 @@
 //! The gRPC client API (`proto/federation.proto`): a thin adapter over [`crate::service`].
 
 mod convert;
-mod listener;
+mod health;
 mod middleware;
 mod reauthorize;
 mod rpcs;
+mod services;
 
-pub use listener::{ServeError, serve};
+pub(crate) use services::{LARGEST_REQUEST, PACKAGE, all_services, services};

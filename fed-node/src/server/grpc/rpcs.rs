@@ -1,6 +1,7 @@
 //! The generated gRPC traits, implemented by forwarding each RPC to the service method of the same name.
 
 use fed_proto::client as pb;
+use fed_proto::client::calls_server::Calls;
 use fed_proto::client::federation_server::Federation;
 use fed_proto::client::operations_server::Operations;
 use fed_proto::client::records_server::Records;
@@ -66,6 +67,12 @@ rpcs! {
     revoke_token(pb::GetRequest) -> pb::WriteReply;
     list_audit(pb::ListAuditRequest) -> pb::ListAuditReply;
     drift(pb::DriftRequest) -> pb::DriftReply;
+}
+
+rpcs! {
+    Calls {}
+    originate(pb::OriginateRequest) -> pb::OriginateReply;
+    hangup(pb::HangupRequest) -> pb::HangupReply;
 }
 
 rpcs! {

@@ -9,8 +9,8 @@ use std::time::Duration;
 use axum::Router;
 use axum::extract::connect_info::Connected;
 use axum::extract::{ConnectInfo, State};
+use axum::http::HeaderMap;
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
-use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::serve::IncomingStream;
@@ -21,12 +21,13 @@ use fed_raft::security::{self, Connection, Security};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use super::error::status_of;
 use crate::backup::Scheduled;
 use crate::base::address::Address;
 use crate::base::codes::Code;
 use crate::security::{Refusals, Validity};
 use crate::server::sip;
-use crate::service::{self, Credentials, ErrorKind, Limits, METRICS};
+use crate::service::{self, Credentials, Limits, METRICS};
 
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
@@ -137,18 +138,8 @@ impl Page {
         match admitted {
             // Whoever was let in has a place until the page is made.
             Ok(_caller) => ([(CONTENT_TYPE, OPEN_METRICS)], page.sources.page()).into_response(),
-            Err(refused) => (status_of(refused.kind), format!("{}\n", refused.message())).into_response(),
+            Err(refused) => (status_of(refused.kind).0, format!("{}\n", refused.message())).into_response(),
         }
-    }
-}
-
-/// What HTTP calls a refusal of the door.
-fn status_of(kind: ErrorKind) -> StatusCode {
-    match kind {
-        ErrorKind::Unauthenticated => StatusCode::UNAUTHORIZED,
-        ErrorKind::PermissionDenied => StatusCode::FORBIDDEN,
-        ErrorKind::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
-        _ => StatusCode::INTERNAL_SERVER_ERROR,
     }
 }
 

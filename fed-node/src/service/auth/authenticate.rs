@@ -230,6 +230,7 @@ impl Authenticator {
             limits: self.limits.clone(),
             source: Ipv4Addr::UNSPECIFIED.into(),
             authorized_for: None,
+            request_id: None,
             permit: None,
             list: None,
         }

@@ -9,6 +9,7 @@ use fed_core::records::Role;
 
 use super::limits::Limits;
 use super::permits::Permit;
+use super::request_id::RequestId;
 use crate::service::ServiceError;
 
 /// Somebody who was let in.
@@ -28,6 +29,8 @@ pub struct Caller {
     pub(crate) source: IpAddr,
     /// The operation that this request has already been charged and authorized for.
     pub(crate) authorized_for: Option<&'static str>,
+    /// Set if the client may send this write again.
+    pub(crate) request_id: Option<RequestId>,
     pub(crate) limits: Arc<Limits>,
     /// Held for as long as anything of the call is left; none where nobody counts.
     pub(crate) permit: Option<Arc<Permit>>,

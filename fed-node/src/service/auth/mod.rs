@@ -7,5 +7,6 @@ pub(crate) mod join_tokens;
 pub(crate) mod limits;
 mod methods;
 pub(crate) mod permits;
+pub(crate) mod request_id;
 pub(crate) mod rules;
 pub(crate) mod tokens;

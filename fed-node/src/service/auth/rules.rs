@@ -11,6 +11,7 @@ const PACKAGE: &str = "/federated.client.v1.";
 
 /// Each service with its calls, and for each the least role that may make it. What a single request needs beyond that is in this file too.
 pub const RULES: &[(&str, &[(&str, Role)])] = &[
+    ("Calls", &[("Originate", Role::Operator), ("Hangup", Role::Operator)]),
     ("Federation", FEDERATION),
     ("Operations", OPERATIONS),
     ("Records", RECORDS),
@@ -84,7 +85,7 @@ const RECORDS: &[(&str, Role)] = &[
 const VOICEMAIL: &[(&str, Role)] = &[("ListMessages", Role::Operator), ("GetAudio", Role::Operator)];
 
 /// The calls that change something, or hand everything out: refusing one of them is noted in the audit log.
-const CHANGES: [&str; 22] = [
+const CHANGES: &[&str] = &[
     "GetAudio",
     "PutRecord",
     "DeleteRecord",
@@ -104,6 +105,8 @@ const CHANGES: [&str; 22] = [
     "Backup",
     "Bind",
     "Unbind",
+    "Originate",
+    "Hangup",
     "CreateToken",
     "RevokeToken",
     "ListTokens",
@@ -130,6 +133,9 @@ pub(crate) const TOKENS: Role = Role::Admin;
 pub fn rule(path: &str) -> Option<Role> {
     if path == METRICS.0 {
         return Some(METRICS.1);
+    }
+    if path.starts_with("/grpc.reflection.") {
+        return Some(Role::Reader);
     }
     operation(path).map(|(_, role)| role)
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod audit;
 pub(crate) mod drift;
+mod health;
 pub(crate) mod history;
 mod methods;
 pub(crate) mod node_info;

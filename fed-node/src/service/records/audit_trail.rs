@@ -9,6 +9,7 @@ use fed_core::command::{Command, Reply};
 use fed_core::ids::{DeviceId, Revision, UserId};
 use fed_core::kinds::{self, Owner, RecordCommand};
 use fed_core::kv::ReadStore;
+use fed_core::machine::Request;
 use fed_core::map::MapView;
 use fed_proto::client as pb;
 use fed_raft::{ProposeError, Proposed};
@@ -17,6 +18,7 @@ use super::{dry_run, merge};
 use crate::security::{NOTES_FROM_LEVEL, REFUSED};
 use crate::service::ApiService;
 use crate::service::auth::caller::Caller;
+use crate::service::auth::request_id::RequestId;
 use crate::service::diagnostics::audit::ASKED;
 
 /// What can go with a device: as many bindings as it may have, and itself.
@@ -78,6 +80,31 @@ impl ApiService {
             done.push(answer);
         }
         Ok(done)
+    }
+
+    /// Proposes a command under the client's request id. It is proposed even if the trial refuses it: the cause may be
+    /// an earlier attempt, whose reply only the state machine knows.
+    pub(super) async fn propose_once(
+        &self,
+        caller: &Caller,
+        id: RequestId,
+        command: Command,
+    ) -> Result<Proposed<Reply>, ProposeError> {
+        if let Some(Before::Notes(notes)) = self.before(std::slice::from_ref(&command)).await.pop() {
+            let notes = notes.into_iter().map(|text| Command::Note { text }).collect();
+            self.propose_joined(caller, notes).await?;
+        }
+        let (kind, cluster) = (kind(&command), &self.0.cluster);
+        let request = Request {
+            client: id.client,
+            sequence: id.sequence,
+            command: self.named(caller, command),
+        };
+        let proposed = cluster.propose_request(request, cluster.propose_timeout()).await?;
+        if let (Reply::Refused(why), false) = (&proposed.reply, proposed.duplicate) {
+            self.0.door.refused_by_map(&caller.who, told(kind, &why.to_string()));
+        }
+        Ok(proposed)
     }
 
     /// An answer to each of the commands, which all members do as few.

@@ -185,6 +185,7 @@ impl ApiService {
             trunk_encryption::check(&command, &view)?;
             together.check(&command)?;
             keep_digest(&mut command, &view)?;
+            default_realm(&mut command, &view)?;
             self.complete_record(&mut command, &view)?;
             checker.check(&command)?;
             if cannot_seal && security::carries_secret(&command) {
@@ -200,7 +201,10 @@ impl ApiService {
 
     /// Has one command done in the caller's name, whatever the map says to it.
     pub(crate) async fn propose_one(&self, caller: &Caller, command: Command) -> Result<Proposed<Reply>, ServiceError> {
-        let done = self.propose_in_turn(caller, command).await;
+        let done = match caller.request_id {
+            Some(id) => Box::pin(self.propose_once(caller, id, command)).await,
+            None => self.propose_in_turn(caller, command).await,
+        };
         done.map_err(|error| not_proposed(&error))
     }
 
@@ -208,6 +212,15 @@ impl ApiService {
     pub(crate) fn named(&self, caller: &Caller, command: Command) -> Command {
         security::in_the_name_of(caller.who.clone(), &self.0.cluster, &self.0.vault, command)
     }
+}
+
+fn default_realm(command: &mut Command, view: &MapView<'_>) -> Result<(), ServiceError> {
+    if let Command::PutDevice { device, .. } = command
+        && device.credentials.realm.is_empty()
+    {
+        device.credentials.realm = view.realm().map_err(|error| damaged(&error))?;
+    }
+    Ok(())
 }
 
 fn keeps_digest(command: &Command) -> bool {

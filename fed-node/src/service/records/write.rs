@@ -13,6 +13,7 @@ use crate::service::error::refused;
 
 /// Most changes in one call.
 pub(crate) const MOST_CHANGES: usize = 4_096;
+const DEFAULT_RING_TIMEOUT_S: u32 = 30;
 
 /// The command for one change.
 pub(crate) fn command(change: pb::Change) -> Result<Command, BadRequest> {
@@ -39,7 +40,11 @@ pub(crate) fn together(mut commands: Vec<Command>) -> Command {
 }
 
 pub(crate) fn put_user(request: pb::PutUserRequest) -> Result<Command, BadRequest> {
-    let user = convert::user(request.user.ok_or(BadRequest::Missing("user"))?)?;
+    let mut user = request.user.ok_or(BadRequest::Missing("user"))?;
+    if user.ring_timeout_s == 0 {
+        user.ring_timeout_s = DEFAULT_RING_TIMEOUT_S;
+    }
+    let user = convert::user(user)?;
     Ok(Command::PutUser {
         user,
         expect: convert::expect(request.expect),
@@ -55,7 +60,17 @@ pub(crate) fn delete_user(request: pb::DeleteRequest) -> Result<Command, BadRequ
 }
 
 pub(crate) fn put_device(request: pb::PutDeviceRequest) -> Result<Command, BadRequest> {
-    let device = convert::device(request.device.ok_or(BadRequest::Missing("device"))?)?;
+    let mut device = request.device.ok_or(BadRequest::Missing("device"))?;
+    device.max_contacts = device.max_contacts.max(1);
+    // Validation needs a realm. The federation's is filled in later, from the map.
+    let omits_realm = device.realm.is_empty();
+    if omits_realm {
+        setting::DEFAULT_REALM.clone_into(&mut device.realm);
+    }
+    let mut device = convert::device(device)?;
+    if omits_realm {
+        device.credentials.realm.clear();
+    }
     Ok(Command::PutDevice {
         device,
         expect: convert::expect(request.expect),

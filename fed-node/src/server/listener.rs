@@ -1,23 +1,21 @@
-//! The gRPC listener and its connection limits.
+//! The listener for gRPC and HTTP clients, and its connection limits.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fed_proto::client::federation_server::FederationServer;
-use fed_proto::client::operations_server::OperationsServer;
-use fed_proto::client::records_server::RecordsServer;
-use fed_proto::client::voicemail_server::VoicemailServer;
+use axum::http::Request;
 use fed_raft::security::{self, Limits, Security};
 use tokio_util::sync::CancellationToken;
+use tonic::body::Body;
+use tonic::service::Routes;
 use tonic::transport::Server;
+use tower::ServiceExt;
 
-use super::middleware::AuthMiddleware;
+use super::{grpc, http};
 use crate::base::address::Address;
 use crate::service::{ANSWER_WITHIN, ApiService};
 
-/// Largest request: a full batch of changes with room to spare.
-const LARGEST_REQUEST: usize = 8 << 20;
 /// Calls at once on one connection; a client waits with the next.
 const MOST_CALLS: u32 = 256;
 /// Most bytes of the headers of one call.
@@ -51,22 +49,40 @@ pub async fn serve(
         address: listen.clone(),
         source,
     };
-    let address = listen.resolve_one().await.map_err(failed)?.to_string();
+    let services = grpc::all_services(&service)
+        .map_err(std::io::Error::other)
+        .map_err(failed)?;
+    let (bound, socket) = bind(listen, &service, security).await.map_err(failed)?;
+    let router = http::api::router(service, services.clone());
+    Ok((bound, tokio::spawn(run(socket, Some(services), router, stop))))
+}
+
+pub(super) async fn bind(
+    listen: &Address,
+    service: &ApiService,
+    security: &Security,
+) -> std::io::Result<(SocketAddr, security::Door)> {
+    let address = listen.resolve_one().await?.to_string();
     let cluster = service.0.cluster.clone();
     let gone = Arc::new(move |node| cluster.was_removed(node));
-    let listener = security::Door::open(&address, security, &[b"h2"], limits(), gone)
-        .await
-        .map_err(failed)?;
-    let bound = listener.local_addr().map_err(failed)?;
-    let door = service.0.door.clone();
-    let cluster = service.0.cluster.clone();
-    let operations = AuthMiddleware::new(door.clone(), cluster.clone(), OperationsServer::new(service.clone()));
-    let records = RecordsServer::new(service.clone()).max_decoding_message_size(LARGEST_REQUEST);
-    let records = AuthMiddleware::new(door.clone(), cluster.clone(), records);
-    let voicemail = AuthMiddleware::new(door.clone(), cluster.clone(), VoicemailServer::new(service.clone()));
-    let service = FederationServer::new(service).max_decoding_message_size(LARGEST_REQUEST);
-    let service = AuthMiddleware::new(door, cluster, service);
+    let socket = security::Door::open(&address, security, &[b"h2", b"http/1.1"], limits(), gone).await?;
+    Ok((socket.local_addr()?, socket))
+}
+
+/// Serves until `stop`. The content type selects the protocol, because gRPC answers any path with status 200.
+pub(super) async fn run(socket: security::Door, grpc: Option<Routes>, http: axum::Router, stop: CancellationToken) {
+    let http = Routes::from(http).prepare();
+    let dispatch = tower::service_fn(move |request: Request<Body>| {
+        let content_type = request.headers().get("content-type");
+        let is_grpc = content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"));
+        grpc.as_ref()
+            .filter(|_| is_grpc)
+            .unwrap_or(&http)
+            .clone()
+            .oneshot(request)
+    });
     let served = Server::builder()
+        .accept_http1(true)
         .max_concurrent_streams(MOST_CALLS)
         .concurrency_limit_per_connection(MOST_CALLS as usize)
         .load_shed(true)
@@ -77,17 +93,10 @@ pub async fn serve(
         .max_connection_age(AGE)
         .max_connection_age_grace(AGE)
         .timeout(ANSWER_WITHIN)
-        .add_service(service)
-        .add_service(operations)
-        .add_service(records)
-        .add_service(voicemail)
-        .serve_with_incoming_shutdown(Box::pin(listener.incoming()), stop.cancelled_owned());
-    let task = tokio::spawn(async move {
-        if let Err(error) = served.await {
-            tracing::error!(%error, "the client API stopped");
-        }
-    });
-    Ok((bound, task))
+        .serve_with_incoming_shutdown(dispatch, Box::pin(socket.incoming()), stop.cancelled_owned());
+    if let Err(error) = served.await {
+        tracing::error!(%error, "the client API stopped");
+    }
 }
 
 /// Time in which a connection has to make a call that is let in, and what it may send until then: HTTP/2's window, a MiB, can be full before the first call

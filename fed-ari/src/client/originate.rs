@@ -1,0 +1,30 @@
+//! Click to call.
+
+use reqwest::Method;
+
+use super::{AriClient, AriError, Channel, ObjectType, http::Call};
+
+impl AriClient {
+    /// Rings a PJSIP endpoint and, when it answers, dials `number` with the endpoint's own context and caller ID.
+    /// Returns the ringing channel, or `None` if there is no such endpoint.
+    ///
+    /// # Errors
+    /// As every call.
+    pub async fn originate(&self, endpoint: &str, number: &str, timeout_s: u32) -> Result<Option<Channel>, AriError> {
+        let Some(fields) = self.get_object(ObjectType::Endpoint, endpoint).await? else {
+            return Ok(None);
+        };
+        let (dial, timeout) = (format!("PJSIP/{endpoint}"), timeout_s.to_string());
+        // The ringing phone shows the number that it is about to call, instead of its own.
+        let variables = serde_json::json!({ "CONNECTEDLINE(num,i)": number, "CONNECTEDLINE(name,i)": number });
+        let call = Call::new(Method::POST, "channels".to_owned(), format!("a call from {endpoint}"))
+            .query("endpoint", &dial)
+            .query("context", fields.get("context").unwrap_or_default())
+            .query("extension", number)
+            .query("priority", "1")
+            .query("callerId", fields.get("callerid").unwrap_or_default())
+            .query("timeout", &timeout)
+            .body(serde_json::json!({ "variables": variables }));
+        self.fetch(call).await.map(Some)
+    }
+}
