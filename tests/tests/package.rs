@@ -291,6 +291,9 @@ fn installs_runs_and_goes() -> Result<()> {
         (data.uid(), data.gid(), data.mode() & 0o7777) == (user, group, 0o700),
         "{data:?}"
     );
+    for file in ["fed-node/proto/federation.proto", "doc/fed-node/examples/add_user.py"] {
+        ensure!(server.file(&format!("/usr/share/{file}")).exists(), "{file}");
+    }
     for page in ["man1/fed-node.1", "man1/fed-node-user-add.1", "man5/fed-node.toml.5"] {
         ensure!(server.file(&format!("/usr/share/man/{page}.gz")).exists(), "{page}");
     }
