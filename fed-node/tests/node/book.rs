@@ -233,6 +233,8 @@ impl Server {
             ("FED_REDIRECT_TRANSPORT", "udp".to_owned()),
             ("FED_AGI_LISTEN", loopback(free_port())),
             ("FED_METRICS_LISTEN", loopback(free_port())),
+            ("FED_HTTP_LISTEN", loopback(free_port())),
+            ("no_proxy", "*".to_owned()),
             ("FED_SIP_ADVERTISE", asterisk.sip_address().to_string()),
             ("FED_ASTERISK_URL", asterisk.url()),
             ("FED_ASTERISK_PASSWORD", "secret".to_owned()),
@@ -365,6 +367,11 @@ fn the_commands_of_the_security_page_work() {
 }
 
 #[test]
+fn the_curl_commands_of_the_api_page_work() {
+    assert!(run_page("api.md") >= 5);
+}
+
+#[test]
 fn the_commands_of_the_monitoring_page_work() {
     assert!(run_page("monitoring.md") >= 1);
 }
@@ -391,7 +398,7 @@ fn the_commands_of_the_service_pages_work() {
 }
 
 /// The pages that are run.
-const RUN: [&str; 9] = [
+const RUN: &[&str] = &[
     "services.md",
     "voicemail.md",
     "profiles.md",
@@ -399,6 +406,7 @@ const RUN: [&str; 9] = [
     "operations.md",
     "security.md",
     "backup.md",
+    "api.md",
     "troubleshooting.md",
     "monitoring.md",
 ];

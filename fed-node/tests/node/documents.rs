@@ -89,7 +89,16 @@ fn every_link_of_every_document_leads_somewhere() {
 
 #[test]
 fn every_design_says_why_each_dependency_is_there_and_names_no_other() {
-    for part in ["fed-core", "fed-raft", "fed-ari", "fed-node", "chaos", "proto", "tests"] {
+    for part in [
+        "fed-core",
+        "fed-raft",
+        "fed-ari",
+        "fed-node",
+        "chaos",
+        "proto",
+        "proto/client",
+        "tests",
+    ] {
         let read = |name: &str| std::fs::read_to_string(root().join(part).join(name)).unwrap();
         let manifest: toml::Table = read("Cargo.toml").parse().unwrap();
         let of = |section: &str| {
@@ -105,6 +114,7 @@ fn every_design_says_why_each_dependency_is_there_and_names_no_other() {
             "fed-ari",
             "fed-node",
             "fed-chaos",
+            "fed-client",
             "fed-proto",
             "fed-tests",
         ];

@@ -3,6 +3,7 @@
 mod classes;
 mod codes;
 mod groups;
+mod http;
 mod lamps;
 mod office;
 mod parking;
@@ -21,6 +22,7 @@ use fed_tests::lab::{Lab, Version};
 
 const CASES: &[&[Case]] = &[
     phone::CASES,
+    http::CASES,
     classes::CASES,
     codes::CASES,
     groups::CASES,

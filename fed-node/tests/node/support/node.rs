@@ -18,6 +18,7 @@ pub(crate) struct Node {
     pub(crate) redirect: u16,
     pub(crate) agi: u16,
     pub(crate) metrics: u16,
+    pub(crate) http: u16,
     /// Without certificates and roles, as all of its federation then.
     pub(crate) plaintext: bool,
     /// The certificate that its command line believes it by, when that is not in its data folder.
@@ -47,6 +48,7 @@ impl Node {
             redirect,
             agi,
             metrics,
+            http: free_port(),
             plaintext: false,
             ca: None,
             flags,
@@ -95,6 +97,9 @@ impl Node {
             format!("--agi-listen=127.0.0.1:{}", self.agi),
             format!("--metrics-listen=127.0.0.1:{}", self.metrics),
         ];
+        if self.program.is_own() {
+            flags.push(format!("--http-listen=127.0.0.1:{}", self.http));
+        }
         if self.plaintext && self.program.is_own() {
             flags.push("--security-plaintext=true".to_owned());
         }
