@@ -1,0 +1,53 @@
+// Explains what a call would do, without placing it.
+
+import { call } from "../api.js";
+import { badge, card, h, heading, notice, twoLines, update } from "../dom.js";
+import { fieldset, form } from "../form.js";
+
+/** @import {Page} from "../types.js" */
+/**
+ * @typedef {{device: string, node_name: string}} Target
+ * @typedef {{targets: Target[], timeout_s: number, on: string, after: number, outside: string}} Stage
+ * @typedef {{stages: Stage[], cause: {name: string, sip_status: number}, explanation: string[]}} Route
+ */
+
+/** @param {Stage} stage */
+function step({ targets, outside, timeout_s, on, after }) {
+  const phones = targets.map(({ device, node_name }) => badge(`${device} at ${node_name}`, "good"));
+  const condition = on !== "always" && `if step ${after + 1} is ${on === "busy" ? "busy" : "not answered"}`;
+  const action = outside ? `Continue at ${outside}` : h("span", {}, "Ring ", ...phones);
+  return h("li", {}, twoLines(action, [timeout_s && `for ${timeout_s} s`, condition].filter(Boolean).join(", ")));
+}
+
+/** @param {Route} route */
+function outcome({ stages, cause }) {
+  const reason = `${cause.name} (SIP ${cause.sip_status})`;
+  if (!stages.length) return notice(`The call is refused: ${reason}`);
+  return h("ol", {}, ...stages.map(step), h("li", {}, twoLines("Otherwise the call ends", reason)));
+}
+
+/** @param {Page} page */
+export function routePage({ root, query }) {
+  const fields = fieldset(
+    [
+      { name: "dialled", label: "Dialled number", required: true },
+      { name: "caller_device", label: "Calling device", placeholder: "optional" },
+      { name: "caller_number", label: "Caller ID", placeholder: "optional" },
+    ],
+    Object.fromEntries(query),
+  );
+  const result = h("div", { class: "halves" });
+  const question = form([fields.element], "Explain", async () => {
+    update(result);
+    /** @type {Route} */
+    const route = await call("rpc/Route", fields.read());
+    const reasons = h("ol", {}, ...route.explanation.map((line) => h("li", {}, line)));
+    update(result, card("What happens", outcome(route)), card("Why", reasons));
+  });
+  root.append(
+    heading("Route explainer", "See where a call would go. No phone rings"),
+    h("div", { class: "card" }, question),
+    result,
+  );
+  if (query.has("dialled")) question.requestSubmit();
+}
