@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use fed_client::LARGEST_REPLY as LARGEST_ANSWER;
 use fed_proto::client as pb;
+use fed_proto::client::console_client::ConsoleClient;
 use fed_proto::client::federation_client::FederationClient;
 use fed_proto::client::operations_client::OperationsClient;
 use fed_proto::client::records_client::RecordsClient;
@@ -29,6 +30,7 @@ pub type Api = FederationClient<InterceptedService<Channel, Bearer>>;
 pub struct Client {
     /// The calls.
     pub api: Api,
+    pub(crate) console: ConsoleClient<InterceptedService<Channel, Bearer>>,
     /// The calls about how the nodes are.
     pub operations: OperationsClient<InterceptedService<Channel, Bearer>>,
     /// The calls for records of any kind.
@@ -90,12 +92,14 @@ impl Client {
         let library = fed_client::Client::new(vec![fed_client::Node::new(channel.clone(), token)?])?;
         let operations = OperationsClient::with_interceptor(channel.clone(), bearer.clone());
         let operations = operations.max_decoding_message_size(LARGEST_ANSWER);
+        let console = ConsoleClient::with_interceptor(channel.clone(), bearer.clone());
         let records = RecordsClient::with_interceptor(channel.clone(), bearer.clone());
         let records = records.max_decoding_message_size(LARGEST_ANSWER);
         let voicemail = VoicemailClient::with_interceptor(channel.clone(), bearer.clone());
         let api = FederationClient::with_interceptor(channel, bearer).max_decoding_message_size(LARGEST_ANSWER);
         Ok(Self {
             api,
+            console,
             operations,
             records,
             voicemail: voicemail.max_decoding_message_size(LARGEST_ANSWER),

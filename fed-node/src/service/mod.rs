@@ -9,6 +9,7 @@ mod blocking;
 pub(crate) mod calls;
 pub(crate) mod cluster;
 mod coalesce;
+mod console;
 pub(crate) mod diagnostics;
 pub(crate) mod error;
 #[cfg(test)]

@@ -118,6 +118,7 @@ pub struct NodeView {
 pub(crate) struct Asked {
     pub(crate) status: Coalescer<Result<pb::StatusReply, ServiceError>>,
     pub(crate) nodes: Coalescer<Result<pb::NodesReply, ServiceError>>,
+    pub(crate) user_search: super::console::UserSearch,
     pub(crate) drift: Coalescer<Result<Drift, String>>,
     pub(crate) blocking: BlockingWork,
 }

@@ -30,6 +30,7 @@ mod user;
 pub(super) mod version;
 pub(super) mod voicemail;
 mod watch;
+pub(super) mod web;
 
 pub(super) use audit::Noted;
 pub use check::Compared;

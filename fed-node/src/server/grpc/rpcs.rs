@@ -2,6 +2,7 @@
 
 use fed_proto::client as pb;
 use fed_proto::client::calls_server::Calls;
+use fed_proto::client::console_server::Console;
 use fed_proto::client::federation_server::Federation;
 use fed_proto::client::operations_server::Operations;
 use fed_proto::client::records_server::Records;
@@ -83,6 +84,12 @@ rpcs! {
     perf(pb::PerfRequest) -> pb::PerfReply;
     ready(pb::ReadyRequest) -> pb::ReadyReply;
     replicas(pb::ReplicasRequest) -> pb::ReplicasReply;
+}
+
+rpcs! {
+    Console {}
+    create_login(pb::CreateLoginRequest) -> pb::CreateLoginReply;
+    search_users(pb::SearchUsersRequest) -> pb::SearchUsersReply;
 }
 
 rpcs! {

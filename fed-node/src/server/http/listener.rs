@@ -3,7 +3,7 @@
 use fed_raft::security::Security;
 use tokio::task::JoinSet;
 
-use super::api;
+use super::{api, console};
 use crate::base::address::Address;
 use crate::server::{grpc, listener};
 use crate::service::ApiService;
@@ -16,6 +16,7 @@ pub(crate) async fn serve(listen: &Address, service: &ApiService, security: &Sec
         false => ("https", security),
     };
     let router = api::router(service.clone(), grpc::services(service));
+    let router = console::attach(router, service.clone());
     match listener::bind(listen, service, security).await {
         Ok((address, socket)) => {
             let url = service.0.http_url.get_or_init(|| format!("{scheme}://{address}"));

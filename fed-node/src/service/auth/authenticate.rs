@@ -14,7 +14,8 @@ use fed_core::records::{Record, Role, SecretHash, Token};
 use super::caller::{Caller, denied};
 use super::limits::Limits;
 use super::rules::{is_change, is_list, operation, rule};
-use crate::security::{LocalToken, Refusals, TokenText, same};
+use super::sessions::{SESSION_PREFIX, Sessions};
+use crate::security::{LocalToken, Refusals, TokenText, hash_of, same};
 use crate::service::ServiceError;
 use crate::service::error::damaged;
 
@@ -41,6 +42,7 @@ pub struct Authenticator {
     guard: Option<Guard>,
     limits: Arc<Limits>,
     refusals: Arc<Refusals>,
+    pub(crate) sessions: Sessions,
 }
 
 /// What tokens are held against.
@@ -60,6 +62,7 @@ impl Authenticator {
             guard,
             limits,
             refusals,
+            sessions: Sessions::default(),
         }
     }
 
@@ -184,6 +187,11 @@ impl Authenticator {
     }
 
     fn identify(&self, shown: Credentials<'_>) -> Result<Caller, Unknown> {
+        let bearer = shown.authorization.and_then(|text| text.strip_prefix("Bearer "));
+        if let Some(token) = bearer.filter(|token| token.starts_with(SESSION_PREFIX)) {
+            let caller = self.sessions.caller(&hash_of(token.as_bytes()), now_unix());
+            return caller.filter(|caller| self.may_stay(caller)).ok_or(Unknown::Wrong);
+        }
         let Some(guard) = &self.guard else {
             return Ok(self.caller(Actor::Anyone, Role::Admin, None));
         };
@@ -220,7 +228,7 @@ impl Authenticator {
         Ok(caller)
     }
 
-    fn caller(&self, who: Actor, role: Role, token_at: Option<fed_core::ids::Revision>) -> Caller {
+    pub(super) fn caller(&self, who: Actor, role: Role, token_at: Option<fed_core::ids::Revision>) -> Caller {
         Caller {
             who,
             role,
@@ -229,6 +237,7 @@ impl Authenticator {
             expires_at_unix: u64::MAX,
             limits: self.limits.clone(),
             source: Ipv4Addr::UNSPECIFIED.into(),
+            session: None,
             authorized_for: None,
             request_id: None,
             permit: None,
@@ -239,6 +248,12 @@ impl Authenticator {
     /// Whether somebody who came in may stay: asked now and then by what lasts long.
     #[must_use]
     pub fn may_stay(&self, caller: &Caller) -> bool {
+        if caller
+            .session
+            .is_some_and(|hash| self.sessions.caller(&hash, now_unix()).is_none())
+        {
+            return false;
+        }
         let (Some(guard), Actor::Token(id)) = (&self.guard, &caller.who) else {
             return true;
         };

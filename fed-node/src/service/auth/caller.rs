@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use fed_core::audit::Actor;
 use fed_core::ids::{NodeId, Revision};
-use fed_core::records::Role;
+use fed_core::records::{Role, SecretHash};
 
 use super::limits::Limits;
 use super::permits::Permit;
@@ -25,6 +25,8 @@ pub struct Caller {
     pub(crate) token_at: Option<Revision>,
     /// Seconds since 1970 after which the token is refused.
     pub(crate) expires_at_unix: u64,
+    /// The hash of the console session's token, if the client presented one.
+    pub(crate) session: Option<SecretHash>,
     /// The client's address, for the log.
     pub(crate) source: IpAddr,
     /// The operation that this request has already been charged and authorized for.

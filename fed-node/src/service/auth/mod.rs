@@ -9,4 +9,5 @@ mod methods;
 pub(crate) mod permits;
 pub(crate) mod request_id;
 pub(crate) mod rules;
+mod sessions;
 pub(crate) mod tokens;

@@ -13,6 +13,10 @@ const PACKAGE: &str = "/federated.client.v1.";
 pub const RULES: &[(&str, &[(&str, Role)])] = &[
     ("Calls", &[("Originate", Role::Operator), ("Hangup", Role::Operator)]),
     ("Federation", FEDERATION),
+    (
+        "Console",
+        &[("CreateLogin", Role::Reader), ("SearchUsers", Role::Reader)],
+    ),
     ("Operations", OPERATIONS),
     ("Records", RECORDS),
     ("Voicemail", VOICEMAIL),
@@ -119,7 +123,9 @@ pub(crate) fn is_change(path: &str) -> bool {
 
 /// Whether the call of this path is answered with a list of whatever there is.
 pub(crate) fn is_list(path: &str) -> bool {
-    path.rsplit('/').next().is_some_and(|call| call.starts_with("List"))
+    path.rsplit('/')
+        .next()
+        .is_some_and(|call| call.starts_with("List") || call == "SearchUsers")
 }
 
 /// Digests are as good as passwords: who may read them.
