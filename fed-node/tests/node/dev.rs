@@ -15,7 +15,7 @@ fn a_whole_federation_is_played_from_a_script() {
         .spawn()
         .unwrap();
     let script = "register alice n1\nregister bob n3\ncall bob 1001\ncall alice 1002\ncall alice 1003\ncall alice 9999\n\
-                  register alice n2\ncall bob 1001\nkill n1\nregister alice n3\nstart n1\nquit\n";
+                  register alice n2\ncall bob 1001\nkill n1\nregister alice n3\nstart n1\nweb\nquit\n";
     child.stdin.take().unwrap().write_all(script.as_bytes()).unwrap();
     let output = child.wait_with_output().unwrap();
     let (out, err) = (
@@ -24,7 +24,7 @@ fn a_whole_federation_is_played_from_a_script() {
     );
     assert!(output.status.success(), "{out}\n{err}");
     let lines: Vec<&str> = out.lines().collect();
-    assert_eq!(lines.len(), 11, "{out}\n{err}");
+    assert_eq!(lines.len(), 12, "{out}\n{err}");
     assert!(lines[2].contains("bob at n3 called 1001: answered by"), "{out}");
     assert!(lines[3].contains("alice at n1 called 1002: answered by"), "{out}");
     assert!(
@@ -34,6 +34,10 @@ fn a_whole_federation_is_played_from_a_script() {
     assert!(lines[5].contains("failed with SIP 404"), "{out}");
     assert!(lines[7].contains("bob at n3 called 1001: answered by"), "{out}");
     assert!(err.contains("fed-node status") && err.contains("Asterisk 16"), "{err}");
+    assert!(
+        err.contains("/#login=") && lines[11].contains("/#login="),
+        "{out}\n{err}"
+    );
     let folder = err.split("logs in ").nth(1).unwrap().lines().next().unwrap();
     assert!(!std::path::Path::new(folder).exists(), "nothing is left behind");
 }

@@ -3,6 +3,7 @@
 //! Afterwards the federation stays up and the commands to try are printed; `WAIT=0` ends it instead. Without root or Debian, or with
 //! `--simulated`, all but the services is shown on simulated Asterisks.
 
+mod console;
 mod services;
 mod simulated;
 
@@ -196,6 +197,12 @@ fn stay(lab: &Lab) -> Result<()> {
         "from the network of phones: ip netns exec {} PROGRAM\nLogs: {}",
         lab.phones().name(),
         lab.folder().display()
+    );
+    let url = console::forward(&lab.hosts[0])?;
+    let link = lab.hosts[0].node()?.run(&["web", "--url", &url])?;
+    println!(
+        "\nWeb console (one-time link; `$FED web --url {url}` prints another):\n  {}",
+        link.trim()
     );
     println!("\nPress Enter (or Ctrl-C) to end it.");
     let mut line = String::new();

@@ -6,6 +6,7 @@ pub(super) const HELP: &str = "\x20 register DEVICE NODE     register a phone at
   call DEVICE NUMBER       place a call from the phone
   kill NODE                kill -9 its fed-node        start NODE    start it again
   kill-asterisk NODE       stop its Asterisk           start-asterisk NODE
+  web                      print a new login link for the web console
   help, quit";
 
 /// One line.
@@ -18,6 +19,7 @@ pub(super) enum Line {
     Start { node: String },
     KillAsterisk { node: String },
     StartAsterisk { node: String },
+    Web,
     Help,
     Quit,
 }
@@ -45,6 +47,7 @@ pub(super) fn parse(line: &str) -> Result<Option<Line>, String> {
         ["start", node] => Line::Start { node: text(node) },
         ["kill-asterisk", node] => Line::KillAsterisk { node: text(node) },
         ["start-asterisk", node] => Line::StartAsterisk { node: text(node) },
+        ["web"] => Line::Web,
         ["help" | "?"] => Line::Help,
         ["quit" | "exit"] => Line::Quit,
         _ => return Err(format!("unknown command {line:?}; the commands are:\n{HELP}")),

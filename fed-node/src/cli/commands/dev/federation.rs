@@ -11,6 +11,7 @@ use fed_raft::security::Connector;
 use super::console::{HELP, Line};
 use super::node::DevNode;
 use crate::base::{Failure, Outcome};
+use crate::cli::commands::web::{WebArgs, create_link};
 use crate::cli::{Bearer, Client, ha1, realm};
 use crate::config::Secret;
 
@@ -138,8 +139,13 @@ impl DevFederation {
         Ok(())
     }
 
+    /// A login link for the web console of the first running node.
+    pub(super) async fn login_link(&self) -> Outcome<String> {
+        Ok(create_link(&self.client().await?, WebArgs::default()).await?.url)
+    }
+
     /// What runs, and what to try.
-    pub(super) fn welcome(&self) -> String {
+    pub(super) fn welcome(&self, login_link: &str) -> String {
         let mut text = String::from("a federation is up:\n");
         for node in &self.nodes {
             let _ = writeln!(
@@ -153,6 +159,7 @@ impl DevFederation {
         }
         let users: Vec<String> = USERS.iter().map(|(id, number)| format!("{id} ({number})")).collect();
         let _ = writeln!(text, "users: {}; logs in {}", users.join(", "), self.root.0.display());
+        let _ = writeln!(text, "web console (one-time link): {login_link}");
         let server = self
             .nodes
             .last()
@@ -207,6 +214,7 @@ impl DevFederation {
                 self.node(&node)?.asterisk.start_again().await?;
                 Ok(format!("the Asterisk of {node} restarted"))
             }
+            Line::Web => self.login_link().await,
             Line::Help | Line::Quit => Ok(HELP.to_owned()),
         }
     }

@@ -26,7 +26,8 @@ pub async fn dev(args: &DevArgs) -> Outcome {
     talk!("starting {} nodes, each with a simulated Asterisk ...", args.nodes);
     let mut federation = DevFederation::start(args.nodes).await?;
     federation.add_users().await?;
-    talk!("{}", federation.welcome());
+    let link = federation.login_link().await?;
+    talk!("{}", federation.welcome(&link));
     let failed = if args.no_wait {
         0
     } else {

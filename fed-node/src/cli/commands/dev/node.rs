@@ -79,6 +79,7 @@ impl DevNode {
             .arg(format!("--peer-listen=127.0.0.1:{}", self.peer))
             .arg(format!("--client-listen=127.0.0.1:{}", self.client))
             .arg(format!("--redirect-listen=127.0.0.1:{}", self.redirect))
+            .arg("--http-listen=127.0.0.1:0")
             .arg("--redirect-transport=udp")
             .arg(format!("--agi-listen=127.0.0.1:{}", self.agi))
             .arg(format!("--metrics-listen=127.0.0.1:{}", self.metrics))
