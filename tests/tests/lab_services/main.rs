@@ -2,6 +2,7 @@
 
 mod classes;
 mod codes;
+mod console;
 mod groups;
 mod http;
 mod lamps;
@@ -25,6 +26,7 @@ const CASES: &[&[Case]] = &[
     http::CASES,
     classes::CASES,
     codes::CASES,
+    console::CASES,
     groups::CASES,
     queues::CASES,
     rooms::CASES,
@@ -35,6 +37,7 @@ const CASES: &[&[Case]] = &[
     voicemail::CASES,
     // The cases that kill or isolate a server run last.
     classes::DESTRUCTIVE,
+    console::DESTRUCTIVE,
     queues::DESTRUCTIVE,
     rooms::DESTRUCTIVE,
     lamps::DESTRUCTIVE,

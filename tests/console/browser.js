@@ -1,0 +1,79 @@
+// Drives the console in the Chromium on PATH. With FED_SCREENSHOTS=FOLDER, tests save pictures there.
+
+import assert from "node:assert/strict";
+import { execFileSync, execSync } from "node:child_process";
+import { after, before, describe, it } from "node:test";
+
+import { chromium } from "playwright-core";
+
+const DEADLINE_MS = 60_000;
+
+/** What tests/tests/lab_services/console.rs has prepared. */
+export const fixture = JSON.parse(process.env.FED_FIXTURE ?? "{}");
+
+/** Runs a fed-node command at the lab host. */
+export const fed = (...args) =>
+  execFileSync("sh", ["-c", `${fixture.cli} "$@"`, "sh", ...args], { encoding: "utf8", stdio: "pipe" }).trim();
+
+export const launch = () =>
+  chromium.launch({
+    executablePath: execSync("command -v chromium", { encoding: "utf8" }).trim(),
+    args: ["--disable-gpu", "--disable-quic"],
+  });
+
+/** What a user does on a page. Controls are looked up in the open dialog, if there is one. */
+function userOf(page) {
+  const scope = page.locator("body, dialog[open]").last();
+  const button = (name, within = scope) => within.getByRole("button", { name, exact: true });
+  const field = (label) => scope.getByLabel(label, { exact: true });
+  return {
+    page,
+    button,
+    field,
+    row: (hasText) => page.locator("tr", { hasText }),
+    visit: (path) => page.goto(new URL(`#/${path}`, page.url()).href),
+    click: (name, within) => button(name, within).click(),
+    sees: (text, within = page) => within.getByText(text).first().waitFor(),
+    seesError: (hasText) => scope.getByRole("alert").filter({ hasText }).waitFor(),
+    token: () => page.evaluate(() => JSON.parse(localStorage.getItem("fed-session")).token),
+    async fill(values) {
+      for (const [label, value] of Object.entries(values)) await field(label).fill(value);
+    },
+    async submit(name = "Save") {
+      await button(name, page.locator("dialog")).click();
+      await page.locator("dialog form").waitFor({ state: "detached" });
+    },
+    async screenshot(name) {
+      if (process.env.FED_SCREENSHOTS) await page.screenshot({ path: `${process.env.FED_SCREENSHOTS}/${name}.png` });
+    },
+  };
+}
+
+/** Runs the tests in order, each in a new admin session. Script errors and CSP violations fail a test. */
+export function suite(title, tests) {
+  describe(title, () => {
+    let browser;
+    before(async () => (browser = await launch()));
+    after(() => browser.close());
+    for (const [name, body] of Object.entries(tests)) {
+      it(name, async () => {
+        const page = await browser.newPage({ viewport: { width: 1280, height: 720 }, locale: "en-GB" });
+        const errors = [];
+        page.setDefaultTimeout(DEADLINE_MS);
+        page.on("pageerror", (error) => errors.push(error.message));
+        page.on("console", (line) => /Content Security Policy/.test(line.text()) && errors.push(line.text()));
+        try {
+          await page.goto(fed("web"));
+          await page.getByText("Signed in as admin").waitFor();
+          await body(userOf(page));
+          assert.deepEqual(errors, []);
+        } catch (error) {
+          console.error(name, errors, await page.locator("body").innerText());
+          throw error;
+        } finally {
+          await page.close();
+        }
+      });
+    }
+  });
+}

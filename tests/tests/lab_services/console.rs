@@ -1,0 +1,72 @@
+//! The web console in Chromium. Each case prepares phones and servers for a script in `tests/console`.
+
+use std::process::Command;
+
+use anyhow::{Context, Result};
+use fed_tests::eventually;
+use fed_tests::lab::cases::Case;
+use fed_tests::lab::{Lab, checkout, finish};
+use fed_tests::phone::Transport;
+use serde_json::{Value, json};
+
+use crate::support::{DEADLINE, Roles, User, cases, isolate};
+
+pub(crate) const CASES: &[Case] = cases![once an_administrator_uses_every_page];
+pub(crate) const DESTRUCTIVE: &[Case] = cases![once a_partition_is_shown_on_both_sides];
+
+const MARKUP: &str = "<img src=x onerror=alert(1)>";
+/// Names cannot contain angle brackets, but an HTML parser would decode these entities.
+const NAME: &str = "&lt;img onerror&gt;";
+
+fn an_administrator_uses_every_page(lab: &mut Lab) -> Result<()> {
+    let t = Roles::new(lab, 0, 1);
+    let caller = t.user("ann", t.near, "")?;
+    let callee = t.user("ben", t.third, "")?;
+    let mut callee = User {
+        phone: lab.phone_of(&callee.id, Transport::Udp)?,
+        ..callee
+    };
+    callee.phone.call_itself(MARKUP);
+    t.register(&mut callee, t.far)?;
+    t.near.node()?.run(&["user", "set", &caller.id, "--name", NAME])?;
+    let mut call = caller.connect(&callee.number)?;
+
+    let describe = |user: &User| json!({ "id": user.id, "number": user.number });
+    browse(
+        lab,
+        0,
+        "pages",
+        json!({ "caller": describe(&caller), "callee": describe(&callee), "markup": MARKUP, "name": NAME }),
+    )?;
+
+    call.wait_hang_up(DEADLINE)
+        .context("the call that the console hung up")?;
+    for (device, auth_name, password) in [
+        ("zoe", "zoe", "first pässword"),
+        ("zoe-desk", "desk7", "changed password"),
+    ] {
+        let phone = lab.phone(device, password, Transport::Udp)?;
+        phone.authenticate_as(auth_name);
+        eventually(DEADLINE, || phone.register(t.far.sip())).context(device)?;
+    }
+    Ok(())
+}
+
+fn a_partition_is_shown_on_both_sides(lab: &mut Lab) -> Result<()> {
+    let user = Roles::new(lab, 0, 1).offline_user("cy", "")?;
+    isolate(lab, 2)?;
+    browse(lab, 0, "majority", json!({}))?;
+    browse(lab, 2, "minority", json!({ "user": user.id }))
+}
+
+/// Runs a script, with its browser, in the namespace of a host.
+fn browse(lab: &Lab, host: usize, script: &str, mut fixture: Value) -> Result<()> {
+    let (host, root) = (&lab.hosts[host], checkout());
+    finish(&mut Command::new(root.join("scripts/node-modules")))?;
+    fixture["cli"] = host.node()?.shell().into();
+    let mut node = host.namespace.command("node");
+    node.arg("--test-reporter=spec")
+        .arg(root.join(format!("tests/console/{script}.test.js")));
+    print!("{}", finish(node.env("FED_FIXTURE", fixture.to_string()))?);
+    Ok(())
+}
