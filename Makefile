@@ -43,8 +43,10 @@ test-lab: lab-prerequisites ## real Asterisk 16 and 22 in network namespaces
 UNCHECKED_SCRIPTS := $(addprefix scripts/,env.sh etcd lab-roots package prerequisites promtool rocksdb test-containers)
 
 # With the features that only add code, so that nothing is compiled twice.
-lint: lint-prerequisites ## rustfmt, shellcheck, clippy and rustdoc, each without a warning
+lint: lint-prerequisites ## the linters and type checkers for Rust, shell, JavaScript and Python
 	shellcheck .ci/run fed-node/tests/fixtures/create $(filter-out $(UNCHECKED_SCRIPTS),$(wildcard scripts/*))
+	scripts/lint-js
+	scripts/lint-python
 	$(ENV); cargo fmt --all --check
 	$(ENV); cargo clippy --workspace --all-targets --test lab_storm --features fed-node/otel --locked -- -D warnings
 	$(SIM_ENV); cargo check -p fed-chaos --features simulation --locked
@@ -84,6 +86,12 @@ bench-services: lab-prerequisites ## busy lamp latency beside a local lamp, and 
 # With nothing else at work: it fails above ten seconds.
 bench-import: prerequisites ## import time into three nodes; time and memory at 10,000 and 100,000 rows (FEATURES=)
 	$(ENV); cargo test --workspace --locked $(if $(FEATURES),--features $(FEATURES)) --test node -- roster::ten_thousand --ignored --nocapture --test-threads=1
+
+.PHONY: bench-console
+bench-console: lab-prerequisites ## user search in the web console, timed in Chromium (USERS=100000)
+	scripts/node-modules
+	$(ENV); cargo build --release --workspace --bins --locked
+	$(ENV); unshare --net sh -c 'ip link set lo up && node tests/console/bench.js "$$CARGO_TARGET_DIR/release/fed-node"'
 
 # Of the harness alone, which needs no RocksDB: the first time some minutes.
 bench-check: prerequisites ## how long the checker of histories takes, as a table; a missed bar fails
