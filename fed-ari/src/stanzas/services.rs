@@ -1,4 +1,4 @@
-//! The stanzas that telephone services need: an AMI user, an endpoint for PUBLISH, queues and a parking lot.
+//! The stanzas that telephone services need: an AMI user, an endpoint for PUBLISH, queues, parking and call records.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -6,7 +6,7 @@ use super::{ConfigFile, Stanza, StanzaError, StanzaOptions, header, is_plain};
 use crate::render::{Meaning, NO_MESSAGES, same_meaning};
 
 /// The files that [`add_service_stanzas`] extends in addition to [`FILES`](super::FILES).
-pub const SERVICE_FILES: &[&str] = &["manager.conf", "queues.conf", "res_parking.conf"];
+pub const SERVICE_FILES: &[&str] = &["manager.conf", "queues.conf", "res_parking.conf", "cdr_manager.conf"];
 
 /// Modules without which calls work, but a service does not.
 pub const SERVICE_MODULES: &[&str] = &[
@@ -17,10 +17,11 @@ pub const SERVICE_MODULES: &[&str] = &[
     "app_queue.so",
     "app_read.so",
     "app_record.so",
-    "app_userevent.so",
     "bridge_holding.so",
+    "cdr_manager.so",
     "format_wav.so",
     "func_base64.so",
+    "func_cdr.so",
     "res_ari_recordings.so",
     "res_http_media_cache.so",
     "res_manager_devicestate.so",
@@ -46,7 +47,7 @@ pub(crate) const AMI_ADDRESS: &str = "@fed_ami";
 
 /// The AMI events that fed-node receives, by the start of their names.
 const EVENTS: &str = "Newchannel|Newstate|Hold|Unhold|Hangup|ParkedCall|UnParkedCall|ExtensionStatus|MessageWaiting|\
-                      UserEvent";
+                      UserEvent|Cdr";
 
 const AMI_PORT: u16 = 5038;
 
@@ -91,6 +92,11 @@ pub fn add_service_stanzas(
             "app_queue.so",
         ),
         ("res_parking.conf", parking, "res_parking.so"),
+        (
+            "cdr_manager.conf",
+            call_records(&read("cdr_manager.conf")),
+            "cdr_manager.so",
+        ),
     ];
     stanzas.extend(added.map(|(file, text, module)| Stanza {
         file,
@@ -98,6 +104,15 @@ pub fn add_service_stanzas(
         reload: Some(module),
     }));
     Ok(())
+}
+
+/// Sends call records over AMI. Option `u` gives seconds since 1970; the standard fields are in local time.
+fn call_records(file: &ConfigFile) -> String {
+    format!(
+        "{}enabled=yes\n\n{}start,u=FedStart\nanswer,u=FedAnswer\nend,u=FedEnd\nlinkedid=FedLinkedId\ndnid=FedDialled\n",
+        header(file, "general"),
+        header(file, "mappings")
+    )
 }
 
 /// The lines that enable AMI on loopback, none if it is enabled already, and the address at which it is reached.
@@ -134,7 +149,7 @@ fn ami_user(password: &str, host: IpAddr) -> String {
         host
     };
     format!(
-        "[{AMI_USER}]\nsecret={password}\ndeny=0.0.0.0/0,::/0\npermit={source}\nread=call,agent,user\n\
+        "[{AMI_USER}]\nsecret={password}\ndeny=0.0.0.0/0,::/0\npermit={source}\nread=call,agent,user,cdr\n\
          write=system,call,agent,config,command,reporting\nwritetimeout=5000\neventfilter=^Event: ({EVENTS})\n"
     )
 }

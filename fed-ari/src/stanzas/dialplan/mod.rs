@@ -28,6 +28,7 @@ const FRAGMENTS: &[&str] = &[
 /// Modules that the dialplan needs in addition to [`MODULES_NEEDED`](crate::client::MODULES_NEEDED).
 pub const DIALPLAN_MODULES: &[&str] = &[
     "app_channelredirect.so",
+    "app_userevent.so",
     "func_callerid.so",
     "func_channel.so",
     "func_frame_trace.so",
