@@ -1,0 +1,227 @@
+//! Call records: received from Asterisk over AMI, and kept at this node until they expire.
+
+mod store;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use fed_ari::ami::Packet;
+use fed_ari::services::Services;
+use fed_core::ids::NodeId;
+use fed_core::map::MapView;
+use fed_core::records::Role;
+use parking_lot::Mutex;
+use tokio::sync::mpsc;
+use tokio::time::sleep;
+
+use self::store::{Entry, Store, StoreResult};
+use super::Column;
+use super::catalog::{NODE, Source, Table, row};
+use super::channel::{self, present, redacted};
+use super::settings::RETENTION_DAYS;
+
+pub(super) const ROLE: Role = Role::Operator;
+
+/// Entries that wait in memory while the store cannot be written.
+const BACKLOG: usize = 50_000;
+const RETRY: Duration = Duration::from_secs(10);
+const PRUNE_EVERY: Duration = Duration::from_secs(60);
+
+/// After `node`, in the order of `schema.sql`.
+const COLUMNS: &[Column] = &[
+    NODE,
+    Column::integer("started", "Seconds since 1970; indexed"),
+    Column::integer("id", "Increases with each record at a server; indexed"),
+    Column::text("call_id", "The same at every server; indexed"),
+    Column::integer("is_origin", "0 if the call came from another server"),
+    Column::integer("answered", "Seconds since 1970"),
+    Column::integer("ended", "Seconds since 1970"),
+    Column::integer("duration", "Seconds from start to end"),
+    Column::integer("billsec", "Seconds from answer to end"),
+    Column::text("disposition", "ANSWERED, NO ANSWER, BUSY, FAILED or CONGESTION"),
+    Column::text("caller_number", "Caller ID number"),
+    Column::text("caller_name", "Caller ID name"),
+    Column::text("caller_device", "The calling device, if it is at this server"),
+    Column::text("dialled", "What the caller dialled, if the caller is at this server"),
+    Column::text("callee_device", "The called device, if it is at this server"),
+    Column::text("context", "Last dialplan context"),
+    Column::text("extension", "Last dialplan extension"),
+    Column::text("application", "Last application"),
+    Column::text("channel", "Name of the calling channel"),
+    Column::text("callee_channel", "Name of the called channel"),
+    Column::text("channel_id", "Unique id of the calling channel"),
+    Column::text("account_code", "Account code"),
+    Column::text("user_field", "CDR(userfield)"),
+];
+
+pub(super) fn table() -> Table {
+    let table = Table::new(
+        "cdr",
+        "Call records, one for each leg that a server dialled",
+        COLUMNS,
+        Source::CallRecords,
+    );
+    // With `started` in the key, a scan in key order uses its index.
+    Table {
+        role: ROLE,
+        key: 3,
+        ..table
+    }
+}
+
+pub(super) fn path(data_dir: &Path) -> PathBuf {
+    data_dir.join("cdr.db")
+}
+
+/// Records calls and deletes expired records, until it is dropped.
+pub(super) async fn run(services: &Services, min_free_mb: u64) {
+    let store = LazyStore {
+        path: path(&services.data_dir),
+        open: Arc::default(),
+    };
+    let (queue, backlog) = mpsc::channel(BACKLOG);
+    tokio::join!(
+        receive(services, queue),
+        write(&store, backlog, min_free_mb),
+        prune(services, &store)
+    );
+}
+
+/// The store, opened on first use and after each failure.
+#[derive(Clone)]
+struct LazyStore {
+    path: PathBuf,
+    open: Arc<Mutex<Option<Store>>>,
+}
+
+impl LazyStore {
+    /// Runs `work` off the async workers. Logs a failure.
+    async fn with<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Store) -> StoreResult<T> + Send + 'static,
+    ) -> Option<T> {
+        let Self { path, open } = self.clone();
+        let done = tokio::task::spawn_blocking(move || -> StoreResult<T> {
+            let mut open = open.lock();
+            let mut store = open.take().map_or_else(|| Store::open(&path), Ok)?;
+            let result = work(&mut store)?;
+            *open = Some(store);
+            Ok(result)
+        });
+        let result = done.await.ok()?;
+        result
+            .inspect_err(|error| tracing::warn!("failed to update {}: {error}", self.path.display()))
+            .ok()
+    }
+}
+
+async fn receive(services: &Services, queue: mpsc::Sender<Entry>) {
+    loop {
+        let mut events = services.connected().await.events(&["Cdr", "UserEvent"]);
+        while let Some(event) = events.recv().await {
+            let here = services.port.here();
+            let entry = match (event.event(), event.get("UserEvent")) {
+                ("Cdr", _) => record(here, &services.port.local().view(), &event),
+                (_, "FedCall") => arrival(here, &event),
+                _ => continue,
+            };
+            match entry.map(|entry| queue.try_send(entry)) {
+                Some(Ok(())) => {}
+                Some(Err(_)) => tracing::warn!("dropped a call record: the store cannot be written"),
+                None => tracing::warn!("ignored an incomplete call record; `fed-node doctor` checks the stanzas"),
+            }
+        }
+    }
+}
+
+/// The header's value, unless it is absent or repeated.
+///
+/// Asterisk does not escape line breaks in dialled text. Requiring more headers than fit into an extension, each exactly
+/// once, keeps a caller from forging an event.
+fn only<'a>(event: &'a Packet, header: &str) -> Option<&'a str> {
+    let mut values = event.all(header);
+    values.next().filter(|_| values.next().is_none())
+}
+
+fn arrival(here: NodeId, event: &Packet) -> Option<Entry> {
+    only(event, "Channel").filter(|name| channel::is_between_nodes(name))?;
+    Some(Entry::Arrival {
+        local_id: channel::call_id(here, only(event, "Uniqueid")?),
+        call_id: present(only(event, "FedCall")?)?.to_owned(),
+    })
+}
+
+fn record(here: NodeId, view: &MapView<'_>, event: &Packet) -> Option<Entry> {
+    let text = |header: &str| only(event, header);
+    let seconds = |header: &str| text(header)?.split('.').next()?.parse::<i64>().ok();
+    let (caller, callee, unique_id) = (text("Channel")?, text("DestinationChannel")?, text("UniqueID")?);
+    Some(Entry::Record {
+        own_id: channel::call_id(here, unique_id),
+        linked_id: channel::call_id(here, text("FedLinkedId")?),
+        started: seconds("FedStart")?,
+        details: row![
+            Some(seconds("FedAnswer")?).filter(|answered| *answered > 0),
+            seconds("FedEnd")?,
+            seconds("Duration")?,
+            seconds("BillableSeconds")?,
+            text("Disposition")?,
+            redacted(text("Source")?),
+            channel::caller_name(text("CallerID")?),
+            channel::device(view, caller),
+            redacted(text("FedDialled")?).filter(|_| !channel::is_between_nodes(caller)),
+            channel::device(view, callee),
+            present(text("DestinationContext")?),
+            redacted(text("Destination")?),
+            present(text("LastApplication")?),
+            redacted(caller),
+            redacted(callee),
+            unique_id,
+            present(text("AccountCode")?),
+            present(text("UserField")?),
+        ],
+    })
+}
+
+async fn write(store: &LazyStore, mut backlog: mpsc::Receiver<Entry>, min_free_mb: u64) {
+    let mut received = Vec::new();
+    while backlog.recv_many(&mut received, 1_000).await > 0 {
+        let batch = Arc::new(std::mem::take(&mut received));
+        loop {
+            let (batch, path) = (batch.clone(), store.path.clone());
+            let written = store.with(move |store| {
+                // Call records must not take the space that the Raft log needs.
+                let disk = rustix::fs::statvfs(&path)?;
+                if disk.f_bavail.saturating_mul(disk.f_frsize) >> 21 < min_free_mb {
+                    return Err("less than twice disk.min_free_mb is free".into());
+                }
+                store.write(&batch)
+            });
+            if written.await.is_some() {
+                break;
+            }
+            // Gives the administrator time to free space or replace the file.
+            sleep(RETRY).await;
+        }
+    }
+}
+
+async fn prune(services: &Services, store: &LazyStore) {
+    loop {
+        let mut pause = PRUNE_EVERY;
+        if store.path.exists() {
+            // A stale replica could have a shorter retention than the federation.
+            let snapshot = services.port.linearizable(RETRY).await.ok();
+            match snapshot.and_then(|snapshot| RETENTION_DAYS.read(&snapshot.view()).ok()) {
+                None => pause = Duration::from_secs(1),
+                Some(days) => {
+                    if store.with(move |store| store.prune(days)).await == Some(true) {
+                        pause = Duration::from_millis(200);
+                    }
+                }
+            }
+        }
+        // Also spreads a large deletion over time, which leaves the disk to the Raft log.
+        sleep(pause).await;
+    }
+}

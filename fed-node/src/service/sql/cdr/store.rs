@@ -1,0 +1,97 @@
+//! The call record store: one SQLite file, which this process writes and the workers read.
+
+use std::fs::OpenOptions;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+
+use rusqlite::{Connection, OptionalExtension, TransactionBehavior, params_from_iter};
+
+use crate::service::sql::catalog::row;
+use crate::service::sql::protocol::Row;
+use crate::service::sql::worker::value::to_sql;
+
+pub(super) type StoreResult<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+pub(super) enum Entry {
+    /// A call from another server brought its id.
+    Arrival { local_id: String, call_id: String },
+    /// A call record, with the local call ids of its channel and of the oldest channel linked to that.
+    Record {
+        own_id: String,
+        linked_id: String,
+        started: i64,
+        details: Row,
+    },
+}
+
+pub(super) struct Store(Connection);
+
+impl Store {
+    /// Opens the store, or creates it.
+    pub(super) fn open(path: &Path) -> StoreResult<Self> {
+        if !path.try_exists()? {
+            // Renamed when complete, so that a query never finds a file without tables.
+            let staged = path.with_extension("new");
+            OpenOptions::new()
+                .write(true)
+                .create(true)
+                .truncate(true)
+                .mode(0o600)
+                .open(&staged)?;
+            Connection::open(&staged)?.execute_batch(include_str!("schema.sql"))?;
+            std::fs::rename(staged, path)?;
+        }
+        let db = Connection::open(path)?;
+        let format: i64 = db.query_row("PRAGMA user_version", [], |row| row.get(0))?;
+        if format != 1 {
+            return Err(format!("unknown format {format}: upgrade fed-node, or move the file away").into());
+        }
+        // Readers never block the writer, and commits do not compete with the Raft log for fsync.
+        db.query_row("PRAGMA journal_mode = WAL", [], |_| Ok(()))?;
+        db.execute_batch("PRAGMA synchronous = NORMAL")?;
+        Ok(Self(db))
+    }
+
+    /// Stores all entries or none.
+    pub(super) fn write(&mut self, entries: &[Entry]) -> StoreResult<()> {
+        let db = self.0.transaction_with_behavior(TransactionBehavior::Immediate)?;
+        for entry in entries {
+            match entry {
+                Entry::Arrival { local_id, call_id } => {
+                    db.prepare_cached("INSERT OR IGNORE INTO arrivals VALUES (?1, ?2, unixepoch())")?
+                        .execute((local_id, call_id))?;
+                    // The record of a very short call can overtake its arrival.
+                    db.prepare_cached("UPDATE cdr SET call_id = ?2, is_origin = 0 WHERE call_id = ?1")?
+                        .execute((local_id, call_id))?;
+                }
+                Entry::Record {
+                    own_id,
+                    linked_id,
+                    started,
+                    details,
+                } => {
+                    let brought: Option<String> = db
+                        .prepare_cached(
+                            "SELECT call_id FROM arrivals WHERE local_id IN (?1, ?2) ORDER BY local_id = ?2",
+                        )?
+                        .query_row((own_id, linked_id), |row| row.get(0))
+                        .optional()?;
+                    let leading = row![*started, brought.as_deref().unwrap_or(linked_id), brought.is_none()];
+                    let insert = format!("INSERT INTO cdr VALUES (?, NULL, ?, ?{})", ", ?".repeat(details.len()));
+                    db.prepare_cached(&insert)?
+                        .execute(params_from_iter(leading.iter().chain(details).map(to_sql)))?;
+                }
+            }
+        }
+        Ok(db.commit()?)
+    }
+
+    /// Deletes a batch of the records that are older than `days`. Returns whether there were any.
+    pub(super) fn prune(&mut self, days: u32) -> StoreResult<bool> {
+        self.0
+            .execute("DELETE FROM arrivals WHERE arrived < unixepoch('now', '-7 days')", [])?;
+        let delete =
+            "DELETE FROM cdr WHERE id IN (SELECT id FROM cdr WHERE started < unixepoch() - ? * 86400 LIMIT 2000)";
+        Ok(self.0.execute(delete, (days,))? > 0)
+    }
+}

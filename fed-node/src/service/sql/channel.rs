@@ -1,0 +1,67 @@
+//! What the live tables and call records derive from Asterisk's description of a channel.
+
+use fed_core::ids::{DeviceId, NodeId};
+use fed_core::map::MapView;
+
+/// `None` for the ways in which AMI writes an absent value.
+pub(super) fn present(text: &str) -> Option<&str> {
+    Some(text).filter(|text| !["", "<unknown>", "(null)"].contains(text))
+}
+
+/// The id of a call that began at `node`. The contexts `fed-leg` and `fed-trunk` compute the same text.
+pub(super) fn call_id(node: NodeId, linked_id: &str) -> String {
+    format!("{node}-{linked_id}").replace(|c: char| !c.is_ascii_alphanumeric() && !"._-".contains(c), "")
+}
+
+/// An extension or channel name without the capability or ticket that follows a `~`.
+pub(super) fn redacted(text: &str) -> Option<String> {
+    let (before, secret) = present(text)?.split_once('~').unwrap_or((text, ""));
+    Some(format!("{before}{}", secret.rfind('@').map_or("", |at| &secret[at..])))
+}
+
+fn endpoint(channel: &str) -> Option<&str> {
+    let (technology, rest) = channel.split_once('/')?;
+    let (endpoint, _) = rest.rsplit_once('-')?;
+    ["PJSIP", "SIP", "IAX2"].contains(&technology).then_some(endpoint)
+}
+
+pub(super) fn is_between_nodes(channel: &str) -> bool {
+    endpoint(channel).is_some_and(|endpoint| endpoint.starts_with("fed-node-"))
+}
+
+/// The federation's device on that channel.
+pub(super) fn device<'a>(view: &MapView<'_>, channel: &'a str) -> Option<&'a str> {
+    let endpoint = endpoint(channel)?;
+    let id = DeviceId::try_from(endpoint.to_owned()).ok()?;
+    view.device(&id).ok()?.map(|_| endpoint)
+}
+
+/// The name in a call record's `"Name" <number>`.
+pub(super) fn caller_name(caller_id: &str) -> Option<String> {
+    let (quoted, _) = caller_id.strip_prefix('"')?.rsplit_once("\" <")?;
+    let mut chars = present(quoted)?.chars();
+    let unescaped = std::iter::from_fn(|| {
+        chars
+            .next()
+            .and_then(|c| if c == '\\' { chars.next() } else { Some(c) })
+    });
+    Some(unescaped.collect())
+}
+
+#[cfg(test)]
+mod fuzz {
+    use super::*;
+
+    #[test]
+    fn names_survive_quoting_and_capabilities_never_show() {
+        let corpus = [Vec::from(r#""A \"B\" <1>" <100>"#)];
+        crate::fuzzing::fuzz("caller IDs", &corpus, &["\"", "\\", "\" <", "~", "@"], |bytes| {
+            let text = String::from_utf8_lossy(bytes);
+            let quoted = format!("\"{}\" <1>", text.replace('\\', "\\\\").replace('"', "\\\""));
+            assert_eq!(caller_name(&quoted).as_deref(), present(&text));
+            let channel = redacted(&format!("Local/ann~{text}@fed-trunk-01;1"));
+            assert_eq!(channel.as_deref(), Some("Local/ann@fed-trunk-01;1"));
+            caller_name(&text).is_some()
+        });
+    }
+}
