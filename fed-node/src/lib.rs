@@ -29,6 +29,7 @@ pub use compat::{
     address, api, dev, diary, doctor, explain, founding, membership, metrics, owner, recovery, redirect, roster, talk,
 };
 pub use datadir::temporary::give_way_to_an_interruption;
+pub use service::sql::worker::serve_if_sql_worker;
 
 #[cfg(test)]
 #[allow(clippy::print_stderr, reason = "how much was tried is for whoever runs them")]

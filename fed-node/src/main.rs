@@ -10,6 +10,7 @@ use fed_node::cli::{Failure, command, execute};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 pub(crate) fn main() -> ExitCode {
+    fed_node::serve_if_sql_worker();
     let matches = match command().try_get_matches() {
         Ok(matches) => matches,
         Err(error) => return misread(&error),

@@ -18,7 +18,7 @@ Exit codes:
   5  no quorum, or the node cannot be reached; nothing was changed
   6  outcome unknown: the change may or may not have happened; check before retrying
   7  drift was found
-  8  no drift was found, but not every node could be compared
+  8  sql: partial result; drift: none was found, but not every node could be compared
   9  doctor, check, health: warnings
  10  doctor, check, health: failures
  65  run: the data is damaged and a restart will not help; see `fed-node explain FED-0039`

@@ -11,6 +11,7 @@ use fed_proto::client::console_client::ConsoleClient;
 use fed_proto::client::federation_client::FederationClient;
 use fed_proto::client::operations_client::OperationsClient;
 use fed_proto::client::records_client::RecordsClient;
+use fed_proto::client::sql_client::SqlClient;
 use fed_proto::client::voicemail_client::VoicemailClient;
 use fed_raft::security::{Connector, NotBelieved};
 use tonic::service::interceptor::InterceptedService;
@@ -35,6 +36,7 @@ pub struct Client {
     pub operations: OperationsClient<InterceptedService<Channel, Bearer>>,
     /// The calls for records of any kind.
     pub records: RecordsClient<InterceptedService<Channel, Bearer>>,
+    pub(crate) sql: SqlClient<InterceptedService<Channel, Bearer>>,
     pub(crate) voicemail: VoicemailClient<InterceptedService<Channel, Bearer>>,
     /// The node asked.
     pub address: Address,
@@ -95,6 +97,7 @@ impl Client {
         let console = ConsoleClient::with_interceptor(channel.clone(), bearer.clone());
         let records = RecordsClient::with_interceptor(channel.clone(), bearer.clone());
         let records = records.max_decoding_message_size(LARGEST_ANSWER);
+        let sql = SqlClient::with_interceptor(channel.clone(), bearer.clone());
         let voicemail = VoicemailClient::with_interceptor(channel.clone(), bearer.clone());
         let api = FederationClient::with_interceptor(channel, bearer).max_decoding_message_size(LARGEST_ANSWER);
         Ok(Self {
@@ -102,6 +105,7 @@ impl Client {
             console,
             operations,
             records,
+            sql,
             voicemail: voicemail.max_decoding_message_size(LARGEST_ANSWER),
             address: address.clone(),
             library: library.retry_for(Duration::ZERO),

@@ -6,7 +6,7 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, CommandFactory, FromArgMat
 use fed_core::kinds::{Kind, Mailbox};
 
 use super::commands::roster::{self, ExportFlags, ImportFlags};
-use super::commands::{asterisk_config, connect, dispatch, health, record, version, voicemail, web};
+use super::commands::{asterisk_config, connect, dispatch, health, record, sql, version, voicemail, web};
 use super::{Access, Cli, Client, Intent, Output, help};
 use crate::base::{Exit, Failure, Outcome};
 use crate::config::{self, Config, ConfigFlags};
@@ -20,6 +20,7 @@ pub fn command() -> Command {
         .subcommands(fed_core::kinds::all().iter().map(record::command))
         .mut_subcommand(Mailbox::NAME, voicemail::MessageCommand::augment_subcommands)
         .subcommand(web::command())
+        .subcommand(sql::command())
         .subcommand(Command::new("version").about("Print the version of this program"))
         .subcommand(health::command());
     help::decorate(root)
@@ -85,6 +86,7 @@ pub async fn execute(matches: &ArgMatches) -> Outcome {
             asterisk_config::run(&load(matches, &parse(own)?)?, parse(own)?, provisioning, intent).await
         }
         Some(("web", own)) => web::web(&client(matches).await?, parse(own)?, intent).await,
+        Some(("sql", own)) => sql::run(&client(matches).await?, parse(own)?, output).await,
         Some(("version", _)) => version::version(output),
         Some(("health", _)) => health::health(&client(matches).await?, output).await,
         _ => dispatch(Cli::from_arg_matches(matches).map_err(Failure::usage)?).await,

@@ -31,6 +31,7 @@ use crate::datadir::{self, staging};
 use crate::security::{self, Admission, LocalToken, Refusals, Vault};
 use crate::server::http::metrics;
 use crate::server::sip::RedirectServer;
+use crate::service::sql::Sql;
 use crate::service::voicemail::Voicemail;
 use crate::service::{ApiService, Asked, AsteriskSide, Authenticator, Batcher, Guard, Limits, NodeView};
 use crate::telemetry::event_log::EventLog;
@@ -230,6 +231,7 @@ impl Running {
             backups: source.clone(),
             started: Instant::now(),
             stop: stop.clone(),
+            sql: Sql::new(&services, config),
             batcher: Batcher::default(),
             http_url: Default::default(),
             asked: Asked::default(),
@@ -238,6 +240,7 @@ impl Running {
             services: services.clone(),
         };
         let service = ApiService::new(view);
+        service.0.sql.clone().start(Arc::downgrade(&service.0), &mut tasks);
         service.answer_members();
         let (client_address, api) =
             crate::server::listener::serve(&config.client.listen, service.clone(), protection, stop.clone()).await?;

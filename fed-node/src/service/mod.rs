@@ -16,6 +16,7 @@ pub(crate) mod error;
 mod fuzz;
 pub(crate) mod node;
 pub(crate) mod records;
+pub(crate) mod sql;
 pub(crate) mod voicemail;
 
 use std::sync::Arc;

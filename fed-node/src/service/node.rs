@@ -106,6 +106,7 @@ pub struct NodeView {
     pub(crate) http_url: std::sync::OnceLock<String>,
     /// Who asks how everybody is, and what differs.
     pub(crate) asked: Asked,
+    pub(crate) sql: Arc<super::sql::Sql>,
     /// The call router.
     pub(crate) router: Arc<fed_ari::router::Router>,
     /// The telephone services.

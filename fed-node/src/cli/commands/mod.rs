@@ -23,6 +23,7 @@ pub mod recover;
 pub mod roster;
 mod route;
 mod setting;
+pub(super) mod sql;
 mod status;
 mod token;
 mod top;

@@ -47,7 +47,7 @@ fn needs_escape(text: &str) -> bool {
 }
 
 /// Puts an apostrophe before a text that a spreadsheet would evaluate, or that an import would take as rewritten.
-pub(super) fn escape(text: &str) -> String {
+pub(crate) fn escape(text: &str) -> String {
     format!("{}{text}", if needs_escape(text) { "'" } else { "" })
 }
 

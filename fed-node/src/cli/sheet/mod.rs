@@ -12,8 +12,7 @@ mod workbook;
 
 use csv::StringRecord;
 
-use cell::escape;
-pub(crate) use cell::{flag, is_digits, is_error, is_rewritten, is_scientific, unescape};
+pub(crate) use cell::{escape, flag, is_digits, is_error, is_rewritten, is_scientific, unescape};
 use input::Content;
 
 pub(crate) const MAX_ROWS: usize = 500_000;

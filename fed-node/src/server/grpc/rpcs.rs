@@ -6,6 +6,7 @@ use fed_proto::client::console_server::Console;
 use fed_proto::client::federation_server::Federation;
 use fed_proto::client::operations_server::Operations;
 use fed_proto::client::records_server::Records;
+use fed_proto::client::sql_server::Sql;
 use fed_proto::client::voicemail_server::Voicemail;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -100,6 +101,11 @@ rpcs! {
     put_record(pb::PutRecordRequest) -> pb::WriteReply;
     delete_record(pb::DeleteRecordRequest) -> pb::WriteReply;
     write_records(pb::WriteRecordsRequest) -> pb::WriteManyReply;
+}
+
+rpcs! {
+    Sql {}
+    query(pb::SqlRequest) -> pb::SqlReply;
 }
 
 rpcs! {

@@ -19,6 +19,8 @@ pub const RULES: &[(&str, &[(&str, Role)])] = &[
     ),
     ("Operations", OPERATIONS),
     ("Records", RECORDS),
+    // A table may require more.
+    ("Sql", &[("Query", Role::Reader)]),
     ("Voicemail", VOICEMAIL),
 ];
 

@@ -10,6 +10,7 @@ use fed_core::services::{DEFAULT_EMERGENCY_NUMBERS, EMERGENCY_NUMBERS};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
 use super::codecs;
+use crate::service::sql::settings::{MEMORY_MB, RETENTION_DAYS};
 
 /// A setting that the federation itself reads.
 pub struct Known {
@@ -92,6 +93,18 @@ pub const KNOWN: &[Known] = &[
         key: setting::HOP_LIMIT,
         default: "4",
         help: "maximum number of nodes that a call may cross, 1 to 70",
+        secret: false,
+    },
+    Known {
+        key: RETENTION_DAYS.key,
+        default: RETENTION_DAYS.default,
+        help: "days for which each node keeps its call records",
+        secret: false,
+    },
+    Known {
+        key: MEMORY_MB.key,
+        default: MEMORY_MB.default,
+        help: "MiB that one SQL statement may use to sort and group, and again for the rows that it fetches",
         secret: false,
     },
     Known {

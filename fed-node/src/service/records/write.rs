@@ -10,6 +10,7 @@ use super::convert::{self, BadRequest};
 use super::settings;
 use crate::service::ServiceError;
 use crate::service::error::refused;
+use crate::service::sql::settings::{MEMORY_MB, RETENTION_DAYS};
 
 /// Most changes in one call.
 pub(crate) const MOST_CHANGES: usize = 4_096;
@@ -121,6 +122,8 @@ pub(crate) fn put_setting(request: pb::PutSettingRequest) -> Result<Command, Bad
         setting::OUTSIDE_CONTEXT => settings::check_outside_context(value),
         setting::TRUNK_CODECS => settings::check_trunk_codecs(value),
         setting::QUALIFY_FREQUENCY => settings::check_qualify_frequency(value),
+        key if key == RETENTION_DAYS.key => RETENTION_DAYS.parse(value).map(drop),
+        key if key == MEMORY_MB.key => MEMORY_MB.parse(value).map(drop),
         _ => Ok(()),
     };
     if let Err(why) = checked {

@@ -62,7 +62,7 @@ pub(super) static ROWS: &[Explanation] = &[
     ),
     row(
         Code::NotAllCompared,
-        "No difference was found, but some nodes could not be compared.",
+        "Some nodes did not answer: an SQL result lacks their rows, or they could not be compared.",
         &["a node or its Asterisk is down"],
         &["fed-node status", "start the listed nodes, then repeat the command"],
     ),
