@@ -110,8 +110,9 @@ fn capabilities(names: &str) -> Result<String> {
     Ok(set)
 }
 
-/// What docs/installing.md says of the unit, in tenths: `systemd-analyze security` finds no more to be had, but for the ports below 1024.
-const EXPOSURE: u32 = 16;
+/// What docs/installing.md says of the unit, in tenths: `systemd-analyze security` finds no more to be had, but for the ports below 1024
+/// and `setpriority`.
+const EXPOSURE: u32 = 17;
 
 /// The sandbox as systemd itself judges it.
 fn is_sandboxed(server: &Server) -> Result<()> {
