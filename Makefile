@@ -79,6 +79,11 @@ bench-provisioning: lab-prerequisites ## import, restart and REGISTER cost with 
 	$(ENV); cargo build --release --workspace --bins --locked
 	$(ENV); "$$CARGO_TARGET_DIR/release/bench_provisioning"
 
+.PHONY: bench-sql
+bench-sql: lab-prerequisites ## live queries, map-reduce, and calls beside runaway queries (RECORDS=)
+	$(ENV); cargo build --release --workspace --bins --locked
+	$(ENV); "$$CARGO_TARGET_DIR/release/bench_sql"
+
 bench-services: lab-prerequisites ## busy lamp latency beside a local lamp, and the takeover of a queue (USERS=)
 	$(ENV); cargo build --release --workspace --bins --locked
 	$(ENV); "$$CARGO_TARGET_DIR/release/bench_services"

@@ -387,6 +387,11 @@ fn a_federation_is_saved_and_restored_as_its_page_says() {
 }
 
 #[test]
+fn the_commands_of_the_sql_page_work() {
+    assert!(run_page("sql.md") >= 3);
+}
+
+#[test]
 fn the_commands_of_the_profiles_page_work() {
     assert!(run_page("profiles.md") >= 3);
 }
@@ -402,6 +407,7 @@ const RUN: &[&str] = &[
     "services.md",
     "voicemail.md",
     "profiles.md",
+    "sql.md",
     "first-federation.md",
     "operations.md",
     "security.md",

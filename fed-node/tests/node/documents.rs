@@ -192,6 +192,12 @@ fn commands(text: &str) -> Vec<(bool, String)> {
 
 /// The commands of a line of shell, without what the shell does about them.
 fn in_line(line: &str) -> impl Iterator<Item = String> {
+    // A quoted phrase, such as an SQL statement, is one argument.
+    let pieces = line.trim_end_matches('\\').split('"').enumerate();
+    let is_phrase = |index: usize, piece: &str| index % 2 == 1 && piece.contains(' ') && !piece.contains('$');
+    let line: String = pieces
+        .map(|(index, piece)| if is_phrase(index, piece) { "text" } else { piece })
+        .collect();
     let line = line.split(" #").next().unwrap_or_default();
     let parts = line
         .split(['|', ';', '>', '<', '(', ')'])
@@ -200,7 +206,7 @@ fn in_line(line: &str) -> impl Iterator<Item = String> {
     let is_one = |part: &&str| part.starts_with("fed-node ") && !part.contains("==") && !part.contains('$');
     let commands = parts.map(str::trim).filter(is_one);
     commands
-        .map(|command| command.replace(['"', '\''], ""))
+        .map(|command| command.replace('\'', ""))
         .collect::<Vec<_>>()
         .into_iter()
 }

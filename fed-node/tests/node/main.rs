@@ -39,6 +39,7 @@ mod released;
 mod roles;
 mod roster;
 mod sealing;
+mod sql;
 mod start;
 mod strangers;
 mod succession;

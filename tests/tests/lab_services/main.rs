@@ -12,6 +12,7 @@ mod phone;
 mod pickup;
 mod queues;
 mod rooms;
+mod sql;
 mod support;
 mod texts;
 mod voicemail;
@@ -34,6 +35,7 @@ const CASES: &[&[Case]] = &[
     pickup::CASES,
     parking::CASES,
     texts::CASES,
+    sql::CASES,
     voicemail::CASES,
     // The cases that kill or isolate a server run last.
     classes::DESTRUCTIVE,
@@ -42,6 +44,7 @@ const CASES: &[&[Case]] = &[
     rooms::DESTRUCTIVE,
     lamps::DESTRUCTIVE,
     parking::DESTRUCTIVE,
+    sql::DESTRUCTIVE,
     voicemail::DESTRUCTIVE,
 ];
 
