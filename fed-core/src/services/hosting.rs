@@ -6,6 +6,7 @@ use crate::ids::NodeId;
 use crate::kinds::{Queue, RecordRef, UserOptions, named};
 use crate::kv::StoreError;
 use crate::map::MapView;
+use crate::records::NodeState;
 
 /// The capability of a node whose Asterisk has the configuration for services.
 pub const CAPABILITY: &str = "services";
@@ -14,6 +15,7 @@ pub const CAPABILITY: &str = "services";
 ///
 /// The order follows from the map alone, so a takeover needs no write. Nodes whose sessions are older than the record
 /// share the records by hash. Later sessions come last, so a node that returns takes nothing back.
+/// A drained node hosts only if no other can.
 ///
 /// # Errors
 /// [`StoreError`] when the store fails.
@@ -31,8 +33,12 @@ pub fn hosts(view: &MapView<'_>, hosted: &RecordRef) -> Result<Vec<NodeId>, Stor
         };
         let ready = node.capabilities.iter().any(|name| name == CAPABILITY);
         let chosen = preferred == Some(node.name.as_str()) && session.id.0 < record.modified.0;
+        let drained = node.state == NodeState::Draining;
         let hash = xxh3_64_with_seed(hosted.key().as_bytes(), node.id.0);
-        ranked.push(((!ready, !chosen, session.id.0.max(record.created.0), hash), node.id));
+        ranked.push((
+            (!ready, drained, !chosen, session.id.0.max(record.created.0), hash),
+            node.id,
+        ));
     }
     ranked.sort_unstable();
     Ok(ranked.into_iter().map(|(_, node)| node).collect())

@@ -10,15 +10,17 @@ use fed_core::{
     event::Change,
     ids::NodeId,
     kinds::{self, Kind, Queue, RecordChange, Room, Schema, UserOptions},
+    records::NodeState,
     services::hosts,
 };
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::queues::{PREFIX, QueueFile};
 use crate::{
     ami::{Action, Ami},
     client::AriClient,
     port::{MapEvent, MapPort},
+    render::trunk,
     router::{Handler, Router, Session},
     services::{Fault, Services},
 };
@@ -120,12 +122,22 @@ async fn follow(services: &Services, ari: &AriClient, ami: &Ami, router: &Router
         let dropped = file.sync(services, ami).await?;
         let count = |schema| snapshot.view().record_count(schema);
         if count(Schema::of::<Queue>())? + count(Schema::of::<Room>())? > 0 || !dropped.is_empty() {
-            hand_over(port, ari, ami, router, &dropped).await?;
+            hand_over(services, ari, ami, router, &dropped).await?;
         }
         let synced = snapshot.revision;
+        let is_drained = snapshot
+            .view()
+            .node(port.here())?
+            .is_some_and(|node| node.value.state == NodeState::Draining);
+        let again = Instant::now() + RETRY;
         drop(snapshot);
         loop {
-            match watch.next().await {
+            let event = tokio::select! {
+                event = watch.next() => event,
+                // Callers can still arrive from a node that has not applied the drain yet.
+                () = sleep_until(again), if is_drained => break,
+            };
+            match event {
                 MapEvent::Changes { revision, changes } if revision > synced && changes.iter().any(matters) => break,
                 MapEvent::Changes { .. } => {}
                 MapEvent::Compacted | MapEvent::Stopped => return Ok(()),
@@ -145,14 +157,15 @@ fn matters(change: &Change) -> bool {
 }
 
 /// Makes callers rejoin if their queue or room is now elsewhere, or their queue was `dropped` from Asterisk. This
-/// reunites the halves after a partition or a restart of fed-node.
+/// empties a drained node, and reunites the halves after a partition or a restart of fed-node.
 async fn hand_over(
-    port: &dyn MapPort,
+    services: &Services,
     ari: &AriClient,
     ami: &Ami,
     router: &Router,
     dropped: &[String],
 ) -> Result<(), Fault> {
+    let (port, live) = (&*services.port, services.live_nodes());
     for channel in ari.channels().await? {
         let place = &channel.dialplan;
         let kind = match (place.context.as_str(), place.app_name.as_str()) {
@@ -185,10 +198,17 @@ async fn hand_over(
         {
             continue;
         }
+        // The caller's own server can rejoin only with its fed-node.
+        let is_from = |node: &NodeId| channel.name.starts_with(&format!("PJSIP/{}-", trunk(*node)));
+        let extension = if !is_owner && live.iter().any(is_from) {
+            "release"
+        } else {
+            "s"
+        };
         let redirect = Action::new("Redirect")
             .with("Channel", &channel.name)
             .with("Context", "fed-hosted");
-        match ami.send(redirect.with("Exten", "s").with("Priority", 1)).await {
+        match ami.send(redirect.with("Exten", extension).with("Priority", 1)).await {
             Ok(_) => tracing::info!(kind, id, channel = channel.name, "moved a caller to the current owner"),
             Err(error) => tracing::debug!(channel = channel.name, %error, "failed to move a caller"),
         }
