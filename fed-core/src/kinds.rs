@@ -17,9 +17,11 @@ use crate::command::{Object, Refusal};
 use crate::ids::{Number, UserId};
 use crate::records::Role;
 
+mod assignment;
 mod class;
 mod command;
 mod device_options;
+mod domain;
 mod feature_codes;
 mod field;
 mod group;
@@ -36,10 +38,12 @@ mod tests;
 mod user_options;
 mod voicemail;
 
+pub use assignment::Assignment;
 pub use class::Class;
 pub(crate) use command::level_of;
 pub use command::{RecordChange, RecordCommand};
 pub use device_options::DeviceOptions;
+pub use domain::Domain;
 pub use feature_codes::FeatureCodes;
 pub use field::{Body, Field, FieldType, InvalidField};
 pub use group::Group;
@@ -66,6 +70,8 @@ static REGISTRY: LazyLock<Vec<Schema>> = LazyLock::new(|| {
         Schema::new::<Queue>(),
         Schema::new::<Room>(),
         Schema::new::<UserOptions>(),
+        Schema::new::<Assignment>(),
+        Schema::new::<Domain>(),
         Schema::new::<Mailbox>(),
         Schema::new::<SmtpServer>(),
         Schema::new::<VoiceMessage>(),
