@@ -59,7 +59,7 @@ pub static KEYS: &[Key] = &[
         name: "node.weight",
         value: "1..1000",
         default: "100",
-        help: "Relative weight of this node. Stored in the map; it has no effect on routing.",
+        help: "This server's share of the phones that find their server through DNS.",
         set: |c, v| {
             c.node.weight = number(v, 1..=1000)?;
             Ok(())

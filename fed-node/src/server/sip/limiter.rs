@@ -15,7 +15,7 @@ const SOURCES: usize = 4_096;
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
 
 /// Token buckets, one per source address (IPv6: per /64, for a host owns all of it). Memory is bounded.
-pub(super) struct Limiter {
+pub(crate) struct Limiter {
     rate: f64,
     burst: f64,
     buckets: HashMap<IpAddr, Bucket>,
@@ -24,7 +24,7 @@ pub(super) struct Limiter {
 
 impl Limiter {
     /// `rate` messages a second on average, `burst` at once.
-    pub(super) fn new(rate: u32, burst: u32) -> Self {
+    pub(crate) fn new(rate: u32, burst: u32) -> Self {
         Self {
             rate: f64::from(rate),
             burst: f64::from(burst.max(1)),
@@ -34,7 +34,7 @@ impl Limiter {
     }
 
     /// Takes one token of `source`; false when it has none left. `now` is any clock that never goes back.
-    pub(super) fn admit(&mut self, source: IpAddr, now: Duration) -> bool {
+    pub(crate) fn admit(&mut self, source: IpAddr, now: Duration) -> bool {
         let mut key = network_of(source);
         if self.buckets.len() >= SOURCES && !self.buckets.contains_key(&key) {
             if self

@@ -11,7 +11,7 @@
 mod config;
 mod connections;
 mod decision;
-mod limiter;
+pub(super) mod limiter;
 mod local_address;
 mod locator;
 mod lookup;
