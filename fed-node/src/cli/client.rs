@@ -10,6 +10,7 @@ use fed_proto::client as pb;
 use fed_proto::client::console_client::ConsoleClient;
 use fed_proto::client::federation_client::FederationClient;
 use fed_proto::client::operations_client::OperationsClient;
+use fed_proto::client::placement_client::PlacementClient;
 use fed_proto::client::records_client::RecordsClient;
 use fed_proto::client::sql_client::SqlClient;
 use fed_proto::client::voicemail_client::VoicemailClient;
@@ -34,6 +35,7 @@ pub struct Client {
     pub(crate) console: ConsoleClient<InterceptedService<Channel, Bearer>>,
     /// The calls about how the nodes are.
     pub operations: OperationsClient<InterceptedService<Channel, Bearer>>,
+    pub(crate) placement: PlacementClient<InterceptedService<Channel, Bearer>>,
     /// The calls for records of any kind.
     pub records: RecordsClient<InterceptedService<Channel, Bearer>>,
     pub(crate) sql: SqlClient<InterceptedService<Channel, Bearer>>,
@@ -95,6 +97,7 @@ impl Client {
         let operations = OperationsClient::with_interceptor(channel.clone(), bearer.clone());
         let operations = operations.max_decoding_message_size(LARGEST_ANSWER);
         let console = ConsoleClient::with_interceptor(channel.clone(), bearer.clone());
+        let placement = PlacementClient::with_interceptor(channel.clone(), bearer.clone());
         let records = RecordsClient::with_interceptor(channel.clone(), bearer.clone());
         let records = records.max_decoding_message_size(LARGEST_ANSWER);
         let sql = SqlClient::with_interceptor(channel.clone(), bearer.clone());
@@ -104,6 +107,7 @@ impl Client {
             api,
             console,
             operations,
+            placement: placement.max_decoding_message_size(LARGEST_ANSWER),
             records,
             sql,
             voicemail: voicemail.max_decoding_message_size(LARGEST_ANSWER),

@@ -72,7 +72,10 @@ const EXAMPLES: &[&str] = &[
 const GROUPS: &[(&str, &str)] = &[
     ("Users and calls", ""),
     ("Setup", "init join run asterisk-config example-config dev version"),
-    ("Cluster", "node leave plan apply backup recover token audit"),
+    (
+        "Cluster",
+        "node capacity domain leave plan apply backup recover token audit",
+    ),
     (
         "Diagnostics",
         "status health doctor top events logs watch drift check explain debug",

@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, CommandFactory, FromArgMatches, Subcommand};
 use fed_core::kinds::{Kind, Mailbox};
 
+use super::commands::capacity;
+use super::commands::migration::{self, DrainCommand, MoveCommand};
 use super::commands::roster::{self, ExportFlags, ImportFlags};
 use super::commands::{asterisk_config, connect, dispatch, health, record, sql, version, voicemail, web};
 use super::{Access, Cli, Client, Intent, Output, help};
@@ -17,6 +19,7 @@ use crate::install::realtime::Provisioning;
 pub fn command() -> Command {
     let root = Cli::command()
         .mut_subcommands(add_flags)
+        .subcommand(capacity::command())
         .subcommands(fed_core::kinds::all().iter().map(record::command))
         .mut_subcommand(Mailbox::NAME, voicemail::MessageCommand::augment_subcommands)
         .subcommand(web::command())
@@ -29,7 +32,8 @@ pub fn command() -> Command {
 /// Adds the flags that the public argument structs cannot hold.
 fn add_flags(command: Command) -> Command {
     match command.get_name() {
-        "user" => command.mut_subcommands(add_flags),
+        "user" => MoveCommand::augment_subcommands(command.mut_subcommands(add_flags)),
+        "node" => DrainCommand::augment_subcommands(command),
         "import" => ImportFlags::augment_args(command),
         "export" => ExportFlags::augment_args(command),
         "asterisk-config" => command
@@ -65,6 +69,12 @@ pub async fn execute(matches: &ArgMatches) -> Outcome {
     if let Some(command) = voicemail::parse(matches) {
         return voicemail::run(&client(matches).await?, command, intent).await;
     }
+    if let Some(command) = migration::parse(matches, "node") {
+        return migration::drain(&client(matches).await?, command, intent).await;
+    }
+    if let Some(command) = migration::parse(matches, "user") {
+        return migration::move_users(&client(matches).await?, command, intent).await;
+    }
     if let Some(args) = record::parse(matches) {
         return record::record(&client(matches).await?, args, intent).await;
     }
@@ -87,6 +97,10 @@ pub async fn execute(matches: &ArgMatches) -> Outcome {
         }
         Some(("web", own)) => web::web(&client(matches).await?, parse(own)?, intent).await,
         Some(("sql", own)) => sql::run(&client(matches).await?, parse(own)?, output).await,
+        Some(("capacity", own)) => match own.subcommand() {
+            Some((_, own)) => capacity::plan(&parse(own)?, output),
+            None => capacity::capacity(&client(matches).await?, &parse(own)?, output).await,
+        },
         Some(("version", _)) => version::version(output),
         Some(("health", _)) => health::health(&client(matches).await?, output).await,
         _ => dispatch(Cli::from_arg_matches(matches).map_err(Failure::usage)?).await,

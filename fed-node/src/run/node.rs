@@ -198,6 +198,10 @@ impl Running {
         services::start(&services, bridge.as_ref(), &mut tasks);
 
         tasks.spawn(services.clone().route_with(router.clone()));
+        crate::service::placement::load::serve(&services, &router);
+        let member = cluster.clone();
+        let name_servers = move || member.members().iter().map(|member| member.id).collect();
+        tasks.spawn(crate::server::dns::run(port.clone(), own_address, name_servers));
 
         let diary = Arc::new(EventLog::default());
         let observer = Observer {

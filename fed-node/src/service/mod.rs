@@ -15,6 +15,7 @@ pub(crate) mod error;
 #[cfg(test)]
 mod fuzz;
 pub(crate) mod node;
+pub(crate) mod placement;
 pub(crate) mod records;
 pub(crate) mod sql;
 pub(crate) mod voicemail;

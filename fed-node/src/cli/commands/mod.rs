@@ -3,6 +3,7 @@
 pub(crate) mod asterisk_config;
 mod audit;
 pub(crate) mod backup;
+pub(super) mod capacity;
 mod check;
 mod debug;
 pub mod dev;
@@ -16,6 +17,7 @@ pub(super) mod health;
 pub(crate) mod init;
 mod invitation;
 mod logs;
+pub(super) mod migration;
 mod node;
 mod plan;
 pub(super) mod record;

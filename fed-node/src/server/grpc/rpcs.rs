@@ -5,6 +5,7 @@ use fed_proto::client::calls_server::Calls;
 use fed_proto::client::console_server::Console;
 use fed_proto::client::federation_server::Federation;
 use fed_proto::client::operations_server::Operations;
+use fed_proto::client::placement_server::Placement;
 use fed_proto::client::records_server::Records;
 use fed_proto::client::sql_server::Sql;
 use fed_proto::client::voicemail_server::Voicemail;
@@ -91,6 +92,13 @@ rpcs! {
     Console {}
     create_login(pb::CreateLoginRequest) -> pb::CreateLoginReply;
     search_users(pb::SearchUsersRequest) -> pb::SearchUsersReply;
+}
+
+rpcs! {
+    Placement {}
+    set_node_state(pb::SetNodeStateRequest) -> pb::WriteReply;
+    list_phones(pb::ListPhonesRequest) -> pb::ListPhonesReply;
+    get_capacity(pb::GetCapacityRequest) -> pb::GetCapacityReply;
 }
 
 rpcs! {

@@ -18,6 +18,7 @@ pub const RULES: &[(&str, &[(&str, Role)])] = &[
         &[("CreateLogin", Role::Reader), ("SearchUsers", Role::Reader)],
     ),
     ("Operations", OPERATIONS),
+    ("Placement", PLACEMENT),
     ("Records", RECORDS),
     // A table may require more.
     ("Sql", &[("Query", Role::Reader)]),
@@ -77,6 +78,12 @@ const OPERATIONS: &[(&str, Role)] = &[
     ("Replicas", Role::Operator),
 ];
 
+const PLACEMENT: &[(&str, Role)] = &[
+    ("SetNodeState", Role::Operator),
+    ("ListPhones", Role::Reader),
+    ("GetCapacity", Role::Reader),
+];
+
 /// A kind may require more: see [`fed_core::kinds::Access`].
 const RECORDS: &[(&str, Role)] = &[
     ("ListKinds", Role::Reader),
@@ -104,6 +111,7 @@ const CHANGES: &[&str] = &[
     "Pipeline",
     "RemoveNode",
     "ApplyPlan",
+    "SetNodeState",
     "CreateJoinToken",
     "TransferLeadership",
     "PutSetting",

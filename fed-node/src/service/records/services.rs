@@ -108,6 +108,9 @@ fn record_objection(put: &RecordCommand, view: &MapView<'_>) -> Result<Option<St
     if put.value::<Class>().is_some() && view.record_body(put.schema, id)?.is_none() {
         return unready_servers(view);
     }
+    if let Some(why) = crate::service::placement::objection(put, view)? {
+        return Ok(Some(why));
+    }
     if let Some(set) = put.value::<FeatureCodes>() {
         let emergency = emergency_numbers(view)?;
         let taken = set.codes.values().find(|keys| emergency.find(keys).is_some());
