@@ -88,6 +88,15 @@ bench-services: lab-prerequisites ## busy lamp latency beside a local lamp, and 
 	$(ENV); cargo build --release --workspace --bins --locked
 	$(ENV); "$$CARGO_TARGET_DIR/release/bench_services"
 
+.PHONY: bench-capacity bench-drain
+bench-capacity: lab-prerequisites ## measure unit costs, and check `capacity plan` on 1, 2 and 4 Asterisks (ROUNDS=, OUT=)
+	$(ENV); cargo build --release --workspace --bins --locked
+	$(ENV); "$$CARGO_TARGET_DIR/release/bench_placement" capacity
+
+bench-drain: lab-prerequisites ## drain a server with 1,000 phones under calls (PHONES=, REFRESH=)
+	$(ENV); cargo build --release --workspace --bins --locked
+	$(ENV); "$$CARGO_TARGET_DIR/release/bench_placement" drain
+
 # With nothing else at work: it fails above ten seconds.
 bench-import: prerequisites ## import time into three nodes; time and memory at 10,000 and 100,000 rows (FEATURES=)
 	$(ENV); cargo test --workspace --locked $(if $(FEATURES),--features $(FEATURES)) --test node -- roster::ten_thousand --ignored --nocapture --test-threads=1

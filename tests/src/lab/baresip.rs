@@ -20,7 +20,7 @@ const DEADLINE: Duration = Duration::from_secs(20);
 #[derive(Debug)]
 pub struct Baresip {
     id: String,
-    server: SocketAddr,
+    server: String,
     control: Mutex<BufReader<TcpStream>>,
     log: PathBuf,
     _process: Daemon,
@@ -43,6 +43,23 @@ impl Baresip {
     /// # Errors
     /// If baresip is not installed or cannot register.
     pub fn registered(lab: &Lab, id: &str, server: SocketAddr, account: &str) -> Result<Self> {
+        Self::start(lab, id, server.to_string(), &format!("{account};regint=600"), "")
+    }
+
+    /// As [`Baresip::registered`], knowing only a DNS name, which the lab's nodes resolve. It registers for `seconds`.
+    ///
+    /// # Errors
+    /// If baresip is not installed or cannot register.
+    pub fn by_name(lab: &Lab, id: &str, name: &str, seconds: u32) -> Result<Self> {
+        let resolvers: String = lab
+            .hosts
+            .iter()
+            .map(|host| format!("dns_server {}:53\n", host.ip))
+            .collect();
+        Self::start(lab, id, name.to_owned(), &format!(";regint={seconds}"), &resolvers)
+    }
+
+    fn start(lab: &Lab, id: &str, server: String, account: &str, more_config: &str) -> Result<Self> {
         static NEXT_PORT: AtomicU16 = AtomicU16::new(7000);
         // SIP over TLS takes the port after the SIP port.
         let port = NEXT_PORT.fetch_add(3, Ordering::Relaxed);
@@ -51,12 +68,12 @@ impl Baresip {
         fs::create_dir_all(&home)?;
         fs::write(
             home.join("config"),
-            config(SocketAddr::new(lab.phones_ip(), port), control, account),
+            config(SocketAddr::new(lab.phones_ip(), port), control, account) + more_config,
         )?;
         let password = password_of(id);
         fs::write(
             home.join("accounts"),
-            format!("<sip:{id}@{server}>{account};auth_pass={password};regint=600;answermode=auto\n"),
+            format!("<sip:{id}@{server}>{account};auth_pass={password};answermode=auto\n"),
         )?;
         let log = home.join("log");
         let mut command = lab.phones().command("stdbuf");

@@ -8,6 +8,7 @@ mod call;
 mod codec;
 mod digest;
 mod incoming;
+mod lines;
 mod message;
 pub(crate) mod prompt;
 mod rtp;
