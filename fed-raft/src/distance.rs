@@ -1,4 +1,7 @@
 //! Measures the round trip to each member. Timeouts and the choice of leader derive from it; safety never does.
+//!
+//! Only the leader probes every member in every round. The probes that another member sends and receives do not grow
+//! with the cluster.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -11,13 +14,15 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, MissedTickBehavior, timeout};
 use tonic::metadata::MetadataMap;
 
-use crate::node::Node;
+use crate::node::{Leader, Node};
 use crate::status::{Member, Role};
 use crate::transport::Lane;
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
-/// Learners probe each other in one of this many rounds.
-const LEARNER_ROUNDS: usize = 10;
+/// In one of this many rounds, a node probes one of the members that it does not probe regularly.
+const ROTATION_ROUNDS: usize = 3;
+/// For this many rounds after a membership change, members without an estimate are probed in each.
+const DISCOVERY_ROUNDS: usize = 10;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The estimate is the minimum of this many samples, so that load and packet loss do not look like distance.
 const SAMPLES: usize = 8;
@@ -35,7 +40,8 @@ fn margin(round_trip: Option<Duration>) -> Duration {
 
 struct Link {
     samples: VecDeque<Duration>,
-    replied: Instant,
+    /// When the first probe since the last reply was sent.
+    unanswered: Option<Instant>,
     /// See [`PROBE_KEY`].
     offer: Option<Duration>,
 }
@@ -46,7 +52,8 @@ impl Link {
     }
 
     fn is_up(&self) -> bool {
-        self.replied.elapsed() < PROBE_TIMEOUT
+        self.unanswered
+            .is_none_or(|since| since.elapsed() < PROBE_TIMEOUT - PROBE_INTERVAL)
     }
 }
 
@@ -80,17 +87,22 @@ impl Distances {
             .retain(|id, _| members.iter().any(|member| member.id.0 == *id));
     }
 
+    fn probing(&self, id: u64) {
+        if let Some(link) = self.table.lock().links.get_mut(&id) {
+            link.unanswered.get_or_insert_with(Instant::now);
+        }
+    }
+
     fn record(&self, id: u64, sample: Duration, offer: Option<Duration>) {
         let mut table = self.table.lock();
         let mut samples = table.links.remove(&id).map(|link| link.samples).unwrap_or_default();
         samples.truncate(SAMPLES - 1);
         samples.push_front(sample);
-        let replied = Instant::now();
         table.links.insert(
             id,
             Link {
                 samples,
-                replied,
+                unanswered: None,
                 offer,
             },
         );
@@ -101,7 +113,7 @@ impl Distances {
         self.table.lock().links.get(&id)?.round_trip()
     }
 
-    /// Whether the member has answered a recent probe.
+    /// Whether the member answers its probes.
     pub(crate) fn is_up(&self, id: u64) -> bool {
         self.table.lock().links.get(&id).is_some_and(Link::is_up)
     }
@@ -182,8 +194,10 @@ impl<M: Machine> Node<M> {
         ))
     }
 
-    async fn probe(&self, member: Member, lane: Lane) -> Option<()> {
-        let is_new = self.distances.round_trip(member.id.0).is_none();
+    /// An `occasional` probe replaces the whole estimate, and may need a new connection.
+    async fn probe(&self, member: Member, lane: Lane, occasional: bool) -> Option<()> {
+        self.distances.probing(member.id.0);
+        let is_new = occasional || self.distances.round_trip(member.id.0).is_none();
         if is_new {
             // The first request includes the handshakes.
             self.sample(&member, lane).await?;
@@ -205,7 +219,8 @@ pub(crate) async fn run<M: Machine>(node: Arc<Node<M>>) {
     let mut ticks = tokio::time::interval(PROBE_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut probes = FuturesUnordered::new();
-    let mut round = 0_usize;
+    let (mut round, mut changed_in) = (0_usize, 0);
+    let (mut version, mut members) = (None, Vec::new());
     loop {
         tokio::select! {
             biased;
@@ -213,22 +228,41 @@ pub(crate) async fn run<M: Machine>(node: Arc<Node<M>>) {
             Some(_) = probes.next() => continue,
             _ = ticks.tick() => {}
         }
-        let members = node.members();
-        node.distances.set_members(&members);
-        let votes = members
-            .iter()
-            .any(|member| member.id == node.id() && member.role != Role::Learner);
-        for member in members.into_iter().filter(|member| member.id != node.id()) {
-            let lane = match (votes, member.role != Role::Learner) {
-                // Keeps these connections open, so that a failover does not begin with handshakes.
-                (true, true) => [Lane::Control, Lane::Client, Lane::Append][round % 3],
-                (false, false) if !round.is_multiple_of(LEARNER_ROUNDS) => continue,
-                _ => Lane::Client,
-            };
-            probes.push(node.probe(member, lane));
+        let current = Some(node.members_version());
+        if version != current {
+            (version, members, changed_in) = (current, node.members(), round);
+            node.distances.set_members(&members);
         }
+        let own = members.iter().position(|member| member.id == node.id());
+        let votes = own.is_some_and(|own| members[own].role != Role::Learner);
+        let turn = own.and_then(|own| in_turn(own, members.len(), round));
+        let (leader, cut_off) = (node.leader(), node.is_cut_off());
+        for (index, member) in members.iter().enumerate().filter(|(index, _)| Some(*index) != own) {
+            let (id, is_voter) = (member.id.0, member.role != Role::Learner);
+            let regular = leader == Leader::Here
+                || matches!(leader, Leader::There { id: leader, .. } if leader == id)
+                || is_voter && (votes || cut_off || !node.distances.is_up(id))
+                || round < changed_in + DISCOVERY_ROUNDS && node.distances.round_trip(id).is_none();
+            let lane = match votes && is_voter {
+                // Keeps these connections open, so that a failover does not begin with handshakes.
+                true => [Lane::Control, Lane::Client, Lane::Append][round % 3],
+                false => Lane::Client,
+            };
+            if regular || turn == Some(index) {
+                probes.push(node.probe(member.clone(), lane, !regular));
+            }
+        }
+        node.channels.close_idle(leader == Leader::Here);
         round += 1;
     }
+}
+
+/// The index of the member whose turn it is. The members of a cluster start at different ones.
+fn in_turn(own: usize, count: usize, round: usize) -> Option<usize> {
+    let step = (round / ROTATION_ROUNDS).checked_rem(count.checked_sub(1)?)?;
+    round
+        .is_multiple_of(ROTATION_ROUNDS)
+        .then_some((own + 1 + step) % count)
 }
 
 #[cfg(test)]
@@ -236,6 +270,17 @@ mod tests {
     use super::*;
 
     const MS: Duration = Duration::from_millis(1);
+
+    #[test]
+    fn each_member_receives_one_occasional_probe_per_turn_and_probes_all_others() {
+        for count in [2, 5, 50] {
+            let targets: BTreeSet<_> = (0..count).filter_map(|own| in_turn(own, count, 0)).collect();
+            assert_eq!(targets.len(), count);
+            let cycle = (0..(count - 1) * ROTATION_ROUNDS).filter_map(|round| in_turn(0, count, round));
+            assert!(cycle.eq(1..count));
+        }
+        assert_eq!((in_turn(0, 0, 0), in_turn(0, 1, 0)), (None, None));
+    }
 
     #[test]
     fn only_a_lasting_delay_extends_timeouts() {
@@ -257,7 +302,8 @@ mod tests {
         }
         assert_eq!(distances.majority(), Some(80 * MS));
         for (lost, left) in [(2, Some(250 * MS)), (3, None)] {
-            distances.table.lock().links.get_mut(&lost).expect("probed").replied -= PROBE_TIMEOUT;
+            distances.table.lock().links.get_mut(&lost).expect("probed").unanswered =
+                Some(Instant::now() - PROBE_TIMEOUT);
             assert_eq!(distances.majority(), left);
         }
     }

@@ -23,7 +23,7 @@ use crate::log::LogStore;
 use crate::metrics::Metrics;
 use crate::platform::{chance, fs};
 use crate::propose::Queue;
-use crate::raft::{Peer, Raft};
+use crate::raft::{LogId, Peer, Raft};
 use crate::read::ReadIndex;
 use crate::scribe::{Scribe, Written};
 use crate::session::Sessions;
@@ -206,6 +206,11 @@ impl<M: Machine> Node<M> {
             },
             None => Leader::Unknown,
         }
+    }
+
+    /// Changes whenever the membership does.
+    pub(crate) fn members_version(&self) -> Option<LogId> {
+        *self.raft.metrics().borrow_watched().membership_config.log_id()
     }
 
     /// The leader as a peer is told it.

@@ -32,7 +32,7 @@ const ENTER_AGAIN: Duration = Duration::from_secs(5);
 pub(crate) async fn run<M: Machine>(node: Arc<Node<M>>) {
     let mut logged = Logged::default();
     let mut led = Led::default();
-    let mut entered = None;
+    let (mut entered, mut addresses_of) = (None, None);
     // The engine's task owns the other end: it is closed when that ends, be it by a panic. This one changes with leaders and members;
     // that of all metrics changes several times with each write, and would wake this task each time.
     let mut changes = node.raft.server_metrics();
@@ -62,7 +62,7 @@ pub(crate) async fn run<M: Machine>(node: Arc<Node<M>>) {
             node.life.fail_damaged(&damage, node.config.on_failure);
             return;
         }
-        node.learn_addresses();
+        node.learn_addresses(&mut addresses_of);
         node.keep_log_short(&mut logged).await;
         node.get_in(&mut entered).await;
         if node.leader() == Leader::Here {
@@ -173,11 +173,19 @@ impl Led {
 }
 
 impl<M: Machine> Node<M> {
-    fn learn_addresses(&self) {
+    /// Learners are looked at only when the membership has changed since `known`: an election needs only the voters.
+    fn learn_addresses(&self, known: &mut Option<LogId>) {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
-        for (&id, peer) in metrics.membership_config.membership().nodes() {
-            self.channels.learn(id, &peer.address);
+        let (version, membership) = (
+            *metrics.membership_config.log_id(),
+            metrics.membership_config.membership(),
+        );
+        let learners = (std::mem::replace(known, version) != version).then(|| membership.learner_ids());
+        for id in membership.voter_ids().chain(learners.into_iter().flatten()) {
+            if let Some(peer) = membership.get_node(&id) {
+                self.channels.learn(id, &peer.address);
+            }
         }
     }
 

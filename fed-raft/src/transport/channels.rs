@@ -1,6 +1,6 @@
-//! Connections to the other nodes: made when first used, kept, made anew when an address changes.
+//! Connections to the other nodes: opened at first use, and closed when idle or when an address changes.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -19,7 +19,7 @@ use crate::platform::net;
 use crate::security::{Connector, NodeName, Security, Trust};
 
 /// What a connection is for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Lane {
     /// Log entries.
     Append,
@@ -33,6 +33,9 @@ pub(crate) enum Lane {
 
 /// How often a member's name is looked up ahead.
 const LOOKED_UP_EVERY: Duration = Duration::from_secs(60);
+
+/// An open connection costs both sides a ping per second.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Shorter than TCP's first SYN retransmission: a new attempt finds a healed link sooner.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(700);
@@ -55,6 +58,7 @@ struct Open {
     /// The CA of the certificate that this node presented; `None` if it had expired, so that renewal reconnects.
     authority: Option<[u8; 32]>,
     channel: Channel,
+    used: Instant,
 }
 
 pub(crate) struct Channels {
@@ -62,7 +66,8 @@ pub(crate) struct Channels {
     security: Security,
     pub(super) metrics: Arc<Metrics>,
     pub(crate) confirmed: Confirmed,
-    open: Mutex<HashMap<(u64, Lane), Open>>,
+    /// Ordered, so that a simulation closes connections in the same order each time.
+    open: Mutex<BTreeMap<(u64, Lane), Open>>,
     /// Where each member is now. openraft keeps the address with which it began to replicate.
     book: Mutex<HashMap<u64, Place>>,
 }
@@ -74,7 +79,7 @@ impl Channels {
             security,
             metrics,
             confirmed: Confirmed::default(),
-            open: Mutex::new(HashMap::new()),
+            open: Mutex::default(),
             book: Mutex::new(HashMap::new()),
         }
     }
@@ -109,10 +114,11 @@ impl Channels {
             Security::Plaintext => None,
         };
         let mut open = self.open.lock();
-        if let Some(open) = open.get(&(node, lane))
+        if let Some(open) = open.get_mut(&(node, lane))
             && open.address == address
             && open.authority == authority
         {
+            open.used = Instant::now();
             return Ok(client(open.channel.clone()));
         }
         let connector = self.connector(node)?.with_timeout(CONNECT_TIMEOUT);
@@ -121,9 +127,17 @@ impl Channels {
             address: address.to_owned(),
             authority,
             channel: channel.clone(),
+            used: Instant::now(),
         };
         open.insert((node, lane), new);
         Ok(client(channel))
+    }
+
+    /// Closes unused connections once their requests have ended. A leader keeps those for entries, so that a write does
+    /// not begin with handshakes.
+    pub(crate) fn close_idle(&self, leads: bool) {
+        let mut open = self.open.lock();
+        open.retain(|(_, lane), open| leads && *lane == Lane::Append || open.used.elapsed() < IDLE_TIMEOUT);
     }
 
     /// With certificates the other side must prove to be that node; 0 is whoever of the cluster is there.
