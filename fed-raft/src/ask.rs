@@ -17,6 +17,9 @@ use crate::transport::{LOST, Lane, REMOVED};
 /// Answers the questions of other members' programs, told who asks. What it fails with is told to the one who asked.
 pub type Answerer = Arc<dyn Fn(NodeId, Bytes) -> BoxFuture<'static, Result<Bytes, String>> + Send + Sync>;
 
+/// Delivers a question to a node that is not a member, within the given time.
+pub type Relay = Arc<dyn Fn(NodeId, Bytes, Duration) -> BoxFuture<'static, Result<Bytes, AskError>> + Send + Sync>;
+
 /// Why a question has no answer.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum AskError {
@@ -46,7 +49,10 @@ impl<M: Machine> Node<M> {
     pub(crate) async fn ask(&self, node: NodeId, question: Bytes, within: Duration) -> Result<Bytes, AskError> {
         let members = self.members();
         let member = members.iter().find(|member| member.id == node);
-        let member = member.ok_or(AskError::NotAMember(node))?;
+        let Some(member) = member else {
+            let relay = self.relay.get().ok_or(AskError::NotAMember(node))?;
+            return relay(node, question, within).await;
+        };
         let unreachable = |status: Status| AskError::Unreachable(status.message().to_owned());
         let client = self.channels.client(node.0, &member.address, Lane::Client);
         let mut client = client.map_err(unreachable)?;

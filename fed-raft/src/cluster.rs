@@ -8,7 +8,7 @@ use std::time::Duration;
 use fed_core::ids::{NodeId, Revision, SessionId};
 use fed_core::machine::{Machine, Request};
 
-use crate::ask::{Answerer, AskError};
+use crate::ask::{Answerer, AskError, Relay};
 use crate::backup::Backup;
 use crate::batch::Proposed;
 use crate::config::Config;
@@ -96,6 +96,14 @@ impl<M: Machine> Cluster<M> {
         keep: impl FnOnce(&Identity, bytes::Bytes) -> Result<(), String>,
     ) -> Result<Identity, StartError> {
         join::apply(config, application, keep).await
+    }
+
+    /// Gets a unique id and the [`Doorkeeper`]'s reply for a node at `address` that will not become a member.
+    ///
+    /// # Errors
+    /// [`StartError::Join`] when the cluster did not answer or refused.
+    pub async fn enroll(application: Application, address: &str) -> Result<(Identity, bytes::Bytes), StartError> {
+        join::enroll(&application, address).await
     }
 
     /// Starts the node whose folder it is: recovers, serves its peers, and returns when local reads work. It may be
@@ -186,6 +194,18 @@ impl<M: Machine> Cluster<M> {
     /// days. It should answer only requests for a new certificate. Without it they are refused. The first one stays.
     pub fn renew_with(&self, renewer: Answerer) {
         self.node.renewer.get_or_init(|| renewer);
+    }
+
+    /// Passes this the [questions](Self::ask) for nodes that are not members. The first one stays.
+    pub fn relay_with(&self, relay: Relay) {
+        self.node.relay.get_or_init(|| relay);
+    }
+
+    /// The leader, while this node is in contact with a majority. Cheaper than [`Cluster::status`].
+    #[must_use]
+    pub fn leader(&self) -> Option<NodeId> {
+        let (id, _) = self.node.leader_member()?;
+        (!self.node.is_cut_off()).then_some(NodeId(id))
     }
 
     /// Has this decide who may join, while this node leads. The first one stays. Without one everybody may where connections

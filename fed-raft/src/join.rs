@@ -73,6 +73,17 @@ pub(crate) async fn apply(
             node: owner.node,
         });
     }
+    let (identity, equipment) = enroll(&application, &config.advertise).await?;
+    keep(&identity, equipment).map_err(|why| StartError::Join {
+        seed: application.seed,
+        why,
+        refused: false,
+    })?;
+    make_folder(config, &identity)?;
+    Ok(identity)
+}
+
+pub(crate) async fn enroll(application: &Application, address: &str) -> Result<(Identity, Bytes), StartError> {
     let seed = application.seed.clone();
     let not_joined = |why: String, refused: bool| StartError::Join {
         seed: seed.clone(),
@@ -81,7 +92,7 @@ pub(crate) async fn apply(
     };
     let failed = |why: String| not_joined(why, false);
     let incarnation = chance::draw_u64();
-    let reply = tokio::time::timeout(PATIENCE, ask(&application, incarnation, &config.advertise))
+    let reply = tokio::time::timeout(PATIENCE, ask(application, incarnation, address))
         .await
         .map_err(|_| failed("timed out".to_owned()))?
         .map_err(|status| not_joined(told(&status), status.code() == Code::PermissionDenied))?;
@@ -98,9 +109,7 @@ pub(crate) async fn apply(
         founder: false,
         seeds,
     };
-    keep(&identity, reply.equipment).map_err(failed)?;
-    make_folder(config, &identity)?;
-    Ok(identity)
+    Ok((identity, reply.equipment))
 }
 
 /// Asks until there is a leader to answer.

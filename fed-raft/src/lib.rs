@@ -64,7 +64,7 @@ pub use fed_core::ids::{ClientId, NodeId, Revision, SessionId};
 pub use fed_core::kv::{ReadStore, StoreError, Table, WriteStore};
 pub use fed_core::machine::{Machine, Request};
 
-pub use ask::{Answerer, AskError};
+pub use ask::{Answerer, AskError, Relay};
 pub use backup::{Backup, BackupInfo, Restored, restore};
 pub use batch::Proposed;
 pub use cluster::Cluster;

@@ -61,6 +61,7 @@ pub(crate) struct Node<M: Machine> {
     pub(crate) answerer: OnceLock<crate::ask::Answerer>,
     /// Answers learners whose certificates have expired.
     pub(crate) renewer: OnceLock<crate::ask::Answerer>,
+    pub(crate) relay: OnceLock<crate::ask::Relay>,
     /// Decides who may join.
     pub(crate) doorkeeper: OnceLock<Arc<dyn crate::doorkeeper::Doorkeeper>>,
     /// Writes changes of the members down.
@@ -173,6 +174,7 @@ impl<M: Machine> Node<M> {
             heard: Mutex::new(None),
             answerer: OnceLock::new(),
             renewer: OnceLock::new(),
+            relay: OnceLock::new(),
             doorkeeper: OnceLock::new(),
             zone_of: OnceLock::new(),
             scribe: OnceLock::new(),
