@@ -265,6 +265,27 @@ impl<E: Clone> Watch<E> {
         }
     }
 
+    /// The undelivered events up to `revision`, such as that of a snapshot. `None` if the watch has ended.
+    /// Dropping the future loses events.
+    pub async fn take_until(&mut self, revision: Revision) -> Option<Vec<E>> {
+        let mut all = Vec::new();
+        while self.at < revision {
+            if let Some((at, events)) = self.taken.pop_front() {
+                self.move_to(at);
+                all.extend(events.iter().cloned());
+                continue;
+            }
+            match self.look() {
+                Look::Took => {}
+                Look::Compacted(_) | Look::Closed => return None,
+                // A revision may have no events.
+                Look::Wait if self.caught_up() >= Some(revision) => {}
+                Look::Wait => self.changed.changed().await.ok()?,
+            }
+        }
+        Some(all)
+    }
+
     fn look(&mut self) -> Look {
         self.changed.mark_unchanged();
         let ring = self.hub.ring.lock();
