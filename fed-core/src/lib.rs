@@ -12,6 +12,7 @@ pub mod audit;
 pub mod capability;
 pub mod codec;
 pub mod command;
+pub mod edge;
 pub mod event;
 pub mod ids;
 pub mod kinds;

@@ -12,7 +12,9 @@ use crate::machine::Machine;
 
 mod apply;
 mod keys;
+pub(crate) mod partial;
 mod powers;
+pub(crate) mod projection;
 mod rows;
 mod view;
 

@@ -2,6 +2,7 @@
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use crate::edge::is_edge;
 use crate::ids::NodeId;
 use crate::kinds::{Queue, RecordRef, UserOptions, named};
 use crate::kv::StoreError;
@@ -28,7 +29,7 @@ pub fn hosts(view: &MapView<'_>, hosted: &RecordRef) -> Result<Vec<NodeId>, Stor
     let mut ranked = Vec::new();
     for session in view.sessions()? {
         let node = view.node(session.node)?.map(|node| node.value);
-        let Some(node) = node.filter(|node| node.asterisk_version.is_some()) else {
+        let Some(node) = node.filter(|node| node.asterisk_version.is_some() && !is_edge(node)) else {
             continue;
         };
         let ready = node.capabilities.iter().any(|name| name == CAPABILITY);

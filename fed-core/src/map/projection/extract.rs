@@ -1,0 +1,147 @@
+//! Copies rows for an edge node. This is the only place where secrets are opened for one.
+
+use std::ops::ControlFlow;
+
+use crate::ids::{NodeId, UserId};
+use crate::kinds::{self, Kind, Owner, RecordRef, Room, Schema, SmtpServer, VoiceMessage};
+use crate::kv::{StoreError, Table, scan_prefix};
+use crate::map::partial::{Part, Rows};
+use crate::map::{MapView, keys};
+use crate::records::{Record, setting};
+use crate::stored::Stored;
+
+/// Whether every edge gets all records of the kind.
+pub(super) fn is_shared(schema: &Schema) -> bool {
+    schema.owner.is_none() && !schema.internal && schema.name != SmtpServer::NAME
+}
+
+/// The rows of a part; none if it does not exist. `is_own` adds a user's digests and message metadata.
+pub(super) fn rows(view: &MapView<'_>, edge: NodeId, part: &Part, is_own: bool) -> Result<Rows, StoreError> {
+    let mut extract = Extract {
+        view,
+        rows: Rows::new(),
+    };
+    match part {
+        Part::Nodes => extract.tables(&[keys::NODES, keys::NODE_NAMES, keys::SESSIONS, keys::SESSION_OF_NODE]),
+        Part::Settings => extract.settings(),
+        Part::Record(key) => RecordRef::from_key(key).map_or(Ok(()), |record| extract.record(&record)),
+        Part::User(id) => extract.user(id, edge, is_own),
+    }?;
+    Ok(extract.rows)
+}
+
+struct Extract<'a> {
+    view: &'a MapView<'a>,
+    rows: Rows,
+}
+
+impl Extract<'_> {
+    fn copy(&mut self, table: Table, key: Vec<u8>) -> Result<(), StoreError> {
+        let value = self.view.store().get(table, &key)?;
+        self.rows.extend(value.map(|value| ((table.0, key), value)));
+        Ok(())
+    }
+
+    fn put(&mut self, table: Table, key: Vec<u8>, value: &impl Stored) -> Result<(), StoreError> {
+        self.rows
+            .insert((table.0, key), value.encode().map_err(StoreError::Encode)?);
+        Ok(())
+    }
+
+    fn tables(&mut self, tables: &[Table]) -> Result<(), StoreError> {
+        for &table in tables {
+            scan_prefix(self.view.store(), table, &[], &mut |key, value| {
+                self.rows.insert((table.0, key.to_vec()), value.to_vec());
+                ControlFlow::Continue(())
+            })?;
+        }
+        Ok(())
+    }
+
+    fn settings(&mut self) -> Result<(), StoreError> {
+        for key in self.view.setting_keys()? {
+            let Some(mut record) = self.view.setting(&key)? else {
+                continue;
+            };
+            if key == setting::CAPABILITY_KEY
+                && let Some(secret) = self.view.capability_key()?
+            {
+                record.value = data_encoding::HEXLOWER.encode(&secret).into();
+            }
+            let is_private = key.starts_with("x-") || setting::KEPT_BY_THE_LEADER.contains(&key.as_str());
+            if !is_private && !record.value.is_sealed() {
+                self.put(keys::SETTINGS, key.into_bytes(), &record)?;
+            }
+        }
+        let mut shared = kinds::all().iter().filter(|schema| is_shared(schema));
+        shared.try_for_each(|schema| self.copy(keys::COUNTS, keys::text(&schema.name)))
+    }
+
+    fn record(&mut self, record: &RecordRef) -> Result<(), StoreError> {
+        let Some(schema) = kinds::named(record.kind) else {
+            return Ok(());
+        };
+        let Some(Record {
+            created,
+            modified,
+            value: mut body,
+        }) = self.view.record_body(schema, &record.id)?
+        else {
+            return Ok(());
+        };
+        match record.kind {
+            // The caller's server checks the PIN.
+            Room::NAME => self.view.open_secrets(schema, &record.id, &mut body)?,
+            _ => schema.redact(&mut body),
+        }
+        let value = serde_json::Value::from_iter(body).to_string();
+        let links = schema.links(&value).unwrap_or_default();
+        for number in &links.numbers {
+            self.copy(keys::RECORD_NUMBERS, keys::text(number))?;
+        }
+        self.put(
+            keys::RECORDS,
+            keys::record(record),
+            &Record {
+                created,
+                modified,
+                value,
+            },
+        )
+    }
+
+    fn companions(&mut self, owner: Owner, id: &str) -> Result<(), StoreError> {
+        let mut kinds = kinds::all()
+            .iter()
+            .filter(|schema| schema.owner == Some(owner) && !schema.internal);
+        kinds.try_for_each(|schema| self.record(&RecordRef::new(schema.name, id)))
+    }
+
+    fn user(&mut self, id: &UserId, edge: NodeId, is_own: bool) -> Result<(), StoreError> {
+        let Some(user) = self.view.user(id)? else { return Ok(()) };
+        self.put(keys::USERS, keys::text(id), &user)?;
+        for number in &user.value.numbers {
+            self.put(keys::NUMBERS, keys::text(number), id)?;
+        }
+        self.companions(Owner::User, id.as_str())?;
+        for mut record in self.view.devices_of(id)? {
+            record.value.credentials.md5_ha1 = if is_own {
+                self.view.ha1(&record.value)?
+            } else {
+                String::new()
+            };
+            let device = &record.value.id;
+            self.put(keys::DEVICES, keys::text(device), &record)?;
+            self.copy(keys::DEVICES_OF_USER, keys::device_of_user(id, device))?;
+            self.copy(keys::BINDINGS, keys::text(device))?;
+            self.copy(keys::BINDINGS_AT_NODE, keys::binding_at_node(edge, device))?;
+            self.companions(Owner::Device, device.as_str())?;
+        }
+        if is_own {
+            for (message, _) in VoiceMessage::of_user(self.view, id)? {
+                self.record(&RecordRef::new(VoiceMessage::NAME, &message))?;
+            }
+        }
+        Ok(())
+    }
+}
