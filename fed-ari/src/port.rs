@@ -97,6 +97,15 @@ pub trait MapPort: Send + Sync + 'static {
     async fn caught_up(&self, budget: Duration) -> Result<MapSnapshot, PortError> {
         self.linearizable(budget).await
     }
+
+    /// For a partial map: a state with every user whom `name` leads to, or a stale one if they cannot be fetched.
+    /// A full map returns `None`.
+    async fn lookup(&self, _name: &str) -> Option<MapSnapshot> {
+        None
+    }
+
+    /// For a partial map: fetches those users in the background, and keeps them.
+    fn follow(&self, _name: &str) {}
 }
 
 /// A position in the stream of changes.
@@ -233,6 +242,14 @@ pub async fn decide_settled<T>(
         return (decide(&confirmed), confirmed);
     }
     (decided, snapshot)
+}
+
+/// As [`fresh_or_stale`], for routing to `name`.
+pub async fn fresh_for(port: &dyn MapPort, name: &str, budget: Duration) -> MapSnapshot {
+    match port.lookup(name).await {
+        Some(snapshot) => snapshot,
+        None => fresh_or_stale(port, budget).await,
+    }
 }
 
 /// A state for routing: linearizable, or the current replica on a [distant](MapPort::is_distant) node. If that is not

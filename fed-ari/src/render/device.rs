@@ -95,6 +95,9 @@ pub(super) fn objects(
     }
     let id = device.id.as_str();
     let credentials = &device.credentials;
+    if !fed_core::edge::has_digest(device) {
+        return Ok(Vec::new());
+    }
     let locate = redirect_aor(id);
     let web = device.transport == TransportProfile::WebRtc;
     // A direct leg keeps the endpoint's media settings, and a trunk does not accept those of WebRTC.

@@ -207,6 +207,10 @@ impl Router {
             };
             return (refused, Noting::default());
         }
+        let snapshot = match ask.question {
+            Question::Route => self.port.lookup(&ask.dialled).await.unwrap_or(snapshot),
+            Question::Trunk | Question::Moved => snapshot,
+        };
         let redeemed = self.redeem(ask);
         let request = redeemed.as_ref().unwrap_or(ask);
         let decide = |snapshot: &MapSnapshot| {

@@ -141,6 +141,7 @@ fn states(services: &Services, stale: BTreeSet<Stale>) -> Result<Vec<(String, &'
     names.retain(|name| presence.busy_lamps.watched.lock().contains(name));
     let mut states = Vec::new();
     for name in names {
+        services.port.follow(&name);
         let lamp = Lamp::of_name(&view, &presence.table.lock(), &name)?;
         states.push((format!("{PREFIX}{name}"), lamp.as_str()));
     }

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc::{self, UnboundedReceiver};
 
 use super::{Fault, Services};
-use crate::{ami::Packet, port::fresh_or_stale, render::MESSAGES_CONTEXT, router::READ_BUDGET};
+use crate::{ami::Packet, port::fresh_for, render::MESSAGES_CONTEXT, router::READ_BUDGET};
 
 const SERVICE: &str = "text";
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -72,7 +72,7 @@ async fn relay(services: &Services, message: &Received) -> Result<(), Fault> {
         .body
         .as_ref()
         .ok_or("the text is empty, too long or not UTF-8")?;
-    let snapshot = fresh_or_stale(&*services.port, READ_BUDGET).await;
+    let snapshot = fresh_for(&*services.port, message.to.as_str(), READ_BUDGET).await;
     let (from, bindings) = route_text(&snapshot.view(), &message.sender, message.to.as_str())?;
     let from = Number::new(from)?;
     let targets: BTreeSet<_> = bindings

@@ -7,6 +7,7 @@
 mod block;
 mod comment;
 mod dialplan;
+pub mod edge;
 mod file;
 mod realtime;
 mod refreshes;

@@ -62,6 +62,8 @@ async fn store(
     service: Service,
     number: &str,
 ) -> io::Result<Result<(), ChangeError>> {
+    // A partial map must hold the forward's target.
+    port.lookup(number).await;
     for _ in 0..ATTEMPTS {
         let snapshot = port.linearizable(READ_TIMEOUT).await.map_err(io::Error::other)?;
         let command = match change(&snapshot.view(), user, service, number) {

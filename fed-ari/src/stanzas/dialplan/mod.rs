@@ -43,7 +43,7 @@ pub const DIALPLAN_MODULES: &[&str] = &[
 ];
 
 /// Replaces `@NAME@`: the dialled extension, without the characters that no number or name contains.
-const NAME: &str = r"${FILTER(0-9A-Za-z+*#._\x2D,${EXTEN})}";
+pub(super) const NAME: &str = r"${FILTER(0-9A-Za-z+*#._\x2D,${EXTEN})}";
 
 /// What `fed-ask` sends: the number, the stages that have rung, and where the call comes from.
 const ARGUMENTS: &str = "${ARG1},${FED_RANG},${BLINDTRANSFER}|${FORWARDERNAME}|${TRANSFERERNAME}|${FED_ORIGIN}";
