@@ -34,6 +34,13 @@ fn add_flags(command: Command) -> Command {
     match command.get_name() {
         "user" => MoveCommand::augment_subcommands(command.mut_subcommands(add_flags)),
         "node" => DrainCommand::augment_subcommands(command),
+        "join" => command.arg(
+            Arg::new("edge")
+                .long("edge")
+                .action(ArgAction::SetTrue)
+                .help_heading(None::<&str>)
+                .help("Join as an edge node, which holds only its own users and is not a cluster member"),
+        ),
         "import" => ImportFlags::augment_args(command),
         "export" => ExportFlags::augment_args(command),
         "asterisk-config" => command
@@ -88,6 +95,10 @@ pub async fn execute(matches: &ArgMatches) -> Outcome {
         _ => {}
     }
     match matches.subcommand() {
+        Some(("join", own)) if own.get_flag("edge") => {
+            let args: super::JoinArgs = parse(own)?;
+            super::commands::init::join_edge(&load(matches, &args.flags)?, &args.with, intent).await
+        }
         Some(("asterisk-config", own)) if own.get_flag("remove") => {
             asterisk_config::remove(&load(matches, &parse(own)?)?, intent)
         }

@@ -20,6 +20,16 @@ pub(crate) fn settled(data_dir: &Path) -> PathBuf {
     data_dir.join("settled")
 }
 
+/// The identity of an edge node, and the addresses of the voters.
+pub(crate) fn edge_file(data_dir: &Path) -> PathBuf {
+    data_dir.join("edge.json")
+}
+
+/// Whether the folder was made by `join --edge`.
+pub(crate) fn is_edge(data_dir: &Path) -> bool {
+    edge_file(data_dir).exists()
+}
+
 /// The realm chosen at `init`, until the first node has written it into the map.
 pub(crate) fn realm_file(data_dir: &Path) -> PathBuf {
     data_dir.join("founding-realm")

@@ -6,22 +6,76 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use fed_ari::bridge::{
-    self, Bridge, BridgeFault, BridgeStatus, Comparing, Heard, ObjectDrift, Phase, check_drift, check_objects,
+    self, Bridge, BridgeConfig, BridgeFault, BridgeStatus, Comparing, Heard, ObjectDrift, Phase, check_drift,
+    check_objects,
 };
 use fed_ari::client::{AriClient, Capabilities};
 use fed_ari::port::{MapPort, Registration};
+use fed_ari::router::Router;
 use fed_ari::services::Services;
 use fed_core::ids::{DeviceId, Revision, SessionId};
 use fed_proto::client as pb;
+use fed_raft::security::NodeName;
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 
 use super::record::Told;
-use super::trunk_encryption::EncryptionStatus;
+use super::session;
+use super::trunk_encryption::{EncryptionStatus, TrunkEncryption};
 use crate::base::codes::Coded;
+use crate::config::Config;
+use crate::datadir;
 use crate::service::{AsteriskSide, Drift};
 
 /// The most faults that the status lists. A profile can cause one for each of its devices.
 const FAULTS_SHOWN: usize = 20;
+
+/// Starts the bridge, and the tasks that follow its status.
+pub(super) fn start(
+    config: &Config,
+    name: NodeName,
+    client: AriClient,
+    (services, router): (&Arc<Services>, &Arc<Router>),
+    redirect: String,
+    told: watch::Sender<Told>,
+    tasks: &mut JoinSet<()>,
+) -> (Bridge, Arc<dyn AsteriskSide>) {
+    let port = services.port.clone();
+    let bridge = Bridge::start(
+        client.clone(),
+        port.clone(),
+        router.clone(),
+        bridge_config(config, name, &redirect),
+    );
+    let (encryption_status, encryption) = watch::channel(Default::default());
+    let transport = TrunkEncryption {
+        map: port.clone(),
+        client: client.clone(),
+        config_dir: config.asterisk.config_dir.clone(),
+        retry_at: None,
+    };
+    tasks.spawn(transport.run(encryption_status));
+    tasks.spawn(tell(bridge.watch_status(), encryption.clone(), services.clone(), told));
+    tasks.spawn(log(bridge.watch_status()));
+    let side = Bridged {
+        status: bridge.watch_status(),
+        written: bridge.watch_written(),
+        heard: bridge.heard(),
+        comparing: bridge.comparing(),
+        client,
+        port,
+        redirect,
+        encryption,
+    };
+    (bridge, Arc::new(side))
+}
+
+fn bridge_config(config: &Config, name: NodeName, redirect: &str) -> BridgeConfig {
+    let mut bridge = BridgeConfig::new(redirect, format!("{}/{}", name.cluster, name.node));
+    bridge.settled_file = Some(datadir::settled(&config.data_dir));
+    bridge.rhythm.keep_alive = session::rhythm(Duration::from_millis(config.raft.session_ttl_ms));
+    bridge
+}
 
 /// An Asterisk with its bridge.
 pub(super) struct Bridged {

@@ -16,7 +16,7 @@ use crate::base::codes::Code;
 use crate::compat::Leave;
 use crate::security::{self, Vault};
 use crate::service::diagnostics::node_info;
-use crate::service::{Removal, ServiceError, error};
+use crate::service::{Removal, ServiceError, edge, error};
 
 /// Longest wait for the newest state, before what this node has is believed.
 const NEWEST_WITHIN: Duration = Duration::from_secs(1);
@@ -55,6 +55,9 @@ impl Leaver {
             let text = "this is the last node: the federation ends when you stop it and delete its data folder";
             return Err(ServiceError::failed_precondition(text).coded(Code::LastNode));
         }
+        if edge::exists(&self.cluster, node) {
+            return self.remove_edge(who, node).await;
+        }
         let view = MapView::new(&snapshot);
         if !own && !how.cut_off {
             self.must_be_gone(node, &view).await?;
@@ -81,6 +84,20 @@ impl Leaver {
             Err(_) => drop(self.leaving.send_replace(false)),
         }
         outcome
+    }
+
+    /// An edge may be running. Its token stays, and serves only to tell it that it was removed.
+    async fn remove_edge(&self, who: Actor, id: NodeId) -> Result<u64, ServiceError> {
+        let delete = security::in_the_name_of(who, &self.cluster, &self.vault, Command::DeleteNode { id });
+        let proposed = self
+            .cluster
+            .propose(delete)
+            .await
+            .map_err(|error| error::not_proposed(&error))?;
+        match &proposed.reply {
+            Reply::Refused(why) => Err(error::refused(why)),
+            _ => Ok(proposed.revision.0),
+        }
     }
 
     /// The map as it is, and with it the members: a node that has just joined may not have heard of all of them. Without a quorum what

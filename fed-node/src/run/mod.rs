@@ -2,12 +2,14 @@
 
 mod asterisk;
 mod bootstrap;
+mod edge;
 mod error;
 mod leave;
 mod listeners;
 mod logging;
 mod node;
 mod observer;
+mod peer_states;
 mod port;
 mod record;
 mod service_manager;
@@ -38,6 +40,9 @@ pub async fn run(config: Config) -> Outcome {
     logging::start(&config.log);
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
+    if crate::datadir::is_edge(&config.data_dir) {
+        return edge::run(&config, [terminate, interrupt]).await;
+    }
     let mut running = Running::start(config).await.map_err(|error| not_started(&error))?;
     let watched = service_manager::serving(&running);
     let ended = tokio::select! {

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fed_ari::bridge::{Bridge, BridgeConfig};
+use fed_ari::bridge::Bridge;
 use fed_ari::client::AriClient;
 use fed_ari::port::MapPort;
 use fed_ari::router::Router;
@@ -16,13 +16,13 @@ use tokio::sync::{Mutex, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 
-use super::asterisk::{self, Bridged, NoAsterisk};
+use super::asterisk::{self, NoAsterisk};
 use super::error::RunError;
 use super::leave::Leaver;
 use super::listeners::{agi_failed, bind_agi, own_address, redirect_reached, start_redirect};
 use super::observer::Observer;
+use super::peer_states::PeerStates;
 use super::record::{self, Told};
-use super::trunk_encryption::TrunkEncryption;
 use super::{RaftPort, bootstrap, services, session};
 use crate::backup::{Schedule, Scheduled, Source};
 use crate::base::codes::Code;
@@ -153,37 +153,10 @@ impl Running {
         let (bridge, asterisk): (Option<Bridge>, Arc<dyn AsteriskSide>) = match client {
             Some(client) => {
                 let redirect = redirect_reached(config, redirect.addresses(), own_address);
-                let bridge = start_bridge(config, &client, &port, &router, &redirect, &cluster);
-                let (encryption_status, encryption) = watch::channel(Default::default());
-                let transport = TrunkEncryption {
-                    map: port.clone(),
-                    client: client.clone(),
-                    config_dir: config.asterisk.config_dir.clone(),
-                    retry_at: None,
-                };
-                tasks.spawn(transport.run(encryption_status));
-                tasks.spawn(asterisk::tell(
-                    bridge.watch_status(),
-                    encryption.clone(),
-                    services.clone(),
-                    told,
-                ));
-                tasks.spawn(asterisk::log(bridge.watch_status()));
-                let (status, written, heard) = (bridge.watch_status(), bridge.watch_written(), bridge.heard());
-                let comparing = bridge.comparing();
-                (
-                    Some(bridge),
-                    Arc::new(Bridged {
-                        status,
-                        written,
-                        heard,
-                        comparing,
-                        client,
-                        port: port.clone(),
-                        redirect,
-                        encryption,
-                    }),
-                )
+                let name = cluster.identity().name();
+                let (bridge, side) =
+                    asterisk::start(config, name, client, (&services, &router), redirect, told, &mut tasks);
+                (Some(bridge), side)
             }
             None => {
                 let rhythm = session::rhythm(Duration::from_millis(config.raft.session_ttl_ms));
@@ -209,6 +182,7 @@ impl Running {
             name: config.node.name.clone(),
             asterisk: asterisk.clone(),
             diary: diary.clone(),
+            states: PeerStates::serve(&services),
             router: router.clone(),
         };
         let voicemail = Voicemail::start(&cluster, &services, &vault, &router, agi_address.ip(), &mut tasks);
@@ -238,6 +212,7 @@ impl Running {
             sql: Sql::new(&services, config),
             batcher: Batcher::default(),
             http_url: Default::default(),
+            edges: Default::default(),
             asked: Asked::default(),
             voicemail,
             router: router.clone(),
@@ -370,7 +345,7 @@ impl Running {
     }
 }
 
-fn ari_client(config: &Config) -> Result<Option<AriClient>, RunError> {
+pub(super) fn ari_client(config: &Config) -> Result<Option<AriClient>, RunError> {
     let asterisk = &config.asterisk;
     if !asterisk.enabled {
         return Ok(None);
@@ -406,21 +381,6 @@ fn door(config: &Config, cluster: &Cluster<FederationMap>, refusals: Arc<Refusal
         })
     };
     Ok(Authenticator::new(cluster.id(), guard, limits, refusals))
-}
-
-fn start_bridge(
-    config: &Config,
-    client: &AriClient,
-    port: &Arc<dyn MapPort>,
-    router: &Arc<Router>,
-    redirect: &str,
-    cluster: &Cluster<FederationMap>,
-) -> Bridge {
-    let identity = format!("{}/{}", cluster.identity().cluster, cluster.id());
-    let mut bridge = BridgeConfig::new(redirect, identity);
-    bridge.settled_file = Some(datadir::settled(&config.data_dir));
-    bridge.rhythm.keep_alive = session::rhythm(Duration::from_millis(config.raft.session_ttl_ms));
-    Bridge::start(client.clone(), port.clone(), router.clone(), bridge)
 }
 
 /// The record of this node, with the ports really bound where the configuration left them open.

@@ -5,21 +5,22 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fed_ari::router::Router;
+use fed_ari::services::PeerError;
 use fed_core::event::{Change, UnboundWhy};
 use fed_core::ids::NodeId;
 use fed_core::kv::StoreError;
 use fed_core::map::{FederationMap, MapView};
-use fed_raft::{Cluster, Role, WatchItem};
+use fed_raft::{Cluster, Role, Status, WatchItem};
 use futures::FutureExt;
+use futures::future::join_all;
 
+use super::peer_states::{self, PeerStates, States};
 use crate::service::AsteriskSide;
 use crate::service::diagnostics::node_info;
 use crate::telemetry::event_log::{AsteriskSeen, ClusterEvent, ClusterView, EventLog, Seen};
 
 /// Between two looks; a new leader is seen at once.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
-/// Between two rounds of questions to the other members.
-const ASK_EVERY: Duration = Duration::from_secs(3);
 /// Between two looks at what changed in the map.
 const BREATH: Duration = Duration::from_millis(20);
 /// Longest wait for an answer.
@@ -32,6 +33,7 @@ pub(super) struct Observer {
     pub(super) name: String,
     pub(super) asterisk: Arc<dyn AsteriskSide>,
     pub(super) diary: Arc<EventLog>,
+    pub(super) states: PeerStates,
     /// Is told how the other nodes' clocks differ.
     pub(super) router: Arc<Router>,
 }
@@ -39,38 +41,59 @@ pub(super) struct Observer {
 /// After this a node looks around though it does not know everybody yet.
 const ACQUAINTED_WITHIN: Duration = Duration::from_secs(5);
 
-/// What the other members answered last.
-#[derive(Default)]
-struct Answers {
-    by: BTreeMap<NodeId, (bool, Option<AsteriskSeen>)>,
-    asked: Option<Instant>,
-    occasion: Option<Occasion>,
-}
-
 /// What is asked about at once when it changes: who leads, the quorum, and who has a session.
 #[derive(PartialEq)]
 struct Occasion(Option<NodeId>, bool, Vec<(NodeId, bool)>);
 
+impl Occasion {
+    fn of(sight: &ClusterView) -> Self {
+        let sessions = sight.members.iter().map(|(id, seen)| (*id, seen.session));
+        Self(sight.leader, sight.quorum, sessions.collect())
+    }
+}
+
 impl Observer {
     /// Looks until dropped.
     pub(super) async fn look_around(self) {
-        let mut answers = Answers::default();
         let moves = self.follow_moves();
         tokio::pin!(moves);
-        let mut acquainted = false;
-        let begun = Instant::now();
+        let (begun, mut poll_at) = (Instant::now(), Instant::now());
+        let (mut states, mut current, mut read_for) = (States::new(), None, None);
         loop {
-            let leader = self.cluster.status().leader;
-            match self.sight() {
+            let status = self.cluster.status();
+            let (leader, asterisk) = (status.leader, self.asterisk.status());
+            let inputs = Some((
+                status.revision,
+                status.members_index,
+                status.term,
+                leader,
+                status.quorum,
+                asterisk,
+            ));
+            let mut changed = false;
+            // An idle node does not read every node's record again.
+            match (inputs != read_for).then(|| self.sight(status)) {
+                None => {}
                 // Who was there before this node is not told as somebody who joins.
-                Ok(sight) if !acquainted && !self.knows_all(&sight) && begun.elapsed() < ACQUAINTED_WITHIN => {}
-                Ok(mut sight) => {
-                    acquainted = true;
-                    self.ask(&sight, &mut answers).await;
-                    answers.complete(&mut sight);
-                    self.diary.look(sight).iter().for_each(log);
+                Some(Ok(sight))
+                    if current.is_none() && !self.knows_all(&sight) && begun.elapsed() < ACQUAINTED_WITHIN => {}
+                Some(Ok(sight)) => {
+                    if current.as_ref().map(Occasion::of) != Some(Occasion::of(&sight)) {
+                        poll_at = Instant::now();
+                    }
+                    (current, read_for, changed) = (Some(sight), inputs, true);
                 }
-                Err(error) => tracing::debug!(%error, "failed to read the map"),
+                Some(Err(error)) => tracing::debug!(%error, "failed to read the map"),
+            }
+            if let Some(sight) = &current {
+                if Instant::now() >= poll_at {
+                    self.poll(sight, &mut states).await;
+                    changed |= self.states.publish(&states, &self.router);
+                    poll_at = Instant::now() + peer_states::INTERVAL;
+                }
+                if changed {
+                    self.diary.look(completed(sight.clone(), &states)).iter().for_each(log);
+                }
             }
             tokio::select! {
                 () = self.cluster.leader_other_than(leader, LOOK_EVERY) => {}
@@ -79,25 +102,43 @@ impl Observer {
         }
     }
 
-    /// From time to time, and at once when something changed: what became of the others is part of what happened.
-    async fn ask(&self, sight: &ClusterView, answers: &mut Answers) {
-        let sessions = sight.members.iter().map(|(id, seen)| (*id, seen.session)).collect();
-        let occasion = Occasion(sight.leader, sight.quorum, sessions);
-        let recent = answers.asked.is_some_and(|asked| asked.elapsed() < ASK_EVERY);
-        if recent && answers.occasion.as_ref() == Some(&occasion) {
-            return;
-        }
-        answers.occasion = Some(occasion);
-        for answer in node_info::ask_others(&self.cluster, ANSWER_WITHIN).await {
-            if let Some(seconds) = answer.clock_ahead_ms().and_then(|ms| i32::try_from(ms / 1_000).ok()) {
-                self.router.set_clock_ahead(answer.id, seconds);
+    /// The leader polls every node, and voters poll each other. Everything else is taken from the leader.
+    async fn poll(&self, sight: &ClusterView, states: &mut States) {
+        let reported = match sight.leader {
+            Some(leader) if leader == sight.here => Some(Arc::default()),
+            Some(leader) => match self.states.fetch(leader).await {
+                // An older leader reports nothing.
+                Err(PeerError::Unsupported) => Some(Arc::default()),
+                fetched => fetched.ok(),
+            },
+            None => None,
+        };
+        let votes = sight.members.get(&sight.here).is_some_and(|own| own.voter);
+        states.retain(|id, _| sight.members.contains_key(id));
+        let mut polls = Vec::new();
+        for (&id, seen) in sight.members.iter().filter(|(id, _)| **id != sight.here) {
+            let is_direct = sight.leader == Some(id) || seen.voter && (votes || reported.is_none());
+            match reported.as_ref().map(|reported: &Arc<States>| reported.get(&id)) {
+                Some(Some(state)) if !is_direct && state.session == seen.session => {
+                    drop(states.insert(id, state.clone()))
+                }
+                // During an election, handshakes between all nodes would compete with the votes.
+                None if !is_direct => {}
+                _ => polls.push(node_info::ask(&self.cluster, id, ANSWER_WITHIN)),
             }
-            let asterisk = answer.about.as_ref().ok().and_then(|about| about.asterisk.as_ref());
-            let before = answers.by.remove(&answer.id).and_then(|(_, asterisk)| asterisk);
-            let asterisk = asterisk.map(node_info::asterisk_seen).or(before);
-            answers.by.insert(answer.id, (answer.heard(), asterisk));
         }
-        answers.asked = Some(Instant::now());
+        for answer in join_all(polls).await {
+            let state = states.entry(answer.id).or_default();
+            state.session = sight.members.get(&answer.id).is_some_and(|seen| seen.session);
+            state.answered = answer.heard();
+            if let Some(seconds) = answer.clock_ahead_ms().and_then(|ms| i32::try_from(ms / 1_000).ok()) {
+                state.clock_ahead_s = seconds;
+            }
+            if let Some(asterisk) = answer.about.ok().and_then(|about| about.asterisk) {
+                let AsteriskSeen { works, trouble } = node_info::asterisk_seen(&asterisk);
+                state.asterisk = Some((works, trouble));
+            }
+        }
     }
 
     /// Whether this node is a member and the map has the names of the others, as it has once a new node has caught up.
@@ -107,13 +148,16 @@ impl Observer {
     }
 
     /// What can be seen without asking anybody.
-    fn sight(&self) -> Result<ClusterView, StoreError> {
-        let status = self.cluster.status();
+    fn sight(&self, status: Status) -> Result<ClusterView, StoreError> {
         let snapshot = self.cluster.local();
         let view = MapView::new(&snapshot);
         let mut members = BTreeMap::new();
-        for member in status.members {
-            let id = member.id;
+        let edges = fed_core::edge::nodes(&view)?.into_iter().map(|edge| (edge.id, false));
+        let in_cluster = status
+            .members
+            .iter()
+            .map(|member| (member.id, member.role != Role::Learner));
+        for (id, voter) in in_cluster.chain(edges) {
             let record = view.node(id)?;
             let own = id == status.node;
             let name = match record {
@@ -123,7 +167,7 @@ impl Observer {
             };
             let seen = Seen {
                 name,
-                voter: member.role != Role::Learner,
+                voter,
                 session: view.session_of(id)?.is_some(),
                 heard: own,
                 asterisk: own.then(|| node_info::asterisk_seen(&self.asterisk.status())),
@@ -193,15 +237,17 @@ fn nameless(id: NodeId) -> String {
     format!("node {id}")
 }
 
-impl Answers {
-    fn complete(&self, sight: &mut ClusterView) {
-        for (id, (heard, asterisk)) in &self.by {
-            if let Some(seen) = sight.members.get_mut(id) {
-                seen.heard = *heard;
-                seen.asterisk.clone_from(asterisk);
-            }
+fn completed(mut sight: ClusterView, states: &States) -> ClusterView {
+    for (id, state) in states {
+        if let Some(seen) = sight.members.get_mut(id) {
+            seen.heard = state.answered;
+            seen.asterisk = state
+                .asterisk
+                .clone()
+                .map(|(works, trouble)| AsteriskSeen { works, trouble });
         }
     }
+    sight
 }
 
 /// The devices that moved in one revision, with from where to where.

@@ -131,7 +131,7 @@ impl MapPort for RaftPort {
     }
 
     async fn heard(&self, node: NodeId, registrations: &[Registration], within: Duration) -> Option<Heard> {
-        registration_age::ask(&self.cluster, node, registrations, within + self.cluster.margin(node)).await
+        registration_age::ask(&self.cluster, node, registrations, within).await
     }
 
     fn watch(&self, from: Revision) -> Box<dyn MapWatch> {

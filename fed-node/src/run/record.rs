@@ -53,7 +53,7 @@ pub(super) async fn keep_while_staying(
 }
 
 /// Keeps the record as it should be until dropped: after a start, a change of configuration, an upgrade of Asterisk.
-async fn keep(port: &dyn MapPort, wanted: Node, mut told: watch::Receiver<Told>) {
+pub(super) async fn keep(port: &dyn MapPort, wanted: Node, mut told: watch::Receiver<Told>) {
     let mut watch = port.watch(port.applied());
     let mut complained = false;
     loop {
@@ -126,7 +126,7 @@ async fn put(port: &dyn MapPort, wanted: &Node, told: Told) -> Result<Written, S
     let mut node = wanted.clone();
     if told.version.is_some() {
         node.asterisk_version = told.version;
-        node.capabilities = told.capabilities;
+        node.capabilities.extend(told.capabilities);
     } else if let Some(there) = &there {
         node.asterisk_version = there.value.asterisk_version.clone();
         node.capabilities = there.value.capabilities.clone();

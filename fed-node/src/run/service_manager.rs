@@ -21,6 +21,11 @@ pub(super) fn serving(running: &Running) -> Option<JoinHandle<()>> {
     sd_notify::watchdog_enabled().map(|deadline| tokio::spawn(live(cluster, deadline)))
 }
 
+/// Reports an edge node as ready, with the state of its link.
+pub(super) fn edge_status(status: &str) {
+    tell(&[NotifyState::Ready, NotifyState::Status(status)]);
+}
+
 /// Says that the node stops: from now on its silence is no hang.
 pub(super) fn stopping() {
     tell(&[NotifyState::Stopping]);

@@ -19,7 +19,7 @@ pub(super) fn new(
     port: &Arc<dyn MapPort>,
     ari: Option<AriClient>,
 ) -> Arc<Services> {
-    let transport = Box::new(ClusterTransport(cluster.clone()));
+    let transport = Box::new(ClusterTransport(Arc::new(cluster.clone())));
     Services::new(port.clone(), ari, transport, config.data_dir.clone())
 }
 

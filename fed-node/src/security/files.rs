@@ -55,6 +55,10 @@ pub(crate) fn read_private(file: &Path) -> Result<Option<String>, String> {
 /// # Errors
 /// When it cannot be written.
 pub fn write_private(file: &Path, text: &str) -> std::io::Result<()> {
+    write_private_bytes(file, text.as_bytes())
+}
+
+pub(crate) fn write_private_bytes(file: &Path, bytes: &[u8]) -> std::io::Result<()> {
     let beside = file.with_extension("new");
     let _ = std::fs::remove_file(&beside);
     let mut new = std::fs::OpenOptions::new()
@@ -62,7 +66,7 @@ pub fn write_private(file: &Path, text: &str) -> std::io::Result<()> {
         .create_new(true)
         .mode(0o600)
         .open(&beside)?;
-    new.write_all(text.as_bytes())?;
+    new.write_all(bytes)?;
     new.sync_all()?;
     std::fs::rename(&beside, file)?;
     sync(file.parent().unwrap_or(Path::new(".")))

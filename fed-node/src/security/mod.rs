@@ -2,6 +2,7 @@
 //! entries. [`files`] and [`folder`](mod@folder) store them on disk. TLS itself is in fed-raft.
 
 pub(crate) mod audit;
+pub(crate) mod edge;
 mod files;
 mod folder;
 #[cfg(test)]
@@ -13,6 +14,7 @@ mod tokens;
 pub(crate) use audit::membership::{MembersLog, for_whom};
 pub(crate) use audit::notes::{NOTES_FROM_LEVEL, note_at_start, write_refusals, write_waiting};
 pub(crate) use audit::refusals::{REFUSED, Refusal, Refusals};
+pub(crate) use files::write_private_bytes;
 pub use files::{CLUSTER_KEY, folder, make_cluster_key, write_private};
 pub use folder::{FileError, SecurityFolder};
 pub(crate) use pki::admission::{Admission, answer_authority_key, answer_certificate};

@@ -11,6 +11,7 @@ pub(crate) mod cluster;
 mod coalesce;
 mod console;
 pub(crate) mod diagnostics;
+pub(crate) mod edge;
 pub(crate) mod error;
 #[cfg(test)]
 mod fuzz;

@@ -107,6 +107,8 @@ pub struct NodeView {
     /// Who asks how everybody is, and what differs.
     pub(crate) asked: Asked,
     pub(crate) sql: Arc<super::sql::Sql>,
+    /// The edge nodes that are attached here.
+    pub(crate) edges: super::edge::Edges,
     /// The call router.
     pub(crate) router: Arc<fed_ari::router::Router>,
     /// The telephone services.

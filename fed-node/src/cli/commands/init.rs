@@ -9,11 +9,11 @@ use serde::Serialize;
 use crate::base::address::Address;
 use crate::base::codes::Code;
 use crate::base::{Exit, Failure, Outcome};
-use crate::cli::{Output, emit, tell_made};
+use crate::cli::{Intent, Output, emit, tell_made};
 use crate::config::Config;
 use crate::config::paths::made_by;
 use crate::datadir::staging::StagingDir;
-use crate::datadir::{cluster_dir, raft_config, realm_file};
+use crate::datadir::{self, cluster_dir, raft_config, realm_file};
 use crate::{security, talk};
 
 /// `init`
@@ -59,6 +59,7 @@ pub(crate) fn how_to_join(config: &Config) -> String {
 /// # Errors
 /// When the folder is taken, or nobody takes this node in.
 pub async fn join(config: &Config, with: &str, output: Output) -> Outcome {
+    refuse_edge(config)?;
     refuse_expected_id(config)?;
     let invitation = Invitation::read(config, with)?;
     let folder_made = NewFolder::make(&config.data_dir)?;
@@ -68,12 +69,7 @@ pub async fn join(config: &Config, with: &str, output: Output) -> Outcome {
             let joined = Cluster::<FederationMap>::join(&raft, &seed.to_string()).await;
             joined.map_err(|error| start_failure(&error))?
         }
-        Invitation::Token(token) => security::join(config, &raft, &token)
-            .await
-            .map_err(|error| match error {
-                security::JoinError::File(error) => Failure::of(Exit::Usage, &error),
-                security::JoinError::Refused(error) => start_failure(&error),
-            })?,
+        Invitation::Token(token) => security::join(config, &raft, &token).await.map_err(not_joined)?,
     };
     folder_made.stays()?;
     talk!(
@@ -83,6 +79,62 @@ pub async fn join(config: &Config, with: &str, output: Output) -> Outcome {
         config.data_dir.display()
     );
     made(config, &identity, output)
+}
+
+/// `join --edge`
+pub(crate) async fn join_edge(config: &Config, with: &str, intent: Intent) -> Outcome {
+    if !config.asterisk.enabled {
+        return Err(Failure::usage(
+            "an edge node needs an Asterisk: set asterisk.enabled, or omit --edge",
+        ));
+    }
+    if !intent.dry_run {
+        datadir::owner::act_as_owner(&config.data_dir)?;
+    }
+    let Invitation::Token(token) = Invitation::read(config, with)? else {
+        return Err(Failure::usage(
+            "an edge node needs TLS and a join token: turn security.plaintext off",
+        ));
+    };
+    if intent.dry_run {
+        return would_make(
+            config,
+            "a new edge node, with an id from the federation,",
+            intent.output,
+        );
+    }
+    refuse_occupied(config)?;
+    refuse_expected_id(config)?;
+    let folder_made = NewFolder::make(&config.data_dir)?;
+    let identity = security::edge::join(config, &token).await.map_err(not_joined)?;
+    folder_made.stays()?;
+    talk!(
+        "this is edge node {} of federation {}, in {}; run `fed-node asterisk-config --write`, restart Asterisk, then \
+         start `fed-node run`",
+        identity.node,
+        identity.cluster,
+        config.data_dir.display()
+    );
+    made(config, &identity, intent.output)
+}
+
+fn not_joined(error: security::JoinError) -> Failure {
+    match error {
+        security::JoinError::File(error) => Failure::of(Exit::Usage, &error),
+        security::JoinError::Refused(error) => start_failure(&error),
+    }
+}
+
+fn refuse_edge(config: &Config) -> Outcome {
+    if !datadir::is_edge(&config.data_dir) {
+        return Ok(());
+    }
+    let edge =
+        security::edge::EdgeIdentity::read(&config.data_dir).map_err(|error| Failure::of(Exit::Usage, &error))?;
+    Err(start_failure(&StartError::Occupied {
+        path: config.data_dir.clone(),
+        node: edge.name.node,
+    }))
 }
 
 /// What one who joins was given.
@@ -201,6 +253,7 @@ fn refuse_expected_id(config: &Config) -> Outcome {
 }
 
 fn refuse_occupied(config: &Config) -> Outcome {
+    refuse_edge(config)?;
     let owner = fed_raft::inspect(&cluster_dir(&config.data_dir)).map_err(|error| start_failure(&error))?;
     let Some(owner) = owner else { return Ok(()) };
     Err(start_failure(&StartError::Occupied {

@@ -183,7 +183,7 @@ impl SinceView {
 
 impl MemberView {
     fn votes(&self) -> bool {
-        self.role != "learner"
+        !matches!(self.role.as_str(), "learner" | "edge")
     }
 
     fn called(&self) -> String {

@@ -23,6 +23,7 @@ use super::hosts::Claims;
 use super::renewal::CertificateKeeper;
 use super::{lifetime, pending_nodes};
 use crate::base::address::Spelt;
+use crate::security::edge::{self, Core, EdgeApplication};
 use crate::security::folder::{read, read_secret};
 use crate::security::{JoinToken, Refusals, Source, Vault, by_node, same};
 
@@ -46,6 +47,7 @@ pub(crate) struct Admission {
 impl Doorkeeper for Admission {
     fn admit(&self, from: IpAddr, address: String, application: Bytes) -> BoxFuture<'_, Result<(), Turned>> {
         Box::pin(async move {
+            let application = EdgeApplication::of(&application).map_or(application, |edge| edge.application);
             let looked = self.look(&address, &application).await;
             if let Err(Turned::Away(why)) = &looked
                 && [UNKNOWN, EXPIRED].contains(&why.as_str())
@@ -69,6 +71,9 @@ impl Doorkeeper for Admission {
 
     fn equip(&self, node: NodeId, address: String, application: Bytes) -> BoxFuture<'_, Result<Bytes, Turned>> {
         Box::pin(async move {
+            if let Some(edge) = EdgeApplication::of(&application) {
+                return self.equip_edge(node, address, &edge).await;
+            }
             let (application, id, revision) = self.look(&address, &application).await?;
             let away = |error: &dyn std::fmt::Display| Turned::Away(error.to_string());
             let name = NodeName {
@@ -115,6 +120,23 @@ impl Doorkeeper for Admission {
 }
 
 impl Admission {
+    /// Exchanges the join token for an edge's record and token. The reply holds no secret.
+    async fn equip_edge(&self, node: NodeId, address: String, edge: &EdgeApplication) -> Result<Bytes, Turned> {
+        let away = |why: &dyn std::fmt::Display| Turned::Away(format!("{why}; the token was not used"));
+        let (application, id, expect) = self.look(&address, &edge.application).await?;
+        edge::check_core(&self.cluster, &address).map_err(|why| away(&why))?;
+        let core = Core::of(&self.cluster, &self.source).map_err(|why| away(&why))?;
+        let reply = serde_json::to_vec(&core).map_err(|why| away(&why))?;
+        let commands = edge.commands(edge::record(node, application.node_name, address));
+        let [record, token] = commands.ok_or_else(|| away(&"the join request is malformed"))?;
+        let batch = Command::Batch(vec![Command::UseToken { id, expect }, record, token]);
+        let proposed = self.cluster.propose(by_node(&self.cluster, batch)).await;
+        match proposed.map_err(|error| Turned::Later(error.to_string()))?.reply {
+            Reply::Refused(why) => Err(Turned::Away(why.to_string())),
+            _ => Ok(reply.into()),
+        }
+    }
+
     /// The application, and its token as it is now; refused unless that lets a node in, of a name and an address that no other has.
     async fn look(&self, address: &str, application: &Bytes) -> Result<(pb::Application, TokenId, Revision), Turned> {
         let away = |why: &str| Turned::Away(why.to_owned());

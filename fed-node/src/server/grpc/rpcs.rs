@@ -3,6 +3,7 @@
 use fed_proto::client as pb;
 use fed_proto::client::calls_server::Calls;
 use fed_proto::client::console_server::Console;
+use fed_proto::client::edge_server::Edge;
 use fed_proto::client::federation_server::Federation;
 use fed_proto::client::operations_server::Operations;
 use fed_proto::client::placement_server::Placement;
@@ -99,6 +100,11 @@ rpcs! {
     set_node_state(pb::SetNodeStateRequest) -> pb::WriteReply;
     list_phones(pb::ListPhonesRequest) -> pb::ListPhonesReply;
     get_capacity(pb::GetCapacityRequest) -> pb::GetCapacityReply;
+}
+
+rpcs! {
+    Edge { AttachStream = pb::EdgeFrame }
+    attach(Streaming<pb::EdgeFrame>) -> Self::AttachStream;
 }
 
 rpcs! {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fed_ari::port::{MapPort, MapSnapshot, decide_settled, fresh_or_stale};
+use fed_ari::port::{MapPort, MapSnapshot, decide_settled, fresh_for};
 use fed_core::ids::{DeviceId, NodeId};
 use fed_core::kv::StoreError;
 use fed_core::map::MapView;
@@ -29,7 +29,7 @@ impl MapLocator {
 
 impl Locator for MapLocator {
     async fn locate(&self, asked: &str) -> Located {
-        let snapshot = fresh_or_stale(&*self.port, self.budget).await;
+        let snapshot = fresh_for(&*self.port, asked, self.budget).await;
         let find = |snapshot: &MapSnapshot| {
             find(&snapshot.view(), self.port.here(), asked).unwrap_or_else(|error| {
                 error!(%error, asked, "redirect server: the map cannot be read [{}]", Code::StoreDamaged);

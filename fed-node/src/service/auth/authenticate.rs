@@ -220,7 +220,11 @@ impl Authenticator {
         let Some(found) = found.filter(|found| right && opens(&found.value, now_unix())) else {
             return Err(Unknown::Wrong);
         };
-        if let Some(node) = found.value.node.filter(|node| *node != self.here) {
+        if let Some(node) = found
+            .value
+            .node
+            .filter(|node| *node != self.here && found.value.role != Role::Node)
+        {
             return Err(Unknown::Elsewhere(shown.id, node));
         }
         let mut caller = self.caller(Actor::Token(shown.id), found.value.role, Some(found.modified));
@@ -271,9 +275,9 @@ enum Unknown {
     Failed(StoreError),
 }
 
-/// Whether a token opens the client API. One that is used up by its use, or a node's, is for joining.
+/// Whether a token opens the client API. A single-use token is for joining; a node's must name an edge node.
 fn opens(token: &Token, now_unix: u64) -> bool {
-    token.expires_at_unix > now_unix && !token.one_use && token.role != Role::Node
+    token.expires_at_unix > now_unix && !token.one_use && (token.role != Role::Node || token.node.is_some())
 }
 
 /// Seconds since 1970 by this machine's clock.

@@ -12,6 +12,7 @@ const PACKAGE: &str = "/federated.client.v1.";
 /// Each service with its calls, and for each the least role that may make it. What a single request needs beyond that is in this file too.
 pub const RULES: &[(&str, &[(&str, Role)])] = &[
     ("Calls", &[("Originate", Role::Operator), ("Hangup", Role::Operator)]),
+    ("Edge", &[("Attach", Role::Node)]),
     ("Federation", FEDERATION),
     (
         "Console",
@@ -124,6 +125,7 @@ const CHANGES: &[&str] = &[
     "CreateToken",
     "RevokeToken",
     "ListTokens",
+    "Attach",
 ];
 
 /// Whether the call of this path changes something.

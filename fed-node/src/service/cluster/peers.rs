@@ -3,22 +3,39 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use fed_core::ids::NodeId;
+use fed_core::map::FederationMap;
 use fed_core::sealing::SealKey;
 use fed_proto::client as pb;
-use fed_raft::Consistency;
+use fed_raft::{AskError, Cluster, Consistency};
 use pb::member_question::What;
 use prost::Message;
 
 use super::{ready, registration_age, service_requests};
 use crate::security::{answer_authority_key, answer_certificate};
 use crate::service::diagnostics::{drift, history, node_info, perf, replicas};
+use crate::service::edge::relay::{self, Relayed};
 use crate::service::error::not_answered;
 use crate::service::{NodeView, ServiceError};
 
 /// Longest wait for the newest state of the map.
 const HEARD_WITHIN: Duration = Duration::from_secs(1);
+
+/// Sends questions to other nodes, from a member or from an edge.
+#[async_trait]
+pub(crate) trait Asker: Send + Sync {
+    /// `within` is the timeout on a LAN.
+    async fn ask_node(&self, node: NodeId, question: Bytes, within: Duration) -> Result<Bytes, AskError>;
+}
+
+#[async_trait]
+impl Asker for Cluster<FederationMap> {
+    async fn ask_node(&self, node: NodeId, question: Bytes, within: Duration) -> Result<Bytes, AskError> {
+        self.ask(node, question, within + self.margin(node)).await
+    }
+}
 
 /// Asks another member a question for a client.
 pub(crate) async fn ask_member<T: Message + Default>(
@@ -29,8 +46,7 @@ pub(crate) async fn ask_member<T: Message + Default>(
 ) -> Result<T, ServiceError> {
     let question = pb::MemberQuestion { what: Some(what) };
     let question = question.encode_to_vec().into();
-    let within = within + node.cluster.margin(NodeId(id));
-    let answer = node.cluster.ask(NodeId(id), question, within).await;
+    let answer = node.cluster.ask_node(NodeId(id), question, within).await;
     let answer = answer.map_err(|error| not_answered(&error))?;
     told(id, answer)
 }
@@ -45,7 +61,18 @@ pub(crate) fn answer_members(node: &Arc<NodeView>) {
     let weak = Arc::downgrade(node);
     node.cluster.answer_with(Arc::new(move |from, question| {
         let node = weak.clone();
-        Box::pin(async move { answer(&node, from, question).await })
+        Box::pin(async move {
+            let node = running(&node)?;
+            match Relayed::of(&question) {
+                Some(relayed) => relayed.receive(&node, from).await,
+                None => answer(&node, from, question).await,
+            }
+        })
+    }));
+    let weak = Arc::downgrade(node);
+    node.cluster.relay_with(Arc::new(move |to, question, within| {
+        let node = running(&weak).map_err(AskError::Unreachable);
+        Box::pin(async move { relay::to_edge(&node?, to, question, within).await })
     }));
     let weak = Arc::downgrade(node);
     node.cluster.renew_with(Arc::new(move |from, question| {
@@ -58,7 +85,7 @@ pub(crate) fn answer_members(node: &Arc<NodeView>) {
                 ));
             }
             tracing::info!(node = %from, "a learner asks to renew its expired certificate");
-            answer(&node, from, question).await
+            answer(&running(&node)?, from, question).await
         })
     }));
 }
@@ -76,25 +103,28 @@ fn take_seal_key(node: &NodeView, from: NodeId, offer: &pb::SealKeyOffer) -> Res
     }
 }
 
-async fn answer(node: &Weak<NodeView>, from: NodeId, request: Bytes) -> Result<Bytes, String> {
-    let node = node.upgrade().ok_or_else(|| "this node is stopping".to_owned())?;
+fn running(node: &Weak<NodeView>) -> Result<Arc<NodeView>, String> {
+    node.upgrade().ok_or_else(|| "this node is stopping".to_owned())
+}
+
+pub(crate) async fn answer(node: &Arc<NodeView>, from: NodeId, request: Bytes) -> Result<Bytes, String> {
     let question = pb::MemberQuestion::decode(request.clone());
     let question = question.map_err(|error| format!("malformed request: {error}"))?;
     match question.what {
-        Some(What::Drift(_)) => Ok(drift::here(&node).await?.encode_to_vec().into()),
-        Some(What::About(_)) => Ok(node_info::here(&node).encode_to_vec().into()),
-        Some(What::Events(asked)) => Ok(history::happenings(&node, &asked).encode_to_vec().into()),
+        Some(What::Drift(_)) => Ok(drift::here(node).await?.encode_to_vec().into()),
+        Some(What::About(_)) => Ok(node_info::here(node).encode_to_vec().into()),
+        Some(What::Events(asked)) => Ok(history::happenings(node, &asked).encode_to_vec().into()),
         Some(What::Logs(asked)) => Ok(history::lines(&asked)?.encode_to_vec().into()),
-        Some(What::Perf(_)) => Ok(perf::here(&node).await?.encode_to_vec().into()),
-        Some(What::Replica(asked)) => Ok(replicas::here(&node, asked.at_least).await?.encode_to_vec().into()),
-        Some(What::Ready(asked)) => Ok(ready::here(&node, &asked).await.encode_to_vec().into()),
-        Some(What::Heard(asked)) => Ok(registration_age::here(&node, &asked)?.encode_to_vec().into()),
+        Some(What::Perf(_)) => Ok(perf::here(node).await?.encode_to_vec().into()),
+        Some(What::Replica(asked)) => Ok(replicas::here(node, asked.at_least).await?.encode_to_vec().into()),
+        Some(What::Ready(asked)) => Ok(ready::here(node, &asked).await.encode_to_vec().into()),
+        Some(What::Heard(asked)) => Ok(registration_age::here(&*node.asterisk, &asked)?.encode_to_vec().into()),
         Some(What::SealKey(_)) => {
             let key = node.vault.key().map(|key| key.to_hex()).unwrap_or_default();
             Ok(pb::SealKeyReply { key }.encode_to_vec().into())
         }
         Some(What::TakeSealKey(offer)) => {
-            take_seal_key(&node, from, &offer)?;
+            take_seal_key(node, from, &offer)?;
             Ok(pb::SealKeyReply::default().encode_to_vec().into())
         }
         Some(What::TakeAuthority(offer)) => {

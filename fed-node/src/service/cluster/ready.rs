@@ -10,10 +10,10 @@ use futures::future::join_all;
 use pb::member_question::What;
 use tokio::time::timeout;
 
-use crate::service::ServiceError;
 use crate::service::cluster::peers::ask_member;
 use crate::service::error::damaged;
 use crate::service::node::NodeView;
+use crate::service::{AsteriskSide, ServiceError, edge};
 
 /// Longest that anybody may have a node wait.
 const LONGEST: Duration = Duration::from_secs(60);
@@ -53,21 +53,24 @@ pub(crate) async fn everywhere(node: &NodeView, asked: pb::ReadyRequest) -> Resu
 
 /// Waits for this node's Asterisk; a node that has none lacks nothing.
 pub(crate) async fn here(node: &NodeView, asked: &pb::ReadyRequest) -> pb::Readiness {
-    let waited = timeout(patience(asked), node.asterisk.ready(Revision(asked.revision))).await;
+    of(node.cluster.id(), &node.name, &*node.asterisk, asked).await
+}
+
+pub(crate) async fn of(id: NodeId, name: &str, asterisk: &dyn AsteriskSide, asked: &pb::ReadyRequest) -> pb::Readiness {
+    let waited = timeout(patience(asked), asterisk.ready(Revision(asked.revision))).await;
     let why = match waited {
         Ok(Ok(())) => String::new(),
         Ok(Err(why)) => format!("{why}; it gets the change when it is back"),
         Err(_) => "its Asterisk is still being provisioned".to_owned(),
     };
     let refused = if why.is_empty() && !asked.changed.is_empty() {
-        node.asterisk
-            .refused(&asked.changed.iter().map(String::as_str).collect())
+        asterisk.refused(&asked.changed.iter().map(String::as_str).collect())
     } else {
         Vec::new()
     };
     pb::Readiness {
-        node: node.cluster.id().0,
-        node_name: node.name.clone(),
+        node: id.0,
+        node_name: name.to_owned(),
         ready: why.is_empty(),
         why,
         refused,
@@ -88,12 +91,12 @@ struct Member {
 fn members(node: &NodeView) -> Result<Vec<Member>, StoreError> {
     let snapshot = node.cluster.local();
     let view = MapView::new(&snapshot);
-    let members = node.cluster.members().into_iter().map(|member| {
-        let name = view.node(member.id)?.map(|record| record.value.name);
+    let members = edge::all_nodes(&node.cluster).into_iter().map(|id| {
+        let name = view.node(id)?.map(|record| record.value.name);
         Ok(Member {
-            id: member.id,
-            name: name.unwrap_or_else(|| format!("node {}", member.id)),
-            serves: view.session_of(member.id)?.is_some(),
+            id,
+            name: name.unwrap_or_else(|| format!("node {id}")),
+            serves: view.session_of(id)?.is_some(),
         })
     });
     members.collect()

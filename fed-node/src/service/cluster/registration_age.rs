@@ -5,17 +5,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use fed_ari::port::{Heard, Registration};
 use fed_core::ids::{ContactUri, DeviceId, NodeId};
-use fed_core::map::FederationMap;
 use fed_proto::client as pb;
-use fed_raft::{AskError, Cluster};
+use fed_raft::AskError;
 use pb::member_question::What;
 use prost::Message;
 
-use crate::service::node::NodeView;
+use super::peers::Asker;
+use crate::service::AsteriskSide;
 
 /// Asks one other member; `None` where it cannot be reached now.
 pub(crate) async fn ask(
-    cluster: &Cluster<FederationMap>,
+    asker: &dyn Asker,
     node: NodeId,
     registrations: &[Registration],
     within: Duration,
@@ -30,7 +30,7 @@ pub(crate) async fn ask(
     let question = pb::MemberQuestion {
         what: Some(What::Heard(asked)),
     };
-    let answer = cluster.ask(node, question.encode_to_vec().into(), within).await;
+    let answer = asker.ask_node(node, question.encode_to_vec().into(), within).await;
     let answer = match answer {
         Err(AskError::Unreachable(why)) => {
             tracing::debug!(%node, why, "peer is unreachable for a registration age query");
@@ -69,9 +69,9 @@ pub(crate) fn registrations(asked: &pb::HeardRequest) -> Result<Vec<Registration
 }
 
 /// What this node answers.
-pub(crate) fn here(node: &NodeView, asked: &pb::HeardRequest) -> Result<pb::HeardReply, String> {
+pub(crate) fn here(asterisk: &dyn AsteriskSide, asked: &pb::HeardRequest) -> Result<pb::HeardReply, String> {
     let registrations = registrations(asked)?;
-    let heard = node.asterisk.heard(&registrations).into_iter().map(|ago| pb::Heard {
+    let heard = asterisk.heard(&registrations).into_iter().map(|ago| pb::Heard {
         ago_us: ago.map(|ago| u64::try_from(ago.as_micros()).unwrap_or(u64::MAX)),
     });
     Ok(pb::HeardReply { heard: heard.collect() })

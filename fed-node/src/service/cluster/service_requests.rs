@@ -1,14 +1,16 @@
 //! Carries the requests of telephone services over the authenticated peer connections.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use fed_ari::services::{PeerError, PeerTransport, Peers};
 use fed_core::ids::NodeId;
-use fed_core::map::FederationMap;
-use fed_raft::{AskError, Cluster};
+use fed_raft::AskError;
 use prost::Message;
+
+use super::peers::Asker;
 
 /// Sent in place of a `MemberQuestion`, whose field numbers it avoids: an older node sees an empty question.
 #[derive(Message)]
@@ -23,15 +25,23 @@ struct ServiceRequest {
 const UNSUPPORTED: &str = "this node does not support the request: upgrade the nodes to the same version";
 const UPGRADE: &str = "the same version";
 
-/// Sends requests to other members.
-pub(crate) struct ClusterTransport(pub(crate) Cluster<FederationMap>);
+pub(crate) fn encode(service: &str, body: Bytes) -> Bytes {
+    let service = service.to_owned();
+    ServiceRequest { service, body }.encode_to_vec().into()
+}
+
+/// The service that a request is for.
+pub(crate) fn name(request: &Bytes) -> Option<String> {
+    Some(ServiceRequest::decode(request.clone()).ok()?.service)
+}
+
+/// Sends requests to other nodes.
+pub(crate) struct ClusterTransport(pub(crate) Arc<dyn Asker>);
 
 #[async_trait]
 impl PeerTransport for ClusterTransport {
     async fn request(&self, node: NodeId, service: &str, body: Bytes, timeout: Duration) -> Result<Bytes, PeerError> {
-        let service = service.to_owned();
-        let request = ServiceRequest { service, body }.encode_to_vec();
-        let reply = self.0.ask(node, request.into(), timeout + self.0.margin(node)).await;
+        let reply = self.0.ask_node(node, encode(service, body), timeout).await;
         reply.map_err(|error| match error {
             AskError::Failed(why) if why.ends_with(UPGRADE) => PeerError::Unsupported,
             AskError::Failed(why) => PeerError::Failed(why),
@@ -41,7 +51,7 @@ impl PeerTransport for ClusterTransport {
 }
 
 /// Answers a member's request that is not a `MemberQuestion`.
-pub(super) async fn answer(peers: &Peers, from: NodeId, request: Bytes) -> Result<Bytes, String> {
+pub(crate) async fn answer(peers: &Peers, from: NodeId, request: Bytes) -> Result<Bytes, String> {
     let request = ServiceRequest::decode(request).map_err(|error| format!("malformed request: {error}"))?;
     let reply = peers.answer(from, &request.service, request.body).await;
     reply.map_err(|error| match error {

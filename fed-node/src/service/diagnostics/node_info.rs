@@ -12,6 +12,7 @@ use futures::future::join_all;
 use pb::member_question::What;
 use prost::Message;
 
+use crate::service::edge;
 use crate::service::node::NodeView;
 use crate::telemetry::event_log::{AsteriskSeen, Since};
 
@@ -41,11 +42,11 @@ impl Answer {
     }
 }
 
-/// Asks every other member at the same time.
+/// Asks every other node at the same time.
 pub(crate) async fn ask_others(cluster: &Cluster<FederationMap>, within: Duration) -> Vec<Answer> {
     let here = cluster.id();
-    let others = cluster.members().into_iter().filter(|member| member.id != here);
-    join_all(others.map(|member| ask(cluster, member.id, within))).await
+    let others = edge::all_nodes(cluster).into_iter().filter(|id| *id != here);
+    join_all(others.map(|id| ask(cluster, id, within))).await
 }
 
 /// Asks one other member.
@@ -128,7 +129,7 @@ pub(crate) fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-fn unix_ms() -> u64 {
+pub(crate) fn unix_ms() -> u64 {
     millis(
         SystemTime::now()
             .duration_since(SystemTime::UNIX_EPOCH)

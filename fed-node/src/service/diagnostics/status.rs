@@ -36,10 +36,20 @@ pub(crate) async fn status(node: &NodeView) -> Result<pb::StatusReply, StoreErro
     let view = MapView::new(&snapshot);
     let mut members = Vec::with_capacity(status.members.len());
     let mut role = "learner";
-    for member in &status.members {
+    let edges = fed_core::edge::nodes(&view)?.into_iter().map(|edge| fed_raft::Member {
+        id: edge.id,
+        address: edge.sip_address,
+        incarnation: 0,
+        role: Role::Learner,
+        lag: None,
+        silent: None,
+    });
+    let edges: Vec<_> = edges.collect();
+    for member in status.members.iter().chain(&edges) {
         let record = view.node(member.id)?;
         let member_role = match member.role {
             Role::Leader | Role::Voter => "voter",
+            Role::Learner if edges.contains(member) => "edge",
             Role::Learner => "learner",
         };
         if member.id == status.node {

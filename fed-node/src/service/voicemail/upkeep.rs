@@ -28,7 +28,12 @@ impl Voicemail {
                 }
             };
             let nodes_changed = async {
-                while nodes() == before {
+                let mut checked = None;
+                loop {
+                    let revision = Some(self.cluster.revision());
+                    if std::mem::replace(&mut checked, revision) != revision && nodes() != before {
+                        break;
+                    }
                     sleep(TICK).await;
                 }
             };

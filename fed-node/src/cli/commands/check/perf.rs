@@ -94,7 +94,12 @@ pub(super) async fn perf(client: &Client, args: &PerfArgs, output: Output) -> Ou
     if !args.here {
         let status = client.api.clone().status(pb::StatusRequest {}).await;
         let status = status.map_err(Failure::of_read)?.into_inner();
-        asked = status.members.into_iter().map(|m| (m.id, m.name)).collect();
+        asked = status
+            .members
+            .into_iter()
+            .filter(|m| m.role != "edge")
+            .map(|m| (m.id, m.name))
+            .collect();
     }
     // One after another: they share a network, and perhaps a disk.
     for (node, name) in asked {

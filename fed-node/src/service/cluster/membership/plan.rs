@@ -125,7 +125,7 @@ impl Planner<'_> {
             self.steps
                 .push(format!("{shown} is removed from the map, with its registrations"));
             return Ok(format!(
-                "{shown} (id {id}), which is no longer a member, leaves the map"
+                "{shown} (id {id}), an edge node or no longer a member, leaves the map"
             ));
         }
         let node = self.member(id)?;

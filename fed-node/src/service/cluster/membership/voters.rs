@@ -9,7 +9,10 @@ use fed_proto::client as pb;
 /// only who votes.
 pub(crate) fn voters(status: &pb::StatusReply) -> Vec<BTreeSet<NodeId>> {
     if status.voter_groups.is_empty() {
-        let voters = status.members.iter().filter(|member| member.role != "learner");
+        let voters = status
+            .members
+            .iter()
+            .filter(|member| !matches!(member.role.as_str(), "learner" | "edge"));
         return vec![voters.map(|member| NodeId(member.id)).collect()];
     }
     let group = |group: &pb::VoterGroup| group.ids.iter().copied().map(NodeId).collect();

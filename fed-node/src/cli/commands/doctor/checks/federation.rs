@@ -104,7 +104,10 @@ fn names<'a>(members: impl Iterator<Item = &'a pb::Member>) -> String {
 }
 
 fn voting(node: &NodeFacts) -> impl Iterator<Item = &pb::Member> {
-    node.status.members.iter().filter(|member| member.role != "learner")
+    node.status
+        .members
+        .iter()
+        .filter(|member| !matches!(member.role.as_str(), "learner" | "edge"))
 }
 
 fn quorum(facts: &Facts) -> Finding {
