@@ -5,7 +5,7 @@ ENV := . scripts/env.sh
 # The commit whose public API and stored data every later one supports.
 RELEASED := 8f4c0ed9010bfa2b6f71fff2e5d98c43ba0a4b5b
 
-.PHONY: help prerequisites lint-prerequisites lab-prerequisites build test test-fast test-lab lint doc traces demo bench bench-calls bench-provisioning bench-services bench-check bench-import chaos chaos-ci chaos-prerequisites sim exam fuzz package package-prerequisites test-package test-containers upgrade-test semver deny book clean
+.PHONY: help prerequisites lint-prerequisites lab-prerequisites build test test-fast test-lab lint doc traces demo bench bench-calls bench-provisioning bench-services bench-check bench-import bench-nodes chaos chaos-ci chaos-prerequisites sim exam fuzz package package-prerequisites test-package test-containers upgrade-test semver deny book clean
 
 help: ## list the targets
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "%-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -96,6 +96,9 @@ bench-capacity: lab-prerequisites ## measure unit costs, and check `capacity pla
 bench-drain: lab-prerequisites ## drain a server with 1,000 phones under calls (PHONES=, REFRESH=)
 	$(ENV); cargo build --release --workspace --bins --locked
 	$(ENV); "$$CARGO_TARGET_DIR/release/bench_placement" drain
+
+bench-nodes: prerequisites ## idle work per node among 5, 20 and 50 processes (NODES=5,20; MEMBERS=4: the rest are edges)
+	$(ENV); FED_BENCH_NODES=$(NODES) FED_BENCH_MEMBERS=$(MEMBERS) cargo test --workspace --locked --test node -- idle::idle_work --ignored --nocapture
 
 # With nothing else at work: it fails above ten seconds.
 bench-import: prerequisites ## import time into three nodes; time and memory at 10,000 and 100,000 rows (FEATURES=)

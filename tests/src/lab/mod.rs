@@ -9,6 +9,7 @@ pub mod cases;
 mod command;
 mod customer;
 mod daemon;
+mod edge;
 mod federation;
 mod http;
 mod locate;

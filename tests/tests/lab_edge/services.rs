@@ -1,0 +1,95 @@
+//! The telephone services of an edge node.
+
+use anyhow::{Context, Result};
+use fed_tests::lab::Lab;
+use fed_tests::phone::Behaviour;
+use fed_tests::{eventually, write_private};
+
+use crate::support::{CORE, DEADLINE, EDGES, User, run};
+
+pub(crate) fn forwards_groups_queues_and_rooms_reach_other_servers(lab: &mut Lab) -> Result<()> {
+    let (ann, bob, cat) = (
+        User::at(lab, "ann", EDGES[0])?,
+        User::at(lab, "bob", EDGES[1])?,
+        User::at(lab, "cat", CORE)?,
+    );
+    run(
+        lab,
+        &format!("group add sales --number 3001 --member {}", cat.phone.id()),
+    )?;
+    ann.reaches(lab, "3001", &cat)?;
+    bob.connect(lab, &format!("*72{}", cat.number))?
+        .rtp()
+        .wait_prompt("activated", DEADLINE)?;
+    ann.reaches(lab, &bob.number, &cat)?;
+
+    run(
+        lab,
+        &format!("queue add help --number 3002 --member {}", ann.phone.id()),
+    )?;
+    bob.reaches(lab, "3002", &ann)?;
+
+    let pin = lab.folder().join("pin");
+    write_private(&pin, "4711")?;
+    run(
+        lab,
+        &format!("room add board --number 3003 --pin-file {}", pin.display()),
+    )?;
+    let mut calls = [ann.connect(lab, "3003")?, bob.connect(lab, "3003")?];
+    for call in &calls {
+        call.rtp().wait_prompt("conf-getpin", DEADLINE)?;
+        call.rtp().press("4711#")?;
+    }
+    calls[0].rtp().wait_voice(&bob.phone, DEADLINE)?;
+    calls.iter_mut().try_for_each(|call| call.hang_up())
+}
+
+pub(crate) fn lamps_pickup_and_texts_work_between_edges(lab: &mut Lab) -> Result<()> {
+    let (ann, bob, cat) = (
+        User::at(lab, "ann", EDGES[0])?,
+        User::at(lab, "bob", EDGES[1])?,
+        User::at(lab, "cat", CORE)?,
+    );
+    let server = lab.hosts[ann.host].sip();
+    let lamp = ann.phone.subscribe(server, "dialog", &bob.number)?;
+    bob.phone.behave(Behaviour::Ring);
+    let _ringing = cat.call(lab, &bob.number)?;
+    lamp.wait_for("<state>early", DEADLINE)?;
+    ann.connect(lab, &format!("**{}", bob.number))?.hang_up()?;
+    bob.phone.incoming(DEADLINE)?.wait_cancel(DEADLINE)?;
+    lamp.wait_for("<state>terminated", DEADLINE)?;
+    for recipient in [&bob, &cat] {
+        ann.phone.send_text(server, &recipient.number, "hello")?;
+        recipient.phone.wait_request("MESSAGE", "hello", DEADLINE)?;
+    }
+    Ok(())
+}
+
+pub(crate) fn voicemail_is_left_and_heard_at_a_member(lab: &mut Lab) -> Result<()> {
+    let (ann, mut bob) = (
+        User::at(lab, "ann", EDGES[0])?,
+        User::offline(lab, "bob", &["--mailbox", "1"])?,
+    );
+    let mut call = ann.connect(lab, &bob.number)?;
+    call.rtp().wait_prompt("beep", DEADLINE)?;
+    let enough = call.rtp().sent() + 75;
+    eventually(DEADLINE, || {
+        (call.rtp().sent() >= enough)
+            .then_some(())
+            .context("the phone is silent")
+    })?;
+    call.hang_up()?;
+
+    bob.move_to(lab, EDGES[1])?;
+    let lamp = bob
+        .phone
+        .subscribe(lab.hosts[bob.host].sip(), "message-summary", bob.phone.id())?;
+    lamp.wait_for("Voice-Message: 1/0", DEADLINE)?;
+    let mut menu = bob.connect(lab, "*97")?;
+    menu.rtp().wait_prompt("vm-helpexit", DEADLINE)?;
+    menu.rtp().press("1")?;
+    menu.rtp().wait_voice(&ann.phone, DEADLINE)?;
+    menu.rtp().wait_prompt("vm-starmain", DEADLINE)?;
+    menu.hang_up()?;
+    lamp.wait_for("Voice-Message: 0/1", DEADLINE).map(drop)
+}
