@@ -25,3 +25,4 @@ pub mod route;
 pub mod sealing;
 pub mod services;
 mod stored;
+pub mod trunks;
