@@ -20,6 +20,7 @@ mod paced;
 mod patience;
 mod realtime;
 mod recordings;
+mod registrations;
 mod system;
 mod version;
 

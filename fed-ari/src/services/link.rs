@@ -89,7 +89,7 @@ async fn serve(services: &Arc<Services>, ari: &AriClient, written: &Written) -> 
 }
 
 /// Restarts a task whenever it ends. A repeated failure is logged once.
-async fn repeat<F: Future<Output = Result<(), Fault>>>(name: &str, task: impl Fn() -> F) {
+pub(super) async fn repeat<F: Future<Output = Result<(), Fault>>>(name: &str, task: impl Fn() -> F) {
     let mut previous = None;
     loop {
         let fault = task().await.err().map(|fault| fault.to_string());

@@ -6,7 +6,7 @@ use super::{ConfigFile, Stanza, StanzaError, StanzaOptions, header, is_plain};
 use crate::render::{Meaning, NO_MESSAGES, same_meaning};
 
 /// The files that [`add_service_stanzas`] extends in addition to [`FILES`](super::FILES).
-pub const SERVICE_FILES: &[&str] = &["manager.conf", "queues.conf", "res_parking.conf", "cdr_manager.conf"];
+pub const SERVICE_FILES: &[&str] = &["manager.conf", "queues.conf", "res_parking.conf", "cdr_manager.conf", "iax.conf"];
 
 /// Modules without which calls work, but a service does not.
 pub const SERVICE_MODULES: &[&str] = &[
@@ -22,6 +22,7 @@ pub const SERVICE_MODULES: &[&str] = &[
     "format_wav.so",
     "func_base64.so",
     "func_cdr.so",
+    "func_groupcount.so",
     "res_ari_recordings.so",
     "res_http_media_cache.so",
     "res_manager_devicestate.so",
@@ -31,6 +32,8 @@ pub const SERVICE_MODULES: &[&str] = &[
     "res_pjsip_messaging.so",
     "res_pjsip_mwi.so",
     "res_pjsip_mwi_body_generator.so",
+    "res_pjsip_outbound_authenticator_digest.so",
+    "res_pjsip_outbound_registration.so",
     "res_pjsip_pidf_body_generator.so",
     "res_pjsip_publish_asterisk.so",
 ];
@@ -48,6 +51,10 @@ pub(crate) const AMI_ADDRESS: &str = "@fed_ami";
 /// The AMI events that fed-node receives, by the start of their names.
 const EVENTS: &str = "Newchannel|Newstate|Hold|Unhold|Hangup|ParkedCall|UnParkedCall|ExtensionStatus|MessageWaiting|\
                       UserEvent|Cdr";
+
+/// The file of IAX2 trunks, and its section of `register` lines.
+pub(crate) const IAX_TRUNKS: &str = "fed-iax-trunks.conf";
+pub(crate) const IAX_REGISTRATIONS: &str = "fed-registrations";
 
 const AMI_PORT: u16 = 5038;
 
@@ -97,6 +104,7 @@ pub fn add_service_stanzas(
             call_records(&read("cdr_manager.conf")),
             "cdr_manager.so",
         ),
+        ("iax.conf", iax_trunks(&read("iax.conf")), "chan_iax2.so"),
     ];
     stanzas.extend(added.map(|(file, text, module)| Stanza {
         file,
@@ -113,6 +121,16 @@ fn call_records(file: &ConfigFile) -> String {
         header(file, "general"),
         header(file, "mappings")
     )
+}
+
+/// Nothing if IAX2 is not configured: creating the file would open its port.
+///
+/// AMI cannot write `[general](+)`, so that inherits the registrations, or the empty template if there are none.
+fn iax_trunks(file: &ConfigFile) -> String {
+    if !file.is_read("general") {
+        return String::new();
+    }
+    format!("#tryinclude {IAX_TRUNKS}\n[{IAX_REGISTRATIONS}](!)\n[general](+,{IAX_REGISTRATIONS})\n")
 }
 
 /// The lines that enable AMI on loopback, none if it is enabled already, and the address at which it is reached.
