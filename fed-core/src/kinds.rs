@@ -27,6 +27,7 @@ mod field;
 mod group;
 mod inbound_route;
 mod outbound_route;
+mod iax2_secret;
 mod parking_lot;
 mod pickup_group;
 mod profile;
@@ -53,6 +54,7 @@ pub use field::{Body, Field, FieldType, InvalidField};
 pub use group::Group;
 pub use inbound_route::InboundRoute;
 pub use outbound_route::OutboundRoute;
+pub use iax2_secret::Iax2Secret;
 pub use parking_lot::ParkingLot;
 pub use pickup_group::PickupGroup;
 pub use profile::Profile;
@@ -70,6 +72,7 @@ static REGISTRY: LazyLock<Vec<Schema>> = LazyLock::new(|| {
     vec![
         Schema::new::<Profile>(),
         Schema::new::<DeviceOptions>(),
+        Schema::new::<Iax2Secret>(),
         Schema::new::<Class>(),
         Schema::new::<FeatureCodes>(),
         Schema::new::<Group>(),

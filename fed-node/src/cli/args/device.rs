@@ -64,7 +64,7 @@ pub struct DeviceSetArgs {
 /// Fields of a device.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
 pub struct DeviceFields {
-    /// Channel driver; only pjsip is supported
+    /// pjsip, sip (chan_sip) or iax2. For iax2 the password is stored, sealed
     #[arg(long)]
     pub technology: Option<String>,
     /// Codec, in order of preference; repeatable, replaces the list

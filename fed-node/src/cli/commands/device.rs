@@ -1,21 +1,23 @@
 //! `device add|set|show|list|remove`.
 
-use fed_core::kinds::DeviceOptions;
+use fed_core::kinds::{Body, DeviceOptions, Iax2Secret, Kind, Schema};
 use fed_proto::client as pb;
 use pb::change::What;
 
 use super::{edit, user};
-use crate::base::{Failure, Outcome};
+use crate::base::{Exit, Failure, Outcome};
 use crate::cli::args::{DeviceAddArgs, DeviceCommand, DeviceFields, DeviceSetArgs, PasswordArgs};
 use crate::cli::change::{Intent, change, change_with_records};
 use crate::cli::client::{Api, Client};
 use crate::cli::device_options::StoredOptions;
 use crate::cli::output::print;
 use crate::cli::views::{DeviceView, Devices};
-use crate::cli::{pages, password};
+use crate::cli::{pages, password, records};
 use crate::config::Secret;
 use crate::service::records::reserved;
 use crate::talk;
+
+const IAX2: &str = "iax2";
 
 pub(super) async fn device(client: &Client, command: DeviceCommand, intent: Intent) -> Outcome {
     let output = intent.output;
@@ -60,7 +62,7 @@ pub(super) async fn view(client: &Client, record: pb::DeviceRecord) -> Outcome<D
 async fn add(client: &Client, args: DeviceAddArgs, intent: Intent) -> Outcome {
     let (put, options) = create(client, &args.id, &args.user, args.fields, &args.password).await?;
     let done = format!("device {} added to user {}", args.id, args.user);
-    change_with_records(client, intent, vec![put], Vec::from_iter(options), done).await
+    change_with_records(client, intent, vec![put], options, done).await
 }
 
 /// The writes that create a device. Names are validated before the password is asked for.
@@ -70,24 +72,47 @@ pub(super) async fn create(
     user: &str,
     fields: DeviceFields,
     password: &PasswordArgs,
-) -> Outcome<(What, Option<pb::record_write::What>)> {
+) -> Outcome<(What, Vec<pb::record_write::What>)> {
     fed_core::ids::DeviceId::new(id).map_err(Failure::usage)?;
     reserved::new_device(id).map_err(Failure::usage)?;
     let options = DeviceOptions::new(fields.profile.as_deref(), fields.auth_name.as_deref());
-    let put_options = StoredOptions::default().put(id, &options)?;
+    let mut writes = Vec::from_iter(StoredOptions::default().put(id, &options)?);
     let mut device = edit::new_device(id, user);
     edit::device(&mut device, fields);
-    set_digest(client, &mut device, &options, &password::read(password, id)?).await?;
+    let secret = password::read(password, id)?;
+    set_digest(client, &mut device, &options, &secret).await?;
+    if device.technology == IAX2 {
+        writes.push(put_iax2_secret(id, &secret, None)?);
+    }
     let put = What::PutDevice(pb::PutDeviceRequest {
         device: Some(device),
         expect: Some(pb::Expect {
             what: Some(pb::expect::What::Absent(true)),
         }),
     });
-    Ok((put, put_options))
+    Ok((put, writes))
 }
 
-/// Computes the digest here, so that the password never leaves this process.
+fn put_iax2_secret(id: &str, secret: &Secret, revision: Option<u64>) -> Outcome<pb::record_write::What> {
+    let body = Body::from_iter([("secret".to_owned(), secret.reveal().into())]);
+    records::put(Schema::of::<Iax2Secret>(), id, &body, revision)
+}
+
+/// Stores the new password of an IAX2 device, or deletes that of a device that no longer is one.
+async fn update_iax2_secret(client: &Client, device: &pb::Device, secret: Option<&Secret>) -> Outcome<Option<pb::record_write::What>> {
+    let revision = match records::get(client, Schema::of::<Iax2Secret>(), &device.id).await {
+        Ok(stored) => Some(stored.revision),
+        Err(failure) if failure.exit == Exit::NotFound => None,
+        Err(failure) => return Err(failure),
+    };
+    if device.technology == IAX2 {
+        return secret.map(|secret| put_iax2_secret(&device.id, secret, revision)).transpose();
+    }
+    let (kind, id) = (Iax2Secret::NAME.to_owned(), device.id.clone());
+    Ok(revision.map(|_| pb::record_write::What::Delete(pb::DeleteRecordRequest { kind, id, expect: None })))
+}
+
+/// Computes the digest here, so that the password of a SIP device never leaves this process.
 async fn set_digest(client: &Client, device: &mut pb::Device, options: &DeviceOptions, secret: &Secret) -> Outcome {
     device.realm = user::realm(client).await?;
     device.md5_ha1 = password::ha1(options.auth_name_or(&device.id), &device.realm, secret);
@@ -109,7 +134,8 @@ async fn set(client: &Client, args: DeviceSetArgs, intent: Intent) -> Outcome {
     let id = args.id.as_str();
     let stored = StoredOptions::of(client, id).await?;
     let options = stored.edited(id, args.fields.profile.as_deref(), args.fields.auth_name.as_deref());
-    let put_options = stored.put(id, &options)?;
+    let mut writes = Vec::from_iter(stored.put(id, &options)?);
+    let was_iax2 = device.technology == IAX2;
     edit::device(&mut device, args.fields);
     if let Some(owner) = args.user {
         device.user = owner;
@@ -118,6 +144,13 @@ async fn set(client: &Client, args: DeviceSetArgs, intent: Intent) -> Outcome {
     if secret.is_none() && options.auth_name_or(id) != stored.get(id).auth_name_or(id) {
         talk!("the digest depends on the authentication name, so changing the name needs the password");
         secret = Some(password::read(&args.password, id)?);
+    }
+    if secret.is_none() && device.technology == IAX2 && !was_iax2 {
+        talk!("IAX2 cannot use the stored digest, so this change needs the password");
+        secret = Some(password::read(&args.password, id)?);
+    }
+    if was_iax2 || device.technology == IAX2 {
+        writes.extend(update_iax2_secret(client, &device, secret.as_ref()).await?);
     }
     if let Some(secret) = secret {
         set_digest(client, &mut device, &options, &secret).await?;
@@ -130,7 +163,7 @@ async fn set(client: &Client, args: DeviceSetArgs, intent: Intent) -> Outcome {
         expect,
     });
     let done = format!("device {id} changed");
-    change_with_records(client, intent, vec![put], Vec::from_iter(put_options), done).await
+    change_with_records(client, intent, vec![put], writes, done).await
 }
 
 /// Every device, or those of one user, page by page.

@@ -127,12 +127,6 @@ pub fn device(device: pb::Device) -> Result<Device, BadRequest> {
             "must be 32 lower-case hex digits: MD5(device:realm:password)".to_owned(),
         ));
     }
-    if matches!(device.technology.as_str(), "sip" | "iax2") {
-        return Err(bad(
-            "technology",
-            "this technology is not supported: use \"pjsip\"".to_owned(),
-        ));
-    }
     if device.id == "anonymous" {
         return Err(bad(
             "id",
