@@ -367,7 +367,9 @@ impl Call {
             "REFER" => invited + 1,
             _ => invited + 2,
         };
-        Message::new(format!("{method} {target} SIP/2.0"))
+        let routes: Vec<&str> = answer.all("Record-Route").collect();
+        let request = Message::new(format!("{method} {target} SIP/2.0"));
+        routes.into_iter().rfold(request, |request, route| request.with("Route", route))
             .with("Via", self.phone.via())
             .with("Max-Forwards", "70")
             .with("From", self.invite.header("From").unwrap_or_default())

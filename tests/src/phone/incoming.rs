@@ -157,6 +157,9 @@ impl Incoming {
             .with("To", self.invite.header("From").unwrap_or_default())
             .with("Call-ID", self.invite.call_id())
             .with("CSeq", format!("{sequence} {method}"));
+        for route in self.invite.all("Record-Route") {
+            request = request.with("Route", route);
+        }
         for (name, value) in headers {
             request = request.with(name, value.as_str());
         }
