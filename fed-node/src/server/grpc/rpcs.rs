@@ -9,6 +9,7 @@ use fed_proto::client::operations_server::Operations;
 use fed_proto::client::placement_server::Placement;
 use fed_proto::client::records_server::Records;
 use fed_proto::client::sql_server::Sql;
+use fed_proto::client::registrar_server::Registrar;
 use fed_proto::client::voicemail_server::Voicemail;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -105,6 +106,13 @@ rpcs! {
 rpcs! {
     Edge { AttachStream = pb::EdgeFrame }
     attach(Streaming<pb::EdgeFrame>) -> Self::AttachStream;
+}
+
+rpcs! {
+    Registrar {}
+    check_digest(pb::CheckDigestRequest) -> pb::CheckDigestReply;
+    route_invite(pb::RouteInviteRequest) -> pb::RouteInviteReply;
+    sync_bindings(pb::SyncBindingsRequest) -> pb::SyncBindingsReply;
 }
 
 rpcs! {

@@ -23,6 +23,7 @@ pub const RULES: &[(&str, &[(&str, Role)])] = &[
     ("Records", RECORDS),
     // A table may require more.
     ("Sql", &[("Query", Role::Reader)]),
+    ("Registrar", REGISTRAR),
     ("Voicemail", VOICEMAIL),
 ];
 
@@ -85,6 +86,12 @@ const PLACEMENT: &[(&str, Role)] = &[
     ("GetCapacity", Role::Reader),
 ];
 
+const REGISTRAR: &[(&str, Role)] = &[
+    ("CheckDigest", Role::Registrar),
+    ("RouteInvite", Role::Registrar),
+    ("SyncBindings", Role::Registrar),
+];
+
 /// A kind may require more: see [`fed_core::kinds::Access`].
 const RECORDS: &[(&str, Role)] = &[
     ("ListKinds", Role::Reader),
@@ -122,6 +129,9 @@ const CHANGES: &[&str] = &[
     "Unbind",
     "Originate",
     "Hangup",
+    "CheckDigest",
+    "RouteInvite",
+    "SyncBindings",
     "CreateToken",
     "RevokeToken",
     "ListTokens",

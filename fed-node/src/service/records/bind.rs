@@ -1,7 +1,7 @@
 //! `Bind` and `Unbind`, with which an external registrar reports registrations to its own node.
 
 use fed_core::command::{Command, Reply};
-use fed_core::ids::{ContactUri, DeviceId, NodeId};
+use fed_core::ids::{ContactUri, DeviceId, NodeId, SessionId};
 use fed_core::map::MapView;
 use fed_core::records::as_it_reads;
 use fed_proto::client as pb;
@@ -16,13 +16,13 @@ use crate::service::node::NodeView;
 use crate::service::{ApiService, ServiceError};
 
 /// What a device says of itself, if it does.
-fn said(text: &str) -> Option<String> {
+pub(super) fn said(text: &str) -> Option<String> {
     Some(as_it_reads(text)).filter(|text| !text.is_empty())
 }
 
 /// Has done what a registrar tells. So much of it has an entry in the audit log, and no more: phones register thousands of times a day, and whoever
 /// only tells of them must not push out what others changed.
-async fn tell(service: &ApiService, caller: &Caller, command: Command) -> Result<Proposed<Reply>, ServiceError> {
+pub(super) async fn tell(service: &ApiService, caller: &Caller, command: Command) -> Result<Proposed<Reply>, ServiceError> {
     let node = &service.0;
     if node.door.registration_is_noted(&caller.who, &command) {
         return service.propose_one(caller, command).await;
@@ -50,12 +50,7 @@ pub(crate) async fn bind(
     let device: DeviceId = parse("device", &asked.device)?;
     let contact: ContactUri = parse("contact", &asked.contact)?;
     let snapshot = node.cluster.local();
-    let session = MapView::new(&snapshot)
-        .session_of(here)
-        .map_err(|error| damaged(&error))?;
-    let session = session.ok_or_else(|| {
-        ServiceError::unavailable("this node has no open session and cannot accept bindings; try again in a moment")
-    })?;
+    let session = open_session(&MapView::new(&snapshot), here)?;
     let command = Command::Bind {
         device,
         contact,
@@ -98,8 +93,14 @@ pub(crate) async fn unbind(
     super::write::reply(&proposed.reply, proposed.revision.0)
 }
 
+pub(super) fn open_session(view: &MapView<'_>, node: NodeId) -> Result<SessionId, ServiceError> {
+    view.session_of(node).map_err(|error| damaged(&error))?.ok_or_else(|| {
+        ServiceError::unavailable("this node has no open session and cannot accept bindings; try again in a moment")
+    })
+}
+
 /// The node that may be named: the one asked, where no Asterisk tells its registrations itself.
-fn own(node: &NodeView, asked: u64) -> Result<NodeId, ServiceError> {
+pub(super) fn own(node: &NodeView, asked: u64) -> Result<NodeId, ServiceError> {
     let here = node.cluster.id();
     if asked != 0 && asked != here.0 {
         return Err(ServiceError::permission_denied(format!(

@@ -16,6 +16,7 @@ pub(crate) mod merge;
 mod methods;
 pub(crate) mod pipeline;
 pub(crate) mod read;
+mod registrar;
 pub(crate) mod reserved;
 pub(crate) mod route;
 mod services;
