@@ -2,6 +2,7 @@
 
 pub mod ami;
 pub mod bridge;
+pub mod classic;
 pub mod client;
 mod digest;
 #[cfg(test)]

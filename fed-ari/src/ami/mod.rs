@@ -7,7 +7,12 @@ mod packet;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::HashMap, io, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, HashMap},
+    io,
+    sync::Arc,
+    time::Duration,
+};
 
 use parking_lot::Mutex;
 use tokio::{
@@ -127,6 +132,26 @@ impl Ami {
     pub async fn command(&self, line: &str) -> Result<String, AmiError> {
         let response = self.send(Action::new("Command").with("Command", line)).await?;
         Ok(response.all("Output").collect::<Vec<_>>().join("\n"))
+    }
+
+    /// Reads a variable or function on a channel, or without one if `channel` is empty.
+    pub(crate) async fn variable(&self, channel: &str, name: &str) -> Result<String, AmiError> {
+        let action = Action::new("Getvar").with("Channel", channel).with("Variable", name);
+        Ok(self.send(action).await?.get("Value").to_owned())
+    }
+
+    /// A family of Asterisk's database.
+    pub(crate) async fn database(&self, family: &str) -> Result<BTreeMap<String, String>, AmiError> {
+        let (text, prefix) = (
+            self.command(&format!("database show {family}")).await?,
+            format!("/{family}/"),
+        );
+        let entries = text
+            .lines()
+            .filter_map(|line| line.strip_prefix(&prefix)?.split_once(':'));
+        Ok(entries
+            .map(|(key, value)| (key.trim().to_owned(), value.trim().to_owned()))
+            .collect())
     }
 
     /// The events with these names, from now until the connection ends. They queue up until they are received.

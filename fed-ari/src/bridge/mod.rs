@@ -5,6 +5,7 @@
 //! Events are hints: every connect is followed by a full resync, which opens the node's session. The session stays
 //! open while Asterisk is healthy.
 
+mod backend;
 mod blocking;
 mod calls;
 mod config;
@@ -69,6 +70,9 @@ impl Bridge {
     /// Starts the bridge between this Asterisk and the map. Calls that enter the Stasis application are answered by `router`. It
     /// connects, and connects again, by itself; look at [`Bridge::status`] for how it fares.
     pub fn start(client: AriClient, port: Arc<dyn MapPort>, router: Arc<Router>, config: BridgeConfig) -> Self {
+        if let Some(classic) = client.classic() {
+            router.use_classic(classic);
+        }
         let (sender, status) = watch::channel(BridgeStatus::default());
         let (written_sender, written) = watch::channel(None);
         let (own_client, identity) = (client.clone(), config.identity.clone());
@@ -126,6 +130,10 @@ impl Bridge {
         let (client, identity) = (self.client.clone(), self.identity.clone());
         self.stop().await;
         let stored = provision::realtime::withdraw(&client).await;
+        let stored = supervisor::classic::withdraw(&client).await.and(stored);
+        if !client.has_ari() {
+            return stored;
+        }
         Ok(withdraw::withdraw_patiently(&client.without_realtime(), &identity).await? + stored?)
     }
 

@@ -89,7 +89,7 @@ pub enum BridgeFault {
         id: String,
     },
     /// Asterisk refused an object.
-    #[error("PJSIP {object} {id:?} could not be written: {why}")]
+    #[error("{}{object} {id:?} could not be written: {why}", if *.object == Self::PEER { "" } else { "PJSIP " })]
     Object {
         /// The object type.
         object: &'static str,
@@ -136,6 +136,9 @@ pub enum BridgeFault {
 }
 
 impl BridgeFault {
+    /// The object type in a fault about a device of `chan_sip` or IAX2.
+    pub(super) const PEER: &str = "peer";
+
     /// Kind and id of the one object that the fault is about.
     pub fn object(&self) -> Option<(&str, &str)> {
         match self {

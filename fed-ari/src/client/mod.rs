@@ -6,6 +6,7 @@
 mod accounts;
 mod capabilities;
 mod channels;
+mod classic;
 mod config;
 mod contacts;
 mod endpoints;
@@ -49,6 +50,7 @@ pub use version::{AsteriskVersion, InvalidVersion};
 /// A handle on one Asterisk; clones share the connection pool.
 #[derive(Clone)]
 pub struct AriClient {
+    classic: Option<Arc<crate::classic::Classic>>,
     inner: Arc<Inner>,
     realtime: Option<Arc<realtime::Realtime>>,
 }
@@ -108,6 +110,7 @@ impl AriClient {
             .build()
             .map_err(|e| malformed(e.to_string()))?;
         Ok(Self {
+            classic: None,
             realtime: None,
             inner: Arc::new(Inner {
                 scratch: tokio::sync::Mutex::default(),

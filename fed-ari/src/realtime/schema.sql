@@ -13,6 +13,20 @@ CREATE INDEX auth_owner ON auth (fed_owner);
 CREATE INDEX aor_owner ON aor (fed_owner);
 CREATE INDEX endpoint_owner ON endpoint (fed_owner);
 
+-- The peers of chan_sip and chan_iax2, with the columns that Asterisk searches or whose order matters.
+CREATE TABLE sip_peer (
+  id TEXT PRIMARY KEY, fed_owner TEXT, name TEXT UNIQUE, type, host, ipaddr, port, callbackextension, insecure, deny,
+  permit, contactdeny, contactpermit
+);
+CREATE TABLE iax_peer (
+  id TEXT PRIMARY KEY, fed_owner TEXT, name TEXT UNIQUE, type, host, ipaddr, port, regseconds, deny, permit
+);
+CREATE INDEX sip_peer_owner ON sip_peer (fed_owner);
+CREATE INDEX sip_peer_host ON sip_peer (host, port);
+CREATE INDEX sip_peer_ipaddr ON sip_peer (ipaddr);
+CREATE INDEX iax_peer_owner ON iax_peer (fed_owner);
+CREATE INDEX iax_peer_ipaddr ON iax_peer (ipaddr);
+
 -- The aors in use on this server. Asterisk lists only these and their endpoints.
 --
 -- A listing cannot hold NULL, so its views have few columns and must not answer a lookup by id. `listed` is therefore

@@ -7,7 +7,7 @@ use rusqlite::{Connection, Params, Result, params_from_iter};
 use super::CANARY;
 
 /// The tables whose first columns are `id` and `fed_owner`.
-const TABLES: &[&str] = &["auth", "aor", "endpoint"];
+const TABLES: &[&str] = &["auth", "aor", "endpoint", "sip_peer", "iax_peer"];
 
 /// The owner of rows that users share.
 pub(crate) const SHARED: &str = "";
@@ -125,6 +125,12 @@ pub(super) fn clear(db: &Connection) -> Result<usize> {
         clear(table)?;
     }
     Ok(endpoints)
+}
+
+/// Every [`Row::variable`].
+pub(crate) fn variables(db: &Connection) -> Result<BTreeMap<String, String>> {
+    let mut select = db.prepare_cached("SELECT substr(id, 2), mailboxes FROM aor WHERE id > '~'")?;
+    select.query_map([], |row| Ok((row.get(0)?, row.get(1)?)))?.collect()
 }
 
 /// The users that own a row with this id.

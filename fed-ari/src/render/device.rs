@@ -3,7 +3,7 @@
 use fed_core::{
     kv::StoreError,
     map::MapView,
-    records::{Device, Technology, TransportProfile, User, setting},
+    records::{Device, TransportProfile, User, setting},
 };
 
 use super::{
@@ -81,7 +81,7 @@ pub(super) fn of_user(
     Ok(())
 }
 
-/// The objects of one device; none where its technology cannot be pushed. A digest that does not open is an error: without its objects
+/// The objects of one device, whatever its technology. A digest that does not open is an error: without its objects
 /// the device would be taken out of Asterisk.
 pub(super) fn objects(
     view: &MapView<'_>,
@@ -90,9 +90,6 @@ pub(super) fn objects(
     user: &User,
     device: &Device,
 ) -> Result<Vec<Object>, StoreError> {
-    if device.technology != Technology::Pjsip {
-        return Ok(Vec::new());
-    }
     let id = device.id.as_str();
     let credentials = &device.credentials;
     if !fed_core::edge::has_digest(device) {

@@ -3,7 +3,10 @@
 use fed_core::{
     event::Change,
     ids::{DeviceId, NodeId, UserId},
-    kinds::{Class, DeviceOptions, FeatureCodes, Group, Kind, Mailbox, ParkingLot, Profile, Queue, RecordChange, Room},
+    kinds::{
+        Class, DeviceOptions, FeatureCodes, Group, Iax2Secret, Kind, Mailbox, ParkingLot, Profile, Queue, RecordChange,
+        Room,
+    },
     records::setting,
     services::EMERGENCY_NUMBERS,
 };
@@ -62,7 +65,7 @@ impl Scope {
                 // These have numbers.
                 FeatureCodes::NAME | Group::NAME | Queue::NAME | Room::NAME | ParkingLot::NAME => Some(Self::All),
                 Mailbox::NAME => UserId::new(record.id).ok().map(Self::User),
-                DeviceOptions::NAME => DeviceId::new(record.id).ok().map(Self::Device),
+                DeviceOptions::NAME | Iax2Secret::NAME => DeviceId::new(record.id).ok().map(Self::Device),
                 _ => None,
             };
         }

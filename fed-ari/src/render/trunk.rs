@@ -3,7 +3,7 @@
 use fed_core::{kv::StoreError, map::MapView, records::Node};
 
 use super::{NO_MESSAGES, Object, PEERS, TRUNK_CONTEXT, Target, identify, trunk};
-use crate::{client::ObjectType, trunk_encryption};
+use crate::{classic, client::ObjectType, trunk_encryption};
 
 /// Endpoint, aor and identify for another node.
 pub(super) fn to_node(view: &MapView<'_>, target: &Target, node: &Node) -> Result<Vec<Object>, StoreError> {
@@ -22,6 +22,11 @@ pub(super) fn to_node(view: &MapView<'_>, target: &Target, node: &Node) -> Resul
     )];
     let codecs = view.trunk_codecs()?;
     objects.extend(inbound(target, &codecs, &id, &id, host(&node.sip_address), "yes"));
+    if node.capabilities.iter().any(|name| name == classic::WITHOUT_PJSIP)
+        && let Some(endpoint) = objects.iter_mut().find(|object| object.kind == ObjectType::Endpoint)
+    {
+        endpoint.fields.push(("from_user", classic::FROM_USER.into()));
+    }
     if let Some(port) = trunk_encryption::port(view)?
         && let Some(endpoint) = objects.iter_mut().find(|object| object.kind == ObjectType::Endpoint)
     {

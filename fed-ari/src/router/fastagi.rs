@@ -13,10 +13,11 @@ use tokio::{
 
 use super::places::{FastAgiStats, Place, Places};
 use super::{
-    AgiReply, Ask, Decision, Question, Router, Session, Source, Told, Turn, at_once, devices, in_vain, session, told,
-    variables::questions,
+    AgiReply, Ask, Decision, Question, Router, Session, Source, Told, Turn, at_once, contacts, devices, in_vain,
+    session,
+    variables::{questions, told_of},
 };
-use crate::render::device_of_channel;
+use crate::classic::Drivers;
 
 /// Calls asking at the same time; for further ones others give way.
 const CONCURRENT: usize = 1_024;
@@ -143,17 +144,17 @@ async fn answer<'r>(stream: TcpStream, router: &'r Router, place: &Place) -> io:
     };
     let look = async { io::Result::Ok(router.look(question).await) };
     let ((), snapshot) = tokio::try_join!(rest, look)?;
-    let ask = ask(&environment).ok_or_else(asked_nothing)?;
+    let ask = ask(&environment, router.drivers()).ok_or_else(asked_nothing)?;
     let channel = environment.get("agi_channel").map_or("", String::as_str);
-    let source = Source::read(channel, environment.get("agi_arg_3"));
+    let source = Source::read(channel, environment.get("agi_arg_3"), router.drivers());
     let (decision, noting) = router.answer(&ask, &source, snapshot).await;
-    let (told, ()) = tokio::join!(talk.tell(&decision), noting.done());
+    let (told, ()) = tokio::join!(talk.tell(router, &decision), noting.done());
     let mut told = told?;
     if told.in_vain
         && let Some(next) = in_vain(&ask)
     {
         let decision = router.ask_from(&next, &source).await;
-        told = talk.tell(&decision).await?;
+        told = talk.tell(router, &decision).await?;
     }
     let mut set = router
         .ticket_variables(&ask)
@@ -172,13 +173,30 @@ async fn answer<'r>(stream: TcpStream, router: &'r Router, place: &Place) -> io:
 }
 
 impl Talk {
-    async fn tell(&mut self, decision: &Decision) -> io::Result<Told> {
+    async fn tell(&mut self, router: &Router, decision: &Decision) -> io::Result<Told> {
         let devices = devices(decision);
         let mut registered = String::new();
-        for question in questions(&devices) {
-            registered += &self.evaluate(&question).await?;
+        let drivers = router.drivers();
+        if drivers.has_pjsip() {
+            for question in questions(&devices) {
+                registered += &self.evaluate(&question).await?;
+            }
         }
-        Ok(told(decision, &devices, &registered))
+        let mut contacts = contacts(&devices, &registered);
+        for driver in drivers.classic() {
+            for device in &devices {
+                if drivers.has_peer(&*router.port, driver, device.as_str()) {
+                    let leg = self.evaluate(&driver.leg(device.as_str())).await?;
+                    if let Some(only) = leg.strip_prefix('&') {
+                        contacts
+                            .entry(device)
+                            .and_modify(|dial| dial.push_str(&leg))
+                            .or_insert(only.to_owned());
+                    }
+                }
+            }
+        }
+        Ok(told_of(decision, &devices, contacts))
     }
 
     /// Reads until it says what is asked; `None` where it never does, or asks what there is not.
@@ -253,7 +271,7 @@ fn asked(script: &str) -> Option<(Question, bool)> {
 }
 
 /// What the call asks, from its environment.
-fn ask(environment: &Environment) -> Option<Ask> {
+fn ask(environment: &Environment, drivers: Drivers) -> Option<Ask> {
     let get = |name: &str| {
         environment
             .get(name)
@@ -266,7 +284,7 @@ fn ask(environment: &Environment) -> Option<Ask> {
         again,
         dialled: get("agi_arg_1").unwrap_or_default().to_owned(),
         rang: Turn::read(get("agi_arg_2").unwrap_or_default()),
-        device: get("agi_channel").and_then(device_of_channel),
+        device: get("agi_channel").and_then(|channel| drivers.device_of_channel(channel)),
         number: get("agi_callerid")
             .filter(|number| *number != "unknown")
             .map(str::to_owned),
@@ -304,7 +322,7 @@ mod tests {
             .into_iter()
             .map(|(n, v)| (n.to_owned(), v.to_owned()))
             .collect();
-        let ask = ask(&environment).expect("asks");
+        let ask = ask(&environment, Drivers::default()).expect("asks");
         assert_eq!(ask.question, Question::Route);
         assert_eq!(ask.dialled, "1002");
         assert_eq!(ask.device.map(|d| d.to_string()).as_deref(), Some("alice"));

@@ -63,6 +63,7 @@ use self::{
     used::{Noting, UsedFile},
 };
 use crate::{
+    classic::{Classic, Drivers},
     port::{MapPort, MapSnapshot, decide_settled, fresh_or_stale},
     render::trunk,
     sip,
@@ -118,6 +119,7 @@ pub struct Router {
     crossed: Notify,
     /// Authenticates sessions.
     pub(crate) ari: OnceLock<crate::client::AriClient>,
+    classic: OnceLock<Arc<Classic>>,
     pub(crate) live_state: OnceLock<Arc<dyn LiveState>>,
 }
 
@@ -151,6 +153,7 @@ impl Router {
             handlers: Handlers::default(),
             crossed: Notify::new(),
             ari: OnceLock::new(),
+            classic: OnceLock::new(),
             live_state: OnceLock::new(),
         };
         router.register_built_in();
@@ -160,6 +163,18 @@ impl Router {
     /// The federation's calls and round-robin positions as this channel sees them; `""` for a dry run.
     pub fn live<'a>(&'a self, channel: &'a str) -> impl Live + 'a {
         ChannelView(self.live_state.get().map(|state| &**state), channel)
+    }
+
+    pub(crate) fn use_classic(&self, classic: &Arc<Classic>) {
+        self.classic.get_or_init(|| Arc::clone(classic));
+        self.resolver
+            .by_chan_sip
+            .store(!classic.drivers.has_pjsip(), Ordering::Relaxed);
+    }
+
+    /// The channel drivers of this node's Asterisk.
+    pub fn drivers(&self) -> Drivers {
+        self.classic.get().map(|classic| classic.drivers).unwrap_or_default()
     }
 
     /// A number for the next capability, different from all that this node gives out within the life of one.

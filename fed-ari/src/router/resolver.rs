@@ -5,6 +5,7 @@ use std::{
     collections::HashMap,
     net::SocketAddr,
     ops::Range,
+    sync::atomic::{AtomicBool, Ordering},
     time::{Duration, Instant},
 };
 
@@ -22,7 +23,11 @@ const TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The system resolver with a cache, by `host:port`.
 #[derive(Default)]
-pub(super) struct Resolver(Mutex<HashMap<String, (Instant, Option<SocketAddr>)>>);
+pub(super) struct Resolver {
+    cache: Mutex<HashMap<String, (Instant, Option<SocketAddr>)>>,
+    /// Whether trunks are peers of `chan_sip`, which hold the address themselves.
+    pub(super) by_chan_sip: AtomicBool,
+}
 
 impl Resolver {
     /// Replaces host names by addresses in the legs to other nodes. A name that does not resolve is left to Asterisk.
@@ -40,7 +45,11 @@ impl Resolver {
     }
 
     pub(super) async fn rewrite(&self, dial: &mut String) {
-        if let Some(name) = host_name(dial)
+        if self.by_chan_sip.load(Ordering::Relaxed)
+            && let Some((target, _)) = dial.strip_prefix("PJSIP/").and_then(|rest| rest.split_once('@'))
+        {
+            *dial = format!("SIP/{}", target.replacen("/sip:", "/", 1));
+        } else if let Some(name) = host_name(dial)
             && let Some(address) = self.lookup(&dial[name.clone()]).await
         {
             dial.replace_range(name, &address.to_string());
@@ -48,7 +57,7 @@ impl Resolver {
     }
 
     async fn lookup(&self, name: &str) -> Option<SocketAddr> {
-        let cached = self.0.lock().get(name).copied();
+        let cached = self.cache.lock().get(name).copied();
         if let Some((at, address)) = cached
             && at.elapsed() < CACHED
         {
@@ -60,7 +69,7 @@ impl Resolver {
             Ok(Err(_)) => None,
             Err(_) => cached.and_then(|(_, address)| address),
         };
-        self.0.lock().insert(name.to_owned(), (Instant::now(), address));
+        self.cache.lock().insert(name.to_owned(), (Instant::now(), address));
         address
     }
 }
@@ -80,7 +89,7 @@ mod tests {
     async fn only_resolved_names_are_replaced() {
         let resolver = Resolver::default();
         for (name, address) in [("pbx:5060", "192.0.2.7:5060".parse().ok()), ("gone:5060", None)] {
-            resolver.0.lock().insert(name.to_owned(), (Instant::now(), address));
+            resolver.cache.lock().insert(name.to_owned(), (Instant::now(), address));
         }
         for (host, expected) in [
             ("pbx:5060", "192.0.2.7:5060"),

@@ -21,7 +21,7 @@ use super::{
     fastagi::{Environment, SCRIPT, Talk, quoted},
     remote,
 };
-use crate::{port::MapPort, render::device_of_channel};
+use crate::port::MapPort;
 
 pub(super) const PREFIX: &str = "service/";
 
@@ -119,19 +119,21 @@ impl Session<'_> {
         }
     }
 
-    /// Any local process can connect and name a user, but only Asterisk can set a variable that ARI then returns.
+    /// Any local process can connect and name a user, but only Asterisk can set a variable that ARI or AMI then returns.
     async fn authenticate(&mut self) -> io::Result<()> {
         let nonce = RandomState::new().hash_one(self.router.next_nonce()).to_string();
         self.set("FED_NONCE", &nonce).await?;
-        let ari = self
-            .router
-            .ari
-            .get()
-            .ok_or_else(|| io::Error::other("this node has no Asterisk"))?;
-        let found = ari
-            .channel_variable(self.unique_id(), "FED_NONCE")
-            .await
-            .map_err(io::Error::other)?;
+        let found = match (self.router.ari.get(), self.router.classic.get()) {
+            (Some(ari), _) => ari
+                .channel_variable(self.unique_id(), "FED_NONCE")
+                .await
+                .map_err(io::Error::other)?,
+            (None, Some(classic)) => {
+                let ami = classic.ami().map_err(io::Error::other)?;
+                ami.variable(self.unique_id(), "FED_NONCE").await.ok()
+            }
+            (None, None) => return Err(io::Error::other("this node has no Asterisk")),
+        };
         if found != Some(nonce) {
             return Err(io::Error::other(
                 "the client is not this node's Asterisk, or the call has ended",
@@ -175,7 +177,7 @@ impl Session<'_> {
 
     /// The device on whose endpoint the channel runs.
     pub fn device(&self) -> Option<DeviceId> {
-        device_of_channel(self.channel())
+        self.router.drivers().device_of_channel(self.channel())
     }
 
     /// The map.

@@ -6,7 +6,7 @@ use fed_core::{
 };
 
 use super::Ask;
-use crate::render::device_of_channel;
+use crate::classic::Drivers;
 
 /// What the current dialplan reports in addition to an [`Ask`]. The default stands for the dialplan of 8f4c0ed.
 #[derive(Debug, Default)]
@@ -21,7 +21,7 @@ pub(super) struct Source {
 
 impl Source {
     /// `argument` is `BLINDTRANSFER|FORWARDERNAME|TRANSFERERNAME|FED_ORIGIN`.
-    pub(super) fn read(channel: &str, argument: Option<&String>) -> Self {
+    pub(super) fn read(channel: &str, argument: Option<&String>, drivers: Drivers) -> Self {
         let fields: Vec<&str> = argument.iter().flat_map(|argument| argument.split('|')).collect();
         let (origin, diverter) = match fields[..] {
             [] | ["", "", "", ""] => (Origin::Dialled, ""),
@@ -35,7 +35,7 @@ impl Source {
         Self {
             channel: channel.to_owned(),
             origin,
-            diverter: device_of_channel(diverter),
+            diverter: drivers.device_of_channel(diverter),
             services: argument.is_some(),
         }
     }
@@ -81,12 +81,12 @@ mod tests {
             ("||PJSIP/c-03|", Origin::Transferred, Some("c")),
             ("PJSIP/fed-node-2-04|||", Origin::Transferred, None),
         ] {
-            let source = Source::read("PJSIP/caller-05", Some(&argument.to_owned()));
+            let source = Source::read("PJSIP/caller-05", Some(&argument.to_owned()), Drivers::default());
             assert_eq!(
                 (source.origin, source.diverter.as_ref().map(DeviceId::as_str)),
                 (origin, device)
             );
         }
-        assert!(!Source::read("PJSIP/caller-05", None).services);
+        assert!(!Source::read("PJSIP/caller-05", None, Drivers::default()).services);
     }
 }

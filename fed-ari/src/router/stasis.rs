@@ -28,7 +28,14 @@ pub async fn answer_stasis(
                     rang: rang.first().map(|rang| Turn::read(rang)).unwrap_or_default(),
                     again,
                 };
-                tell(client, router, channel, ask, &Source::read(&channel.name, rang.get(1))).await
+                tell(
+                    client,
+                    router,
+                    channel,
+                    ask,
+                    &Source::read(&channel.name, rang.get(1), router.drivers()),
+                )
+                .await
             }
             None => Ok(()),
         },

@@ -89,7 +89,11 @@ pub struct Told {
 
 /// A decision in the dialplan's words, with what Asterisk answered to the [`question`] about its devices.
 pub fn told(decision: &Decision, devices: &[DeviceId], registered: &str) -> Told {
-    let contacts = contacts(devices, registered);
+    told_of(decision, devices, contacts(devices, registered))
+}
+
+/// [`told`], given what to dial for each device that is registered here.
+pub(super) fn told_of(decision: &Decision, devices: &[DeviceId], contacts: HashMap<&DeviceId, String>) -> Told {
     let set = variables(decision, &contacts);
     let rings = |stage: &Stage| stage.service().is_none() && !legs(stage, &contacts).is_empty();
     let dials = set.iter().any(|(name, value)| name == "FED_ACTION" && value == "dial");

@@ -9,7 +9,7 @@ use fed_core::presence::{CallState, Entry, Key, Subject};
 use super::{Fault, Services};
 use crate::{
     ami::{Action, Ami, Packet},
-    render::device_of_channel,
+    classic::Drivers,
     stanzas::services::PARKING_LOT,
 };
 
@@ -26,10 +26,10 @@ const EVENTS: &[&str] = &[
 ];
 
 /// Lists what exists, then follows events until the connection ends.
-pub(super) async fn track(services: &Services, ami: &Ami) -> Result<(), Fault> {
+pub(super) async fn track(services: &Services, ami: &Ami, drivers: Drivers) -> Result<(), Fault> {
     let apply = |event: &Packet| {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        if let Some((key, entry)) = entry_of(event, now.as_millis() as u64) {
+        if let Some((key, entry)) = entry_of(event, now.as_millis() as u64, drivers) {
             services.presence.set(key, entry);
         }
     };
@@ -45,14 +45,14 @@ pub(super) async fn track(services: &Services, ami: &Ami) -> Result<(), Fault> {
 }
 
 /// The entry that an event sets or removes.
-fn entry_of(event: &Packet, now_ms: u64) -> Option<(Key, Option<Entry>)> {
+fn entry_of(event: &Packet, now_ms: u64, drivers: Drivers) -> Option<(Key, Option<Entry>)> {
     if event.get("Parkinglot") == PARKING_LOT {
         let slot = Subject::Slot(event.get("ParkingSpace").parse().ok()?);
         let entry = (event.event() == "ParkedCall").then_some(Entry::Parked);
         return Some(((slot, String::new()), entry));
     }
     let channel = event.get("Channel");
-    let key = (Subject::Device(device_of_channel(channel)?), channel.to_owned());
+    let key = (Subject::Device(drivers.device_of_channel(channel)?), channel.to_owned());
     let state = match (event.event(), event.get("ChannelStateDesc")) {
         ("Hangup", _) => None,
         ("Hold", "Up") => Some(CallState::Held),
@@ -82,7 +82,7 @@ mod tests {
         ] {
             let headers = [("Event", event), ("Channel", channel), ("ChannelStateDesc", state)];
             let packet = Packet(headers.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
-            let entry = entry_of(&packet, 7).and_then(|(_, entry)| entry);
+            let entry = entry_of(&packet, 7, Drivers::default()).and_then(|(_, entry)| entry);
             assert_eq!(entry, expected.map(|state| Entry::Call(state, 7)), "{packet:?}");
         }
     }

@@ -4,7 +4,6 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use fed_core::ids::Revision;
 use tokio::{
-    net::TcpStream,
     sync::watch,
     time::{sleep, timeout},
 };
@@ -39,17 +38,15 @@ pub async fn check(ari: &AriClient) -> Result<(), String> {
 
 /// Asks Asterisk for its AMI address and logs in. Returns `None` if it lacks the service stanzas.
 pub(crate) async fn connect(ari: &AriClient) -> Result<Option<Ami>, Fault> {
+    if let Some(classic) = ari.classic() {
+        return ari.ami_login(classic.address, AMI_USER).await.map(Some);
+    }
     let endpoint = ari.get_object(ObjectType::Endpoint, PUBLISHER).await?;
     let Some(address) = endpoint.as_ref().and_then(|fields| fields.get(AMI_ADDRESS)) else {
         return Ok(None);
     };
     let address: SocketAddr = address.parse()?;
-    let stream = TcpStream::connect(address).await;
-    let stream = stream.map_err(|error| format!("cannot connect to AMI at {address}: {error}"))?;
-    stream.set_nodelay(true)?;
-    let owner = ari.check_port_owner(address).await;
-    owner.map_err(|owner| format!("the AMI port {address} is held by {owner}"))?;
-    Ok(Some(Ami::login(stream, AMI_USER, &ari.password()).await?))
+    ari.ami_login(address, AMI_USER).await.map(Some)
 }
 
 /// Keeps AMI connected while the bridge has a link, and so only while this node owns the Asterisk.
@@ -77,12 +74,16 @@ async fn serve(services: &Arc<Services>, ari: &AriClient, written: &Written) -> 
     };
     tracing::debug!("connected to AMI");
     services.ami.send_replace(Some(ami.clone()));
+    if !ari.has_ari() {
+        // Lamps and text messages need PJSIP.
+        return channels::track(services, &ami, ari.drivers()).await;
+    }
     let account = Account::new(ari, &ami);
     tokio::select! {
         biased;
         () = ami.closed() => Ok(()),
         () = texts::run(services, ami.events(&["UserEvent"])) => Ok(()),
-        result = channels::track(services, &ami) => result,
+        result = channels::track(services, &ami, ari.drivers()) => result,
         () = repeat("busy lamps", || busy_lamps::run(services, &ami, &account)) => Ok(()),
         () = repeat("message lamps", || message_lamps::run(services, ari, &ami, &account, written.clone())) => Ok(()),
     }

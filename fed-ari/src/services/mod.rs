@@ -40,12 +40,14 @@ type Fault = Box<dyn std::error::Error + Send + Sync>;
 pub struct Services {
     /// The map.
     pub port: Arc<dyn MapPort>,
-    /// This node's Asterisk, if it has one.
+    /// This node's Asterisk, if it has one with ARI.
     pub ari: Option<AriClient>,
     /// Requests to and from other nodes.
     pub peers: Peers,
     /// This node's data folder.
     pub data_dir: PathBuf,
+    /// This node's Asterisk, with or without ARI.
+    asterisk: Option<AriClient>,
     ami: watch::Sender<Option<Ami>>,
     presence: Presence,
     trunks: trunks::State,
@@ -64,7 +66,8 @@ impl Services {
             presence: Presence::new(port.here()),
             ami: watch::Sender::new(None),
             port,
-            ari,
+            ari: ari.clone().filter(AriClient::has_ari),
+            asterisk: ari,
             data_dir,
             trunks: trunks::State::default(),
         })
@@ -78,7 +81,7 @@ impl Services {
         async move {
             let services = &running.0;
             let link = async {
-                if let (Some(ari), Some(written)) = (&services.ari, written) {
+                if let (Some(ari), Some(written)) = (&services.asterisk, written) {
                     link::run(services, ari, written).await;
                 }
             };

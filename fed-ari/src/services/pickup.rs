@@ -40,7 +40,11 @@ impl Handler for Pickup {
             "fed-pickup"
         };
         session
-            .send_to(call.node, context, call.channel.trim_start_matches("PJSIP/"))
+            .send_to(
+                call.node,
+                context,
+                &call.channel.trim_start_matches("PJSIP/").replace('/', "~"),
+            )
             .await
     }
 }

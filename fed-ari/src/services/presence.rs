@@ -134,7 +134,7 @@ fn sessions_changed(services: &Arc<Services>) {
 
     let mut senders = presence.senders.lock();
     senders.retain(|(ours, theirs), _| Some(*ours) == own && peers.values().any(|session| session == theirs));
-    let Some(own) = own.filter(|_| services.ari.is_some()) else {
+    let Some(own) = own.filter(|_| services.asterisk.is_some()) else {
         return;
     };
     for (node, session) in peers {

@@ -5,6 +5,7 @@
 //! administrator wrote it, byte by byte.
 
 mod block;
+mod classic;
 mod comment;
 mod dialplan;
 pub mod edge;
@@ -18,6 +19,7 @@ mod trunks;
 use std::net::SocketAddr;
 
 pub use block::{BEGIN, END, install, installed, remove};
+pub use classic::{add_driver_stanzas, ami_address};
 pub use dialplan::{DIALPLAN_MODULES, context_names};
 pub use file::{ConfigFile, ConfigObject};
 pub use realtime::{REALTIME_FILES, REALTIME_MODULES, RealtimeConflict, add_realtime_stanzas};

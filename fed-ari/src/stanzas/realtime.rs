@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::{ConfigFile, Stanza, header};
 
-const FAMILIES_FILE: &str = "extconfig.conf";
+pub(super) const FAMILIES_FILE: &str = "extconfig.conf";
 const DATABASE_FILE: &str = "res_config_sqlite3.conf";
 
 /// The files that [`add_realtime_stanzas`] extends in addition to [`FILES`](super::FILES).
@@ -78,7 +78,7 @@ pub fn add_realtime_stanzas(
     Ok(())
 }
 
-fn conflict(file: &'static str, why: &str) -> Result<(), RealtimeConflict> {
+pub(super) fn conflict(file: &'static str, why: &str) -> Result<(), RealtimeConflict> {
     Err(RealtimeConflict {
         file,
         why: why.to_owned(),

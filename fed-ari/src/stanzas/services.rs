@@ -134,7 +134,7 @@ fn iax_trunks(file: &ConfigFile) -> String {
 }
 
 /// The lines that enable AMI on loopback, none if it is enabled already, and the address at which it is reached.
-fn ami_listener(file: &ConfigFile) -> (String, SocketAddr) {
+pub(super) fn ami_listener(file: &ConfigFile) -> (String, SocketAddr) {
     let option = |name| file.option("general", name).unwrap_or_default();
     let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, option("port").parse().unwrap_or(AMI_PORT)));
     if !same_meaning(Meaning::Flag, "yes", &option("enabled")) {
@@ -160,15 +160,21 @@ pub(crate) fn reachable(address: SocketAddr) -> SocketAddr {
     }
 }
 
-fn ami_user(password: &str, host: IpAddr) -> String {
+/// The start of a user's section.
+pub(super) fn ami_account(user: &str, password: &str, host: IpAddr) -> String {
     let source = if host.is_loopback() && host.is_ipv4() {
         Ipv4Addr::LOCALHOST.into()
     } else {
         host
     };
+    format!("[{user}]\nsecret={password}\ndeny=0.0.0.0/0,::/0\npermit={source}\nwritetimeout=5000\n")
+}
+
+fn ami_user(password: &str, host: IpAddr) -> String {
+    let account = ami_account(AMI_USER, password, host);
     format!(
-        "[{AMI_USER}]\nsecret={password}\ndeny=0.0.0.0/0,::/0\npermit={source}\nread=call,agent,user,cdr\n\
-         write=system,call,agent,config,command,reporting\nwritetimeout=5000\neventfilter=^Event: ({EVENTS})\n"
+        "{account}read=call,agent,user,cdr\n\
+         write=system,call,agent,config,command,reporting\neventfilter=^Event: ({EVENTS})\n"
     )
 }
 

@@ -60,6 +60,15 @@ fn add_flags(command: Command) -> Command {
                     .conflicts_with("remove")
                     .help_heading(None::<&str>)
                     .help("How Asterisk gets devices [default: as installed, or push]"),
+            )
+            .arg(
+                Arg::new("drivers")
+                    .long("drivers")
+                    .value_name("LIST")
+                    .value_parser(str::parse::<fed_ari::classic::Drivers>)
+                    .conflicts_with("remove")
+                    .help_heading(None::<&str>)
+                    .help("Channel drivers, out of pjsip,sip,iax2 [default: as installed, or pjsip]"),
             ),
         _ => command,
     }
@@ -104,7 +113,14 @@ pub async fn execute(matches: &ArgMatches) -> Outcome {
         }
         Some(("asterisk-config", own)) => {
             let provisioning = own.get_one("provisioning").copied();
-            asterisk_config::run(&load(matches, &parse(own)?)?, parse(own)?, provisioning, intent).await
+            asterisk_config::run(
+                &load(matches, &parse(own)?)?,
+                parse(own)?,
+                provisioning,
+                own.get_one("drivers").copied(),
+                intent,
+            )
+            .await
         }
         Some(("web", own)) => web::web(&client(matches).await?, parse(own)?, intent).await,
         Some(("sql", own)) => sql::run(&client(matches).await?, parse(own)?, output).await,

@@ -7,10 +7,11 @@ use super::realtime::Provisioning;
 use super::staged::{self, Staged};
 use super::{freepbx, modules, text};
 use crate::base::codes::{Code, Coded};
+use fed_ari::classic::Drivers;
 use fed_ari::client::AsteriskVersion;
 use fed_ari::stanzas::{
     ConfigFile, END, FILES, REALTIME_FILES, REALTIME_MODULES, SERVICE_FILES, Stanza, StanzaError, StanzaOptions,
-    WIZARD_FILE, add_realtime_stanzas, add_service_stanzas, install, remove, stanzas_for_version,
+    WIZARD_FILE, add_driver_stanzas, add_realtime_stanzas, add_service_stanzas, install, remove, stanzas_for_version,
 };
 use fed_ari::trunk_encryption::{FOLDER, TRANSPORT_FILE};
 
@@ -60,7 +61,7 @@ pub(crate) struct Change {
 /// # Errors
 /// When a file cannot be read, or not be extended without changing what it means.
 pub fn plan(folder: &Path, options: &StanzaOptions) -> Result<Plan, InstallError> {
-    plan_for_version(folder, options, None, None)
+    plan_for_version(folder, options, None, None, Drivers::default())
 }
 
 /// As [`plan`], for the given version of Asterisk, and with realtime provisioning if there is a `database`.
@@ -69,6 +70,7 @@ pub(super) fn plan_for_version(
     options: &StanzaOptions,
     version: Option<AsteriskVersion>,
     database: Option<&Path>,
+    drivers: Drivers,
 ) -> Result<Plan, InstallError> {
     require_folder(folder)?;
     let managed = freepbx::manages(folder);
@@ -79,7 +81,17 @@ pub(super) fn plan_for_version(
             files.extend(without_block(folder.join(name), name)?);
         }
     }
-    for name in FILES.iter().chain(SERVICE_FILES).chain(realtime_files).copied() {
+    let names = [&FILES[..], SERVICE_FILES, realtime_files, &drivers.files()].concat();
+    for unused in ["sip.conf", "iax.conf"]
+        .into_iter()
+        .filter(|name| !names.contains(name))
+    {
+        files.extend(without_block(folder.join(unused), unused).unwrap_or_default());
+    }
+    for name in names {
+        if parsed.contains_key(name) {
+            continue;
+        }
         let text = read_checked(&folder.join(name))?.unwrap_or_default();
         let custom = freepbx::custom_file(name, &text).filter(|_| managed);
         let path = folder.join(custom.as_deref().unwrap_or(name));
@@ -105,11 +117,17 @@ pub(super) fn plan_for_version(
     add_service_stanzas(&mut needed, options, file)?;
     if let Some(database) = database {
         add_realtime_stanzas(&mut needed, database, file)
+            .and_then(|()| add_driver_stanzas(&mut needed, options, drivers, database, file))
             .map_err(|conflict| unusable(&folder.join(conflict.file), conflict.why))?;
     }
     let path = folder.join(modules::FILE);
     if let Some(text) = read_checked(&path)?.filter(|text| !freepbx::is_generated(text)) {
-        let stanza = modules::stanza(&with_included(folder, modules::FILE, &text)?, version, realtime_modules);
+        let stanza = modules::stanza(
+            &with_included(folder, modules::FILE, &text)?,
+            version,
+            realtime_modules,
+            drivers,
+        );
         needed.extend((!stanza.text.is_empty() || text.contains(END)).then_some(stanza));
         targets.insert(modules::FILE, (path, Some(text)));
     }

@@ -3,6 +3,7 @@
 //! Other lines are preserved byte for byte, installing is idempotent, each changed file is backed up first, and each
 //! file is replaced atomically.
 
+pub(crate) mod drivers;
 mod files;
 mod freepbx;
 pub(crate) mod modules;

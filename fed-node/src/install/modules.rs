@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use fed_ari::classic::Drivers;
 use fed_ari::client::{AsteriskVersion, MODULES_NEEDED};
 use fed_ari::render::{Meaning, same_meaning};
 use fed_ari::stanzas::{BEGIN, ConfigFile, DIALPLAN_MODULES, REALTIME_MODULES, SERVICE_MODULES, Stanza};
@@ -52,9 +53,10 @@ fn unlisted(file: &ConfigFile, modules: &BTreeSet<String>) -> BTreeSet<String> {
 }
 
 /// The `load` lines to add. A `noload` is the administrator's decision and stays.
-pub(super) fn stanza(file: &ConfigFile, version: Option<AsteriskVersion>, more: &[&str]) -> Stanza {
+pub(super) fn stanza(file: &ConfigFile, version: Option<AsteriskVersion>, more: &[&str], drivers: Drivers) -> Stanza {
     let mut modules = needed();
-    modules.extend(more.iter().copied().map(file_name));
+    modules.extend(more.iter().copied().chain(drivers.modules()).map(file_name));
+    modules.retain(|module| drivers.may_need(module));
     // Recent releases of these branches need it for ARI. Earlier ones log that it does not exist, and start.
     modules.extend(
         version

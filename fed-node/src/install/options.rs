@@ -5,12 +5,13 @@ use std::net::SocketAddr;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use fed_ari::classic::Drivers;
 use fed_ari::client::AsteriskVersion;
 use fed_ari::stanzas::{Asking, StanzaOptions};
 
 use super::files::{InstallError, Plan, plan_for_version};
 use super::realtime::{self, Provisioning};
-use super::version;
+use super::{drivers, version};
 use crate::base::address::Address;
 use crate::base::{Failure, Outcome};
 use crate::config::{Config, GENERATED_PASSWORD};
@@ -24,6 +25,7 @@ pub(crate) struct Request {
     pub(crate) version: Option<AsteriskVersion>,
     pub(crate) asking: Option<Asking>,
     pub(crate) provisioning: Option<Provisioning>,
+    pub(crate) drivers: Option<Drivers>,
 }
 
 /// The options, and the password file that is still to be written.
@@ -32,6 +34,7 @@ pub(crate) struct Options {
     version: Option<AsteriskVersion>,
     /// The realtime database; `None` in push mode.
     pub(crate) database: Option<PathBuf>,
+    pub(crate) drivers: Drivers,
     new_password: Option<(PathBuf, String)>,
     /// How the dialplan asks and why, for a person.
     pub(crate) asking_because: String,
@@ -58,10 +61,22 @@ pub(crate) async fn options(config: &Config, request: &Request) -> Outcome<Optio
         refresh_events,
         version,
     } = version::choose(config, request).await?;
-    let provisioning = request
-        .provisioning
-        .unwrap_or_else(|| Provisioning::installed(&asterisk.config_dir));
+    let drivers = match (request.drivers, drivers::read(config)) {
+        (Some(drivers), _) => drivers,
+        (None, Ok(installed)) => installed.map(|(drivers, _)| drivers).unwrap_or_default(),
+        (None, Err(error)) => return Err(Failure::failed(format!("{}: {error}", drivers::path(config).display()))),
+    };
+    let provisioning = match (request.provisioning, drivers == Drivers::default()) {
+        (Some(Provisioning::Push), false) => {
+            return Err(Failure::usage(
+                "chan_sip and IAX2 need realtime provisioning; for push, use --drivers pjsip",
+            ));
+        }
+        (_, false) => Provisioning::Realtime,
+        (chosen, true) => chosen.unwrap_or_else(|| Provisioning::installed(&asterisk.config_dir)),
+    };
     Ok(Options {
+        drivers,
         database: (provisioning == Provisioning::Realtime).then(|| realtime::store(config).path()),
         stanzas: StanzaOptions {
             ari_user: asterisk.username.clone(),
@@ -82,7 +97,13 @@ pub(crate) async fn options(config: &Config, request: &Request) -> Outcome<Optio
 impl Options {
     /// What has to change in Asterisk's configuration folder.
     pub(crate) fn plan(&self, folder: &Path) -> Result<Plan, InstallError> {
-        plan_for_version(folder, &self.stanzas, self.version, self.database.as_deref())
+        plan_for_version(
+            folder,
+            &self.stanzas,
+            self.version,
+            self.database.as_deref(),
+            self.drivers,
+        )
     }
 
     /// Saves a generated password where `run` finds it, with mode 0600, and returns that path.

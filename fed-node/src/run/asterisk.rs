@@ -311,6 +311,7 @@ pub(super) async fn tell(
                         .then_some(fed_ari::trunk_encryption::SETTING),
                 )
                 .chain(has_services.then_some(fed_core::services::CAPABILITY))
+                .chain(services.ari.is_none().then_some(fed_ari::classic::WITHOUT_PJSIP))
                 .map(str::to_owned)
                 .collect();
             let now = Told {
@@ -326,7 +327,7 @@ pub(super) async fn tell(
         let changed = tokio::select! {
             changed = status.changed() => changed,
             changed = encryption.changed() => changed,
-            _ = services.connected(), if !has_services => {
+            _ = services.connected(), if !has_services && services.ari.is_some() => {
                 has_services = true;
                 Ok(())
             }

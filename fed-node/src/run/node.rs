@@ -356,9 +356,15 @@ pub(super) fn ari_client(config: &Config) -> Result<Option<AriClient>, RunError>
             user: asterisk.username.clone(),
         });
     }
-    Ok(Some(
-        AriClient::new(asterisk.ari())?.with_realtime(crate::install::realtime::store(config)),
-    ))
+    let client = AriClient::new(asterisk.ari())?.with_realtime(crate::install::realtime::store(config));
+    let installed = crate::install::drivers::read(config).map_err(|source| RunError::File {
+        path: crate::install::drivers::path(config).display().to_string(),
+        source,
+    })?;
+    Ok(Some(match installed {
+        Some((drivers, ami)) => client.with_drivers(drivers, ami),
+        None => client,
+    }))
 }
 
 /// Who comes in: those with a token, or with `security.plaintext` everybody on this machine.

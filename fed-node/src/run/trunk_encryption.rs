@@ -60,7 +60,7 @@ impl TrunkEncryption {
                 },
             }
             let folder = TlsFolder::open(&self.config_dir);
-            let ready = folder.is_ok();
+            let ready = folder.is_ok() && self.client.has_ari();
             let fault = self.reconcile(folder).await.err();
             let fault = fault.map(|error| format!("trunk encryption: {error}"));
             let now = EncryptionStatus { ready, fault };
@@ -78,6 +78,9 @@ impl TrunkEncryption {
             // A transport that exists stays, for the calls that use it.
             return Ok(());
         };
+        if !self.client.has_ari() {
+            return Err("it needs PJSIP, so this server has no calls with others".into());
+        }
         let folder = folder.map_err(|error| {
             format!(
                 "cannot write to {}: {error}; run `fed-node asterisk-config --write` and restart fed-node",

@@ -2,6 +2,7 @@
 //!
 //! There are three triggers: a phone has moved, a node's session has ended, or a node does not answer SIP.
 
+mod control;
 mod legs;
 mod moved;
 mod unreachable;
@@ -15,6 +16,7 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
+use super::backend::backends;
 use crate::{client::AriClient, port::MapPort, router::Router};
 
 /// Calls sent to one node within this time share one check.
@@ -51,12 +53,20 @@ pub(super) async fn reroute(
             }
         };
         for trigger in fired {
-            let (client, port, router) = (client.clone(), Arc::clone(&port), Arc::clone(&router));
+            let (backends, port, router) = (backends(&client), Arc::clone(&port), Arc::clone(&router));
             tasks.spawn(async move {
                 match trigger {
-                    Trigger::Moved(device) => moved::reroute(&client, &*port, &router, &device).await,
-                    Trigger::SessionEnded(node) => unreachable::session_ended(&client, &*port, &router, node).await,
-                    Trigger::CallsSent(node) => unreachable::probe(&client, &*port, &router, node).await,
+                    Trigger::Moved(device) => {
+                        let mut scans = Vec::new();
+                        for backend in &backends {
+                            scans.push(moved::reroute(&**backend, &*port, &router, &device));
+                        }
+                        futures::future::join_all(scans).await;
+                    }
+                    Trigger::SessionEnded(node) => {
+                        unreachable::session_ended(&*backends[0], &*port, &router, node).await
+                    }
+                    Trigger::CallsSent(node) => unreachable::probe(&*backends[0], &*port, &router, node).await,
                 }
             });
         }

@@ -5,6 +5,7 @@ use std::{collections::HashSet, time::Duration};
 use fed_core::ids::{DeviceId, Number};
 
 use crate::{
+    bridge::backend::CallControl,
     client::{AriClient, AriError, Channel, Dialplan, HangupReason, LegState},
     port::MapPort,
     render::{ASKING_CONTEXT, PUT_EXTEN},
@@ -21,7 +22,7 @@ const SCAN_DELAYS_MS: [u64; 6] = [0, 10, 20, 60, 150, 300];
 ///
 /// A leg that is not ringing yet is left for the next scan, because `Dial` ignores the cause of a channel that ends
 /// before it is called. Nothing is cancelled while the device has another contact here, which may be the one ringing.
-pub(super) async fn reroute(client: &AriClient, port: &dyn MapPort, router: &Router, device: &DeviceId) {
+pub(super) async fn reroute(control: &dyn CallControl, port: &dyn MapPort, router: &Router, device: &DeviceId) {
     let mut silent: HashSet<String> = HashSet::new();
     // Unless the router sent a call, only a custom dialplan can have, and its leg exists already.
     let was_sent = router.rang_here(device);
@@ -31,30 +32,16 @@ pub(super) async fn reroute(client: &AriClient, port: &dyn MapPort, router: &Rou
         if bound.iter().any(|binding| binding.value.node == port.here()) {
             return;
         }
-        let legs = match client.endpoint("PJSIP", device.as_str()).await {
-            Ok(endpoint) => endpoint.map(|endpoint| endpoint.channel_ids).unwrap_or_default(),
-            Err(error) => {
-                tracing::debug!(%device, %error, "failed to list calls to a phone that moved");
-                continue;
-            }
-        };
-        if scan == 0 && legs.is_empty() && !was_sent {
-            return;
-        }
-        for leg in legs {
-            match cancel(client, port, router, device, &leg, &mut silent).await {
-                Ok(true) => tracing::debug!(%device, leg, "rerouted a call to a phone that moved"),
-                Ok(false) => {}
-                Err(error) => {
-                    tracing::debug!(%device, leg, %error, "failed to reroute a call")
-                }
-            }
+        match control.cancel_moved(port, router, device, &mut silent).await {
+            Ok(false) if scan == 0 && !was_sent => return,
+            Ok(_) => {}
+            Err(error) => tracing::debug!(%device, %error, "failed to reroute calls to a phone that moved"),
         }
     }
 }
 
 /// Cancels the leg if it rings the old contact. Returns whether it did.
-async fn cancel(
+pub(super) async fn cancel(
     client: &AriClient,
     port: &dyn MapPort,
     router: &Router,
@@ -172,7 +159,7 @@ fn is_capability(exten: &str, device: &DeviceId) -> bool {
 
 /// Whether a leg to the device was dialled by the generated dialplan: `Dial` gives it the extension of the caller, which is a target of another
 /// node, or a name of the device's user.
-fn sent_here(port: &dyn MapPort, device: &DeviceId, exten: &str) -> bool {
+pub(super) fn sent_here(port: &dyn MapPort, device: &DeviceId, exten: &str) -> bool {
     if exten.contains('~') {
         return is_capability(exten, device);
     }

@@ -89,6 +89,12 @@ pub async fn check_objects(
     redirect: &str,
     postponed: impl FnOnce() -> Vec<Key>,
 ) -> Result<Compared, DriftError> {
+    if !client.has_ari() {
+        return Ok(Compared {
+            wanted: 0,
+            drift: Vec::new(),
+        });
+    }
     let target = Target {
         here: port.here(),
         capabilities: Capabilities::of_version(client.info().await?.version),

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::{
-    bridge::BridgeFault,
+    bridge::{BridgeFault, backend::Server},
     client::{AriClient, AriError},
 };
 
@@ -45,7 +45,7 @@ impl Owner {
     }
 
     /// Takes the Asterisk, or shows that this one still has it; the fault where somebody else has.
-    pub(crate) async fn claim(&self, client: &AriClient) -> Result<Result<Before, BridgeFault>, AriError> {
+    pub(crate) async fn claim<S: Server>(&self, client: &S) -> Result<Result<Before, BridgeFault>, S::Error> {
         let there = client.get_global(VARIABLE).await?;
         if let Some(owner) = self.another(&there, now_s()) {
             return Ok(Err(BridgeFault::SecondFedNode {
@@ -63,7 +63,7 @@ impl Owner {
 
     /// Shows that this one has stopped, unless somebody else has the Asterisk: calls ask nobody from then on. It stays this one's for as long as that of one that
     /// was killed: mostly it is only being restarted.
-    pub(crate) async fn release(&self, client: &AriClient) -> Result<(), AriError> {
+    pub(crate) async fn release<S: Server>(&self, client: &S) -> Result<(), S::Error> {
         if self.another(&client.get_global(VARIABLE).await?, now_s()).is_some() {
             return Ok(());
         }
@@ -77,7 +77,7 @@ impl Owner {
     }
 
     /// Shows that this one is here, and ready to be asked.
-    async fn write(&self, client: &AriClient) -> Result<(), AriError> {
+    async fn write<S: Server>(&self, client: &S) -> Result<(), S::Error> {
         client
             .set_global(VARIABLE, &format!("{} {}", now_s(), self.identity))
             .await?;

@@ -10,7 +10,10 @@ use fed_core::{
 };
 
 use crate::{
-    bridge::blocking,
+    bridge::{
+        backend::{BackendError, backends, list_contacts},
+        blocking,
+    },
     client::{AriClient, AriError, Contact},
     port::MapPort,
 };
@@ -139,6 +142,20 @@ pub enum DriftError {
     Store(#[from] StoreError),
 }
 
+impl From<BackendError> for DriftError {
+    fn from(error: BackendError) -> Self {
+        Self::Ari(match error {
+            BackendError::Ari(error) => error,
+            BackendError::Ami(error) => AriError::Refused {
+                object: "the list of peers".to_owned(),
+                status: 503,
+                body: error.to_string(),
+                remedy: "see `fed-node status`",
+            },
+        })
+    }
+}
+
 /// Asks this node's Asterisk for every registration and compares. What was only under way while it looked is not reported:
 /// a disagreement counts when it is there twice.
 ///
@@ -156,7 +173,7 @@ pub async fn check_drift(port: &dyn MapPort, client: &AriClient) -> Result<Vec<D
 
 async fn once(port: &dyn MapPort, client: &AriClient) -> Result<Vec<Drift>, DriftError> {
     let aors = device_ids::<DriftError>(port, client).await?;
-    let listing = client.live_contacts(aors).await?;
+    let listing = list_contacts(client, port, &aors.into_iter().collect()).await?;
     let (snapshot, here) = (port.local(), port.here());
     let mut found = blocking::run(move || drift(&snapshot.view(), here, &listing.contacts)).await?;
     // Nothing is known about the contacts of an unreadable aor. The object check reports the aor itself.
@@ -166,29 +183,28 @@ async fn once(port: &dyn MapPort, client: &AriClient) -> Result<Vec<Drift>, Drif
 }
 
 /// The devices that may have a contact or a binding here. In push mode, these are all devices.
-pub(crate) async fn device_ids<E: From<AriError> + From<StoreError>>(
+pub(crate) async fn device_ids<E: From<BackendError> + From<StoreError>>(
     port: &dyn MapPort,
     client: &AriClient,
 ) -> Result<Vec<String>, E> {
     let (snapshot, here) = (port.local(), port.here());
-    if !client.is_realtime().await? {
+    if client.has_ari() && !client.is_realtime().await.map_err(BackendError::from)? {
         return Ok(blocking::run(move || read_device_ids(&snapshot.view())).await?);
     }
-    let loaded = client.endpoints("PJSIP").await?;
+    let mut loaded = Vec::new();
+    for backend in backends(client) {
+        loaded.extend(backend.candidates().await?);
+    }
     Ok(blocking::run(move || loaded_or_bound(&snapshot.view(), here, &loaded)).await?)
 }
 
-fn loaded_or_bound(
-    view: &MapView<'_>,
-    here: NodeId,
-    loaded: &[crate::client::Endpoint],
-) -> Result<Vec<String>, StoreError> {
+fn loaded_or_bound(view: &MapView<'_>, here: NodeId, loaded: &[String]) -> Result<Vec<String>, StoreError> {
     let mut ids: BTreeSet<DeviceId> = view
         .bindings_at(here)?
         .into_iter()
         .map(|binding| binding.value.device)
         .collect();
-    for id in loaded.iter().filter_map(|endpoint| endpoint.resource.parse().ok()) {
+    for id in loaded.iter().filter_map(|name| name.parse().ok()) {
         ids.extend(view.device(&id)?.map(|_| id));
     }
     Ok(ids.iter().map(ToString::to_string).collect())

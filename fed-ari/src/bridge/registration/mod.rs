@@ -7,11 +7,13 @@ pub(super) mod drift;
 mod peers;
 mod queue;
 pub(super) mod resync;
+mod sources;
 mod state;
 #[cfg(test)]
 mod tests;
 pub(super) mod watermark;
 mod worker;
 
+pub(super) use sources::follow_peers;
 pub use worker::Heard;
 pub(super) use worker::Registrations;

@@ -31,10 +31,11 @@ use super::{
 };
 use crate::{
     bridge::{
+        backend::{BackendError, list_contacts},
         config::RETRY_DELAYS,
         status::{BridgeFault, BridgeStatus, Phase},
     },
-    client::{AriError, Contact},
+    client::Contact,
     port::{MapPort, PortError},
 };
 
@@ -49,7 +50,7 @@ const CONTACT: &str = "contact";
 #[derive(Debug, thiserror::Error)]
 enum CheckError {
     #[error(transparent)]
-    Ari(#[from] AriError),
+    Backend(#[from] BackendError),
     #[error(transparent)]
     Port(#[from] PortError),
     #[error("the map cannot be read: {0}")]
@@ -77,8 +78,8 @@ pub(crate) async fn run(
                 report_up(registrations, status);
                 continue;
             }
-            Err(CheckError::Ari(error)) if batch.full => return BridgeFault::of_error(&error),
-            Err(CheckError::Ari(error)) => tracing::debug!(%error, "failed to list contacts; will retry"),
+            Err(CheckError::Backend(error)) if batch.full => return error.fault(),
+            Err(CheckError::Backend(error)) => tracing::debug!(%error, "failed to list contacts; will retry"),
             Err(error) => {
                 registrations.node.lock().online = false;
                 tracing::warn!(%error, "failed to resync registrations; will retry");
@@ -193,7 +194,7 @@ async fn list(
     if batch.full {
         aors.extend(device_ids::<CheckError>(&*registrations.port, &registrations.client).await?);
     }
-    let listing = registrations.client.live_contacts(aors.clone()).await?;
+    let listing = list_contacts(&registrations.client, &*registrations.port, &aors).await?;
     status.send_if_modified(|status| {
         let before = status.faults.len();
         status

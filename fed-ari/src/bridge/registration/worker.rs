@@ -20,8 +20,12 @@ use super::{
     state::{self, Action, Arrival, DeviceBindings, DeviceState, Effect, Failure, Input, Job, Outcome, When},
 };
 use crate::{
-    bridge::{calls::Trigger, status::BridgeCounts},
-    client::{AriClient, AriError, ContactStatus, Ended, patiently},
+    bridge::{
+        backend::{BackendError, BackendResult, source_of},
+        calls::Trigger,
+        status::BridgeCounts,
+    },
+    client::{AriClient, AriError, ContactStatus, Ended},
     port::{MapPort, Proposed, Registration, SEEN_AT},
     render::is_redirect_aor,
 };
@@ -271,8 +275,8 @@ impl Registrations {
                     Ok(Err(error)) => {
                         tracing::warn!(%device, contact = %uri, %error, "contact request failed; checking the device");
                         Outcome::Failed(match error {
-                            _ if !error.is_transient() => Failure::Refused,
-                            AriError::Refused { .. } => Failure::Busy,
+                            BackendError::Ari(error) if !error.is_transient() => Failure::Refused,
+                            BackendError::Ari(AriError::Refused { .. }) => Failure::Busy,
                             _ => Failure::Unknown,
                         })
                     }
@@ -290,9 +294,9 @@ impl Registrations {
         });
     }
 
-    async fn perform(&self, device: &DeviceId, uri: &ContactUri, action: Action) -> Result<Outcome, AriError> {
-        let (client, aor, uri) = (&self.client, device.as_str(), uri.as_str());
-        let read = || patiently(|| client.contact_fields(aor, uri));
+    async fn perform(&self, device: &DeviceId, uri: &ContactUri, action: Action) -> BackendResult<Outcome> {
+        let (source, aor, uri) = (source_of(&self.client, uri.as_str()), device.as_str(), uri.as_str());
+        let read = || source.read(aor, uri);
         Ok(match action {
             Action::Propose(command) => {
                 let details = match &*command {
@@ -315,18 +319,16 @@ impl Registrations {
             },
             Action::AskPeers(rivals) => Outcome::Ages(peers::ages(&*self.port, rivals).await),
             Action::ReadContact => Outcome::Read(read().await?),
-            // Not retried here: each attempt may cause an event, which the state machine has to expect.
-            Action::ExpireContact => Outcome::Written(client.run_out(aor, uri).await?),
-            Action::PurgeContact => Outcome::Ended(patiently(|| client.clear_away(aor, uri)).await?),
+            Action::ExpireContact => Outcome::Written(source.expire(aor, uri).await?),
+            Action::PurgeContact => Outcome::Ended(source.purge(aor, uri).await?),
             Action::DeleteContact(expected) => Outcome::Ended(match read().await? {
                 Some(fields) if fields != expected => Ended::Renewed,
-                Some(_) if client.delete_contact(aor, uri).await? => Ended::Gone,
+                Some(_) if source.delete(aor, uri).await? => Ended::Gone,
                 _ => Ended::NotThere,
             }),
             Action::RestoreContact(fields) => {
                 tracing::debug!(%device, contact = uri, "restoring a contact that was refreshed during its deletion");
-                patiently(|| client.put_contact_back(aor, uri, &fields)).await?;
-                Outcome::Written(true)
+                Outcome::Written(source.restore(aor, uri, &fields).await?)
             }
         })
     }

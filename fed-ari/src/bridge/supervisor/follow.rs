@@ -20,7 +20,7 @@ use crate::{
         provision::{
             apply::{Applier, ApplyError, Known},
             owner::{Before, Owner},
-            realtime::{self, Tracker, Writer},
+            realtime::{self, Progress, Tracker, Writer},
             verify::{verify_periodically, write_again},
             worker::{Applying, report, retry_later, send},
         },
@@ -50,9 +50,11 @@ pub(crate) struct Supervisor {
     pub(super) cleared: Arc<Notify>,
     pub(super) status: watch::Sender<BridgeStatus>,
     pub(super) written: watch::Sender<Option<Revision>>,
-    watermark: Watermark,
+    pub(super) watermark: Watermark,
     known: Arc<Mutex<Known>>,
-    writer: Option<Writer>,
+    pub(super) writer: Option<Writer>,
+    /// The writer's progress, as far as the classic drivers have followed it.
+    pub(super) peers: watch::Sender<Progress>,
     reroute: mpsc::UnboundedSender<Trigger>,
 }
 
@@ -72,6 +74,7 @@ impl Supervisor {
             owner: Owner::new(config.identity.clone()),
             registrations: Registrations::new(client.clone(), Arc::clone(&port), reroute.clone(), config.rhythm.settle),
             watermark: Watermark::open(config.settled_file.clone(), &config.identity),
+            peers: watch::Sender::default(),
             known: Arc::default(),
             cleared: Arc::default(),
             client,
@@ -101,7 +104,11 @@ impl Supervisor {
                 Err(fault) => return fault,
             };
         let (loaded, faults) = (Arc::clone(&tracker.loaded), tracker.faults.subscribe());
-        let ((written, pushed), progress) = (watch::channel(None), writer.progress.clone());
+        let (written, pushed) = watch::channel(None);
+        let progress = match self.client.classic() {
+            Some(_) => self.peers.subscribe(),
+            None => writer.progress.clone(),
+        };
         tokio::select! {
             biased;
             fault = self.push(info, before, Some(&*loaded), written) => fault,
@@ -182,7 +189,7 @@ impl Supervisor {
     }
 
     /// Dispatches the map's changes after `from`, and advances the sync watermark.
-    async fn watch_map(
+    pub(super) async fn watch_map(
         &self,
         from: Revision,
         followed: &watch::Sender<Revision>,

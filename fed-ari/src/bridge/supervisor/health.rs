@@ -17,10 +17,10 @@ use tokio::{
 use crate::{
     bridge::{
         BridgeFault, Rhythm,
+        backend::Server,
         provision::owner::{Before, Owner, REFRESH},
         registration::Registrations,
     },
-    client::AriClient,
     port::MapPort,
 };
 
@@ -42,7 +42,7 @@ impl Heartbeat {
 }
 
 /// Asks Asterisk for signs of life until it is silent for too long.
-pub(crate) async fn ping(client: AriClient, heartbeat: Heartbeat, rhythm: Rhythm, fatal: mpsc::Sender<BridgeFault>) {
+pub(crate) async fn ping(client: impl Server, heartbeat: Heartbeat, rhythm: Rhythm, fatal: mpsc::Sender<BridgeFault>) {
     loop {
         tokio::time::sleep(rhythm.ping).await;
         if matches!(
@@ -88,7 +88,7 @@ pub(crate) async fn keep_alive(
 ///
 /// `cleared` is told when Asterisk's variables are gone while it runs: a reload of a dialplan with `clearglobalvars=yes`.
 pub(crate) async fn renew_ownership(
-    client: AriClient,
+    client: impl Server,
     owner: Owner,
     fatal: mpsc::Sender<BridgeFault>,
     cleared: Arc<Notify>,

@@ -14,12 +14,15 @@ use super::{follow::Supervisor, health, qualify::FailedQualifies};
 use crate::{
     bridge::{
         BridgeFault, Phase,
+        backend::Server,
         calls::{self, Trigger},
         config::RETRY_DELAYS,
         provision::owner::Before,
         registration::Registrations,
     },
-    client::{AriClient, AriEvent, AsteriskInfo, Capabilities, ENDPOINT_EVENT, EventStream, Feature, Link},
+    client::{
+        AriClient, AriEvent, AsteriskInfo, AsteriskVersion, Capabilities, ENDPOINT_EVENT, EventStream, Feature, Link,
+    },
     router::{Router, answer_stasis},
 };
 
@@ -58,51 +61,80 @@ impl Supervisor {
             stop.run_until_cancelled(sleep(wait)).await;
         }
         self.end_session().await;
-        let _ = timeout(END_TIMEOUT, self.owner.release(&self.client)).await;
+        match self.client.classic().map(|classic| classic.ami()) {
+            Some(Ok(ami)) => drop(timeout(END_TIMEOUT, self.owner.release(&ami)).await),
+            Some(Err(_)) => {}
+            None => drop(timeout(END_TIMEOUT, self.owner.release(&self.client)).await),
+        }
         self.status.send_modify(|status| status.phase = Phase::Stopped);
     }
 
     /// Runs one link to Asterisk and returns why it ended.
     async fn serve(&self, retry_delay: &mut Duration) -> BridgeFault {
+        match self.client.classic() {
+            Some(classic) => Box::pin(self.serve_classic(classic, retry_delay))
+                .await
+                .unwrap_or_else(|fault| fault),
+            None => self.serve_ari(retry_delay).await,
+        }
+    }
+
+    pub(super) async fn serve_ari(&self, retry_delay: &mut Duration) -> BridgeFault {
         let (info, before, events) = match self.connect().await {
             Ok(link) => link,
             Err(fault) => return fault,
         };
-        *retry_delay = RETRY_DELAYS.0;
-        self.status.send_modify(|status| {
-            status.phase = Phase::Reconciling;
-            status.version = Some(info.version);
-        });
-        let (fatal, mut faults) = mpsc::channel(4);
-        let (heartbeat, rhythm) = (health::Heartbeat::now(), &self.config.rhythm);
-        let (client, registrations) = (|| self.client.clone(), || Arc::clone(&self.registrations));
-        let mut tasks = JoinSet::new();
+        let (mut tasks, (fatal, mut faults)) = (JoinSet::new(), mpsc::channel(4));
+        let (router, registrations) = (Arc::clone(&self.router), Arc::clone(&self.registrations));
         tasks.spawn(dispatch(
-            client(),
-            Arc::clone(&self.router),
-            registrations(),
+            self.client.clone(),
+            router,
+            registrations,
             events,
             fatal.clone(),
         ));
-        tasks.spawn(health::ping(client(), heartbeat.clone(), rhythm.clone(), fatal.clone()));
-        tasks.spawn(health::keep_alive(
-            Arc::clone(&self.port),
-            registrations(),
-            heartbeat,
-            rhythm.clone(),
-        ));
-        tasks.spawn(health::renew_ownership(
-            client(),
-            self.owner.clone(),
-            fatal,
-            Arc::clone(&self.cleared),
-        ));
+        self.linked(&self.client, info.version, retry_delay, &mut tasks, fatal);
         tokio::select! {
             biased;
             Some(fault) = faults.recv() => fault,
             Some(Err(error)) = tasks.join_next() => BridgeFault::NoAri(format!("a task of the link failed: {error}")),
             fault = self.follow(&info, before) => fault,
         }
+    }
+
+    /// Reports a new link, and starts the tasks that watch its health.
+    pub(super) fn linked(
+        &self,
+        server: &impl Server,
+        version: AsteriskVersion,
+        retry_delay: &mut Duration,
+        tasks: &mut JoinSet<()>,
+        fatal: mpsc::Sender<BridgeFault>,
+    ) {
+        *retry_delay = RETRY_DELAYS.0;
+        self.status.send_modify(|status| {
+            status.phase = Phase::Reconciling;
+            status.version = Some(version);
+        });
+        let (heartbeat, rhythm) = (health::Heartbeat::now(), &self.config.rhythm);
+        tasks.spawn(health::ping(
+            server.clone(),
+            heartbeat.clone(),
+            rhythm.clone(),
+            fatal.clone(),
+        ));
+        tasks.spawn(health::keep_alive(
+            Arc::clone(&self.port),
+            Arc::clone(&self.registrations),
+            heartbeat,
+            rhythm.clone(),
+        ));
+        tasks.spawn(health::renew_ownership(
+            server.clone(),
+            self.owner.clone(),
+            fatal,
+            Arc::clone(&self.cleared),
+        ));
     }
 
     async fn connect(&self) -> Result<(AsteriskInfo, Before, EventStream), BridgeFault> {

@@ -5,6 +5,7 @@ mod failover;
 mod feature;
 mod hosting;
 mod live;
+mod mailbox;
 mod queues;
 mod room;
 
@@ -24,6 +25,7 @@ impl Services {
         }
         router.register("class", Arc::new(class::Check));
         router.register("feature", Arc::new(feature::ChangeSetting));
+        router.register("voicemail-host", Arc::new(mailbox::SendToHost));
         router.register("host", Arc::new(hosting::SendToOwner));
         router.register("room", Arc::new(room::CheckPin));
         let trunks = super::trunks::start(Arc::clone(&self), Arc::clone(&router));

@@ -3,7 +3,7 @@
 use super::{Asking, ConfigFile, StanzaError, StanzaOptions};
 
 /// A context with a catch-all pattern also has `h,1,Hangup()`; otherwise the pattern would run again after each call.
-const FRAGMENTS: &[&str] = &[
+pub(super) const FRAGMENTS: &[&str] = &[
     include_str!("numbers.conf"),
     include_str!("call.conf"),
     include_str!("fallback.conf"),

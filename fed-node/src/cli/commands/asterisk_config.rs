@@ -1,8 +1,10 @@
 //! `asterisk-config`: prints or installs the stanzas that an existing Asterisk needs.
 
+use std::net::SocketAddr;
 use std::path::Path;
 
-use fed_ari::stanzas::http_warning;
+use fed_ari::classic::Drivers;
+use fed_ari::stanzas::{ami_address, http_warning};
 use serde::Serialize;
 
 use crate::base::{Exit, Failure, Outcome};
@@ -10,7 +12,7 @@ use crate::cli::{AsteriskConfigArgs, Intent, Output, Show, emit, print};
 use crate::config::{Config, RedirectTransport};
 use crate::install::realtime::{self, Provisioning};
 use crate::install::{
-    Installed, Plan, TlsFolder, has_transport, modules, options, plan_removal, redirect_transport, second_node,
+    Installed, Plan, TlsFolder, drivers, has_transport, modules, options, plan_removal, redirect_transport, second_node,
 };
 use crate::talk;
 
@@ -19,19 +21,20 @@ use crate::talk;
 /// # Errors
 /// What stands in the way, with the file and the remedy; none of Asterisk's files has been changed then.
 pub async fn command(config: &Config, args: &AsteriskConfigArgs, output: Output) -> Outcome {
-    install(config, args, None, output).await
+    install(config, args, None, None, output).await
 }
 
-/// As [`command`], with the global options and `--provisioning`.
+/// As [`command`], with the global options, `--provisioning` and `--drivers`.
 pub(crate) async fn run(
     config: &Config,
     mut args: AsteriskConfigArgs,
     provisioning: Option<Provisioning>,
+    drivers: Option<Drivers>,
     intent: Intent,
 ) -> Outcome {
     let is_dry_run = args.write && intent.dry_run;
     args.write &= !intent.dry_run;
-    install(config, &args, provisioning, intent.output).await?;
+    install(config, &args, provisioning, drivers, intent.output).await?;
     if is_dry_run {
         talk!("nothing was changed (--dry-run)");
     }
@@ -42,11 +45,13 @@ async fn install(
     config: &Config,
     args: &AsteriskConfigArgs,
     provisioning: Option<Provisioning>,
+    drivers: Option<Drivers>,
     output: Output,
 ) -> Outcome {
     let request = options::Request {
         write: args.write,
         provisioning,
+        drivers,
         version: args.asterisk_version,
         asking: args.ask.map(Into::into),
     };
@@ -54,18 +59,20 @@ async fn install(
     let folder = &config.asterisk.config_dir;
     let plan = options.plan(folder).map_err(|error| Failure::of(Exit::Usage, &error))?;
     talk!("{}", options.asking_because);
-    if has_transport(config) == Ok(false) {
-        talk!("{NO_TRANSPORT}");
-    }
-    talk!("{}", transport_because(config));
-    if let Some(warning) = plan
-        .read("http.conf")
-        .and_then(|file| http_warning(&options.stanzas, file))
-    {
-        talk!("{warning}");
+    if options.drivers.has_pjsip() {
+        if has_transport(config) == Ok(false) {
+            talk!("{NO_TRANSPORT}");
+        }
+        talk!("{}", transport_because(config));
+        if let Some(warning) = plan
+            .read("http.conf")
+            .and_then(|file| http_warning(&options.stanzas, file))
+        {
+            talk!("{warning}");
+        }
     }
     if !args.write {
-        warn_of_modules(folder);
+        warn_of_modules(folder, options.drivers);
         return if output == Output::Json {
             print(output, &Shown(plan.shown()))
         } else {
@@ -74,6 +81,7 @@ async fn install(
     }
     second_node::refuse(config, &plan, &options.stanzas).await?;
     let failed = |error| Failure::of(Exit::Failed, &error);
+    let ami = plan.read("manager.conf").map(ami_address);
     let staged = plan.stage().map_err(failed)?;
     if let Some(path) = options.keep_password()? {
         talk!("generated an ARI password and saved it in {}", path.display());
@@ -89,6 +97,12 @@ async fn install(
         }
     }
     let installed = staged.commit().map_err(failed)?;
+    record_drivers(
+        config,
+        Some(options.drivers)
+            .filter(|drivers| *drivers != Drivers::default())
+            .zip(ami),
+    )?;
     if options.database.is_none() {
         warn_of_database(config, realtime::store(config).retire());
     }
@@ -98,7 +112,7 @@ async fn install(
             config.asterisk.config_dir.display()
         );
     }
-    warn_of_modules(folder);
+    warn_of_modules(folder, options.drivers);
     print(output, &Report(installed))
 }
 
@@ -119,7 +133,16 @@ pub(crate) fn remove(config: &Config, intent: Intent) -> Outcome {
     let removed = plan.stage().and_then(|staged| staged.commit());
     let removed = removed.map_err(|error| Failure::of(Exit::Failed, &error))?;
     warn_of_database(config, realtime::store(config).delete());
+    record_drivers(config, None)?;
     print(intent.output, &Report(removed))
+}
+
+fn record_drivers(config: &Config, record: Option<(Drivers, SocketAddr)>) -> Outcome {
+    let failed = |error| Failure::failed(format!("{}: {error}", drivers::path(config).display()));
+    if drivers::write(config, record).map_err(failed)? {
+        talk!("the drivers have changed: restart fed-node as well");
+    }
+    Ok(())
 }
 
 fn warn_of_database(config: &Config, disposal: std::io::Result<()>) {
@@ -132,8 +155,9 @@ fn warn_of_database(config: &Config, disposal: std::io::Result<()>) {
     }
 }
 
-fn warn_of_modules(folder: &Path) {
-    let missing = modules::not_loaded(folder);
+fn warn_of_modules(folder: &Path, drivers: Drivers) {
+    let mut missing = modules::not_loaded(folder);
+    missing.retain(|module| drivers.may_need(module));
     if !missing.is_empty() {
         talk!(
             "warning: modules.conf does not load these modules, which fed-node needs: {}",

@@ -99,14 +99,20 @@ fn put_iax2_secret(id: &str, secret: &Secret, revision: Option<u64>) -> Outcome<
 }
 
 /// Stores the new password of an IAX2 device, or deletes that of a device that no longer is one.
-async fn update_iax2_secret(client: &Client, device: &pb::Device, secret: Option<&Secret>) -> Outcome<Option<pb::record_write::What>> {
+async fn update_iax2_secret(
+    client: &Client,
+    device: &pb::Device,
+    secret: Option<&Secret>,
+) -> Outcome<Option<pb::record_write::What>> {
     let revision = match records::get(client, Schema::of::<Iax2Secret>(), &device.id).await {
         Ok(stored) => Some(stored.revision),
         Err(failure) if failure.exit == Exit::NotFound => None,
         Err(failure) => return Err(failure),
     };
     if device.technology == IAX2 {
-        return secret.map(|secret| put_iax2_secret(&device.id, secret, revision)).transpose();
+        return secret
+            .map(|secret| put_iax2_secret(&device.id, secret, revision))
+            .transpose();
     }
     let (kind, id) = (Iax2Secret::NAME.to_owned(), device.id.clone());
     Ok(revision.map(|_| pb::record_write::What::Delete(pb::DeleteRecordRequest { kind, id, expect: None })))

@@ -22,7 +22,11 @@ pub(super) fn said(text: &str) -> Option<String> {
 
 /// Has done what a registrar tells. So much of it has an entry in the audit log, and no more: phones register thousands of times a day, and whoever
 /// only tells of them must not push out what others changed.
-pub(super) async fn tell(service: &ApiService, caller: &Caller, command: Command) -> Result<Proposed<Reply>, ServiceError> {
+pub(super) async fn tell(
+    service: &ApiService,
+    caller: &Caller,
+    command: Command,
+) -> Result<Proposed<Reply>, ServiceError> {
     let node = &service.0;
     if node.door.registration_is_noted(&caller.who, &command) {
         return service.propose_one(caller, command).await;

@@ -96,7 +96,11 @@ impl ApiService {
     fn may_dial(&self, here: NodeId, device: &DeviceId, dialled: &str) -> ServiceResult<bool> {
         let (snapshot, live) = (self.0.services.port.local(), self.0.router.live(""));
         let (view, caller) = (snapshot.view(), route::Caller::default());
-        found("device", device.as_str(), view.device(device).map_err(|error| damaged(&error))?)?;
+        found(
+            "device",
+            device.as_str(),
+            view.device(device).map_err(|error| damaged(&error))?,
+        )?;
         let mut call = Call::new(here, &caller, dialled);
         call.actor = Some(device.clone());
         call.live = Some(&live);
@@ -143,7 +147,11 @@ fn targets(question: Question, decision: Decision) -> pb::RouteInviteReply {
         Decision::Dial { stages, .. } => stages.into_iter().next(),
         Decision::Refuse { cause, .. } => {
             let mut causes = [UnknownUser, Offline, NoAnswer, Busy, Loop, Unavailable].into_iter();
-            return refusal(causes.find(|known| known.q850() == cause).map_or(FORBIDDEN, Cause::sip_status));
+            return refusal(
+                causes
+                    .find(|known| known.q850() == cause)
+                    .map_or(FORBIDDEN, Cause::sip_status),
+            );
         }
     };
     let target = |leg: &Leg| {
@@ -174,7 +182,12 @@ fn differences(
     let session = open_session(view, node)?;
     let bound = view.bindings_at(node).map_err(|error| damaged(&error))?.into_iter();
     let mut unlisted: BTreeMap<_, _> = bound
-        .map(|binding| ((binding.value.device.clone(), binding.value.contact.to_string()), binding))
+        .map(|binding| {
+            (
+                (binding.value.device.clone(), binding.value.contact.to_string()),
+                binding,
+            )
+        })
         .collect();
     let (mut changes, mut invalid) = (Vec::new(), Vec::new());
     for listed in request.registrations {
@@ -185,11 +198,22 @@ fn differences(
         let binding = unlisted.remove(&(device.clone(), contact.to_string()));
         if binding.is_none_or(|binding| binding.value.session != session) {
             let (user_agent, path) = (said(&listed.user_agent), said(&listed.path));
-            let bind = Command::Bind { device, contact, node, session, basis: None, user_agent, path };
+            let bind = Command::Bind {
+                device,
+                contact,
+                node,
+                session,
+                basis: None,
+                user_agent,
+                path,
+            };
             changes.push((bind, Some(listed)));
         }
     }
-    for binding in unlisted.into_values().filter(|binding| binding.modified.0 <= request.since) {
+    for binding in unlisted
+        .into_values()
+        .filter(|binding| binding.modified.0 <= request.since)
+    {
         let (device, contact) = (binding.value.device, binding.value.contact);
         changes.push((Command::Unbind { device, contact, node }, None));
     }

@@ -1,6 +1,7 @@
 //! Realtime provisioning. `writer` keeps every user's objects in the SQLite file, and `tracker` makes Asterisk raise
 //! contact events for the devices that it loads from there. All other objects are pushed as usual.
 
+mod peers;
 mod rows;
 mod tracker;
 mod writer;
@@ -11,7 +12,11 @@ use fed_core::ids::Revision;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-pub(crate) use self::{tracker::Tracker, writer::Writer};
+pub(crate) use self::{
+    peers::Peers,
+    tracker::Tracker,
+    writer::{Progress, Writer},
+};
 use super::apply::Known;
 use crate::{
     bridge::{BridgeFault, BridgeStatus, blocking},
@@ -51,7 +56,7 @@ pub(crate) async fn withdraw(client: &AriClient) -> Result<usize, BridgeFault> {
 /// Publishes the faults of the writer and the tracker, and the revision that both the file and the pushed objects
 /// have reached.
 pub(crate) async fn report(
-    mut progress: watch::Receiver<writer::Progress>,
+    mut progress: watch::Receiver<Progress>,
     mut unusable: watch::Receiver<Vec<BridgeFault>>,
     mut pushed: watch::Receiver<Option<Revision>>,
     known: &Arc<Mutex<Known>>,

@@ -7,6 +7,7 @@ use crate::{
         BridgeFault,
         provision::apply::{Deviation, Probes},
     },
+    classic::{Drivers, peers},
     client::{AriClient, AriError},
     plan::payload::{self, Probed},
     realtime::Row,
@@ -25,10 +26,23 @@ pub(super) struct UserRows {
 }
 
 /// Renders a user. One that does not exist has no rows.
-pub(super) fn of_user(view: &MapView<'_>, target: &Target, user: &str) -> Result<UserRows, StoreError> {
+pub(super) fn of_user(
+    view: &MapView<'_>,
+    target: &Target,
+    drivers: Drivers,
+    user: &str,
+) -> Result<UserRows, StoreError> {
     let mut rows = UserRows::default();
     let Ok(user) = UserId::new(user) else { return Ok(rows) };
     let desired = render_scope(view, target, &Scope::User(user))?;
+    let (peers, unserved) = peers::of_devices(view, drivers, &desired)?;
+    rows.own = peers;
+    rows.faults
+        .extend(unserved.into_iter().map(|(id, why)| BridgeFault::Object {
+            object: BridgeFault::PEER,
+            id,
+            why,
+        }));
     for (name, global) in desired.globals {
         let list = if global.is_shared() {
             &mut rows.shared
@@ -37,7 +51,7 @@ pub(super) fn of_user(view: &MapView<'_>, target: &Target, user: &str) -> Result
         };
         list.push(Row::variable(&name, global.value()));
     }
-    for object in desired.objects.into_values() {
+    for object in desired.objects.into_values().filter(|_| drivers.has_pjsip()) {
         match payload::needs_probe(&object, None) {
             true => rows.unprobed.push(object),
             false => rows.add(&object, &Probed::default()),

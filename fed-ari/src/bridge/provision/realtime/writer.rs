@@ -252,7 +252,9 @@ impl Task {
 
     async fn write(&mut self, users: BTreeSet<String>) -> Result<(), Error> {
         let (snapshot, target) = (self.port.local(), self.target.clone());
-        let render = move |user: String| rows::of_user(&snapshot.view(), &target, &user).map(|rows| (user, rows));
+        let drivers = self.client.drivers();
+        let render =
+            move |user: String| rows::of_user(&snapshot.view(), &target, drivers, &user).map(|rows| (user, rows));
         let rendered = blocking::run(move || users.into_iter().map(render).collect::<Result<Vec<_>, _>>()).await?;
         let (mut owned, mut shared) = (Vec::new(), BTreeMap::new());
         for (user, mut rows) in rendered {

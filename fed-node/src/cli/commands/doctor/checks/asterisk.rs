@@ -124,6 +124,7 @@ const ENDED: [u16; 9] = [12, 13, 14, 15, 16, 17, 18, 19, 21];
 pub(super) fn asterisk(facts: &Facts) -> Result<&AsteriskFacts, Finding> {
     let asterisk = facts.asterisk.as_ref();
     asterisk.ok_or_else(|| match &facts.config {
+        Ok(config) if config.asterisk.enabled => skipped("this server does not use ARI"),
         Ok(_) => skipped("this node has no Asterisk (asterisk.enabled = false)"),
         Err(_) => skipped("the configuration does not give its location"),
     })

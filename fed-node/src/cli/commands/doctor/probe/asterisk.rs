@@ -11,10 +11,10 @@ use crate::install;
 /// A global variable of the dialplan that nothing reads: setting it shows that the user may change something.
 const HARMLESS: &str = "FED_DOCTOR";
 
-/// What is found; none where the node has no Asterisk.
+/// What is found; none where the node has no Asterisk with ARI.
 pub(super) async fn look(config: &Config) -> Option<AsteriskFacts> {
     let asterisk = &config.asterisk;
-    if !asterisk.enabled {
+    if !asterisk.enabled || install::drivers::is_without_ari(config) {
         return None;
     }
     let mut facts = AsteriskFacts::default();

@@ -1,0 +1,138 @@
+//! The registrars: PJSIP's over ARI, and those of the classic drivers over AMI.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use async_trait::async_trait;
+use fed_core::ids::DeviceId;
+use tokio::sync::mpsc;
+
+use super::Registrations;
+use crate::{
+    ami::{AmiError, Packet},
+    bridge::backend::{BackendResult, ContactSource},
+    classic::{Classic, Driver},
+    client::{AriClient, Contact, ContactStatus, Ended, Fields, Listing, patiently},
+    port::MapPort,
+};
+
+#[async_trait]
+impl ContactSource for AriClient {
+    async fn candidates(&self) -> BackendResult<Vec<String>> {
+        Ok(self
+            .endpoints("PJSIP")
+            .await?
+            .into_iter()
+            .map(|endpoint| endpoint.resource)
+            .collect())
+    }
+
+    async fn list(&self, _: &dyn MapPort, devices: &BTreeSet<String>) -> BackendResult<Listing> {
+        Ok(self.live_contacts(devices.clone()).await?)
+    }
+
+    async fn read(&self, device: &str, uri: &str) -> BackendResult<Option<Fields>> {
+        Ok(patiently(|| self.contact_fields(device, uri)).await?)
+    }
+
+    async fn delete(&self, device: &str, uri: &str) -> BackendResult<bool> {
+        Ok(self.delete_contact(device, uri).await?)
+    }
+
+    // Not retried: each attempt may cause an event, which the state machine has to expect.
+    async fn expire(&self, device: &str, uri: &str) -> BackendResult<bool> {
+        Ok(self.run_out(device, uri).await?)
+    }
+
+    async fn purge(&self, device: &str, uri: &str) -> BackendResult<Ended> {
+        Ok(patiently(|| self.clear_away(device, uri)).await?)
+    }
+
+    async fn restore(&self, device: &str, uri: &str, fields: &Fields) -> BackendResult<bool> {
+        patiently(|| self.put_contact_back(device, uri, fields)).await?;
+        Ok(true)
+    }
+}
+
+#[async_trait]
+impl ContactSource for Classic {
+    async fn candidates(&self) -> BackendResult<Vec<String>> {
+        let mut peers = Vec::new();
+        for driver in self.drivers.classic() {
+            peers.extend(driver.registered(&self.ami()?).await?);
+        }
+        Ok(peers)
+    }
+
+    async fn list(&self, port: &dyn MapPort, devices: &BTreeSet<String>) -> BackendResult<Listing> {
+        let (ami, mut listing) = (self.ami()?, Listing::default());
+        for driver in self.drivers.classic() {
+            for device in devices {
+                if self.drivers.has_peer(port, driver, device)
+                    && let Some(uri) = driver.contact(&ami, device).await?
+                {
+                    listing
+                        .contacts
+                        .push(Contact::from_fields(device, &uri, &Fields(Vec::new())));
+                    self.reported.lock().entry((driver, device.clone())).or_insert(uri);
+                }
+            }
+        }
+        Ok(listing)
+    }
+
+    async fn read(&self, device: &str, uri: &str) -> BackendResult<Option<Fields>> {
+        let Some(driver) = Driver::of_contact(uri) else {
+            return Ok(None);
+        };
+        let current = driver.contact(&self.ami()?, device).await?;
+        Ok((current.as_deref() == Some(uri)).then(|| Fields(Vec::new())))
+    }
+
+    async fn delete(&self, device: &str, uri: &str) -> BackendResult<bool> {
+        let Some(driver) = Driver::of_contact(uri) else {
+            return Ok(false);
+        };
+        driver.unregister(&self.ami()?, device).await?;
+        Ok(true)
+    }
+}
+
+/// Turns `PeerStatus` events into contact events until the connection ends.
+pub(crate) async fn follow_peers(
+    classic: &Classic,
+    registrations: &Arc<Registrations>,
+    mut events: mpsc::UnboundedReceiver<Packet>,
+) -> Result<(), AmiError> {
+    while let Some(event) = events.recv().await {
+        let Some((driver, device)) = Driver::split(event.get("Peer")) else {
+            continue;
+        };
+        if !classic.drivers.has_peer(&*registrations.port, driver, device) {
+            continue;
+        }
+        let key = (driver, device.to_owned());
+        let ended = match event.get("PeerStatus") {
+            "Registered" => {
+                // The event of IAX2 lacks the port.
+                let Some(uri) = driver.contact(&classic.ami()?, device).await? else {
+                    continue;
+                };
+                let previous = classic.reported.lock().insert(key, uri.clone());
+                registrations.contact_changed(device, &uri, ContactStatus::Created, None);
+                previous.filter(|previous| *previous != uri)
+            }
+            "Unregistered" => {
+                // A listing may have been under way.
+                if let Ok(device) = DeviceId::new(device) {
+                    registrations.check_later(&device);
+                }
+                classic.reported.lock().remove(&key)
+            }
+            _ => None,
+        };
+        if let Some(uri) = ended {
+            registrations.contact_changed(device, &uri, ContactStatus::Removed, None);
+        }
+    }
+    Ok(())
+}
