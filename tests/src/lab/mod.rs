@@ -10,6 +10,7 @@ mod command;
 mod customer;
 mod daemon;
 mod edge;
+mod drivers;
 mod federation;
 mod http;
 mod locate;

@@ -369,7 +369,9 @@ impl Call {
         };
         let routes: Vec<&str> = answer.all("Record-Route").collect();
         let request = Message::new(format!("{method} {target} SIP/2.0"));
-        routes.into_iter().rfold(request, |request, route| request.with("Route", route))
+        routes
+            .into_iter()
+            .rfold(request, |request, route| request.with("Route", route))
             .with("Via", self.phone.via())
             .with("Max-Forwards", "70")
             .with("From", self.invite.header("From").unwrap_or_default())

@@ -1,0 +1,145 @@
+//! A plain Asterisk as an IAX2 phone. It answers every call with an echo.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+use fed_tests::eventually;
+use fed_tests::lab::{Lab, password_of};
+
+use crate::support::{DEADLINE, MODERN, OLD, User, evicted, fails_with, located, run, words};
+
+pub(crate) fn configure(etc: &Path) -> Result<()> {
+    let modules = "res_crypto res_timing_timerfd chan_iax2 pbx_config app_echo res_clioriginate codec_ulaw".split(' ');
+    let modules: String = modules.map(|module| format!("load={module}.so\n")).collect();
+    fs::write(etc.join("modules.conf"), format!("[modules]\nautoload=no\n{modules}"))?;
+    let dialplan = "[phone]\nexten => _[0-9s]!,1,Answer()\n same => n,Echo()\n";
+    Ok(fs::write(etc.join("extensions.conf"), dialplan)?)
+}
+
+/// The phone as one device at one server.
+struct Account<'a> {
+    lab: &'a Lab,
+    login: String,
+}
+
+impl<'a> Account<'a> {
+    fn register(lab: &'a Lab, id: &str, password: &str, host: usize) -> Result<Self> {
+        let (phone, login) = (
+            &lab.controls[0].asterisk,
+            format!("{id}:{password}@{}", lab.hosts[host].ip),
+        );
+        let user = |name| format!("[{name}]\ntype=user\nsecret={password}\ncontext=phone\n");
+        let text = format!(
+            "[general]\nallow=!all,ulaw\nregister => {login}\n{}{}",
+            user(id),
+            user("line")
+        );
+        fs::write(phone.etc().join("iax.conf"), text)?;
+        phone.cli("iax2 reload")?;
+        Ok(Self { lab, login })
+    }
+
+    fn dial(&self, number: &str) -> Result<()> {
+        let command = format!("channel originate IAX2/{}/{number} application Echo", self.login);
+        self.lab.controls[0].asterisk.cli(&command).map(drop)
+    }
+
+    fn wait_until(&self, state: &str) -> Result<()> {
+        eventually(DEADLINE, || {
+            let registry = self.lab.controls[0].asterisk.cli("iax2 show registry")?;
+            ensure!(registry.contains(state), "not {state}: {registry}");
+            Ok(())
+        })
+    }
+}
+
+pub(crate) fn a_phone_registers_calls_and_moves(lab: &mut Lab) -> Result<()> {
+    lab.add_user(
+        OLD,
+        "fax-1",
+        &words("--number 2100 --technology iax2 --service-class local"),
+    )?;
+    let users = [User::at(lab, "2101", MODERN, "")?, User::at(lab, "2102", OLD, "")?];
+    for (host, other) in [(MODERN, OLD), (OLD, MODERN)] {
+        let account = Account::register(lab, "fax-1", &password_of("fax-1"), host)?;
+        located(lab, "fax-1", Some(&lab.hosts[host]))?;
+        evicted(&lab.hosts[other], "fax-1")?;
+        // This drops the peer from Asterisk's cache.
+        run(lab, &format!("user set fax-1 --name Fax{host}"))?;
+        for user in &users {
+            user.hears_echo("2100")?;
+            account.dial(user.id)?;
+            let call = user.rung_by("2100")?;
+            call.rtp().wait_voice(&user.phone, DEADLINE)?;
+            call.hang_up()?;
+        }
+        account.dial("2999")?;
+        eventually(DEADLINE, || {
+            ensure!(
+                lab.hosts[host].node()?.said()?.contains("bars 2999"),
+                "the class did not apply"
+            );
+            Ok(())
+        })?;
+    }
+    Account::register(lab, "fax-1", &password_of("fax-1"), MODERN)?;
+    evicted(&lab.hosts[OLD], "fax-1")?;
+    users[1].hears_echo("2100")
+}
+
+pub(crate) fn a_phone_needs_its_current_password(lab: &mut Lab) -> Result<()> {
+    let node = lab.hosts[OLD].node()?;
+    let set = |password| node.run_with_input(&words("device set ata --technology iax2 --password-stdin"), password);
+    lab.add_user(OLD, "ata", &[])?;
+    fails_with(run(lab, "device set ata --technology iax2"), "needs the password")?;
+    fails_with(set("a;b"), "semicolons")?;
+    set("first-canary")?;
+    Account::register(lab, "ata", "first-canary", OLD)?.wait_until("Registered")?;
+    set("second-canary")?;
+    Account::register(lab, "ata", "first-canary", OLD)?.wait_until("Rejected")?;
+    Account::register(lab, "ata", "second-canary", OLD)?.wait_until("Registered")?;
+    let printed = run(lab, "iax2-secret show ata")? + run(lab, "audit")?.as_str() + node.said()?.as_str();
+    ensure!(!printed.contains("-canary"), "{printed}");
+    let mut grep = std::process::Command::new("grep");
+    let found = grep.args(["-rl", "second-canary"]).arg(node.data_dir()).output()?;
+    ensure!(found.stdout.is_empty(), "the password is not sealed: {found:?}");
+
+    // The command reports the resulting fault too, which is not what this checks.
+    node.try_run(&words("iax2-secret remove ata --yes"))?;
+    located(lab, "ata", None)?;
+    eventually(DEADLINE, || {
+        let status = String::from_utf8(node.try_run(&words("status -o json"))?.stdout)?;
+        ensure!(status.contains("device set ata --password-stdin"), "{status}");
+        Ok(())
+    })?;
+    run(lab, "user remove ata --yes").map(drop)
+}
+
+pub(crate) fn old_drivers_use_the_trunk_of_another_server(lab: &mut Lab) -> Result<()> {
+    lab.add_user(MODERN, "door", &words("--number 2120 --technology iax2"))?;
+    let (ann, password) = (User::at(lab, "2121", OLD, "")?, password_of("door"));
+    Account::register(lab, "door", &password, MODERN)?.wait_until("Registered")?;
+    run(
+        lab,
+        &format!("provider add carrier --protocol iax2 --host {}", lab.controls[0].ip),
+    )?;
+    let file = lab.folder().join("trunk-password");
+    fs::write(&file, password)?;
+    fs::set_permissions(&file, fs::Permissions::from_mode(0o600))?;
+    run(
+        lab,
+        &format!(
+            "trunk add main --provider carrier --node h1 --username line --password-file {}",
+            file.display()
+        ),
+    )?;
+    run(lab, "outbound-route add all --pattern 0Z. --pattern 112 --trunk main")?;
+    run(lab, "setting set emergency_numbers 112")?;
+    // The trunk has reloaded chan_iax2, which must not cost the device its registration.
+    for number in ["030123", "112", "2120"] {
+        eventually(DEADLINE, || ann.hears_echo(number))?;
+    }
+    Ok(())
+}
