@@ -6,7 +6,13 @@ use super::{ConfigFile, Stanza, StanzaError, StanzaOptions, header, is_plain};
 use crate::render::{Meaning, NO_MESSAGES, same_meaning};
 
 /// The files that [`add_service_stanzas`] extends in addition to [`FILES`](super::FILES).
-pub const SERVICE_FILES: &[&str] = &["manager.conf", "queues.conf", "res_parking.conf", "cdr_manager.conf", "iax.conf"];
+pub const SERVICE_FILES: &[&str] = &[
+    "manager.conf",
+    "queues.conf",
+    "res_parking.conf",
+    "cdr_manager.conf",
+    "iax.conf",
+];
 
 /// Modules without which calls work, but a service does not.
 pub const SERVICE_MODULES: &[&str] = &[

@@ -6,7 +6,7 @@ use fed_raft::StartError;
 use crate::base::address::remedy;
 use crate::base::codes::{Code, Coded};
 use crate::security::FileError;
-use crate::server::grpc::ServeError;
+use crate::server::listener::ServeError;
 use crate::server::sip;
 
 /// Why a node does not start.

@@ -22,6 +22,10 @@ pub(crate) fn services(api: &ApiService) -> Routes {
         .add_service(guard(api, pb::calls_server::CallsServer::new(api.clone())))
         .add_service(guard(api, pb::console_server::ConsoleServer::new(api.clone())))
         .add_service(guard(api, pb::operations_server::OperationsServer::new(api.clone())))
+        .add_service(guard(api, pb::edge_server::EdgeServer::new(api.clone())))
+        .add_service(guard(api, pb::placement_server::PlacementServer::new(api.clone())))
+        .add_service(guard(api, pb::registrar_server::RegistrarServer::new(api.clone())))
+        .add_service(guard(api, pb::sql_server::SqlServer::new(api.clone())))
         .add_service(guard(api, pb::voicemail_server::VoicemailServer::new(api.clone())))
         .prepare()
 }
