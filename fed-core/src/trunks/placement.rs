@@ -15,9 +15,11 @@ pub struct Servers {
     nodes: Vec<(Node, Option<SessionId>)>,
 }
 
-/// Edge nodes get no secrets.
+/// Edge nodes get no secrets, and trunks are pushed over ARI.
 fn can_run_trunks(node: &Node) -> bool {
-    node.asterisk_version.is_some() && !node.capabilities.iter().any(|name| name == "edge")
+    node.asterisk_version.is_some()
+        && !crate::edge::is_edge(node)
+        && !node.capabilities.iter().any(|name| name == "without_pjsip")
 }
 
 fn runs_everywhere(trunk: &Trunk) -> bool {

@@ -11,7 +11,8 @@ use fed_ari::classic::Drivers;
 use fed_ari::client::AsteriskVersion;
 use fed_ari::stanzas::{
     ConfigFile, END, FILES, REALTIME_FILES, REALTIME_MODULES, SERVICE_FILES, Stanza, StanzaError, StanzaOptions,
-    WIZARD_FILE, add_driver_stanzas, add_realtime_stanzas, add_service_stanzas, install, remove, stanzas_for_version,
+    WIZARD_FILE, add_driver_stanzas, add_realtime_stanzas, add_service_stanzas, edge, install, remove,
+    stanzas_for_version,
 };
 use fed_ari::trunk_encryption::{FOLDER, TRANSPORT_FILE};
 
@@ -61,7 +62,7 @@ pub(crate) struct Change {
 /// # Errors
 /// When a file cannot be read, or not be extended without changing what it means.
 pub fn plan(folder: &Path, options: &StanzaOptions) -> Result<Plan, InstallError> {
-    plan_for_version(folder, options, None, None, Drivers::default())
+    plan_for_version(folder, options, None, None, Drivers::default(), false)
 }
 
 /// As [`plan`], for the given version of Asterisk, and with realtime provisioning if there is a `database`.
@@ -71,17 +72,22 @@ pub(super) fn plan_for_version(
     version: Option<AsteriskVersion>,
     database: Option<&Path>,
     drivers: Drivers,
+    is_edge: bool,
 ) -> Result<Plan, InstallError> {
     require_folder(folder)?;
     let managed = freepbx::manages(folder);
     let (mut files, mut targets, mut parsed) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
-    let (realtime_files, realtime_modules) = database.map(|_| (REALTIME_FILES, REALTIME_MODULES)).unwrap_or_default();
+    let (realtime_files, realtime_modules) = match database {
+        Some(_) => (REALTIME_FILES, REALTIME_MODULES),
+        None if is_edge => (edge::FILES, edge::MODULES),
+        None => Default::default(),
+    };
+    let names = [&FILES[..], SERVICE_FILES, realtime_files, &drivers.files()].concat();
     if database.is_none() && Provisioning::installed(folder) == Provisioning::Realtime {
-        for name in REALTIME_FILES {
+        for name in REALTIME_FILES.iter().filter(|name| !names.contains(name)) {
             files.extend(without_block(folder.join(name), name)?);
         }
     }
-    let names = [&FILES[..], SERVICE_FILES, realtime_files, &drivers.files()].concat();
     for unused in ["sip.conf", "iax.conf"]
         .into_iter()
         .filter(|name| !names.contains(name))
@@ -119,6 +125,13 @@ pub(super) fn plan_for_version(
         add_realtime_stanzas(&mut needed, database, file)
             .and_then(|()| add_driver_stanzas(&mut needed, options, drivers, database, file))
             .map_err(|conflict| unusable(&folder.join(conflict.file), conflict.why))?;
+    }
+    if is_edge {
+        if let Some((name, setting)) = edge::conflict(file) {
+            let why = format!("has `{setting}`, with which an edge node cannot look up users; remove it");
+            return Err(unusable(&folder.join(name), why));
+        }
+        edge::add_stanzas(&mut needed, file)?;
     }
     let path = folder.join(modules::FILE);
     if let Some(text) = read_checked(&path)?.filter(|text| !freepbx::is_generated(text)) {

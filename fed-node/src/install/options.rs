@@ -35,6 +35,7 @@ pub(crate) struct Options {
     /// The realtime database; `None` in push mode.
     pub(crate) database: Option<PathBuf>,
     pub(crate) drivers: Drivers,
+    is_edge: bool,
     new_password: Option<(PathBuf, String)>,
     /// How the dialplan asks and why, for a person.
     pub(crate) asking_because: String,
@@ -75,7 +76,14 @@ pub(crate) async fn options(config: &Config, request: &Request) -> Outcome<Optio
         (_, false) => Provisioning::Realtime,
         (chosen, true) => chosen.unwrap_or_else(|| Provisioning::installed(&asterisk.config_dir)),
     };
+    let is_edge = crate::datadir::is_edge(&config.data_dir);
+    if is_edge && provisioning == Provisioning::Realtime {
+        return Err(Failure::usage(
+            "an edge node needs --provisioning push and --drivers pjsip",
+        ));
+    }
     Ok(Options {
+        is_edge,
         drivers,
         database: (provisioning == Provisioning::Realtime).then(|| realtime::store(config).path()),
         stanzas: StanzaOptions {
@@ -103,6 +111,7 @@ impl Options {
             self.version,
             self.database.as_deref(),
             self.drivers,
+            self.is_edge,
         )
     }
 

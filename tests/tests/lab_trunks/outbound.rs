@@ -50,6 +50,8 @@ fn sip_and_iax2_accounts_report_a_wrong_password_then_carry_calls_both_ways(t: &
     }
     let (_, metrics) = http_request(&t.far.namespace, 7402, "GET", "/metrics", None)?;
     contains(&metrics, &format!("fed_trunk_registered{{trunk=\"iax-{far}\"}} 1"))?;
+    let registered = "SELECT trunk FROM trunk_health WHERE state = 'registered' AND owner";
+    contains(&t.far.node()?.run(&["sql", registered])?, &format!("iax-{far}"))?;
     let shown = [
         t.run("trunk list")?,
         t.run("status")?,

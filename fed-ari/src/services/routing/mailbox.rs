@@ -1,9 +1,9 @@
-//! Sends the voicemail calls of a server without ARI to one that can store them.
+//! Sends the voicemail calls of an edge node or a server without ARI to one that can store them.
 
 use std::io;
 
 use async_trait::async_trait;
-use fed_core::{ids::NodeId, kv::StoreError, services::CAPABILITY};
+use fed_core::{edge::is_edge, ids::NodeId, kv::StoreError, records::NodeState, services::CAPABILITY};
 
 use crate::router::{Handler, Session};
 
@@ -21,17 +21,20 @@ impl Handler for SendToHost {
     }
 }
 
-/// The nearest live node that has the services.
+/// The nearest live member that has the services, if possible undrained.
 fn host(session: &Session<'_>) -> Result<Option<NodeId>, StoreError> {
     let (port, silent) = (session.port(), session.router.silent());
     let snapshot = port.local();
+    if snapshot.stale {
+        return Ok(None);
+    }
     let mut hosts = Vec::new();
     for node in snapshot.view().nodes()? {
         let id = node.value.id;
         let is_live = snapshot.view().session_of(id)?.is_some() && id != port.here() && !silent.contains(&id);
-        if is_live && node.value.capabilities.iter().any(|name| name == CAPABILITY) {
-            hosts.push(id);
+        if is_live && !is_edge(&node.value) && node.value.capabilities.iter().any(|name| name == CAPABILITY) {
+            hosts.push((node.value.state != NodeState::Up, port.round_trip(id), id));
         }
     }
-    Ok(hosts.into_iter().min_by_key(|id| port.round_trip(*id)))
+    Ok(hosts.into_iter().min().map(|(.., id)| id))
 }

@@ -99,6 +99,9 @@ impl Extract<'_> {
         for number in &links.numbers {
             self.copy(keys::RECORD_NUMBERS, keys::text(number))?;
         }
+        for key in &links.keys {
+            self.copy(keys::RECORD_KEYS, keys::text(key))?;
+        }
         self.put(
             keys::RECORDS,
             keys::record(record),

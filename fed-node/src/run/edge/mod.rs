@@ -8,7 +8,7 @@ mod uplink;
 mod voicemail;
 
 use std::net::Ipv4Addr;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use fed_ari::bridge::Bridge;
@@ -138,7 +138,6 @@ async fn start(
         datadir::used_capabilities(&config.data_dir),
     ));
     services.register_handlers(&router);
-    router.register("edge-voicemail", Arc::new(voicemail::SendToCore));
     let agi = bind_agi(config).await?;
     let host = agi.local_addr().map_err(|source| agi_failed(config, source))?.ip();
     let host = if host.is_unspecified() {
@@ -157,6 +156,8 @@ async fn start(
     let (bridge, asterisk) = asterisk::start(config, name, client.clone(), (&services, &router), reached, told, tasks);
     services::start(&services, Some(&bridge), tasks);
     tasks.spawn(services.clone().route_with(router.clone()));
+    crate::service::placement::load::serve(&services, &router);
+    crate::service::sql::Sql::new(&services, config).start(Weak::new(), tasks);
     tasks.spawn(voicemail::count_messages(services.clone()));
     tasks.spawn(follow_clocks(
         edge.clone(),

@@ -13,7 +13,7 @@ use super::protocol::Row;
 use super::{Column, LiveTable};
 use crate::base::time::unix_now;
 
-pub(super) const TABLES: &[LiveTable] = &[CHANNELS, BRIDGES, CONTACTS, QUEUE_CALLERS];
+pub(super) const TABLES: &[LiveTable] = &[CHANNELS, BRIDGES, CONTACTS, QUEUE_CALLERS, TRUNK_HEALTH];
 
 const CHANNELS: LiveTable = LiveTable {
     name: "channels",
@@ -88,6 +88,27 @@ const QUEUE_CALLERS: LiveTable = LiveTable {
         Column::integer("wait", "Seconds in the queue"),
     ],
     rows: |services| Box::pin(queue_callers(services)),
+};
+
+const TRUNK_HEALTH: LiveTable = LiveTable {
+    name: "trunk_health",
+    help: "The state of each trunk at each server that runs it",
+    role: Role::Reader,
+    columns: &[
+        Column::text("trunk", "Id of the trunk"),
+        Column::text(
+            "state",
+            "registered, up, unmonitored, pending, rejected, unreachable or failed",
+        ),
+        Column::integer("owner", "1 if this server owns the registration"),
+        Column::integer("channels", "Calls on the trunk at this server"),
+        Column::text("problem", "What is wrong, and the remedy"),
+    ],
+    rows: |services| {
+        let trunks = services.trunk_health().into_iter();
+        let rows = trunks.map(|one| row![one.trunk, one.state, one.owner, one.channels, one.problem]);
+        Box::pin(std::future::ready(Ok(rows.collect())))
+    },
 };
 
 /// How Asterisk refuses a listing if the module is not loaded, or there is nothing to list.
