@@ -5,7 +5,7 @@ ENV := . scripts/env.sh
 # The commit whose public API and stored data every later one supports.
 RELEASED := 8f4c0ed9010bfa2b6f71fff2e5d98c43ba0a4b5b
 
-.PHONY: help prerequisites lint-prerequisites lab-prerequisites build test test-fast test-lab lint doc traces demo bench bench-calls bench-services bench-check bench-import chaos chaos-ci chaos-prerequisites sim exam fuzz package package-prerequisites test-package test-containers upgrade-test semver deny book clean
+.PHONY: help prerequisites lint-prerequisites lab-prerequisites build test test-fast test-lab lint doc traces demo bench bench-calls bench-routes bench-services bench-check bench-import chaos chaos-ci chaos-prerequisites sim exam fuzz package package-prerequisites test-package test-containers upgrade-test semver deny book clean
 
 help: ## list the targets
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "%-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -72,6 +72,9 @@ bench: prerequisites ## three fed-nodes against three etcds under the same load,
 bench-calls: lab-prerequisites ## call set-up time and REGISTER rate beside plain Asterisk, as a table (TLS=cost: beside ours without certificates, CALLS=, SECONDS=)
 	$(ENV); cargo build --release --workspace --bins --locked
 	$(ENV); "$$CARGO_TARGET_DIR/release/bench_calls"
+
+bench-routes: prerequisites ## a routing decision among 100,000 prefixes beside one among 100 (PREFIXES=)
+	$(ENV); cargo test --release -p fed-core --locked --test trunks -- --ignored --nocapture
 
 bench-services: lab-prerequisites ## busy lamp latency beside a local lamp, and the takeover of a queue (USERS=)
 	$(ENV); cargo build --release --workspace --bins --locked

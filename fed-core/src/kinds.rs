@@ -23,9 +23,12 @@ mod device_options;
 mod feature_codes;
 mod field;
 mod group;
+mod inbound_route;
+mod outbound_route;
 mod parking_lot;
 mod pickup_group;
 mod profile;
+mod provider;
 mod queue;
 mod room;
 mod rules;
@@ -33,6 +36,7 @@ mod schema;
 mod secrets;
 #[cfg(test)]
 mod tests;
+mod trunk;
 mod user_options;
 mod voicemail;
 
@@ -43,14 +47,18 @@ pub use device_options::DeviceOptions;
 pub use feature_codes::FeatureCodes;
 pub use field::{Body, Field, FieldType, InvalidField};
 pub use group::Group;
+pub use inbound_route::InboundRoute;
+pub use outbound_route::OutboundRoute;
 pub use parking_lot::ParkingLot;
 pub use pickup_group::PickupGroup;
 pub use profile::Profile;
+pub use provider::Provider;
 pub use queue::Queue;
 pub use room::Room;
 pub(crate) use schema::Links;
 pub use schema::Schema;
 pub use secrets::REDACTED;
+pub use trunk::Trunk;
 pub use user_options::UserOptions;
 pub use voicemail::{Greeting, Mailbox, SmtpServer, VoiceMessage, VoicemailReceipts};
 
@@ -68,6 +76,10 @@ static REGISTRY: LazyLock<Vec<Schema>> = LazyLock::new(|| {
         Schema::new::<UserOptions>(),
         Schema::new::<Mailbox>(),
         Schema::new::<SmtpServer>(),
+        Schema::new::<Provider>(),
+        Schema::new::<Trunk>(),
+        Schema::new::<OutboundRoute>(),
+        Schema::new::<InboundRoute>(),
         Schema::new::<VoiceMessage>(),
         Schema::new::<VoicemailReceipts>(),
         #[cfg(test)]
@@ -122,6 +134,12 @@ pub trait Kind: Serialize + DeserializeOwned + Default + 'static {
 
     /// The numbers that lead to this record and to nothing else.
     fn numbers(&self) -> Vec<Number> {
+        Vec::new()
+    }
+
+    /// Texts that no other record may have, and by whose prefixes this one is found. Frozen like its numbers. Each
+    /// contains a `|`, and names the conflict in a refusal without it.
+    fn keys(&self) -> Vec<String> {
         Vec::new()
     }
 }

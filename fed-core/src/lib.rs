@@ -24,3 +24,4 @@ pub mod route;
 pub mod sealing;
 pub mod services;
 mod stored;
+pub mod trunks;

@@ -84,6 +84,8 @@ pub enum Origin {
     Queue,
     /// The queue with this number did not serve the call.
     Overflow,
+    /// An inbound route chose it for a call from a provider.
+    Inbound,
 }
 
 /// State that changes with every call, and is therefore not in the map.

@@ -49,10 +49,20 @@ pub(super) fn range(field: &str, value: u64, range: RangeInclusive<u64>) -> Chec
 
 /// The numbers of a record that is useless without one.
 pub(super) fn required_numbers(items: &[String]) -> Checked {
+    required("number", items, 100, number)
+}
+
+/// As [`list`], with at least one item.
+pub(super) fn required(
+    field: &str,
+    items: &[String],
+    most: usize,
+    rule: impl Fn(&str) -> Result<(), String>,
+) -> Checked {
     if items.is_empty() {
-        return Err(InvalidField::new("number", "give at least one"));
+        return Err(InvalidField::new(field, "give at least one"));
     }
-    list("number", items, 100, number)
+    list(field, items, most, rule)
 }
 
 pub(super) fn id(text: &str) -> Result<(), String> {
@@ -77,4 +87,16 @@ pub(super) fn stored_numbers<'a>(texts: impl IntoIterator<Item = &'a String>) ->
 pub(super) fn node_name(text: &str) -> Result<(), String> {
     let valid = (1..=63).contains(&text.len()) && text.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
     valid.then_some(()).ok_or_else(|| "use the name of a node".to_owned())
+}
+
+pub(super) fn value(field: &str, value: &String, rule: impl Fn(&str) -> Result<(), String>) -> Checked {
+    list(field, std::slice::from_ref(value), 1, rule)
+}
+
+pub(super) fn external_number(text: &str) -> Result<(), String> {
+    let digits = text.strip_prefix('+').unwrap_or(text);
+    let valid = (1..=24).contains(&digits.len()) && digits.bytes().all(|c| c.is_ascii_digit());
+    valid
+        .then_some(())
+        .ok_or_else(|| "use 1 to 24 digits, optionally after +".to_owned())
 }

@@ -42,6 +42,7 @@ pub struct Schema {
 pub(crate) struct Links {
     pub(crate) references: BTreeSet<RecordRef>,
     pub(crate) numbers: BTreeSet<Number>,
+    pub(crate) keys: BTreeSet<String>,
 }
 
 impl Schema {
@@ -68,6 +69,7 @@ impl Schema {
                 Some(Links {
                     references: record.references().into_iter().collect(),
                     numbers: record.numbers().into_iter().collect(),
+                    keys: record.keys().into_iter().collect(),
                 })
             },
         }

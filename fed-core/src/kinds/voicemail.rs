@@ -108,7 +108,7 @@ fn is_address(text: &str) -> bool {
         .is_some_and(|(local, host)| local.len() <= 64 && is_dotted(local, b"-_+'=&") && is_host(host))
 }
 
-fn is_host(text: &str) -> bool {
+pub(super) fn is_host(text: &str) -> bool {
     text.len() <= 253 && is_dotted(text, b"-")
 }
 

@@ -20,6 +20,7 @@
 //! | 31 records | `record/<kind>/<id>` | record with a JSON body |
 //! | 32 references | key of the target, 0, key of the referring record | - |
 //! | 33 numbers of records | number | key of the record |
+//! | 40 unique keys of records | text | key of the record |
 //!
 //! Numbers are 8 bytes, big-endian. No id holds a 0 byte, so it ends a text inside a key.
 
@@ -45,6 +46,7 @@ pub(super) const AUDIT_HEAD: Table = Table(30);
 pub(super) const RECORDS: Table = Table(31);
 pub(super) const REFERENCES: Table = Table(32);
 pub(super) const RECORD_NUMBERS: Table = Table(33);
+pub(super) const RECORD_KEYS: Table = Table(40);
 
 /// What is counted: its key in [`COUNTS`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

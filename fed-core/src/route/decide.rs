@@ -11,6 +11,7 @@ use crate::records::{Forwards, RingStrategy, User};
 use crate::services::{Call, Code, Origin, has_mailbox, may_forward};
 
 mod groups;
+mod outbound;
 mod services;
 
 /// How many forwards a call may follow, one after another.
@@ -241,12 +242,12 @@ impl Router<'_> {
         self.divert(to, user.numbers.first().cloned(), user.ring_timeout_s, follows)
     }
 
-    /// Continues at `to`. The administrator's dialplan dials an external number, for `timeout_s`.
+    /// Continues at `to`. An external number rings for `timeout_s`.
     fn divert(&mut self, to: &Number, by: Option<Number>, timeout_s: u16, follows: Follows) -> Decided {
         if resolve(self.view, to.as_str())?.is_none()
             && self.view.record_of_number(to)?.is_none()
-            && let Some(context) = self.view.outside_context()?
             && Code::parse(self.view, to.as_str())?.is_none()
+            && let Some(context) = self.external_context(to, by.as_ref())?
         {
             let action = format!("dial the external number {to} in context {context} for {timeout_s} s");
             self.add(

@@ -62,6 +62,15 @@ impl Pattern {
         head && self.tail.map_or(more == 0, |least| more >= least)
     }
 
+    /// The characters allowed at each position, sorted, and the least number of further ones if any may follow.
+    pub(crate) fn sets(&self) -> (Vec<String>, Option<usize>) {
+        let sets = self.positions.iter().map(|ranges| {
+            let allowed = |c: &char| ranges.iter().any(|&(low, high)| (low..=high).contains(c));
+            "#*+0123456789".chars().filter(allowed).collect()
+        });
+        (sets.collect(), self.tail)
+    }
+
     fn regex(&self) -> String {
         let range = |&(low, high): &(char, char)| {
             if low == high {
@@ -105,6 +114,10 @@ impl Patterns {
                 .filter_map(|text| Pattern::parse(text.as_ref().trim()).ok())
                 .collect(),
         )
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Pattern> {
+        self.0.iter()
     }
 
     /// The text of the first pattern that matches.

@@ -65,6 +65,7 @@ services! {
     QueueLogout = "fed-feature/queue-logout", "log out of queues";
     QueuePause = "fed-feature/queue-pause", "pause queue calls";
     QueueResume = "fed-feature/queue-resume", "resume queue calls";
+    Outbound = "fed-out/s", "call through a trunk";
 }
 
 /// Stands for no argument. No id or dialled number begins with this character.

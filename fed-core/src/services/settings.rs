@@ -9,6 +9,7 @@ use crate::machine::Machine;
 use crate::map::{FederationMap, MapView};
 use crate::records::{Record, User};
 use crate::route::{Caller, Cause, Dialled, Outcome, resolve, route};
+use crate::trunks::Outbound;
 
 /// Why a feature code changes nothing.
 #[derive(Debug, thiserror::Error)]
@@ -77,8 +78,14 @@ fn destination(view: &MapView<'_>, user: &User, number: &str) -> Result<Number, 
     if target == Some(Dialled::User(user.id.clone())) || Code::parse(view, number)?.is_some() {
         return Err(Refused(format!("{to} is the user's own number or a feature code")));
     }
-    if target.is_none() && view.record_of_number(&to)?.is_none() && view.outside_context()?.is_none() {
-        return Err(Refused(format!("{to} is unknown, and outside_context is not set")));
+    if target.is_none()
+        && view.record_of_number(&to)?.is_none()
+        && view.outside_context()?.is_none()
+        && Outbound::find(view, number)?.is_none()
+    {
+        return Err(Refused(format!(
+            "{to} is unknown, no outbound route matches it, and outside_context is not set"
+        )));
     }
     Ok(to)
 }

@@ -46,6 +46,15 @@ impl Applier<'_> {
         for number in &links.numbers {
             self.claim_for_record(number, record)?;
         }
+        for key in &links.keys {
+            if let Some(holder) = self.view().record_of_key(key)?.filter(|holder| holder != record) {
+                return Err(Refusal::InUse {
+                    name: key.clone(),
+                    by: holder.object(),
+                }
+                .into());
+            }
+        }
         self.write_record(command, before, &links)?;
         self.done()
     }
@@ -145,6 +154,12 @@ impl Applier<'_> {
         }
         for number in links.numbers.difference(&old.numbers) {
             rows::write(self.store, keys::RECORD_NUMBERS, keys::text(number), &record.key())?;
+        }
+        for unique in old.keys.difference(&links.keys) {
+            self.store.delete(keys::RECORD_KEYS, keys::text(unique));
+        }
+        for unique in links.keys.difference(&old.keys) {
+            rows::write(self.store, keys::RECORD_KEYS, keys::text(unique), &record.key())?;
         }
         if before.is_some() != json.is_some() {
             let count = self.view().record_count(schema)?;

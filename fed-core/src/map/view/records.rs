@@ -103,6 +103,36 @@ impl MapView<'_> {
         key.map(|key| indexed(keys::RECORD_NUMBERS, key.as_bytes())).transpose()
     }
 
+    /// The record that has this [key](Kind::keys).
+    pub(crate) fn record_of_key(&self, key: &str) -> Result<Option<RecordRef>, StoreError> {
+        let holder: Option<String> = rows::read(self.store, keys::RECORD_KEYS, key.as_bytes())?;
+        holder
+            .map(|holder| indexed(keys::RECORD_KEYS, holder.as_bytes()))
+            .transpose()
+    }
+
+    /// The first `limit` [keys](Kind::keys) that begin with `prefix`, and their records.
+    pub(crate) fn record_keys(&self, prefix: &str, limit: usize) -> Result<Vec<(String, RecordRef)>, StoreError> {
+        let mut found = Vec::new();
+        scan_prefix(self.store, keys::RECORD_KEYS, prefix.as_bytes(), &mut |key, bytes| {
+            let holder = rows::decode::<String>(keys::RECORD_KEYS, key, bytes)
+                .and_then(|holder| indexed(keys::RECORD_KEYS, holder.as_bytes()));
+            found.push(holder.map(|holder| (String::from_utf8_lossy(key).into_owned(), holder)));
+            if found.len() < limit {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
+        })?;
+        found.into_iter().collect()
+    }
+
+    /// A record with its secrets as they are stored, for a view that may lack the key.
+    pub(crate) fn sealed_record<K: Kind>(&self, id: &str) -> Result<Option<Record<K>>, StoreError> {
+        let row = self.record_json(&RecordRef::new(K::NAME, id))?;
+        row.map(|row| parse(Schema::of::<K>(), id, &row)).transpose()
+    }
+
     /// The options of a device; the defaults if it has none.
     ///
     /// # Errors

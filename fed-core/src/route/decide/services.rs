@@ -16,6 +16,9 @@ impl Router<'_> {
             return self.code(code, number, follows);
         }
         let Some(record) = self.view.record_of_number(&Number::stored(dialled.to_owned()))? else {
+            if let Some(outbound) = self.outbound_route(dialled)? {
+                return self.dial_out(dialled, &outbound, follows);
+            }
             let shown: String = dialled.chars().take(60).collect();
             self.explain(format!(
                 "{} is not a number or name in the federation",
@@ -31,7 +34,9 @@ impl Router<'_> {
                 self.explain_host(&record)?;
                 self.invoke(Service::Room, Feature::Room, &record.id, follows)
             }
-            ParkingLot::NAME => self.invoke(Service::Unpark, Feature::Park, dialled, follows),
+            ParkingLot::NAME if self.call.origin != Origin::Inbound => {
+                self.invoke(Service::Unpark, Feature::Park, dialled, follows)
+            }
             _ => Ok(Err(Cause::UnknownUser)),
         }
     }
