@@ -18,6 +18,7 @@ mod objects;
 mod paced;
 mod patience;
 mod recordings;
+mod registrations;
 mod system;
 mod version;
 

@@ -10,6 +10,7 @@ mod decide;
 mod fastagi;
 mod places;
 mod recent;
+mod relay;
 mod remote;
 mod resolver;
 mod session;

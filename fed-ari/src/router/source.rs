@@ -27,6 +27,7 @@ impl Source {
             [] | ["", "", "", ""] => (Origin::Dialled, ""),
             ["", "", "", "queue"] => (Origin::Queue, ""),
             ["", "", "", "overflow"] => (Origin::Overflow, ""),
+            ["", "", "", "inbound"] => (Origin::Inbound, ""),
             ["", "", by, ..] => (Origin::Transferred, by),
             ["", by, ..] => (Origin::Forwarded, by),
             [by, ..] => (Origin::Transferred, by),

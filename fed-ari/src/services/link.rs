@@ -38,7 +38,7 @@ pub async fn check(ari: &AriClient) -> Result<(), String> {
 }
 
 /// Asks Asterisk for its AMI address and logs in. Returns `None` if it lacks the service stanzas.
-async fn connect(ari: &AriClient) -> Result<Option<Ami>, Fault> {
+pub(super) async fn connect(ari: &AriClient) -> Result<Option<Ami>, Fault> {
     let endpoint = ari.get_object(ObjectType::Endpoint, PUBLISHER).await?;
     let Some(address) = endpoint.as_ref().and_then(|fields| fields.get(AMI_ADDRESS)) else {
         return Ok(None);
@@ -89,7 +89,7 @@ async fn serve(services: &Arc<Services>, ari: &AriClient, written: &Written) -> 
 }
 
 /// Restarts a task whenever it ends. A repeated failure is logged once.
-async fn repeat<F: Future<Output = Result<(), Fault>>>(name: &str, task: impl Fn() -> F) {
+pub(super) async fn repeat<F: Future<Output = Result<(), Fault>>>(name: &str, task: impl Fn() -> F) {
     let mut previous = None;
     loop {
         let fault = task().await.err().map(|fault| fault.to_string());

@@ -4,6 +4,7 @@
 
 mod busy_lamps;
 mod channels;
+mod config_file;
 mod dirty;
 mod link;
 mod message_lamps;
@@ -14,6 +15,7 @@ mod presence;
 mod publisher;
 mod routing;
 mod texts;
+pub(crate) mod trunks;
 
 use std::{path::PathBuf, sync::Arc};
 
@@ -25,6 +27,7 @@ use tokio::sync::watch;
 
 pub use link::check;
 pub use peers::{PeerError, PeerTransport, Peers};
+pub use trunks::{TrunkHealth, local_time};
 
 use self::presence::Presence;
 use crate::{ami::Ami, bridge::Bridge, client::AriClient, port::MapPort};
@@ -44,6 +47,7 @@ pub struct Services {
     pub data_dir: PathBuf,
     ami: watch::Sender<Option<Ami>>,
     presence: Presence,
+    trunks: trunks::State,
 }
 
 impl Services {
@@ -61,6 +65,7 @@ impl Services {
             port,
             ari,
             data_dir,
+            trunks: trunks::State::default(),
         })
     }
 

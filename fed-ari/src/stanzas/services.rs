@@ -6,7 +6,7 @@ use super::{ConfigFile, Stanza, StanzaError, StanzaOptions, header, is_plain};
 use crate::render::{Meaning, NO_MESSAGES, same_meaning};
 
 /// The files that [`add_service_stanzas`] extends in addition to [`FILES`](super::FILES).
-pub const SERVICE_FILES: &[&str] = &["manager.conf", "queues.conf", "res_parking.conf"];
+pub const SERVICE_FILES: &[&str] = &["manager.conf", "queues.conf", "res_parking.conf", "iax.conf"];
 
 /// Modules without which calls work, but a service does not.
 pub const SERVICE_MODULES: &[&str] = &[
@@ -21,6 +21,7 @@ pub const SERVICE_MODULES: &[&str] = &[
     "bridge_holding.so",
     "format_wav.so",
     "func_base64.so",
+    "func_groupcount.so",
     "res_ari_recordings.so",
     "res_http_media_cache.so",
     "res_manager_devicestate.so",
@@ -30,6 +31,8 @@ pub const SERVICE_MODULES: &[&str] = &[
     "res_pjsip_messaging.so",
     "res_pjsip_mwi.so",
     "res_pjsip_mwi_body_generator.so",
+    "res_pjsip_outbound_authenticator_digest.so",
+    "res_pjsip_outbound_registration.so",
     "res_pjsip_pidf_body_generator.so",
     "res_pjsip_publish_asterisk.so",
 ];
@@ -47,6 +50,10 @@ pub(crate) const AMI_ADDRESS: &str = "@fed_ami";
 /// The AMI events that fed-node receives, by the start of their names.
 const EVENTS: &str = "Newchannel|Newstate|Hold|Unhold|Hangup|ParkedCall|UnParkedCall|ExtensionStatus|MessageWaiting|\
                       UserEvent";
+
+/// The file of IAX2 trunks, and its section of `register` lines.
+pub(crate) const IAX_TRUNKS: &str = "fed-iax-trunks.conf";
+pub(crate) const IAX_REGISTRATIONS: &str = "fed-registrations";
 
 const AMI_PORT: u16 = 5038;
 
@@ -91,6 +98,7 @@ pub fn add_service_stanzas(
             "app_queue.so",
         ),
         ("res_parking.conf", parking, "res_parking.so"),
+        ("iax.conf", iax_trunks(&read("iax.conf")), "chan_iax2.so"),
     ];
     stanzas.extend(added.map(|(file, text, module)| Stanza {
         file,
@@ -98,6 +106,16 @@ pub fn add_service_stanzas(
         reload: Some(module),
     }));
     Ok(())
+}
+
+/// Nothing if IAX2 is not configured: creating the file would open its port.
+///
+/// AMI cannot write `[general](+)`, so that inherits the registrations, or the empty template if there are none.
+fn iax_trunks(file: &ConfigFile) -> String {
+    if !file.is_read("general") {
+        return String::new();
+    }
+    format!("#tryinclude {IAX_TRUNKS}\n[{IAX_REGISTRATIONS}](!)\n[general](+,{IAX_REGISTRATIONS})\n")
 }
 
 /// The lines that enable AMI on loopback, none if it is enabled already, and the address at which it is reached.

@@ -49,5 +49,21 @@ pub(super) fn mappings(file: &ConfigFile, share_wizard_store: bool) -> Result<St
         let tag = if share_wizard_store { ",pjsip_wizard" } else { "" };
         text.push_str(&format!("{object}=memory{tag}\n"));
     }
-    Ok(text)
+    Ok(text + &registrations(file, share_wizard_store))
+}
+
+/// The store for the registrations of trunks. An administrator's database is left alone, because only trunks need it.
+fn registrations(file: &ConfigFile, share_wizard_store: bool) -> String {
+    const SECTION: &str = "res_pjsip_outbound_registration";
+    let there = file.options(SECTION, "registration");
+    if there.iter().any(|wizard| !wizard.starts_with("config")) {
+        return String::new();
+    }
+    let files = if there.is_empty() {
+        "registration=config,pjsip.conf,criteria=type=registration\n"
+    } else {
+        ""
+    };
+    let tag = if share_wizard_store { ",pjsip_wizard" } else { "" };
+    format!("{}{files}registration=memory{tag}\n", header(file, SECTION))
 }

@@ -250,6 +250,7 @@ impl Running {
                     refusals,
                     redirect: redirect.stats().clone(),
                     agi: agi.stats(),
+                    services: services.clone(),
                     certificate: security::Validity::of(config, protection),
                 };
                 let entrance = metrics::Entrance {

@@ -14,7 +14,7 @@ use super::Services;
 use crate::router::Router;
 
 impl Services {
-    /// Registers these services with the router. The future maintains queues and rooms until it is dropped.
+    /// Registers these services with the router. The future maintains queues, rooms and trunks until it is dropped.
     pub fn route_with(self: Arc<Self>, router: Arc<Router>) -> impl Future<Output = ()> + Send + use<> {
         router
             .live_state
@@ -26,13 +26,17 @@ impl Services {
         router.register("feature", Arc::new(feature::ChangeSetting));
         router.register("host", Arc::new(hosting::SendToOwner));
         router.register("room", Arc::new(room::CheckPin));
-        async move {
+        let trunks = super::trunks::start(Arc::clone(&self), Arc::clone(&router));
+        let hosted = async move {
             if let Some(ari) = &self.ari {
                 tokio::join!(
                     hosting::maintain(&self, ari, &router),
                     failover::watch(&*self.port, ari, &router)
                 );
             }
+        };
+        async move {
+            tokio::join!(hosted, trunks);
         }
     }
 }

@@ -8,15 +8,12 @@ use fed_core::{kinds::Queue, services::logged_in};
 
 use crate::{
     ami::{Action, Ami, AmiError},
-    services::{Fault, Services},
+    services::{Fault, Services, config_file::ConfigFile},
 };
 
 /// Precedes the ids of queues and rooms in Asterisk.
 pub(super) const PREFIX: &str = "fed-";
-const FILE: &str = "fed-queues.conf";
-
-/// An AMI action has at most 128 headers, and a line takes four.
-const LINES_PER_ACTION: usize = 28;
+const FILE: ConfigFile = ConfigFile("fed-queues.conf");
 
 /// Options of a queue, with the strategy first.
 type Section = Vec<(&'static str, String)>;
@@ -33,12 +30,8 @@ pub(super) struct QueueFile(BTreeMap<String, Written>);
 
 impl QueueFile {
     pub(super) async fn open(ami: &Ami) -> Result<Self, AmiError> {
-        let listed = unless_refused(ami.send(Action::new("ListCategories").with("Filename", FILE)).await)?;
-        let names = listed
-            .iter()
-            .flat_map(|packet| packet.headers())
-            .filter(|(key, _)| key.starts_with("Category-"));
-        let ids = names.filter_map(|(_, name)| name.strip_prefix(PREFIX));
+        let names = FILE.sections(ami).await?;
+        let ids = names.iter().filter_map(|name| name.strip_prefix(PREFIX));
         Ok(Self(ids.map(|id| (id.to_owned(), Written::default())).collect()))
     }
 
@@ -118,36 +111,9 @@ fn section(queue: &Queue) -> Section {
 /// Replaces a queue's section, or deletes it if `section` is empty, and reloads only that queue.
 async fn write(ami: &Ami, id: &str, section: &[(&'static str, String)]) -> Result<(), AmiError> {
     let name = format!("{PREFIX}{id}");
-    let update = || {
-        Action::new("UpdateConfig")
-            .with("SrcFilename", FILE)
-            .with("DstFilename", FILE)
-    };
-    let category = |verb: &str| update().with("Action-000000", verb).with("Cat-000000", &name);
-    unless_refused(ami.send(Action::new("CreateConfig").with("Filename", FILE)).await)?;
-    unless_refused(ami.send(category("DelCat")).await)?;
-    if !section.is_empty() {
-        ami.send(category("NewCat")).await?;
-    }
-    for lines in section.chunks(LINES_PER_ACTION) {
-        let mut action = update();
-        for (index, (option, value)) in lines.iter().enumerate() {
-            for (key, text) in [("Action", "Append"), ("Cat", &name), ("Var", option), ("Value", value)] {
-                action = action.with(format!("{key}-{index:06}"), text);
-            }
-        }
-        ami.send(action).await?;
-    }
+    FILE.replace(ami, &name, section).await?;
     let reload = Action::new("QueueReload").with("Queue", &name);
     ami.send(reload.with("Parameters", "yes").with("Members", "yes"))
         .await
         .map(drop)
-}
-
-/// For actions that Asterisk refuses when there is nothing to do.
-fn unless_refused<T>(result: Result<T, AmiError>) -> Result<Option<T>, AmiError> {
-    match result {
-        Err(AmiError::Refused { .. }) => Ok(None),
-        other => other.map(Some),
-    }
 }

@@ -22,6 +22,8 @@ const FRAGMENTS: &[&str] = &[
     include_str!("hosted.conf"),
     include_str!("queue.conf"),
     include_str!("room.conf"),
+    include_str!("outbound.conf"),
+    include_str!("inbound.conf"),
     include_str!("voicemail.conf"),
 ];
 

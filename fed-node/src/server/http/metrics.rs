@@ -46,6 +46,7 @@ pub struct Sources {
     pub agi: Arc<FastAgiStats>,
     /// The node's certificate, where it has one.
     pub(crate) certificate: Option<Validity>,
+    pub(crate) services: Arc<fed_ari::services::Services>,
 }
 
 impl Sources {
@@ -55,6 +56,7 @@ impl Sources {
             self.refusals.metrics(),
             self.redirect.metrics(),
             self.agi.metrics(),
+            self.services.trunk_metrics(),
             self.backups.metrics(),
             self.certificate.as_ref().map(Validity::metrics).unwrap_or_default(),
         ];

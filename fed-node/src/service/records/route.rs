@@ -8,7 +8,7 @@ use fed_core::services::{self, Call};
 use fed_proto::client as pb;
 
 use super::lookup::found;
-use super::write;
+use super::{trunks, write};
 use crate::service::error::damaged;
 use crate::service::{ApiService, ServiceError};
 
@@ -64,6 +64,7 @@ fn decide(view: &MapView<'_>, call: &Call<'_>, freshness: pb::Freshness) -> Resu
         }
     };
     reply.explanation.splice(..0, verdict.map(|verdict| verdict.reason));
+    reply.explanation.extend(trunks::explain_did(view, call.dialled)?);
     Ok(reply)
 }
 

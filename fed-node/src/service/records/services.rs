@@ -2,7 +2,9 @@
 
 use fed_core::command::{Command, Reply};
 use fed_core::ids::Revision;
-use fed_core::kinds::{Class, FeatureCodes, Group, Kind, Owner, Queue, RecordCommand, RecordRef, Room, Schema};
+use fed_core::kinds::{
+    Class, FeatureCodes, Group, InboundRoute, Kind, Owner, Queue, RecordCommand, RecordRef, Room, Schema,
+};
 use fed_core::kv::{Overlay, ReadStore, StoreError};
 use fed_core::machine::Machine;
 use fed_core::map::{FederationMap, MapView};
@@ -12,6 +14,7 @@ use fed_core::services::{CAPABILITY, EMERGENCY_NUMBERS, Pattern, Patterns, emerg
 use serde_json::Value;
 
 use super::reserved::RESERVED;
+use super::trunks;
 use crate::service::ServiceError;
 use crate::service::error::damaged;
 
@@ -22,8 +25,8 @@ const PAGE: usize = 1_000;
 pub(super) struct Checker<'s> {
     overlay: Overlay<'s>,
     revision: Revision,
-    /// Without groups and queues there are no loops to find, and no command is tried.
-    may_loop: bool,
+    /// Commands are tried only if they may close a loop, or put a trunk or route.
+    tries: bool,
 }
 
 impl<'s> Checker<'s> {
@@ -37,7 +40,7 @@ impl<'s> Checker<'s> {
         Self {
             overlay: Overlay::new(store),
             revision: revision.next(),
-            may_loop,
+            tries: may_loop || commands.iter().any(|command| trunks::put_of(command).is_some()),
         }
     }
 
@@ -67,17 +70,26 @@ impl<'s> Checker<'s> {
             let user = Some(Dialled::User(id.clone()));
             if let Some(holder) = overflows_to(&view, |to| Ok(resolve(&view, to)? == user))? {
                 return Ok(Some(format!(
-                    "user {id} is in use by {holder}: change its overflow first"
+                    "user {id} is in use by {holder}: change its overflow or destination first"
                 )));
             }
         }
-        if !self.may_loop {
+        if !self.tries {
             return Ok(None);
         }
-        if let Some(start) = loop_start(command) {
+        let (start, put) = (loop_start(command), trunks::put_of(command));
+        if start.is_some() || put.is_some() {
             let mut trial = Overlay::new(&self.overlay);
             let reply = FederationMap.apply(self.revision, command.clone(), &mut trial, &mut Vec::new())?;
-            if !matches!(reply, Reply::Refused(_))
+            if matches!(reply, Reply::Refused(_)) {
+                return Ok(None);
+            }
+            if let Some(put) = put
+                && let Some(why) = trunks::objection(&put, &MapView::new(&trial))?
+            {
+                return Ok(Some(why));
+            }
+            if let Some(start) = start
                 && let Some(path) = find_loop(&MapView::new(&trial), &start)?
             {
                 return Ok(Some(format!("{start} would form a loop: {path}")));
@@ -164,17 +176,23 @@ fn referrer(delete: &RecordCommand, view: &MapView<'_>) -> Result<Option<String>
     Ok(None)
 }
 
-/// The first group or queue whose overflow number `is_target` accepts.
+/// The first group, queue or inbound route whose overflow or destination `is_target` accepts.
 fn overflows_to(
     view: &MapView<'_>,
     is_target: impl Fn(&str) -> Result<bool, StoreError>,
 ) -> Result<Option<String>, StoreError> {
-    for schema in [Schema::of::<Group>(), Schema::of::<Queue>()] {
+    for schema in [
+        Schema::of::<Group>(),
+        Schema::of::<Queue>(),
+        Schema::of::<InboundRoute>(),
+    ] {
         for (id, record) in view.record_bodies(schema, "", usize::MAX)? {
-            if let Some(to) = record.value.get("overflow").and_then(Value::as_str)
-                && is_target(to)?
-            {
-                return Ok(Some(format!("{} {id}", schema.name)));
+            for field in ["overflow", "to", "closed_to"] {
+                if let Some(to) = record.value.get(field).and_then(Value::as_str)
+                    && is_target(to)?
+                {
+                    return Ok(Some(format!("{} {id}", schema.name)));
+                }
             }
         }
     }
