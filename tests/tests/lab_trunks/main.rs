@@ -1,0 +1,15 @@
+//! Trunks and routes, with a plain Asterisk as the SIP provider and the IAX2 peer.
+
+mod carrier;
+mod faults;
+mod fraud;
+mod inbound;
+mod outbound;
+#[allow(dead_code, reason = "lab_services uses all of it")]
+#[path = "../lab_services/support.rs"]
+mod support;
+
+fn main() -> std::process::ExitCode {
+    let cases = [outbound::CASES, inbound::CASES, fraud::CASES, faults::CASES].concat();
+    fed_tests::lab::cases::main(carrier::start, &cases)
+}
