@@ -388,12 +388,14 @@ fn the_commands_of_the_profiles_page_work() {
 fn the_commands_of_the_service_pages_work() {
     assert!(run_page("services.md") >= 8);
     assert!(run_page("voicemail.md") >= 2);
+    assert!(run_page("trunks.md") >= 1);
 }
 
 /// The pages that are run.
-const RUN: [&str; 9] = [
+const RUN: &[&str] = &[
     "services.md",
     "voicemail.md",
+    "trunks.md",
     "profiles.md",
     "first-federation.md",
     "operations.md",
