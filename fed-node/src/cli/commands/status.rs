@@ -2,6 +2,7 @@
 
 #[cfg(test)]
 pub(crate) mod fixture;
+mod trunks;
 mod words;
 
 use std::collections::BTreeSet;
@@ -45,6 +46,8 @@ pub(super) struct StatusView {
     low_space: bool,
     version: String,
     uptime_s: u64,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    trunks: Vec<trunks::TrunkView>,
 }
 
 #[derive(Debug, Clone, Serialize)]
@@ -100,6 +103,10 @@ pub(super) async fn status(client: &Client, output: Output) -> Outcome {
                 .and_then(round_trip_ms);
         }
     }
+    match trunks::fetch(client).await {
+        Ok(trunks) => view.trunks = trunks,
+        Err(failure) => crate::talk!("warning: the state of the trunks is unknown: {}", failure.message),
+    }
     print(output, &view)
 }
 
@@ -148,6 +155,7 @@ impl From<pb::StatusReply> for StatusView {
             low_space: reply.low_space,
             version: reply.version,
             uptime_s: reply.uptime_s,
+            trunks: Vec::new(),
         }
     }
 }
@@ -256,11 +264,12 @@ impl Show for StatusView {
             }),
         );
         format!(
-            "{}\n{nodes}\n{}{}, cluster {}",
+            "{}\n{nodes}\n{}{}, cluster {}{}",
             self.words(),
             self.round_trips(),
             self.counted(),
-            self.cluster
+            self.cluster,
+            trunks::text(&self.trunks)
         )
     }
 }
