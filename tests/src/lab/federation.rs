@@ -96,17 +96,17 @@ impl Lab {
             } else {
                 "fastagi"
             };
-            node.run(&[
+            let mode = std::env::var("FED_LAB_PROVISIONING").ok();
+            let mut install = vec![
                 "asterisk-config",
                 "--write",
                 "--asterisk-version",
                 version,
                 "--ask",
                 ask,
-                "--provisioning",
-                &std::env::var("FED_LAB_PROVISIONING").unwrap_or_else(|_| "push".to_owned()),
-            ])
-            .context("installing the stanzas")?;
+            ];
+            install.extend(mode.iter().flat_map(|mode| ["--provisioning", mode]));
+            node.run(&install).context("installing the stanzas")?;
             node.start()?;
             node.wait_ready(READY)?;
         }

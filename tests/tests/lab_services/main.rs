@@ -20,7 +20,7 @@ mod voicemail;
 use std::process::ExitCode;
 
 use fed_tests::lab::cases::{self, Case};
-use fed_tests::lab::{Lab, Version};
+use fed_tests::lab::{Lab, Provisioning, Version};
 
 const CASES: &[&[Case]] = &[
     phone::CASES,
@@ -53,7 +53,8 @@ fn main() -> ExitCode {
 }
 
 fn start() -> anyhow::Result<Lab> {
-    let lab = Lab::start_with_labelled_prompts(&[Version::V22, Version::V16, Version::V22])?;
+    let mut lab = Lab::start_with_labelled_prompts(&[Version::V22, Version::V16, Version::V22])?;
+    lab.set_provisioning(2, Provisioning::Realtime)?;
     lab.hosts[0].node()?.run(&["feature-codes", "add", "default"])?;
     Ok(lab)
 }

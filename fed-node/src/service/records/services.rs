@@ -205,8 +205,9 @@ fn overflows_to(
 /// A class moves its users' devices to the context `fed-class`. On a server without it they could make no call.
 fn unready_servers(view: &MapView<'_>) -> Result<Option<String>, StoreError> {
     let nodes = view.nodes()?.into_iter().map(|node| node.value);
+    let has_dialplan = |name: &String| name == CAPABILITY || name == fed_ari::classic::WITHOUT_PJSIP;
     let unready: Vec<String> = nodes
-        .filter(|node| node.asterisk_version.is_some() && !node.capabilities.iter().any(|name| name == CAPABILITY))
+        .filter(|node| node.asterisk_version.is_some() && !node.capabilities.iter().any(has_dialplan))
         .map(|node| node.name)
         .collect();
     Ok((!unready.is_empty()).then(|| {

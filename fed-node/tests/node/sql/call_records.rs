@@ -122,10 +122,10 @@ fn a_federated_query_equals_the_same_query_on_one_database() {
         direct(&whole, total)
     );
     let map = "SELECT count(*) AS n, node FROM cdr WHERE id > :least GROUP BY node";
-    let reduce = "SELECT nodes.id, n + :least FROM results JOIN nodes ON name = node ORDER BY 1";
+    let reduce = "SELECT name, n + :least FROM results JOIN nodes ON name = node ORDER BY 1";
     assert_eq!(
         rows(asked, &["--map", map, "--reduce", reduce, "--param=least=9"]),
-        json!([[1, 700], [2, 520]])
+        json!([["n1", 700], ["n2", 520]])
     );
 }
 
