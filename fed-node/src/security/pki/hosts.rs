@@ -2,6 +2,7 @@
 //!
 //! A host that two nodes claim goes to neither. Otherwise a compromised node could collect tokens meant for another.
 
+use fed_core::edge::is_edge;
 use fed_core::ids::NodeId;
 use fed_core::map::{FederationMap, MapView};
 use fed_raft::Cluster;
@@ -24,7 +25,9 @@ impl Claims {
         }
         let snapshot = cluster.local();
         // Without the records there are the members' addresses.
-        for record in MapView::new(&snapshot).nodes().unwrap_or_default() {
+        let records = MapView::new(&snapshot).nodes().unwrap_or_default();
+        // An edge has no certificate, and must not be able to dispute a member's host.
+        for record in records.iter().filter(|record| !is_edge(&record.value)) {
             claims.add(record.value.id, &record.value.client_address);
         }
         claims
@@ -43,9 +46,9 @@ impl Claims {
     /// The hosts that a certificate of `node` holds.
     pub(crate) fn hosts_of(&self, node: NodeId) -> Vec<String> {
         let mut hosts: Vec<String> = LOOPBACK.map(str::to_owned).into();
-        for (of, host) in &self.0 {
+        for (of, host) in self.0.iter().filter(|(of, _)| *of == node) {
             let disputed = self.0.iter().any(|(other, same)| other != of && same == host);
-            if *of == node && !disputed && !hosts.contains(host) {
+            if !disputed && !hosts.contains(host) {
                 hosts.push(host.clone());
             }
         }

@@ -54,6 +54,8 @@ pub(crate) struct CertificateKeeper {
     /// After a certificate was asked for because the one before lacked a host, or had not begun: when that is done again. A voter that has not heard of
     /// the host yet, or knows that another node claims it, leaves it out.
     hosts_not_before: Option<Instant>,
+    /// This node's hosts, and the log index at which they were read.
+    hosts: (Option<u64>, Vec<String>),
 }
 
 impl CertificateKeeper {
@@ -67,6 +69,7 @@ impl CertificateKeeper {
             expected: Expected::default(),
             not_before: None,
             hosts_not_before: None,
+            hosts: (None, Vec::new()),
         }
     }
 
@@ -89,8 +92,11 @@ impl CertificateKeeper {
                 self.get_authority_key(&folder).await?;
             }
             let current = self.keyring.current();
-            let hosts = Claims::of_members(&self.cluster).hosts_of(self.cluster.id());
-            let lacks_hosts = !hosts.iter().all(|host| current.holds(host));
+            let index = Some(self.cluster.local().index());
+            if self.hosts.0 != index {
+                self.hosts = (index, Claims::of_members(&self.cluster).hosts_of(here));
+            }
+            let lacks_hosts = !self.hosts.1.iter().all(|host| current.holds(host));
             // Made by a clock that ran ahead, or looked at by one that is behind: another node's clock decides. Members believe it all the same.
             let early = current.begins() > SystemTime::now() && self.cluster.members().len() > 1;
             // With the one by which it was let in, members that do not know it yet let it do nothing.
