@@ -83,7 +83,10 @@ impl Lookups {
         let mut link = self.written.clone();
         while link.wait_for(Option::is_some).await.is_ok() {
             let renewed = async {
-                self.client.set_global(URL_VARIABLE, url).await?;
+                // Asterisk logs each write.
+                if self.client.get_global(URL_VARIABLE).await? != url {
+                    self.client.set_global(URL_VARIABLE, url).await?;
+                }
                 self.client
                     .set_global(LEASE_VARIABLE, &(now_unix() + LEASE_S).to_string())
                     .await

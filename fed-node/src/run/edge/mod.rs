@@ -71,6 +71,7 @@ pub(super) async fn run(config: &Config, [mut terminate, mut interrupt]: [Signal
     let uplink = Uplink {
         identity,
         port: port.clone(),
+        session_ttl: Duration::from_millis(config.raft.session_ttl_ms),
         answers: answers.clone(),
     };
     let removed = uplink.run().boxed().shared();

@@ -24,8 +24,6 @@ use crate::security::edge::EdgeIdentity;
 use crate::service::auth::authenticate::now_unix;
 use crate::service::edge::wire::{self, ToEdge, ToLeader};
 
-/// Shorter than an election plus a session's time to live, so that the session survives a failover.
-const SILENCE: Duration = Duration::from_millis(1_500);
 /// A complete update holds up the heartbeats on a slow link.
 const SILENCE_WHILE_SYNCING: Duration = Duration::from_secs(20);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -75,6 +73,8 @@ impl Connection {
 pub(super) struct Uplink {
     pub(super) identity: EdgeIdentity,
     pub(super) port: Arc<EdgePort>,
+    /// Also how long the leader may be silent. The next one grants as much again after its election.
+    pub(super) session_ttl: Duration,
     /// Set once the bridge runs.
     pub(super) answers: Arc<OnceLock<Answers>>,
 }
@@ -179,7 +179,7 @@ impl Uplink {
             {
                 ToEdge::Update(update) => {
                     if update.is_complete() {
-                        silence = SILENCE;
+                        silence = self.session_ttl.max(4 * wire::HEARTBEAT);
                     }
                     port.replica.apply(update, port.here())?;
                     if port.leader().is_none() {
