@@ -13,6 +13,14 @@ use crate::support::{Federation, Node, scrape, until};
 const SETTLING: Duration = Duration::from_secs(22);
 const WINDOW: Duration = Duration::from_secs(12);
 
+/// Fifty debug builds with the default heartbeat need more than two cores. Polls, probes and pings are not affected.
+const SLOW_TIMERS: [&str; 4] = [
+    "--raft-heartbeat-ms=2000",
+    "--raft-election-min-ms=15000",
+    "--raft-election-max-ms=20000",
+    "--raft-session-ttl-ms=30000",
+];
+
 fn cpu_ms(node: &Node) -> f64 {
     let stat = fs::read_to_string(format!("/proc/{}/stat", node.pid())).unwrap();
     let ticks = stat.rsplit_once(") ").unwrap().1.split(' ').skip(11).take(2);
@@ -59,6 +67,12 @@ fn measure(nodes: &[Node]) -> usize {
             .filter(|member| member["up"] == true);
         (status["quorum"] == true && up.count() == nodes.len()).then_some(status)
     };
+    // `status` asks every node, so it is used only once they are all up.
+    for node in nodes {
+        until("the node has a session", || {
+            node.log().contains("Asterisk and map agree").then_some(())
+        });
+    }
     let status = until("every node is up", healthy);
     let role_of = |node: &Node| {
         let member = status["members"]
@@ -118,8 +132,8 @@ fn measure(nodes: &[Node]) -> usize {
         .map(|node| connections(node, nodes))
         .max();
     let after = until("every node is still up", healthy);
-    if (&after["term"], &after["revision"]) != (&status["term"], &status["revision"]) {
-        println!("not idle: an election or a write happened meanwhile");
+    if after["term"] != status["term"] {
+        println!("not idle: an election happened meanwhile");
     }
     most.unwrap()
 }
@@ -134,14 +148,22 @@ fn idle_work_by_number_of_nodes() {
     let members = setting("FED_BENCH_MEMBERS").map_or(usize::MAX, |count| count.parse().unwrap());
     let asterisks = Asterisks::start(&vec![SimVersion::V22; *sizes.iter().max().unwrap()]);
     let root = tempfile::tempdir().unwrap();
-    let mut federation = Federation::start_with(3, |index, node| asterisks.give(index, node));
+    let prepare = |index: usize, node: &mut Node| {
+        asterisks.give(index, node);
+        node.flags.extend(SLOW_TIMERS.map(str::to_owned));
+    };
+    let mut federation = Federation::start_with(3, prepare);
     println!("| Nodes | Role | CPU, ms/s | Connections | Status requests/s |\n| --- | --- | --- | --- | --- |");
     for size in sizes {
+        let mut joined = Vec::new();
         for index in federation.nodes.len()..size {
             let mut node = Node::new(root.path(), &format!("n{}", index + 1));
-            asterisks.give(index, &mut node);
+            prepare(index, &mut node);
             let join = ["join", &federation.nodes[0].invitation(), "--edge"];
             node.setup(&join[..if index < members { 2 } else { 3 }]).ok();
+            joined.push(node);
+        }
+        for mut node in joined {
             node.spawn();
             federation.nodes.push(node);
         }

@@ -25,6 +25,7 @@ const CASES: &[Case] = cases![
     an_edge_holds_no_key_and_only_its_own_users_digests,
     services::forwards_groups_queues_and_rooms_reach_other_servers,
     services::lamps_pickup_and_texts_work_between_edges,
+    services::an_outbound_call_uses_a_members_trunk_and_is_parked_and_recorded,
     services::voicemail_is_left_and_heard_at_a_member,
     a_cut_off_edge_serves_its_users_through_restarts_and_catches_up,
     edges_follow_a_new_leader_and_a_removed_one_withdraws,

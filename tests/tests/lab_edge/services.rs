@@ -1,8 +1,8 @@
 //! The telephone services of an edge node.
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use fed_tests::lab::Lab;
-use fed_tests::phone::Behaviour;
+use fed_tests::phone::{Behaviour, Phone, Transport};
 use fed_tests::{eventually, write_private};
 
 use crate::support::{CORE, DEADLINE, EDGES, User, run};
@@ -92,4 +92,32 @@ pub(crate) fn voicemail_is_left_and_heard_at_a_member(lab: &mut Lab) -> Result<(
     menu.rtp().wait_prompt("vm-starmain", DEADLINE)?;
     menu.hang_up()?;
     lamp.wait_for("Voice-Message: 0/1", DEADLINE).map(drop)
+}
+
+pub(crate) fn an_outbound_call_uses_a_members_trunk_and_is_parked_and_recorded(lab: &mut Lab) -> Result<()> {
+    let (place, ip) = lab.extra_place("carrier", 100)?;
+    let carrier = Phone::new(&place, ip, "carrier", "none", Transport::Udp)?;
+    let port = carrier.address().port();
+    run(
+        lab,
+        &format!("provider add carrier --host {ip} --port {port} --transport transport-udp --qualify 0"),
+    )?;
+    run(lab, "trunk add main --provider carrier --caller-id 15550100")?;
+    run(lab, "outbound-route add out --pattern 0Z. --strip 1 --trunk main")?;
+    run(lab, "parking-lot add lot --first 5001 --last 5002")?;
+    let (ann, bob) = (User::at(lab, "ann", EDGES[0])?, User::at(lab, "bob", EDGES[1])?);
+    let slot = bob.phone.subscribe(lab.hosts[bob.host].sip(), "dialog", "5001")?;
+    let mut call = eventually(DEADLINE, || ann.connect(lab, "05550123"))?;
+    call.rtp().wait_voice(&carrier, DEADLINE)?;
+    call.transfer(&format!("sip:*70@{}", lab.hosts[ann.host].ip))?;
+    slot.wait_for("<state>confirmed", DEADLINE)?;
+    let mut retrieved = bob.connect(lab, "5001")?;
+    retrieved.rtp().wait_voice(&carrier, DEADLINE)?;
+    retrieved.hang_up()?;
+    let query = format!("select node from cdr where caller_device = '{}'", ann.phone.id());
+    eventually(DEADLINE, || {
+        let result = lab.hosts[CORE].node()?.json(&["sql", &query])?;
+        ensure!(result["rows"][0][0] == "h2", "{result}");
+        Ok(())
+    })
 }
