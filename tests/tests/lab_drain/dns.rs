@@ -4,10 +4,21 @@ use anyhow::{Result, ensure};
 use fed_tests::eventually;
 use fed_tests::lab::{Lab, capture};
 
-use crate::{DEADLINE, run};
+use crate::{DEADLINE, id_of, run};
 
 /// Waits until h2's response has each of `texts`, with white space reduced to single spaces.
+/// `node-h2` stands for the label with the id of h2.
 pub(crate) fn expect(lab: &Lab, query: &str, texts: &[&str]) -> Result<()> {
+    let with_ids = |text: &str| match lab
+        .hosts
+        .iter()
+        .find(|host| text.contains(&format!("node-{}", host.name)))
+    {
+        Some(host) => Ok(text.replace(&host.name, &id_of(lab, &host.name)?)),
+        None => anyhow::Ok(text.to_owned()),
+    };
+    let query = with_ids(query)?;
+    let texts = texts.iter().map(|text| with_ids(text)).collect::<Result<Vec<_>>>()?;
     eventually(DEADLINE, || {
         let mut dig = lab.phones().command("dig");
         let output = capture(dig.arg(format!("@{}", lab.hosts[1].ip)).args(query.split(' ')))?;
@@ -35,16 +46,16 @@ pub(crate) fn names_lead_to_servers_by_weight_and_zone(lab: &mut Lab) -> Result<
             "_sip._udp.sip.test SRV",
             &[
                 "ANSWER: 3,",
-                "SRV 0 100 5060 node-1.",
-                "SRV 0 300 5060 node-3.",
-                "node-2.sip.test. 1 IN A 10.77.0.12",
+                "SRV 0 100 5060 node-h1.",
+                "SRV 0 300 5060 node-h3.",
+                "node-h2.sip.test. 1 IN A 10.77.0.12",
             ],
         ),
         ("+tcp sip.test A", &["ANSWER: 3,"]),
-        ("sip.test NS", &["ANSWER: 3,", "NS node-1.sip.test."]),
+        ("sip.test NS", &["ANSWER: 3,", "NS node-h1.sip.test."]),
         (
             "_sip._udp.west.zone.sip.test SRV",
-            &["SRV 0 300 5060 node-3.", "SRV 1 100 5060 node-1."],
+            &["SRV 0 300 5060 node-h3.", "SRV 1 100 5060 node-h1."],
         ),
         ("west.zone.sip.test A", &["ANSWER: 1,", "A 10.77.0.13"]),
         (
@@ -53,12 +64,12 @@ pub(crate) fn names_lead_to_servers_by_weight_and_zone(lab: &mut Lab) -> Result<
         ),
         (
             "_sip._udp.ann.lee.user.sip.test SRV",
-            &["SRV 0 100 5060 node-2.", "SRV 1 ", "SRV 2 "],
+            &["SRV 0 100 5060 node-h2.", "SRV 1 ", "SRV 2 "],
         ),
         ("unknown.user.sip.test A", &["ANSWER: 1,"]),
         ("user.sip.test A", &["NOERROR", "ANSWER: 0,", "IN SOA"]),
         ("sip.test AAAA", &["NOERROR", "ANSWER: 0,"]),
-        ("node-9.sip.test A", &["NXDOMAIN", "IN SOA"]),
+        ("node-99999.sip.test A", &["NXDOMAIN", "IN SOA"]),
         ("_sip._tcp.sip.test SRV", &["NXDOMAIN"]),
         ("other.test A", &["REFUSED", "flags: qr rd;"]),
         ("sip.test AXFR", &["Transfer failed"]),
@@ -72,7 +83,7 @@ pub(crate) fn names_lead_to_servers_by_weight_and_zone(lab: &mut Lab) -> Result<
         "west.zone.sip.test A",
         &["ANSWER: 2,", "A 10.77.0.11", "A 10.77.0.12"],
     )?;
-    expect(lab, "node-3.sip.test A", &["A 10.77.0.13"])?;
+    expect(lab, "node-h3.sip.test A", &["A 10.77.0.13"])?;
     run(lab, "node undrain h3")?;
     expect(lab, "_sip._udp.sip.test SRV", &["ANSWER: 3,"])
 }
@@ -87,7 +98,7 @@ pub(crate) fn a_domain_is_served_only_while_it_exists(lab: &mut Lab) -> Result<(
     expect(
         lab,
         "-p 5300 _sips._tcp.wan.test SRV",
-        &["ANSWER: 2,", "5061 node-2.", "A 192.0.2.2"],
+        &["ANSWER: 2,", "5061 node-h2.", "A 192.0.2.2"],
     )?;
     run(lab, "domain remove wan.test --yes")?;
     expect(lab, "-p 5300 wan.test A", &["connection refused"])

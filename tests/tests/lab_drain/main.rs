@@ -51,6 +51,10 @@ fn run(lab: &Lab, line: &str) -> Result<Value> {
     lab.hosts[0].node()?.json(&line.split(' ').collect::<Vec<_>>())
 }
 
+fn id_of(lab: &Lab, node: &str) -> Result<String> {
+    Ok(run(lab, &format!("node show {node}"))?["id"].to_string())
+}
+
 /// Expects an exit code and a text on stderr. Returns stdout.
 fn fails(lab: &Lab, line: &str, code: i32, text: &str) -> Result<String> {
     let output = lab.hosts[0].node()?.try_run(&line.split(' ').collect::<Vec<_>>())?;

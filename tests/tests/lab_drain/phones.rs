@@ -4,12 +4,12 @@ use anyhow::{Context, Result, ensure};
 use fed_tests::eventually;
 use fed_tests::lab::{Baresip, Lab};
 
-use crate::{DEADLINE, dns, fails, run, user};
+use crate::{DEADLINE, dns, fails, id_of, run, user};
 
 pub(crate) fn mistakes_are_refused_and_change_nothing(lab: &mut Lab) -> Result<()> {
     lab.add_user(0, "max", &[])?;
     run(lab, "node drain h2 --no-wait")?;
-    run(lab, "node drain 3 --no-wait")?;
+    run(lab, &format!("node drain {} --no-wait", id_of(lab, "h3")?))?;
     for (line, code, text) in [
         ("node drain h1", 3, "last server in service"),
         ("node drain h1 --dry-run", 3, "last server in service"),

@@ -81,11 +81,7 @@ impl User {
         let number = NEXT.fetch_add(1, Ordering::Relaxed).to_string();
         let id = format!("{stem}{number}");
         lab.add_user(CORE, &id, &[&["--number", number.as_str()], flags].concat())?;
-        let mut phone = lab.phone_of(&id, Transport::Udp)?;
-        // The first voices are so loud that a conference clips their sum.
-        while phone.voice() < 32 {
-            phone = lab.phone_of(&id, Transport::Udp)?;
-        }
+        let phone = lab.phone_of(&id, Transport::Udp)?;
         phone.enable_keypad();
         Ok(Self {
             number,
