@@ -15,7 +15,7 @@ use crate::service::{ApiService, Caller, Credentials, ErrorKind, ServiceError, S
 /// The newest revision that the client has seen at another node.
 const AT_LEAST: &str = "fed-at-least";
 
-/// Admits a request for the RPC at `path`. A [`Caller`] in the extensions stands for an authenticated client.
+/// Admits a request for the RPC at `path`.
 pub(crate) async fn admit(
     service: &ApiService,
     path: &str,
@@ -29,10 +29,7 @@ pub(crate) async fn admit(
         certificate: visit.and_then(|visit| visit.caller.certificate),
         source: visit.map_or(Ipv4Addr::UNSPECIFIED.into(), |visit| visit.caller.address.ip()),
     };
-    let caller = match extensions.get::<Caller>() {
-        Some(caller) => Ok(caller.clone()),
-        None => node.door.authenticate(path, credentials).await,
-    };
+    let caller = node.door.authenticate(path, credentials).await;
     match (&caller, visit) {
         (Ok(_), Some(visit)) => visit.make_known(),
         (Err(error), Some(visit)) if error.kind == ErrorKind::Unauthenticated => visit.refused(),

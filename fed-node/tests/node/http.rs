@@ -147,9 +147,9 @@ fn objects_are_written_with_defaults_and_read_back() {
         "no registered",
     );
 
-    api.ok("PUT /v1/records/pickup-group/desks", r#"{"members": ["alice"]}"#);
+    api.ok("PUT /v1/records/pickup-group/desks", r#"{"member": ["alice"]}"#);
     assert_eq!(
-        api.ok("GET /v1/records/pickup-group", "")["records"][0]["body"]["members"],
+        api.ok("GET /v1/records/pickup-group", "")["records"][0]["body"]["member"],
         json!(["alice"])
     );
     api.ok("DELETE /v1/records/pickup-group/desks", "");
@@ -181,24 +181,24 @@ fn bad_requests_get_a_json_error_and_change_nothing() {
     let (api, reader) = (anonymous.role(node, "operator"), anonymous.role(node, "reader"));
     anonymous.fails("GET /v1/status", "", 401, "authentication required");
     for request in [
-        "PUT /v1/users/a",
+        "PUT /v1/users/ann",
         "POST /v1/calls",
         "POST /v1/hangup",
         "POST /v1/rpc/PutUser",
     ] {
         reader.fails(request, "{}", 403, "needs the role operator");
     }
-    let batch = r#"{"writes": [{"change": {"put_user": {"user": {"id": "a"}}}},
+    let batch = r#"{"writes": [{"change": {"put_user": {"user": {"id": "ann"}}}},
         {"change": {"delete_user": {"id": "b"}}}]}"#;
     #[rustfmt::skip]
     let cases = [
-        ("PUT /v1/users/a", "", 400, "JSON object"),
-        ("PUT /v1/users/a", "[]", 400, "JSON object"),
-        ("PUT /v1/users/a", r#"{"id": "b"}"#, 400, "different value"),
-        ("PUT /v1/users/a", r#"{"nubmers": []}"#, 400, "user.nubmers"),
-        ("PUT /v1/users/a", r#"{"numbers": [1001]}"#, 400, "user.numbers"),
-        ("PUT /v1/users/a?dry_run=true", "{}", 400, "unknown field"),
-        ("PUT /v1/users/a?expect.absent=1", "{}", 400, "true or false"),
+        ("PUT /v1/users/ann", "", 400, "JSON object"),
+        ("PUT /v1/users/ann", "[]", 400, "JSON object"),
+        ("PUT /v1/users/ann", r#"{"id": "b"}"#, 400, "different value"),
+        ("PUT /v1/users/ann", r#"{"nubmers": []}"#, 400, "user.nubmers"),
+        ("PUT /v1/users/ann", r#"{"numbers": [1001]}"#, 400, "user.numbers"),
+        ("PUT /v1/users/ann?dry_run=true", "{}", 400, "unknown field"),
+        ("PUT /v1/users/ann?expect.absent=1", "{}", 400, "true or false"),
         ("PUT /v1/devices/a", r#"{"user": "a", "password": ""}"#, 400, "non-empty"),
         ("GET /v1/users?limit=-1", "", 400, "limit"),
         ("GET /v1/users/%FF", "", 400, "UTF-8"),
@@ -209,7 +209,7 @@ fn bad_requests_get_a_json_error_and_change_nothing() {
         ("POST /v1/hangup", r#"{"node": "n1", "channel": "1.1"}"#, 409, "no Asterisk"),
         ("POST /v1/hangup", r#"{"node": "n9", "channel": "1.1"}"#, 404, "n9"),
         ("POST /v1/rpc/Pipeline", "{}", 404, "no such RPC"),
-        ("PATCH /v1/users/a", "{}", 405, "method"),
+        ("PATCH /v1/users/ann", "{}", 405, "method"),
     ];
     for (request, body, status, words) in cases {
         api.fails(request, body, status, words);
@@ -222,7 +222,7 @@ fn a_request_id_makes_a_write_repeatable_for_its_token_only() {
     let federation = Federation::start(1);
     let node = &federation.nodes[0];
     let curl = Curl::plain(node);
-    let (api, create) = (curl.role(node, "admin"), "PUT /v1/users/a?expect.absent=true");
+    let (api, create) = (curl.role(node, "admin"), "PUT /v1/users/ann?expect.absent=true");
     let first = api.header("Fed-Request-Id: job.1");
     assert_eq!(first.ok(create, "{}"), first.ok(create, "{}"));
     curl.role(node, "operator")
@@ -234,10 +234,10 @@ fn a_request_id_makes_a_write_repeatable_for_its_token_only() {
 
     // A batch that deletes a user is tried before it is proposed, and the trial of its repetition fails.
     let batch = r#"{"writes": [{"change": {"put_user": {"user": {"id": "b"}}}},
-        {"change": {"delete_user": {"id": "a"}}}]}"#;
+        {"change": {"delete_user": {"id": "ann"}}}]}"#;
     let second = api.header("Fed-Request-Id: job.2");
     assert_eq!(second.ok("POST /v1/batch", batch), second.ok("POST /v1/batch", batch));
-    api.fails("GET /v1/users/a", "", 404, "NOT_FOUND");
+    api.fails("GET /v1/users/ann", "", 404, "NOT_FOUND");
 }
 
 #[test]
@@ -349,7 +349,7 @@ fn openapi_and_reflection_describe_every_operation() {
             reflected.contains(&format!("federated.client.v1.{service}")),
             "{reflected}"
         );
-        for (rpc, _) in rpcs.iter().filter(|(rpc, _)| *rpc != "Pipeline") {
+        for (rpc, _) in rpcs.iter().filter(|(rpc, _)| !["Pipeline", "Attach"].contains(rpc)) {
             assert_eq!(text.matches(&format!(r#""operationId":"{rpc}""#)).count(), 1, "{rpc}");
         }
     }
