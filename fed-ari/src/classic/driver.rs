@@ -98,8 +98,10 @@ impl Driver {
     }
 
     pub(crate) async fn contact(self, ami: &Ami, peer: &str) -> Result<Option<String>, AmiError> {
-        let entry = ami.variable("", &format!("DB({}/{peer})", self.registry())).await?;
-        Ok(self.parse_contact(peer, &entry))
+        // AMI may not call the DB function.
+        let output = ami.command(&format!("database get {} {peer}", self.registry())).await?;
+        let entry = output.strip_prefix("Value: ");
+        Ok(entry.and_then(|entry| self.parse_contact(peer, entry)))
     }
 
     /// The peers that have a registration, including the administrator's own.
