@@ -54,10 +54,12 @@ fn caller(text: &str) -> (String, String) {
     (name, shrunk(number))
 }
 
-/// A number as Asterisk keeps it: it drops blanks, parentheses, hyphens and a dot at the end, also from what is no number.
+/// A number as Asterisk keeps it: it drops blanks, parentheses, hyphens and dots, also from what is no number.
 fn shrunk(number: &str) -> String {
-    let number = number.trim_end_matches('.');
-    number.chars().filter(|c| !matches!(c, ' ' | '(' | ')' | '-')).collect()
+    number
+        .chars()
+        .filter(|c| !matches!(c, ' ' | '(' | ')' | '-' | '.'))
+        .collect()
 }
 
 /// An address without the mask that names exactly one.
@@ -110,6 +112,7 @@ mod tests {
             (Meaning::CallerId, "\"Alice A\" <1001>", "\"Alice B\" <1001>", false),
             (Meaning::CallerId, "<1001>", "\"\" <1001>", true),
             (Meaning::CallerId, "<alice-home>", "alicehome", true),
+            (Meaning::CallerId, "<Ann.Lee>", "AnnLee", true),
             (Meaning::CallerId, "<alice-home>", "alicehouse", false),
             (Meaning::Hosts, "10.0.0.1", "10.0.0.1/255.255.255.255", true),
             (Meaning::Hosts, "2001:db8::1", "2001:db8:0::1/128", true),
