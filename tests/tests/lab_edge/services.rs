@@ -95,7 +95,7 @@ pub(crate) fn voicemail_is_left_and_heard_at_a_member(lab: &mut Lab) -> Result<(
 }
 
 pub(crate) fn an_outbound_call_uses_a_members_trunk_and_is_parked_and_recorded(lab: &mut Lab) -> Result<()> {
-    let (place, ip) = lab.extra_place("carrier", 100)?;
+    let (place, ip) = lab.extra_place("provider", 100)?;
     let carrier = Phone::new(&place, ip, "carrier", "none", Transport::Udp)?;
     let port = carrier.address().port();
     run(
