@@ -100,7 +100,7 @@ pub(crate) fn a_phone_needs_its_current_password(lab: &mut Lab) -> Result<()> {
     set("second-canary")?;
     Account::register(lab, "ata", "first-canary", OLD)?.wait_until("Rejected")?;
     Account::register(lab, "ata", "second-canary", OLD)?.wait_until("Registered")?;
-    let printed = run(lab, "iax2-secret show ata")? + run(lab, "audit")?.as_str() + node.said()?.as_str();
+    let printed = run(lab, "iax2-secret show ata")? + run(lab, "audit list")?.as_str() + node.said()?.as_str();
     ensure!(!printed.contains("-canary"), "{printed}");
     let mut grep = std::process::Command::new("grep");
     let found = grep.args(["-rl", "second-canary"]).arg(node.data_dir()).output()?;

@@ -20,7 +20,6 @@ use super::{
     line::Line,
 };
 use crate::{
-    render::device_of_channel,
     router::{Handler, Session},
     services::Services,
 };
@@ -42,7 +41,8 @@ fn decide(session: &Session<'_>) -> Result<Decision, StoreError> {
         return Ok(Err(("unknown", "no outbound route matches".to_owned())));
     };
     let mut call = Call::new(port.here(), &nobody, session.argument());
-    call.actor = device_of_channel(&format!("{}/{}", session.parameter(2), session.parameter(3)));
+    let actor = format!("{}/{}", session.parameter(2), session.parameter(3));
+    call.actor = session.router.drivers().device_of_channel(&actor);
     call.origin = match how {
         "forward" | "configured" => Origin::Forwarded,
         "transfer" => Origin::Transferred,
