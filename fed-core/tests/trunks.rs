@@ -106,6 +106,21 @@ fn the_most_specific_pattern_wins_and_wildcards_match_only_digits() {
 }
 
 #[test]
+fn only_a_pattern_of_fixed_length_rewrites_an_emergency_number() {
+    let map = &mut office();
+    for (id, pattern, strip, prepend) in [
+        ("nine", "9X.", 1, "+1"),
+        ("any", "X.", 0, "+49"),
+        ("police", "110", 0, "0"),
+    ] {
+        let body = json!({"pattern": [pattern], "strip": strip, "prepend": prepend, "trunk": ["a"]});
+        put(map, "outbound-route", id, body).unwrap();
+    }
+    let sent = |dialled| Outbound::find(&map.view(), dialled).unwrap().unwrap().number;
+    assert_eq!(["911", "112", "110", "9202"].map(sent), ["911", "112", "0110", "+1202"]);
+}
+
+#[test]
 fn bad_records_are_refused_with_a_remedy() {
     let map = &mut office();
     route(map, "old", json!(["01.", "02.", "5X"])).unwrap();

@@ -62,10 +62,16 @@ impl Outbound {
         };
         let route: OutboundRoute = view.record_or_default(&id)?;
         let prepend = route.prepend.as_deref().unwrap_or_default();
-        let number = dialled
-            .get(route.strip as usize..)
-            .map(|rest| format!("{prepend}{rest}"));
-        let emergency = emergency_numbers(view)?.find(&dialled).is_some();
+        let rest = dialled.get(route.strip as usize..);
+        let emergencies = emergency_numbers(view)?;
+        let emergency = emergencies.find(&dialled).is_some();
+        let number = if emergency && shape.length().is_none() {
+            // The rules for ordinary numbers would turn 911 into 11, or 112 into +49112.
+            let unprefixed = rest.filter(|rest| emergencies.find(rest).is_some());
+            Some(unprefixed.unwrap_or(dialled.as_str()).to_owned())
+        } else {
+            rest.map(|rest| format!("{prepend}{rest}"))
+        };
         let number = number.filter(|number| !number.is_empty());
         Ok(number.map(|number| Self {
             id,
