@@ -108,7 +108,7 @@ fn a_call_between_servers_is_one_row_and_keeps_its_id(t: &Roles<'_>) -> Result<(
     let carl = t.user("carl", t.near, &format!("--profile {}", own_context(t)?))?;
     let mut call = carl.call(&format!("7{}", bob.id))?;
     call.wait_ringing(DEADLINE)?;
-    bob.incoming()?;
+    let _ringing = bob.incoming()?;
     let this = call_of(t, &carl)?;
     expect(
         t,
@@ -147,7 +147,7 @@ fn a_queue_call_keeps_its_id_over_three_servers(t: &Roles<'_>) -> Result<()> {
     let this = call_of(t, &ann)?;
     let waiting = format!("SELECT node, queue, position, caller_number FROM queue_callers WHERE {this}");
     expect(t, &waiting, json!([[t.far.name, queue, 1, ann.number]]))?;
-    takes(&agent, &call, &ann)?;
+    let _answered = takes(&agent, &call, &ann)?;
     expect(t, &waiting, json!([]))?;
     let calls = format!("SELECT dialled, callee_device, json_array_length(nodes) FROM calls WHERE {this}");
     expect(t, &calls, json!([[number, agent.id, 3]]))?;
@@ -194,6 +194,7 @@ fn records_survive_restarts_and_a_dead_asterisk_is_named(lab: &mut Lab) -> Resul
     let (ann, bob) = (t.user("ann", t.near, "")?, t.user("bob", t.far, "")?);
     let mut call = ann.connect(&bob.number)?;
     let this = call_of(&t, &ann)?;
+    lab.hosts[1].node_mut()?.kill()?;
     lab.hosts[1].restart_node()?;
     let t = Roles::new(lab, 0, 1);
     expect(&t, &format!("SELECT legs FROM calls WHERE {this}"), json!([[4]]))?;

@@ -39,11 +39,15 @@ pub(super) fn device<'a>(view: &MapView<'_>, channel: &'a str) -> Option<&'a str
 /// The name in a call record's `"Name" <number>`.
 pub(super) fn caller_name(caller_id: &str) -> Option<String> {
     let (quoted, _) = caller_id.strip_prefix('"')?.rsplit_once("\" <")?;
-    let mut chars = present(quoted)?.chars();
-    let unescaped = std::iter::from_fn(|| {
-        chars
-            .next()
-            .and_then(|c| if c == '\\' { chars.next() } else { Some(c) })
+    unescaped(quoted)
+}
+
+/// A party's name without the C escapes that AMI adds. Control characters become spaces.
+pub(super) fn unescaped(name: &str) -> Option<String> {
+    let mut chars = present(name)?.chars();
+    let unescaped = std::iter::from_fn(|| match chars.next()? {
+        '\\' => chars.next().map(|c| if "abfnrtv".contains(c) { ' ' } else { c }),
+        c => Some(c),
     });
     Some(unescaped.collect())
 }

@@ -8,7 +8,7 @@ use fed_ari::services::Services;
 use fed_core::records::Role;
 
 use super::catalog::row;
-use super::channel::{self, present, redacted};
+use super::channel::{self, present, redacted, unescaped};
 use super::protocol::Row;
 use super::{Column, LiveTable};
 use crate::base::time::unix_now;
@@ -178,9 +178,9 @@ async fn channels(services: Arc<Services>) -> Result<Vec<Row>, String> {
             device,
             status.get("ChannelStateDesc"),
             redacted(status.get("CallerIDNum")),
-            present(status.get("CallerIDName")),
+            unescaped(status.get("CallerIDName")),
             redacted(status.get("ConnectedLineNum")),
-            present(status.get("ConnectedLineName")),
+            unescaped(status.get("ConnectedLineName")),
             redacted(status.get("DNID")).filter(|_| kind != "node"),
             present(status.get("Context")),
             redacted(status.get("Exten")),
@@ -245,7 +245,7 @@ async fn queue_callers(services: Arc<Services>) -> Result<Vec<Row>, String> {
             integer(entry, "Position"),
             call_id.as_str(),
             redacted(status.get("CallerIDNum")),
-            present(status.get("CallerIDName")),
+            unescaped(status.get("CallerIDName")),
             integer(entry, "Wait"),
         ])
     });
