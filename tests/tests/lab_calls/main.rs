@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use fed_tests::lab::cases::{self, Case};
-use fed_tests::lab::{Lab, Version};
+use fed_tests::lab::{Lab, Provisioning, Version};
 use fed_tests::phone::{Behaviour, Phone, Transport};
 use fed_tests::sipp::{SippPhone, place_call};
 use fed_tests::{both_hear, eventually};
@@ -18,9 +18,15 @@ const SOON: Duration = Duration::from_secs(5);
 /// A refusal that needs nobody's finger is quick.
 const AT_ONCE: Duration = Duration::from_secs(1);
 
+fn start() -> Result<Lab> {
+    let mut lab = Lab::start_asking(&[Version::V22, Version::V22, Version::V16], &[1])?;
+    lab.set_provisioning(0, Provisioning::Realtime)?;
+    Ok(lab)
+}
+
 fn main() -> ExitCode {
     cases::main(
-        || Lab::start_asking(&[Version::V22, Version::V22, Version::V16], &[1]),
+        start,
         &[
             Case {
                 name: "a_user_added_at_any_node_registers_at_each_node_at_once",
