@@ -367,6 +367,11 @@ fn the_commands_of_the_security_page_work() {
 }
 
 #[test]
+fn the_commands_of_the_console_page_work() {
+    assert!(run_page("console.md") >= 2);
+}
+
+#[test]
 fn the_curl_commands_of_the_api_page_work() {
     assert!(run_page("api.md") >= 5);
 }
@@ -415,6 +420,7 @@ const RUN: &[&str] = &[
     "security.md",
     "backup.md",
     "api.md",
+    "console.md",
     "troubleshooting.md",
     "monitoring.md",
 ];
