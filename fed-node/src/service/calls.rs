@@ -43,7 +43,7 @@ pub(crate) fn serve(services: &Services) {
         let ari = ari.clone();
         async move {
             let Some(ari) = ari else {
-                return Err("it has no Asterisk".to_owned());
+                return Err("it has no Asterisk with ARI".to_owned());
             };
             match perform(&ari, action).await {
                 Ok(channel) => Ok(channel.map_or(Outcome::NotFound, |channel| Outcome::Done { channel })),

@@ -54,7 +54,9 @@ export const capitalize = (text) => text.charAt(0).toUpperCase() + text.slice(1)
 
 /** @param {string} name Such as `ring_timeout`. */
 export const labelOf = (name) =>
-  capitalize(name.replace(/[-_]/g, " ").replace(/\b(pin|smtp|tls|sip|did|uri|dns)\b/g, (word) => word.toUpperCase()));
+  capitalize(
+    name.replace(/[-_]/g, " ").replace(/\b(pin|smtp|tls|sip|iax2|did|uri|dns)\b/g, (word) => word.toUpperCase()),
+  );
 
 /** @type {(amount: number, noun: string) => string} */
 export const count = (amount, noun) => `${amount.toLocaleString()} ${noun}${amount === 1 ? "" : "s"}`;
