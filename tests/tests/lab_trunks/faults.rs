@@ -7,7 +7,7 @@ use fed_tests::eventually;
 use fed_tests::lab::Lab;
 use fed_tests::lab::cases::Case;
 
-use crate::carrier::{PASSWORD, Public, did, has_global, password, route};
+use crate::carrier::{PASSWORD, Public, contains, did, has_global, password, route};
 use crate::support::{DEADLINE, Roles, cases, kill_server};
 
 pub(crate) const CASES: &[Case] = cases![
@@ -18,6 +18,12 @@ pub(crate) const CASES: &[Case] = cases![
 fn emergency_calls_use_the_own_site_without_a_quorum_and_without_fed_node(lab: &mut Lab) -> Result<()> {
     let (t, public) = (&Roles::new(lab, 0, 1), Public::new(lab)?);
     t.run("outbound-route add emergency --pattern 112 --trunk h1 --trunk h2")?;
+    for taken in [
+        t.run("room add hall --number 112").map(drop),
+        lab.add_user(0, "112", &[]),
+    ] {
+        contains(&format!("{taken:?}"), "112 is an emergency number")?;
+    }
     t.run("class add internal --allow 2XXX")?;
     let users = [
         t.user("ann", t.near, "")?,

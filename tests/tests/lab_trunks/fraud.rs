@@ -49,7 +49,7 @@ fn a_provider_reaches_only_dids_and_configured_forwards(t: &Roles<'_>) -> Result
     for target in [
         barred,
         format!("{prefix}{own}"),
-        format!("PJSIP/1@fed-line-{}", paid.trunk),
+        format!("PJSIP/1%40fed-line-{}", paid.trunk),
     ] {
         ann.phone
             .behave(Behaviour::Redirect(target.clone().leak(), t.far.sip()));

@@ -55,7 +55,7 @@ fn sip_and_iax2_accounts_report_a_wrong_password_then_carry_calls_both_ways(t: &
     let shown = [
         t.run("trunk list")?,
         t.run("status")?,
-        t.run("audit")?,
+        t.run("audit list")?,
         t.far.node()?.said()?,
     ]
     .concat();
@@ -78,7 +78,7 @@ fn a_failed_trunk_is_skipped_but_a_busy_callee_is_final(t: &Roles<'_>) -> Result
         &explained,
         &format!("attempt 2: trunk {near} at {near}, caller ID 1555{}", ann.number),
     )?;
-    let redirect = Behaviour::Redirect("PJSIP/900@fed-line-h1", t.far.sip());
+    let redirect = Behaviour::Redirect("PJSIP/900%40fed-line-h1", t.far.sip());
     for (user, failure) in [
         (&ann, Behaviour::Refuse(503)),
         (&bob, Behaviour::Refuse(403)),
@@ -119,8 +119,10 @@ fn channel_limits_hold_across_servers_and_transfers(lab: &mut Lab) -> Result<()>
     );
     let number = format!("{prefix}30123");
 
-    ann.connect(&number)?
-        .transfer(&format!("sip:{}@{}", cat.number, t.near.ip))?;
+    let mut first = ann.connect(&number)?;
+    // Asterisk transfers only a call that is bridged.
+    first.rtp().wait_voice(&provider.phone, DEADLINE)?;
+    first.transfer(&format!("sip:{}@{}", cat.number, t.near.ip))?;
     let transferred = cat.incoming()?;
     transferred.rtp().wait_voice(&provider.phone, DEADLINE)?;
     refused(bob.call(&number)?, 503)?;

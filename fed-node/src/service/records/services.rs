@@ -3,7 +3,8 @@
 use fed_core::command::{Command, Reply};
 use fed_core::ids::Revision;
 use fed_core::kinds::{
-    Class, FeatureCodes, Group, InboundRoute, Kind, Owner, Queue, RecordCommand, RecordRef, Room, Schema,
+    Class, FeatureCodes, Group, InboundRoute, Kind, OutboundRoute, Owner, ParkingLot, Queue, RecordCommand, RecordRef,
+    Room, Schema,
 };
 use fed_core::kv::{Overlay, ReadStore, StoreError};
 use fed_core::machine::Machine;
@@ -11,6 +12,7 @@ use fed_core::map::{FederationMap, MapView};
 use fed_core::records::Forwards;
 use fed_core::route::{Dialled, resolve};
 use fed_core::services::{CAPABILITY, EMERGENCY_NUMBERS, Pattern, Patterns, emergency_numbers, find_loop};
+use fed_core::trunks::emergency_routes;
 use serde_json::Value;
 
 use super::reserved::RESERVED;
@@ -27,6 +29,8 @@ pub(super) struct Checker<'s> {
     revision: Revision,
     /// Commands are tried only if they may close a loop, or put a trunk or route.
     tries: bool,
+    /// The emergency numbers that leave through an outbound route.
+    emergency: Vec<String>,
 }
 
 impl<'s> Checker<'s> {
@@ -40,6 +44,13 @@ impl<'s> Checker<'s> {
         Self {
             overlay: Overlay::new(store),
             revision: revision.next(),
+            emergency: match exists(Schema::of::<OutboundRoute>()) {
+                true => emergency_routes(&MapView::new(store))
+                    .unwrap_or_default()
+                    .into_keys()
+                    .collect(),
+                false => Vec::new(),
+            },
             tries: may_loop || commands.iter().any(|command| trunks::put_of(command).is_some()),
         }
     }
@@ -52,6 +63,12 @@ impl<'s> Checker<'s> {
     }
 
     fn objection(&mut self, command: &Command) -> Result<Option<String>, StoreError> {
+        if let Some(number) = self.emergency.iter().find(|number| claims(command, number)) {
+            return Ok(Some(format!(
+                "{number} is an emergency number with an outbound route: choose another, or change the setting \
+                 {EMERGENCY_NUMBERS}"
+            )));
+        }
         if let Command::PutSetting { key, value, .. } = command
             && key == EMERGENCY_NUMBERS
         {
@@ -97,6 +114,27 @@ impl<'s> Checker<'s> {
         }
         FederationMap.apply(self.revision, command.clone(), &mut self.overlay, &mut Vec::new())?;
         Ok(None)
+    }
+}
+
+/// Whether the command would make `number` an internal one.
+fn claims(command: &Command, number: &str) -> bool {
+    match (command, RecordCommand::of(command)) {
+        (Command::PutUser { user, .. }, _) => {
+            user.id.as_str() == number || user.numbers.iter().any(|own| own.as_str() == number)
+        }
+        (Command::PutDevice { device, .. }, _) => device.id.as_str() == number,
+        (_, Some(put)) => [
+            put.value::<Group>().map(|group| group.numbers()),
+            put.value::<Queue>().map(|queue| queue.numbers()),
+            put.value::<Room>().map(|room| room.numbers()),
+            put.value::<ParkingLot>().map(|lot| lot.numbers()),
+        ]
+        .iter()
+        .flatten()
+        .flatten()
+        .any(|own| own.as_str() == number),
+        _ => false,
     }
 }
 
