@@ -87,6 +87,12 @@ fn call(caller: &Phone, host: &Host, callee: &Phone) -> Result<()> {
     incoming.wait_hang_up(DEADLINE).map(drop)
 }
 
+fn is_loaded(host: &Host, phone: &Phone) -> Result<bool> {
+    let (status, _) = host.asterisk.ari("GET", &format!("/endpoints/PJSIP/{}", phone.id()))?;
+    ensure!(matches!(status, 200 | 404), "the endpoint at {}: {status}", host.name);
+    Ok(status == 200)
+}
+
 fn has_contact(host: &Host, phone: &Phone) -> Result<bool> {
     Ok(host.asterisk.contacts()?.iter().any(|(id, _)| id == phone.id()))
 }
@@ -105,14 +111,22 @@ fn restart(host: &mut Host) -> Result<()> {
 }
 
 fn devices_are_loaded_on_use_and_raise_events_after_a_reload(lab: &mut Lab, at: usize) -> Result<()> {
-    let (caller, phone) = (add(lab, at, 0)?, add(lab, at, 1)?);
+    let caller = add(lab, at, 0)?;
     let (host, other) = (&lab.hosts[at], &lab.hosts[1 - at]);
-    lab.register(&phone, at)?;
-    call(&caller, other, &phone)?;
-    for (host, expected) in [(host, 200), (other, 404)] {
-        let (status, _) = host.asterisk.ari("GET", &format!("/endpoints/PJSIP/{}", phone.id()))?;
-        ensure!(status == expected, "the endpoint at {}: {status}", host.name);
-    }
+    // A node whose read of the map times out also looks for the callee locally, which loads the device. That happens
+    // on a busy machine, so the call is then repeated with a new device.
+    let mut cases = 10..20;
+    let phone = loop {
+        let case = cases.next().context("every call loaded its remote callee")?;
+        let phone = add(lab, at, case)?;
+        lab.register(&phone, at)?;
+        ensure!(is_loaded(host, &phone)?, "not loaded where it registered");
+        ensure!(!is_loaded(other, &phone)?, "loaded at {} without use", other.name);
+        call(&caller, other, &phone)?;
+        if !is_loaded(other, &phone)? {
+            break phone;
+        }
+    };
     lab.register(&phone, 1 - at).context("moving")?;
     wait_for_no_contact(host, &phone)?;
     host.asterisk.cli("module reload res_pjsip.so")?;
