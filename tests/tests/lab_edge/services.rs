@@ -95,6 +95,10 @@ pub(crate) fn voicemail_is_left_and_heard_at_a_member(lab: &mut Lab) -> Result<(
 }
 
 pub(crate) fn an_outbound_call_uses_a_members_trunk_and_is_parked_and_recorded(lab: &mut Lab) -> Result<()> {
+    // The lab's Asterisks start without CDRs.
+    let asterisk = &lab.hosts[EDGES[0]].asterisk;
+    std::fs::write(asterisk.etc().join("cdr.conf"), "[general]\nenable=yes\n")?;
+    asterisk.cli("module reload cdr")?;
     let (place, ip) = lab.extra_place("provider", 100)?;
     let carrier = Phone::new(&place, ip, "carrier", "none", Transport::Udp)?;
     let port = carrier.address().port();
