@@ -101,7 +101,9 @@ bench-drain: lab-prerequisites ## drain a server with 1,000 phones under calls (
 	$(ENV); "$$CARGO_TARGET_DIR/release/bench_placement" drain
 
 bench-nodes: prerequisites ## idle work per node among 5, 20 and 50 processes (NODES=5,20; MEMBERS=4: the rest are edges)
-	$(ENV); FED_BENCH_NODES=$(NODES) FED_BENCH_MEMBERS=$(MEMBERS) cargo test --workspace --locked --test node -- idle::idle_work --ignored --nocapture
+	$(ENV); cargo build --release --workspace --bins --locked
+	$(ENV); FED_NODE_BINARY="$$CARGO_TARGET_DIR/release/fed-node" FED_BENCH_NODES=$(NODES) FED_BENCH_MEMBERS=$(MEMBERS) \
+	  cargo test --workspace --locked --test node -- idle::idle_work --ignored --nocapture
 
 # With nothing else at work: it fails above ten seconds.
 bench-import: prerequisites ## import time into three nodes; time and memory at 10,000 and 100,000 rows (FEATURES=)

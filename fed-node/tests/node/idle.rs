@@ -13,14 +13,6 @@ use crate::support::{Federation, Node, scrape, until};
 const SETTLING: Duration = Duration::from_secs(22);
 const WINDOW: Duration = Duration::from_secs(12);
 
-/// Fifty debug builds with the default heartbeat need more than two cores. Polls, probes and pings are not affected.
-const SLOW_TIMERS: [&str; 4] = [
-    "--raft-heartbeat-ms=2000",
-    "--raft-election-min-ms=15000",
-    "--raft-election-max-ms=20000",
-    "--raft-session-ttl-ms=30000",
-];
-
 fn cpu_ms(node: &Node) -> f64 {
     let stat = fs::read_to_string(format!("/proc/{}/stat", node.pid())).unwrap();
     let ticks = stat.rsplit_once(") ").unwrap().1.split(' ').skip(11).take(2);
@@ -148,10 +140,7 @@ fn idle_work_by_number_of_nodes() {
     let members = setting("FED_BENCH_MEMBERS").map_or(usize::MAX, |count| count.parse().unwrap());
     let asterisks = Asterisks::start(&vec![SimVersion::V22; *sizes.iter().max().unwrap()]);
     let root = tempfile::tempdir().unwrap();
-    let prepare = |index: usize, node: &mut Node| {
-        asterisks.give(index, node);
-        node.flags.extend(SLOW_TIMERS.map(str::to_owned));
-    };
+    let prepare = |index: usize, node: &mut Node| asterisks.give(index, node);
     let mut federation = Federation::start_with(3, prepare);
     println!("| Nodes | Role | CPU, ms/s | Connections | Status requests/s |\n| --- | --- | --- | --- | --- |");
     for size in sizes {

@@ -36,13 +36,14 @@ impl Said {
     }
 }
 
-/// A fed-node to run; by default the one built with these tests.
+/// A fed-node to run; by default the one built with these tests, or the one that `FED_NODE_BINARY` names.
 #[derive(Debug, Clone)]
 pub(crate) struct Program(pub(crate) PathBuf);
 
 impl Default for Program {
     fn default() -> Self {
-        Self(env!("CARGO_BIN_EXE_fed-node").into())
+        let path = std::env::var_os("FED_NODE_BINARY").unwrap_or_else(|| env!("CARGO_BIN_EXE_fed-node").into());
+        Self(path.into())
     }
 }
 
