@@ -176,6 +176,11 @@ suite("the web console", {
     await user.submit();
     const mailbox = (await get(`records/voicemail/${callee.id}?with_secrets=true`)).body;
     assert.deepEqual([mailbox.pin, mailbox.max_messages], ["482913", 7]);
+
+    await user.page.getByRole("link", { name: "Explain a call" }).click();
+    const steps = user.page.getByLabel("What happens");
+    await user.sees(`Record a message (${callee.id})`, steps);
+    assert.doesNotMatch(await steps.innerText(), /for 1 s/);
   },
 
   async "runs SQL"(user) {

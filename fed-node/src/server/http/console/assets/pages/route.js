@@ -1,29 +1,45 @@
 // Explains what a call would do, without placing it.
 
 import { call } from "../api.js";
-import { badge, card, h, heading, notice, twoLines, update } from "../dom.js";
+import { badge, capitalize, card, h, heading, notice, twoLines, update } from "../dom.js";
 import { fieldset, form } from "../form.js";
 
 /** @import {Page} from "../types.js" */
 /**
  * @typedef {{device: string, node_name: string}} Target
- * @typedef {{targets: Target[], timeout_s: number, on: string, after: number, outside: string}} Stage
+ * @typedef {{outside: string, outside_context: string}} Outside
+ * @typedef {Outside & {targets: Target[], timeout_s: number, on: string, after: number}} Stage
  * @typedef {{stages: Stage[], cause: {name: string, sip_status: number}, explanation: string[]}} Route
  */
 
-/** @param {Stage} stage */
-function step({ targets, outside, timeout_s, on, after }) {
+/**
+ * Whether a stage is a queue, a mailbox or the like. Its number and timeout are then internal.
+ * @param {Stage} stage
+ */
+const isService = (stage) => stage.outside_context.startsWith("fed-");
+
+/**
+ * @param {Stage} stage
+ * @param {string} [description] The stage's line of the explanation.
+ */
+function step(stage, description = "") {
+  const { targets, outside, timeout_s, on, after } = stage;
   const phones = targets.map(({ device, node_name }) => badge(`${device} at ${node_name}`, "good"));
   const condition = on !== "always" && `if step ${after + 1} is ${on === "busy" ? "busy" : "not answered"}`;
+  if (isService(stage)) return h("li", {}, twoLines(capitalize(description.replace(/^.*?: /, "")), condition));
   const action = outside ? `Continue at ${outside}` : h("span", {}, "Ring ", ...phones);
   return h("li", {}, twoLines(action, [timeout_s && `for ${timeout_s} s`, condition].filter(Boolean).join(", ")));
 }
 
 /** @param {Route} route */
-function outcome({ stages, cause }) {
+function outcome({ stages, cause, explanation }) {
   const reason = `${cause.name} (SIP ${cause.sip_status})`;
   if (!stages.length) return notice(`The call is refused: ${reason}`);
-  return h("ol", {}, ...stages.map(step), h("li", {}, twoLines("Otherwise the call ends", reason)));
+  const descriptions = explanation.filter((line) => /^stage \d+, /.test(line));
+  const steps = stages.map((stage, index) => step(stage, descriptions[index]));
+  // A service as the only step cannot go unanswered.
+  const canFail = stages.length > 1 || !isService(stages[0]);
+  return h("ol", {}, ...steps, canFail && h("li", {}, twoLines("Otherwise the call ends", reason)));
 }
 
 /** @param {Page} page */
