@@ -30,6 +30,7 @@ fn main() -> ExitCode {
             devices_are_loaded_on_use_and_raise_events_after_a_reload,
             a_changed_password_and_a_removal_apply_at_once,
             profiles_apply_and_rejected_options_are_reported,
+            message_counts_are_published_only_for_loaded_devices,
             only_asterisk_reads_the_file_and_logs_no_digest,
             phones_register_and_call_without_fed_node,
             switching_in_either_direction_keeps_registrations,
@@ -38,7 +39,7 @@ fn main() -> ExitCode {
 }
 
 fn start() -> Result<Lab> {
-    let mut lab = Lab::start_federated(&[Version::V22, Version::V16])?;
+    let mut lab = Lab::start_with_labelled_prompts(&[Version::V22, Version::V16])?;
     for host in &mut lab.hosts {
         host.install_provisioning(Provisioning::Realtime)?;
         host.asterisk.kill()?;
@@ -175,6 +176,33 @@ fn profiles_apply_and_rejected_options_are_reported(lab: &mut Lab, at: usize) ->
         Ok(())
     })?;
     command(host, &format!("user remove {id} --yes")).map(drop)
+}
+
+fn message_counts_are_published_only_for_loaded_devices(lab: &mut Lab, at: usize) -> Result<()> {
+    let (caller, id) = (add(lab, at, 7)?, format!("28{at}"));
+    lab.add_user(at, &id, &["--number", &format!("3{id}"), "--mailbox", "1"])?;
+    let phone = lab.phone_of(&id, Transport::Udp)?;
+    let (host, other) = (&lab.hosts[at], &lab.hosts[1 - at]);
+    let mut call = caller.call(other.sip(), &format!("3{id}"))?;
+    call.wait_answer(DEADLINE)?;
+    call.rtp().wait_prompt("beep", DEADLINE)?;
+    let enough = call.rtp().sent() + 75;
+    eventually(DEADLINE, || {
+        ensure!(call.rtp().sent() >= enough, "the phone is silent");
+        Ok(())
+    })?;
+    call.hang_up()?;
+    let lamp = phone.subscribe(other.sip(), "message-summary", &id)?;
+    lamp.wait_for("Voice-Message: 1/0", DEADLINE)?;
+
+    // Asterisk has a topic for each mailbox that was published.
+    let is_known = |host: &Host| anyhow::Ok(host.asterisk.cli("stasis show topics")?.contains(&format!("/{id}@fed")));
+    ensure!(is_known(other)? && !is_known(host)?, "published without a device");
+    // That count is now older than the device's first use here.
+    lab.register(&phone, at)?;
+    phone.wait_request("NOTIFY", "Voice-Message: 1/0", DEADLINE)?;
+    let lamp = phone.subscribe(host.sip(), "message-summary", &id)?;
+    lamp.wait_for("Voice-Message: 1/0", DEADLINE).map(drop)
 }
 
 fn only_asterisk_reads_the_file_and_logs_no_digest(lab: &mut Lab, at: usize) -> Result<()> {

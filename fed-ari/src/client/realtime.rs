@@ -1,6 +1,6 @@
 //! What the client does differently for an Asterisk that reads the [realtime database](crate::realtime).
 
-use std::sync::Arc;
+use std::{collections::HashSet, sync::Arc};
 
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -25,14 +25,16 @@ pub(crate) struct Listener {
 pub(super) struct Realtime {
     store: Arc<Store>,
     listener: Mutex<Option<Listener>>,
+    /// See [`AriClient::loaded_endpoints`].
+    loads: Mutex<Option<mpsc::UnboundedSender<String>>>,
 }
 
 impl AriClient {
     /// Enables realtime provisioning through `store`, for whenever its file exists and Asterisk reads it.
     #[must_use]
     pub fn with_realtime(mut self, store: Arc<Store>) -> Self {
-        let listener = Mutex::default();
-        self.realtime = Some(Arc::new(Realtime { store, listener }));
+        let (listener, loads) = Default::default();
+        self.realtime = Some(Arc::new(Realtime { store, listener, loads }));
         self
     }
 
@@ -57,6 +59,20 @@ impl AriClient {
         if let Some(realtime) = &self.realtime {
             *realtime.listener.lock() = listener;
         }
+    }
+
+    /// The endpoints that Asterisk has loaded; `None` in push mode. Those that it loads later are sent to `loads`,
+    /// possibly more than once, until the next call.
+    pub(crate) async fn loaded_endpoints(
+        &self,
+        loads: mpsc::UnboundedSender<String>,
+    ) -> Result<Option<HashSet<String>>, AriError> {
+        let (Some(realtime), true) = (&self.realtime, self.is_realtime().await?) else {
+            return Ok(None);
+        };
+        *realtime.loads.lock() = Some(loads);
+        let listed = self.endpoints("PJSIP").await?.into_iter();
+        Ok(Some(listed.map(|endpoint| endpoint.resource).collect()))
     }
 
     /// Makes Asterisk track an aor, or reread a tracked one, by adding and deleting a contact with another qualify
@@ -85,7 +101,10 @@ impl AriClient {
                 true
             }
             (AriEvent::Other { type_ }, Some(listener)) if type_ == ENDPOINT_EVENT => {
-                endpoint_of(text).into_iter().for_each(&listener.endpoint);
+                if let Some(id) = endpoint_of(text) {
+                    realtime.loads.lock().take_if(|loads| loads.send(id.clone()).is_err());
+                    (listener.endpoint)(id);
+                }
                 true
             }
             _ => false,

@@ -2,8 +2,10 @@
 //!
 //! A phone's lamp adds up two mailboxes: the user's own in the local `app_voicemail`, and `<user>@fed`. The second one
 //! is published here. It counts the federation's voicemail, and what `app_voicemail` keeps at other nodes.
+//!
+//! With realtime provisioning, only the users of the devices that Asterisk has loaded have a lamp here.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use fed_core::{
     event::Change,
@@ -13,6 +15,7 @@ use fed_core::{
     presence::{Entry, Subject},
 };
 use parking_lot::Mutex;
+use tokio::sync::mpsc;
 
 use super::{
     Fault, Services,
@@ -87,6 +90,8 @@ struct Worker<'a> {
     publisher: Publisher,
     lamps: HashMap<UserId, Lamp>,
     published: HashMap<UserId, Counts>,
+    /// The endpoints that Asterisk has loaded; `None` if it is given all of them.
+    loaded: Option<HashSet<String>>,
 }
 
 /// Publishes every count, then the changes, until the connection ends.
@@ -99,11 +104,13 @@ pub(super) async fn run(
 ) -> Result<(), Fault> {
     let queue = &services.presence.message_lamps.stale;
     let mut events = ami.events(&["MessageWaiting"]);
+    let (sender, mut loads) = mpsc::unbounded_channel();
     let mut worker = Worker {
         services,
         publisher: account.publisher().await?,
         lamps: HashMap::new(),
         published: HashMap::new(),
+        loaded: ari.loaded_endpoints(sender).await?,
     };
     queue.mark(Stale::All);
     loop {
@@ -114,16 +121,30 @@ pub(super) async fn run(
                 continue;
             }
             stale = queue.take() => stale,
+            Some(endpoint) = loads.recv() => {
+                worker.endpoint_loaded(ami, endpoint).await?;
+                continue;
+            }
         };
         // Asterisk has no subscription to update for a new lamp, unless a phone is registered already.
         let (mut rewired, mut subscribed) = (Vec::new(), stale.contains(&Stale::All));
+        let mut elsewhere = Vec::new();
         for user in worker.affected(&stale).await? {
+            // A batch may hold every user, and the other tasks of the connection must not wait for it.
+            tokio::task::consume_budget().await;
+            if !worker.serves(&user)? {
+                elsewhere.extend(worker.explicit_mailbox(&user)?);
+                continue;
+            }
             let existed = worker.lamps.contains_key(&user);
             if worker.read_lamp(ami, &user).await? {
                 rewired.push(user.clone());
                 subscribed |= existed;
             }
             worker.publish(&user).await?;
+        }
+        for mailbox in elsewhere {
+            worker.count_and_share(ami, &mailbox).await?;
         }
         if rewired.is_empty() {
             continue;
@@ -170,6 +191,41 @@ impl Worker<'_> {
         Ok(users)
     }
 
+    /// Whether a phone of the user may have a lamp at this Asterisk.
+    fn serves(&self, user: &UserId) -> Result<bool, StoreError> {
+        let Some(loaded) = self.loaded.as_ref().filter(|_| !self.lamps.contains_key(user)) else {
+            return Ok(true);
+        };
+        let devices = self.services.port.local().view().device_ids_of(user)?;
+        Ok(devices.iter().any(|device| loaded.contains(device.as_str())))
+    }
+
+    /// The user's mailbox if it names a context, and so is one of `app_voicemail`.
+    fn explicit_mailbox(&self, user: &UserId) -> Result<Option<String>, StoreError> {
+        let user = self.services.port.local().view().user(user)?;
+        let mailbox = user.and_then(|user| user.value.mailbox);
+        Ok(mailbox.filter(|name| name.contains('@') && !name.ends_with(LAMP_SUFFIX)))
+    }
+
+    /// Asterisk has just read the endpoint's `mailboxes`, so this needs no reload.
+    async fn endpoint_loaded(&mut self, ami: &Ami, endpoint: String) -> Result<(), Fault> {
+        let is_new = self
+            .loaded
+            .as_mut()
+            .is_some_and(|loaded| loaded.insert(endpoint.clone()));
+        let (true, Ok(id)) = (is_new, DeviceId::new(endpoint)) else {
+            return Ok(());
+        };
+        let device = self.services.port.local().view().device(&id)?;
+        if let Some(user) = device.map(|device| device.value.user)
+            && !self.lamps.contains_key(&user)
+        {
+            self.read_lamp(ami, &user).await?;
+            self.publish(&user).await?;
+        }
+        Ok(())
+    }
+
     fn lamp_in_map(&self, id: &UserId) -> Result<Option<Lamp>, StoreError> {
         let snapshot = self.services.port.local();
         let view = snapshot.view();
@@ -183,8 +239,6 @@ impl Worker<'_> {
 
     /// Reads a user's lamp from the map, and returns whether it has changed.
     async fn read_lamp(&mut self, ami: &Ami, user: &UserId) -> Result<bool, Fault> {
-        // A batch may hold every user, and the other tasks of the connection must not wait for it.
-        tokio::task::consume_budget().await;
         let Some(lamp) = self.lamp_in_map(user)? else {
             return Ok(self.lamps.remove(user).is_some());
         };
@@ -192,12 +246,17 @@ impl Worker<'_> {
             return Ok(false);
         }
         if let Some(mailbox) = &lamp.mailboxes.own {
-            let reply = ami.send(Action::new("MailboxCount").with("Mailbox", mailbox)).await?;
-            let new = count(&reply, "NewMessages").saturating_add(count(&reply, "UrgMessages"));
-            self.share(mailbox, (new, count(&reply, "OldMessages")));
+            self.count_and_share(ami, mailbox).await?;
         }
         self.lamps.insert(user.clone(), lamp);
         Ok(true)
+    }
+
+    async fn count_and_share(&self, ami: &Ami, mailbox: &str) -> Result<(), Fault> {
+        let reply = ami.send(Action::new("MailboxCount").with("Mailbox", mailbox)).await?;
+        let new = count(&reply, "NewMessages").saturating_add(count(&reply, "UrgMessages"));
+        self.share(mailbox, (new, count(&reply, "OldMessages")));
+        Ok(())
     }
 
     async fn publish(&mut self, user: &UserId) -> Result<(), Fault> {
