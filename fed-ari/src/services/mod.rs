@@ -49,6 +49,7 @@ pub struct Services {
     /// This node's Asterisk, with or without ARI.
     asterisk: Option<AriClient>,
     ami: watch::Sender<Option<Ami>>,
+    cdr_ami: watch::Sender<Option<Ami>>,
     presence: Presence,
     trunks: trunks::State,
 }
@@ -65,6 +66,7 @@ impl Services {
             peers: Peers::new(port.here(), transport),
             presence: Presence::new(port.here()),
             ami: watch::Sender::new(None),
+            cdr_ami: watch::Sender::new(None),
             port,
             ari: ari.clone().filter(AriClient::has_ari),
             asterisk: ari,
@@ -75,14 +77,14 @@ impl Services {
 
     /// Serves peers from now on. The future exchanges presence and keeps AMI connected until it is dropped.
     pub fn run(self: Arc<Self>, bridge: Option<&Bridge>) -> impl Future<Output = ()> + Send + use<> {
-        let written = bridge.map(Bridge::watch_written);
+        let bridge = bridge.map(|bridge| (bridge.watch_written(), bridge.watch_status()));
         presence::serve(&self);
         let running = Running(self);
         async move {
             let services = &running.0;
             let link = async {
-                if let (Some(ari), Some(written)) = (&services.asterisk, written) {
-                    link::run(services, ari, written).await;
+                if let (Some(ari), Some((written, status))) = (&services.asterisk, bridge) {
+                    tokio::join!(link::run(services, ari, written), link::run_cdr(services, ari, status));
                 }
             };
             tokio::join!(presence::follow_map(services), link);
@@ -103,14 +105,12 @@ impl Services {
 
     /// Waits for an open AMI connection. Asterisk may have restarted since the previous one.
     pub async fn connected(&self) -> Ami {
-        let mut connections = self.ami.subscribe();
-        loop {
-            if let Some(ami) = self.ami() {
-                return ami;
-            }
-            // The sender is part of `self`, so this cannot fail.
-            let _ = connections.changed().await;
-        }
+        open(&self.ami).await
+    }
+
+    /// Waits for the AMI connection for `Cdr` and `UserEvent` events, which does not depend on provisioning.
+    pub async fn connected_for_cdr(&self) -> Ami {
+        open(&self.cdr_ami).await
     }
 
     /// The nodes that have a session in the local replica, in ascending order.
@@ -148,6 +148,18 @@ impl Services {
     }
 }
 
+/// Waits until `slot` holds an open connection.
+async fn open(slot: &watch::Sender<Option<Ami>>) -> Ami {
+    let mut connections = slot.subscribe();
+    loop {
+        if let Some(ami) = slot.borrow().clone().filter(|ami| !ami.is_closed()) {
+            return ami;
+        }
+        // The sender outlives the receiver, so this cannot fail.
+        let _ = connections.changed().await;
+    }
+}
+
 /// Closes AMI when the services stop, and drops the handlers and tasks that refer back to the services.
 struct Running(Arc<Services>);
 
@@ -156,5 +168,8 @@ impl Drop for Running {
         self.0.peers.stop_serving();
         self.0.presence.stop_sending();
         self.0.disconnect();
+        if let Some(ami) = self.0.cdr_ami.send_replace(None) {
+            ami.close();
+        }
     }
 }
