@@ -1,4 +1,4 @@
-//! The lifecycle of the AMI connection, and of the tasks that depend on it.
+//! The lifecycle of the AMI connections, and of the tasks that depend on them.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -10,7 +10,8 @@ use tokio::{
 
 use super::{Fault, Services, busy_lamps, channels, message_lamps, publisher::Account, texts};
 use crate::{
-    ami::Ami,
+    ami::{Action, Ami},
+    bridge::{BridgeStatus, Phase},
     client::{AriClient, ObjectType},
     stanzas::services::{AMI_ADDRESS, AMI_USER, PUBLISHER},
 };
@@ -19,6 +20,9 @@ const RETRY: Duration = Duration::from_secs(2);
 
 /// How often an Asterisk without the service stanzas is checked for them.
 const RECHECK: Duration = Duration::from_secs(10);
+
+/// How often the connection for call records is tested.
+const PING_EVERY: Duration = Duration::from_secs(10);
 
 /// The revision up to which the bridge has provisioned Asterisk; `None` while it has no link.
 pub(super) type Written = watch::Receiver<Option<Revision>>;
@@ -64,6 +68,32 @@ pub(super) async fn run(services: &Arc<Services>, ari: &AriClient, written: Writ
         }
         services.disconnect();
     }
+}
+
+/// Keeps a second connection for call records, because Asterisk does not repeat missed events.
+///
+/// It opens as soon as this node has claimed the Asterisk, before the resync, and outlasts the bridge's link.
+pub(super) async fn run_cdr(services: &Services, ari: &AriClient, status: watch::Receiver<BridgeStatus>) {
+    repeat("call records", || async {
+        let is_claimed = |status: &BridgeStatus| matches!(status.phase, Phase::Reconciling | Phase::Up);
+        if status.clone().wait_for(is_claimed).await.is_err() {
+            return Ok(());
+        }
+        let Some(ami) = connect(ari).await? else {
+            sleep(RECHECK).await;
+            return Ok(());
+        };
+        services.cdr_ami.send_replace(Some(ami.clone()));
+        let mut action = Action::new("Events").with("EventMask", "cdr,user");
+        while !ami.is_closed() {
+            // An action that is not answered closes the connection.
+            let _ = ami.send(action).await;
+            let _ = timeout(PING_EVERY, ami.closed()).await;
+            action = Action::new("Ping");
+        }
+        Ok(())
+    })
+    .await;
 }
 
 /// Runs one connection to its end.

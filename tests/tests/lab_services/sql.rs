@@ -16,7 +16,10 @@ pub(crate) const CASES: &[Case] = cases![
     both a_queue_call_keeps_its_id_over_three_servers,
     once runaway_queries_cause_no_election_and_block_no_call,
 ];
-pub(crate) const DESTRUCTIVE: &[Case] = cases![once records_survive_restarts_and_a_dead_asterisk_is_named];
+pub(crate) const DESTRUCTIVE: &[Case] = cases![
+    once calls_are_recorded_while_provisioning_is_down,
+    once records_survive_restarts_and_a_dead_asterisk_is_named,
+];
 
 /// The lab's Asterisks start without CDRs.
 fn record_calls(t: &Roles<'_>) -> Result<()> {
@@ -186,6 +189,24 @@ fn runaway_queries_cause_no_election_and_block_no_call(lab: &mut Lab) -> Result<
     ensure!(term()? == before, "there was an election");
     drop(runaways);
     eventually(DEADLINE, || rows(&t, "SELECT * FROM calls")).map(drop)
+}
+
+fn calls_are_recorded_while_provisioning_is_down(lab: &mut Lab) -> Result<()> {
+    let t = Roles::new(lab, 0, 1);
+    record_calls(&t)?;
+    let (ann, bob) = (t.user("ann", t.near, "")?, t.user("bob", t.far, "")?);
+    let mut call = ann.connect(&bob.number)?;
+    let this = call_of(&t, &ann)?;
+    t.far.asterisk.cli("module unload res_ari_asterisk.so")?;
+    let live = format!("SELECT live FROM nodes WHERE name = '{}'", t.far.name);
+    let recorded = expect(&t, &live, json!([[0]])).and_then(|()| {
+        call.hang_up()?;
+        let records = format!("SELECT count(DISTINCT node) FROM cdr WHERE {this}");
+        expect(&t, &records, json!([[2]]))
+    });
+    t.far.asterisk.cli("module load res_ari_asterisk.so")?;
+    lab.wait_healthy(DEADLINE)?;
+    recorded
 }
 
 fn records_survive_restarts_and_a_dead_asterisk_is_named(lab: &mut Lab) -> Result<()> {

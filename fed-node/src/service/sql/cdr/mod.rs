@@ -118,7 +118,7 @@ impl LazyStore {
 
 async fn receive(services: &Services, queue: mpsc::Sender<Entry>) {
     loop {
-        let mut events = services.connected().await.events(&["Cdr", "UserEvent"]);
+        let mut events = services.connected_for_cdr().await.events(&["Cdr", "UserEvent"]);
         while let Some(event) = events.recv().await {
             let here = services.port.here();
             let entry = match (event.event(), event.get("UserEvent")) {
