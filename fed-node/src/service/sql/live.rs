@@ -158,7 +158,18 @@ async fn statuses(services: &Services) -> Result<HashMap<String, (Packet, String
     Ok(identified.collect())
 }
 
+/// Whether Asterisk has no AMI connection, as in `fed-node dev`, but ARI shows that it has no calls to list.
+async fn is_idle_without_ami(services: &Services) -> bool {
+    match (services.ami(), &services.ari) {
+        (None, Some(ari)) => ari.channels().await.is_ok_and(|channels| channels.is_empty()),
+        _ => false,
+    }
+}
+
 async fn channels(services: Arc<Services>) -> Result<Vec<Row>, String> {
+    if is_idle_without_ami(&services).await {
+        return Ok(Vec::new());
+    }
     let all = statuses(&services).await?;
     let (snapshot, now) = (services.port.local(), unix_now());
     let rows = all.into_iter().map(|(id, (status, call_id))| {
@@ -230,6 +241,9 @@ async fn contacts(services: Arc<Services>) -> Result<Vec<Row>, String> {
 }
 
 async fn queue_callers(services: Arc<Services>) -> Result<Vec<Row>, String> {
+    if is_idle_without_ami(&services).await {
+        return Ok(Vec::new());
+    }
     // No member has this name, so only queues and callers are listed.
     let entries = list(&services, Action::new("QueueStatus").with("Member", "~"), "QueueEntry").await?;
     if entries.is_empty() {
