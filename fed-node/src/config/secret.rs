@@ -60,7 +60,8 @@ pub fn read_secret_file(path: &Path) -> Result<Secret, String> {
     let shown = path.display();
     refuse_open_file(path)?;
     let text = std::fs::read_to_string(path).map_err(|why| unread(path, &why))?;
-    match text.lines().next().map(str::trim_end) {
+    // Windows editors add a byte order mark, which would become an invisible part of the secret.
+    match text.trim_start_matches('\u{feff}').lines().next().map(str::trim_end) {
         Some(line) if !line.is_empty() => Ok(Secret::new(line)),
         _ => Err(format!("{shown} is empty: write the secret into its first line")),
     }
@@ -87,6 +88,13 @@ mod tests {
     #[test]
     fn a_secret_is_never_printed() {
         assert_eq!(format!("{:?}", Secret::new("canary")), "***");
+    }
+
+    #[test]
+    fn a_file_from_windows_gives_the_same_secret() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "\u{feff}canary\r\n").unwrap();
+        assert_eq!(read_secret_file(file.path()).unwrap().reveal(), "canary");
     }
 
     #[test]
