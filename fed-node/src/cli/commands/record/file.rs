@@ -1,7 +1,7 @@
 //! Records as CSV: an `id` column and one column for each field.
 //!
-//! Text fields are plain, all others are JSON, and an empty cell is the default. A text that a spreadsheet would
-//! evaluate gets a leading apostrophe, which reading removes.
+//! Text fields are plain, all others are JSON, and an empty cell is the default. A list of one word may be plain too. A
+//! text that a spreadsheet would evaluate gets a leading apostrophe, which reading removes.
 
 use std::collections::HashSet;
 
@@ -78,7 +78,10 @@ fn row(schema: &Schema, columns: &[(&str, usize)], cells: &Cells, json: bool) ->
         }
         let cell = if json { cell } else { sheet::unescape(cell) };
         if let Some(field) = schema.field(column) {
-            let value = value(field, cell).ok_or_else(|| format!("{column} is not valid JSON"))?;
+            let value = value(field, cell).ok_or_else(|| match field.ty {
+                FieldType::List => format!(r#"{column} is not valid JSON: write one item, or ["a","b"]"#),
+                _ => format!("{column} is not valid JSON"),
+            })?;
             body.insert(column.to_owned(), value);
         } else {
             cell.trim().clone_into(&mut id);
@@ -95,10 +98,13 @@ fn row(schema: &Schema, columns: &[(&str, usize)], cells: &Cells, json: bool) ->
 }
 
 fn value(field: &Field, cell: &str) -> Option<Value> {
+    let word = cell.trim();
+    let is_one_item = word != "[]" && !word.contains(|c: char| c.is_whitespace() || "\"',;".contains(c));
     match field.ty {
-        _ if cell.trim().is_empty() => Some(Value::Null),
+        _ if word.is_empty() => Some(Value::Null),
+        FieldType::List if is_one_item => Some(vec![word].into()),
         FieldType::Text => Some(cell.into()),
-        FieldType::Boolean => sheet::flag(cell.trim()).map(Value::Bool),
+        FieldType::Boolean => sheet::flag(word).map(Value::Bool),
         _ => serde_json::from_str(cell).ok(),
     }
 }
@@ -106,6 +112,20 @@ fn value(field: &Field, cell: &str) -> Option<Value> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_list_of_one_item_needs_no_json() {
+        let patterns = |cell: &str| {
+            let file = format!("id,pattern\nr,{cell}\n");
+            let read = read(Schema::of::<fed_core::kinds::OutboundRoute>(), file.as_bytes());
+            read.ok().map(|(rows, _)| rows[0].body["pattern"].to_string())
+        };
+        for cell in ["112", "0049.", "[23]"] {
+            assert_eq!(patterns(cell), Some(format!(r#"["{cell}"]"#)));
+        }
+        assert_eq!(patterns("[]").as_deref(), Some("[]"));
+        assert_eq!(patterns("110 112"), None);
+    }
 
     #[test]
     fn whatever_is_read_survives_a_round_trip() {
