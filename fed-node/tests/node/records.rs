@@ -113,9 +113,16 @@ fn every_kind_has_api_roles_audit_watch_export_and_backup() {
             &format!("{event} example"),
         );
         prints(node, &format!("{kind} list"), "example");
-        let export = run(node, &format!("{kind} export")).ok().out;
-        prints(node, &import(node, &kind, &export), "imported: 1");
-        exports.push((kind, export));
+        let plain = run(node, &format!("{kind} export")).ok().out;
+        let flag = if schema.has_secrets() { " --with-secrets" } else { "" };
+        let command = format!("{kind} export{flag}");
+        let export = run(node, &command).ok().out;
+        assert_eq!(plain != export, schema.has_secrets(), "{plain}");
+        // The second import must keep the secrets.
+        for file in [&export, &plain] {
+            prints(node, &import(node, &kind, file), "imported: 1");
+        }
+        exports.push((command, export));
     }
 
     let root = tempfile::tempdir().unwrap();
@@ -130,10 +137,43 @@ fn every_kind_has_api_roles_audit_watch_export_and_backup() {
     until("a quorum", || {
         (restored.json(&["status"])["quorum"] == true).then_some(())
     });
-    for (kind, export) in exports {
-        assert_eq!(run(&restored, &format!("{kind} export")).ok().out, export);
+    for (command, export) in exports {
+        assert_eq!(run(&restored, &command).ok().out, export);
     }
     fails(&restored, "profile remove example --yes", 3, "is in use by");
+}
+
+#[test]
+fn doctor_names_emergency_numbers_that_do_not_leave_through_a_route() {
+    let federation = Federation::start(1);
+    let node = &federation.nodes[0];
+    let after = |line: &str| {
+        run(node, line).ok();
+        let report = node.setup(&["-o", "json", "doctor"]).json();
+        let mut checks = report["checks"].as_array().unwrap().iter();
+        let check = checks.find(|check| check["check"] == "emergency routes");
+        check.map_or_else(String::new, |check| format!("{} {}", check["grade"], check["seen"]))
+    };
+    for line in ["provider add p --host 127.0.0.1", "trunk add t --provider p"] {
+        run(node, line).ok();
+    }
+    assert_eq!(after("user add ann --number 110 --password-stdin"), "");
+    for (line, grade, end) in [
+        (
+            "outbound-route add a --pattern 0Z. --trunk t",
+            "warn",
+            "extension instead: 110",
+        ),
+        ("user set ann --number 1100", "warn", "route: 000, 110, 112, 911, 999"),
+        ("outbound-route add b --pattern 112 --trunk t", "ok", "routed: 112"),
+        ("setting set emergency_numbers 11[02]", "warn", "route: 110"),
+    ] {
+        let found = after(line);
+        assert!(
+            found.contains(grade) && found.ends_with(&format!("{end}\"")),
+            "{line}: {found}"
+        );
+    }
 }
 
 #[test]

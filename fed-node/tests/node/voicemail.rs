@@ -192,7 +192,12 @@ fn secrets_are_checked_sealed_redacted_and_resealed() {
     run(node, "voicemail set alice --max-messages 5").ok();
     shown += &run(node, "audit list").ok().out;
     let operator = node.token("operator", &["--role", "operator"]);
-    crate::roles::refused(node, &operator, &["voicemail", "export"], "needs the role admin");
+    crate::roles::refused(
+        node,
+        &operator,
+        &["voicemail", "export", "--with-secrets"],
+        "needs the role admin",
+    );
 
     fs::write(node.data_dir().join("security/new-cluster-key"), "").unwrap();
     until("the secrets are resealed", || {
@@ -209,6 +214,6 @@ fn secrets_are_checked_sealed_redacted_and_resealed() {
     node.run();
     for (kind, text) in SECRETS {
         assert!(!shown.contains(text), "the secret of {kind} was shown or stored");
-        prints(node, &format!("{kind} export"), text);
+        prints(node, &format!("{kind} export --with-secrets"), text);
     }
 }

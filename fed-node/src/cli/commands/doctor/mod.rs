@@ -4,6 +4,7 @@
 //! as not checked, never as healthy.
 
 mod checks;
+mod emergency;
 mod facts;
 mod probe;
 mod provisioning;
@@ -104,7 +105,8 @@ pub async fn command(config: Option<&Path>, flags: &ConfigFlags, access: &Access
 pub async fn examine(config: Option<&Path>, flags: &ConfigFlags, access: &Access) -> Report {
     let facts = probe::gather(config, flags, access).await;
     let mut report = Report::of(&facts);
-    for row in services::rows(&facts).await {
+    let (rows, emergency) = (services::rows(&facts).await, emergency::row(&facts, access).await);
+    for row in rows.into_iter().chain(emergency) {
         report.worst = report.worst.max(row.grade);
         report.checks.push(row);
     }

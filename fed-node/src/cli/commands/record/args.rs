@@ -25,7 +25,7 @@ pub(super) enum Verb {
     List,
     Remove(String),
     Import(PathBuf),
-    Export,
+    Export { with_secrets: bool },
 }
 
 /// `None` if the command is not that of a kind.
@@ -41,7 +41,9 @@ pub(crate) fn parse(matches: &ArgMatches) -> Option<RecordArgs> {
         "list" => Verb::List,
         "remove" => Verb::Remove(id()?),
         "import" => Verb::Import(matches.get_one::<PathBuf>("file")?.clone()),
-        "export" => Verb::Export,
+        "export" => Verb::Export {
+            with_secrets: schema.has_secrets() && matches.get_flag("with-secrets"),
+        },
         _ => return None,
     };
     Some(RecordArgs { schema, verb })
@@ -64,6 +66,10 @@ pub(crate) fn command(schema: &Schema) -> Command {
         .value_name("KEY")
         .action(ArgAction::Append)
         .help("Remove what --set added; repeat for several");
+    let with_secrets = Arg::new("with-secrets")
+        .long("with-secrets")
+        .action(ArgAction::SetTrue)
+        .help("Print passwords and PINs in clear text, for an import into another federation; needs the role admin");
     let has_map = schema.fields.iter().any(|field| field.ty == FieldType::Map);
     let edits: Vec<Arg> = schema.fields.iter().map(flag).chain(has_map.then_some(unset)).collect();
     let any_edit = ArgGroup::new("edits")
@@ -94,7 +100,7 @@ pub(crate) fn command(schema: &Schema) -> Command {
             verb("list", "List all KIND records"),
             verb("remove", "Remove one KIND record, unless it is in use").arg(&id),
             verb("import", "Add or change KIND records from a CSV file, all or nothing").arg(file),
-            verb("export", "Print all KIND records as CSV"),
+            verb("export", "Print all KIND records as CSV").args(schema.has_secrets().then_some(with_secrets)),
         ])
 }
 

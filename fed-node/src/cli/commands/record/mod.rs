@@ -75,9 +75,9 @@ pub(crate) async fn record(client: &Client, args: RecordArgs, intent: Intent) ->
                 },
             );
         }
-        Verb::Export => {
-            let data = records::list(client, schema, true).await?;
-            if schema.has_secrets() {
+        Verb::Export { with_secrets } => {
+            let data = records::list(client, schema, with_secrets).await?;
+            if with_secrets {
                 talk!("the output contains secrets in clear text: keep it private");
             }
             let csv = file::write(schema, &data).map_err(Failure::failed)?;
