@@ -83,7 +83,8 @@ pub(crate) fn password(t: &Roles<'_>, password: &str) -> Result<String> {
 
 /// Waits until `status` shows the trunk in this state, and returns the node.
 pub(crate) fn reaches(t: &Roles<'_>, trunk: &str, state: &str) -> Result<String> {
-    eventually(DEADLINE, || {
+    // On a busy machine, chan_iax2 can show "Request Sent" instead of the result until its refresh, after 50 s.
+    eventually(3 * DEADLINE, || {
         let trunks = t.near.node()?.json(&["status"])?["trunks"].take();
         let row = trunks
             .as_array()

@@ -54,6 +54,7 @@ fn sip_and_iax2_accounts_report_a_wrong_password_then_carry_calls_both_ways(t: &
     contains(&t.far.node()?.run(&["sql", registered])?, &format!("iax-{far}"))?;
     let shown = [
         t.run("trunk list")?,
+        t.run("trunk export")?,
         t.run("status")?,
         t.run("audit list")?,
         t.far.node()?.said()?,
@@ -82,6 +83,9 @@ fn a_failed_trunk_is_skipped_but_a_busy_callee_is_final(t: &Roles<'_>) -> Result
     for (user, failure) in [
         (&ann, Behaviour::Refuse(503)),
         (&bob, Behaviour::Refuse(403)),
+        // Dial can return before or after Asterisk has recorded the 302.
+        (&ann, redirect),
+        (&bob, redirect),
         (&ann, redirect),
     ] {
         first.phone.behave(failure);
@@ -92,7 +96,7 @@ fn a_failed_trunk_is_skipped_but_a_busy_callee_is_final(t: &Roles<'_>) -> Result
         )?;
     }
     ensure!(
-        first.phone.invites() == 3,
+        first.phone.invites() == 5,
         "the first trunk got {} calls",
         first.phone.invites()
     );
