@@ -25,7 +25,8 @@ impl Router {
         Ok(capability::service_key(&key, target))
     }
 
-    fn service_leg(&self, node: NodeId, target: &str) -> io::Result<String> {
+    /// The dial string for `target` at `node`, to be dialled within `delay_s`.
+    pub(crate) async fn service_leg(&self, node: NodeId, target: &str, delay_s: u32) -> io::Result<String> {
         let snapshot = self.port.local();
         let record = snapshot.view().node(node).map_err(io::Error::other)?;
         let record = record.ok_or_else(|| io::Error::other(format!("node {node} does not exist")))?;
@@ -33,12 +34,14 @@ impl Router {
         let claims = Claims {
             device: DeviceId::new("s").expect("the constant is a valid id"),
             path: Path::default().then(self.port.here()),
-            expires_unix_s: self.unix_s_at(node).saturating_add(CAPABILITY_SLACK_S),
+            expires_unix_s: self.unix_s_at(node).saturating_add(delay_s + CAPABILITY_SLACK_S),
             nonce: self.next_nonce(),
             hops: 1,
         };
         let token = capability::mint(&self.service_key(target)?, node, &claims);
-        Ok(format!("PJSIP/{}/sip:{MARK}{token}@{address}", trunk(node)))
+        let mut leg = format!("PJSIP/{}/sip:{MARK}{token}@{address}", trunk(node));
+        self.resolver.rewrite(&mut leg).await;
+        Ok(leg)
     }
 
     /// Waits until a service call has crossed a trunk of this node.
@@ -64,8 +67,7 @@ impl Session<'_> {
         );
         let mut leg = String::new();
         if node != router.port.here() {
-            leg = router.service_leg(node, &target)?;
-            router.resolver.rewrite(&mut leg).await;
+            leg = router.service_leg(node, &target, 0).await?;
             router.beyond.note(node, trunk(node));
             router.crossed.notify_one();
         }

@@ -28,7 +28,7 @@ use tokio::sync::watch;
 pub use link::check;
 pub(crate) use link::connect;
 pub use peers::{PeerError, PeerTransport, Peers};
-pub use trunks::{TrunkHealth, local_time};
+pub use trunks::{Gateway, TrunkHealth, local_time};
 
 use self::presence::Presence;
 use crate::{ami::Ami, bridge::Bridge, client::AriClient, port::MapPort};

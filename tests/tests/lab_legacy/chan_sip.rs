@@ -63,48 +63,6 @@ pub(crate) fn changes_reach_a_cached_peer(lab: &mut Lab) -> Result<()> {
     bob.is_refused(ann.id, 404)
 }
 
-pub(crate) fn services_work_without_ari(lab: &mut Lab) -> Result<()> {
-    run(lab, "room add hall --number 2030")?;
-    let (ann, bob) = (User::at(lab, "2031", OLD, "")?, User::at(lab, "2032", MODERN, "")?);
-    let cat = User::at(lab, "2033", OLD, "")?;
-    run(lab, "queue add desk --number 2039 --member 2031")?;
-    run(lab, "voicemail add 2032")?;
-    let room = (ann.connect("2030")?, bob.connect("2030")?);
-    room.0.rtp().wait_voice(&bob.phone, DEADLINE)?;
-    drop(room);
-    cat.connect("2039")?.rtp().wait_voice(&ann.phone, DEADLINE)?;
-
-    cat.phone.behave(Behaviour::Ring);
-    let mut ringing = ann.call(cat.id)?;
-    ringing.wait_ringing(DEADLINE)?;
-    let pickup = bob.connect("**2033")?;
-    ringing.wait_answer(DEADLINE)?;
-    pickup.rtp().wait_voice(&ann.phone, DEADLINE)?;
-    drop((ringing, pickup));
-
-    cat.connect("*78")?.wait_hang_up(DEADLINE)?;
-    bob.is_refused(cat.id, 486)?;
-
-    bob.phone.behave(Behaviour::Refuse(486));
-    let mut message = ann.connect(bob.id)?;
-    message.rtp().wait_prompt("beep", DEADLINE)?;
-    let enough = message.rtp().sent() + 100;
-    eventually(DEADLINE, || {
-        ensure!(message.rtp().sent() > enough, "still speaking");
-        Ok(())
-    })?;
-    message.hang_up()?;
-    eventually(DEADLINE, || {
-        let messages = run(lab, "voicemail messages 2032")?;
-        ensure!(messages.contains(ann.id), "{messages}");
-        Ok(())
-    })?;
-    let errors =
-        lab.hosts[OLD].asterisk.log_lines("not registered")? + lab.hosts[OLD].asterisk.log_lines("syntax error")?;
-    ensure!(errors == 0, "the translated dialplan has {errors} errors");
-    Ok(())
-}
-
 pub(crate) fn bad_settings_are_refused_with_a_remedy(lab: &mut Lab) -> Result<()> {
     fails_with(run(lab, "asterisk-config --drivers iax2"), "add pjsip or sip")?;
     fails_with(run(lab, "asterisk-config --provisioning push"), "need realtime")?;

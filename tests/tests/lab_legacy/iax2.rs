@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use fed_tests::eventually;
 use fed_tests::lab::{Lab, password_of};
 
-use crate::support::{DEADLINE, MODERN, OLD, User, evicted, fails_with, located, run, words};
+use crate::support::{BOTH, DEADLINE, MODERN, OLD, User, evicted, fails_with, knows_emergency, located, run, words};
 
 pub(crate) fn configure(etc: &Path) -> Result<()> {
     let modules = "res_crypto res_timing_timerfd chan_iax2 pbx_config app_echo res_clioriginate codec_ulaw".split(' ');
@@ -46,11 +46,42 @@ impl<'a> Account<'a> {
         self.lab.controls[0].asterisk.cli(&command).map(drop)
     }
 
+    /// The same Asterisk is the provider, so the call returns to it.
+    fn reaches_provider(&self, number: &str) -> Result<()> {
+        let phone = &self.lab.controls[0].asterisk;
+        let is_connected = |expected: bool| {
+            eventually(DEADLINE, || {
+                let channels = phone.cli("core show channels concise")?;
+                ensure!(
+                    channels.contains(&format!("!phone!{number}!2!Up!")) == expected,
+                    "{number}: {channels}"
+                );
+                Ok(())
+            })
+        };
+        phone.cli("channel request hangup all")?;
+        is_connected(false)?;
+        self.dial(number)?;
+        is_connected(true)?;
+        phone.cli("channel request hangup all").map(drop)
+    }
+
+    /// `chan_iax2` sets the state "Request Sent" after it has sent the request, which can overwrite the result until the
+    /// next refresh. A reload registers again.
     fn wait_until(&self, state: &str) -> Result<()> {
+        let phone = &self.lab.controls[0].asterisk;
+        let file = phone.etc().join("iax.conf");
         eventually(DEADLINE, || {
-            let registry = self.lab.controls[0].asterisk.cli("iax2 show registry")?;
-            ensure!(registry.contains(state), "not {state}: {registry}");
-            Ok(())
+            let reached = eventually(DEADLINE / 5, || {
+                let registry = phone.cli("iax2 show registry")?;
+                ensure!(registry.contains(state), "not {state}: {registry}");
+                Ok(())
+            });
+            if reached.is_err() {
+                fs::write(&file, fs::read_to_string(&file)? + "\n")?;
+                phone.cli("iax2 reload")?;
+            }
+            reached
         })
     }
 }
@@ -120,7 +151,8 @@ pub(crate) fn a_phone_needs_its_current_password(lab: &mut Lab) -> Result<()> {
 pub(crate) fn old_drivers_use_the_trunk_of_another_server(lab: &mut Lab) -> Result<()> {
     lab.add_user(MODERN, "door", &words("--number 2120 --technology iax2"))?;
     let (ann, password) = (User::at(lab, "2121", OLD, "")?, password_of("door"));
-    Account::register(lab, "door", &password, MODERN)?.wait_until("Registered")?;
+    let door = Account::register(lab, "door", &password, MODERN)?;
+    door.wait_until("Registered")?;
     run(
         lab,
         &format!("provider add carrier --protocol iax2 --host {}", lab.controls[0].ip),
@@ -136,10 +168,15 @@ pub(crate) fn old_drivers_use_the_trunk_of_another_server(lab: &mut Lab) -> Resu
         ),
     )?;
     run(lab, "outbound-route add all --pattern 0Z. --pattern 112 --trunk main")?;
-    run(lab, "setting set emergency_numbers 112")?;
     // The trunk has reloaded chan_iax2, which must not cost the device its registration.
     for number in ["030123", "112", "2120"] {
         eventually(DEADLINE, || ann.hears_echo(number))?;
+    }
+    let bob = User::on_chan_sip(lab, "2122", BOTH)?;
+    knows_emergency(&lab.hosts[BOTH], "112")?;
+    for number in ["040123", "112"] {
+        bob.hears_echo(number)?;
+        door.reaches_provider(number)?;
     }
     Ok(())
 }

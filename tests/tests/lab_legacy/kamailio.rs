@@ -5,9 +5,11 @@ use std::fs;
 use anyhow::{Context, Result, ensure};
 use fed_tests::eventually;
 use fed_tests::lab::{Daemon, FedNode, Host, Lab, Located, checkout};
-use fed_tests::phone::Transport;
+use fed_tests::phone::{Behaviour, Transport};
 
-use crate::support::{DEADLINE, MODERN, OLD, User, evicted, fails_with, located, run, words};
+use crate::support::{
+    BOTH, DEADLINE, MODERN, OLD, Provider, User, applied, evicted, fails_with, knows_emergency, located, run, words,
+};
 
 fn start_node(node: &mut FedNode) -> Result<()> {
     node.start_with(&["--asterisk-enabled=false"])?;
@@ -64,6 +66,7 @@ pub(crate) fn a_site_registers_calls_and_hands_over_users(lab: &mut Lab) -> Resu
     ann.talks_to(&bob)?;
     run(lab, "group add both --number 2200 --member 2202 --member 2203")?;
     forks(&ann, &bob, &cat)?;
+    let (_failing, provider) = external_calls(lab, &ann, &bob)?;
 
     // Kamailio must forget the phone that leaves, or the new session below would bind it again.
     bob.register(lab, &lab.hosts[OLD], 5060)?;
@@ -77,6 +80,11 @@ pub(crate) fn a_site_registers_calls_and_hands_over_users(lab: &mut Lab) -> Resu
     node.kill()?;
     located(lab, ann.id, None)?;
     fails_with(ann.phone.register(ann.server), "503")?;
+    provider
+        .is_called(&ann, "110", ("110", "15550102"))
+        .context("without fed-node")?;
+    ann.is_refused("+4930123", 503)?;
+    stranger(lab, &ann)?.is_refused("110", 503)?;
     start_node(&mut node)?;
     located(lab, ann.id, Some(site))?;
     located(lab, bob.id, None)?;
@@ -85,8 +93,48 @@ pub(crate) fn a_site_registers_calls_and_hands_over_users(lab: &mut Lab) -> Resu
     located(lab, ann.id, None)
 }
 
+/// Leaves two providers, of which the first fails. The class of `ann` bars external numbers.
+fn external_calls(lab: &Lab, ann: &User, bob: &User) -> Result<(Provider, Provider)> {
+    let (first, second) = (
+        Provider::at(lab, "first", 101, MODERN)?,
+        Provider::at(lab, "second", 102, BOTH)?,
+    );
+    let trunks = "--trunk first --trunk second";
+    run(
+        lab,
+        &format!("outbound-route add de --pattern +49. --strip 3 --prepend 0 --caller-id 1555XXXX {trunks}"),
+    )?;
+    run(lab, &format!("outbound-route add police --pattern 110 {trunks}"))?;
+    run(lab, "user add away --no-device --number 2204 --forward-always +4940123")?;
+    applied(lab)?;
+    for host in [MODERN, BOTH] {
+        knows_emergency(&lab.hosts[host], "110")?;
+    }
+    first.is_called(bob, "+4930123", ("030123", "15552202"))?;
+    first.is_called(ann, "2204", ("040123", "15552204"))?;
+    ann.is_refused("+4930123", 403)?;
+    stranger(lab, bob)?.is_refused("+4930123", 403)?;
+
+    first.phone.behave(Behaviour::Refuse(486));
+    bob.is_refused("+4930123", 486)?;
+    ensure!(second.phone.invites() == 0, "a busy callee was called again");
+    first.phone.behave(Behaviour::Refuse(503));
+    second.phone.behave(Behaviour::Refuse(503));
+    bob.is_refused("+4930123", 503)?;
+    second.phone.behave(Behaviour::Answer);
+    second.is_called(bob, "+4930123", ("030123", "15552202"))?;
+    second.is_called(ann, "110", ("110", "15550102"))?;
+    Ok((first, second))
+}
+
+/// Another phone with the user's name and a wrong password.
+fn stranger(lab: &Lab, user: &User) -> Result<User> {
+    let phone = lab.phone(user.id, "wrong", Transport::Udp)?;
+    Ok(User { phone, ..*user })
+}
+
 fn forks(caller: &User, local: &User, remote: &User) -> Result<()> {
-    use fed_tests::phone::Behaviour::{Answer, Ring};
+    use Behaviour::{Answer, Ring};
     local.phone.behave(Ring);
     let mut call = caller.connect("2200")?;
     local.rung_by(caller.id)?.wait_cancel(DEADLINE)?;
@@ -98,10 +146,7 @@ fn forks(caller: &User, local: &User, remote: &User) -> Result<()> {
 fn refusals(lab: &Lab, ann: &User) -> Result<()> {
     ann.is_refused("2999", 403)?;
     ann.is_refused("2888", 404)?;
-    let stranger = User {
-        phone: lab.phone(ann.id, "wrong", Transport::Udp)?,
-        ..*ann
-    };
+    let stranger = stranger(lab, ann)?;
     fails_with(stranger.phone.register(ann.server), "403")?;
     stranger.is_refused("2202", 403)?;
     stranger.is_refused("2201~0123456789", 403)?;

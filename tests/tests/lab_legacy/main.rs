@@ -3,6 +3,7 @@
 mod chan_sip;
 mod iax2;
 mod kamailio;
+mod services;
 mod support;
 
 use std::process::ExitCode;
@@ -18,7 +19,9 @@ const CASES: &[Case] = cases![
     chan_sip::a_phone_moves_between_drivers_and_calls_go_both_ways,
     chan_sip::a_ringing_call_follows_a_move_and_a_forward,
     chan_sip::changes_reach_a_cached_peer,
-    chan_sip::services_work_without_ari,
+    services::rooms_queues_codes_and_mailboxes,
+    services::groups_forwards_and_lamps,
+    services::parking,
     chan_sip::bad_settings_are_refused_with_a_remedy,
     iax2::a_phone_registers_calls_and_moves,
     iax2::a_phone_needs_its_current_password,

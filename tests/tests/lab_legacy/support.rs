@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use fed_tests::eventually;
-use fed_tests::lab::{Host, Lab, Located};
+use fed_tests::lab::{Host, Lab, Located, Namespace};
 use fed_tests::phone::{Call, Incoming, Phone, Transport};
 
 pub(crate) const DEADLINE: Duration = Duration::from_secs(20);
@@ -58,6 +58,73 @@ pub(crate) fn evicted(host: &Host, device: &str) -> Result<()> {
     })
 }
 
+/// A test phone as a provider, with a trunk of the same name.
+pub(crate) struct Provider {
+    pub(crate) phone: Phone,
+    _place: Namespace,
+}
+
+impl Provider {
+    /// The trunk runs at `host`, and presents `15550` and the last `octet` of the provider's address.
+    pub(crate) fn at(lab: &Lab, name: &str, octet: u8, host: usize) -> Result<Self> {
+        let (place, ip) = lab.extra_place(name, octet)?;
+        let phone = Phone::new(&place, ip, name, "none", Transport::Udp)?;
+        let (port, node) = (phone.address().port(), &lab.hosts[host].name);
+        run(
+            lab,
+            &format!("provider add {name} --host {ip} --port {port} --transport transport-udp --qualify 0"),
+        )?;
+        run(
+            lab,
+            &format!("trunk add {name} --provider {name} --node {node} --caller-id 15550{octet}"),
+        )?;
+        eventually(DEADLINE, || {
+            let status = lab.hosts[host].node()?.json(&["status"])?;
+            let mut trunks = status["trunks"].as_array().into_iter().flatten();
+            ensure!(
+                trunks.any(|row| row["trunk"] == name && row["state"] == "unmonitored"),
+                "{status}"
+            );
+            Ok(())
+        })?;
+        Ok(Self { phone, _place: place })
+    }
+
+    /// Checks that `caller` reaches it, with audio in both directions, and what it receives as (number, caller ID).
+    pub(crate) fn is_called(&self, caller: &User, dialled: &str, (number, caller_id): (&str, &str)) -> Result<()> {
+        self.phone.forget_incoming();
+        let mut call = caller.connect(dialled)?;
+        let incoming = self.phone.incoming(DEADLINE)?;
+        for (header, user) in [("To", number), ("From", caller_id)] {
+            let found = incoming.invite.header(header).unwrap_or_default();
+            ensure!(
+                found.contains(&format!("sip:{user}@")),
+                "{header}: {found} instead of {user}"
+            );
+        }
+        call.rtp().wait_voice(&self.phone, DEADLINE)?;
+        incoming.rtp().wait_voice(&caller.phone, DEADLINE)?;
+        call.hang_up()?;
+        incoming.wait_hang_up(DEADLINE).map(drop)
+    }
+}
+
+/// Waits until every server has all changes, by a linearizable read at each.
+pub(crate) fn applied(lab: &Lab) -> Result<()> {
+    lab.hosts
+        .iter()
+        .try_for_each(|host| host.node()?.run(&words("class show local")).map(drop))
+}
+
+/// Waits until the server's Asterisk routes an emergency number.
+pub(crate) fn knows_emergency(host: &Host, number: &str) -> Result<()> {
+    eventually(DEADLINE, || {
+        let globals = host.asterisk.cli("dialplan show globals")?;
+        ensure!(globals.contains(&format!("FED_SOS_{number}=")), "{globals}");
+        Ok(())
+    })
+}
+
 /// A user whose id is also the number and the device id, which `chan_sip` must not confuse with a caller on a trunk.
 pub(crate) struct User {
     pub(crate) id: &'static str,
@@ -71,6 +138,23 @@ impl User {
         let (phone, server) = (lab.phone_of(id, Transport::Udp)?, lab.hosts[host].sip());
         let mut user = Self { id, phone, server };
         user.register(lab, &lab.hosts[host], server.port())?;
+        Ok(user)
+    }
+
+    /// At a server that has `chan_sip`, with that driver.
+    pub(crate) fn on_chan_sip(lab: &Lab, id: &'static str, host: usize) -> Result<Self> {
+        lab.add_user(host, id, &words("--technology sip"))?;
+        let (phone, server) = (lab.phone_of(id, Transport::Udp)?, lab.hosts[host].sip());
+        let mut user = Self { id, phone, server };
+        user.register(
+            lab,
+            &lab.hosts[host],
+            if host == BOTH {
+                Lab::CHAN_SIP_PORT
+            } else {
+                server.port()
+            },
+        )?;
         Ok(user)
     }
 

@@ -6,6 +6,7 @@ mod inbound;
 mod limit;
 mod line;
 mod outbound;
+mod proxy;
 mod sip;
 mod variables;
 
@@ -21,6 +22,7 @@ use tokio::time::timeout;
 
 pub use health::TrunkHealth;
 pub use inbound::local_time;
+pub use proxy::Gateway;
 
 use self::{iax::IaxFile, line::Line, sip::Objects, variables::Variables};
 use super::{Fault, Services, link};

@@ -79,13 +79,7 @@ impl Handler for NextAttempt {
             if !session.router.still_silent([attempt.node].into_iter()).await.is_empty() {
                 continue;
             }
-            let route = if outbound.emergency { "" } else { &outbound.id };
-            let line = format!(
-                "{}~{route}~{}~{}",
-                attempt.trunk,
-                outbound.number,
-                attempt.caller_id.unwrap_or_default()
-            );
+            let line = line_argument(&outbound, &attempt);
             session.set("FED_ATTEMPT", &(index + 1).to_string()).await?;
             if attempt.node == session.port().here() {
                 session.set("_FED_LINE", &line).await?;
@@ -102,7 +96,14 @@ impl Handler for NextAttempt {
     }
 }
 
-/// Takes a channel of a trunk. The argument is `trunk~route~number~caller ID`, without a route in an emergency.
+/// `trunk~route~number~caller ID`, without a route in an emergency.
+pub(super) fn line_argument(outbound: &Outbound, attempt: &Attempt) -> String {
+    let route = if outbound.emergency { "" } else { &outbound.id };
+    let caller_id = attempt.caller_id.as_deref().unwrap_or_default();
+    format!("{}~{route}~{}~{caller_id}", attempt.trunk, outbound.number)
+}
+
+/// Takes a channel of a trunk. The argument is a [`line_argument`].
 pub(super) struct Seize(pub(super) Arc<Services>);
 
 #[async_trait]

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use data_encoding::HEXLOWER;
 use fed_ari::router::{Ask, Decision, Leg, Question};
+use fed_ari::services::Gateway;
 use fed_core::command::{Command, Refusal, Reply};
 use fed_core::ids::{ContactUri, DeviceId, NodeId, Number};
 use fed_core::kv::StoreError;
@@ -59,6 +60,13 @@ impl ApiService {
                 if !self.may_dial(here, &device, &ask.dialled)? {
                     return Ok(refusal(FORBIDDEN));
                 }
+                let external = Gateway::for_call(&*self.0.services.port, &self.0.router, &device, &ask.dialled).await;
+                if let Some(found) = external.map_err(|error| damaged(&error))? {
+                    return Ok(pb::RouteInviteReply {
+                        gateways: gateways(found),
+                        ..refusal(Cause::Unavailable.sip_status())
+                    });
+                }
                 (ask.question, ask.device) = (Question::Route, Some(device));
             }
             Ok(targets(ask.question, self.0.router.ask(&ask).await))
@@ -87,8 +95,20 @@ impl ApiService {
                     }
                 }
             }
-            let revision = snapshot.revision.0;
-            Ok(pb::SyncBindingsReply { stale, revision })
+            let emergencies = Gateway::for_emergencies(&*self.0.services.port, &self.0.router).await;
+            let route = |(number, found)| pb::EmergencyRoute {
+                number,
+                gateways: gateways(found),
+            };
+            Ok(pb::SyncBindingsReply {
+                stale,
+                revision: snapshot.revision.0,
+                emergency_routes: emergencies
+                    .map_err(|error| damaged(&error))?
+                    .into_iter()
+                    .map(route)
+                    .collect(),
+            })
         };
         self.call(caller, "SyncBindings", run).await
     }
@@ -139,6 +159,11 @@ fn refusal(status: u16) -> pb::RouteInviteReply {
     }
 }
 
+fn gateways(found: Vec<Gateway>) -> Vec<pb::Gateway> {
+    let convert = |Gateway { uri, header, .. }| pb::Gateway { uri, header };
+    found.into_iter().map(convert).collect()
+}
+
 fn targets(question: Question, decision: Decision) -> pb::RouteInviteReply {
     use Cause::{Busy, Loop, NoAnswer, Offline, Unavailable, UnknownUser};
     let stage = match decision {
@@ -166,7 +191,7 @@ fn targets(question: Question, decision: Decision) -> pb::RouteInviteReply {
     pb::RouteInviteReply {
         targets: stage.iter().flat_map(|stage| &stage.legs).filter_map(target).collect(),
         timeout_s: stage.map_or(0, |stage| stage.timeout_s.into()),
-        sip_status: Offline.sip_status().into(),
+        ..refusal(Offline.sip_status())
     }
 }
 
