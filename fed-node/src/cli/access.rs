@@ -97,16 +97,17 @@ impl Access {
         }
     }
 
+    /// Why [`Access::client`] fails at an edge node.
+    pub(crate) const AT_EDGE: &str =
+        "this is an edge node, which has no client API: run the command on a member, or pass --server and --token-file";
+
     /// Connects to it.
     ///
     /// # Errors
     /// When nobody answers there, it cannot prove that it is a node, or there is nothing to tell that by; the text says what to do.
     pub async fn client(&self, config: Option<&Config>) -> Outcome<Client> {
         if self.server.is_none() && config.is_some_and(|config| crate::datadir::is_edge(&config.data_dir)) {
-            return Err(Failure::usage(
-                "this is an edge node, which has no client API: run the command on a member, or pass --server and \
-                 --token-file",
-            ));
+            return Err(Failure::usage(Self::AT_EDGE));
         }
         let address = self.address(config);
         let bearer = Bearer::find(self.token_file.as_deref(), config, &address)?;

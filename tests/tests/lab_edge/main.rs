@@ -4,12 +4,12 @@ mod services;
 mod support;
 
 use std::fs;
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 
 use anyhow::{Context, Result, ensure};
 use fed_tests::eventually;
 use fed_tests::lab::cases::{self, Case};
-use fed_tests::lab::{Lab, Version};
+use fed_tests::lab::{Baresip, Lab, Version};
 use fed_tests::phone::Transport;
 
 use support::{CORE, DEADLINE, EDGES, User, has_endpoint, run, wait_gone, wait_lease, wait_state};
@@ -21,11 +21,15 @@ macro_rules! cases {
 }
 
 const CASES: &[Case] = cases![
+    // First, because the other cases leave phones that cannot follow a drain.
+    baresip_is_moved_to_an_edge_and_drained_from_it,
     an_unknown_user_registers_at_once_calls_both_ways_and_moves,
     an_edge_holds_no_key_and_only_its_own_users_digests,
+    doctor_finds_a_healthy_edge_unbroken_and_a_stopped_one_broken,
     services::forwards_groups_queues_and_rooms_reach_other_servers,
     services::lamps_pickup_and_texts_work_between_edges,
     services::an_outbound_call_uses_a_members_trunk_and_is_parked_and_recorded,
+    services::emergency_calls_need_no_fed_node,
     services::voicemail_is_left_and_heard_at_a_member,
     a_cut_off_edge_serves_its_users_through_restarts_and_catches_up,
     edges_follow_a_new_leader_and_a_removed_one_withdraws,
@@ -104,6 +108,46 @@ fn an_edge_holds_no_key_and_only_its_own_users_digests(lab: &mut Lab) -> Result<
         );
     }
     Ok(())
+}
+
+fn doctor_finds_a_healthy_edge_unbroken_and_a_stopped_one_broken(lab: &mut Lab) -> Result<()> {
+    let node = lab.hosts[EDGES[1]].node_mut()?;
+    // `try_run` would pass --server.
+    let doctor = format!("{} doctor", node.shell());
+    let report = || {
+        anyhow::Ok(String::from_utf8(
+            Command::new("sh").args(["-c", &doctor]).output()?.stdout,
+        )?)
+    };
+    eventually(DEADLINE, || {
+        let report = report()?;
+        ensure!(report.contains("is serving") && !report.contains("FAIL"), "{report}");
+        Ok(())
+    })?;
+    node.process()?.stop(DEADLINE)?;
+    let stopped = report();
+    node.start()?;
+    ensure!(stopped?.contains("FAIL  fed-node: this edge node is not serving"));
+    Ok(())
+}
+
+fn baresip_is_moved_to_an_edge_and_drained_from_it(lab: &mut Lab) -> Result<()> {
+    let caller = User::at(lab, "ann", CORE)?;
+    run(lab, "domain add sip.test --ttl 1")?;
+    run(lab, "profile add quick --set aor.minimum_expiration=5")?;
+    lab.add_user(CORE, "bea", &["--profile", "quick"])?;
+    run(lab, "user move bea --to h2")?;
+    let bea = Baresip::by_name(lab, "bea", "bea.user.sip.test", 8)?;
+    eventually(DEADLINE, || lab.hosts[CORE].expect_located("bea", &lab.hosts[1]))?;
+    for command in ["user move bea --to h3", "node drain h3"] {
+        let report = run(lab, &format!("{command} --deadline 60s"))?;
+        ensure!(report.contains("1 of 1 phones moved"), "{command}: {report}");
+        let mut call = caller.connect(lab, "bea")?;
+        bea.hears()?;
+        call.hang_up()?;
+    }
+    run(lab, "node undrain h3")?;
+    run(lab, "user remove bea --yes").map(drop)
 }
 
 fn a_cut_off_edge_serves_its_users_through_restarts_and_catches_up(lab: &mut Lab) -> Result<()> {

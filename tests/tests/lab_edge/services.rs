@@ -5,7 +5,7 @@ use fed_tests::lab::Lab;
 use fed_tests::phone::{Behaviour, Phone, Transport};
 use fed_tests::{eventually, write_private};
 
-use crate::support::{CORE, DEADLINE, EDGES, User, run};
+use crate::support::{CORE, DEADLINE, EDGES, User, run, wait_lease};
 
 pub(crate) fn forwards_groups_queues_and_rooms_reach_other_servers(lab: &mut Lab) -> Result<()> {
     let (ann, bob, cat) = (
@@ -53,9 +53,12 @@ pub(crate) fn lamps_pickup_and_texts_work_between_edges(lab: &mut Lab) -> Result
     let server = lab.hosts[ann.host].sip();
     let lamp = ann.phone.subscribe(server, "dialog", &bob.number)?;
     bob.phone.behave(Behaviour::Ring);
-    let _ringing = cat.call(lab, &bob.number)?;
+    let mut ringing = cat.call(lab, &bob.number)?;
     lamp.wait_for("<state>early", DEADLINE)?;
-    ann.connect(lab, &format!("**{}", bob.number))?.hang_up()?;
+    let mut taken = ann.connect(lab, &format!("**{}", bob.number))?;
+    ringing.wait_answer(DEADLINE).context("the picked-up call")?;
+    taken.rtp().wait_voice(&cat.phone, DEADLINE)?;
+    taken.hang_up()?;
     bob.phone.incoming(DEADLINE)?.wait_cancel(DEADLINE)?;
     lamp.wait_for("<state>terminated", DEADLINE)?;
     for recipient in [&bob, &cat] {
@@ -124,4 +127,37 @@ pub(crate) fn an_outbound_call_uses_a_members_trunk_and_is_parked_and_recorded(l
         ensure!(result["rows"][0][0] == "h2", "{result}");
         Ok(())
     })
+}
+
+pub(crate) fn emergency_calls_need_no_fed_node(lab: &mut Lab) -> Result<()> {
+    let (place, ip) = lab.extra_place("dispatch", 101)?;
+    let carrier = Phone::new(&place, ip, "dispatch", "none", Transport::Udp)?;
+    let port = carrier.address().port();
+    run(
+        lab,
+        &format!("provider add dispatch --host {ip} --port {port} --transport transport-udp --qualify 0"),
+    )?;
+    run(lab, "trunk add sos --provider dispatch --caller-id 15550101")?;
+    run(lab, "setting set emergency_numbers 112")?;
+    run(lab, "outbound-route add sos --pattern 112 --trunk sos")?;
+    let users = [User::at(lab, "ann", EDGES[0])?, User::at(lab, "bob", EDGES[1])?];
+    let reach = |lab: &Lab| {
+        users.iter().try_for_each(|user| {
+            let mut call = user.connect(lab, "112")?;
+            call.rtp().wait_voice(&carrier, DEADLINE)?;
+            call.hang_up()
+        })
+    };
+    eventually(DEADLINE, || reach(lab))?;
+
+    lab.hosts[CORE].node_mut()?.kill()?;
+    let without_leader = reach(lab).context("without a leader");
+    for edge in EDGES {
+        lab.hosts[edge].node_mut()?.kill()?;
+    }
+    let without_any = EDGES.iter().try_for_each(|edge| wait_lease(&lab.hosts[*edge], false));
+    let without_any = without_any.and_then(|()| reach(lab)).context("without any fed-node");
+    lab.hosts[CORE].restart_node()?;
+    EDGES.iter().try_for_each(|edge| lab.hosts[*edge].node_mut()?.start())?;
+    without_leader.and(without_any)
 }

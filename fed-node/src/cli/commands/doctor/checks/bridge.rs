@@ -24,7 +24,7 @@ pub(super) static CHECKS: &[Check] = &[
 
 /// What the node that is asked says of its Asterisk, or why it says nothing. Its word, not this host's configuration: it may be another host's.
 fn told(facts: &Facts) -> Result<&pb::AsteriskStatus, Finding> {
-    let node = facts.node.as_ref().map_err(|_| skipped("fed-node does not answer"))?;
+    let node = facts.node.as_ref().map_err(|_| super::no_answer(facts))?;
     let asterisk = node
         .status
         .asterisk
@@ -65,7 +65,7 @@ fn drift(facts: &Facts) -> Finding {
         return why;
     }
     match facts.node.as_ref().map(|node| &node.drift) {
-        Err(_) => skipped("fed-node does not answer"),
+        Err(_) => super::no_answer(facts),
         Ok(Err(why)) => skipped(why.clone()),
         Ok(Ok(0)) => ok("none"),
         Ok(Ok(differences)) => fail(

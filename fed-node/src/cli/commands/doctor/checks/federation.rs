@@ -88,7 +88,7 @@ pub(super) static CHECKS: &[Check] = &[
 /// What the node says.
 pub(super) fn node(facts: &Facts) -> Result<&NodeFacts, Finding> {
     let node = facts.node.as_ref();
-    node.map_err(|_| skipped("fed-node does not answer"))
+    node.map_err(|_| super::no_answer(facts))
 }
 
 fn name(member: &pb::Member) -> String {

@@ -10,7 +10,7 @@ mod node;
 mod sip;
 mod trunks;
 
-use super::Check;
+use super::{Check, Facts, Finding};
 
 /// Every check, in the order in which they are shown.
 pub static CHECKS: [&[Check]; 6] = [
@@ -21,6 +21,22 @@ pub static CHECKS: [&[Check]; 6] = [
     asterisk::CHECKS,
     bridge::CHECKS,
 ];
+
+/// Whether this host runs an edge node, which cannot be asked.
+fn is_edge(facts: &Facts) -> bool {
+    facts
+        .node
+        .as_ref()
+        .is_err_and(|why| why.starts_with(crate::cli::Access::AT_EDGE))
+}
+
+/// The finding of a check that needs the node's client API.
+fn no_answer(facts: &Facts) -> Finding {
+    super::skipped(match is_edge(facts) {
+        true => "an edge node has no client API",
+        false => "fed-node does not answer",
+    })
+}
 
 /// Bytes in the unit that people use.
 fn bytes(bytes: u64) -> String {

@@ -1,7 +1,7 @@
 //! The fed-node of this host: its ports, its state, its limits.
 
 use super::super::{CertificateFacts, Check, Facts, Finding, NodeFacts, Port, Subject, fail, ok, skipped, warn};
-use super::bytes;
+use super::{bytes, is_edge, no_answer};
 
 pub(super) static CHECKS: &[Check] = &[
     Check {
@@ -86,17 +86,25 @@ pub(super) static CHECKS: &[Check] = &[
 
 fn node(facts: &Facts) -> Result<&NodeFacts, Finding> {
     let node = facts.node.as_ref();
-    node.map_err(|_| skipped("fed-node does not answer"))
+    node.map_err(|_| no_answer(facts))
 }
 
 fn running(facts: &Facts) -> Finding {
+    let serves = |port: &Port| port.key == "agi.listen" && port.answers;
     match &facts.node {
         Ok(node) => ok(format!(
             "{} (id {}) answers, version {}",
             node.status.node_name, node.status.node, node.status.version
         )),
+        Err(_) if is_edge(facts) && facts.host.ports.iter().any(serves) => {
+            ok("this edge node is serving; `fed-node status` on a member shows whether it is connected")
+        }
         Err(why) => fail(
-            why.clone(),
+            if is_edge(facts) {
+                "this edge node is not serving"
+            } else {
+                why
+            },
             "systemctl start fed-node (or: fed-node run), then its log: journalctl -u fed-node -n 50",
         ),
     }
@@ -109,7 +117,7 @@ fn port(facts: &Facts, key: &str) -> Finding {
     let Port {
         address, answers, free, ..
     } = port;
-    match (facts.node.is_ok(), answers, free) {
+    match (facts.node.is_ok() || is_edge(facts) && *answers, answers, free) {
         (true, true, _) => ok(format!("{address} answers")),
         (true, false, _) => fail(
             format!("fed-node is running, but nothing answers at {address}"),
@@ -128,7 +136,7 @@ fn port(facts: &Facts, key: &str) -> Finding {
 
 fn redirect(facts: &Facts) -> Finding {
     match facts.host.redirect_answers {
-        _ if facts.node.is_err() => skipped("fed-node does not answer"),
+        _ if facts.node.is_err() => no_answer(facts),
         None => skipped("not listening"),
         Some(true) => ok("it answers OPTIONS"),
         Some(false) => fail(
@@ -236,6 +244,7 @@ const SIGNING_S: i64 = 7 * 24 * 3600;
 fn certificate(facts: &Facts) -> Finding {
     let is_node = matches!(facts.host.folder.identity, Ok(Some(_)));
     match &facts.host.certificate {
+        _ if is_edge(facts) => skipped("an edge node has none"),
         _ if !is_node => skipped("the data folder is not initialized"),
         None if facts.config.is_err() => skipped("not available from the configuration"),
         None => skipped("security.plaintext: this node has none"),

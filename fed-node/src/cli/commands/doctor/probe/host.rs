@@ -11,8 +11,9 @@ use fed_raft::Identity;
 use super::ports;
 use crate::cli::commands::doctor::{CertificateFacts, Folder, Host, SecretFile};
 use crate::config::{Config, GENERATED_PASSWORD};
-use crate::datadir::cluster_dir;
+use crate::datadir::{cluster_dir, is_edge};
 use crate::security;
+use crate::security::edge::EdgeIdentity;
 use crate::service::diagnostics::perf;
 
 /// Longest wait for a program of the system, or for a name.
@@ -44,9 +45,14 @@ pub(super) async fn look(config: &Config) -> Host {
     Host {
         folder: Folder {
             mode: mode(&folder),
-            identity: fed_raft::inspect(&cluster_dir(&folder))
-                .map(|identity| identity.map(|identity| identity.node.0))
-                .map_err(|error| error.to_string()),
+            identity: match is_edge(&folder) {
+                true => EdgeIdentity::read(&folder)
+                    .map(|identity| Some(identity.name.node.0))
+                    .map_err(|error| error.to_string()),
+                false => fed_raft::inspect(&cluster_dir(&folder))
+                    .map(|identity| identity.map(|identity| identity.node.0))
+                    .map_err(|error| error.to_string()),
+            },
         },
         secrets: secrets(config),
         space,
