@@ -28,6 +28,7 @@ fn main() -> ExitCode {
         dns::a_domain_is_served_only_while_it_exists,
         phones::mistakes_are_refused_and_change_nothing,
         phones::phones_that_do_not_follow_are_listed,
+        phones::records_that_name_a_removed_node_are_reported_and_moved,
         handover::a_drain_hands_over_a_queue_and_a_room,
         // Last, because it kills a server.
         phones::baresip_follows_a_drain_a_move_and_the_death_of_its_server,

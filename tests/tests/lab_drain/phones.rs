@@ -58,6 +58,31 @@ pub(crate) fn phones_that_do_not_follow_are_listed(lab: &mut Lab) -> Result<()> 
     run(lab, "node undrain h3").map(drop)
 }
 
+pub(crate) fn records_that_name_a_removed_node_are_reported_and_moved(lab: &mut Lab) -> Result<()> {
+    let mut node = lab.hosts[0].prepare_node("old", 10)?;
+    node.run(&["join", &lab.hosts[0].node()?.invitation()?])?;
+    node.start_with(&["--asterisk-enabled=false"])?;
+    eventually(DEADLINE, || run(lab, "domain add old.test --exclude old"))?;
+    for user in ["ola", "ole"] {
+        lab.add_user(0, user, &[])?;
+        run(lab, &format!("assignment add {user} --node old"))?;
+    }
+    node.kill()?;
+    eventually(DEADLINE, || run(lab, "leave old --yes"))?;
+    let doctor = || anyhow::Ok(String::from_utf8(lab.hosts[0].node()?.try_run(&["doctor"])?.stdout)?);
+    let report = doctor()?;
+    ensure!(
+        report.contains("domain old.test names node old") && report.contains("ola and 1 more name node old"),
+        "{report}"
+    );
+    run(lab, "user move --from old --to h1")?;
+    ensure!(run(lab, "assignment show ole")?["node"] == "h1");
+    fails(lab, "user move --from old --to h1", 4, "does not exist")?;
+    run(lab, "domain remove old.test --yes")?;
+    ensure!(!doctor()?.contains("node old"));
+    Ok(())
+}
+
 pub(crate) fn baresip_follows_a_drain_a_move_and_the_death_of_its_server(lab: &mut Lab) -> Result<()> {
     let caller = user(lab, "carl", 0)?;
     run(lab, "profile add quick --set aor.minimum_expiration=5")?;

@@ -137,13 +137,19 @@ pub(crate) async fn move_users(client: &Client, command: MoveCommand, intent: In
     let to = node(client, &to).await?;
     check_destination(client, &to).await?;
     let users = match from {
-        Some(from) => {
-            let from = node(client, &from).await?;
-            if from.id == to.id {
-                return Err(Failure::usage("--from and --to name the same node"));
+        Some(name) => match node(client, &name).await {
+            Ok(from) if from.id == to.id => return Err(Failure::usage("--from and --to name the same node")),
+            Ok(from) => users_at(client, &from).await?,
+            // Assignments keep the name of a node that was renamed or removed.
+            Err(missing) if missing.exit == Exit::NotFound => {
+                let assigned = assigned_to(client, &name).await?;
+                if assigned.is_empty() {
+                    return Err(missing);
+                }
+                assigned
             }
-            users_at(client, &from).await?
-        }
+            Err(failure) => return Err(failure),
+        },
         None => users.into_iter().collect(),
     };
     let put = |user: &String| {
@@ -223,12 +229,15 @@ async fn check_destination(client: &Client, node: &pb::Node) -> Outcome {
 async fn users_at(client: &Client, node: &pb::Node) -> Outcome<BTreeSet<String>> {
     let (phones, _) = progress::phones(client, &node.name, &BTreeSet::new()).await?;
     let registered = phones.into_iter().filter(|phone| phone.node == node.name);
+    let mut users = assigned_to(client, &node.name).await?;
+    users.extend(registered.map(|phone| phone.user));
+    Ok(users)
+}
+
+async fn assigned_to(client: &Client, name: &str) -> Outcome<BTreeSet<String>> {
     let assignments = records::list(client, Schema::of::<Assignment>(), false).await?;
     let assigned = assignments
         .into_iter()
-        .filter(|record| record.body.get("node") == Some(&json!(node.name)));
-    Ok(registered
-        .map(|phone| phone.user)
-        .chain(assigned.map(|record| record.id))
-        .collect())
+        .filter(|record| record.body.get("node").and_then(Value::as_str) == Some(name));
+    Ok(assigned.map(|record| record.id).collect())
 }

@@ -80,7 +80,8 @@ fn references(facts: &Facts) -> Finding {
     }
     warn(
         the_first(ends),
-        "change the value with fed-node user set USER (\"\" clears it), or add the missing target",
+        "change the value with fed-node user set USER (\"\" clears it) or the record's set command, or add the missing \
+         target; fed-node user move --from OLD --to NEW changes assignments",
     )
 }
 

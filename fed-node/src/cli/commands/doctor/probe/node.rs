@@ -32,7 +32,7 @@ pub(super) async fn look(access: &Access, config: Option<&Config>) -> Result<Nod
     let settings = settings.map(|reply| reply.settings).unwrap_or_default();
     let drift = within(client.api.clone().drift(pb::DriftRequest { node: 0 })).await;
     let users = status.counts.as_ref().map_or(0, |counts| counts.users);
-    let loose_ends = tokio::time::timeout(WITHIN, references::loose_ends(&client, users, &nodes));
+    let loose_ends = tokio::time::timeout(WITHIN, references::loose_ends(&client, users));
     let loose_ends = loose_ends.await.unwrap_or_else(|_| Err(no_answer()));
     let reserved_names = tokio::time::timeout(WITHIN, names::reserved(&client));
     let reserved_names = reserved_names.await.unwrap_or_else(|_| Err(no_answer()));

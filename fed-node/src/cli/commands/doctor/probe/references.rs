@@ -1,11 +1,13 @@
-//! Resolves the forwards, preferred nodes and service classes that users refer to.
+//! Resolves the forwards, preferred nodes and service classes that users refer to, and the nodes that records name.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fed_core::kinds::{Class, Schema};
+use fed_core::kinds::{Assignment, Class, Domain, Queue, Room, Schema, Trunk};
 use fed_proto::client as pb;
+use serde_json::Value;
 
-use crate::cli::{Client, all_users, leads_somewhere, records};
+use crate::base::Outcome;
+use crate::cli::{Client, all_nodes, all_users, leads_somewhere, records};
 
 /// More users than this are not gone through.
 const MOST_USERS: u64 = 20_000;
@@ -13,9 +15,17 @@ const MOST_USERS: u64 = 20_000;
 const MOST_ASKED: usize = 200;
 
 /// What is named and is not there, or why it was not looked for.
-pub(super) async fn loose_ends(client: &Client, users: u64, nodes: &[pb::NodeAnswer]) -> Result<Vec<String>, String> {
+pub(super) async fn loose_ends(client: &Client, users: u64) -> Result<Vec<String>, String> {
+    let nodes = all_nodes(client).await.map_err(|failure| failure.to_string())?;
+    let nodes: Vec<pb::Node> = nodes.into_iter().filter_map(|record| record.node).collect();
+    let mut ends = missing_nodes(client, &nodes)
+        .await
+        .map_err(|failure| failure.to_string())?;
     if users > MOST_USERS {
-        return Err(format!("skipped because there are more than {MOST_USERS} users"));
+        return match ends.is_empty() {
+            true => Err(format!("skipped because there are more than {MOST_USERS} users")),
+            false => Ok(ends),
+        };
     }
     let users = all_users(client).await.map_err(|failure| failure.to_string())?;
     let users: Vec<pb::User> = users.into_iter().filter_map(|record| record.user).collect();
@@ -34,7 +44,50 @@ pub(super) async fn loose_ends(client: &Client, users: u64, nodes: &[pb::NodeAns
         .await
         .map_err(|failure| failure.to_string())?;
     let defined: Vec<&str> = classes.iter().map(|class| class.id.as_str()).collect();
-    Ok(found(&users, &nobody, &nodes, &defined))
+    ends.extend(found(&users, &nobody, &nodes, &defined));
+    Ok(ends)
+}
+
+/// The records that name a node which was renamed or removed.
+async fn missing_nodes(client: &Client, nodes: &[pb::Node]) -> Outcome<Vec<String>> {
+    let mut ends = Vec::new();
+    for (schema, fields) in [
+        (Schema::of::<Trunk>(), &["node"][..]),
+        (Schema::of::<Domain>(), &["exclude", "addresses"]),
+        (Schema::of::<Queue>(), &["node"]),
+        (Schema::of::<Room>(), &["node"]),
+        (Schema::of::<Assignment>(), &["node"]),
+    ] {
+        let records = records::list(client, schema, false).await?;
+        let mut by_node: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+        for record in &records {
+            for name in fields
+                .iter()
+                .filter_map(|field| record.body.get(*field))
+                .flat_map(names)
+            {
+                by_node.entry(name).or_default().insert(&record.id);
+            }
+        }
+        by_node.retain(|name, _| nodes.iter().all(|node| node.name != *name));
+        ends.extend(by_node.into_iter().map(|(name, mut ids)| {
+            let (kind, first) = (schema.name, ids.pop_first().unwrap_or_default());
+            match ids.len() {
+                0 => format!("{kind} {first} names node {name}, which does not exist"),
+                more => format!("{kind} {first} and {more} more name node {name}, which does not exist"),
+            }
+        }));
+    }
+    Ok(ends)
+}
+
+/// A text, the items of a list, or the keys of a map.
+fn names(value: &Value) -> Vec<&str> {
+    match value {
+        Value::Array(list) => list.iter().filter_map(Value::as_str).collect(),
+        Value::Object(map) => map.keys().map(String::as_str).collect(),
+        text => Vec::from_iter(text.as_str()),
+    }
 }
 
 fn forwards(user: &pb::User) -> impl Iterator<Item = (&'static str, &str)> {
