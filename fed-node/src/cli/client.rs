@@ -157,12 +157,16 @@ impl Client {
             Ok(answer) => Ok(answer.into_inner()),
             Err(status) if status.code() == Code::Unavailable => {
                 let answer = call(self.api.clone(), pb::Consistency::Local as i32).await;
-                let answer = answer.map_err(Failure::of_read)?;
+                // "Does not exist" can be out of date too.
+                let from_replica = answer
+                    .as_ref()
+                    .err()
+                    .is_none_or(|status| status.code() == Code::NotFound);
                 // A command that asks several times says it once.
-                if !self.said_stale.swap(true, Ordering::Relaxed) {
+                if from_replica && !self.said_stale.swap(true, Ordering::Relaxed) {
                     talk!("stale: no quorum at {}; showing its local replica", self.address);
                 }
-                Ok(answer.into_inner())
+                answer.map(Response::into_inner).map_err(Failure::of_read)
             }
             Err(status) => Err(Failure::of_read(status)),
         }

@@ -221,6 +221,8 @@ fn without_a_quorum_reads_go_on_and_writes_are_refused_in_time() {
     assert!(ahead.code == 5 && ahead.err.contains("no quorum"), "{ahead:?}");
     let read = alone.asks(&["user", "show", "alice"]).ok();
     assert!(read.out.contains("1001") && read.err.contains("stale"), "{read:?}");
+    let absent = alone.asks(&["user", "show", "nobody"]);
+    assert!(absent.code == 4 && absent.err.contains("stale"), "{absent:?}");
     let route = alone.asks(&["route", "1001", "--explain"]).ok();
     assert!(
         route.out.contains("stale")
