@@ -186,11 +186,18 @@ fn parts(command: &Command) -> &[Command] {
 
 /// How much one command can change.
 fn most_changes(command: &Command, view: &MapView<'_>) -> usize {
-    let companions = |owner| kinds::all().iter().filter(|schema| schema.owner == Some(owner)).count();
-    let per_device = OF_A_DEVICE + companions(Owner::Device);
+    let companions = |owner, id: &str| {
+        let kinds = kinds::all().iter().filter(|schema| schema.owner == Some(owner));
+        kinds
+            .filter(|schema| !matches!(view.record_body(schema, id), Ok(None)))
+            .count()
+    };
+    let of_device = |id: &DeviceId| OF_A_DEVICE + companions(Owner::Device, id.as_str());
     match command {
-        Command::DeleteUser { id, .. } => 1 + companions(Owner::User) + devices_of(id, view).len() * per_device,
-        Command::DeleteDevice { .. } => per_device,
+        Command::DeleteUser { id, .. } => {
+            1 + companions(Owner::User, id.as_str()) + devices_of(id, view).iter().map(of_device).sum::<usize>()
+        }
+        Command::DeleteDevice { id, .. } => of_device(id),
         _ => 1,
     }
 }
