@@ -64,3 +64,18 @@ fn an_edge_has_no_other_rights_follows_a_ca_rotation_and_learns_of_its_removal()
     assert!(!security.join("edge-map").exists());
     assert!(!member.asks(&["node", "list"]).ok().out.contains("branch"));
 }
+
+#[test]
+fn revoking_its_token_disconnects_a_running_edge() {
+    let (asterisks, federation) = (Asterisks::start(&[SimVersion::V22]), Federation::start(1));
+    let (member, root) = (&federation.nodes[0], tempfile::tempdir().unwrap());
+    let mut edge = Node::new(root.path(), "branch");
+    asterisks.give(0, &mut edge);
+    edge.setup(&["join", "--edge", &member.invitation()]).ok();
+    edge.spawn();
+    wait_for_state(member, "up");
+
+    let token = fs::read_to_string(edge.data_dir().join("security/edge-token")).unwrap();
+    member.asks(&["token", "revoke", token.split('.').nth(1).unwrap()]).ok();
+    wait_for_state(member, "down");
+}

@@ -433,8 +433,8 @@ fn every_stream_ends_when_its_token_is_revoked() {
         for (call, code) in ends {
             assert_eq!(code, tonic::Code::Unauthenticated, "{call}");
         }
-        // One that ends by itself is looked at by the same code; a new one is to be added above.
-        let tried: Vec<&str> = ends.iter().map(|(call, _)| *call).chain(["Backup"]).collect();
+        // Backup ends by itself, and `edge.rs` covers Attach. Add any new stream above.
+        let tried: Vec<&str> = ends.iter().map(|(call, _)| *call).chain(["Backup", "Attach"]).collect();
         for call in streaming() {
             assert!(tried.contains(&call.as_str()), "{call} is not tried here");
         }
