@@ -38,7 +38,13 @@ fn every_line_of_the_administrator_stays_and_a_copy_is_kept() {
         .unwrap()
         .commit()
         .unwrap();
-    assert!(installed.iter().all(|file| file.changed));
+    // Creating iax.conf would open the IAX2 port.
+    assert!(
+        installed
+            .iter()
+            .all(|file| file.changed != file.path.ends_with("iax.conf"))
+    );
+    assert!(!folder.path().join("iax.conf").exists());
     let after = std::fs::read_to_string(folder.path().join("extensions.conf")).unwrap();
     assert!(
         after.starts_with(EXTENSIONS) && after.contains("[fed-users]"),
