@@ -408,8 +408,16 @@ fn the_commands_of_the_service_pages_work() {
     assert!(run_page("trunks.md") >= 1);
 }
 
+#[test]
+fn the_commands_of_the_capacity_pages_work() {
+    assert!(run_page("capacity.md") >= 1);
+    assert!(run_page("migration.md") >= 1);
+}
+
 /// The pages that are run.
 const RUN: &[&str] = &[
+    "capacity.md",
+    "migration.md",
     "services.md",
     "voicemail.md",
     "trunks.md",
