@@ -48,7 +48,7 @@ fn measure(lab: &Lab, records: u32) -> Result<()> {
         Ok(call)
     };
     let node = lab.hosts[0].node()?;
-    eventually(DEADLINE, || rows(node, &["SELECT * FROM calls"]))?;
+    eventually(DEADLINE, || rows(node, &["SELECT * FROM bridges"]))?;
     let mut calls = (0..3)
         .map(|from| eventually(DEADLINE, || connect(from)))
         .collect::<Result<Vec<_>>>()?;
