@@ -495,7 +495,10 @@ fn records_of_every_kind_are_written_as_they_always_were() {
     let mut federation = Federation::of(1);
     federation.provision("example", &[]);
     let rows = |store: &MemStore| [27, 31, 32, 33].map(|table| dump(store, table)).concat();
-    for schema in fed_core::kinds::all() {
+    // New kinds come last, because the frozen rows contain revisions.
+    let mut kinds: Vec<_> = fed_core::kinds::all().iter().collect();
+    kinds.sort_by_key(|schema| schema.level());
+    for schema in kinds {
         let name = |part: &str| format!("kind_{}_{part}", schema.name.replace('-', "_"));
         let put = Command::from(schema.put("example", schema.example, Expect::Absent).unwrap());
         let put = golden(&name("put"), &format!("{}\n", hex(&encode(200, 1, &put).unwrap())));
