@@ -1,4 +1,5 @@
 //! An edge node's partial map against the full one.
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on should fail")]
 
 mod common;
 #[path = "../../tests/fuzz/mod.rs"]

@@ -148,7 +148,7 @@ impl Kind for Provider {
         rules::list("source", &self.source, 50, source)?;
         rules::optional("domain", &self.domain, host)?;
         rules::optional("transport", &self.transport, rules::id)?;
-        rules::required("codec", &self.codec, 10, |name| rules::one_of(name, &CODECS[..]))?;
+        rules::required("codec", &self.codec, 10, |name| rules::one_of(name, CODECS))?;
         rules::range("qualify", self.qualify, 0..=3_600)?;
         if self.is_iax2() && (self.domain.is_some() || self.transport.is_some() || self.caller_id_in_from) {
             return Err(InvalidField::new(

@@ -137,7 +137,8 @@ impl Uplink {
                     }
                     Ok((_, ToEdge::Removed)) => return None,
                     Ok((_, ToEdge::NotLeader(core))) => {
-                        if self.identity.add_voters(core) {
+                        let learned_of_others = self.identity.add_voters(core);
+                        if learned_of_others {
                             break;
                         }
                     }
