@@ -216,13 +216,15 @@ fn no_answer(lab: &mut Lab, transport: Transport) -> Result<()> {
     side_by_side(couples.iter().map(|(caller, callee, from, to)| {
         move || {
             let what = || between(lab, *from, *to);
+            let placed = Instant::now();
             let mut call = caller.call(lab.hosts[*from].sip(), callee.id()).with_context(what)?;
             let rang = call.wait_ringing(SOON).with_context(what)?;
             let ended = call.wait_refusal(SOON).with_context(what)?;
             let waited = ended.at - rang;
             ensure!(ended.status == 480, "{}: {}", what(), ended.response.start);
+            // The 180 can arrive late, so the lower bound counts from the INVITE.
             ensure!(
-                (Duration::from_millis(1_500)..Duration::from_secs(4)).contains(&waited),
+                ended.at - placed > Duration::from_millis(1_900) && waited < Duration::from_secs(4),
                 "{} rang for {waited:?}",
                 what()
             );
