@@ -59,12 +59,6 @@ fn measure(nodes: &[Node]) -> usize {
             .filter(|member| member["up"] == true);
         (status["quorum"] == true && up.count() == nodes.len()).then_some(status)
     };
-    // `status` asks every node, so it is used only once they are all up.
-    for node in nodes {
-        until("the node has a session", || {
-            node.log().contains("Asterisk and map agree").then_some(())
-        });
-    }
     let status = until("every node is up", healthy);
     let role_of = |node: &Node| {
         let member = status["members"]
@@ -144,16 +138,16 @@ fn idle_work_by_number_of_nodes() {
     let mut federation = Federation::start_with(3, prepare);
     println!("| Nodes | Role | CPU, ms/s | Connections | Status requests/s |\n| --- | --- | --- | --- | --- |");
     for size in sizes {
-        let mut joined = Vec::new();
         for index in federation.nodes.len()..size {
             let mut node = Node::new(root.path(), &format!("n{}", index + 1));
             prepare(index, &mut node);
             let join = ["join", &federation.nodes[0].invitation(), "--edge"];
             node.setup(&join[..if index < members { 2 } else { 3 }]).ok();
-            joined.push(node);
-        }
-        for mut node in joined {
+            // One at a time: thirty nodes that start together overload a small machine.
             node.spawn();
+            until("the node has a session", || {
+                node.log().contains("Asterisk and map agree").then_some(())
+            });
             federation.nodes.push(node);
         }
         // Twelve between the voters, and about five each way for the probes in rotation.
