@@ -120,8 +120,9 @@ impl Phone {
             auth_name: Mutex::new(id.to_owned()),
             password: password.to_owned(),
             namespace: namespace.clone(),
-            // 0x7f and 0xff are silence in mu-law; a voice is never silent. A conference would clip two below 17.
-            voice: VOICES.fetch_add(1, Ordering::Relaxed) % 110 + 17,
+            // A mu-law sample. A conference clips two voices below 17, and takes one above 104 for silence, which it
+            // does not remove from that phone's own mix.
+            voice: VOICES.fetch_add(1, Ordering::Relaxed) % 88 + 17,
             wire: Wire::open(namespace, ip, transport)?,
             behaviour: Mutex::new(Behaviour::Answer),
             codecs: Mutex::new(vec![Codec::Ulaw]),
