@@ -24,7 +24,7 @@ struct Block {
 
 fn blocks(page: &str) -> Vec<Block> {
     let mut found: Vec<Block> = Vec::new();
-    let (mut wanted, mut open) = (None, false);
+    let (mut wanted, mut open, mut fenced) = (None, false, false);
     for (number, line) in (1..).zip(page.lines()) {
         let trimmed = line.trim();
         if let Some(place) = trimmed
@@ -40,6 +40,7 @@ fn blocks(page: &str) -> Vec<Block> {
             let (place, text, line) = (place.to_owned(), format!("{text}\n"), number);
             found.push(Block { place, text, line });
         } else if trimmed.starts_with("```") {
+            fenced = !fenced;
             if open {
                 open = false;
             } else if wanted.is_none() && trimmed == "```sh" {
@@ -52,7 +53,7 @@ fn blocks(page: &str) -> Vec<Block> {
         } else if let (true, Some(block)) = (open, found.last_mut()) {
             block.text += trimmed;
             block.text.push('\n');
-        } else if !open && line.starts_with("    ") && is_unseen(trimmed) {
+        } else if !fenced && line.starts_with("    ") && is_unseen(trimmed) {
             panic!("line {number}: nobody runs {trimmed:?}: put it into a block that is run");
         }
     }
