@@ -2,8 +2,8 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 ENV := . scripts/env.sh
-# The commit whose public API and stored data every later one supports.
-RELEASED := 8f4c0ed9010bfa2b6f71fff2e5d98c43ba0a4b5b
+# The commits whose public API and stored data every later one supports, oldest first.
+RELEASED := 8f4c0ed9010bfa2b6f71fff2e5d98c43ba0a4b5b 8137379f55a51a669bf9f276d0df5495db54f4eb
 
 .PHONY: help prerequisites lint-prerequisites lab-prerequisites build test test-fast test-lab lint doc traces demo bench bench-calls bench-provisioning bench-routes bench-services bench-check bench-import bench-nodes chaos chaos-ci chaos-prerequisites sim exam fuzz package package-prerequisites test-package test-containers upgrade-test semver deny book clean
 
@@ -175,13 +175,17 @@ test-package: lab-prerequisites package-prerequisites ## install, run, upgrade a
 test-containers: package ## the image and compose.yml of packaging/docker run with podman: installed, elected, killed, back (root)
 	scripts/test-containers "$$($(ENV); ls -t $(if $(OUT),$(OUT),"$$CARGO_TARGET_DIR/release")/fed-node_*.deb | head -1)"
 
-# Starts from the released commit; REV=commit or OLD=path/to/fed-node selects another version.
+# Runs once for each released commit; REV=commit or OLD=path/to/fed-node selects another version.
 upgrade-test: prerequisites ## three nodes of an older program replaced one by one under writes (OLD=, REV=, FEATURES=)
-	$(ENV); old=$(if $(OLD),$(abspath $(OLD)),$$(scripts/older $(or $(REV),$(RELEASED)))); \
-	  test -x "$$old" || { echo "upgrade-test: OLD=$$old is no program" >&2; exit 2; }; \
-	  FED_OLD_BINARY="$$old" cargo test --workspace --locked $(if $(FEATURES),--features $(FEATURES)) --test node -- upgrade:: --ignored --nocapture
+	$(ENV); failed=; for from in $(or $(abspath $(OLD)),$(REV),$(RELEASED)); do \
+	  old=$(if $(OLD),$$from,$$(scripts/older $$from)); \
+	  test -x "$$old" || { echo "upgrade-test: $$old is not a program" >&2; exit 2; }; \
+	  echo "upgrade-test: from $$from"; \
+	  FED_OLD_BINARY="$$old" cargo test --workspace --locked $(if $(FEATURES),--features $(FEATURES)) --test node -- \
+	    upgrade:: --ignored --nocapture || failed="$$failed $$from"; \
+	done; [ -z "$$failed" ] || { echo "upgrade-test: failed from$$failed" >&2; exit 1; }
 
-semver: prerequisites ## check the public API of the library crates against the released commit
+semver: prerequisites ## check the public API of the library crates against the released commits
 	$(ENV); scripts/semver $(RELEASED)
 
 deny: prerequisites ## check dependencies against deny.toml: bans, licences, sources, advisories
