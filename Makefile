@@ -85,7 +85,7 @@ bench-sql: lab-prerequisites ## live queries, map-reduce, and calls beside runaw
 	$(ENV); "$$CARGO_TARGET_DIR/release/bench_sql"
 
 bench-routes: prerequisites ## a routing decision among 100,000 prefixes beside one among 100 (PREFIXES=)
-	$(ENV); cargo test --release -p fed-core --locked --test trunks -- --ignored --nocapture
+	$(ENV); cargo test --release -p fed-core --locked --test logic -- trunks:: --ignored --nocapture
 
 bench-services: lab-prerequisites ## busy lamp latency beside a local lamp, and the takeover of a queue (USERS=)
 	$(ENV); cargo build --release --workspace --bins --locked
@@ -156,7 +156,7 @@ fuzz: prerequisites ## every decoder under damaged input: RUNS=100000 for each, 
 	$(ENV); FED_FUZZ_RUNS=$(or $(RUNS),100000) FED_FUZZ_SEED=$${SEED:-$$(date +%Y%m%d)} \
 	  cargo test --workspace --locked --no-fail-fast --test fuzz -- --nocapture
 	$(ENV); FED_FUZZ_RUNS=$(or $(RUNS),100000) FED_FUZZ_SEED=$${SEED:-$$(date +%Y%m%d)} \
-	  cargo test --workspace --locked --lib --no-fail-fast -- fuzz:: --nocapture
+	  cargo test --workspace --locked --lib --test logic --test harness --no-fail-fast -- fuzz:: --nocapture
 
 package-prerequisites: prerequisites
 	@scripts/prerequisites package

@@ -1,5 +1,4 @@
 //! What is done with a seed that fails, on a bug that was planted for it. Only in the build of the exam (`make exam`).
-#![cfg(feature = "planted-bugs")]
 
 use std::process::{Command, Output};
 

@@ -1,5 +1,4 @@
 //! The simulation of one seed is the same every time. Only in the build of the simulation (`make sim`).
-#![cfg(feature = "simulation")]
 
 use std::process::Command;
 

@@ -1,4 +1,4 @@
-//! The generic mechanisms, on a kind that uses all of them. `tests/kinds.rs` walks the real registry.
+//! The generic mechanisms, on a kind that uses all of them. `tests/logic/kinds.rs` walks the real registry.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on should fail")]
 
 use serde::Deserialize;
