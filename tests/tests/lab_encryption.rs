@@ -6,7 +6,7 @@ use std::process::{ExitCode, Stdio};
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, ensure};
-use fed_tests::lab::cases::{self, Case};
+use fed_tests::lab::cases;
 use fed_tests::lab::{Host, Lab, Reached, Version};
 use fed_tests::phone::{Call, Incoming, Phone, Transport};
 use fed_tests::{both_hear, eventually};
@@ -20,12 +20,9 @@ fn main() -> ExitCode {
         lab.add_user(0, "user1", &["--number", "1001"])?;
         Ok(lab)
     };
-    macro_rules! named {
-        ($($body:ident),*) => { [$(Case { name: stringify!($body), body: $body }),*] };
-    }
     cases::main(
         start,
-        &named![
+        fed_tests::named_cases![
             the_setting_is_refused_while_a_server_is_not_ready,
             one_setting_encrypts_signalling_and_media,
             a_client_without_a_certificate_is_rejected,

@@ -21,6 +21,12 @@ pub struct Case {
     pub body: fn(&mut Lab) -> Result<()>,
 }
 
+/// A slice of [`Case`]s, each named after its function.
+#[macro_export]
+macro_rules! named_cases {
+    ($($body:path),* $(,)?) => { &[$($crate::lab::cases::Case { name: stringify!($body), body: $body }),*] };
+}
+
 /// Runs the cases that the command line asks for on the lab that `start` makes.
 ///
 /// Without root or Debian it says loudly that nothing was tested; with `CI=true` in the environment that is a failure.

@@ -9,19 +9,15 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use fed_tests::lab::cases::{self, Case};
+use fed_tests::lab::cases;
 use fed_tests::lab::{Lab, Version};
 use fed_tests::phone::{Phone, Transport};
 use serde_json::Value;
 
 const DEADLINE: Duration = Duration::from_secs(30);
 
-macro_rules! cases {
-    ($($case:path),* $(,)?) => { [$(Case { name: stringify!($case), body: $case }),*] };
-}
-
 fn main() -> ExitCode {
-    let all = cases![
+    let all = fed_tests::named_cases![
         capacity::a_plan_follows_its_arithmetic,
         capacity::the_load_of_each_server_is_shown,
         dns::names_lead_to_servers_by_weight_and_zone,
@@ -33,7 +29,7 @@ fn main() -> ExitCode {
         // Last, because it kills a server.
         phones::baresip_follows_a_drain_a_move_and_the_death_of_its_server,
     ];
-    cases::main(start, &all)
+    cases::main(start, all)
 }
 
 fn start() -> Result<Lab> {

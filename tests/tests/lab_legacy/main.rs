@@ -11,11 +11,7 @@ use std::process::ExitCode;
 use fed_tests::lab::cases::{self, Case};
 use fed_tests::lab::{Lab, Version};
 
-macro_rules! cases {
-    ($($body:path),* $(,)?) => { &[$(Case { name: stringify!($body), body: $body }),*] };
-}
-
-const CASES: &[Case] = cases![
+const CASES: &[Case] = fed_tests::named_cases![
     chan_sip::a_phone_moves_between_drivers_and_calls_go_both_ways,
     chan_sip::a_ringing_call_follows_a_move_and_a_forward,
     chan_sip::changes_reach_a_cached_peer,

@@ -9,19 +9,13 @@ mod text;
 
 use std::process::ExitCode;
 
-use fed_tests::lab::cases::{self, Case};
+use fed_tests::lab::cases;
 use fed_tests::lab::{Lab, Version};
-
-macro_rules! cases {
-    ($($module:ident::$case:ident),* $(,)?) => {
-        [$(Case { name: stringify!($case), body: $module::$case }),*]
-    };
-}
 
 fn main() -> ExitCode {
     cases::main(
         || Lab::start_asking(&[Version::V22, Version::V16], &[0]),
-        &cases![
+        fed_tests::named_cases![
             text::names_are_displayed_as_typed_up_to_the_byte_limit,
             text::a_latin1_caller_reaches_a_phone_on_any_server,
             text::thirty_devices_of_one_user_all_ring,

@@ -1,5 +1,7 @@
 //! Asterisks as just installed, with no phone and no trunk of their own: what the federation writes is the first that they know of PJSIP.
 
+mod conformance;
+
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -22,6 +24,11 @@ fn main() -> ExitCode {
             Case {
                 name: "after_a_restart_of_their_asterisks_they_move_on",
                 body: restarted,
+            },
+            // Last, because it kills the nodes.
+            Case {
+                name: "every_statement_about_the_simulated_asterisk_holds_for_22_and_16",
+                body: conformance::statements,
             },
         ],
     )

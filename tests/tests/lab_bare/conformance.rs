@@ -4,29 +4,17 @@ use std::ffi::OsString;
 use std::fs::OpenOptions;
 use std::io::{ErrorKind, Write as _};
 use std::os::unix::net::UnixListener;
-use std::process::ExitCode;
 use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use fed_tests::lab::cases::{self, Case};
-use fed_tests::lab::{Host, Lab, Version, capture, checkout};
+use fed_tests::lab::{Host, Lab, capture, checkout};
 
 /// The contexts that the statements about calls are made with.
 const DIALPLAN: &str = "fed-ari/tests/asterisk/conformance/dialplan.conf";
 
-fn main() -> ExitCode {
-    cases::main(
-        || Lab::start_bare(&[Version::V22, Version::V16]),
-        &[Case {
-            name: "every_statement_about_the_simulated_asterisk_holds_for_22_and_16",
-            body: statements,
-        }],
-    )
-}
-
 /// The statements are a test binary of fed-ari, run inside each host while its fed-node, which would delete what it does not know, is dead.
-fn statements(lab: &mut Lab) -> Result<()> {
+pub(crate) fn statements(lab: &mut Lab) -> Result<()> {
     let mut broken = Vec::new();
     for host in &mut lab.hosts {
         host.node_mut()?.kill()?;
