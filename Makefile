@@ -48,7 +48,7 @@ lint: lint-prerequisites ## the linters and type checkers for Rust, shell, JavaS
 	scripts/lint-js
 	scripts/lint-python
 	$(ENV); cargo fmt --all --check
-	$(ENV); cargo clippy --workspace --all-targets --test lab_storm --features fed-node/otel --locked -- -D warnings
+	$(ENV); cargo clippy --workspace --all-targets --test 'lab_*' --features fed-node/otel --locked -- -D warnings
 	$(SIM_ENV); cargo check -p fed-chaos --features simulation --locked
 	$(ENV); RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked
 
@@ -120,13 +120,27 @@ bench-check: prerequisites ## how long the checker of histories takes, as a tabl
 	$(ENV); cargo build --release -p fed-chaos --bin chaos --locked
 	$(ENV); "$$CARGO_TARGET_DIR/release/chaos" bench-check
 
-# What fails does not keep the rest from running, and a lab that cannot run is a failure (CI=true). PLANS=file.. runs others; OUT= keeps what was recorded of all runs, otherwise of those that do not pass.
-chaos: chaos-prerequisites lab-prerequisites ## real nodes and real Asterisks under every fault, then the simulation; about an hour (PLANS=, OUT=)
+# A failure does not stop the remaining parts, and a lab that cannot run is a failure (CI=true). OUT= keeps the records
+# of all runs; otherwise only those of failed runs stay.
+chaos: chaos-prerequisites lab-prerequisites ## every fault plan, `stress`, the registration storm and `sim`; about 90 minutes (PLANS=, OUT=)
 	$(ENV); cargo build --workspace --bins --locked
-	$(ENV); failed=; "$$CARGO_TARGET_DIR/debug/chaos" run --quiet $(if $(OUT),--out $(OUT)) $(or $(PLANS),chaos/plans/*.toml) || failed="$$failed plans"; \
-	  $(if $(PLANS),,for lab in lab_partitions lab_storm; do CI=true cargo test --workspace --locked --test $$lab || failed="$$failed $$lab"; done; \
-	  $(MAKE) sim || failed="$$failed sim";) \
+	$(ENV); failed=; "$$CARGO_TARGET_DIR/debug/chaos" run --quiet $(if $(OUT),--out $(OUT)) $(or $(PLANS),chaos/plans/*.toml) || failed=" plans"; \
+	  $(if $(PLANS),,for part in stress storm sim; do CI=true $(MAKE) $$part || failed="$$failed $$part"; done;) \
 	  [ -z "$$failed" ] || { echo "chaos: failed:$$failed" >&2; exit 1; }
+
+# One test at a time, because each needs the whole machine. `traces` is last: it replaces the fed-node program.
+.PHONY: stress storm
+stress: lab-prerequisites ## what `make test` leaves out: partitions, floods, distance, measured moves, large imports, traces
+	$(ENV); cargo build --workspace --bins --locked
+	$(ENV); failed=; run() { CI=true cargo test --workspace --locked --no-fail-fast "$$@" || failed=yes; }; \
+	  run --test lab_partitions --test lab_floods --test lab_distance; \
+	  run --test lab_moves --test lab_faults -- --ignored; \
+	  run --test node -- --ignored --test-threads=1 floods:: roster::a_thousand; \
+	  $(MAKE) traces && [ -z "$$failed" ]
+
+storm: lab-prerequisites ## thousands of registrations at once, under faults (STORM_USERS=)
+	$(ENV); cargo build --workspace --bins --locked
+	$(ENV); CI=true cargo test --workspace --locked --test lab_storm
 
 chaos-ci: chaos-prerequisites ## the core of it in four minutes: partitions, kill -9, power cuts with their control
 	$(ENV); cargo build --workspace --bins --locked

@@ -31,11 +31,25 @@ macro_rules! named_cases {
 ///
 /// Without root or Debian it says loudly that nothing was tested; with `CI=true` in the environment that is a failure.
 pub fn main(start: fn() -> Result<Lab>, cases: &[Case]) -> ExitCode {
+    main_with_stress(start, cases, &[])
+}
+
+/// As [`main`]. The `stress` cases need the whole machine: they are reported as ignored, and `--ignored` runs them
+/// instead of the others.
+pub fn main_with_stress(start: fn() -> Result<Lab>, ordinary: &[Case], stress: &[Case]) -> ExitCode {
+    let (cases, ignored) = if std::env::args().any(|a| a == "--ignored") {
+        (stress, &[][..])
+    } else {
+        (ordinary, stress)
+    };
     let words: Vec<String> = std::env::args().skip(1).filter(|a| !a.starts_with('-')).collect();
     let wanted = chosen(cases, &words);
     if std::env::args().any(|a| a == "--list") {
         wanted.iter().for_each(|c| println!("{}: test", c.name));
         return ExitCode::SUCCESS;
+    }
+    for case in chosen(ignored, &words) {
+        println!("test {} ... ignored, make stress", case.name);
     }
     if wanted.is_empty() {
         // No failure: a word may be meant for another file of the same `cargo test`.

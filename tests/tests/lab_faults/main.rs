@@ -32,7 +32,7 @@ const AT_ONCE: Duration = Duration::from_secs(2);
 const USERS: [&str; 3] = ["ann", "ben", "cleo"];
 
 fn main() -> ExitCode {
-    cases::main(
+    cases::main_with_stress(
         || {
             let lab = Lab::start_asking(&[Version::V22, Version::V22, Version::V16], &[1])?;
             for (at, user) in USERS.into_iter().enumerate() {
@@ -126,11 +126,11 @@ fn main() -> ExitCode {
                 name: "calls_in_progress_survive_a_partition_and_its_healing",
                 body: partition::calls_in_progress,
             },
-            Case {
-                name: "a_thousand_users_are_imported_and_ready_at_every_asterisk",
-                body: import::import,
-            },
         ],
+        &[Case {
+            name: "a_thousand_users_are_imported_and_ready_at_every_asterisk",
+            body: import::import,
+        }],
     )
 }
 

@@ -18,7 +18,7 @@ use fed_tests::{both_hear, eventually};
 const SOON: Duration = Duration::from_secs(15);
 
 fn main() -> ExitCode {
-    cases::main(
+    cases::main_with_stress(
         || {
             let lab = Lab::start_asking(&[Version::V22, Version::V22, Version::V16], &[1])?;
             for (user, number) in [("alice", "1001"), ("carol", "1003")] {
@@ -30,14 +30,6 @@ fn main() -> ExitCode {
             Case {
                 name: "other_sip_software_finds_her_by_the_redirect_server",
                 body: capabilities::softswitch,
-            },
-            Case {
-                name: "moves_are_routable_everywhere_and_measured",
-                body: measured::asked,
-            },
-            Case {
-                name: "moves_are_seen_by_whoever_watches_each_node_and_measured",
-                body: measured::watched,
             },
             Case {
                 name: "who_comes_back_at_once_stays",
@@ -78,6 +70,16 @@ fn main() -> ExitCode {
             Case {
                 name: "a_number_taken_away_while_fed_node_was_down_is_taken_from_asterisk_too",
                 body: number_taken_away,
+            },
+        ],
+        &[
+            Case {
+                name: "moves_are_routable_everywhere_and_measured",
+                body: measured::asked,
+            },
+            Case {
+                name: "moves_are_seen_by_whoever_watches_each_node_and_measured",
+                body: measured::watched,
             },
         ],
     )
