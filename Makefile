@@ -4,6 +4,9 @@ SHELL := /bin/bash
 ENV := . scripts/env.sh
 # The commits whose public API and stored data every later one supports, oldest first.
 RELEASED := 8f4c0ed9010bfa2b6f71fff2e5d98c43ba0a4b5b 8137379f55a51a669bf9f276d0df5495db54f4eb
+# Builds the programs with the same features as `cargo test`, so that no crate is compiled twice. Cargo enables the
+# features of dev-dependencies only if a test or an example is selected.
+BUILD := cargo build --workspace --locked --example add_user
 
 .PHONY: help prerequisites lint-prerequisites lab-prerequisites build test test-fast test-lab lint doc traces demo bench bench-calls bench-provisioning bench-routes bench-services bench-check bench-import bench-nodes chaos chaos-ci chaos-prerequisites sim exam fuzz package package-prerequisites test-package test-containers upgrade-test semver deny book clean
 
@@ -32,11 +35,11 @@ test: lab-prerequisites ## every test: unit, property, whole-process, and the la
 	$(ENV); scripts/test $(if $(FEATURES),--features $(FEATURES))
 
 test-fast: prerequisites ## everything that needs no root and no Asterisk
-	$(ENV); cargo build --workspace --bins --locked
+	$(ENV); $(BUILD) --bins
 	$(ENV); cargo test --workspace --locked --no-fail-fast --exclude fed-tests
 
 test-lab: lab-prerequisites ## real Asterisk 16 and 22 in network namespaces
-	$(ENV); cargo build --workspace --bins --locked
+	$(ENV); $(BUILD) --bins
 	$(ENV); cargo test --workspace --locked --no-fail-fast --test 'lab_*'
 
 # These predate the shellcheck step.
@@ -59,9 +62,8 @@ doc: prerequisites ## the crates' documentation
 traces: prerequisites ## OpenTelemetry (feature otel): one trace from Asterisk's event to every node that applies it
 	$(ENV); cargo test --workspace --features fed-node/otel --locked --test node -- traces::
 
-# Without the `faults` feature of fed-tests, which would compile the chaos crate.
 demo: lab-prerequisites ## three real Asterisks, calls, a move, a lamp, a queue, voicemail, a dead host (WAIT=0 ends it at once)
-	$(ENV); cargo build --workspace --bin fed-node --bin demo --no-default-features --features fed-raft/default --locked
+	$(ENV); $(BUILD) --bin fed-node --bin demo
 	$(ENV); WAIT=$${WAIT:-1} "$$CARGO_TARGET_DIR/debug/demo"
 
 # ROWS=writes,reads SECONDS=3 ROUNDS=1 shorten it; TLS=1 measures with certificates; OUT=file.json also writes the figures; DIR= is a folder on the disk to measure.
@@ -123,7 +125,7 @@ bench-check: prerequisites ## how long the checker of histories takes, as a tabl
 # A failure does not stop the remaining parts, and a lab that cannot run is a failure (CI=true). OUT= keeps the records
 # of all runs; otherwise only those of failed runs stay.
 chaos: chaos-prerequisites lab-prerequisites ## every fault plan, `stress`, the registration storm and `sim`; about 90 minutes (PLANS=, OUT=)
-	$(ENV); cargo build --workspace --bins --locked
+	$(ENV); $(BUILD) --bins
 	$(ENV); failed=; "$$CARGO_TARGET_DIR/debug/chaos" run --quiet $(if $(OUT),--out $(OUT)) $(or $(PLANS),chaos/plans/*.toml) || failed=" plans"; \
 	  $(if $(PLANS),,for part in stress storm sim; do CI=true $(MAKE) $$part || failed="$$failed $$part"; done;) \
 	  [ -z "$$failed" ] || { echo "chaos: failed:$$failed" >&2; exit 1; }
@@ -131,7 +133,7 @@ chaos: chaos-prerequisites lab-prerequisites ## every fault plan, `stress`, the 
 # One test at a time, because each needs the whole machine. `traces` is last: it replaces the fed-node program.
 .PHONY: stress storm
 stress: lab-prerequisites ## what `make test` leaves out: partitions, floods, distance, measured moves, large imports, traces
-	$(ENV); cargo build --workspace --bins --locked
+	$(ENV); $(BUILD) --bins
 	$(ENV); failed=; run() { CI=true cargo test --workspace --locked --no-fail-fast "$$@" || failed=yes; }; \
 	  run --test lab_partitions --test lab_floods --test lab_distance; \
 	  run --test lab_moves --test lab_faults -- --ignored; \
@@ -139,11 +141,11 @@ stress: lab-prerequisites ## what `make test` leaves out: partitions, floods, di
 	  $(MAKE) traces && [ -z "$$failed" ]
 
 storm: lab-prerequisites ## thousands of registrations at once, under faults (STORM_USERS=)
-	$(ENV); cargo build --workspace --bins --locked
+	$(ENV); $(BUILD) --bins
 	$(ENV); CI=true cargo test --workspace --locked --test lab_storm
 
 chaos-ci: chaos-prerequisites ## the core of it in four minutes: partitions, kill -9, power cuts with their control
-	$(ENV); cargo build --workspace --bins --locked
+	$(ENV); $(BUILD) --bins
 	$(ENV); "$$CARGO_TARGET_DIR/debug/chaos" run --quiet $(if $(OUT),--out $(OUT)) chaos/plans/ci/*.toml
 
 # The simulation is a build of its own: nothing real under the nodes, and tokio's order of things decided by the seed.
@@ -183,7 +185,7 @@ package: package-prerequisites ## the Debian package of the release build, into 
 
 # PACKAGE= tests that very package; otherwise one is made of the debug build.
 test-package: lab-prerequisites package-prerequisites ## install, run, upgrade and purge the package on a fresh Debian beside an Asterisk (PACKAGE=)
-	$(ENV); cargo build --workspace --bins --locked
+	$(ENV); $(BUILD) --bins
 	$(ENV); $(if $(PACKAGE),FED_PACKAGE=$(abspath $(PACKAGE))) cargo test --workspace --locked --test package -- --nocapture
 
 test-containers: package ## the image and compose.yml of packaging/docker run with podman: installed, elected, killed, back (root)

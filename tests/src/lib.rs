@@ -8,9 +8,7 @@ pub mod machine;
 pub mod phone;
 pub mod sampler;
 pub mod sipp;
-#[cfg(feature = "faults")]
 pub mod storm;
-#[cfg(feature = "faults")]
 pub mod traffic;
 
 use std::fs::OpenOptions;
