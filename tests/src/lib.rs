@@ -60,15 +60,20 @@ pub fn write_private(file: &Path, text: &str) -> io::Result<()> {
 
 /// Tries until it succeeds or the patience ends; then the last failure is the answer.
 ///
+/// The pause grows with the cost of an attempt, so that polling a command does not take a core from the lab.
+///
 /// # Errors
 /// The last failure.
 pub fn eventually<T>(patience: Duration, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     let deadline = Instant::now() + patience;
     loop {
+        let began = Instant::now();
         match attempt() {
             Ok(value) => return Ok(value),
             Err(why) if Instant::now() >= deadline => return Err(why.context(format!("still so after {patience:?}"))),
-            Err(_) => std::thread::sleep(Duration::from_millis(5)),
+            Err(_) => {
+                std::thread::sleep((3 * began.elapsed()).clamp(Duration::from_millis(5), Duration::from_millis(250)))
+            }
         }
     }
 }

@@ -32,14 +32,17 @@ pub(crate) fn signal(pid: u32, signal: Signal) {
 }
 
 /// Waits until `probe` gives something.
+///
+/// The pause grows with the cost of a probe, so that polling a command does not take a core from the nodes.
 pub(crate) fn until<T>(what: &str, mut probe: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + PATIENCE;
     loop {
+        let began = Instant::now();
         if let Some(found) = probe() {
             return found;
         }
         assert!(Instant::now() < deadline, "not in time: {what}");
-        std::thread::sleep(Duration::from_millis(30));
+        std::thread::sleep((3 * began.elapsed()).clamp(Duration::from_millis(10), Duration::from_millis(250)));
     }
 }
 
