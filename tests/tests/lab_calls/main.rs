@@ -201,7 +201,8 @@ fn busy(lab: &mut Lab, transport: Transport) -> Result<()> {
     Ok(())
 }
 
-/// All of them ring at once: each takes its two seconds.
+/// All of them ring at once: each takes its two seconds. The ring time includes call setup, as in any `Dial`, so the
+/// calls are set up one at a time.
 fn no_answer(lab: &mut Lab, transport: Transport) -> Result<()> {
     let mut couples = Vec::new();
     for (from, to) in pairs(lab).filter(|(from, to)| from != to) {
@@ -213,18 +214,21 @@ fn no_answer(lab: &mut Lab, transport: Transport) -> Result<()> {
         couples.push((caller, callee, from, to));
     }
     let lab = &*lab;
+    let setup = &parking_lot::Mutex::new(());
     side_by_side(couples.iter().map(|(caller, callee, from, to)| {
         move || {
             let what = || between(lab, *from, *to);
+            let turn = setup.lock();
             let placed = Instant::now();
             let mut call = caller.call(lab.hosts[*from].sip(), callee.id()).with_context(what)?;
             let rang = call.wait_ringing(SOON).with_context(what)?;
+            drop(turn);
             let ended = call.wait_refusal(SOON).with_context(what)?;
             let waited = ended.at - rang;
             ensure!(ended.status == 480, "{}: {}", what(), ended.response.start);
-            // The 180 can arrive late, so the lower bound counts from the INVITE.
             ensure!(
-                ended.at - placed > Duration::from_millis(1_900) && waited < Duration::from_secs(4),
+                (Duration::from_millis(1_500)..Duration::from_secs(4)).contains(&waited)
+                    && ended.at - placed > Duration::from_millis(1_900),
                 "{} rang for {waited:?}",
                 what()
             );

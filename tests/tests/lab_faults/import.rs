@@ -3,9 +3,14 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use fed_tests::eventually;
 use fed_tests::lab::Lab;
 use fed_tests::phone::Transport;
+
+/// All Asterisks are to be ready this many seconds after the last acknowledgement.
+const GOAL_S: f64 = 15.0;
+
+/// Three Asterisks and nodes that are not optimized share the processors here, and those may be shared with others: more than this is no noise.
+const TOO_LONG_S: f64 = 3.0 * GOAL_S;
 
 pub(crate) fn import(lab: &mut Lab) -> Result<()> {
     const USERS: usize = 1_000;
@@ -18,26 +23,28 @@ pub(crate) fn import(lab: &mut Lab) -> Result<()> {
         String::from_utf8_lossy(&imported.stdout),
     );
     ensure!(imported.status.success(), "{told}");
-    println!("    {}; {}", done.trim(), told.trim());
-    // Once the command reports success, nothing is waited for. On a busy machine it stops waiting first.
-    let deadline = if told.contains("provisioned on every Asterisk") {
-        Duration::ZERO
-    } else {
-        ensure!(told.contains("still being provisioned"), "{told}");
-        Duration::from_secs(180)
-    };
+    let waited = told
+        .lines()
+        .find_map(|line| line.strip_prefix("provisioned on every Asterisk ")?.split(' ').next());
+    let waited: f64 = waited.with_context(|| format!("said: {told}"))?.parse()?;
+    ensure!(
+        waited <= TOO_LONG_S,
+        "ready only {waited} s after the last was acknowledged"
+    );
+    println!(
+        "    {}; ready at every Asterisk {waited} s after the last was acknowledged (goal: {GOAL_S} s)",
+        done.trim()
+    );
+    // The command's word is taken: no Asterisk is waited for here.
     for host in &lab.hosts {
-        eventually(deadline, || {
-            let (status, body) = host.asterisk.ari("GET", "/endpoints/PJSIP")?;
-            ensure!(status == 200, "ARI answered {status}");
-            let list: Vec<serde_json::Value> = serde_json::from_str(&body)?;
-            let there = list
-                .iter()
-                .filter(|e| e["resource"].as_str().is_some_and(|r| r.starts_with("import")))
-                .count();
-            ensure!(there == USERS, "{} has {there} of {USERS} endpoints", host.name);
-            Ok(())
-        })?;
+        let (status, body) = host.asterisk.ari("GET", "/endpoints/PJSIP")?;
+        ensure!(status == 200, "ARI answered {status}");
+        let list: Vec<serde_json::Value> = serde_json::from_str(&body)?;
+        let there = list
+            .iter()
+            .filter(|e| e["resource"].as_str().is_some_and(|r| r.starts_with("import")))
+            .count();
+        ensure!(there == USERS, "{} has {there} of {USERS} endpoints", host.name);
     }
     for (at, id) in [(0, "import0"), (1, "import500"), (2, "import999")] {
         let phone = lab.phone_of(id, Transport::Udp)?;
