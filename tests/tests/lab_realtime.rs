@@ -94,6 +94,14 @@ fn is_loaded(host: &Host, phone: &Phone) -> Result<bool> {
     Ok(status == 200)
 }
 
+fn stale_routes(host: &Host) -> Result<u64> {
+    let (_, page) = fed_tests::lab::http_request(&host.namespace, 7402, "GET", "/metrics", None)?;
+    let count = page
+        .lines()
+        .find_map(|line| line.strip_prefix("fed_node_stale_routes_total "));
+    Ok(count.context("no counter of stale routes")?.parse()?)
+}
+
 fn has_contact(host: &Host, phone: &Phone) -> Result<bool> {
     Ok(host.asterisk.contacts()?.iter().any(|(id, _)| id == phone.id()))
 }
@@ -112,22 +120,16 @@ fn restart(host: &mut Host) -> Result<()> {
 }
 
 fn devices_are_loaded_on_use_and_raise_events_after_a_reload(lab: &mut Lab, at: usize) -> Result<()> {
-    let caller = add(lab, at, 0)?;
+    let (caller, phone) = (add(lab, at, 0)?, add(lab, at, 1)?);
     let (host, other) = (&lab.hosts[at], &lab.hosts[1 - at]);
-    // A node whose read of the map times out also looks for the callee locally, which loads the device. That happens
-    // on a busy machine, so the call is then repeated with a new device.
-    let mut cases = 10..20;
-    let phone = loop {
-        let case = cases.next().context("every call loaded its remote callee")?;
-        let phone = add(lab, at, case)?;
-        lab.register(&phone, at)?;
-        ensure!(is_loaded(host, &phone)?, "not loaded where it registered");
-        ensure!(!is_loaded(other, &phone)?, "loaded at {} without use", other.name);
-        call(&caller, other, &phone)?;
-        if !is_loaded(other, &phone)? {
-            break phone;
-        }
-    };
+    lab.register(&phone, at)?;
+    ensure!(is_loaded(host, &phone)?, "not loaded where it registered");
+    ensure!(!is_loaded(other, &phone)?, "loaded at {} without use", other.name);
+    // Only a node that routes from an unconfirmed replica looks for a remote callee locally, which loads the device.
+    let before = stale_routes(other)?;
+    call(&caller, other, &phone)?;
+    let (loaded, stale) = (is_loaded(other, &phone)?, stale_routes(other)? > before);
+    ensure!(!loaded || stale, "the call loaded its callee at {}", other.name);
     lab.register(&phone, 1 - at).context("moving")?;
     wait_for_no_contact(host, &phone)?;
     host.asterisk.cli("module reload res_pjsip.so")?;

@@ -232,6 +232,7 @@ impl Running {
                     limits: door.limits().clone(),
                     refusals,
                     redirect: redirect.stats().clone(),
+                    router: router.clone(),
                     agi: agi.stats(),
                     services: services.clone(),
                     certificate: security::Validity::of(config, protection),

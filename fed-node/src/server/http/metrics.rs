@@ -43,6 +43,7 @@ pub struct Sources {
     pub refusals: Arc<Refusals>,
     /// The redirect server.
     pub redirect: Arc<sip::Stats>,
+    pub(crate) router: Arc<fed_ari::router::Router>,
     /// The FastAGI server.
     pub agi: Arc<FastAgiStats>,
     /// The node's certificate, where it has one.
@@ -56,6 +57,7 @@ impl Sources {
             self.limits.metrics(),
             self.refusals.metrics(),
             self.redirect.metrics(),
+            routing_metrics(self.router.counts()),
             self.agi.metrics(),
             self.services.trunk_metrics(),
             self.backups.metrics(),
@@ -63,6 +65,15 @@ impl Sources {
         ];
         self.cluster.metrics() + &here.concat() + "# EOF\n"
     }
+}
+
+fn routing_metrics(counts: fed_ari::router::RouterCounts) -> String {
+    format!(
+        "# HELP fed_node_stale_routes Routing decisions from a replica that the leader did not confirm in time.\n\
+         # TYPE fed_node_stale_routes counter\n\
+         fed_node_stale_routes_total {}\n",
+        counts.stale
+    )
 }
 
 /// How they are reached.
