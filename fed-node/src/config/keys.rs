@@ -402,11 +402,11 @@ pub static KEYS: &[Key] = &[
     },
     Key {
         name: "disk.min_free_mb",
-        value: "0..1048576",
+        value: "0..4294967295",
         default: "512",
         help: "Free space for data_dir, in MiB, below which only deletions are accepted. 0: no limit.",
         set: |c, v| {
-            c.disk.min_free_mb = number(v, 0..=1_048_576)?;
+            c.disk.min_free_mb = number(v, 0..=4_294_967_295)?;
             Ok(())
         },
     },

@@ -59,13 +59,8 @@ fn a_full_disk_is_announced(lab: &mut Lab) -> Result<()> {
     announced.context("Asterisk's disk is full")?;
 
     let node = lab.hosts[1].node_mut()?;
-    let free = run("df", &["--output=avail", "-m", &node.data_dir().to_string_lossy()])?;
-    if free.split_whitespace().last().unwrap_or_default().parse::<u64>()? >= 1_048_576 {
-        println!("!! SKIPPED: fed-node's full disk, because more is free than disk.min_free_mb can require");
-        return Ok(());
-    }
     node.kill()?;
-    node.start_with(&["--disk-min-free-mb=1048576"])?;
+    node.start_with(&["--disk-min-free-mb=4294967295"])?;
     node.wait_ready(DEADLINE)?;
     let announced = ann
         .connect(&bob.number)
