@@ -37,5 +37,9 @@ pub use service::sql::worker::serve_if_sql_worker;
 mod fuzzing;
 
 #[cfg(test)]
+#[path = "../../tests/skip.rs"]
+mod skip;
+
+#[cfg(test)]
 #[path = "../tests/texts/mod.rs"]
 mod texts;

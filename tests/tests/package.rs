@@ -1,6 +1,9 @@
 //! The Debian package, installed as an administrator installs it: on a fresh server beside an Asterisk, run by its unit's command line as
 //! its own user, told on like any service, upgraded, and purged without a trace. And what may not be packaged is not.
 
+#[path = "../skip.rs"]
+mod skip;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::Write as _;
@@ -28,12 +31,7 @@ fn skipped() -> bool {
         (Ok(()), Some(tool)) => format!("{tool} is missing: apt-get install dpkg-dev binutils"),
         (Ok(()), None) => return false,
     };
-    // Not by a macro: of a test that passes the harness shows nothing.
-    let _ = writeln!(std::io::stderr(), "!! SKIPPED: the package was NOT tested: {why}");
-    assert!(
-        std::env::var_os("CI").is_none_or(|ci| ci != "true"),
-        "CI=true: a skipped test is a failure"
-    );
+    skip::skip(&format!("the package was NOT tested: {why}"));
     true
 }
 

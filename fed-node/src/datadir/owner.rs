@@ -101,7 +101,7 @@ mod tests {
     #[test]
     fn root_does_not_serve_from_anothers_folder_and_gives_files_away() {
         if !rustix::process::geteuid().is_root() {
-            return; // nobody else can make a folder of another's
+            return crate::skip::skip("changing the owner of a folder needs root");
         }
         let folder = tempfile::tempdir().unwrap();
         std::os::unix::fs::chown(folder.path(), Some(65_534), Some(65_534)).unwrap();

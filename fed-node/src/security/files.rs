@@ -181,7 +181,7 @@ mod tests {
     #[test]
     fn what_belongs_to_another_user_is_refused_with_the_remedy() {
         if !rustix::process::geteuid().is_root() {
-            return; // nobody else can give a file away
+            return crate::skip::skip("changing the owner of a file needs root");
         }
         let give = |path: &Path, user| std::os::unix::fs::chown(path, Some(user), None).unwrap();
         let data = tempfile::tempdir().unwrap();

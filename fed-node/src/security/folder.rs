@@ -124,7 +124,7 @@ mod tests {
     #[test]
     fn a_key_of_another_users_is_refused() {
         if !rustix::process::geteuid().is_root() {
-            return; // nobody else can give a file away
+            return crate::skip::skip("changing the owner of a file needs root");
         }
         let root = tempfile::tempdir().unwrap();
         files::folder(root.path()).unwrap();

@@ -288,7 +288,7 @@ fn root_restores_its_own_files_into_the_folder_of_the_services_user() {
     const SERVICE: u32 = 65_534;
     let root = tempfile::tempdir().unwrap();
     if std::fs::metadata(root.path()).unwrap().uid() != 0 {
-        return; // nobody else can make a folder of another's
+        return crate::skip::skip("changing the owner of a folder needs root");
     }
     std::fs::set_permissions(root.path(), std::fs::Permissions::from_mode(0o755)).unwrap();
     let federation = Federation::start(1);

@@ -41,6 +41,8 @@ mod released;
 mod roles;
 mod roster;
 mod sealing;
+#[path = "../../../tests/skip.rs"]
+mod skip;
 mod sql;
 mod start;
 mod strangers;

@@ -91,12 +91,7 @@ fn promtool() -> Option<PathBuf> {
         return Some(String::from_utf8(output.stdout).unwrap().trim().into());
     }
     let why = String::from_utf8_lossy(&output.stderr);
-    // Not by a macro: of a test that passes the harness shows nothing.
-    let _ = writeln!(std::io::stderr(), "!! SKIPPED: the alerts were NOT checked: {why}");
-    assert!(
-        std::env::var_os("CI").is_none_or(|ci| ci != "true"),
-        "CI=true: a skipped test is a failure"
-    );
+    crate::skip::skip(&format!("the alerts were NOT checked: {why}"));
     None
 }
 

@@ -1,6 +1,5 @@
 //! Disks that are slow, dead, full or broken.
 
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command as Program;
 use std::time::Duration;
@@ -263,14 +262,7 @@ fn free(folder: &Path) -> u64 {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_real_disk_fills_up_and_a_node_lives_through_it() {
     let Some(mount) = Mount::of(600) else {
-        let why = "a test of a full disk needs the right to mount a file system";
-        // Not by a macro: of a test that passes the harness shows nothing.
-        let _ = writeln!(std::io::stderr(), "!! SKIPPED: {why}");
-        assert!(
-            std::env::var_os("CI").is_none_or(|ci| ci != "true"),
-            "CI=true: a skipped test is a failure"
-        );
-        return;
+        return crate::skip::skip("a test of a full disk needs the right to mount a file system");
     };
     let mut config = Config::new(mount.folder.path().join("data"), "127.0.0.1:0");
     config.on_failure = OnFailure::StopNode;

@@ -21,6 +21,8 @@ mod recovery;
 mod secured;
 mod sessions;
 mod signatures;
+#[path = "../../../tests/skip.rs"]
+mod skip;
 mod snapshots;
 mod tampering;
 mod uninvited;
