@@ -24,7 +24,7 @@ use tokio::{
 };
 
 /// How long anything may take on a busy machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
 /// A dialplan of the customer's own: his extension has the number of a user.
 const CUSTOMER: &str = "
@@ -35,10 +35,19 @@ exten => 1002,1,Dial(PJSIP/bob,20)
 /// Waits until something holds.
 pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let end = Instant::now() + PATIENCE;
-    while !holds() {
+    loop {
+        let began = Instant::now();
+        if holds() {
+            return;
+        }
         assert!(Instant::now() < end, "not in time: {what}");
-        tokio::time::sleep(Duration::from_millis(2)).await;
+        pause_after(began).await;
     }
+}
+
+/// The bridges and the simulated Asterisks run on the test's thread, so a poll leaves them most of the time.
+async fn pause_after(poll_began: Instant) {
+    tokio::time::sleep((9 * poll_began.elapsed()).clamp(Duration::from_millis(2), Duration::from_millis(100))).await;
 }
 
 /// One node: an Asterisk, its bridge and its router.
@@ -181,11 +190,13 @@ impl Site {
     pub(crate) async fn agrees(&self) {
         let end = Instant::now() + PATIENCE;
         loop {
+            let began = Instant::now();
             let drift = check_drift(&*self.port, &self.client).await.expect("checks");
             if drift.is_empty() {
                 return;
             }
             assert!(Instant::now() < end, "still adrift: {drift:?}");
+            pause_after(began).await;
         }
     }
 }
