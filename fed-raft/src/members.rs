@@ -19,7 +19,7 @@ use crate::node::{Leader, Node};
 use crate::raft::{Peer, TypeConfig};
 use crate::scribe::Written;
 use crate::status::{Member, Role};
-use crate::transport::{Lane, never_sent};
+use crate::transport::{Lane, REMOVED, never_sent};
 use crate::upkeep::cause;
 pub(crate) use order::{Asked, Change, Order};
 
@@ -82,8 +82,11 @@ impl<M: Machine> Node<M> {
     /// Makes the change through the leader, wherever that is; the log entry that names the members then.
     pub(crate) async fn change_members(&self, order: Order) -> Result<u64, MembersError> {
         let until = Instant::now() + PATIENCE;
-        let mut perhaps = None;
+        let mut perhaps: Option<String> = None;
         while Instant::now() < until {
+            if self.has_left(&order, perhaps.as_deref()) {
+                return Ok(self.members_at());
+            }
             if self.life.is_closing() {
                 return Err(MembersError::Stopped(self.life.reason()));
             }
@@ -107,6 +110,16 @@ impl<M: Machine> Node<M> {
             }
         }
         Err(perhaps.map_or(MembersError::NoLeader, MembersError::OutcomeUnknown))
+    }
+
+    /// Whether `order` removes this node, and that is known to have happened. The leader closes a removed node's
+    /// connections, so its reply can be lost; it then refuses the next attempt, with `last_error`.
+    fn has_left(&self, order: &Order, last_error: Option<&str>) -> bool {
+        let me = self.identity.node.0;
+        matches!(order.change, Change::Remove(id) | Change::RemoveLosingQuorum(id) if id == me)
+            && (self.state.is_retired(me)
+                || last_error.is_some_and(|why| why.ends_with(REMOVED))
+                || self.life.reason().contains(REMOVED))
     }
 
     async fn change_there(&self, leader: u64, address: &str, order: &Order) -> Changed {

@@ -5,6 +5,7 @@ use crate::support::{Federation, Insider, Node, client, until};
 use fed_ari::sim::SimVersion;
 use fed_core::command::Command;
 use fed_core::ids::NodeId;
+use fed_raft::MembersChange;
 
 /// The first half of a leaving.
 fn delete_record(insider: &Insider, id: u64) {
@@ -67,6 +68,19 @@ fn a_leaving_that_was_interrupted_is_seen_and_can_be_finished_or_undone() {
     );
     let again = first.asks(&["leave", &second.to_string(), "--yes"]);
     assert_eq!(again.code, 4, "it is gone: {again:?}");
+    insider.stop();
+}
+
+/// The leader closes a removed node's connections, so the reply to its request can be lost. It then asks again.
+#[test]
+fn a_learner_that_repeats_its_own_removal_learns_that_it_succeeded() {
+    let federation = Federation::start_plain(3);
+    let insider = Insider::join(&federation.nodes[0].peer_address());
+    let id = insider.id();
+    delete_record(&insider, id.0);
+    for _ in 0..2 {
+        insider.change(MembersChange::Remove(id)).unwrap();
+    }
     insider.stop();
 }
 
