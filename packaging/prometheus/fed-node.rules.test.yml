@@ -141,6 +141,21 @@ tests:
               summary: "No scheduled backup has been made for 1h 42m 0s"
               description: "That is half as long again as backup.every, or more. The node that leads makes them: its log says why it does not, `fed-node status` whether one leads; at that node, is backup.dir the folder it should be, and backup.every set as at the others?"
 
+  - name: voicemail that is repaired in time, and voicemail that is not
+    interval: 1m
+    input_series:
+      - { series: 'fed_node_voicemail_underreplicated{instance="n1", copies="0"}', values: "2x2 0x27 3x30" }
+      - { series: 'fed_node_voicemail_underreplicated{instance="n1", copies="1"}', values: "40x9 0x20 5x30" }
+      - { series: 'fed_node_voicemail_underreplicated{instance="n2", copies="0"}', values: "0x61" }
+      - { series: 'fed_node_backups_total{instance="n1", result="incomplete"}', values: "0x40 1x20" }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname=~"FedVoicemail.*|FedBackupIncomplete", alertstate="firing"})
+        eval_time: 9m
+        exp_samples: []
+      - expr: count(ALERTS{alertname=~"FedVoicemail.*|FedBackupIncomplete", alertstate="firing"})
+        eval_time: 55m
+        exp_samples: [{ labels: "{}", value: 3 }]
+
   - name: a federation without scheduled backups
     interval: 1m
     input_series:

@@ -113,6 +113,26 @@ groups:
         annotations:
           summary: "A scheduled backup failed at {{ $labels.instance }}"
           description: "Its log says why: backup.dir full or not writable, or no key (backup.key_file). It is tried again; until one is made, the last one is what there is."
+      - alert: FedBackupIncomplete
+        expr: sum by (instance) (increase(fed_node_backups_total{result="incomplete"}[1h])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "A scheduled backup at {{ $labels.instance }} is incomplete"
+          description: "It lacks voicemail audio, or was made without a quorum. The complete backups are kept. Run `fed-node doctor`."
+      - alert: FedVoicemailUnavailable
+        expr: max(fed_node_voicemail_underreplicated{copies="0"}) > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "No reachable node has the audio of {{ $value }} voicemail recordings"
+          description: "Start the nodes that are down, and keep their data folders. `fed-node doctor` names the users."
+      - alert: FedVoicemailSingleCopy
+        expr: max(fed_node_voicemail_underreplicated{copies="1"}) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} voicemail recordings have only one copy"
+          description: "A second copy needs another node that is up and above disk.min_free_mb. The log of the node that has the audio says what fails."
       - alert: FedBackupOverdue
         expr: time() - max(fed_node_backup_last_timestamp_seconds) > 1.5 * max(fed_node_backup_interval_seconds) and max(fed_node_backup_interval_seconds) > 0
         for: 10m

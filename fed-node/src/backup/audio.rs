@@ -1,25 +1,42 @@
 //! Voicemail audio in a backup: one entry for each stored message, after the state's files.
 
+use std::collections::HashMap;
 use std::fs;
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
+use data_encoding::HEXLOWER;
 use fed_core::kinds::VoiceMessage;
 use fed_core::map::MapView;
 use fed_raft::Backup;
+use sha2::{Digest, Sha256};
 
 use super::archive::Packer;
+use super::scratch::Scratch;
 use crate::datadir::audio::AudioStore;
 
 /// What the names of the entries begin with.
 pub(super) const PREFIX: &str = "voicemail.";
 
+/// The result of a search for a message's audio.
+pub(crate) enum Fetched {
+    Audio(Vec<u8>),
+    /// The message was deleted after the backup began.
+    Deleted,
+    Unavailable,
+}
+
 /// Gets a message's audio from any node that has it. Blocks.
-pub(crate) type FetchAudio = Arc<dyn Fn(&str, &VoiceMessage) -> Option<Vec<u8>> + Send + Sync>;
+pub(crate) type FetchAudio = Arc<dyn Fn(&str, &VoiceMessage) -> Fetched + Send + Sync>;
 
 fn entry_name(id: &str) -> String {
     format!("{PREFIX}{id}.wav")
+}
+
+/// An empty entry in place of the audio of a deleted message. Older versions ignore it.
+fn tombstone_name(id: &str) -> String {
+    format!("{PREFIX}{id}.deleted")
 }
 
 /// The stored messages and greetings in a backup's state.
@@ -31,51 +48,87 @@ pub(super) fn messages(backup: &Backup) -> io::Result<Vec<(String, VoiceMessage)
     Ok(messages.filter(|(_, message)| !message.pending).collect())
 }
 
-/// Skips audio that is unavailable: one lost message must not prevent every later backup.
+/// Skips audio that is unavailable, and returns how often: one lost message must not prevent every later backup.
 pub(super) fn pack(
     packer: &mut Packer<impl Write>,
     messages: &[(String, VoiceMessage)],
     fetch: &FetchAudio,
-) -> io::Result<()> {
+) -> io::Result<usize> {
+    let mut missing = 0;
     for (id, message) in messages {
-        if let Some(audio) = fetch(id, message) {
-            packer.add(&entry_name(id), audio.len() as u64, &audio[..])?;
+        match fetch(id, message) {
+            Fetched::Audio(audio) => packer.add(&entry_name(id), audio.len() as u64, &audio[..])?,
+            Fetched::Deleted => packer.add(&tombstone_name(id), 0, io::empty())?,
+            Fetched::Unavailable => missing += 1,
         }
     }
-    Ok(())
+    Ok(missing)
 }
 
-/// The audio entries that were unpacked into a folder.
-pub(crate) struct Unpacked {
-    files: Vec<(String, PathBuf)>,
-    /// The ids of the messages that have no entry.
-    pub(super) missing: Vec<String>,
+/// The audio entries of a backup that is being read. They reach a disk only for a restore.
+pub(super) struct Entries {
+    /// SHA-256 in hex, by entry name.
+    checksums: HashMap<String, String>,
+    folder: Option<Scratch>,
 }
 
-impl Unpacked {
+impl Entries {
+    pub(super) fn new(folder: Option<Scratch>) -> Self {
+        let checksums = HashMap::new();
+        Self { checksums, folder }
+    }
+
+    pub(super) fn add(&mut self, name: String, audio: &[u8]) -> io::Result<()> {
+        if let Some(folder) = &self.folder {
+            fs::write(folder.path().join(&name), audio)?;
+        }
+        self.checksums.insert(name, HEXLOWER.encode(&Sha256::digest(audio)));
+        Ok(())
+    }
+
     /// Compares each entry with the checksum in the state.
-    pub(super) fn verify(folder: &Path, backup: &Backup) -> io::Result<Self> {
-        let (mut files, mut missing) = (Vec::new(), Vec::new());
+    pub(super) fn verify(self, backup: &Backup) -> io::Result<Verified> {
+        let (mut present, mut missing, mut deleted) = (Vec::new(), Vec::new(), Vec::new());
         for (id, message) in messages(backup)? {
-            let file = folder.join(entry_name(&id));
-            if !file.exists() {
-                missing.push(id);
-            } else if message.matches(&fs::read(&file)?) {
-                files.push((id, file));
-            } else {
-                return Err(io::Error::other(format!(
-                    "the audio of voicemail message {id} is damaged: use another backup"
-                )));
+            match self.checksums.get(&entry_name(&id)) {
+                Some(checksum) if *checksum == message.sha256 => present.push(id),
+                Some(_) => {
+                    return Err(io::Error::other(format!(
+                        "the audio of voicemail message {id} is damaged: use another backup"
+                    )));
+                }
+                None if self.checksums.contains_key(&tombstone_name(&id)) => deleted.push(id),
+                None => missing.push(id),
             }
         }
-        Ok(Self { files, missing })
+        Ok(Verified {
+            present,
+            missing,
+            deleted,
+            folder: self.folder,
+        })
     }
+}
 
+/// The ids of a backup's messages, by what it has of them.
+pub(crate) struct Verified {
+    present: Vec<String>,
+    /// No reachable node had their audio.
+    pub(crate) missing: Vec<String>,
+    /// They were deleted while the backup was made.
+    pub(crate) deleted: Vec<String>,
+    folder: Option<Scratch>,
+}
+
+impl Verified {
     /// Moves the audio into a node's data folder.
     pub(crate) fn restore(&self, data_dir: &Path) -> io::Result<()> {
+        let folder = self.folder.as_ref();
+        let folder = folder.ok_or_else(|| io::Error::other("the audio was not unpacked"))?;
         let store = AudioStore::new(data_dir);
-        for (id, file) in &self.files {
-            store.write(id, &fs::read(file)?)?;
+        for id in &self.present {
+            let file = folder.path().join(entry_name(id));
+            store.write(id, &fs::read(&file)?)?;
             fs::remove_file(file)?;
         }
         Ok(())

@@ -4,13 +4,14 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 
+use fed_core::kinds::VoiceMessage;
 use fed_raft::Backup;
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 
 use super::archive::Unpacker;
-use super::audio::{self, Unpacked};
+use super::audio::{self, Entries, Verified};
 use super::head::{self, Head};
 use super::scratch::Scratch;
 use super::seal::{Sealing, Unsealing};
@@ -82,19 +83,20 @@ impl Writing {
     }
 
     /// Ends the file, reads all of it again, opens the state in it and compares hash and counts; then it gets its name.
-    pub(crate) fn keep(self, path: &Path, key: &Secret) -> Outcome<Head> {
+    /// The state is unpacked inside `staging` meanwhile. Also returns the ids of the messages whose audio is missing.
+    pub(crate) fn keep(self, path: &Path, key: &Secret, staging: &Path) -> Outcome<(Head, Vec<String>)> {
         let written = self.out.finish().and_then(Sealing::finish);
         let synced = written
             .and_then(|buffer| buffer.into_inner().map_err(io::IntoInnerError::into_error))
             .and_then(|file| file.sync_all());
         let kept = synced.map_err(|error| at(&self.temporary, &error)).and_then(|()| {
-            let opened = Opened::unpack(at_path(&self.temporary)?, &self.temporary, key, folder_of(path))?;
+            let opened = Opened::unpack(at_path(&self.temporary)?, &self.temporary, key, staging)?;
             opened.verify(&self.temporary)?;
-            Ok(opened.head.clone())
+            Ok((opened.head.clone(), opened.audio.missing.clone()))
         });
-        let named = kept.and_then(|head| {
+        let named = kept.and_then(|contents| {
             let rename = std::fs::rename(&self.temporary, path).and_then(|()| File::open(folder_of(path))?.sync_all());
-            rename.map(|()| head).map_err(|error| at(path, &error))
+            rename.map(|()| contents).map_err(|error| at(path, &error))
         });
         match &named {
             Ok(_) => temporary::forget(&self.temporary),
@@ -207,16 +209,26 @@ pub(crate) struct Opened {
     pub(crate) head: Head,
     pub(crate) cluster_key: Option<Vec<u8>>,
     pub(crate) backup: Backup,
-    pub(crate) audio: Unpacked,
-    _scratch: [Scratch; 2],
+    pub(crate) audio: Verified,
+    _scratch: Scratch,
 }
 
 impl Opened {
-    /// Reads the whole file, which is the one at this path, and puts what is in it into a folder inside `parent`.
+    /// Reads the whole file, which is the one at this path, and puts the state into a folder inside `parent`. Audio is
+    /// verified in memory.
     pub(crate) fn unpack(file: File, path: &Path, key: &Secret, parent: &Path) -> Outcome<Self> {
+        Self::read(file, path, key, parent, Entries::new(None))
+    }
+
+    /// As [`Opened::unpack`], but also keeps the audio, for a restore.
+    pub(crate) fn unpack_with_audio(file: File, path: &Path, key: &Secret, parent: &Path) -> Outcome<Self> {
+        let folder = Scratch::new(parent).map_err(|error| at(parent, &error))?;
+        Self::read(file, path, key, parent, Entries::new(Some(folder)))
+    }
+
+    fn read(file: File, path: &Path, key: &Secret, parent: &Path, mut audio: Entries) -> Outcome<Self> {
         let (head, mut contents) = begin(file, path, key)?;
         let scratch = Scratch::new(parent).map_err(|error| at(parent, &error))?;
-        let audio_scratch = Scratch::new(parent).map_err(|error| at(parent, &error))?;
         let mut cluster_key = None;
         while let Some((name, size)) = contents.next_file().map_err(|error| broken(path, &error))? {
             if name == CLUSTER_KEY && size <= SMALL {
@@ -225,32 +237,29 @@ impl Opened {
                 cluster_key = Some(bytes);
                 continue;
             }
-            let folder = if name.starts_with(audio::PREFIX) {
-                &audio_scratch
-            } else {
-                &scratch
-            };
-            let to = folder.path().join(&name);
+            if name.starts_with(audio::PREFIX) {
+                if size > VoiceMessage::MAX_BYTES {
+                    return Err(not_whole(path, &format!("{name} is too large: use another backup")));
+                }
+                let mut bytes = Vec::new();
+                contents.content(&mut bytes).map_err(|error| broken(path, &error))?;
+                audio.add(name, &bytes).map_err(|error| at(parent, &error))?;
+                continue;
+            }
+            let to = scratch.path().join(&name);
             let mut out = BufWriter::new(File::create(&to).map_err(|error| at(&to, &error))?);
             contents.content(&mut out).map_err(|error| broken(path, &error))?;
             out.flush().map_err(|error| at(&to, &error))?;
         }
         contents.ends().map_err(|error| broken(path, &error))?;
         let backup = Backup::open(scratch.path()).map_err(|error| not_whole(path, &error))?;
-        let audio = Unpacked::verify(audio_scratch.path(), &backup).map_err(|error| not_whole(path, &error))?;
-        if let Some(first) = audio.missing.first() {
-            talk!(
-                "warning: the backup lacks the audio of {} voicemail message(s), such as {first}: no reachable node \
-                 had it when the backup was created",
-                audio.missing.len()
-            );
-        }
+        let audio = audio.verify(&backup).map_err(|error| not_whole(path, &error))?;
         Ok(Self {
             head,
             cluster_key,
             backup,
             audio,
-            _scratch: [scratch, audio_scratch],
+            _scratch: scratch,
         })
     }
 

@@ -10,13 +10,15 @@ pub(crate) mod file;
 #[cfg(test)]
 mod fuzz;
 pub(crate) mod head;
+pub(crate) mod rehearsal;
 mod schedule;
 mod scratch;
 mod seal;
 mod source;
+mod space;
 
 pub use crate::compat::in_backup::*;
-pub(crate) use audio::FetchAudio;
+pub(crate) use audio::{FetchAudio, Fetched};
 pub use file::at_path;
 pub use head::Head;
 pub use schedule::{Schedule, Scheduled};

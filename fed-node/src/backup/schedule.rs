@@ -3,26 +3,33 @@
 //! When one is due is read off the names of those in the folder, so that a restart does not make one early. A new leader whose
 //! folder lacks them makes one at once: let the nodes share the folder, or take the few more. A name from the future was given while a
 //! clock was wrong: such a backup puts none off, and is the first to go.
+//!
+//! A backup that lacks audio or was made without a quorum is named as incomplete, and never displaces a complete one.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fed_core::map::FederationMap;
+use fed_core::map::{FederationMap, MapView};
 use fed_raft::Cluster;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use super::file::Writing;
 use super::head::Head;
-use super::source::Source;
+use super::source::{Making, Source};
+use super::{rehearsal, scratch, space};
 use crate::base::codes::Code;
 use crate::base::time::unix_now;
-use crate::config::BackupConfig;
+use crate::config::{BackupConfig, Secret};
 
 const PREFIX: &str = "federation-";
 const SUFFIX: &str = ".fedbackup";
+/// Precedes the suffix.
+const INCOMPLETE: &str = ".incomplete";
+/// A temporary file that has not changed for this long belongs to no running process.
+const ABANDONED: Duration = Duration::from_secs(3_600);
 /// Between two looks whether one is due, and after a failure.
 const LOOK: Duration = Duration::from_secs(1);
 const AFTER_FAILURE: Duration = Duration::from_secs(60);
@@ -34,6 +41,7 @@ pub struct Scheduled(Arc<Mutex<Record>>);
 #[derive(Debug, Clone, Copy, Default)]
 struct Record {
     made: u64,
+    incomplete: u64,
     failed: u64,
     last_made_at: u64,
     last_revision: u64,
@@ -49,7 +57,7 @@ impl Scheduled {
             ..Record::default()
         };
         if !config.every.is_zero()
-            && let Some(newest) = newest(&config.dir, unix_now())
+            && let Some(newest) = past(&config.dir, unix_now()).rfind(|kept| kept.complete)
         {
             (record.last_made_at, record.last_revision) = (newest.made_at, newest.revision);
         }
@@ -73,13 +81,14 @@ impl Scheduled {
             "Scheduled backups that this node made, by result.",
             &[
                 ("_total{result=\"made\"}", record.made),
+                ("_total{result=\"incomplete\"}", record.incomplete),
                 ("_total{result=\"failed\"}", record.failed),
             ],
         );
         one(
             "gauge",
             "fed_node_backup_last_timestamp_seconds",
-            "Creation time of the newest scheduled backup known to this node; 0 if there is none.",
+            "Creation time of the newest complete scheduled backup known to this node; 0 if there is none.",
             &[("", record.last_made_at)],
         );
         one(
@@ -113,12 +122,19 @@ pub struct Schedule {
 impl Schedule {
     /// Makes them until `stop`.
     pub async fn run(self, stop: CancellationToken) {
+        let dir = self.config.dir.clone();
+        // Another node may be writing to a shared folder.
+        tokio::task::spawn_blocking(move || sweep(&dir, ABANDONED));
         // Not only when the first one is due, which may be tomorrow.
         if let Err(why) = self.config.key() {
             tracing::error!(why, "cannot create backups [{}]", Code::BackupNotMade);
         }
         loop {
             let pause = if self.leads() && self.is_due() {
+                // Not at the start: a node that has just joined does not have the map yet.
+                if rehearsal::is_marked(&MapView::new(&self.cluster.local())) {
+                    return tracing::warn!("this federation is a rehearsal: it makes no scheduled backups");
+                }
                 self.make_one().await
             } else {
                 LOOK
@@ -141,7 +157,12 @@ impl Schedule {
 
     async fn make_one(&self) -> Duration {
         match self.make().await {
-            Ok((path, head)) => {
+            Ok((path, _, Some(why))) => {
+                self.scheduled.0.lock().incomplete += 1;
+                tracing::error!(file = %path.display(), why, "the scheduled backup is incomplete; the complete ones are kept");
+                LOOK
+            }
+            Ok((path, head, None)) => {
                 tracing::info!(file = %path.display(), "backup saved and verified to {}", head.summary());
                 let mut record = self.scheduled.0.lock();
                 record.made += 1;
@@ -156,23 +177,69 @@ impl Schedule {
         }
     }
 
-    async fn make(&self) -> Result<(PathBuf, Head), String> {
+    async fn make(&self) -> Result<Saved, String> {
         let key = self.config.key()?;
+        if self.cluster.status().low_space {
+            return Err("not enough space in the data folder: it is below disk.min_free_mb".to_owned());
+        }
         let made = self.source.make().await?;
-        let (dir, keep) = (self.config.dir.clone(), self.config.keep);
-        let kept = tokio::task::spawn_blocking(move || {
-            std::fs::create_dir_all(&dir).map_err(|error| error.to_string())?;
-            let path = dir.join(format!("{PREFIX}{}-r{}{SUFFIX}", unix_now(), made.head().revision));
-            let mut writing = Writing::begin(&path, &key).map_err(|failure| failure.message)?;
-            if let Err(error) = made.pack(&mut writing) {
-                writing.discard();
-                return Err(error.to_string());
-            }
-            let head = writing.keep(&path, &key).map_err(|failure| failure.message)?;
-            drop_old(&dir, keep, unix_now());
-            Ok((path, head))
-        });
-        kept.await.map_err(|error| error.to_string())?
+        let (config, source) = (self.config.clone(), self.source.clone());
+        let saved = tokio::task::spawn_blocking(move || save(&made, &source, &config, &key));
+        saved.await.map_err(|error| error.to_string())?
+    }
+}
+
+/// The file, its head, and why it is incomplete, if it is.
+type Saved = (PathBuf, Head, Option<String>);
+
+/// Writes and verifies a backup, and then deletes old ones. Blocks.
+fn save(made: &Making, source: &Source, config: &BackupConfig, key: &Secret) -> Result<Saved, String> {
+    let (dir, staging, state) = (&config.dir, source.staging(), made.head().bytes);
+    std::fs::create_dir_all(dir).map_err(|error| error.to_string())?;
+    sweep(dir, Duration::ZERO);
+    // Verification unpacks the state again, perhaps on the same disk.
+    space::check(dir, made.most_bytes() + state, source.reserve)
+        .and_then(|()| space::check(&staging, state, source.reserve))
+        .map_err(|error| error.to_string())?;
+    let stem = format!("{PREFIX}{}-r{}", unix_now(), made.head().revision);
+    let path = |mark: &str| dir.join(format!("{stem}{mark}{SUFFIX}"));
+    let mut writing = Writing::begin(&path(""), key).map_err(|failure| failure.message)?;
+    let defect = match made.pack_counting(space::Guarded::new(&mut writing, dir, source.reserve)) {
+        Ok(0) if made.head().complete => None,
+        Ok(0) => Some("the node had no quorum".to_owned()),
+        Ok(missing) => Some(format!(
+            "no reachable node has the audio of {missing} voicemail message(s)"
+        )),
+        Err(error) => {
+            writing.discard();
+            return Err(error.to_string());
+        }
+    };
+    let path = path(if defect.is_some() { INCOMPLETE } else { "" });
+    let (head, _) = writing.keep(&path, key, &staging).map_err(|failure| failure.message)?;
+    drop_old(dir, config.keep, unix_now());
+    Ok((path, head, defect))
+}
+
+/// Removes what interrupted backups left: the schedule's partial files of at least this age, and the unencrypted folders
+/// of older versions or of a killed `backup create`.
+fn sweep(dir: &Path, partial_age: Duration) {
+    for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
+        let (name, path) = (entry.file_name().to_string_lossy().into_owned(), entry.path());
+        let modified = entry.metadata().and_then(|found| found.modified()).ok();
+        let age = modified.and_then(|at| at.elapsed().ok()).unwrap_or_default();
+        let random = name.strip_prefix(scratch::PREFIX).unwrap_or_default();
+        let is_scratch = random.len() == 16 && random.bytes().all(|byte| byte.is_ascii_hexdigit());
+        let removed = if is_scratch && age >= ABANDONED {
+            std::fs::remove_dir_all(&path)
+        } else if name.strip_suffix(".part").and_then(named).is_some() && age >= partial_age {
+            std::fs::remove_file(&path)
+        } else {
+            continue;
+        };
+        if let Err(error) = removed {
+            tracing::warn!(file = %path.display(), %error, "failed to remove what an interrupted backup left");
+        }
     }
 }
 
@@ -182,6 +249,7 @@ struct Kept {
     /// Seconds since 1970.
     made_at: u64,
     revision: u64,
+    complete: bool,
     path: PathBuf,
 }
 
@@ -190,11 +258,12 @@ fn kept(dir: &Path) -> Vec<Kept> {
     let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
     let mut found: Vec<_> = entries
         .filter_map(|entry| {
-            let (made_at, revision) = named(entry.file_name().to_str()?)?;
+            let (made_at, revision, complete) = named(entry.file_name().to_str()?)?;
             let path = entry.path();
             Some(Kept {
                 made_at,
                 revision,
+                complete,
                 path,
             })
         })
@@ -203,10 +272,12 @@ fn kept(dir: &Path) -> Vec<Kept> {
     found
 }
 
-/// When a backup of this name was made, and of which revision.
-fn named(name: &str) -> Option<(u64, u64)> {
-    let (made_at, revision) = name.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?.split_once("-r")?;
-    Some((made_at.parse().ok()?, revision.parse().ok()?))
+/// When a backup of this name was made, of which revision, and whether it is complete.
+fn named(name: &str) -> Option<(u64, u64, bool)> {
+    let stem = name.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?;
+    let incomplete = stem.strip_suffix(INCOMPLETE);
+    let (made_at, revision) = incomplete.unwrap_or(stem).split_once("-r")?;
+    Some((made_at.parse().ok()?, revision.parse().ok()?, incomplete.is_none()))
 }
 
 /// How far the clocks of the nodes that lead in turn may lie apart, in seconds: a name so much ahead is not yet one from the future.
@@ -214,24 +285,34 @@ const CLOCKS_APART: u64 = 300;
 
 /// Whether a backup is due at this time, in seconds since 1970.
 fn is_due(dir: &Path, every: Duration, now: u64) -> bool {
-    newest(dir, now).is_none_or(|newest| now >= newest.made_at.saturating_add(every.as_secs()))
+    past(dir, now)
+        .next_back()
+        .is_none_or(|newest| now >= newest.made_at.saturating_add(every.as_secs()))
 }
 
-/// The newest one that counts.
-fn newest(dir: &Path, now: u64) -> Option<Kept> {
-    kept(dir).into_iter().rfind(|kept| !is_of_the_future(kept.made_at, now))
+/// Those that are not dated in the future, oldest first.
+fn past(dir: &Path, now: u64) -> impl DoubleEndedIterator<Item = Kept> {
+    kept(dir)
+        .into_iter()
+        .filter(move |kept| !is_of_the_future(kept.made_at, now))
 }
 
 fn is_of_the_future(made_at: u64, now: u64) -> bool {
     made_at > now.saturating_add(CLOCKS_APART)
 }
 
-/// Removes all but `keep`, first those from the future, then the oldest.
+/// Keeps `keep` complete backups, and up to `keep` incomplete ones that are newer than the oldest of those. Backups from
+/// the future count as the oldest.
 fn drop_old(dir: &Path, keep: usize, now: u64) {
     let mut found = kept(dir);
     found.sort_by_key(|kept| (!is_of_the_future(kept.made_at, now), kept.made_at));
-    for Kept { path, .. } in &found[..found.len().saturating_sub(keep)] {
-        if let Err(error) = std::fs::remove_file(path) {
+    let (mut complete_kept, mut incomplete_kept) = (0, 0);
+    for Kept { path, complete, .. } in found.into_iter().rev() {
+        if complete_kept < keep && complete {
+            complete_kept += 1;
+        } else if complete_kept < keep && incomplete_kept < keep {
+            incomplete_kept += 1;
+        } else if let Err(error) = std::fs::remove_file(&path) {
             tracing::warn!(file = %path.display(), %error, "failed to remove an old backup");
         }
     }
@@ -315,6 +396,18 @@ mod tests {
             none.contains("fed_node_backup_interval_seconds 0\n") && none.contains("last_timestamp_seconds 0\n"),
             "{none}"
         );
+    }
+
+    #[test]
+    fn incomplete_backups_rotate_among_themselves_until_complete_ones_replace_them() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut left = Vec::new();
+        for (at, mark) in (1..).zip(["", "", INCOMPLETE, INCOMPLETE, INCOMPLETE, "", ""]) {
+            std::fs::write(folder.path().join(format!("{PREFIX}{at}-r7{mark}{SUFFIX}")), "").unwrap();
+            drop_old(folder.path(), 2, at);
+            left.push(kept(folder.path()).iter().map(|kept| kept.made_at).collect::<Vec<_>>());
+        }
+        assert_eq!(left[4..], [vec![1, 2, 4, 5], vec![2, 4, 5, 6], vec![6, 7]]);
     }
 
     #[test]

@@ -5,6 +5,9 @@ use std::path::{Path, PathBuf};
 
 use crate::datadir::temporary;
 
+/// What the names of these folders begin with.
+pub(super) const PREFIX: &str = "fed-backup-";
+
 /// Removed with everything in it when dropped.
 #[derive(Debug)]
 pub(crate) struct Scratch(PathBuf);
@@ -13,7 +16,7 @@ impl Scratch {
     /// A new folder inside `parent`, which is made when it is not there.
     pub(crate) fn new(parent: &Path) -> io::Result<Self> {
         use std::os::unix::fs::DirBuilderExt;
-        let path = parent.join(format!("fed-backup-{:016x}", rand::random::<u64>()));
+        let path = parent.join(format!("{PREFIX}{:016x}", rand::random::<u64>()));
         std::fs::create_dir_all(parent)?;
         temporary::note(&path);
         std::fs::DirBuilder::new().mode(0o700).create(&path)?;

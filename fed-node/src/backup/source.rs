@@ -12,7 +12,7 @@ use fed_core::map::FederationMap;
 use fed_raft::{Cluster, Consistency};
 
 use super::archive::Packer;
-use super::audio::{self, FetchAudio};
+use super::audio::{self, FetchAudio, Fetched};
 use super::file::{CLUSTER_KEY, HEAD};
 use super::head::Head;
 use super::scratch::Scratch;
@@ -33,6 +33,8 @@ pub struct Source {
     data_dir: PathBuf,
     node_name: String,
     audio: FetchAudio,
+    /// Bytes that scheduled backups leave free.
+    pub(super) reserve: u64,
 }
 
 impl Source {
@@ -48,7 +50,8 @@ impl Source {
         }
         let store = AudioStore::new(data_dir);
         Self {
-            audio: Arc::new(move |id, message| store.read(id, message).ok()),
+            audio: Arc::new(move |id, message| store.read(id, message).map_or(Fetched::Unavailable, Fetched::Audio)),
+            reserve: 0,
             cluster,
             data_dir: data_dir.to_owned(),
             node_name: node_name.to_owned(),
@@ -58,6 +61,16 @@ impl Source {
     /// Takes voicemail audio from `audio`, and not only from this node's data folder.
     pub(crate) fn with_audio(self, audio: FetchAudio) -> Self {
         Self { audio, ..self }
+    }
+
+    /// Has scheduled backups leave this many bytes free.
+    pub(crate) fn with_reserve(self, reserve: u64) -> Self {
+        Self { reserve, ..self }
+    }
+
+    /// The folder for unencrypted temporary files. It is emptied at each start.
+    pub(super) fn staging(&self) -> PathBuf {
+        workshop(&self.data_dir)
     }
 
     /// Takes the state as it is now. With a quorum, everything that was acknowledged before this call is in it.
@@ -118,6 +131,17 @@ impl Making {
     /// # Errors
     /// When a file cannot be read, or `out` not be written.
     pub fn pack(&self, out: impl Write) -> io::Result<()> {
+        self.pack_counting(out).map(drop)
+    }
+
+    /// An upper bound for the size of the file, with a margin for framing and for data that does not compress.
+    pub(super) fn most_bytes(&self) -> u64 {
+        let audio: u64 = self.messages.iter().map(|(_, message)| message.bytes).sum();
+        (self.head.bytes + audio) / 50 * 51 + (64 << 10)
+    }
+
+    /// As [`Making::pack`]; returns the number of messages whose audio is missing.
+    pub(super) fn pack_counting(&self, out: impl Write) -> io::Result<usize> {
         let mut packer = Packer::new(out);
         let head = serde_json::to_vec_pretty(&self.head)?;
         packer.add(HEAD, head.len() as u64, &head[..])?;
@@ -127,7 +151,7 @@ impl Making {
         for (name, size) in &self.files {
             packer.add(name, *size, File::open(self.folder.join(name))?)?;
         }
-        audio::pack(&mut packer, &self.messages, &self.audio.0)?;
-        packer.finish().map(drop)
+        let missing = audio::pack(&mut packer, &self.messages, &self.audio.0)?;
+        packer.finish().map(|_| missing)
     }
 }

@@ -13,6 +13,7 @@ use fed_proto::client::operations_client::OperationsClient;
 use fed_proto::client::placement_client::PlacementClient;
 use fed_proto::client::records_client::RecordsClient;
 use fed_proto::client::sql_client::SqlClient;
+use fed_proto::client::storage_client::StorageClient;
 use fed_proto::client::voicemail_client::VoicemailClient;
 use fed_raft::security::{Connector, NotBelieved};
 use tonic::service::interceptor::InterceptedService;
@@ -39,6 +40,7 @@ pub struct Client {
     /// The calls for records of any kind.
     pub records: RecordsClient<InterceptedService<Channel, Bearer>>,
     pub(crate) sql: SqlClient<InterceptedService<Channel, Bearer>>,
+    pub(crate) storage: StorageClient<InterceptedService<Channel, Bearer>>,
     pub(crate) voicemail: VoicemailClient<InterceptedService<Channel, Bearer>>,
     /// The node asked.
     pub address: Address,
@@ -101,6 +103,7 @@ impl Client {
         let records = RecordsClient::with_interceptor(channel.clone(), bearer.clone());
         let records = records.max_decoding_message_size(LARGEST_ANSWER);
         let sql = SqlClient::with_interceptor(channel.clone(), bearer.clone());
+        let storage = StorageClient::with_interceptor(channel.clone(), bearer.clone());
         let voicemail = VoicemailClient::with_interceptor(channel.clone(), bearer.clone());
         let api = FederationClient::with_interceptor(channel, bearer).max_decoding_message_size(LARGEST_ANSWER);
         Ok(Self {
@@ -110,6 +113,7 @@ impl Client {
             placement: placement.max_decoding_message_size(LARGEST_ANSWER),
             records,
             sql,
+            storage,
             voicemail: voicemail.max_decoding_message_size(LARGEST_ANSWER),
             address: address.clone(),
             library: library.retry_for(Duration::ZERO),

@@ -8,7 +8,7 @@ use fed_core::kinds::{Kind, Mailbox};
 use super::commands::capacity;
 use super::commands::migration::{self, DrainCommand, MoveCommand};
 use super::commands::roster::{self, ExportFlags, ImportFlags};
-use super::commands::{asterisk_config, connect, dispatch, health, record, sql, version, voicemail, web};
+use super::commands::{asterisk_config, backup, connect, dispatch, health, record, sql, version, voicemail, web};
 use super::{Access, Cli, Client, Intent, Output, help};
 use crate::base::{Exit, Failure, Outcome};
 use crate::config::{self, Config, ConfigFlags};
@@ -34,6 +34,14 @@ fn add_flags(command: Command) -> Command {
     match command.get_name() {
         "user" => MoveCommand::augment_subcommands(command.mut_subcommands(add_flags)),
         "node" => DrainCommand::augment_subcommands(command),
+        "backup" => command.mut_subcommands(add_flags),
+        "restore" => command.arg(
+            Arg::new("rehearsal")
+                .long("rehearsal")
+                .action(ArgAction::SetTrue)
+                .help_heading(None::<&str>)
+                .help("Test the backup: the new federation runs no trunks, sends no mail and schedules no backups"),
+        ),
         "join" => command.arg(
             Arg::new("edge")
                 .long("edge")
@@ -93,6 +101,13 @@ pub async fn execute(matches: &ArgMatches) -> Outcome {
     }
     if let Some(args) = record::parse(matches) {
         return record::record(&client(matches).await?, args, intent).await;
+    }
+    if let Some(("restore", own)) = matches.subcommand_matches("backup").and_then(ArgMatches::subcommand)
+        && own.get_flag("rehearsal")
+    {
+        let args: backup::RestoreArgs = parse(own)?;
+        crate::datadir::temporary::clear_when_interrupted()?;
+        return backup::restore_command(backup::Purpose::Rehearsal, &load(matches, &args.flags)?, &args, intent);
     }
     match matches.subcommand_matches("user").and_then(ArgMatches::subcommand) {
         Some(("import", own)) => {

@@ -62,7 +62,7 @@ async fn came(signals: &mut Signal) {
 }
 
 /// Takes away what is there.
-fn clear() {
+pub(crate) fn clear() {
     for path in std::mem::take(&mut *THERE.lock()) {
         for _ in 0..TRIES {
             let gone = if path.is_dir() {

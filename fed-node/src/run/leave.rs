@@ -9,13 +9,14 @@ use fed_core::command::{Command, Expect, Refusal, Reply};
 use fed_core::ids::NodeId;
 use fed_core::map::{FederationMap, MapView};
 use fed_raft::{Cluster, Consistency, MembersChange, MembersError, MembersOrder, Snapshot};
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::base::codes::Code;
 use crate::compat::Leave;
 use crate::security::{self, Vault};
 use crate::service::diagnostics::node_info;
+use crate::service::voicemail::Voicemail;
 use crate::service::{Removal, ServiceError, edge, error};
 
 /// Longest wait for the newest state, before what this node has is believed.
@@ -25,9 +26,13 @@ const NEWEST_WITHIN: Duration = Duration::from_secs(1);
 const ANSWERING_WITHIN: Duration = Duration::from_secs(1);
 
 /// Removes nodes over this node's member of the cluster.
+#[derive(Clone)]
 pub(super) struct Leaver {
     pub(super) cluster: Cluster<FederationMap>,
     pub(super) vault: Arc<Vault>,
+    pub(super) voicemail: Arc<Voicemail>,
+    /// Held by the one attempt of this node to leave.
+    pub(super) turn: Arc<Mutex<()>>,
     /// True while this node is leaving, so that it does not write itself back into the map; false again when it was not let go.
     pub(super) leaving: watch::Sender<bool>,
     /// Cancelled last: this node has left and stops.
@@ -37,7 +42,12 @@ pub(super) struct Leaver {
 #[async_trait]
 impl Leave for Leaver {
     async fn remove(&self, who: Actor, node: NodeId, how: Removal) -> Result<u64, tonic::Status> {
-        Ok(self.remove_node(who, node, how).await?)
+        // A handover can outlast the request, and must not be cancelled between its steps.
+        let leaver = self.clone();
+        let removal = tokio::spawn(async move { leaver.remove_node(who, node, how).await });
+        Ok(removal
+            .await
+            .map_err(|error| ServiceError::internal(error.to_string()))??)
     }
 }
 
@@ -73,13 +83,31 @@ impl Leaver {
             let kept = self.cluster.check_removal(node, ANSWERING_WITHIN).await;
             kept.map_err(|error| error::not_changed(&error))?;
         }
-        if !own {
-            return self.take_out(who, node, how).await;
+        if own {
+            return self.leave(who, how).await;
         }
+        if how.cut_off {
+            self.voicemail.rescue_from(node).await;
+        } else {
+            self.voicemail.check_removal(node, false).await?;
+        }
+        self.take_out(who, node, how).await
+    }
+
+    /// Removes this node, once other nodes have its audio.
+    async fn leave(&self, who: Actor, how: Removal) -> Result<u64, ServiceError> {
+        let _turn = self.turn.try_lock().map_err(|_| {
+            ServiceError::failed_precondition("this node is already leaving; it stops when it has finished")
+        })?;
+        let handover = self.voicemail.hand_over().await;
+        let handed_over = handover.inspect_err(|error| tracing::warn!("{}", error.message()))?;
         self.leaving.send_replace(true);
-        let outcome = self.take_out(who, node, how).await;
+        let outcome = self.take_out(who, self.cluster.id(), how).await;
         match outcome {
-            Ok(_) => self.left.cancel(),
+            Ok(_) => {
+                handed_over.permanently();
+                self.left.cancel();
+            }
             // Not let go: its record comes back, and with it what is registered at its Asterisk.
             Err(_) => drop(self.leaving.send_replace(false)),
         }

@@ -66,6 +66,8 @@ pub async fn run(config: Config) -> Outcome {
     }
     service_manager::stopping();
     running.stop().await;
+    // A backup in progress ends with the process.
+    crate::datadir::temporary::clear();
     match ended {
         Some(Err(failure)) => Err(failure),
         Some(Ok(why)) => {

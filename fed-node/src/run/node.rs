@@ -186,8 +186,9 @@ impl Running {
             router: router.clone(),
         };
         let voicemail = Voicemail::start(&cluster, &services, &vault, &router, agi_address.ip(), &mut tasks);
-        let source =
-            Source::new(cluster.clone(), &config.data_dir, &config.node.name).with_audio(voicemail.audio_for_backups());
+        let source = Source::new(cluster.clone(), &config.data_dir, &config.node.name)
+            .with_audio(voicemail.audio_for_backups())
+            .with_reserve(config.disk.min_free_mb << 20);
         let view = NodeView {
             cluster: cluster.clone(),
             name: config.node.name.clone(),
@@ -203,6 +204,8 @@ impl Running {
             leave: Arc::new(Leaver {
                 cluster: cluster.clone(),
                 vault: vault.clone(),
+                voicemail: voicemail.clone(),
+                turn: Arc::default(),
                 leaving,
                 left: left.clone(),
             }),
@@ -235,6 +238,7 @@ impl Running {
                     router: router.clone(),
                     agi: agi.stats(),
                     services: services.clone(),
+                    voicemail: service.0.voicemail.clone(),
                     certificate: security::Validity::of(config, protection),
                 };
                 let entrance = metrics::Entrance {

@@ -7,6 +7,7 @@
 mod asterisk;
 mod audit;
 mod backup;
+mod backup_safety;
 mod book;
 mod canary;
 mod capabilities;
@@ -56,3 +57,4 @@ mod traces;
 mod upgrade;
 mod validation;
 mod voicemail;
+mod voicemail_copies;

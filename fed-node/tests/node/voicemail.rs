@@ -16,11 +16,11 @@ const BACKUP_KEY: &str = "a key of some length";
 const ID: &str = "2bd806c9-7692c3ad3540bb80";
 
 /// More than two chunks of a transfer between nodes. Also the audio in the fixture.
-fn audio() -> Vec<u8> {
+pub(crate) fn audio() -> Vec<u8> {
     (0..=250).cycle().take(600_000).collect()
 }
 
-fn audio_file(node: &Node, id: &str) -> PathBuf {
+pub(crate) fn audio_file(node: &Node, id: &str) -> PathBuf {
     node.data_dir().join(format!("voicemail/{id}.wav"))
 }
 
@@ -30,8 +30,8 @@ fn secret(node: &Node, text: &str) -> String {
     file.display().to_string()
 }
 
-/// Gives alice a message whose audio only this node has, and returns its id.
-fn add_message(node: &Node, recording: &str, pending: bool) -> String {
+/// Gives alice a message without audio, and returns its id.
+pub(crate) fn add_record(node: &Node, recording: &str, pending: bool) -> String {
     let user = UserId::new("alice").unwrap();
     let (id, message) = (VoiceMessage::id(&user, recording), VoiceMessage::new(&user, &audio()));
     let csv = format!(
@@ -39,6 +39,12 @@ fn add_message(node: &Node, recording: &str, pending: bool) -> String {
         message.bytes, message.sha256
     );
     run(node, &import(node, "voicemail-message", &csv)).ok();
+    id
+}
+
+/// Gives alice a message whose audio only this node has, and returns its id.
+pub(crate) fn add_message(node: &Node, recording: &str, pending: bool) -> String {
+    let id = add_record(node, recording, pending);
     fs::create_dir_all(node.data_dir().join("voicemail")).unwrap();
     let whole = node.dir.join("whole.wav");
     fs::write(&whole, audio()).unwrap();
@@ -47,7 +53,7 @@ fn add_message(node: &Node, recording: &str, pending: bool) -> String {
 }
 
 /// Deletes another message, which makes each node check its files.
-fn trigger_upkeep(node: &Node, recording: &str) {
+pub(crate) fn trigger_upkeep(node: &Node, recording: &str) {
     let id = add_message(node, recording, false);
     run(node, &format!("voicemail erase alice {id} --yes")).ok();
     until("deleted audio is removed", || {

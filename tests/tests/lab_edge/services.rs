@@ -22,6 +22,12 @@ pub(crate) fn forwards_groups_queues_and_rooms_reach_other_servers(lab: &mut Lab
         .rtp()
         .wait_prompt("activated", DEADLINE)?;
     ann.reaches(lab, &bob.number, &cat)?;
+    // The forward would outlive the edge that stored it, and no other.
+    let kept = format!("user {}, who keeps: forward to {} (always)", bob.phone.id(), cat.number);
+    for edge in EDGES {
+        let plan = run(lab, &format!("leave {} --dry-run", lab.hosts[edge].name))?;
+        ensure!(plan.contains(&kept) == (edge == bob.host), "{plan}");
+    }
 
     run(
         lab,

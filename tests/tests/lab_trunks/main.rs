@@ -5,11 +5,19 @@ mod faults;
 mod fraud;
 mod inbound;
 mod outbound;
+mod rehearsal;
 #[allow(dead_code, reason = "lab_services uses all of it")]
 #[path = "../lab_services/support.rs"]
 mod support;
 
 fn main() -> std::process::ExitCode {
-    let cases = [outbound::CASES, inbound::CASES, fraud::CASES, faults::CASES].concat();
+    let cases = [
+        outbound::CASES,
+        inbound::CASES,
+        fraud::CASES,
+        faults::CASES,
+        rehearsal::CASES,
+    ]
+    .concat();
     fed_tests::lab::cases::main(carrier::start, &cases)
 }

@@ -43,7 +43,7 @@ pub struct LeaveArgs {
     /// Remove NODE even if that loses the quorum; repeat its name to confirm
     #[arg(long, value_name = "NODE", requires = "node")]
     pub force_lose_quorum: Option<String>,
-    /// Remove NODE while it is running, for example if compromised; calls that need it fail
+    /// Remove NODE even if it is running or may have the last copy of voicemail
     #[arg(long, requires = "node")]
     pub cut_off: bool,
 }

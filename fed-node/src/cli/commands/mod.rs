@@ -116,13 +116,7 @@ pub async fn dispatch(cli: Cli) -> Outcome {
             debug::bundle(cli.config.as_deref(), &cli.access, &args, intent).await
         }
         Command::Backup(BackupCommand::Restore(args)) => {
-            let configured = config(&args.flags)?.backup.key_file;
-            let key = backup::key_of(args.key_file.as_deref(), configured.as_deref(), false)?;
-            let (config, file) = (config(&args.flags)?, crate::backup::at_path(&args.file)?);
-            // Root's are the key and often the backup; what is made of them is the node's.
-            owner::as_owner(&config.data_dir, || {
-                backup::restore(&config, file, &args.file, &key, intent)
-            })
+            backup::restore_command(backup::Purpose::Production, &config(&args.flags)?, &args, intent)
         }
         Command::Backup(BackupCommand::Create(args)) => {
             let config = config(&ConfigFlags::default())?;

@@ -3,6 +3,7 @@
 #[cfg(test)]
 pub(crate) mod fixture;
 mod trunks;
+pub(super) mod voicemail;
 mod words;
 
 use std::collections::BTreeSet;
@@ -48,6 +49,8 @@ pub(super) struct StatusView {
     uptime_s: u64,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     trunks: Vec<trunks::TrunkView>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    voicemail: Option<voicemail::VoicemailView>,
 }
 
 #[derive(Debug, Clone, Serialize)]
@@ -107,6 +110,12 @@ pub(super) async fn status(client: &Client, output: Output) -> Outcome {
         Ok(trunks) => view.trunks = trunks,
         Err(failure) => crate::talk!("warning: the state of the trunks is unknown: {}", failure.message),
     }
+    if view.quorum {
+        match voicemail::VoicemailView::fetch(client).await {
+            Ok(copies) => view.voicemail = copies,
+            Err(failure) => crate::talk!("warning: {}", failure.message),
+        }
+    }
     print(output, &view)
 }
 
@@ -156,6 +165,7 @@ impl From<pb::StatusReply> for StatusView {
             version: reply.version,
             uptime_s: reply.uptime_s,
             trunks: Vec::new(),
+            voicemail: None,
         }
     }
 }

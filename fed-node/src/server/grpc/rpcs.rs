@@ -10,6 +10,7 @@ use fed_proto::client::placement_server::Placement;
 use fed_proto::client::records_server::Records;
 use fed_proto::client::registrar_server::Registrar;
 use fed_proto::client::sql_server::Sql;
+use fed_proto::client::storage_server::Storage;
 use fed_proto::client::voicemail_server::Voicemail;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -128,6 +129,11 @@ rpcs! {
 rpcs! {
     Sql {}
     query(pb::SqlRequest) -> pb::SqlReply;
+}
+
+rpcs! {
+    Storage {}
+    get_voicemail_copies(pb::GetVoicemailCopiesRequest) -> pb::VoicemailCopies;
 }
 
 rpcs! {

@@ -26,6 +26,7 @@ pub(crate) fn services(api: &ApiService) -> Routes {
         .add_service(guard(api, pb::placement_server::PlacementServer::new(api.clone())))
         .add_service(guard(api, pb::registrar_server::RegistrarServer::new(api.clone())))
         .add_service(guard(api, pb::sql_server::SqlServer::new(api.clone())))
+        .add_service(guard(api, pb::storage_server::StorageServer::new(api.clone())))
         .add_service(guard(api, pb::voicemail_server::VoicemailServer::new(api.clone())))
         .prepare()
 }

@@ -49,6 +49,7 @@ pub struct Sources {
     /// The node's certificate, where it has one.
     pub(crate) certificate: Option<Validity>,
     pub(crate) services: Arc<fed_ari::services::Services>,
+    pub(crate) voicemail: Arc<service::voicemail::Voicemail>,
 }
 
 impl Sources {
@@ -61,6 +62,7 @@ impl Sources {
             self.agi.metrics(),
             self.services.trunk_metrics(),
             self.backups.metrics(),
+            self.voicemail.metrics(),
             self.certificate.as_ref().map(Validity::metrics).unwrap_or_default(),
         ];
         self.cluster.metrics() + &here.concat() + "# EOF\n"

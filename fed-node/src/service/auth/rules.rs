@@ -24,6 +24,7 @@ pub const RULES: &[(&str, &[(&str, Role)])] = &[
     // A table may require more.
     ("Sql", &[("Query", Role::Reader)]),
     ("Registrar", REGISTRAR),
+    ("Storage", &[("GetVoicemailCopies", Role::Reader)]),
     ("Voicemail", VOICEMAIL),
 ];
 

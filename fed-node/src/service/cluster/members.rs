@@ -13,7 +13,7 @@ use crate::security::for_whom;
 use crate::service::cluster::membership::{Action, Basis, Federation, Member, Plan, PlanId, Shape, plan};
 use crate::service::error::{damaged, not_changed};
 use crate::service::node::Removal;
-use crate::service::{ApiService, ServiceError};
+use crate::service::{ApiService, ServiceError, edge};
 
 /// Longest wait for the leader to say from whom it hears.
 const ANSWERING_WITHIN: Duration = Duration::from_secs(1);
@@ -112,7 +112,29 @@ impl ApiService {
             let leaving = federation.members.iter_mut().filter(|member| member.id == id);
             leaving.for_each(|member| member.serves = false);
         }
-        plan(&federation, action).map_err(ServiceError::failed_precondition)
+        let mut plan = plan(&federation, action).map_err(ServiceError::failed_precondition)?;
+        if let Action::Leave(id) | Action::LeaveLosingQuorum(id) | Action::Replace { old: id, .. } = action {
+            self.plan_data_of(NodeId(id), cut_off, &mut plan).await?;
+        }
+        Ok(plan)
+    }
+
+    /// Adds what becomes of the voicemail of a member that leaves, or of the forwards that an edge stored.
+    async fn plan_data_of(&self, node: NodeId, cut_off: bool, plan: &mut Plan) -> Result<(), ServiceError> {
+        let (cluster, voicemail) = (&self.0.cluster, &self.0.voicemail);
+        if node == cluster.id() {
+            if let Some(step) = voicemail.plan_handover().await? {
+                plan.steps.insert(0, step);
+            }
+        } else if edge::exists(cluster, node) {
+            let snapshot = cluster.local();
+            let scan = tokio::task::spawn_blocking(move || edge::forwards::warnings(&MapView::new(&snapshot), node));
+            let warnings = scan.await.map_err(|error| ServiceError::internal(error.to_string()))?;
+            plan.warnings.extend(warnings.map_err(|error| damaged(&error))?);
+        } else {
+            plan.warnings.extend(voicemail.check_removal(node, cut_off).await?);
+        }
+        Ok(())
     }
 
     /// Does what was planned, when the members are still those it was planned for.

@@ -3,6 +3,7 @@
 
 mod attach;
 mod feed;
+pub(crate) mod forwards;
 pub(crate) mod relay;
 pub(crate) mod wire;
 

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use fed_ari::client::AriClient;
 use fed_core::command::Expect;
+use fed_core::ids::UserId;
 use fed_core::kinds::{Mailbox, RecordCommand, VoiceMessage, VoicemailReceipts};
 use fed_core::map::MapView;
 use fed_core::services::has_mailbox;
@@ -132,6 +133,7 @@ impl Voicemail {
                 progress.error = error.to_string();
             }
         }
+        self.resolve_vanished(&ids).await?;
         Ok(recordings.len())
     }
 
@@ -168,7 +170,7 @@ impl Voicemail {
                     self.reserve(view, &recording.id, message.clone(), spool).await?;
                 }
                 self.store_twice(&recording.id, &message, audio).await?;
-                self.publish(recording, message).await?;
+                self.publish(&recording.id, message).await?;
             }
         }
         Ok(ari.delete_recording(&recording.name).await?)
@@ -197,18 +199,18 @@ impl Voicemail {
     }
 
     /// Step 3. A greeting replaces the previous one of its kind.
-    async fn publish(&self, recording: &Recording, mut message: VoiceMessage) -> Result {
+    pub(super) async fn publish(&self, id: &str, mut message: VoiceMessage) -> Result {
         let snapshot = self.linearizable().await?;
         let view = snapshot.view();
-        let Some(reserved) = view
-            .record::<VoiceMessage>(&recording.id)?
-            .filter(|record| record.value.pending)
-        else {
+        // The recording must stay: only the receipts show whether the message was deleted or was taken for an orphan.
+        let reserved = view.record::<VoiceMessage>(id)?.ok_or("its record was deleted")?;
+        if !reserved.value.pending {
             return Ok(());
-        };
+        }
+        message.pending = false;
         let mut commands = Vec::new();
         if message.greeting.is_some() {
-            for (id, other) in messages(&view, &recording.user)? {
+            for (id, other) in messages(&view, &UserId::new(&message.user)?)? {
                 if other.greeting == message.greeting && !other.pending {
                     commands.push(RecordCommand::delete::<VoiceMessage>(&id, Expect::Any));
                 }
@@ -218,13 +220,9 @@ impl Voicemail {
                 .record::<Mailbox>(&message.user)?
                 .is_some_and(|mailbox| mailbox.value.email.is_some());
         }
-        commands.push(RecordCommand::put(
-            &recording.id,
-            &message,
-            Expect::Revision(reserved.modified),
-        )?);
+        commands.push(RecordCommand::put(id, &message, Expect::Revision(reserved.modified))?);
         self.commit(commands).await?;
-        tracing::info!(user = message.user, id = recording.id, "stored a voicemail");
+        tracing::info!(user = message.user, id, "stored a voicemail");
         Ok(())
     }
 }

@@ -42,11 +42,6 @@ impl Voicemail {
         }
     }
 
-    fn is_leader(&self) -> bool {
-        let status = self.cluster.status();
-        status.quorum && status.leader == Some(status.node)
-    }
-
     async fn send_due(&self, servers: &mut Vec<SmtpServer>, failures: &mut Failures) -> Result {
         let snapshot = self.linearizable().await?;
         let current: Vec<_> = snapshot

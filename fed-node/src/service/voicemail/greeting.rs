@@ -43,7 +43,7 @@ impl Voicemail {
             return refuse("vm-nobodyavail");
         };
         let stored = messages(&view, &user)?;
-        if stored.iter().filter(|(_, message)| message.greeting.is_none()).count() as u64 >= mailbox.max_messages {
+        if stored.iter().filter(|(_, message)| message.is_playable()).count() as u64 >= mailbox.max_messages {
             return refuse("vm-mailboxfull");
         }
         if let Err(error) = self.check_space() {

@@ -2,6 +2,7 @@
 
 use fed_core::ids::UserId;
 use fed_core::kinds::{Kind, Schema, VoiceMessage};
+use fed_core::records::Role;
 use fed_proto::client as pb;
 
 use crate::service::error::refused;
@@ -63,10 +64,31 @@ impl ApiService {
             let message = found(VoiceMessage::NAME, id, record.await?)?.value;
             let wav = self.0.voicemail.audio(id, &message).await;
             let wav = wav.map_err(|error| ServiceError::failed_precondition(error.to_string()))?;
-            self.0.door.did(&caller.who, "read voicemail audio");
+            let what = format!("read voicemail audio {id} of user {}", message.user);
+            self.0.door.did(&caller.who, &what);
             Ok(pb::GetAudioReply { wav })
         };
         self.call(caller, "GetAudio", run).await
+    }
+
+    pub(crate) async fn get_voicemail_copies(
+        &self,
+        caller: &Caller,
+        _: pb::GetVoicemailCopiesRequest,
+    ) -> ServiceResult<pb::VoicemailCopies> {
+        let run = async {
+            let census = self.0.voicemail.census().await.map_err(|error| {
+                ServiceError::unavailable(format!("the number of copies of voicemail is unknown: {error}"))
+            })?;
+            let may_see_users = caller.role.holds(Role::Operator);
+            Ok(pb::VoicemailCopies {
+                messages: census.messages,
+                with_one_copy: census.with_one_copy,
+                without_copy: census.without_copy,
+                users: census.users.into_iter().filter(|_| may_see_users).collect(),
+            })
+        };
+        self.call(caller, "GetVoicemailCopies", run).await
     }
 }
 

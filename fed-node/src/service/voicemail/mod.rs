@@ -1,27 +1,31 @@
 //! Voicemail. Asterisk records into its spool; [`collect`] turns each recording into a record in the map and audio on
 //! two nodes, which [`replicas`] transfers and [`upkeep`] maintains. [`greeting`] and [`menu`] talk to callers.
 
+mod census;
 mod collect;
 mod email;
 mod greeting;
+mod handover;
 mod lamps;
 mod lockout;
 mod media;
 mod menu;
 mod methods;
+mod orphans;
 mod recording;
 mod replicas;
 mod upkeep;
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use fed_ari::port::MapSnapshot;
 use fed_ari::router::Router;
 use fed_ari::services::Services;
 use fed_core::command::{Command, Expect, Reply};
-use fed_core::ids::UserId;
+use fed_core::ids::{NodeId, UserId};
 use fed_core::kinds::{Mailbox, RecordCommand, VoiceMessage};
 use fed_core::map::{FederationMap, MapView};
 use fed_core::services::has_mailbox;
@@ -31,7 +35,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
 use super::records::lookup::READ_WITHIN;
-use crate::backup::FetchAudio;
+use crate::backup::{FetchAudio, Fetched};
 use crate::datadir::audio::AudioStore;
 use crate::security::Vault;
 
@@ -49,6 +53,10 @@ pub(crate) struct Voicemail {
     media: media::MediaServer,
     lockout: Mutex<lockout::Lockout>,
     spool: tokio::sync::Mutex<collect::Spool>,
+    /// Only the leader has one.
+    census: Mutex<Option<census::Census>>,
+    /// See [`handover`].
+    leaving: AtomicBool,
     collect_due: Notify,
     upkeep_due: Notify,
     email_due: Notify,
@@ -72,6 +80,8 @@ impl Voicemail {
             media: media::MediaServer::new(agi, services.clone()),
             lockout: Mutex::default(),
             spool: tokio::sync::Mutex::default(),
+            census: Mutex::default(),
+            leaving: AtomicBool::new(false),
             collect_due: Notify::new(),
             upkeep_due: Notify::new(),
             email_due: Notify::new(),
@@ -92,7 +102,25 @@ impl Voicemail {
     /// For backups, which are packed on a blocking thread.
     pub(crate) fn audio_for_backups(self: &Arc<Self>) -> FetchAudio {
         let (voicemail, runtime) = (self.clone(), tokio::runtime::Handle::current());
-        Arc::new(move |id, message| runtime.block_on(voicemail.audio(id, message)).ok())
+        Arc::new(move |id, message| runtime.block_on(voicemail.fetch_for_backup(id, message)))
+    }
+
+    async fn fetch_for_backup(&self, id: &str, message: &VoiceMessage) -> Fetched {
+        if let Ok(audio) = self.audio(id, message).await {
+            return Fetched::Audio(audio);
+        }
+        match self.snapshot_for_caller().await.view().record::<VoiceMessage>(id) {
+            Ok(None) => Fetched::Deleted,
+            _ => Fetched::Unavailable,
+        }
+    }
+
+    fn member_ids(&self) -> Vec<NodeId> {
+        self.cluster.members().iter().map(|member| member.id).collect()
+    }
+
+    fn is_leader(&self) -> bool {
+        self.cluster.leader() == Some(self.cluster.id())
     }
 
     async fn linearizable(&self) -> Result<MapSnapshot> {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,13 +18,15 @@ use super::{Result, Voicemail};
 const SERVICE: &str = "voicemail";
 /// Small enough not to delay the session keep-alives on the same connection.
 const CHUNK: usize = 256 << 10;
+/// Messages per inventory request.
+pub(super) const PAGE: usize = 5_000;
 const INVENTORY_TIMEOUT: Duration = Duration::from_secs(3);
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
 const COPY_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Request {
+pub(super) enum Request {
     /// Which of these messages does the receiver have? The reply is a JSON array.
     Inventory { ids: Vec<String> },
     /// The reply is a chunk of audio.
@@ -32,8 +35,10 @@ enum Request {
         message: VoiceMessage,
         offset: u64,
     },
-    /// The receiver reads the audio from the sender, and replies when it is on disk.
+    /// The receiver verifies its copy or reads the audio from the sender, and replies when it is on disk.
     Copy { id: String, message: VoiceMessage },
+    /// The reply is the receiver's census in JSON, or `null`.
+    Census,
 }
 
 /// The nodes that answered, each with the messages that it has.
@@ -75,12 +80,30 @@ impl Voicemail {
                 chunk.await
             }
             Request::Copy { id, message } => {
-                self.check_space()?;
-                let audio = self.download(from, &id, &message).await?;
-                self.on_disk(move |store| Ok(store.write(&id, &audio)?)).await?;
+                self.check_staying()?;
+                if self.read_here(&id, &message).await.is_err() {
+                    self.check_space()?;
+                    let audio = self.download(from, &id, &message).await?;
+                    self.on_disk(move |store| Ok(store.write(&id, &audio)?)).await?;
+                }
+                // A handover that began meanwhile may have missed the file.
+                self.check_staying()?;
                 Ok(Vec::new())
             }
+            Request::Census => Ok(serde_json::to_vec(&*self.census.lock())?),
         }
+    }
+
+    fn check_staying(&self) -> Result {
+        if self.leaving.load(Ordering::SeqCst) {
+            return Err("it is leaving".into());
+        }
+        Ok(())
+    }
+
+    async fn read_here(&self, id: &str, message: &VoiceMessage) -> Result<Vec<u8>> {
+        let (id, message) = (id.to_owned(), message.clone());
+        self.on_disk(move |store| Ok(store.read(&id, &message)?)).await
     }
 
     /// Audio must not take the space that the Raft log needs.
@@ -91,7 +114,7 @@ impl Voicemail {
         Ok(())
     }
 
-    async fn ask(&self, node: NodeId, request: Request, timeout: Duration) -> Result<Bytes> {
+    pub(super) async fn ask(&self, node: NodeId, request: Request, timeout: Duration) -> Result<Bytes> {
         let body = Bytes::from(serde_json::to_vec(&request)?);
         let timeout = timeout + self.cluster.margin(node);
         Ok(self.services.peers.request(node, SERVICE, body, timeout).await?)
@@ -105,20 +128,29 @@ impl Voicemail {
         Some((node, serde_json::from_slice(&reply).ok()?))
     }
 
-    /// The answers of all members, this node included, as they arrive.
-    fn inventories(&self, ids: Vec<String>) -> impl Stream<Item = (NodeId, HashSet<String>)> + Send + Unpin {
-        let members = self.cluster.members().into_iter();
-        let answers: FuturesUnordered<_> = members
-            .map(|member| self.inventory_of(member.id, ids.clone()))
+    /// The answers of these nodes, as they arrive.
+    fn inventories(
+        &self,
+        nodes: Vec<NodeId>,
+        ids: Vec<String>,
+    ) -> impl Stream<Item = (NodeId, HashSet<String>)> + Send + Unpin {
+        let answers: FuturesUnordered<_> = nodes
+            .into_iter()
+            .map(|node| self.inventory_of(node, ids.clone()))
             .collect();
         answers.filter_map(std::future::ready)
     }
 
-    pub(super) async fn inventory(&self, ids: Vec<String>) -> Inventory {
-        self.inventories(ids).collect().await
+    pub(super) async fn inventory_at(&self, nodes: &[NodeId], ids: Vec<String>) -> Inventory {
+        self.inventories(nodes.to_vec(), ids).collect().await
     }
 
-    async fn download(&self, node: NodeId, id: &str, message: &VoiceMessage) -> Result<Vec<u8>> {
+    /// Asks all members, this node included.
+    pub(super) async fn inventory(&self, ids: Vec<String>) -> Inventory {
+        self.inventory_at(&self.member_ids(), ids).await
+    }
+
+    pub(super) async fn download(&self, node: NodeId, id: &str, message: &VoiceMessage) -> Result<Vec<u8>> {
         let mut audio = Vec::new();
         while (audio.len() as u64) < message.bytes.min(VoiceMessage::MAX_BYTES) {
             let request = Request::Read {
@@ -140,11 +172,10 @@ impl Voicemail {
 
     /// A message's verified audio, from this node or from the first one that reports a copy.
     pub(super) async fn audio(&self, id: &str, message: &VoiceMessage) -> Result<Vec<u8>> {
-        let (own_id, own_message) = (id.to_owned(), message.clone());
-        if let Ok(audio) = self.on_disk(move |store| Ok(store.read(&own_id, &own_message)?)).await {
+        if let Ok(audio) = self.read_here(id, message).await {
             return Ok(audio);
         }
-        let mut answers = self.inventories(vec![id.to_owned()]);
+        let mut answers = self.inventories(self.member_ids(), vec![id.to_owned()]);
         while let Some((node, held)) = answers.next().await {
             if held.contains(id) {
                 match self.download(node, id, message).await {
@@ -163,32 +194,39 @@ impl Voicemail {
         self.copy_to_peer(id, message, &self.inventory(Vec::new()).await).await
     }
 
-    /// Copies this node's audio to the first reachable peer that accepts it, in an order that spreads messages evenly.
+    /// Copies this node's audio to the first reachable peer that accepts it.
     pub(super) async fn copy_to_peer(&self, id: &str, message: &VoiceMessage, reachable: &Inventory) -> Result {
         if self.cluster.members().len() == 1 {
             return Ok(());
         }
-        let mut peers: Vec<NodeId> = reachable
-            .keys()
-            .copied()
-            .filter(|node| *node != self.cluster.id())
-            .collect();
-        peers.sort_by_key(|node| {
-            let mut hasher = DefaultHasher::new();
-            (id, node).hash(&mut hasher);
-            hasher.finish()
-        });
+        let mut peers = spread(id, reachable.keys().copied());
+        peers.retain(|node| *node != self.cluster.id());
         let mut why = "no other node is reachable".to_owned();
         for node in peers {
-            let request = Request::Copy {
-                id: id.to_owned(),
-                message: message.clone(),
-            };
-            match self.ask(node, request, COPY_TIMEOUT).await {
-                Ok(_) => return Ok(()),
+            match self.copy_to(node, id, message).await {
+                Ok(()) => return Ok(()),
                 Err(error) => why = format!("node {node}: {error}"),
             }
         }
         Err(format!("no second copy of message {id}: {why}").into())
     }
+
+    /// Succeeds once `node` has a verified copy and is not leaving.
+    pub(super) async fn copy_to(&self, node: NodeId, id: &str, message: &VoiceMessage) -> Result {
+        let (id, message) = (id.to_owned(), message.clone());
+        self.ask(node, Request::Copy { id, message }, COPY_TIMEOUT)
+            .await
+            .map(drop)
+    }
+}
+
+/// The nodes in an order that spreads messages evenly.
+pub(super) fn spread(id: &str, nodes: impl Iterator<Item = NodeId>) -> Vec<NodeId> {
+    let mut nodes: Vec<NodeId> = nodes.collect();
+    nodes.sort_by_key(|node| {
+        let mut hasher = DefaultHasher::new();
+        (id, node).hash(&mut hasher);
+        hasher.finish()
+    });
+    nodes
 }

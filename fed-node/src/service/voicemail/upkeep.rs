@@ -6,22 +6,30 @@ use std::time::Duration;
 use fed_core::kinds::VoiceMessage;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use super::replicas::PAGE;
 use super::{Result, Voicemail};
 
 const INTERVAL: Duration = Duration::from_secs(60);
 const RETRY: Duration = Duration::from_secs(10);
+const RECOUNT: Duration = Duration::from_secs(5);
 const TICK: Duration = Duration::from_millis(500);
-/// Messages per inventory request.
-const PAGE: usize = 5_000;
 
 impl Voicemail {
-    /// Runs periodically, after a deletion, and when a node comes or goes.
+    /// Runs periodically, after a deletion, and when a node comes or goes or the leader changes.
     pub(super) async fn run_upkeep(self: Arc<Self>) {
-        let nodes = || (self.services.live_nodes(), self.cluster.members().len());
+        let cluster = || (self.cluster.leader(), self.cluster.members().len());
+        let mut led = false;
         loop {
-            let (before, started) = (nodes(), Instant::now());
-            let pause = match self.upkeep().await {
-                Ok(()) => INTERVAL,
+            let (live, before, started) = (self.services.live_nodes(), cluster(), Instant::now());
+            let leads = before.0 == Some(self.cluster.id());
+            if !std::mem::replace(&mut led, leads) && leads {
+                self.email_due.notify_one();
+            }
+            let (copied, resolved, healthy) = tokio::join!(self.upkeep(), self.resolve_orphans(), self.take_census());
+            let pause = match copied.and(resolved).and(healthy) {
+                Ok(true) => INTERVAL,
+                // Counts again soon, so that a repair shows.
+                Ok(false) => RECOUNT.max(4 * started.elapsed()).min(INTERVAL),
                 Err(error) => {
                     tracing::warn!(%error, "failed to maintain the copies of voicemail audio; retrying");
                     RETRY
@@ -31,7 +39,8 @@ impl Voicemail {
                 let mut checked = None;
                 loop {
                     let revision = Some(self.cluster.revision());
-                    if std::mem::replace(&mut checked, revision) != revision && nodes() != before {
+                    let written = std::mem::replace(&mut checked, revision) != revision;
+                    if cluster() != before || (written && self.services.live_nodes() != live) {
                         break;
                     }
                     sleep(TICK).await;
@@ -51,7 +60,8 @@ impl Voicemail {
     }
 
     async fn upkeep(&self) -> Result {
-        let held = self.collect_garbage().await?;
+        let mut held = self.collect_garbage().await?;
+        held.retain(|(_, message)| !message.pending);
         let mut result = Ok(());
         for page in held.chunks(PAGE) {
             let ids = page.iter().map(|(id, _)| id.clone()).collect();
@@ -72,11 +82,11 @@ impl Voicemail {
         result
     }
 
-    /// Returns the stored messages whose audio remains here.
+    /// Returns the messages whose audio remains here.
     ///
     /// A file is written only after its record is committed, and the files are listed before the linearizable read.
     /// A listed file without a record therefore belongs to a deleted message, whatever the clocks and delays.
-    async fn collect_garbage(&self) -> Result<Vec<(String, VoiceMessage)>> {
+    pub(super) async fn collect_garbage(&self) -> Result<Vec<(String, VoiceMessage)>> {
         let files = self.on_disk(|store| Ok(store.files()?)).await?;
         if files.is_empty() {
             return Ok(Vec::new());
@@ -86,7 +96,7 @@ impl Voicemail {
             let mut held = Vec::new();
             for (id, path) in files {
                 match snapshot.view().record::<VoiceMessage>(&id)? {
-                    Some(record) if !record.value.pending && store.contains(&id) => held.push((id, record.value)),
+                    Some(record) if store.contains(&id) => held.push((id, record.value)),
                     Some(_) => {}
                     None => {
                         if let Err(error) = std::fs::remove_file(&path) {

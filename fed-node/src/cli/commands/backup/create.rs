@@ -6,7 +6,8 @@ use std::path::Path;
 use fed_proto::client as pb;
 use serde::Serialize;
 
-use crate::backup::file::{Writing, at};
+use super::read::warn_of_missing;
+use crate::backup::file::{Writing, at, folder_of};
 use crate::backup::head::Head;
 use crate::base::{Failure, Outcome};
 use crate::cli::{Client, Intent, Show, print, tell_made};
@@ -23,7 +24,12 @@ struct Saved {
 
 impl Show for Saved {
     fn text(&self) -> String {
-        format!("{}: saved and verified to {}", self.file, self.head.summary())
+        let state = if self.verified {
+            "saved and verified to"
+        } else {
+            "saved, but incomplete, at"
+        };
+        format!("{}: {state} {}", self.file, self.head.summary())
     }
 }
 
@@ -50,8 +56,9 @@ pub async fn create(client: &Client, path: &Path, key: &Secret, intent: Intent) 
         return Err(failure);
     }
     let (to, secret) = (path.to_owned(), key.clone());
-    let head = tokio::task::spawn_blocking(move || writing.keep(&to, &secret)).await;
-    let head = head.map_err(Failure::failed)??;
+    let kept = tokio::task::spawn_blocking(move || writing.keep(&to, &secret, folder_of(&to))).await;
+    let (head, missing) = kept.map_err(Failure::failed)??;
+    warn_of_missing(&missing);
     if !head.complete {
         talk!(
             "stale: the node {} has no quorum; changes that the others acknowledged may be missing in this backup",
@@ -63,7 +70,7 @@ pub async fn create(client: &Client, path: &Path, key: &Secret, intent: Intent) 
         intent.output,
         &Saved {
             file,
-            verified: true,
+            verified: missing.is_empty(),
             head,
         },
     )

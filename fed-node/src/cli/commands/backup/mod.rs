@@ -11,3 +11,4 @@ pub use create::create;
 pub use key::key_of;
 pub use read::{inspect, verify};
 pub use restore::restore;
+pub(crate) use restore::{Purpose, restore_command};

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::backup::file::{Opened, at_path, head_of};
 use crate::backup::head::{Head, grouped};
-use crate::base::Outcome;
+use crate::base::{Exit, Failure, Outcome};
 use crate::cli::{Output, Show, print};
 use crate::config::Secret;
 use crate::talk;
@@ -21,7 +21,23 @@ struct Verified {
 
 impl Show for Verified {
     fn text(&self) -> String {
-        format!("{}: verified to {}", self.file, self.head.summary())
+        let state = if self.verified {
+            "verified to"
+        } else {
+            "readable, but incomplete, at"
+        };
+        format!("{}: {state} {}", self.file, self.head.summary())
+    }
+}
+
+/// Warns if a backup lacks the audio of these messages.
+pub(super) fn warn_of_missing(missing: &[String]) {
+    if let Some(first) = missing.first() {
+        talk!(
+            "warning: the backup lacks the audio of {} voicemail message(s), such as {first}: no reachable node had it \
+             when the backup was created",
+            missing.len()
+        );
     }
 }
 
@@ -34,14 +50,14 @@ pub fn verify(path: &Path, key: &Secret, output: Output) -> Outcome {
     opened.verify(path)?;
     let file = path.display().to_string();
     let head = opened.head.clone();
-    print(
-        output,
-        &Verified {
-            file,
-            verified: true,
-            head,
-        },
-    )
+    warn_of_missing(&opened.audio.missing);
+    let verified = opened.audio.missing.is_empty();
+    print(output, &Verified { file, verified, head })?;
+    if verified {
+        Ok(())
+    } else {
+        Err(Failure::new(Exit::Warned, ""))
+    }
 }
 
 /// Shows what the file says that is in it. Only its head is read.

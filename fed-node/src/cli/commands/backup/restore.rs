@@ -6,19 +6,46 @@ use std::path::Path;
 use data_encoding::HEXLOWER;
 use fed_core::command::{Command, Expect, Reply};
 use fed_core::ids::TokenId;
+use fed_core::kinds::{RecordCommand, Schema, SmtpServer, Trunk, VoiceMessage};
 use fed_core::kv::StoreError;
 use fed_core::map::{FederationMap, MapView};
 use fed_core::records::setting;
 use fed_raft::{Backup, BackupError};
 use serde::Serialize;
 
-use crate::backup::file::{Opened, at};
+use super::read::warn_of_missing;
+use super::{RestoreArgs, key_of};
+use crate::backup::file::{Opened, at, at_path};
 use crate::backup::head::Head;
+use crate::backup::rehearsal;
 use crate::base::{Exit, Failure, Outcome};
 use crate::cli::commands::init;
 use crate::cli::{Intent, Show, print, tell_made};
 use crate::config::{Config, Secret};
+use crate::datadir::owner;
 use crate::{security, talk};
+
+/// What a restored federation is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Production,
+    Rehearsal,
+}
+
+impl Purpose {
+    /// Says whether the restored federation will contact providers and mail servers.
+    fn announce(self, backup: &Backup) {
+        let has = |schema| MapView::new(backup).record_count(schema) != Ok(0);
+        if self == Self::Rehearsal {
+            talk!("rehearsal: no trunk runs, the mail servers are removed, and no scheduled backups are made");
+        } else if has(Schema::of::<Trunk>()) || has(Schema::of::<SmtpServer>()) {
+            talk!(
+                "note: once started, the restored federation registers its trunks and sends the e-mail that is due; \
+                 to test a backup, restore it with --rehearsal"
+            );
+        }
+    }
+}
 
 #[derive(Debug, Serialize)]
 struct Restored {
@@ -27,6 +54,7 @@ struct Restored {
     node: u64,
     join: String,
     tokens_revoked: usize,
+    rehearsal: bool,
     from: Head,
 }
 
@@ -83,6 +111,20 @@ fn first_changes(backup: &Backup) -> Result<Vec<Command>, StoreError> {
 /// # Errors
 /// When the backup is not whole or the folder is taken; nothing was made then.
 pub fn restore(config: &Config, file: File, path: &Path, key: &Secret, intent: Intent) -> Outcome {
+    restore_for(Purpose::Production, config, file, path, key, intent)
+}
+
+/// `backup restore`
+pub(crate) fn restore_command(purpose: Purpose, config: &Config, args: &RestoreArgs, intent: Intent) -> Outcome {
+    let key = key_of(args.key_file.as_deref(), config.backup.key_file.as_deref(), false)?;
+    let file = at_path(&args.file)?;
+    // The key and often the backup belong to root; what is made of them belongs to the node.
+    owner::as_owner(&config.data_dir, || {
+        restore_for(purpose, config, file, &args.file, &key, intent)
+    })
+}
+
+fn restore_for(purpose: Purpose, config: &Config, file: File, path: &Path, key: &Secret, intent: Intent) -> Outcome {
     let cluster = crate::datadir::cluster_dir(&config.data_dir);
     if let Some(owner) = fed_raft::inspect(&cluster).map_err(|error| init::start_failure(&error))? {
         return Err(Failure::usage(format!(
@@ -94,6 +136,8 @@ pub fn restore(config: &Config, file: File, path: &Path, key: &Secret, intent: I
     if intent.dry_run {
         let opened = Opened::unpack(file, path, key, &std::env::temp_dir())?;
         opened.verify(path)?;
+        warn_of_missing(&opened.audio.missing);
+        purpose.announce(&opened.backup);
         let tokens = tokens(&opened.backup).map_err(|error| at(path, &error))?.len();
         let fields = vec![
             ("from", opened.head.summary()),
@@ -106,8 +150,10 @@ pub fn restore(config: &Config, file: File, path: &Path, key: &Secret, intent: I
     // Whatever comes in between, the data folder is a node's only when all of it is there.
     let folder_made = init::NewFolder::make(&config.data_dir)?;
     let workplace = init::begin(&config.data_dir)?;
-    let opened = Opened::unpack(file, path, key, workplace.path())?;
+    let opened = Opened::unpack_with_audio(file, path, key, workplace.path())?;
     opened.verify(path)?;
+    warn_of_missing(&opened.audio.missing);
+    purpose.announce(&opened.backup);
     let tokens = tokens(&opened.backup).map_err(|error| at(path, &error))?.len();
     intent.confirm(&format!(
         "Create a new federation in {} from {} of {}?",
@@ -115,7 +161,13 @@ pub fn restore(config: &Config, file: File, path: &Path, key: &Secret, intent: I
         opened.head.summary(),
         opened.head.made_at
     ))?;
-    let changes = first_changes(&opened.backup).map_err(|error| at(path, &error))?;
+    let mut changes = first_changes(&opened.backup).map_err(|error| at(path, &error))?;
+    for id in &opened.audio.deleted {
+        changes.push(RecordCommand::delete::<VoiceMessage>(id, Expect::Any).into());
+    }
+    if purpose == Purpose::Rehearsal {
+        changes.extend(rehearsal::isolate(&MapView::new(&opened.backup)).map_err(|error| at(path, &error))?);
+    }
     let restored = fed_raft::restore(&workplace.raft_config(config), &opened.backup, &FederationMap, changes);
     let restored = restored.map_err(|error| match error {
         BackupError::Start(error) => init::start_failure(&error),
@@ -155,6 +207,7 @@ pub fn restore(config: &Config, file: File, path: &Path, key: &Secret, intent: I
             node: restored.identity.node.0,
             join: init::how_to_join(config),
             tokens_revoked: tokens,
+            rehearsal: purpose == Purpose::Rehearsal,
             from,
         },
     )

@@ -10,6 +10,7 @@ mod probe;
 mod provisioning;
 mod report;
 mod services;
+mod voicemail;
 
 use std::path::Path;
 
@@ -106,7 +107,11 @@ pub async fn examine(config: Option<&Path>, flags: &ConfigFlags, access: &Access
     let facts = probe::gather(config, flags, access).await;
     let mut report = Report::of(&facts);
     let (rows, emergency) = (services::rows(&facts).await, emergency::row(&facts, access).await);
-    for row in rows.into_iter().chain(emergency) {
+    for row in rows
+        .into_iter()
+        .chain(emergency)
+        .chain(voicemail::row(&facts, access).await)
+    {
         report.worst = report.worst.max(row.grade);
         report.checks.push(row);
     }

@@ -29,6 +29,9 @@ impl StatusView {
                 self.name_of(self.node)
             ));
         }
+        if let Some(problem) = self.voicemail.as_ref().and_then(|copies| copies.problem()) {
+            lines.push(format!("voicemail: {problem}; run `fed-node doctor`"));
+        }
         lines.join("\n")
     }
 
