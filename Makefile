@@ -124,7 +124,7 @@ bench-check: prerequisites ## how long the checker of histories takes, as a tabl
 
 # A failure does not stop the remaining parts, and a lab that cannot run is a failure (CI=true). OUT= keeps the records
 # of all runs; otherwise only those of failed runs stay.
-chaos: chaos-prerequisites lab-prerequisites ## every fault plan, `stress`, the registration storm and `sim`; about 90 minutes (PLANS=, OUT=)
+chaos: chaos-prerequisites lab-prerequisites ## every fault plan, `stress`, the registration storm and `sim`; over an hour (PLANS=, OUT=)
 	$(ENV); $(BUILD) --bins
 	$(ENV); failed=; "$$CARGO_TARGET_DIR/debug/chaos" run --quiet $(if $(OUT),--out $(OUT)) $(or $(PLANS),chaos/plans/*.toml) || failed=" plans"; \
 	  $(if $(PLANS),,for part in stress storm sim; do CI=true $(MAKE) $$part || failed="$$failed $$part"; done;) \
