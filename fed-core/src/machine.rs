@@ -72,6 +72,15 @@ pub trait Machine: Send + Sync + 'static {
         1
     }
 
+    /// Whether the state must be migrated, by ordinary commands, before the feature level may rise above `level`. The
+    /// leader keeps the level until this is false, so a crash or a restore cannot skip a migration. By default, never.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails.
+    fn needs_migration(&self, _level: u32, _store: &dyn ReadStore) -> Result<bool, StoreError> {
+        Ok(false)
+    }
+
     /// Whether the member `from` may propose `command`: asked by the leader of what another member sends it, with the feature level
     /// of the cluster and the state as the leader has it. Unless a machine says otherwise, everything.
     ///

@@ -9,6 +9,7 @@ use crate::ids::{NodeId, Revision, SessionId};
 use crate::kinds::{self, RecordCommand};
 use crate::kv::{ReadStore, StoreError, WriteStore};
 use crate::machine::Machine;
+use crate::records::setting;
 
 mod apply;
 mod keys;
@@ -93,6 +94,17 @@ impl Machine for FederationMap {
 
     fn newest_level(&self) -> u32 {
         7
+    }
+
+    /// Up to level 4, the default of `locate` meant what is now `direct`, so that value has to be stored. A new
+    /// federation also starts at a low level, but gets its capability key only after the level has risen.
+    fn needs_migration(&self, level: u32, store: &dyn ReadStore) -> Result<bool, StoreError> {
+        let view = MapView::new(store);
+        Ok(level <= 4
+            && view.setting(setting::CAPABILITY_KEY)?.is_some()
+            && view
+                .setting(setting::LOCATE)?
+                .is_none_or(|how| how.value.as_str() == setting::LOCATE_BY_REDIRECT))
     }
 
     fn may_propose(&self, from: NodeId, level: u32, store: &dyn ReadStore, command: &Command) -> Result<(), String> {

@@ -5,9 +5,9 @@ use std::time::Duration;
 use fed_core::machine::Machine;
 use fed_proto::peer as proto;
 
-use crate::batch;
 use crate::node::Node;
 use crate::transport::Lane;
+use crate::{Consistency, batch};
 
 /// How long a member may take to say what it understands.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -29,7 +29,7 @@ impl<M: Machine> Node<M> {
                 }
             }
         }
-        if common <= current {
+        if common <= current || !self.is_migrated().await {
             return;
         }
         match tokio::time::timeout(
@@ -45,6 +45,15 @@ impl<M: Machine> Node<M> {
             Ok(Err(error)) => tracing::debug!(%error, "the feature level was not raised yet"),
             Err(_) => tracing::debug!("the feature level was not raised in time"),
         }
+    }
+
+    /// The read is linearizable because a new leader may not have applied its whole log yet.
+    async fn is_migrated(&self) -> bool {
+        let Ok(state) = self.read(Consistency::Linearizable, self.config.propose_timeout).await else {
+            return false;
+        };
+        let level = self.state.feature_level();
+        matches!(self.state.machine.needs_migration(level, &state), Ok(false))
     }
 
     /// The highest feature level that the program of a node knows; `None` where it does not say.

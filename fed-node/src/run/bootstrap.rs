@@ -9,26 +9,34 @@ use fed_core::records::setting;
 
 use crate::base::codes::Code;
 use crate::security::Vault;
+use crate::service::records::settings::is_bootstrapped;
 use crate::service::records::write::together;
 
 /// Pause before another try.
 const PAUSE: Duration = Duration::from_millis(300);
+/// Interval of the check for the sealing key.
+const POLL: Duration = Duration::from_millis(20);
 
 /// Settings that a new federation starts with; an existing one keeps the built-in defaults.
 ///
 /// OPTIONS every 25 s keeps a phone's NAT binding open: many routers drop an idle UDP binding after 30 s.
 const INITIAL: &[(&str, &str)] = &[(setting::QUALIFY_FREQUENCY, "25")];
 
-/// Writes what is not there yet, each by itself: a realm that somebody has set already stays, and the key is made all the same. Tries until it
-/// knows.
+/// Writes the settings that are missing, and retries until the outcome is known. A realm that is already set stays.
 pub(super) async fn found(port: &dyn MapPort, vault: &Vault, realm: String) {
-    while vault.sealing_key().is_none() {
-        // The key of the capabilities is never written open.
-        tokio::time::sleep(PAUSE).await;
+    loop {
+        if is_bootstrapped(&port.local().view()).unwrap_or(false) {
+            return;
+        }
+        // The capability key is never stored unsealed.
+        if vault.sealing_key().is_some() {
+            break;
+        }
+        tokio::time::sleep(POLL).await;
     }
     // The realm first: it can only be set while there are no devices.
     put_absent(port, setting::REALM, &realm, &[]).await;
-    // The capability key is never deleted, so its absence identifies a new federation.
+    // The capability key last: it marks the bootstrap as complete.
     let key: [u8; 32] = rand::random();
     put_absent(port, setting::CAPABILITY_KEY, &HEXLOWER.encode(&key), INITIAL).await;
 }

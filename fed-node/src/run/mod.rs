@@ -7,6 +7,7 @@ mod error;
 mod leave;
 mod listeners;
 mod logging;
+mod migration;
 mod node;
 mod observer;
 mod peer_states;

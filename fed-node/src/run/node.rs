@@ -12,7 +12,7 @@ use fed_core::map::{FederationMap, MapView};
 use fed_core::records::{Node, NodeState};
 use fed_raft::security::Security;
 use fed_raft::{Cluster, StartError};
-use tokio::sync::{Mutex, watch};
+use tokio::sync::{Mutex, oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 
@@ -23,7 +23,7 @@ use super::listeners::{agi_failed, bind_agi, own_address, redirect_reached, star
 use super::observer::Observer;
 use super::peer_states::PeerStates;
 use super::record::{self, Told};
-use super::{RaftPort, bootstrap, services, session};
+use super::{RaftPort, bootstrap, migration, services, session};
 use crate::backup::{Schedule, Scheduled, Source};
 use crate::base::codes::Code;
 use crate::config::Config;
@@ -38,6 +38,9 @@ use crate::telemetry::event_log::EventLog;
 
 /// Longest wait for the parts to end; with the cluster's own, a stop takes 5 s at most.
 const STOPPING: Duration = Duration::from_secs(2);
+
+/// Longest delay of the start by the bootstrap or a migration. Without a quorum they continue in the background.
+const PREPARING: Duration = Duration::from_secs(5);
 
 /// A node that serves.
 pub struct Running {
@@ -67,7 +70,8 @@ pub struct Addresses {
 }
 
 impl Running {
-    /// Starts every part. Local answers are given from then on, with or without a quorum.
+    /// Starts every part. Local answers are given from then on, with or without a quorum. The first node of a new
+    /// federation writes the initial settings before it accepts clients.
     ///
     /// # Errors
     /// [`RunError`] naming what is in the way and the remedy; nothing is left running.
@@ -149,6 +153,7 @@ impl Running {
                 tasks.spawn(security::succeed(cluster.clone(), keeps, folder.clone()));
             }
         }
+        prepare_map(&cluster, &port, &vault, realm, &mut tasks).await;
         let (told, telling) = watch::channel(Told::default());
         let (bridge, asterisk): (Option<Bridge>, Arc<dyn AsteriskSide>) = match client {
             Some(client) => {
@@ -264,16 +269,12 @@ impl Running {
 
         let wanted = node_record(config, &cluster, &addresses);
         record::warn_of_another_address(&cluster.members(), &wanted);
-        let founding = port.clone();
         let member = cluster.clone();
         tasks.spawn(async move {
             // So that the audit log has who came.
             security::names_known(&member).await;
             record::keep_while_staying(&*port, &wanted, &telling, is_leaving).await;
         });
-        if let Some(realm) = realm {
-            tasks.spawn(async move { bootstrap::found(&*founding, &vault, realm).await });
-        }
         if !config.backup.every.is_zero() {
             let schedule = Schedule {
                 cluster: cluster.clone(),
@@ -348,6 +349,33 @@ impl Running {
         self.redirect.stop().await;
         self.cluster.shutdown().await;
         tracing::info!("stopped");
+    }
+}
+
+/// Starts the bootstrap and the migration, and waits for those that are due: clients and the bridge must not act on
+/// defaults that are about to be replaced.
+async fn prepare_map(
+    cluster: &Cluster<FederationMap>,
+    port: &Arc<dyn MapPort>,
+    vault: &Arc<Vault>,
+    realm: Option<String>,
+    tasks: &mut JoinSet<()>,
+) {
+    let (done, bootstrapped) = oneshot::channel::<()>();
+    let (member, port, vault) = (cluster.clone(), port.clone(), vault.clone());
+    tasks.spawn(async move {
+        if let Some(realm) = realm {
+            bootstrap::found(&*port, &vault, realm).await;
+        }
+        drop(done);
+        migration::run(&member, &vault).await;
+    });
+    let prepared = async {
+        let _ = bootstrapped.await;
+        migration::completed(cluster).await;
+    };
+    if tokio::time::timeout(PREPARING, prepared).await.is_err() {
+        tracing::warn!("starting before the initial or migrated settings are written; this needs a quorum");
     }
 }
 

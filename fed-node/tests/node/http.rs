@@ -14,7 +14,7 @@ use tonic_reflection::pb::v1::server_reflection_request::MessageRequest;
 use crate::support::{Federation, Node, bearer, channel, until};
 
 #[derive(Clone)]
-struct Curl {
+pub(crate) struct Curl {
     url: String,
     flags: Vec<String>,
 }
@@ -31,7 +31,7 @@ impl Curl {
         curl
     }
 
-    fn tls(node: &Node, port: u16) -> Self {
+    pub(crate) fn tls(node: &Node, port: u16) -> Self {
         Self {
             url: format!("https://localhost:{port}"),
             flags: vec!["--cacert".to_owned(), node.authority().display().to_string()],
@@ -44,7 +44,7 @@ impl Curl {
         curl
     }
 
-    fn role(&self, node: &Node, role: &str) -> Self {
+    pub(crate) fn role(&self, node: &Node, role: &str) -> Self {
         let token = std::fs::read_to_string(node.token(role, &["--role", role, "--without-certificate"])).unwrap();
         self.header(&format!("Authorization: Bearer {}", token.trim()))
     }
@@ -72,14 +72,14 @@ impl Curl {
     }
 
     #[track_caller]
-    fn ok(&self, request: &str, body: &str) -> Value {
+    pub(crate) fn ok(&self, request: &str, body: &str) -> Value {
         let (status, reply) = self.send(request, body);
         assert_eq!(status, 200, "{request}: {reply}");
         reply
     }
 
     #[track_caller]
-    fn fails(&self, request: &str, body: &str, expected: u16, words: &str) {
+    pub(crate) fn fails(&self, request: &str, body: &str, expected: u16, words: &str) {
         let (status, reply) = self.send(request, body);
         assert!(
             status == expected && reply["error"].to_string().contains(words),

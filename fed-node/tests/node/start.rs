@@ -1,9 +1,11 @@
 //! What keeps a node from starting, said in time and by name.
 
 use std::collections::BTreeMap;
+use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 
-use crate::support::{Federation, Node, says, write_private};
+use crate::http::Curl;
+use crate::support::{Federation, Node, PATIENCE, says, until, write_private};
 use fed_node::config::Secret;
 use fed_node::security::JoinToken;
 
@@ -280,4 +282,54 @@ fn the_example_configuration_is_one() {
         root.path().join("none").to_str().unwrap(),
     ]);
     assert!(!said.err.contains("fed-node.toml:"), "{said:?}");
+}
+
+#[test]
+fn a_new_federation_has_its_initial_settings_when_it_reports_ready() {
+    let root = tempfile::tempdir().unwrap();
+    let mut node = Node::new(root.path(), "n1");
+    node.setup(&["init", "--realm", "asterisk"]).ok();
+    let socket = root.path().join("notify");
+    let service_manager = UnixDatagram::bind(&socket).unwrap();
+    service_manager.set_read_timeout(Some(PATIENCE)).unwrap();
+    node.environment = vec![("NOTIFY_SOCKET".to_owned(), socket.display().to_string())];
+    node.spawn();
+    let mut notification = [0; 256];
+    service_manager.recv(&mut notification).unwrap();
+    assert!(notification.starts_with(b"READY=1"));
+
+    let settings = node.json(&["setting", "list"]);
+    node.add_user("alice", "1001").ok();
+    for (key, value) in [
+        ("realm", "asterisk"),
+        ("qualify_frequency", "25"),
+        ("capability_key", "***"),
+    ] {
+        let is_set = |setting: &serde_json::Value| setting["key"] == key && setting["value"] == value;
+        assert!(settings.as_array().unwrap().iter().any(is_set), "{key}: {settings}");
+    }
+    let digest = fed_client::ha1("alice", "asterisk", "secret-of-alice");
+    assert!(node.asks(&["user", "export"]).ok().out.contains(&digest));
+}
+
+#[test]
+fn a_node_without_the_initial_settings_is_not_ready_and_accepts_no_device() {
+    let root = tempfile::tempdir().unwrap();
+    let mut node = Node::new(root.path(), "n1");
+    node.setup(&["init", "--realm", "asterisk"]).ok();
+    // Without this file it is like a member whose founder has not written the settings yet.
+    let (realm, aside) = (node.data_dir().join("founding-realm"), root.path().join("realm"));
+    std::fs::rename(&realm, &aside).unwrap();
+    node.run();
+    until("the node leads", || node.json_if_ok(&["user", "export"]));
+    let api = Curl::tls(&node, node.client);
+    api.fails("GET /readyz", "", 503, "initial settings");
+    let refused = node.add_user("alice", "1001");
+    assert!(refused.code == 5 && refused.err.contains("realm"), "{refused:?}");
+
+    node.kill();
+    std::fs::rename(&aside, &realm).unwrap();
+    node.run();
+    api.ok("GET /readyz", "");
+    assert_eq!(node.json(&["setting", "get", "realm"])["value"], "asterisk");
 }

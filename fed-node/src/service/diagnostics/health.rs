@@ -1,4 +1,4 @@
-//! Readiness for load balancers. It needs no token, so it does no I/O and reveals no names.
+//! Readiness for load balancers. It needs no token, so it asks no other node and reveals no names.
 
 use crate::service::{ApiService, ServiceError, ServiceResult};
 
@@ -10,6 +10,8 @@ impl ApiService {
             "the node is stopping"
         } else if !node.cluster.status().quorum {
             "the node has no quorum"
+        } else if !self.is_bootstrapped() {
+            "the node does not have the initial settings yet"
         } else if node.has_asterisk && !node.asterisk.status().connected {
             "Asterisk is not connected"
         } else {

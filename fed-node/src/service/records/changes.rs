@@ -9,7 +9,7 @@ use fed_proto::client as pb;
 use fed_raft::Proposed;
 
 use super::lookup::missing;
-use super::{auth_name, dry_run, reserved, services, trunk_encryption, write};
+use super::{auth_name, dry_run, initial, reserved, services, trunk_encryption, write};
 use crate::security::{self, SameDigest};
 use crate::service::auth::caller::Caller;
 use crate::service::auth::rules;
@@ -157,7 +157,10 @@ impl ApiService {
         self.0.vault.settled().await;
         // Whoever keeps a digest, or a name, must see the newest; else the map is only asked what is sealed already.
         let keeps = |command: &Command| {
-            keeps_digest(command) || reserved::concerns(command) || RecordCommand::of(command).is_some()
+            keeps_digest(command)
+                || reserved::concerns(command)
+                || RecordCommand::of(command).is_some()
+                || self.initial_check_needs_newest(command)
         };
         let consistency = if commands.iter().any(keeps) {
             pb::Consistency::Linearizable
@@ -179,8 +182,10 @@ impl ApiService {
         let mut together = reserved::Together::default();
         let stated = auth_name::Stated::of(&commands);
         let mut checker = services::Checker::new(&snapshot, snapshot.revision(), &commands);
+        let level = self.0.cluster.feature_level();
         let is_long = commands.len() > USUAL;
         let sealed = commands.into_iter().map(|mut command| {
+            initial::check(&command, &view, level)?;
             reserved::check(&command, &view)?;
             trunk_encryption::check(&command, &view)?;
             together.check(&command)?;

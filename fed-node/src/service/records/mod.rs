@@ -10,6 +10,7 @@ pub mod convert;
 pub(crate) mod diff;
 pub(crate) mod dry_run;
 pub(crate) mod events;
+mod initial;
 mod kinds;
 pub(crate) mod lookup;
 pub(crate) mod merge;

@@ -5,6 +5,8 @@ use std::net::{IpAddr, Ipv4Addr};
 use fed_ari::render::{DEVICES_CONTEXT, LOCATE_DIRECTLY};
 use fed_ari::stanzas::context_names;
 use fed_ari::trunk_encryption;
+use fed_core::kv::StoreError;
+use fed_core::map::MapView;
 use fed_core::records::setting;
 use fed_core::services::{DEFAULT_EMERGENCY_NUMBERS, EMERGENCY_NUMBERS};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
@@ -133,6 +135,11 @@ pub const KNOWN: &[Known] = &[
     },
 ];
 
+/// Whether the initial settings are in the map. The capability key is written last, and is never deleted.
+pub(crate) fn is_bootstrapped(view: &MapView<'_>) -> Result<bool, StoreError> {
+    Ok(view.setting(setting::CAPABILITY_KEY)?.is_some())
+}
+
 /// How the key of a note begins, which the federation keeps and does not read.
 pub const NOTE: &str = "x-";
 
@@ -181,6 +188,9 @@ pub fn check_locate(how: &str) -> Result<(), String> {
 /// # Errors
 /// When Asterisk knows one of them not, or none carries speech.
 pub fn check_trunk_codecs(names: &str) -> Result<(), String> {
+    if names.len() > LONGEST_LIST {
+        return Err(format!("use up to {LONGEST_LIST} bytes"));
+    }
     let names: Vec<String> = names.split(',').map(str::to_owned).collect();
     if names
         .iter()
@@ -226,7 +236,7 @@ pub fn check_outside_context(context: &str) -> Result<(), String> {
 
 /// Shortest prefixes of a network in `sip_peers`.
 const SHORTEST: (u8, u8) = (8, 16);
-/// Longest `sip_peers`, in bytes: as long as any setting may be.
+/// Longest list, in bytes: as long as any setting may be.
 const LONGEST_LIST: usize = 4_096;
 /// So many networks of the shortest prefix is the most that all of `sip_peers` may cover, for each kind of address.
 const MOST_COVERED: u128 = 16;
