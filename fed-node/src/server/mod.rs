@@ -5,4 +5,5 @@ pub(crate) mod dns;
 pub(crate) mod grpc;
 pub(crate) mod http;
 pub(crate) mod listener;
+mod quota;
 pub mod sip;

@@ -39,6 +39,7 @@ mod pipeline;
 mod records;
 mod recover;
 mod released;
+mod request_limits;
 mod roles;
 mod roster;
 mod sealing;

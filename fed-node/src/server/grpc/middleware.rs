@@ -1,4 +1,4 @@
-//! Admits each request before its body is read, and attaches the caller to it.
+//! Admits each request before its body is read, attaches the caller to it, and bounds its messages.
 
 use std::task::{Context, Poll};
 
@@ -10,6 +10,7 @@ use tonic::codegen::Service;
 use tonic::codegen::http::{Request, Response};
 use tonic::server::NamedService;
 
+use super::bounded::Bounded;
 use super::reauthorize::WhileAllowed;
 use crate::base::codes;
 use crate::server::admit::admit;
@@ -63,6 +64,7 @@ where
                 Err(error) => return Ok(Status::from(error).into_http()),
             };
             head.extensions.insert(caller.clone());
+            let body = Bounded::around(body, head.uri.path());
             let mut response = inner.call(Request::from_parts(head, body)).await?;
             codes::complete(response.headers_mut());
             Ok(response.map(|body| WhileAllowed::around(body, service.0.door.clone(), caller)))

@@ -1,5 +1,6 @@
 //! The gRPC client API (`proto/federation.proto`): a thin adapter over [`crate::service`].
 
+mod bounded;
 mod convert;
 mod health;
 mod middleware;
@@ -7,4 +8,4 @@ mod reauthorize;
 mod rpcs;
 mod services;
 
-pub(crate) use services::{LARGEST_REQUEST, PACKAGE, all_services, services};
+pub(crate) use services::{DESCRIPTORS, LARGEST_REQUEST, PACKAGE, all_services, services};

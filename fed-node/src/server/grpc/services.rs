@@ -1,6 +1,9 @@
 //! The list of gRPC services. The HTTP API serves the same list.
 
+use std::sync::LazyLock;
+
 use fed_proto::client as pb;
+use prost_reflect::DescriptorPool;
 use tonic::service::Routes;
 use tonic_health::pb::health_server::HealthServer;
 use tonic_reflection::server::{Builder, Error};
@@ -12,6 +15,9 @@ use crate::service::{ApiService, RULES};
 /// Largest request: a full batch of changes with room to spare.
 pub(crate) const LARGEST_REQUEST: usize = 8 << 20;
 pub(crate) const PACKAGE: &str = "federated.client.v1";
+
+pub(crate) static DESCRIPTORS: LazyLock<DescriptorPool> =
+    LazyLock::new(|| DescriptorPool::decode(fed_proto::DESCRIPTORS).expect("the build validated the descriptors"));
 
 /// The client API.
 pub(crate) fn services(api: &ApiService) -> Routes {

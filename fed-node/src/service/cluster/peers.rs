@@ -44,8 +44,7 @@ pub(crate) async fn ask_member<T: Message + Default>(
     what: What,
     within: Duration,
 ) -> Result<T, ServiceError> {
-    let question = pb::MemberQuestion { what: Some(what) };
-    let question = question.encode_to_vec().into();
+    let question = pb::MemberQuestion { what: Some(what) }.encode_to_vec().into();
     let answer = node.cluster.ask_node(NodeId(id), question, within).await;
     let answer = answer.map_err(|error| not_answered(&error))?;
     told(id, answer)

@@ -26,12 +26,12 @@ pub(crate) async fn everywhere(node: &NodeView, asked: pb::ReadyRequest) -> Resu
     let patience = patience(&asked);
     let own = node.cluster.id();
     let members: Vec<Member> = members(node).map_err(|error| damaged(&error))?;
-    let answers = members.into_iter().map(|member| (member, asked.clone()));
-    let answers = answers.map(|(member, asked)| async move {
+    let asked = &asked;
+    let answers = members.into_iter().map(|member| async move {
         let why = if member.id == own {
-            return here(node, &asked).await;
+            return here(node, asked).await;
         } else if member.serves {
-            match ask_member(node, member.id.0, What::Ready(asked), patience + ON_THE_WAY).await {
+            match ask_member(node, member.id.0, What::Ready(asked.clone()), patience + ON_THE_WAY).await {
                 Ok(readiness) => return readiness,
                 Err(status) => status.message().to_owned(),
             }

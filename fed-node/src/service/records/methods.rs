@@ -7,7 +7,7 @@ use futures::Stream;
 use super::lookup::{after, found, page};
 use super::{bind, pipeline, watch, write};
 use crate::service::auth::rules;
-use crate::service::{ApiService, Caller, Replies, ServiceResult};
+use crate::service::{ApiService, Caller, Replies, ServiceError, ServiceResult};
 
 impl ApiService {
     pub(crate) async fn get_user(&self, caller: &Caller, request: pb::GetRequest) -> ServiceResult<pb::UserRecord> {
@@ -111,7 +111,7 @@ impl ApiService {
         self.call(caller, "Write", run).await
     }
 
-    pub(crate) async fn pipeline<E: Send + 'static>(
+    pub(crate) async fn pipeline<E: Into<ServiceError> + Send + 'static>(
         &self,
         caller: &Caller,
         request: impl Stream<Item = Result<pb::PipelineRequest, E>> + Send + Unpin + 'static,

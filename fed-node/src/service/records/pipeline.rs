@@ -35,7 +35,7 @@ const GROUPS: usize = 16;
 const ANSWERS: usize = 256;
 
 /// Answers what comes, until the client ends the stream or the node stops.
-pub(crate) fn start<E: Send + 'static>(
+pub(crate) fn start<E: Into<ServiceError> + Send + 'static>(
     service: &ApiService,
     mut requests: impl futures::Stream<Item = Result<pb::PipelineRequest, E>> + Send + Unpin + 'static,
     caller: Caller,
@@ -61,24 +61,40 @@ pub(crate) fn start<E: Send + 'static>(
                 () = stop.cancelled() => return,
                 () = answers.closed() => return,
             };
-            let Ok(Some(first)) = first else { return };
-            let mut group = vec![first];
-            while group.len() < TOGETHER
-                && let Some(Ok(Some(next))) = requests.try_next().now_or_never()
-            {
-                group.push(next);
-            }
-            let slot = groups.clone().acquire_owned().await;
-            let (service, answers, caller) = (service.clone(), answers.clone(), caller.clone());
-            tokio::spawn(async move {
-                let _slot = slot;
-                for (id, what) in answer(&service, &caller, group).await {
-                    let what = Some(what.unwrap_or_else(|status| Answer::Error(error(&status))));
-                    if answers.send(Ok(pb::PipelineReply { id, what })).await.is_err() {
-                        return;
-                    }
+            let (mut group, mut next) = (Vec::new(), Some(first));
+            let end = loop {
+                match next {
+                    Some(Ok(Some(request))) => group.push(request),
+                    Some(end) => break Some(end.map(drop)),
+                    None => break None,
                 }
-            });
+                next = (group.len() < TOGETHER)
+                    .then(|| requests.try_next().now_or_never())
+                    .flatten();
+            };
+            if !group.is_empty() {
+                let slot = groups.clone().acquire_owned().await;
+                let (service, answers, caller) = (service.clone(), answers.clone(), caller.clone());
+                tokio::spawn(async move {
+                    let _slot = slot;
+                    for (id, what) in answer(&service, &caller, group).await {
+                        let what = Some(what.unwrap_or_else(|status| Answer::Error(error(&status))));
+                        if answers.send(Ok(pb::PipelineReply { id, what })).await.is_err() {
+                            return;
+                        }
+                    }
+                });
+            }
+            match end {
+                None => {}
+                Some(Ok(())) => return,
+                Some(Err(refusal)) => {
+                    // The error ends the stream, so the earlier requests get their replies first.
+                    let _all = groups.acquire_many(GROUPS as u32).await;
+                    let _ = answers.send(Err(refusal.into())).await;
+                    return;
+                }
+            }
         }
     });
     ReceiverStream::new(stream)

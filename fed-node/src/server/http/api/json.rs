@@ -8,8 +8,10 @@ use std::collections::HashMap;
 use fed_core::kinds::{DeviceOptions, Kind as _};
 use prost::Message;
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, SerializeOptions};
+use serde::de::value::MapDeserializer;
 use serde_json::{Map, Value, json};
 
+use super::bounded;
 use super::routes::{Route, Verb};
 
 type Object = Map<String, Value>;
@@ -40,10 +42,10 @@ pub(super) fn request(
     // A PUT replaces the object, so a forgotten body must not count as an empty one.
     let body: Object = match body.is_empty() && route.verb != Verb::Put {
         true => Object::new(),
-        false => serde_json::from_slice(body).map_err(|why| format!("the body must be a JSON object: {why}"))?,
+        false => bounded::parse(body)?,
     };
     let mut request = match route.body {
-        Some(field) => json!({ field: body }),
+        Some(field) => Value::from_iter([(field, body)]),
         None => Value::Object(body),
     };
     for (path, text) in parameters {
@@ -185,7 +187,8 @@ fn invalid_field(message: &MessageDescriptor, value: &Value) -> Option<String> {
         return items.find_map(|(index, item)| Some(format!("[{index}]{}", invalid_field(message, item)?)));
     }
     value.as_object()?.iter().find_map(|(name, value)| {
-        DynamicMessage::deserialize(message.clone(), &json!({ name.as_str(): value })).err()?;
+        let alone = MapDeserializer::<_, serde_json::Error>::new([(name.as_str(), value)].into_iter());
+        DynamicMessage::deserialize(message.clone(), alone).err()?;
         let inner = field(message, name).and_then(|field| invalid_field(field.kind().as_message()?, value));
         Some(format!(".{}{}", name.escape_debug(), inner.unwrap_or_default()))
     })

@@ -1,6 +1,7 @@
 //! The HTTP/JSON API. Each request is transcoded and passed to the gRPC services in this process, so both protocols
 //! have the same operations, roles, limits and audit.
 
+mod bounded;
 mod handler;
 mod invoke;
 mod json;

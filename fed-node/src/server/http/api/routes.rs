@@ -3,9 +3,9 @@
 use std::sync::LazyLock;
 
 use axum::routing::MethodFilter;
-use prost_reflect::{DescriptorPool, MethodDescriptor};
+use prost_reflect::MethodDescriptor;
 
-use crate::server::grpc::PACKAGE;
+use crate::server::grpc::{DESCRIPTORS, PACKAGE};
 
 /// Maps a path to an RPC. Path and query parameters set the request fields of the same name.
 #[derive(Clone, Copy)]
@@ -102,9 +102,11 @@ pub(super) const ROUTES: &[Route] = &[
 
 /// The client RPCs that take a single request.
 pub(super) static RPCS: LazyLock<Vec<MethodDescriptor>> = LazyLock::new(|| {
-    let pool = DescriptorPool::decode(fed_proto::DESCRIPTORS).expect("the build validated the descriptors");
     let mut rpcs = Vec::new();
-    for service in pool.services().filter(|service| service.package_name() == PACKAGE) {
+    for service in DESCRIPTORS
+        .services()
+        .filter(|service| service.package_name() == PACKAGE)
+    {
         rpcs.extend(service.methods().filter(|rpc| !rpc.is_client_streaming()));
     }
     rpcs
