@@ -1,21 +1,42 @@
-//! Data folders and backups written by earlier versions open whole. `tests/fixtures/create` writes the fixtures.
+//! Data folders, backups and stanzas written by earlier versions. The scripts in `tests/fixtures` write the fixtures.
 
 use std::fs::{self, File};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use fed_ari::stanzas::{BEGIN, installed};
 use serde_json::Value;
 
-use crate::support::{Node, until};
+use crate::records::run;
+use crate::support::{Node, until, write_private};
 
-/// Runs `check` with a stopped node for each fixture, unpacked into the node's folder.
+fn fixture(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures").join(name)
+}
+
+/// Runs `check` with a stopped node for each fixture, unpacked into the node's folder. Afterwards the federation must
+/// still reach remote devices by the mechanism of the version that wrote the fixture.
 fn with_each_fixture(check: impl Fn(&mut Node)) {
-    for name in ["8f4c0ed", "level-5", "level-6"] {
+    for (name, locate) in [
+        ("8f4c0ed", "direct"),
+        ("level-5", "redirect"),
+        ("level-6", "redirect"),
+        ("8137379", "redirect"),
+    ] {
         let root = tempfile::tempdir().unwrap();
         let mut node = Node::new(root.path(), "n1");
-        let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/fixtures/{name}.tar.gz"));
-        let archive = flate2::read::GzDecoder::new(File::open(fixture).unwrap());
+        let archive = flate2::read::GzDecoder::new(File::open(fixture(&format!("{name}.tar.gz"))).unwrap());
         tar::Archive::new(archive).unpack(&node.dir).unwrap();
         check(&mut node);
+        until("the feature level is the newest", || {
+            (run(&node, "domain add example.org --dry-run").code == 0).then_some(())
+        });
+        assert_eq!(node.json(&["setting", "get", "locate"])["value"], locate, "{name}");
+        if locate == "direct" {
+            run(&node, "setting unset locate").ok();
+            node.kill();
+            node.run();
+            assert_eq!(node.json(&["setting", "get", "locate"])["value"], "redirect");
+        }
     }
 }
 
@@ -44,13 +65,33 @@ fn expect_recorded_answers(node: &mut Node, except: &[&str]) {
             assert!(includes(&now, &then), "{query}: {now} was {then}");
         }
     }
+    for audio in fs::read_dir(node.dir.join("audio"))
+        .into_iter()
+        .flatten()
+        .map(Result::unwrap)
+    {
+        let (id, saved) = (audio.file_name().into_string().unwrap(), node.dir.join("saved.wav"));
+        run(node, &format!("voicemail save {id} {}", saved.display())).ok();
+        assert!(fs::read(saved).unwrap() == fs::read(audio.path()).unwrap(), "{id}");
+    }
     node.add_user("dave", "1004").ok();
     node.asks(&["audit", "verify"]).ok();
 }
 
 #[test]
 fn a_data_folder_of_an_earlier_version_opens_whole() {
-    with_each_fixture(|node| expect_recorded_answers(node, &[]));
+    with_each_fixture(|node| {
+        expect_recorded_answers(node, &[]);
+        // Call records stay at their node, so a backup has none.
+        if let Ok(then) = fs::read(node.dir.join("call-records")) {
+            let then: Value = serde_json::from_slice(&then).unwrap();
+            let now = node.json(&["sql", "SELECT * FROM cdr ORDER BY id"]);
+            assert!(
+                then["rows"][0] != Value::Null && includes(&now["rows"], &then["rows"]),
+                "{now} was {then}"
+            );
+        }
+    });
 }
 
 #[test]
@@ -63,4 +104,60 @@ fn a_backup_of_an_earlier_version_is_restored_whole() {
         // A restore revokes all tokens.
         expect_recorded_answers(node, &["token list"]);
     });
+}
+
+#[test]
+fn the_stanzas_of_8137379_are_rewritten_as_a_new_installation_has_them() {
+    const OWN: &str = "; the administrator's own line\n";
+    let root = tempfile::tempdir().unwrap();
+    let install = |name: &str, with_old_stanzas: bool| {
+        let mut node = Node::new(root.path(), name);
+        let etc = node.dir.join("etc");
+        fs::create_dir(&etc).unwrap();
+        for file in fs::read_dir(fixture("stanzas-8137379")).unwrap().map(Result::unwrap) {
+            let old = fs::read_to_string(file.path()).unwrap();
+            assert!(installed(&old).unwrap().is_some(), "{file:?}");
+            let text = if with_old_stanzas {
+                format!("{OWN}{old}")
+            } else {
+                OWN.to_owned()
+            };
+            write_private(&etc.join(file.file_name()), &text);
+        }
+        let password = node.dir.join("password");
+        write_private(&password, "password-of-ari");
+        node.flags = vec![
+            format!("--asterisk-config-dir={}", etc.display()),
+            format!("--asterisk-password-file={}", password.display()),
+            format!("--asterisk-url=http://127.0.0.1:{}", node.http),
+        ];
+        node
+    };
+    let (upgraded, mut new) = (install("upgraded", true), install("new", false));
+    (new.agi, new.flags[2]) = (upgraded.agi, upgraded.flags[2].clone());
+    let write = ["asterisk-config", "--write", "--asterisk-version", "22"];
+    // An upgrade keeps the provisioning mode that was installed.
+    upgraded.setup(&write).ok();
+    new.setup(&[&write[..], &["--provisioning", "push"]].concat()).ok();
+
+    let read = |node: &Node, name: &Path| fs::read_to_string(node.dir.join("etc").join(name)).unwrap();
+    let names = fs::read_dir(fixture("stanzas-8137379")).unwrap();
+    let names: Vec<PathBuf> = names.map(|file| file.unwrap().file_name().into()).collect();
+    for name in &names {
+        let text = read(&upgraded, name);
+        assert!(
+            text.starts_with(OWN) && text.matches(BEGIN).count() == 1,
+            "{name:?}: {text}"
+        );
+        assert_eq!(
+            installed(&text).unwrap(),
+            installed(&read(&new, name)).unwrap(),
+            "{name:?}"
+        );
+    }
+    assert!(!upgraded.setup(&write).ok().out.contains("written"));
+    upgraded.setup(&["asterisk-config", "--remove", "--yes"]).ok();
+    for name in &names {
+        assert_eq!(read(&upgraded, name).trim_end(), OWN.trim_end(), "{name:?}");
+    }
 }

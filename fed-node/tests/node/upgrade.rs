@@ -3,11 +3,11 @@
 //! Needs the older program: `make upgrade-test OLD=path/to/older/fed-node`.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
+use crate::records::{fails, prints, run};
 use crate::support::{Federation, Node, Program, Way, until};
 
 /// What one client did: its user's display name as last acknowledged, and those whose outcome it does not know.
@@ -46,8 +46,7 @@ fn write(user: &str, clients: &[Way], stop: &AtomicBool, progress: &AtomicU64) -
     (written, failures)
 }
 
-fn upgraded(old: PathBuf) {
-    let old = Program(old);
+fn upgraded(old: Program) {
     // One that had no certificates yet speaks to others in clear text alone.
     let help = old.command().args(["token", "join", "--help"]).output().unwrap();
     let plaintext = !help.status.success();
@@ -133,21 +132,67 @@ fn settled(nodes: &[Node]) {
     }
 }
 
-#[test]
-#[ignore = "needs an older fed-node: make upgrade-test OLD=path"]
-fn nodes_are_upgraded_one_by_one_under_writes_with_nothing_but_time_outs() {
-    let old = std::env::var_os("FED_OLD_BINARY").expect("FED_OLD_BINARY names the older program");
-    upgraded(PathBuf::from(old));
+fn old_program() -> Program {
+    let path = std::env::var_os("FED_OLD_BINARY").expect("FED_OLD_BINARY names the older program");
+    Program(path.into())
+}
+
+fn replace(federation: &mut Federation, index: usize) {
+    let node = &mut federation.nodes[index];
+    node.terminate();
+    node.program = Program::default();
+    node.run();
+    settled(&federation.nodes);
+}
+
+fn locate(node: &Node) -> serde_json::Value {
+    node.json(&["setting", "get", "locate"])["value"].clone()
 }
 
 #[test]
-#[ignore = "needs a fed-node below feature level 5: make upgrade-test OLD=path"]
-fn records_are_refused_until_every_node_is_upgraded() {
-    let old = Program(
-        std::env::var_os("FED_OLD_BINARY")
-            .expect("FED_OLD_BINARY names the older program")
-            .into(),
-    );
+#[ignore = "needs an older fed-node: make upgrade-test OLD=path"]
+fn nodes_are_upgraded_one_by_one_under_writes_with_nothing_but_time_outs() {
+    upgraded(old_program());
+}
+
+#[test]
+#[ignore = "needs an older fed-node: make upgrade-test OLD=path"]
+fn records_and_locate_follow_the_oldest_node() {
+    let old = old_program();
+    if old
+        .command()
+        .args(["profile", "list", "--help"])
+        .output()
+        .unwrap()
+        .status
+        .success()
+    {
+        records_are_shared_by_both_versions(&old);
+    } else {
+        records_are_refused_until_every_node_is_upgraded(&old);
+    }
+}
+
+/// From 8137379.
+fn records_are_shared_by_both_versions(old: &Program) {
+    let mut federation = Federation::start_with(3, |_, node| node.program = old.clone());
+    for index in 0..3 {
+        let by_old = format!("profile add old{index} --set language=de");
+        run(&federation.nodes[index], &by_old).ok();
+        replace(&mut federation, index);
+        let by_new = format!("profile add new{index} --set language=fr");
+        run(&federation.nodes[index], &by_new).ok();
+        for node in &federation.nodes {
+            prints(node, &format!("profile show old{index}"), "de");
+            prints(node, &format!("profile show new{index}"), "fr");
+            assert_eq!(locate(node), "redirect");
+        }
+        federation.hashes_agree();
+    }
+}
+
+/// From 8f4c0ed, whose `locate=redirect` is today's `direct`.
+fn records_are_refused_until_every_node_is_upgraded(old: &Program) {
     let mut federation = Federation::start_with(3, |_, node| node.program = old.clone());
     federation.nodes[0].add_user("alice", "1001").ok();
     let ways: Vec<Way> = federation
@@ -157,6 +202,7 @@ fn records_are_refused_until_every_node_is_upgraded() {
         .collect();
     let exported = ways[0].asks(&["user", "export"]).ok().out;
     ways[0].asks(&["device", "show", "alice"]).ok();
+    run(&federation.nodes[0], "setting set locate redirect").ok();
     let add = ["profile", "add", "office", "--set", "language=de"];
     for index in 0..3 {
         let why = if index == 0 {
@@ -171,11 +217,23 @@ fn records_are_refused_until_every_node_is_upgraded() {
         // An old node logs this command, and both versions must refuse it alike.
         assert_eq!(ways[2].asks(&["setting", "unset", "record/profile/office"]).code, 2);
         federation.hashes_agree();
-        let node = &mut federation.nodes[index];
-        node.terminate();
-        node.program = Program::default();
-        node.run();
-        settled(&federation.nodes);
+        if index > 0 {
+            fails(
+                &federation.nodes[0],
+                "setting set locate redirect",
+                3,
+                "feature level 5",
+            );
+        }
+        replace(&mut federation, index);
+        // Already under an old leader.
+        until("locate is direct", || {
+            federation
+                .nodes
+                .iter()
+                .all(|node| locate(node) == "direct")
+                .then_some(())
+        });
     }
     until("the feature level rises", || {
         (ways[0].asks(&add).code == 0).then_some(())
@@ -183,8 +241,12 @@ fn records_are_refused_until_every_node_is_upgraded() {
     assert_eq!(ways[0].asks(&["user", "export"]).ok().out, exported);
     ways[1].asks(&["device", "set", "alice", "--profile", "office"]).ok();
     let node = &federation.nodes[0];
-    node.way(&old).asks(&["device", "set", "alice", "--codec", "alaw"]).ok();
+    node.way(old).asks(&["device", "set", "alice", "--codec", "alaw"]).ok();
     assert_eq!(node.json(&["device", "show", "alice"])["profile"], "office");
     assert_eq!(node.json(&["setting", "get", "qualify_frequency"])["set"], false);
+    assert_eq!(locate(node), "direct");
+    run(node, "setting set locate redirect").ok();
+    replace(&mut federation, 0);
+    assert_eq!(locate(&federation.nodes[0]), "redirect");
     federation.hashes_agree();
 }
