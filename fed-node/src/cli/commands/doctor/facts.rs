@@ -281,7 +281,7 @@ pub(super) mod testing {
             about: Some(pb::About {
                 node: id,
                 node_name: format!("n{id}"),
-                version: "0.1.0".to_owned(),
+                version: "0.1.1".to_owned(),
                 feature_level: 1,
                 open_files: 100,
                 open_files_limit: 65_536,
