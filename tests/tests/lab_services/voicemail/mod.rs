@@ -2,6 +2,7 @@
 
 mod email;
 mod faults;
+mod orphans;
 
 use std::path::PathBuf;
 
@@ -15,6 +16,7 @@ use serde_json::Value;
 use crate::support::{DEADLINE, Roles, User, cases};
 use email::a_message_is_mailed_once_a_server_accepts_it;
 pub(crate) use faults::DESTRUCTIVE;
+use orphans::a_lost_pending_message_takes_no_quota_and_is_dropped;
 
 pub(crate) const CASES: &[Case] = cases![
     both a_message_lights_the_lamp_and_is_heard_kept_and_deleted,
@@ -22,6 +24,7 @@ pub(crate) const CASES: &[Case] = cases![
     both a_greeting_is_replaced_heard_elsewhere_and_erased,
     both the_pin_is_set_by_phone_and_guesses_are_limited,
     once a_message_is_mailed_once_a_server_accepts_it,
+    once a_lost_pending_message_takes_no_quota_and_is_dropped,
 ];
 
 /// The last prompts of the main menu and of the menu after a message.
