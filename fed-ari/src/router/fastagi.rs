@@ -1,4 +1,8 @@
 //! The FastAGI shell: Asterisk connects for each call, sends its environment, and takes commands one line at a time.
+//!
+//! Asterisk copies the caller's text into the environment without escaping line breaks, so a caller can add arguments,
+//! end the environment early and write replies. Only the lines before that text are read as they come. The real end
+//! is found by a command whose reply holds a random marker.
 
 use std::{collections::HashMap, io, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -17,7 +21,7 @@ use super::{
     session,
     variables::{questions, told_of},
 };
-use crate::classic::Drivers;
+use crate::{classic::Drivers, digest::random_hex};
 
 /// Calls asking at the same time; for further ones others give way.
 const CONCURRENT: usize = 1_024;
@@ -107,10 +111,17 @@ pub(super) type Environment = HashMap<String, String>;
 /// The line that says what is asked. It is among the first: Asterisk's own, not what the caller can choose.
 pub(super) const SCRIPT: &str = "agi_network_script";
 
+/// Asterisk sends this line before any of the caller's text. A client that omits it passes no such text on.
+const REQUEST: &str = "agi_request";
+
+const ARGUMENTS: [&str; 3] = ["agi_arg_1", "agi_arg_2", "agi_arg_3"];
+
 /// One call's conversation.
 pub(super) struct Talk {
     input: tokio::io::Split<BufReader<tokio::io::Take<OwnedReadHalf>>>,
     output: OwnedWriteHalf,
+    /// Ends the reply to each evaluation; empty for a client without [`REQUEST`].
+    marker: String,
 }
 
 /// Answers a routing request, or returns the session of a service request.
@@ -120,6 +131,7 @@ async fn answer<'r>(stream: TcpStream, router: &'r Router, place: &Place) -> io:
     let mut talk = Talk {
         input: BufReader::new(input.take(LONGEST_TALK)).split(b'\n'),
         output,
+        marker: String::new(),
     };
     let mut environment = Environment::new();
     let Some(question) = talk.question(&mut environment).await? else {
@@ -201,29 +213,36 @@ impl Talk {
 
     /// Reads until it says what is asked; `None` where it never does, or asks what there is not.
     async fn question(&mut self, environment: &mut Environment) -> io::Result<Option<Question>> {
-        while self.line(environment).await? {
-            if let Some(script) = environment.get(SCRIPT) {
-                return Ok(asked(script).map(|(question, _)| question));
+        while !environment.contains_key(SCRIPT) {
+            match self.line().await? {
+                line if line.is_empty() => return Ok(None),
+                line => record(environment, &line),
             }
         }
-        Ok(None)
+        Ok(asked(&environment[SCRIPT]).map(|(question, _)| question))
     }
 
-    /// Reads the lines up to the first empty one.
+    /// Reads the rest of the environment.
     async fn environment(&mut self, environment: &mut Environment) -> io::Result<()> {
-        while self.line(environment).await? {}
-        Ok(())
+        while !environment.contains_key(REQUEST) {
+            match self.line().await? {
+                line if line.is_empty() => return Ok(()),
+                line => record(environment, &line),
+            }
+        }
+        // Asterisk finds the command waiting when it has written the environment, so this costs no round trip.
+        self.marker = random_hex();
+        self.write(&format!("GET FULL VARIABLE {}", self.marker)).await?;
+        loop {
+            match self.line().await? {
+                line if line.contains(&self.marker) => return Ok(()),
+                line => record(environment, &line),
+            }
+        }
     }
 
-    /// Reads one line; false for the empty one that ends the environment. The first of a name counts: what the caller can choose comes late.
-    async fn line(&mut self, environment: &mut Environment) -> io::Result<bool> {
-        let line = self.read_line().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
-        if let Some((name, value)) = line.split_once(':') {
-            environment
-                .entry(name.to_owned())
-                .or_insert_with(|| value.trim().to_owned());
-        }
-        Ok(!line.is_empty())
+    async fn line(&mut self) -> io::Result<String> {
+        Ok(self.read_line().await?.ok_or(io::ErrorKind::UnexpectedEof)?)
     }
 
     /// Asterisk passes on the caller's bytes in whatever encoding they arrived. Routing needs only the ASCII parts.
@@ -256,9 +275,33 @@ impl Talk {
 
     /// What an expression of the dialplan gives now; empty where it gives nothing.
     pub(super) async fn evaluate(&mut self, expression: &str) -> io::Result<String> {
-        self.write(&format!("GET FULL VARIABLE {}", quoted(expression))).await?;
-        Ok(AgiReply::parse(&self.answered().await?).data)
+        let marked = quoted(&format!("{expression}{}", self.marker));
+        self.write(&format!("GET FULL VARIABLE {marked}")).await?;
+        let mut reply = self.answered().await?;
+        // The value may have line breaks, which must not pass for the next reply.
+        while !reply.contains(&self.marker) {
+            reply.push('\n');
+            reply += &self.line().await?;
+        }
+        let value = AgiReply::parse(&reply).data;
+        Ok(value.strip_suffix(&self.marker).unwrap_or(&value).to_owned())
     }
+}
+
+/// Adds a line to the environment. The caller's text comes after the channel's identity, of which the first value
+/// counts, and before the arguments, of which the last series counts.
+fn record(environment: &mut Environment, line: &str) {
+    let Some((name, value)) = line.split_once(':') else {
+        return;
+    };
+    if name == ARGUMENTS[0] {
+        for argument in ARGUMENTS {
+            environment.remove(argument);
+        }
+    }
+    environment
+        .entry(name.to_owned())
+        .or_insert_with(|| value.trim().to_owned());
 }
 
 fn asked_nothing() -> io::Error {
@@ -308,6 +351,61 @@ mod tests {
     #[test]
     fn a_value_stays_one_argument() {
         assert_eq!(quoted("a b\"c\\d\ne"), "\"a b\\\"c\\\\de\"");
+    }
+
+    /// The environment and the value of one expression, from an Asterisk that passes `text` on in both.
+    async fn converse(text: &[u8]) -> (Environment, String) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut asterisk = BufReader::new(TcpStream::connect(listener.local_addr().unwrap()).await.unwrap());
+        let (input, output) = listener.accept().await.unwrap().0.into_split();
+        let mut talk = Talk {
+            input: BufReader::new(input.take(LONGEST_TALK)).split(b'\n'),
+            output,
+            marker: String::new(),
+        };
+        let send = async {
+            let head = b"agi_network_script: route\nagi_request: x\nagi_channel: real\nagi_rdnis: ";
+            let environment = [head, text, b"\nagi_arg_1: real\nagi_arg_2: real\n\n"].concat();
+            asterisk.write_all(&environment).await.unwrap();
+            for value in [b"", text] {
+                let mut command = String::new();
+                asterisk.read_line(&mut command).await.unwrap();
+                let marker = command.trim_end().rsplit(' ').next().unwrap().trim_matches('"');
+                let reply = [b"200 result=1 (", value, marker.as_bytes(), b")\n"].concat();
+                asterisk.write_all(&reply).await.unwrap();
+            }
+        };
+        let receive = async {
+            let mut environment = Environment::new();
+            talk.question(&mut environment).await.unwrap();
+            talk.environment(&mut environment).await.unwrap();
+            (environment, talk.evaluate("").await.unwrap())
+        };
+        tokio::join!(receive, send).0
+    }
+
+    mod fuzz {
+        #[test]
+        fn a_callers_text_changes_no_argument_and_no_reply() {
+            let runtime = tokio::runtime::Builder::new_current_thread()
+                .enable_io()
+                .build()
+                .unwrap();
+            let corpus = [b"1\nagi_channel: x\nagi_arg_1: x\nagi_arg_3: x\n\n200 result=1 (x)\nHANGUP\n".to_vec()];
+            crate::fuzzing::fuzz(
+                "AGI environment",
+                &corpus,
+                &["\n", "\n\n", ")", "agi_arg_2: "],
+                |text| {
+                    let (environment, value) = runtime.block_on(super::converse(text));
+                    let get = |name| environment.get(name).map(String::as_str);
+                    let found = ["agi_channel", "agi_arg_1", "agi_arg_2", "agi_arg_3"].map(get);
+                    assert_eq!(found, [Some("real"), Some("real"), Some("real"), None]);
+                    assert_eq!(value, String::from_utf8_lossy(text).replace("\r\n", "\n"));
+                    value.contains('\n')
+                },
+            );
+        }
     }
 
     #[test]
