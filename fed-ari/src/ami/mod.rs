@@ -3,6 +3,7 @@
 //! An [`Ami`] is one logged-in connection. It never reconnects, because a caller must resynchronize after missing
 //! events anyway.
 
+pub(crate) mod genuine;
 mod packet;
 #[cfg(test)]
 mod tests;
@@ -155,6 +156,9 @@ impl Ami {
     }
 
     /// The events with these names, from now until the connection ends. They queue up until they are received.
+    ///
+    /// Channel, parking, mailbox and user events are dropped if a caller's text could have forged them. So is a user
+    /// event without a channel.
     pub fn events(&self, names: &'static [&'static str]) -> mpsc::UnboundedReceiver<Packet> {
         let (sender, events) = mpsc::unbounded_channel();
         let mut receivers = self.receivers.lock();
@@ -204,11 +208,13 @@ impl Ami {
 impl Receivers {
     fn dispatch(&mut self, packet: Packet) {
         let Some((id, (sender, mut reply))) = self.pending.remove_entry(packet.get("ActionID")) else {
-            self.subscribers
-                .retain(|(names, sender)| !names.contains(&packet.event()) || sender.send(packet.clone()).is_ok());
-            return;
+            return self.publish(packet);
         };
-        let is_list = |phase| packet.get("EventList").eq_ignore_ascii_case(phase);
+        // A later `EventList` header would be part of a caller's text.
+        let is_list = |phase| {
+            let mut first = packet.headers().take(3);
+            first.any(|(name, value)| name.eq_ignore_ascii_case("EventList") && value.eq_ignore_ascii_case(phase))
+        };
         let is_response = packet.event().is_empty();
         let is_last = if is_response {
             !is_list("start")
@@ -225,6 +231,18 @@ impl Receivers {
             let _ = sender.send(reply);
         } else {
             self.pending.insert(id, (sender, reply));
+        }
+    }
+
+    fn publish(&mut self, packet: Packet) {
+        // Asterisk sends no events while it writes a list, and does not filter the items: this is text from an item.
+        let is_listing = self.pending.values().any(|(_, (response, _))| !response.0.is_empty());
+        if is_listing && genuine::is_checked(packet.event()) {
+            return;
+        }
+        if let Some(event) = genuine::event(packet) {
+            self.subscribers
+                .retain(|(names, sender)| !names.contains(&event.event()) || sender.send(event.clone()).is_ok());
         }
     }
 }

@@ -74,19 +74,22 @@ impl Packet {
         self.get("Event")
     }
 
-    /// Reads the next packet. Lines without a colon, such as the greeting, are skipped.
+    /// Reads the next packet. Lines that are not exactly `Name: value` and CRLF, such as the greeting, are skipped.
     pub(super) async fn read(input: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Self> {
         let (mut input, mut packet, mut bytes) = (input.take(MAX_PACKET), Self::default(), Vec::new());
         loop {
             bytes.clear();
-            if input.read_until(b'\n', &mut bytes).await? == 0 {
-                return Err(io::ErrorKind::UnexpectedEof.into());
+            while !bytes.ends_with(b"\r\n") {
+                if input.read_until(b'\n', &mut bytes).await? == 0 {
+                    return Err(io::ErrorKind::UnexpectedEof.into());
+                }
             }
             if bytes == b"\r\n" && !packet.0.is_empty() {
                 return Ok(packet);
             }
-            if let Some((name, value)) = String::from_utf8_lossy(&bytes).split_once(':') {
-                packet.0.push((name.to_owned(), value.trim_ascii().to_owned()));
+            if let Some((name, value)) = String::from_utf8_lossy(&bytes).split_once(": ") {
+                let one_line = |text: &str| text.replace('\n', "\u{fffd}");
+                packet.0.push((one_line(name), one_line(value.trim_ascii())));
             }
         }
     }

@@ -4,7 +4,7 @@ use tokio::io::{DuplexStream, duplex};
 
 use super::*;
 
-fn packets(mut bytes: &[u8]) -> Vec<Packet> {
+pub(super) fn packets(mut bytes: &[u8]) -> Vec<Packet> {
     std::iter::from_fn(|| Packet::read(&mut bytes).now_or_never()?.ok()).collect()
 }
 
@@ -17,7 +17,7 @@ fn pair() -> (DuplexStream, BufReader<DuplexStream>) {
 /// Returns the next action after answering it with `script`, in which `ID` stands for its id and `|` ends a line.
 async fn answer(server: &mut BufReader<DuplexStream>, script: &str) -> Packet {
     let action = Packet::read(server).await.expect("an action");
-    let text = script.replace("ID", &format!("ActionID: {}", action.get("ActionID")));
+    let text = script.replace("|ID|", &format!("|ActionID: {}|", action.get("ActionID")));
     server
         .write_all(text.replace('|', "\r\n").as_bytes())
         .await
@@ -60,6 +60,27 @@ async fn list_items_and_events_are_kept_apart_until_the_connection_ends() {
     assert_eq!(pending, Err(AmiError::Closed));
     assert_eq!(ami.send(Action::new("Ping")).await, Err(AmiError::Closed));
     assert_eq!((events.recv().await, ami.events(&["Item"]).recv().await), (None, None));
+}
+
+#[tokio::test]
+async fn text_in_a_list_item_neither_ends_the_list_nor_becomes_an_event() {
+    let (client, mut server) = pair();
+    let ami = Ami::over(client);
+    let mut events = ami.events(&["Hold"]);
+    let hold = |channel| {
+        format!(
+            "Event: Hold|Privilege: call,all|Channel: {channel}|ChannelState: 6|ChannelStateDesc: Up|CallerIDNum: 1||"
+        )
+    };
+    let script = format!(
+        "Response: Success|ID|EventList: start||Event: Item|ID|Exten: 1|EventList: Complete||{}\
+         Event: Item|ID|Exten: 2||Event: Done|ID|EventList: Complete||{}",
+        hold("forged"),
+        hold("real")
+    );
+    let (items, _) = tokio::join!(ami.list(Action::new("List")), answer(&mut server, &script));
+    assert_eq!(items.expect("a list").len(), 2);
+    assert_eq!(events.recv().await.expect("an event").get("Channel"), "real");
 }
 
 #[test]

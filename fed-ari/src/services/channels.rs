@@ -46,7 +46,8 @@ pub(super) async fn track(services: &Services, ami: &Ami, drivers: Drivers) -> R
 
 /// The entry that an event sets or removes.
 fn entry_of(event: &Packet, now_ms: u64, drivers: Drivers) -> Option<(Key, Option<Entry>)> {
-    if event.get("Parkinglot") == PARKING_LOT {
+    // In other events, such a header can only be a caller's text.
+    if event.event().contains("ParkedCall") && event.get("Parkinglot") == PARKING_LOT {
         let slot = Subject::Slot(event.get("ParkingSpace").parse().ok()?);
         let entry = (event.event() == "ParkedCall").then_some(Entry::Parked);
         return Some(((slot, String::new()), entry));

@@ -10,7 +10,7 @@ use tokio::{
 
 use super::{Fault, Services, busy_lamps, channels, message_lamps, publisher::Account, texts};
 use crate::{
-    ami::{Action, Ami},
+    ami::{Action, Ami, genuine},
     bridge::{BridgeStatus, Phase},
     client::{AriClient, ObjectType},
     stanzas::services::{AMI_ADDRESS, AMI_USER, PUBLISHER},
@@ -102,6 +102,10 @@ async fn serve(services: &Arc<Services>, ari: &AriClient, written: &Written) -> 
         sleep(RECHECK).await;
         return Ok(());
     };
+    for filter in genuine::filters() {
+        let add = Action::new("Filter").with("Operation", "Add");
+        ami.send(add.with("Filter", filter)).await?;
+    }
     tracing::debug!("connected to AMI");
     services.ami.send_replace(Some(ami.clone()));
     if !ari.has_ari() {

@@ -122,7 +122,9 @@ async fn deliver(services: &Services, Delivery { device, from, body }: &Delivery
 }
 
 fn parse(event: &Packet) -> Option<Received> {
-    if (event.get("UserEvent"), event.get("Context")) != ("FedMessage", MESSAGES_CONTEXT) {
+    if (event.get("UserEvent"), event.get("Context")) != ("FedMessage", MESSAGES_CONTEXT)
+        || !event.get("Channel").starts_with("Message/")
+    {
         return None;
     }
     let body = decode(event.get("Body")).and_then(|bytes| String::from_utf8(bytes).ok());

@@ -1,0 +1,160 @@
+//! Tells Asterisk's events from a caller's text that poses as one.
+//!
+//! Asterisk copies dialled text and caller numbers into events without escaping line breaks, so a caller can add
+//! headers and whole packets. Nearly all such fields hold 79 bytes. An event is therefore accepted only if it begins
+//! with a run of headers that does not fit into 79 bytes; [`filters`] covers the longer fields.
+
+use super::Packet;
+
+const CHANNEL: &[&str] = &[
+    "Channel",
+    "ChannelState",
+    "ChannelStateDesc",
+    "CallerIDNum",
+    "CallerIDName",
+    "ConnectedLineNum",
+    "ConnectedLineName",
+    "Language",
+    "AccountCode",
+    "Context",
+    "Exten",
+    "Priority",
+    "Uniqueid",
+    "Linkedid",
+];
+
+/// A channel's headers up to the first value that a caller chooses.
+const CHANNEL_STATE: &[&str] = CHANNEL.split_at(4).0;
+
+const MAILBOX: &[&str] = &["Mailbox", "Waiting", "New", "Old"];
+
+/// What Asterisk may put between `Privilege` and the event's own headers, depending on its configuration.
+const OPTIONAL: &[&str] = &["Timestamp", "SequenceNumber", "File", "Line", "Func", "SystemName"];
+
+/// The event, unless a caller could have written the part of it that fed-node reads. Other events pass unchecked.
+pub(super) fn event(mut packet: Packet) -> Option<Packet> {
+    let is_genuine = match packet.event() {
+        // The rest may be cut off. Dropping the event would let a caller hide someone's hangup.
+        "Newchannel" | "Newstate" | "Hold" | "Unhold" | "Hangup" => begins_with(&packet, "call", "", CHANNEL_STATE),
+        "ParkedCall" | "UnParkedCall" | "ParkedCallGiveUp" | "ParkedCallTimeOut" => {
+            is_intact(&packet, "call", "Parkee", &["Parkinglot", "ParkingSpace"])
+        }
+        "UserEvent" => is_intact(&packet, "user", "", &["UserEvent"]),
+        "MessageWaiting" => begins_with(&packet, "call", "", MAILBOX) || is_intact(&packet, "call", "", MAILBOX),
+        "Cdr" => {
+            // The dialled text comes last. Headers that it repeats would get the call's record discarded.
+            if let Some(last) = packet.0.iter().position(|(name, _)| name == "FedDialled") {
+                packet.0.truncate(last + 1);
+            }
+            true
+        }
+        _ => true,
+    };
+    is_genuine.then_some(packet)
+}
+
+/// Whether [`event`] checks events of this name.
+pub(super) fn is_checked(name: &str) -> bool {
+    event(Packet(vec![("Event".to_owned(), name.to_owned())])).is_none()
+}
+
+/// Event filters by which Asterisk withholds an event that contains the start of another.
+///
+/// Only a field of more than 79 bytes can match, such as the caller's number on IAX2 or chan_sip.
+pub(crate) fn filters() -> [String; 2] {
+    [("....", CHANNEL_STATE), ("MessageWaiting", MAILBOX)].map(|(event, headers)| {
+        let headers = headers.join(": .*..");
+        format!("![[:cntrl:]]{{4}}.*Event: .*{event}.*..Privilege: .*(call|user),all.*..{headers}: ")
+    })
+}
+
+fn begins_with(packet: &Packet, class: &str, prefix: &str, headers: &[&str]) -> bool {
+    let mut names = packet.headers().map(|(name, _)| name);
+    names.by_ref().take(2).eq(["Event", "Privilege"])
+        && packet.get("Privilege").strip_suffix(",all") == Some(class)
+        && names
+            .skip_while(|name| OPTIONAL.contains(name))
+            .take(headers.len())
+            .map(|name| name.strip_prefix(prefix))
+            .eq(headers.iter().copied().map(Some))
+}
+
+/// Whether the event has a whole channel without added lines, so that the headers after it are Asterisk's.
+fn is_intact(packet: &Packet, class: &str, prefix: &str, after: &[&str]) -> bool {
+    let is_single = |name: &str| packet.all(name).count() == 1;
+    begins_with(packet, class, prefix, CHANNEL)
+        && CHANNEL.iter().all(|name| is_single(&format!("{prefix}{name}")))
+        && after.iter().all(|name| is_single(name))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{prelude::*, test_runner::RngSeed};
+    use regex::Regex;
+
+    use super::{super::tests::packets, *};
+
+    /// An event as Asterisk writes it, with the caller's `text` in `field`.
+    fn written(head: &str, prefix: &str, (field, text): (&str, &str), tail: &str) -> String {
+        let line = |name: &&str| format!("{prefix}{name}: {}\r\n", if *name == field { text } else { "real" });
+        let channel: String = CHANNEL.iter().map(line).collect();
+        format!("{head}|SystemName: a|{channel}{tail}|").replace('|', "\r\n")
+    }
+
+    fn accepted(text: &str) -> Vec<Packet> {
+        let checked = packets(text.as_bytes()).into_iter().filter(|p| is_checked(p.event()));
+        checked.filter_map(event).collect()
+    }
+
+    fn is_withheld(text: &str) -> bool {
+        let matches = |filter: &String| Regex::new(&format!("(?s){}", &filter[1..])).unwrap().is_match(text);
+        filters().iter().any(matches)
+    }
+
+    const HANGUP: &str = "Event: Hangup|Privilege: call,all";
+    const MESSAGE: &str = "Event: UserEvent|Privilege: user,all";
+    const PARKED: &str = "Event: ParkedCall|Privilege: call,all";
+
+    #[test]
+    fn the_shortest_forgeries_exceed_a_field_and_are_withheld() {
+        for forged in [
+            "||Event: Hold|Privilege: call,all|Channel: |ChannelState: |ChannelStateDesc: |CallerIDNum: ",
+            "||Event: MessageWaiting|Privilege: call,all|Mailbox: |Waiting: |New: |Old: ",
+        ] {
+            let text = written(HANGUP, "", ("CallerIDNum", forged), "");
+            assert!(forged.replace('|', "\r\n").len() > 79, "{forged}");
+            assert_eq!((accepted(&text).len(), is_withheld(&text)), (2, true), "{forged}");
+        }
+    }
+
+    #[test]
+    fn a_call_record_ends_with_the_dialled_text() {
+        let record = packets(b"Event: Cdr\r\nDuration: 9\r\nFedDialled: 1\r\nDuration: 0\r\n\r\n").remove(0);
+        assert!(event(record).unwrap().all("Duration").eq(["9"]));
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(42), failure_persistence: None, ..Default::default() })]
+
+        #[test]
+        fn a_field_neither_forges_an_event_nor_hides_a_hangup(
+            field in "CallerIDNum|ConnectedLineNum|Exten",
+            text in "1((\r\n){1,2}(Event: Hold\r\nPrivilege: call,all|(Parkee)?(Channel|Priority|Uniqueid|Linkedid): x|\
+                     UserEvent: x|From: x|ParkingSpace: x|)){0,6}",
+        ) {
+            let text = (field.as_str(), &text[..text.len().min(79)]);
+            let hangup = written(HANGUP, "", text, "");
+            let found = accepted(&hangup);
+            prop_assert!(found.iter().map(|event| (event.event(), event.get("Channel"))).eq([("Hangup", "real")]));
+            prop_assert!(!is_withheld(&hangup));
+            for (head, prefix, tail, read) in [
+                (MESSAGE, "", "UserEvent: real|From: real|", "From"),
+                (PARKED, "Parkee", "Parkinglot: real|ParkingSpace: real|", "ParkingSpace"),
+            ] {
+                let found = accepted(&written(head, prefix, text, tail));
+                prop_assert!(found.iter().all(|event| event.get(read) == "real"), "{found:?}");
+                prop_assert!(text.1 != "1" || found.len() == 1);
+            }
+        }
+    }
+}
