@@ -106,6 +106,9 @@ pub trait MapPort: Send + Sync + 'static {
 
     /// For a partial map: fetches those users in the background, and keeps them.
     fn follow(&self, _name: &str) {}
+
+    /// Reverses [`MapPort::follow`]. The users stay until the next eviction.
+    fn unfollow(&self, _name: &str) {}
 }
 
 /// A position in the stream of changes.

@@ -1,20 +1,23 @@
 //! Publishes device states: `Fed:<name>` for each watched name, and `PJSIP/<device>` for calls at other nodes.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use fed_core::{
     event::Change,
     ids::DeviceId,
     kinds::{Kind, ParkingLot, RecordChange},
     kv::StoreError,
-    presence::Lamp,
+    map::MapView,
+    presence::{Lamp, Slot},
+    route::resolve,
 };
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
-use super::{Fault, Services, dirty::Dirty, publisher::Account};
+use super::{Fault, Services, dirty::Dirty, hints, publisher::Account};
 use crate::ami::{Action, Ami};
 
-const PREFIX: &str = "Fed:";
+pub(super) const PREFIX: &str = "Fed:";
 
 /// Every other state outranks this one, so publishing it withdraws ours.
 const NO_STATE: &str = "UNKNOWN";
@@ -26,18 +29,53 @@ enum Stale {
     AllNames,
 }
 
+struct Watch {
+    since: Instant,
+    /// Whether a service needs the name, with or without a hint.
+    is_pinned: bool,
+}
+
 /// The watched names, and what has to be recomputed.
 #[derive(Default)]
 pub(super) struct BusyLamps {
-    watched: Mutex<BTreeSet<String>>,
+    watched: Mutex<BTreeMap<String, Watch>>,
     stale: Dirty<Stale>,
 }
 
 impl BusyLamps {
+    /// Watches a name for good.
     pub(super) fn watch(&self, name: &str) {
-        if self.watched.lock().insert(name.to_owned()) {
-            self.name_changed(name.to_owned());
+        self.add(name, true);
+    }
+
+    /// Watches a name while it has a hint.
+    pub(super) fn subscribe(&self, name: &str) {
+        self.add(name, false);
+    }
+
+    /// Replaces the names that have a hint, and returns those that are no longer watched.
+    pub(super) fn set_subscribed(&self, names: &BTreeSet<String>) -> Vec<String> {
+        for name in names {
+            self.subscribe(name);
         }
+        let mut watched = self.watched.lock();
+        let forgotten = watched.extract_if(.., |name, watch| !watch.is_pinned && !names.contains(name));
+        forgotten.map(|(name, _)| name).collect()
+    }
+
+    pub(super) fn since(&self, name: &str) -> Option<Instant> {
+        self.watched.lock().get(name).map(|watch| watch.since)
+    }
+
+    fn add(&self, name: &str, is_pinned: bool) {
+        let mut watched = self.watched.lock();
+        if let Some(watch) = watched.get_mut(name) {
+            watch.is_pinned |= is_pinned;
+            return;
+        }
+        let since = Instant::now();
+        watched.insert(name.to_owned(), Watch { since, is_pinned });
+        self.name_changed(name.to_owned());
     }
 
     pub(super) fn name_changed(&self, name: String) {
@@ -65,23 +103,22 @@ impl BusyLamps {
             _ => {}
         }
     }
-
-    /// Watches our devices in a hint such as `Fed:1001&Custom:x,CustomPresence:y`.
-    fn watch_hint(&self, hint: &str) {
-        let names = hint.split(['&', ',']).filter_map(|device| device.strip_prefix(PREFIX));
-        names.for_each(|name| self.watch(name));
-    }
 }
 
-/// Publishes every state, then the changes, until the connection ends.
+/// Whether a name is that of a number, user, device or parking slot.
+pub(super) fn exists(view: &MapView<'_>, name: &str) -> Result<bool, StoreError> {
+    Ok(resolve(view, name)?.is_some() || Slot::named(view, name)?.is_some())
+}
+
+/// Runs until the connection ends.
 pub(super) async fn run(services: &Services, ami: &Ami, account: &Account<'_>) -> Result<(), Fault> {
+    tokio::try_join!(hints::follow(services, ami), publish(services, ami, account)).map(drop)
+}
+
+/// Publishes every state, then the changes.
+async fn publish(services: &Services, ami: &Ami, account: &Account<'_>) -> Result<(), Fault> {
     let lamps = &services.presence.busy_lamps;
     let mut publisher = account.publisher().await?;
-    // The first SUBSCRIBE for a name creates its hint, which raises this event.
-    let mut hints = ami.events(&["ExtensionStatus"]);
-    for hint in ami.list(Action::new("ExtensionStateList")).await? {
-        lamps.watch_hint(hint.get("Hint"));
-    }
     // A busy state may be left over from an earlier connection.
     let mut published = HashMap::new();
     for listed in ami.list(Action::new("DeviceStateList")).await? {
@@ -90,6 +127,8 @@ pub(super) async fn run(services: &Services, ami: &Ami, account: &Account<'_>) -
         {
             published.insert(listed.get("Device").to_owned(), "");
             lamps.device_changed(device);
+        } else if listed.get("Device").starts_with(PREFIX) {
+            published.insert(listed.get("Device").to_owned(), "");
         }
     }
     for device in services.presence.table.lock().active_devices() {
@@ -97,29 +136,51 @@ pub(super) async fn run(services: &Services, ami: &Ami, account: &Account<'_>) -
     }
     lamps.refresh_all();
     loop {
-        tokio::select! {
-            Some(hint) = hints.recv() => lamps.watch_hint(hint.get("Hint")),
-            stale = lamps.stale.take() => {
-                for (device, state) in states(services, stale)? {
-                    if published.get(&device).copied().unwrap_or(NO_STATE) != state {
-                        publisher.device_state(&device, state).await?;
-                        published.insert(device, state);
-                    }
-                }
+        let (names, remote) = affected(services, lamps.stale.take().await)?;
+        let mut states = Vec::new();
+        for name in names {
+            // Channels are tracked in the same task.
+            tokio::task::coop::consume_budget().await;
+            let device = format!("{PREFIX}{name}");
+            let state = state_of(services, &name, published.contains_key(&device))?;
+            states.extend(state.map(|state| (device, state)));
+        }
+        for (device, state) in states.into_iter().chain(remote) {
+            if published.get(&device).copied().unwrap_or(NO_STATE) != state {
+                publisher.device_state(&device, state).await?;
+                published.insert(device, state);
             }
         }
     }
 }
 
-/// The current state of every Asterisk device that is affected.
-fn states(services: &Services, stale: BTreeSet<Stale>) -> Result<Vec<(String, &'static str)>, StoreError> {
+/// The state of a name, if it is watched and Asterisk needs one.
+fn state_of(services: &Services, name: &str, was_published: bool) -> Result<Option<&'static str>, StoreError> {
+    if !services.presence.busy_lamps.watched.lock().contains_key(name) {
+        return Ok(None);
+    }
+    services.port.follow(name);
+    let snapshot = services.port.local();
+    // Asterisk shows a name without a state as unavailable, and would cache a published one forever.
+    if !was_published && !exists(&snapshot.view(), name)? {
+        return Ok(None);
+    }
+    let lamp = Lamp::of_name(&snapshot.view(), &services.presence.table.lock(), name)?;
+    Ok(Some(lamp.as_str()))
+}
+
+/// An Asterisk device and its state.
+type State = (String, &'static str);
+
+/// The names whose state may have changed, and the current states of the affected `PJSIP/` devices.
+fn affected(services: &Services, stale: BTreeSet<Stale>) -> Result<(BTreeSet<String>, Vec<State>), StoreError> {
     let snapshot = services.port.local();
     let (view, presence) = (snapshot.view(), &services.presence);
     let (mut names, mut remote) = (BTreeSet::new(), Vec::new());
     for item in stale {
         match item {
             Stale::Name(name) => names.extend([name]),
-            Stale::AllNames => names.extend(presence.busy_lamps.watched.lock().iter().cloned()),
+            Stale::AllNames => names.extend(presence.busy_lamps.watched.lock().keys().cloned()),
             Stale::Device(id) => {
                 let mut calls = Vec::new();
                 // Endpoints that are not in the map may share a name across servers without being the same phone.
@@ -138,13 +199,5 @@ fn states(services: &Services, stale: BTreeSet<Stale>) -> Result<Vec<(String, &'
             }
         }
     }
-    names.retain(|name| presence.busy_lamps.watched.lock().contains(name));
-    let mut states = Vec::new();
-    for name in names {
-        services.port.follow(&name);
-        let lamp = Lamp::of_name(&view, &presence.table.lock(), &name)?;
-        states.push((format!("{PREFIX}{name}"), lamp.as_str()));
-    }
-    states.append(&mut remote);
-    Ok(states)
+    Ok((names, remote))
 }

@@ -6,6 +6,7 @@ mod busy_lamps;
 mod channels;
 mod config_file;
 mod dirty;
+mod hints;
 mod link;
 mod message_lamps;
 mod parking;

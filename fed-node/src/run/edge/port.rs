@@ -154,6 +154,10 @@ impl MapPort for EdgePort {
         }
     }
 
+    fn unfollow(&self, name: &str) {
+        self.followed.lock().remove(name);
+    }
+
     async fn propose(&self, command: Command) -> Result<Proposed, PortError> {
         let proposed = self.propose_many(vec![command]).await?.pop();
         proposed.ok_or_else(|| PortError::OutcomeUnknown(UNEXPECTED.to_owned()))
