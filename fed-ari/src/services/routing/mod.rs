@@ -3,6 +3,7 @@
 mod class;
 mod failover;
 mod feature;
+mod guesses;
 mod hosting;
 mod live;
 mod mailbox;
@@ -27,7 +28,7 @@ impl Services {
         router.register("feature", Arc::new(feature::ChangeSetting));
         router.register("voicemail-host", Arc::new(mailbox::SendToHost));
         router.register("host", Arc::new(hosting::SendToOwner));
-        router.register("room", Arc::new(room::CheckPin));
+        router.register("room", Arc::new(room::CheckPin::default()));
         let trunks = super::trunks::start(Arc::clone(&self), Arc::clone(&router));
         let hosted = async move {
             if let Some(ari) = &self.ari {
