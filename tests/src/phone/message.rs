@@ -32,8 +32,11 @@ impl Message {
         }
     }
 
-    /// Adds one header after those already there.
+    /// Adds one header after those already there. A `From` or `To` replaces the previous one.
     pub fn with(mut self, name: &str, value: impl Into<String>) -> Self {
+        if matches!(name, "From" | "To") {
+            self.headers.retain(|(present, _)| present != name);
+        }
         self.headers.push((name.to_owned(), value.into()));
         self
     }

@@ -9,12 +9,14 @@ mod rehearsal;
 #[allow(dead_code, reason = "lab_services uses all of it")]
 #[path = "../lab_services/support.rs"]
 mod support;
+mod text;
 
 fn main() -> std::process::ExitCode {
     let cases = [
         outbound::CASES,
         inbound::CASES,
         fraud::CASES,
+        text::CASES,
         faults::CASES,
         rehearsal::CASES,
     ]
