@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
-use super::sdp::{media_of, sdp};
+use super::sdp::{hold_offer, media_of, sdp};
 use super::{Arrived, Incoming, Inner, Message, RESEND, Rtp, Transport, token};
 
 /// How a call that was placed ended before it was answered.
@@ -38,6 +38,8 @@ pub struct Call {
     rtp: Arc<Rtp>,
     answer: Option<Message>,
     over: bool,
+    /// How many re-INVITEs it has sent.
+    offers: u32,
     /// When the INVITE that was not challenged left the phone.
     pub invited: Instant,
     /// When the first 180 or 183 was there.
@@ -76,6 +78,7 @@ impl Call {
             rtp,
             answer: None,
             over: false,
+            offers: 0,
             invited,
             ringing: None,
             answered: None,
@@ -212,6 +215,33 @@ impl Call {
         }
         self.over = true;
         Ok(())
+    }
+
+    /// Holds or resumes an answered call. The phone keeps sending media.
+    ///
+    /// # Errors
+    /// If the server does not accept the offer.
+    pub fn hold(&mut self, is_held: bool) -> Result<()> {
+        let answer = self.answer.clone().context("the call was never answered")?;
+        self.offers += 1;
+        let invite = self
+            .within("INVITE", &answer)
+            .with("Contact", format!("<{}>", self.phone.contact()))
+            .with_body(
+                "application/sdp",
+                hold_offer(&self.phone, &self.rtp, is_held, self.offers + 1)?,
+            );
+        self.phone.wire.send(&invite, self.server)?;
+        let deadline = Instant::now() + Duration::from_secs(5);
+        loop {
+            let (at, message) = self.next(deadline)?;
+            match message.status().filter(|_| message.cseq() == invite.cseq()) {
+                Some(200) => return self.phone.wire.send(&self.within("ACK", &answer), self.server),
+                Some(201..) => bail!("the offer was refused: {}", message.start),
+                Some(_) => {}
+                None => self.note(at, message)?,
+            }
+        }
     }
 
     /// Requests a blind transfer to a URI and returns the status of the response.
@@ -361,9 +391,9 @@ impl Call {
         let target = answer
             .uri_in("Contact")
             .unwrap_or_else(|| format!("sip:{}", self.server));
-        let invited = self.invite.cseq().map_or(1, |(n, _)| n);
+        let invited = self.invite.cseq().map_or(1, |(n, _)| n) + self.offers;
         let sequence = match method {
-            "ACK" => invited,
+            "ACK" | "INVITE" => invited,
             "REFER" => invited + 1,
             _ => invited + 2,
         };

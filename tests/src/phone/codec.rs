@@ -54,6 +54,18 @@ impl Codec {
         }
     }
 
+    /// The linear value of a G.711 sample.
+    pub(super) fn level(self, sample: u8) -> Option<i32> {
+        let parts = |byte: u8| (byte & 0x80 != 0, (byte >> 4) & 7, i32::from(byte & 0x0f));
+        let (is_negative, magnitude) = match (self, parts(!sample), parts(sample ^ 0x55)) {
+            (Self::Ulaw, (sign, segment, step), _) => (sign, ((step * 8 + 132) << segment) - 132),
+            (Self::Alaw, _, (sign, 0, step)) => (!sign, step * 16 + 8),
+            (Self::Alaw, _, (sign, segment, step)) => (!sign, (step * 16 + 264) << (segment - 1)),
+            _ => return None,
+        };
+        Some(if is_negative { -magnitude } else { magnitude })
+    }
+
     /// Whose payload type this is.
     pub fn of(payload_type: u8) -> Option<Self> {
         Self::ALL.into_iter().find(|codec| codec.payload_type() == payload_type)

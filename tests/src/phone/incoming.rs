@@ -5,11 +5,11 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use parking_lot::Mutex;
 
 use super::call::wait_for_method;
-use super::sdp::{media_of, sdp};
+use super::sdp::{hold_offer, media_of, sdp};
 use super::{Arrived, Behaviour, Inner, Message, Origin, Rtp, token};
 
 /// A call that came in.
@@ -40,6 +40,7 @@ impl Incoming {
         let own = phone.contact();
         let (status, reason, contact) = match behaviour {
             Behaviour::Answer | Behaviour::Ring => (180, "Ringing", own),
+            Behaviour::Stall | Behaviour::Ignore => (100, "Trying", own),
             Behaviour::Refuse(status) => (status, "Refused", own),
             Behaviour::Redirect(user, address) => (302, "Moved Temporarily", format!("sip:{user}@{address}")),
         };
@@ -49,7 +50,9 @@ impl Incoming {
             // Without it Asterisk's `rewrite_contact` puts this phone's own address in place of the other.
             answer = answer.with("Record-Route", "<sip:unused.invalid;lr>");
         }
-        phone.wire.reply(&answer, &origin)?;
+        if behaviour != Behaviour::Ignore {
+            phone.wire.reply(&answer, &origin)?;
+        }
         let rtp = Arc::new(Rtp::open(&phone)?);
         let events = phone.listen_to(invite.call_id(), Some(rtp.clone()));
         let call = Self {
@@ -143,10 +146,34 @@ impl Incoming {
         self.request("REFER", &headers)
     }
 
+    /// Holds or resumes an answered call. The phone keeps sending media.
+    ///
+    /// # Errors
+    /// If the server does not accept the offer.
+    pub fn hold(&self, is_held: bool) -> Result<()> {
+        let sequence = self.phone.sequence.fetch_add(1, Ordering::Relaxed);
+        let invite = self
+            .within(
+                "INVITE",
+                sequence,
+                &[("Contact", format!("<{}>", self.phone.contact()))],
+            )?
+            .with_body(
+                "application/sdp",
+                hold_offer(&self.phone, &self.rtp, is_held, sequence + 1)?,
+            );
+        let status = self.exchange(&invite)?;
+        ensure!(status == 200, "the offer got {status}");
+        self.phone.wire.reply(&self.within("ACK", sequence, &[])?, &self.origin)
+    }
+
     /// Sends a request within the dialog and returns the status of its response.
     fn request(&self, method: &str, headers: &[(&str, String)]) -> Result<u16> {
+        self.exchange(&self.within(method, self.phone.sequence.fetch_add(1, Ordering::Relaxed), headers)?)
+    }
+
+    fn within(&self, method: &str, sequence: u32, headers: &[(&str, String)]) -> Result<Message> {
         let target = self.invite.uri_in("Contact").context("the INVITE has no Contact")?;
-        let sequence = self.phone.sequence.fetch_add(1, Ordering::Relaxed);
         let mut request = Message::new(format!("{method} {target} SIP/2.0"))
             .with("Via", self.phone.via())
             .with("Max-Forwards", "70")
@@ -163,13 +190,17 @@ impl Incoming {
         for (name, value) in headers {
             request = request.with(name, value.as_str());
         }
-        self.phone.wire.reply(&request, &self.origin)?;
+        Ok(request)
+    }
+
+    fn exchange(&self, request: &Message) -> Result<u16> {
+        self.phone.wire.reply(request, &self.origin)?;
         let deadline = Instant::now() + Duration::from_secs(5);
         loop {
             let (_, message) = self
                 .events
                 .recv_timeout(deadline.saturating_duration_since(Instant::now()))?;
-            if let Some(status) = message.status()
+            if let Some(status @ 200..) = message.status()
                 && message.cseq() == request.cseq()
             {
                 return Ok(status);

@@ -50,6 +50,10 @@ pub enum Behaviour {
     Answer,
     /// Rings and leaves the rest to the test.
     Ring,
+    /// Sends 100 Trying and no more.
+    Stall,
+    /// Sends nothing.
+    Ignore,
     /// Refuses with this status.
     Refuse(u16),
     /// Says that it moved (302), to this user part at this address.
@@ -98,6 +102,7 @@ pub(crate) struct Inner {
     questions: AtomicU64,
     is_muted: AtomicBool,
     has_keypad: AtomicBool,
+    ignores_options: AtomicBool,
     /// MESSAGE and NOTIFY requests outside a dialog that no test has taken yet.
     requests: Mutex<Vec<Message>>,
     video_port: Mutex<Option<u16>>,
@@ -134,6 +139,7 @@ impl Phone {
             questions: AtomicU64::new(0),
             is_muted: AtomicBool::new(false),
             has_keypad: AtomicBool::new(false),
+            ignores_options: AtomicBool::new(false),
             requests: Mutex::default(),
             video_port: Mutex::default(),
             registration: format!("reg-{}", token()),
@@ -189,6 +195,11 @@ impl Phone {
     /// Sends no media in the calls from now on, as phones do that keep quiet until somebody talks.
     pub fn mute(&self) {
         self.inner.is_muted.store(true, Ordering::Relaxed);
+    }
+
+    /// Stops responding to OPTIONS, as some providers do.
+    pub fn ignore_options(&self) {
+        self.inner.ignores_options.store(true, Ordering::Relaxed);
     }
 
     /// Negotiates telephone events in every later call, for [`Rtp::press`].
@@ -442,6 +453,7 @@ impl Inner {
                 let _ = dialog.events.send((at, message));
             }
             (Some("ACK"), None) => {}
+            (Some("OPTIONS"), None) if self.ignores_options.load(Ordering::Relaxed) => {}
             (Some("CANCEL" | "BYE"), None) => {
                 let _ = self
                     .wire

@@ -1,9 +1,10 @@
 //! Real RTP: a socket that sends 50 packets a second and counts, by speaker, what it hears. What was converted on its way has lost its speaker.
 
 use std::collections::VecDeque;
+use std::hash::{BuildHasher, RandomState};
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
@@ -37,6 +38,8 @@ pub struct Rtp {
     prompts: Arc<Mutex<Prompts>>,
     /// For each of the next packets: an event code and the packet's position in the key press, or `None` for voice.
     keys: Arc<Mutex<KeyPackets>>,
+    /// The next sequence number. It starts at random (RFC 3550).
+    sequence: Arc<AtomicU16>,
     sent: Arc<AtomicU64>,
     stop: Arc<AtomicBool>,
 }
@@ -58,6 +61,7 @@ impl Rtp {
             heard: Arc::new(std::array::from_fn(|_| AtomicU64::new(0))),
             prompts: Arc::default(),
             keys: Arc::default(),
+            sequence: Arc::new(AtomicU16::new(RandomState::new().hash_one(0) as u16)),
             sent: Arc::default(),
             stop: Arc::default(),
         };
@@ -85,14 +89,14 @@ impl Rtp {
             self.stop.clone(),
             self.voice,
         );
-        let keys = self.keys.clone();
+        let (keys, sequence) = (self.keys.clone(), self.sequence.clone());
         thread::spawn(move || {
             let mut packet = [voice; HEADER + 160];
             packet[0] = 0x80;
             packet[8..12].copy_from_slice(&u32::from_be_bytes([voice, 1, 2, 3]).to_be_bytes());
-            let (mut sequence, mut timestamp) = (1u16, 0u32);
+            let mut timestamp = 0u32;
             while !stop.load(Ordering::Relaxed) {
-                packet[2..4].copy_from_slice(&sequence.to_be_bytes());
+                packet[2..4].copy_from_slice(&sequence.fetch_add(1, Ordering::Relaxed).to_be_bytes());
                 packet[4..8].copy_from_slice(&timestamp.to_be_bytes());
                 let to = *remote.lock();
                 let key = keys.lock().pop_front().flatten();
@@ -104,11 +108,15 @@ impl Rtp {
                         sent.fetch_add(1, Ordering::Relaxed);
                     }
                 }
-                sequence = sequence.wrapping_add(1);
                 timestamp = timestamp.wrapping_add(160);
                 thread::sleep(PACKET);
             }
         });
+    }
+
+    /// Makes the sequence numbers step back, as those of a phone that restarts its stream may.
+    pub fn step_back(&self, packets: u16) {
+        self.sequence.fetch_sub(packets, Ordering::Relaxed);
     }
 
     /// Presses keys and returns when they are sent. Needs [`Phone::enable_keypad`].
@@ -132,9 +140,29 @@ impl Rtp {
     /// # Errors
     /// If they do not arrive in time.
     pub fn wait_voice(&self, speaker: &Phone, timeout: Duration) -> Result<()> {
-        let before = self.heard_from(speaker.voice());
+        self.wait_samples(speaker, &[speaker.voice()], timeout)
+    }
+
+    /// As [`Rtp::wait_voice`], for a voice that Asterisk has converted between the two laws of G.711.
+    ///
+    /// # Errors
+    /// If it does not arrive in time.
+    pub fn wait_converted(&self, speaker: &Phone, (from, to): (Codec, Codec), timeout: Duration) -> Result<()> {
+        let level = from
+            .level(speaker.voice())
+            .context("the speaker's codec is not G.711")?;
+        let is_near = |sample: &u8| {
+            to.level(*sample)
+                .is_some_and(|heard| (heard - level).abs() <= level.abs() / 14)
+        };
+        self.wait_samples(speaker, &(0..=u8::MAX).filter(is_near).collect::<Vec<_>>(), timeout)
+    }
+
+    fn wait_samples(&self, speaker: &Phone, samples: &[u8], timeout: Duration) -> Result<()> {
+        let heard = || samples.iter().map(|sample| self.heard_from(*sample)).sum::<u64>();
+        let before = heard();
         eventually(timeout, || {
-            let packets = self.heard_from(speaker.voice()) - before;
+            let packets = heard() - before;
             ensure!(
                 packets >= 20,
                 "heard {packets} packets of {}, and {:?}",

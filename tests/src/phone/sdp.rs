@@ -54,6 +54,12 @@ pub(super) fn sdp(phone: &Inner, rtp: &Rtp, codecs: &[Codec]) -> Result<String> 
     Ok(text)
 }
 
+/// A new offer that holds or resumes the call (RFC 3264). `version` must grow with each offer.
+pub(super) fn hold_offer(phone: &Inner, rtp: &Rtp, is_held: bool, version: u32) -> Result<String> {
+    let offer = sdp(phone, rtp, &phone.codecs.lock())?.replace("o=- 1 1 ", &format!("o=- 1 {version} "));
+    Ok(offer.replace("a=sendrecv", if is_held { "a=sendonly" } else { "a=sendrecv" }))
+}
+
 /// Where the other side wants its packets, and the first of its codecs that this phone speaks.
 pub(super) fn media_of(sdp: &str, phone: &Inner) -> Option<(SocketAddr, Codec)> {
     let ip = sdp
