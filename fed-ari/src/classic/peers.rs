@@ -134,6 +134,7 @@ pub(crate) fn of_trunk(endpoint: &Object, address: SocketAddr) -> Row {
         ("port", port.as_str()),
         ("insecure", "port"),
         ("fromuser", FROM_USER),
+        ("setvar", crate::render::NO_NATIVE_BRIDGE),
     ];
     row(Driver::Sip, endpoint, &[SIP, &own])
 }

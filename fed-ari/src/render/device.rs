@@ -154,6 +154,12 @@ pub(super) fn objects(
             ],
         ),
     ];
+    // A direct leg to another server uses this endpoint instead of the trunk's.
+    let is_own = |(name, _): (&str, &str)| ["set_var", "direct_media"].contains(&name);
+    if settings.direct && redirected && !view.profile_of(&options)?.endpoint_options().any(is_own) {
+        let endpoints = objects.iter_mut().filter(|object| object.kind == ObjectType::Endpoint);
+        endpoints.for_each(|endpoint| endpoint.fields.push(("set_var", super::NO_NATIVE_BRIDGE.into())));
+    }
     profile::apply(view, device, &options, &mut objects)?;
     super::lamps::apply(view, user, id, &mut objects)?;
     super::class::apply(view, user, &mut objects)?;

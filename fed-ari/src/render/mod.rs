@@ -37,6 +37,7 @@ pub use name::{
 pub(crate) use name::{MESSAGES_CONTEXT, PROBE};
 pub(crate) use numbers::NUMBERS_LOADED;
 pub use scope::Scope;
+pub(crate) use trunk::NO_NATIVE_BRIDGE;
 
 /// Which object: auths sort before aors, aors before endpoints, endpoints before identifies, the order in which they are to be made.
 pub type Key = (ObjectType, String);

@@ -5,6 +5,12 @@ use fed_core::{kv::StoreError, map::MapView, records::Node};
 use super::{NO_MESSAGES, Object, PEERS, TRUNK_CONTEXT, Target, identify, trunk};
 use crate::{classic, client::ObjectType, trunk_encryption};
 
+/// A frame hook that traces nothing, and so keeps the leg off the native RTP bridge.
+///
+/// That bridge relays the phone's sequence numbers, while hold music and prompts get Asterisk's own. Debian's Asterisk 22
+/// drops all audio that it has to decode after the numbers step back. With the hook, a leg has one continuous stream.
+pub(crate) const NO_NATIVE_BRIDGE: &str = "FRAME_TRACE(white)=none";
+
 /// Endpoint, aor and identify for another node.
 pub(super) fn to_node(view: &MapView<'_>, target: &Target, node: &Node) -> Result<Vec<Object>, StoreError> {
     let id = trunk(node.id);
@@ -22,18 +28,17 @@ pub(super) fn to_node(view: &MapView<'_>, target: &Target, node: &Node) -> Resul
     )];
     let codecs = view.trunk_codecs()?;
     objects.extend(inbound(target, &codecs, &id, &id, host(&node.sip_address), "yes"));
-    if node.capabilities.iter().any(|name| name == classic::WITHOUT_PJSIP)
-        && let Some(endpoint) = objects.iter_mut().find(|object| object.kind == ObjectType::Endpoint)
-    {
-        endpoint.fields.push(("from_user", classic::FROM_USER.into()));
-    }
-    if let Some(port) = trunk_encryption::port(view)?
-        && let Some(endpoint) = objects.iter_mut().find(|object| object.kind == ObjectType::Endpoint)
-    {
-        endpoint.fields.extend([
-            ("transport", trunk_encryption::transport_id(port)),
-            ("media_encryption", "sdes".into()),
-        ]);
+    for endpoint in objects.iter_mut().filter(|object| object.kind == ObjectType::Endpoint) {
+        endpoint.fields.push(("set_var", NO_NATIVE_BRIDGE.into()));
+        if node.capabilities.iter().any(|name| name == classic::WITHOUT_PJSIP) {
+            endpoint.fields.push(("from_user", classic::FROM_USER.into()));
+        }
+        if let Some(port) = trunk_encryption::port(view)? {
+            endpoint.fields.extend([
+                ("transport", trunk_encryption::transport_id(port)),
+                ("media_encryption", "sdes".into()),
+            ]);
+        }
     }
     Ok(objects)
 }

@@ -70,12 +70,15 @@ pub(super) async fn run(services: &Arc<Services>, ari: &AriClient, written: Writ
     }
 }
 
+pub(super) fn is_claimed(status: &BridgeStatus) -> bool {
+    matches!(status.phase, Phase::Reconciling | Phase::Up)
+}
+
 /// Keeps a second connection for call records, because Asterisk does not repeat missed events.
 ///
 /// It opens as soon as this node has claimed the Asterisk, before the resync, and outlasts the bridge's link.
 pub(super) async fn run_cdr(services: &Services, ari: &AriClient, status: watch::Receiver<BridgeStatus>) {
     repeat("call records", || async {
-        let is_claimed = |status: &BridgeStatus| matches!(status.phase, Phase::Reconciling | Phase::Up);
         if status.clone().wait_for(is_claimed).await.is_err() {
             return Ok(());
         }
@@ -107,6 +110,7 @@ async fn serve(services: &Arc<Services>, ari: &AriClient, written: &Written) -> 
         ami.send(add.with("Filter", filter)).await?;
     }
     tracing::debug!("connected to AMI");
+    super::native_bridging::suspend_if_needed(&ami).await?;
     services.ami.send_replace(Some(ami.clone()));
     if !ari.has_ari() {
         // Lamps and text messages need PJSIP.

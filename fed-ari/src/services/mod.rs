@@ -9,6 +9,7 @@ mod dirty;
 mod hints;
 mod link;
 mod message_lamps;
+mod native_bridging;
 mod parking;
 mod peers;
 mod pickup;
@@ -18,7 +19,10 @@ mod routing;
 mod texts;
 pub(crate) mod trunks;
 
-use std::{path::PathBuf, sync::Arc};
+use std::{
+    path::PathBuf,
+    sync::{Arc, OnceLock},
+};
 
 use fed_core::{
     ids::{DeviceId, NodeId, UserId},
@@ -32,7 +36,12 @@ pub use peers::{PeerError, PeerTransport, Peers};
 pub use trunks::{Gateway, TrunkHealth, local_time};
 
 use self::presence::Presence;
-use crate::{ami::Ami, bridge::Bridge, client::AriClient, port::MapPort};
+use crate::{
+    ami::Ami,
+    bridge::{Bridge, BridgeStatus},
+    client::AriClient,
+    port::MapPort,
+};
 
 /// Why a background task failed. It is only logged.
 type Fault = Box<dyn std::error::Error + Send + Sync>;
@@ -51,6 +60,7 @@ pub struct Services {
     asterisk: Option<AriClient>,
     ami: watch::Sender<Option<Ami>>,
     cdr_ami: watch::Sender<Option<Ami>>,
+    bridge_status: OnceLock<watch::Receiver<BridgeStatus>>,
     presence: Presence,
     trunks: trunks::State,
 }
@@ -68,6 +78,7 @@ impl Services {
             presence: Presence::new(port.here()),
             ami: watch::Sender::new(None),
             cdr_ami: watch::Sender::new(None),
+            bridge_status: OnceLock::new(),
             port,
             ari: ari.clone().filter(AriClient::has_ari),
             asterisk: ari,
@@ -79,6 +90,9 @@ impl Services {
     /// Serves peers from now on. The future exchanges presence and keeps AMI connected until it is dropped.
     pub fn run(self: Arc<Self>, bridge: Option<&Bridge>) -> impl Future<Output = ()> + Send + use<> {
         let bridge = bridge.map(|bridge| (bridge.watch_written(), bridge.watch_status()));
+        if let Some((_, status)) = &bridge {
+            self.bridge_status.get_or_init(|| status.clone());
+        }
         presence::serve(&self);
         let running = Running(self);
         async move {
@@ -112,6 +126,13 @@ impl Services {
     /// Waits for the AMI connection for `Cdr` and `UserEvent` events, which does not depend on provisioning.
     pub async fn connected_for_cdr(&self) -> Ami {
         open(&self.cdr_ami).await
+    }
+
+    /// Whether this node owns its Asterisk, which it may still be provisioning.
+    fn is_claimed(&self) -> bool {
+        self.bridge_status
+            .get()
+            .is_some_and(|status| link::is_claimed(&status.borrow()))
     }
 
     /// The nodes that have a session in the local replica, in ascending order.

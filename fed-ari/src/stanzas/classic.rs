@@ -42,7 +42,7 @@ const WITHOUT_PJSIP: &[Rule] = &[
         r"\$\{(PJSIP_ENDPOINT\(\S*?,(transport|allow)|PJSIP_DIAL_CONTACTS\(.*?|CHANNEL\(pjsip,.*?)\)\}",
         "",
     ),
-    (r"Set\(PJSIP_MEDIA_OFFER.*", "NoOp()"),
+    (r"Set\(PJSIP_(MEDIA_OFFER|MOH_PASSTHROUGH).*", "NoOp()"),
     (r"PJSIP_ENDPOINT\(", "REALTIME_FIELD(sippeers,name,"),
     (r"CHANNEL\(endpoint\)", "CHANNEL(peername)"),
     (

@@ -89,7 +89,10 @@ async fn where_dialplans_ask_no_endpoint_goes_after_a_redirect() {
         locate(&map, how);
         for site in [&a, &b] {
             until("every endpoint is as the setting says", || {
-                follows(site, "alice") == (direct, redirected)
+                // An endpoint that leaves `direct` is deleted and created, because it has a `set_var`.
+                let method = site.sim.holds("endpoint", "alice", "redirect_method");
+                method.is_some_and(|method| (method == "uri_pjsip") == direct)
+                    && follows(site, "alice") == (direct, redirected)
             })
             .await;
             until("the browser's too", || {

@@ -8,10 +8,6 @@ use fed_tests::phone::Phone;
 use crate::{DEADLINE, run, user};
 
 pub(crate) fn a_drain_hands_over_a_queue_and_a_room(lab: &mut Lab) -> Result<()> {
-    // Avoids the one-way audio that docs/limits.md describes under "Calls".
-    for host in &lab.hosts {
-        host.asterisk.cli("bridge technology suspend native_rtp")?;
-    }
     hand_over(lab, 1, 0).context("from Asterisk 16")?;
     hand_over(lab, 2, 1).context("from Asterisk 22")
 }

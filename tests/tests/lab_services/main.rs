@@ -1,5 +1,6 @@
 //! The services, with their parties on different servers and Asterisk 16 and 22 in both roles.
 
+mod audio;
 mod classes;
 mod codes;
 mod console;
@@ -24,6 +25,7 @@ use fed_tests::lab::{Lab, Provisioning, Version};
 
 const CASES: &[&[Case]] = &[
     phone::CASES,
+    audio::CASES,
     http::CASES,
     classes::CASES,
     codes::CASES,
@@ -38,6 +40,7 @@ const CASES: &[&[Case]] = &[
     sql::CASES,
     voicemail::CASES,
     // The cases that kill or isolate a server run last.
+    audio::DESTRUCTIVE,
     classes::DESTRUCTIVE,
     console::DESTRUCTIVE,
     queues::DESTRUCTIVE,

@@ -68,10 +68,6 @@ fn holds(hosts: &[Host], room: &str, expected: [usize; 2]) -> Result<()> {
 }
 
 fn a_conference_survives_its_owner_and_a_partition(lab: &mut Lab) -> Result<()> {
-    // Avoids the one-way audio that docs/limits.md describes under "Calls".
-    for host in &lab.hosts {
-        host.asterisk.cli("bridge technology suspend native_rtp")?;
-    }
     let t = Roles::new(lab, 0, 1);
     let (ann, bob) = (t.user("ann", t.near, "")?, t.user("bob", t.far, "")?);
     let (name, number) = add(&t, "room", &format!("--node {}", t.third.name))?;

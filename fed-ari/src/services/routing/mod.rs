@@ -9,6 +9,7 @@ mod live;
 mod mailbox;
 mod queues;
 mod room;
+mod room_hold;
 
 use std::sync::Arc;
 
@@ -28,7 +29,8 @@ impl Services {
         router.register("feature", Arc::new(feature::ChangeSetting));
         router.register("voicemail-host", Arc::new(mailbox::SendToHost));
         router.register("host", Arc::new(hosting::SendToOwner));
-        router.register("room", Arc::new(room::CheckPin::default()));
+        let room = room_hold::SignalHold::serve(&self, room::CheckPin::default());
+        router.register("room", Arc::new(room));
         let trunks = super::trunks::start(Arc::clone(&self), Arc::clone(&router));
         let hosted = async move {
             if let Some(ari) = &self.ari {
