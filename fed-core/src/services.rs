@@ -18,7 +18,8 @@ mod text;
 
 pub use crate::route::decide::plan;
 pub use class::{
-    DEFAULT_EMERGENCY_NUMBERS, EMERGENCY_NUMBERS, Feature, Verdict, admit, class_of, emergency_numbers, permits,
+    DEFAULT_EMERGENCY_NUMBERS, DEFAULT_EMERGENCY_PROGRESS_TIMEOUT, EMERGENCY_NUMBERS, EMERGENCY_PROGRESS_TIMEOUT,
+    Feature, Verdict, admit, class_of, emergency_numbers, permits,
 };
 pub(crate) use class::{may_forward, user_of};
 pub(crate) use code::Code;

@@ -12,6 +12,10 @@ use crate::route::{Dialled, resolve};
 pub const EMERGENCY_NUMBERS: &str = "emergency_numbers";
 /// Its default.
 pub const DEFAULT_EMERGENCY_NUMBERS: &str = "000,110,112,911,999";
+/// The setting with the seconds after which an emergency call that does not ring tries the next trunk.
+pub const EMERGENCY_PROGRESS_TIMEOUT: &str = "emergency_progress_timeout";
+/// Its default.
+pub const DEFAULT_EMERGENCY_PROGRESS_TIMEOUT: &str = "10";
 
 /// Something that a class can withhold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

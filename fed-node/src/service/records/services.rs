@@ -1,18 +1,19 @@
 //! Checks of classes, groups, queues, rooms and forwards that need more than the record itself.
 
 use fed_core::command::{Command, Reply};
-use fed_core::ids::Revision;
+use fed_core::ids::{Number, Revision};
 use fed_core::kinds::{
-    Class, FeatureCodes, Group, InboundRoute, Kind, OutboundRoute, Owner, ParkingLot, Queue, RecordCommand, RecordRef,
-    Room, Schema,
+    Class, FeatureCodes, Group, InboundRoute, Kind, Owner, ParkingLot, Queue, RecordCommand, RecordRef, Room, Schema,
 };
 use fed_core::kv::{Overlay, ReadStore, StoreError};
 use fed_core::machine::Machine;
 use fed_core::map::{FederationMap, MapView};
 use fed_core::records::Forwards;
 use fed_core::route::{Dialled, resolve};
-use fed_core::services::{CAPABILITY, EMERGENCY_NUMBERS, Pattern, Patterns, emergency_numbers, find_loop};
-use fed_core::trunks::emergency_routes;
+use fed_core::services::{
+    CAPABILITY, EMERGENCY_NUMBERS, EMERGENCY_PROGRESS_TIMEOUT, Pattern, Patterns, emergency_numbers, find_loop,
+};
+use fed_core::trunks::Outbound;
 use serde_json::Value;
 
 use super::reserved::RESERVED;
@@ -29,8 +30,7 @@ pub(super) struct Checker<'s> {
     revision: Revision,
     /// Commands are tried only if they may close a loop, or put a trunk or route.
     tries: bool,
-    /// The emergency numbers that leave through an outbound route.
-    emergency: Vec<String>,
+    emergency: Patterns,
 }
 
 impl<'s> Checker<'s> {
@@ -44,13 +44,7 @@ impl<'s> Checker<'s> {
         Self {
             overlay: Overlay::new(store),
             revision: revision.next(),
-            emergency: match exists(Schema::of::<OutboundRoute>()) {
-                true => emergency_routes(&MapView::new(store))
-                    .unwrap_or_default()
-                    .into_keys()
-                    .collect(),
-                false => Vec::new(),
-            },
+            emergency: emergency_numbers(&MapView::new(store)).unwrap_or_else(|_| Patterns::of([""; 0])),
             tries: may_loop || commands.iter().any(|command| trunks::put_of(command).is_some()),
         }
     }
@@ -63,10 +57,19 @@ impl<'s> Checker<'s> {
     }
 
     fn objection(&mut self, command: &Command) -> Result<Option<String>, StoreError> {
-        if let Some(number) = self.emergency.iter().find(|number| claims(command, number)) {
+        for number in claims(command) {
+            if self.emergency.find(&number).is_some() && shadows(command, &number, &MapView::new(&self.overlay))? {
+                return Ok(Some(format!(
+                    "{number} is an emergency number: choose another, or change the setting {EMERGENCY_NUMBERS}"
+                )));
+            }
+        }
+        if let Command::PutSetting { key, value, .. } = command
+            && key == EMERGENCY_PROGRESS_TIMEOUT
+            && !(2..=30).any(|seconds: u8| seconds.to_string() == value.as_str())
+        {
             return Ok(Some(format!(
-                "{number} is an emergency number with an outbound route: choose another, or change the setting \
-                 {EMERGENCY_NUMBERS}"
+                "value of setting {key}: use a number of seconds from 2 to 30"
             )));
         }
         if let Command::PutSetting { key, value, .. } = command
@@ -117,25 +120,44 @@ impl<'s> Checker<'s> {
     }
 }
 
-/// Whether the command would make `number` an internal one.
-fn claims(command: &Command, number: &str) -> bool {
+/// The numbers and names that the command would make internal.
+fn claims(command: &Command) -> Vec<String> {
     match (command, RecordCommand::of(command)) {
         (Command::PutUser { user, .. }, _) => {
-            user.id.as_str() == number || user.numbers.iter().any(|own| own.as_str() == number)
+            let numbers = user.numbers.iter().map(Number::as_str);
+            numbers.chain([user.id.as_str()]).map(str::to_owned).collect()
         }
-        (Command::PutDevice { device, .. }, _) => device.id.as_str() == number,
+        (Command::PutDevice { device, .. }, _) => vec![device.id.as_str().to_owned()],
         (_, Some(put)) => [
             put.value::<Group>().map(|group| group.numbers()),
             put.value::<Queue>().map(|queue| queue.numbers()),
             put.value::<Room>().map(|room| room.numbers()),
             put.value::<ParkingLot>().map(|lot| lot.numbers()),
         ]
-        .iter()
+        .into_iter()
         .flatten()
         .flatten()
-        .any(|own| own.as_str() == number),
-        _ => false,
+        .map(String::from)
+        .collect(),
+        _ => Vec::new(),
     }
+}
+
+/// Whether the command would newly hide this emergency number.
+///
+/// The default setting lists several countries, and 110 or 112 are ordinary extensions in others. So users may keep
+/// such a number unless the administrator has listed it, or it has an outbound route.
+fn shadows(command: &Command, number: &str, view: &MapView<'_>) -> Result<bool, StoreError> {
+    let record = Number::new(number)
+        .ok()
+        .map(|number| view.record_of_number(&number))
+        .transpose()?;
+    if resolve(view, number)?.is_some() || record.flatten().is_some() {
+        return Ok(false);
+    }
+    Ok(RecordCommand::of(command).is_some()
+        || view.setting(EMERGENCY_NUMBERS)?.is_some()
+        || Outbound::find(view, number)?.is_some())
 }
 
 /// The object through which the command could close a loop.

@@ -8,7 +8,9 @@ use fed_ari::trunk_encryption;
 use fed_core::kv::StoreError;
 use fed_core::map::MapView;
 use fed_core::records::setting;
-use fed_core::services::{DEFAULT_EMERGENCY_NUMBERS, EMERGENCY_NUMBERS};
+use fed_core::services::{
+    DEFAULT_EMERGENCY_NUMBERS, DEFAULT_EMERGENCY_PROGRESS_TIMEOUT, EMERGENCY_NUMBERS, EMERGENCY_PROGRESS_TIMEOUT,
+};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
 use super::codecs;
@@ -63,6 +65,13 @@ pub const KNOWN: &[Known] = &[
         key: EMERGENCY_NUMBERS,
         default: DEFAULT_EMERGENCY_NUMBERS,
         help: "comma-separated numbers or patterns that no service class bars, as they are dialled",
+        secret: false,
+    },
+    Known {
+        key: EMERGENCY_PROGRESS_TIMEOUT,
+        default: DEFAULT_EMERGENCY_PROGRESS_TIMEOUT,
+        help: "seconds, 2 to 30, after which an emergency call that a provider has accepted but that does not ring \
+            tries the next trunk",
         secret: false,
     },
     Known {
