@@ -17,5 +17,6 @@ pub mod router;
 pub mod services;
 pub mod sim;
 pub mod sip;
+mod standby;
 pub mod stanzas;
 pub mod trunk_encryption;

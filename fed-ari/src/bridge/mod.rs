@@ -129,6 +129,9 @@ impl Bridge {
     pub async fn withdraw(self) -> Result<usize, BridgeFault> {
         let (client, identity) = (self.client.clone(), self.identity.clone());
         self.stop().await;
+        if let Some(Err(error)) = crate::standby::Standby::of(&client).map(|standby| standby.clear()) {
+            tracing::warn!(%error, "failed to delete the standby configuration: run `fed-node asterisk-config --remove`");
+        }
         let stored = provision::realtime::withdraw(&client).await;
         let stored = supervisor::classic::withdraw(&client).await.and(stored);
         if !client.has_ari() {

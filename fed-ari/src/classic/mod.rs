@@ -33,6 +33,9 @@ pub(crate) const REALM_FILE: &str = "sip.conf";
 /// The family in Asterisk's database that holds the dialplan's variables on a server without PJSIP.
 pub(crate) const VARIABLES: &str = "fed-variables";
 
+/// The family in AstDB of the variables for outbound and emergency routes.
+pub(crate) const ROUTES: &str = "fed-routes";
+
 /// The channel drivers with which a server serves the federation, written like `pjsip,sip,iax2`. The default is `pjsip`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Drivers {

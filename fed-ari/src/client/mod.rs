@@ -37,6 +37,7 @@ pub(crate) use contacts::{harmless, has_run_out};
 pub use endpoints::{Endpoint, EndpointState};
 pub use error::AriError;
 pub use event::{AriEvent, ContactStatus};
+pub(crate) use http::encode;
 pub use link::{EventStream, Link};
 pub use objects::{Fields, ObjectType};
 use parking_lot::Mutex;

@@ -68,6 +68,11 @@ impl Store {
         self.folder.join(DATABASE)
     }
 
+    /// The folder of the standby configuration, which Asterisk reads with the same permissions as the database.
+    pub fn standby_folder(&self) -> PathBuf {
+        self.folder.join("standby")
+    }
+
     /// Creates the database for the folder's owner, or corrects the permissions of the existing one.
     ///
     /// # Errors

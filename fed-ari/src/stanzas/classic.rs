@@ -10,7 +10,7 @@ use super::{
     services::{ami_account, ami_listener},
 };
 use crate::{
-    classic::{AMI_USER, Driver, Drivers, REALM_FILE, VARIABLES},
+    classic::{AMI_USER, Driver, Drivers, REALM_FILE, ROUTES, VARIABLES},
     render::{Meaning, same_meaning},
 };
 
@@ -50,6 +50,8 @@ const WITHOUT_PJSIP: &[Rule] = &[
         "DB(@VARIABLES@/FED_DEVICE_$1",
     ),
     (r"GLOBAL\((FED_(DEVICES_|PREFIX_|MAILBOX_|CODES))", "DB(@VARIABLES@/$1"),
+    // Without ARI there is no standby configuration, so the routes must survive a restart in AstDB.
+    (r"GLOBAL\((FED_(SOS_|OUTBOUND|EMERGENCY_))", "DB(@ROUTES@/$1"),
     (r"\{FED_NUMBERS_LOADED\}", "{DB(@VARIABLES@/FED_NUMBERS_LOADED)}"),
     // Only ARI can fetch a recording, so mailboxes are served by another node.
     (
@@ -193,7 +195,7 @@ fn translate(dialplan: &str, drivers: Drivers) -> String {
             &format!(" same => n,Set(FED_DIAL_1=${{FED_DIAL_1}}{leg})\n{FALLBACK}"),
         );
     }
-    text.replace("@VARIABLES@", VARIABLES)
+    text.replace("@VARIABLES@", VARIABLES).replace("@ROUTES@", ROUTES)
 }
 
 #[cfg(test)]

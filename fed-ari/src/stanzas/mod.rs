@@ -14,6 +14,7 @@ mod realtime;
 mod refreshes;
 pub(crate) mod services;
 mod sorcery;
+pub mod standby;
 mod trunks;
 
 use std::net::SocketAddr;

@@ -16,6 +16,9 @@ use crate::services::{Call, Code, admit, emergency_numbers, user_of};
 /// A trunk that fails at one node may work at another, whose uplink differs.
 const NODES_PER_TRUNK: usize = 2;
 
+/// An emergency call tries this many, the further ones after all other trunks.
+const EMERGENCY_NODES_PER_TRUNK: usize = 8;
+
 /// How many numbers one emergency pattern yields for [`emergency_routes`].
 const NUMBERS_PER_PATTERN: usize = 10;
 
@@ -106,14 +109,29 @@ impl Outbound {
                 false => (0, presented.clone().or(main)),
             };
             let gateways = servers.gateways(id, &trunk, self.emergency, seed);
-            for (round, node) in gateways.into_iter().take(NODES_PER_TRUNK).enumerate() {
+            let most = if self.emergency {
+                EMERGENCY_NODES_PER_TRUNK
+            } else {
+                NODES_PER_TRUNK
+            };
+            for (round, node) in gateways.into_iter().take(most).enumerate() {
                 let attempt = Attempt {
                     trunk: id.to_owned(),
                     node: node.id,
                     caller_id: caller_id.clone(),
                 };
                 let is_relayed = self.emergency && node.id != servers.here;
-                ranked.push(((site, round, is_relayed, position, draw(id, weight, seed)), attempt));
+                ranked.push((
+                    (
+                        round >= NODES_PER_TRUNK,
+                        site,
+                        round,
+                        is_relayed,
+                        position,
+                        draw(id, weight, seed),
+                    ),
+                    attempt,
+                ));
             }
         }
         ranked.sort_by_key(|(rank, _)| *rank);

@@ -70,6 +70,17 @@ fn add_flags(command: Command) -> Command {
                     .help("How Asterisk gets devices [default: as installed, or push]"),
             )
             .arg(
+                Arg::new("standby")
+                    .long("standby")
+                    .value_name("STATE")
+                    .value_parser(["on", "off"])
+                    .conflicts_with("remove")
+                    .help_heading(None::<&str>)
+                    .help(
+                        "Keep devices and trunks on disk, for a start without fed-node [default: as installed, or on]",
+                    ),
+            )
+            .arg(
                 Arg::new("drivers")
                     .long("drivers")
                     .value_name("LIST")
@@ -127,15 +138,13 @@ pub async fn execute(matches: &ArgMatches) -> Outcome {
             asterisk_config::remove(&load(matches, &parse(own)?)?, intent)
         }
         Some(("asterisk-config", own)) => {
-            let provisioning = own.get_one("provisioning").copied();
-            asterisk_config::run(
-                &load(matches, &parse(own)?)?,
-                parse(own)?,
-                provisioning,
-                own.get_one("drivers").copied(),
-                intent,
-            )
-            .await
+            let choices = crate::install::options::Request {
+                provisioning: own.get_one("provisioning").copied(),
+                drivers: own.get_one("drivers").copied(),
+                standby: own.get_one::<String>("standby").map(|state| state == "on"),
+                ..Default::default()
+            };
+            asterisk_config::run(&load(matches, &parse(own)?)?, parse(own)?, choices, intent).await
         }
         Some(("web", own)) => web::web(&client(matches).await?, parse(own)?, intent).await,
         Some(("sql", own)) => sql::run(&client(matches).await?, parse(own)?, output).await,

@@ -11,7 +11,7 @@ use fed_ari::classic::Drivers;
 use fed_ari::client::AsteriskVersion;
 use fed_ari::stanzas::{
     ConfigFile, END, FILES, REALTIME_FILES, REALTIME_MODULES, SERVICE_FILES, Stanza, StanzaError, StanzaOptions,
-    WIZARD_FILE, add_driver_stanzas, add_realtime_stanzas, add_service_stanzas, edge, install, remove,
+    WIZARD_FILE, add_driver_stanzas, add_realtime_stanzas, add_service_stanzas, edge, install, remove, standby,
     stanzas_for_version,
 };
 use fed_ari::trunk_encryption::{FOLDER, TRANSPORT_FILE};
@@ -62,15 +62,17 @@ pub(crate) struct Change {
 /// # Errors
 /// When a file cannot be read, or not be extended without changing what it means.
 pub fn plan(folder: &Path, options: &StanzaOptions) -> Result<Plan, InstallError> {
-    plan_for_version(folder, options, None, None, Drivers::default(), false)
+    plan_for_version(folder, options, None, None, None, Drivers::default(), false)
 }
 
-/// As [`plan`], for the given version of Asterisk, and with realtime provisioning if there is a `database`.
+/// As [`plan`], for the given version of Asterisk, with realtime provisioning if there is a `database`, and with a
+/// standby configuration if it has a folder.
 pub(super) fn plan_for_version(
     folder: &Path,
     options: &StanzaOptions,
     version: Option<AsteriskVersion>,
     database: Option<&Path>,
+    standby_folder: Option<&Path>,
     drivers: Drivers,
     is_edge: bool,
 ) -> Result<Plan, InstallError> {
@@ -82,13 +84,14 @@ pub(super) fn plan_for_version(
         None if is_edge => (edge::FILES, edge::MODULES),
         None => Default::default(),
     };
-    let names = [&FILES[..], SERVICE_FILES, realtime_files, &drivers.files()].concat();
+    let mut names = [&FILES[..], SERVICE_FILES, realtime_files, &drivers.files()].concat();
+    names.extend(standby_folder.map(|_| standby::FILE));
     if database.is_none() && Provisioning::installed(folder) == Provisioning::Realtime {
         for name in REALTIME_FILES.iter().filter(|name| !names.contains(name)) {
             files.extend(without_block(folder.join(name), name)?);
         }
     }
-    for unused in ["sip.conf", "iax.conf"]
+    for unused in ["sip.conf", "iax.conf", standby::FILE]
         .into_iter()
         .filter(|name| !names.contains(name))
     {
@@ -133,12 +136,17 @@ pub(super) fn plan_for_version(
         }
         edge::add_stanzas(&mut needed, file)?;
     }
+    let mut more_modules = realtime_modules.to_vec();
+    if let Some(standby_folder) = standby_folder {
+        standby::add_stanzas(&mut needed, options, standby_folder, file)?;
+        more_modules.extend(standby::MODULES);
+    }
     let path = folder.join(modules::FILE);
     if let Some(text) = read_checked(&path)?.filter(|text| !freepbx::is_generated(text)) {
         let stanza = modules::stanza(
             &with_included(folder, modules::FILE, &text)?,
             version,
-            realtime_modules,
+            &more_modules,
             drivers,
         );
         needed.extend((!stanza.text.is_empty() || text.contains(END)).then_some(stanza));

@@ -11,6 +11,7 @@ pub(crate) mod options;
 pub(crate) mod realtime;
 pub(crate) mod second_node;
 mod staged;
+pub(crate) mod standby;
 mod text;
 mod tls_folder;
 mod transport;

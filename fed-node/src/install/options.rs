@@ -11,7 +11,7 @@ use fed_ari::stanzas::{Asking, StanzaOptions};
 
 use super::files::{InstallError, Plan, plan_for_version};
 use super::realtime::{self, Provisioning};
-use super::{drivers, version};
+use super::{drivers, standby, version};
 use crate::base::address::Address;
 use crate::base::{Failure, Outcome};
 use crate::config::{Config, GENERATED_PASSWORD};
@@ -26,6 +26,7 @@ pub(crate) struct Request {
     pub(crate) asking: Option<Asking>,
     pub(crate) provisioning: Option<Provisioning>,
     pub(crate) drivers: Option<Drivers>,
+    pub(crate) standby: Option<bool>,
 }
 
 /// The options, and the password file that is still to be written.
@@ -35,6 +36,8 @@ pub(crate) struct Options {
     /// The realtime database; `None` in push mode.
     pub(crate) database: Option<PathBuf>,
     pub(crate) drivers: Drivers,
+    /// The folder of the standby configuration; `None` if it is off.
+    pub(crate) standby: Option<PathBuf>,
     is_edge: bool,
     new_password: Option<(PathBuf, String)>,
     /// How the dialplan asks and why, for a person.
@@ -82,7 +85,14 @@ pub(crate) async fn options(config: &Config, request: &Request) -> Outcome<Optio
             "an edge node needs --provisioning push and --drivers pjsip",
         ));
     }
+    if request.standby == Some(true) && !drivers.has_pjsip() {
+        return Err(Failure::usage(
+            "--standby needs PJSIP; without it, devices and emergency routes are on disk anyway",
+        ));
+    }
+    let has_standby = drivers.has_pjsip() && request.standby.unwrap_or_else(|| standby::is_default(config));
     Ok(Options {
+        standby: has_standby.then(|| standby::folder(config)),
         is_edge,
         drivers,
         database: (provisioning == Provisioning::Realtime).then(|| realtime::store(config).path()),
@@ -110,6 +120,7 @@ impl Options {
             &self.stanzas,
             self.version,
             self.database.as_deref(),
+            self.standby.as_deref(),
             self.drivers,
             self.is_edge,
         )

@@ -43,12 +43,19 @@ pub(crate) fn store(config: &Config) -> Arc<Store> {
 
 /// Creates the database for the owner of the data folder to write and for Asterisk's group to read.
 pub(crate) fn create(config: &Config) -> Result<(), InstallError> {
-    let (folder, store) = (folder(config), store(config));
-    create_folder(config, &folder, !store.path().exists()).map_err(|error| unusable(&folder, error))?;
+    let store = store(config);
+    create_folder(config)?;
     store.create().map_err(|error| unusable(&store.path(), error))
 }
 
-fn create_folder(config: &Config, path: &Path, is_new: bool) -> io::Result<()> {
+/// The folder also holds the standby configuration.
+pub(super) fn create_folder(config: &Config) -> Result<(), InstallError> {
+    let (folder, store) = (folder(config), store(config));
+    let is_new = !store.path().exists() && !store.standby_folder().exists();
+    share_with_asterisk(config, &folder, is_new).map_err(|error| unusable(&folder, error))
+}
+
+fn share_with_asterisk(config: &Config, path: &Path, is_new: bool) -> io::Result<()> {
     match std::fs::DirBuilder::new().mode(0o700).create(path) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
         _ => {}

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use fed_tests::eventually;
 use fed_tests::lab::{Lab, password_of};
 
@@ -178,5 +178,14 @@ pub(crate) fn old_drivers_use_the_trunk_of_another_server(lab: &mut Lab) -> Resu
         bob.hears_echo(number)?;
         door.reaches_provider(number)?;
     }
-    Ok(())
+
+    let old = &mut lab.hosts[OLD];
+    old.node_mut()?.kill()?;
+    // AstDB is committed once a second, and at an orderly stop.
+    old.asterisk.process()?.stop(DEADLINE)?;
+    old.restart_asterisk()?;
+    let called = ann.phone.register(ann.server).and_then(|_| ann.hears_echo("112"));
+    old.restart_node()?;
+    lab.wait_healthy(DEADLINE)?;
+    called.context("after a restart without fed-node")
 }

@@ -34,7 +34,7 @@ fn configure(etc: &Path) -> Result<()> {
     let mut pjsip = fs::read_to_string(etc.join("pjsip.conf"))?
         .replace("type=global\n", "type=global\nendpoint_identifier_order=username,ip\n");
     let mut iax = "[general]\nallow=!all,ulaw\nautokill=yes\n".to_owned();
-    for name in ["shared", "sip-h1", "sip-h2"] {
+    for name in ["shared", "sip-h1", "sip-h2", "sos-h1", "sos-h2"] {
         writeln!(
             pjsip,
             "{}\nauth={name}\n[{name}]\ntype=aor\nmax_contacts=1\nremove_existing=yes",

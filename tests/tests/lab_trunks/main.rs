@@ -1,6 +1,7 @@
 //! Trunks and routes, with a plain Asterisk as the SIP provider and the IAX2 peer.
 
 mod carrier;
+mod emergency;
 mod faults;
 mod fraud;
 mod inbound;
@@ -19,6 +20,8 @@ fn main() -> std::process::ExitCode {
         text::CASES,
         faults::CASES,
         rehearsal::CASES,
+        emergency::CASES,
+        emergency::DESTRUCTIVE,
     ]
     .concat();
     fed_tests::lab::cases::main(carrier::start, &cases)

@@ -7,5 +7,6 @@ pub(super) mod drift;
 pub(super) mod owner;
 pub(super) mod read;
 pub(super) mod realtime;
+pub(super) mod standby;
 pub(super) mod verify;
 pub(super) mod worker;

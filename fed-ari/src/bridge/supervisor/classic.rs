@@ -137,8 +137,10 @@ pub(crate) async fn withdraw(client: &AriClient) -> Result<(), BridgeFault> {
     for driver in classic.drivers.classic() {
         driver.prune(&ami, None).await.map_err(fault)?;
     }
-    ami.command(&format!("database deltree {VARIABLES}"))
-        .await
-        .map(drop)
-        .map_err(fault)
+    for family in [VARIABLES, crate::classic::ROUTES] {
+        ami.command(&format!("database deltree {family}"))
+            .await
+            .map_err(fault)?;
+    }
+    Ok(())
 }

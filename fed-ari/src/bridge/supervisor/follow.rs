@@ -21,6 +21,7 @@ use crate::{
             apply::{Applier, ApplyError, Known},
             owner::{Before, Owner},
             realtime::{self, Progress, Tracker, Writer},
+            standby,
             verify::{verify_periodically, write_again},
             worker::{Applying, report, retry_later, send},
         },
@@ -133,7 +134,7 @@ impl Supervisor {
         let applier = Applier::new(
             self.client.clone(),
             Arc::clone(&self.port),
-            target,
+            target.clone(),
             Arc::clone(&self.known),
             &info.started,
             loaded.is_some(),
@@ -180,11 +181,13 @@ impl Supervisor {
         )));
         let writing = write_again(Arc::clone(&self.cleared), Arc::clone(&self.known), scopes.clone());
         let writing = AbortOnDropHandle::new(tokio::spawn(writing));
+        let saving = standby::keep_saved(self.client.clone(), Arc::clone(&self.port), target, loaded.is_some());
+        let saving = AbortOnDropHandle::new(tokio::spawn(saving));
         let fault = tokio::select! {
             fault = resync::run(&self.registrations, &self.watermark, &self.status) => fault,
             fault = self.watch_map(snapshot.revision, &followed, &scopes, loaded) => fault,
         };
-        drop((applying, looking, writing));
+        drop((applying, looking, writing, saving));
         fault
     }
 

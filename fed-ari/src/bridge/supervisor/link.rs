@@ -141,6 +141,7 @@ impl Supervisor {
         let fault = |error| BridgeFault::of_error(&error);
         let info = self.client.info().await.map_err(fault)?;
         let before = self.owner.claim(&self.client).await.map_err(fault)??;
+        crate::standby::wait_until_loaded(&self.client).await.map_err(fault)?;
         // On the new socket, the echo of an earlier write would look like a REGISTER.
         let _ = timeout(DRAIN_TIMEOUT, self.registrations.drain()).await;
         let mut events = self.client.events(&SOURCES);

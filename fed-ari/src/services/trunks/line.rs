@@ -92,6 +92,21 @@ impl Line {
         }
     }
 
+    /// As [`Line::dial_string`], but Asterisk calls the provider even if it does not answer probes.
+    pub(super) fn forced_dial_string(&self, number: &str) -> String {
+        match self.provider.is_iax2() {
+            true => format!("IAX2/{}/{number}", self.unprobed_name()),
+            false => {
+                let user = format!("sip:{}@", number.replace('#', "%23"));
+                format!("PJSIP/{}/{}", self.name(), self.uris().0.replacen("sip:", &user, 1))
+            }
+        }
+    }
+
+    fn unprobed_name(&self) -> String {
+        format!("fed-unprobed-{}", self.id)
+    }
+
     pub(super) fn username(&self) -> &str {
         self.trunk.username.as_deref().unwrap_or_default()
     }
@@ -207,7 +222,7 @@ impl Line {
     }
 
     /// The sections of `iax.conf` for calls to and from the provider.
-    pub(super) fn iax_sections(&self) -> [(String, Options); 2] {
+    pub(super) fn iax_sections(&self) -> [(String, Options); 3] {
         let provider = &self.provider;
         let both = options(&[
             ("secret", self.password()),
@@ -229,6 +244,8 @@ impl Line {
                 },
             ),
             ("username", self.username()),
+        ]);
+        let probes = options(&[
             ("qualify", if provider.qualify == 0 { "no" } else { "3000" }),
             ("qualifyfreqok", &interval_ms),
             ("qualifyfreqnotok", &interval_ms),
@@ -239,7 +256,8 @@ impl Line {
             user.extend(provider.sources().iter().map(|source| ("permit", source.clone())));
         }
         [
-            (self.name(), [peer, both.clone()].concat()),
+            (self.name(), [peer.clone(), probes, both.clone()].concat()),
+            (self.unprobed_name(), [peer, both.clone()].concat()),
             (self.trunk.login().to_owned(), [user, both].concat()),
         ]
     }

@@ -15,7 +15,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use fed_core::{
     event::Change,
     kinds::{Kind, OutboundRoute, Provider, RecordChange, Trunk},
-    services::EMERGENCY_NUMBERS,
+    services::{EMERGENCY_NUMBERS, EMERGENCY_PROGRESS_TIMEOUT},
 };
 use parking_lot::Mutex;
 use tokio::time::timeout;
@@ -31,6 +31,7 @@ use crate::{
     client::AriClient,
     port::{MapEvent, MapWatch},
     router::Router,
+    standby::{Part, Requests, Standby},
 };
 
 /// The longest time between two reconciliations.
@@ -52,7 +53,8 @@ pub(super) fn start(services: Arc<Services>, router: Arc<Router>) -> impl Future
     limit::serve(&services);
     sip::serve(&services);
     async move {
-        // Separate loops, so that a slow DNS lookup for one provider never delays the emergency routes.
+        // Separate loops, so that a slow DNS lookup for one provider never delays the emergency routes. They use
+        // the AMI connection that opens before the devices are pushed, for the same reason.
         tokio::join!(
             link::repeat("outbound routes", || keep_variables(&services, &router)),
             link::repeat("trunks", || keep_trunks(&services, &router)),
@@ -62,37 +64,54 @@ pub(super) fn start(services: Arc<Services>, router: Arc<Router>) -> impl Future
 }
 
 async fn keep_variables(services: &Services, router: &Router) -> Result<(), Fault> {
-    let ami = services.connected().await;
-    let (mut watch, mut variables) = (services.port.watch(services.port.applied()), Variables::default());
-    loop {
-        variables
-            .sync(&ami, variables::render(&*services.port, router).await?)
-            .await?;
+    let ami = services.connected_for_cdr().await;
+    let mut watch = services.port.watch(services.port.applied());
+    let mut variables = Variables::default();
+    while services.is_claimed() {
+        let values = variables::render(&*services.port, router).await?;
+        variables.sync(&ami, values.clone()).await?;
+        match &services.ari {
+            None => variables::store(&ami, &values).await?,
+            Some(ari) => {
+                if let Some(standby) = Standby::of(ari) {
+                    let mut requests = Requests::new(ari);
+                    values.iter().for_each(|(name, value)| requests.set_global(name, value));
+                    standby.save(Part::Routes, requests).await;
+                }
+            }
+        }
         if !next_round(&mut *watch, &ami).await {
-            return Ok(());
+            break;
         }
     }
+    Ok(())
 }
 
 async fn keep_trunks(services: &Services, router: &Router) -> Result<(), Fault> {
     let Some(ari) = &services.ari else {
         return std::future::pending().await;
     };
-    let ami = services.connected().await;
+    let ami = services.connected_for_cdr().await;
     let mut watch = services.port.watch(services.port.applied());
     let (mut objects, mut file) = (Objects::open(ari).await?, IaxFile::default());
-    loop {
+    let realtime = ari.is_realtime().await?;
+    while services.is_claimed() {
         let lines = Line::all_here(&*services.port)?;
         let (iax, sip): (Vec<_>, Vec<_>) = lines.into_iter().partition(|line| line.provider.is_iax2());
         let mut faults = file.sync(&ami, &iax).await?;
         let unregistered = objects.sync(ari, Some(&ami), &sip, &router.relay_key()?).await?;
         faults.extend(objects.faults());
         *services.trunks.faults.lock() = faults;
+        if let Some(standby) = Standby::of(ari) {
+            let requests = sip::standby(Requests::new(ari), &sip, realtime);
+            standby.save(Part::Trunks, requests).await;
+        }
         sip::notify_owners(services, &unregistered).await;
         if !next_round(&mut *watch, &ami).await {
-            return Ok(());
+            break;
         }
     }
+    Ok(())
 }
 
 /// Waits for a reason to reconcile. Returns false if the watch or the connection has ended.
@@ -114,7 +133,9 @@ async fn next_round(watch: &mut dyn MapWatch, ami: &Ami) -> bool {
 fn matters(change: &Change) -> bool {
     match (RecordChange::of(change), change) {
         (Some(change), _) => [Provider::NAME, Trunk::NAME, OutboundRoute::NAME].contains(&change.record.kind),
-        (_, Change::SettingPut { key } | Change::SettingDeleted { key }) => key == EMERGENCY_NUMBERS,
+        (_, Change::SettingPut { key } | Change::SettingDeleted { key }) => {
+            [EMERGENCY_NUMBERS, EMERGENCY_PROGRESS_TIMEOUT].contains(&key.as_str())
+        }
         _ => matches!(
             change,
             Change::SessionOpened { .. } | Change::SessionEnded { .. } | Change::NodePut { .. }

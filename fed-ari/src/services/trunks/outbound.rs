@@ -96,6 +96,17 @@ impl Handler for NextAttempt {
     }
 }
 
+/// Removes the last attempt whose trunk has an earlier one. Returns false if each trunk has only one.
+pub(super) fn drop_repeat<T>(attempts: &mut Vec<T>, trunk: impl Fn(&T) -> &str) -> bool {
+    let is_repeat = |index: &usize| {
+        attempts[..*index]
+            .iter()
+            .any(|earlier| trunk(earlier) == trunk(&attempts[*index]))
+    };
+    let last = (0..attempts.len()).rfind(is_repeat);
+    last.map(|index| attempts.remove(index)).is_some()
+}
+
 /// `trunk~route~number~caller ID`, without a route in an emergency.
 pub(super) fn line_argument(outbound: &Outbound, attempt: &Attempt) -> String {
     let route = if outbound.emergency { "" } else { &outbound.id };
@@ -131,5 +142,19 @@ impl Handler for Seize {
             session.set("FED_LEG", &line.dial_string(number)).await?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::drop_repeat;
+
+    #[test]
+    fn a_shortened_list_keeps_one_attempt_of_each_trunk() {
+        let mut attempts = vec!["a1", "b1", "a2", "b2", "c1"];
+        assert!(drop_repeat(&mut attempts, |attempt| &attempt[..1]));
+        assert_eq!(attempts, ["a1", "b1", "a2", "c1"]);
+        while drop_repeat(&mut attempts, |attempt| &attempt[..1]) {}
+        assert_eq!(attempts, ["a1", "b1", "c1"]);
     }
 }

@@ -4,6 +4,7 @@
 use std::{
     collections::BTreeMap,
     hash::{BuildHasher, RandomState},
+    iter::repeat,
 };
 
 use fed_core::{
@@ -15,7 +16,7 @@ use fed_core::{
     trunks::{Outbound, Servers, authorize, emergency_routes},
 };
 
-use super::outbound::line_argument;
+use super::outbound::{drop_repeat, line_argument};
 use crate::{
     port::{MapPort, fresh_or_stale},
     router::{READ_BUDGET, Router},
@@ -23,6 +24,9 @@ use crate::{
 
 /// How long an attempt takes if the provider does not respond. Later capabilities must outlast it.
 const ATTEMPT_S: u32 = 32;
+
+/// The gateways of all emergency numbers must fit into one of Kamailio's buffers.
+const EMERGENCY_ATTEMPTS: usize = 4;
 
 /// One attempt of a proxy's call to an external number.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,9 +93,12 @@ impl Gateway {
         let servers = Servers::read(&snapshot.view(), port.here())?;
         let routes = emergency_routes(&snapshot.view())?;
         for (number, outbound) in routes {
-            let (attempts, mut gateways) = (outbound.attempts(&snapshot.view(), &servers, "", 0)?, Vec::new());
-            for attempt in attempts {
-                let header = format!("X-Fed-Relay: emergency/{}/{number}", attempt.trunk);
+            let (mut attempts, mut gateways) = (outbound.attempts(&snapshot.view(), &servers, "", 0)?, Vec::new());
+            while attempts.len() > EMERGENCY_ATTEMPTS && drop_repeat(&mut attempts, |attempt| &attempt.trunk) {}
+            // At first each gateway gives up early on a provider that makes no progress. Then each may take its time.
+            let quick = attempts.iter().filter(|_| attempts.len() > 1).zip(repeat("quick"));
+            for (attempt, haste) in quick.chain(attempts.iter().zip(repeat(""))) {
+                let header = format!("X-Fed-Relay: emergency/{}/{number}/{haste}", attempt.trunk);
                 let dial = router.relay_leg(attempt.node).await?;
                 gateways.extend(dial.and_then(|dial| Self::new(&dial, header)));
             }

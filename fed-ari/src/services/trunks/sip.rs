@@ -19,6 +19,7 @@ use crate::{
     client::{AriClient, AriError, ObjectType},
     digest::md5_hex,
     services::Services,
+    standby::Requests,
 };
 
 const INVENTORY: &str = "FED_LINES";
@@ -161,6 +162,47 @@ fn wanted<'l>(lines: &'l [Line], salt: &str) -> BTreeMap<Item, &'l Line> {
     wanted
 }
 
+/// The requests that create `lines`. Their digest is never wanted, so a returning fed-node replaces them.
+///
+/// In `realtime` mode the auths are still in the database, and Asterisk would log the password of a pushed one.
+pub(super) fn standby(mut requests: Requests, lines: &[Line], realtime: bool) -> Requests {
+    let item = |part, line: &Line| (part, line.id.clone(), "standby".to_owned());
+    let items: Vec<_> = wanted(lines, "")
+        .into_iter()
+        .map(|((part, ..), line)| (item(part, line), line))
+        .collect();
+    requests.set_global(
+        INVENTORY,
+        &serde_json::Value::from_iter(items.iter().map(|(item, _)| serde_json::json!(item))).to_string(),
+    );
+    for (item, line) in items {
+        let name = line.name();
+        let (kind, options) = match item.0 {
+            Part::Registration => ("registration", line.registration()),
+            Part::Identify => {
+                requests.put("identify", &identify_name(&item), &line.identify());
+                continue;
+            }
+            Part::Endpoint => {
+                if line.trunk.username.is_some() && !realtime {
+                    requests.put("auth", &name, &line.auth());
+                }
+                requests.put("aor", &name, &line.aor());
+                ("endpoint", line.endpoint())
+            }
+        };
+        // If this version rejects the first request, the second creates the object. Otherwise it changes nothing.
+        requests.put(kind, &name, &options);
+        requests.put(kind, &name, &without(options, &OPTIONAL));
+    }
+    requests
+}
+
+fn without(mut options: Options, omitted: &[&str]) -> Options {
+    options.retain(|(option, _)| !omitted.contains(option));
+    options
+}
+
 /// Sorts after the administrator's identifies and those of other nodes, which therefore win.
 fn identify_name((_, trunk, digest): &Item) -> String {
     format!("~~{}-{digest}", object_name(trunk))
@@ -194,10 +236,7 @@ async fn create(ari: &AriClient, item: &Item, line: &Line) -> Result<(), AriErro
 
 async fn write(ari: &AriClient, item: &Item, line: &Line, omitted: &[&str]) -> Result<(), AriError> {
     let name = line.name();
-    let known = |mut options: Options| {
-        options.retain(|(option, _)| !omitted.contains(option));
-        options
-    };
+    let known = |options| without(options, omitted);
     // An interrupted attempt may have left something.
     delete(ari, item).await?;
     match item.0 {

@@ -1,19 +1,27 @@
 //! The global variables with which the dialplan recognizes external numbers, and works without fed-node.
 
-use std::collections::BTreeMap;
-
-use fed_core::{
-    kinds::{Schema, Trunk},
-    kv::StoreError,
-    trunks::{Servers, emergency_routes, outbound_regex},
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
 };
 
-use super::{line::Line, read};
+use fed_core::{
+    ids::NodeId,
+    kinds::{Schema, Trunk},
+    kv::StoreError,
+    services::{DEFAULT_EMERGENCY_PROGRESS_TIMEOUT, EMERGENCY_PROGRESS_TIMEOUT},
+    trunks::{Servers, emergency_routes, outbound_regex},
+};
+use futures::future::join_all;
+
+use super::{line::Line, outbound::drop_repeat, read};
 use crate::{
     ami::{Action, Ami, AmiError},
+    classic::ROUTES,
     limits::split_list,
     port::MapPort,
     router::Router,
+    sip,
 };
 
 /// Lists the others, so that a restarted fed-node can clear them.
@@ -24,6 +32,9 @@ const LONGEST: usize = 980;
 
 /// Servers to which an inbound call is offered while this fed-node is down.
 const RELAYS: usize = 3;
+
+const PROBE_ATTEMPTS: usize = 2;
+const PROBE_TIMEOUT: Duration = Duration::from_millis(400);
 
 type Values = BTreeMap<String, String>;
 
@@ -44,24 +55,67 @@ pub(super) async fn render(port: &dyn MapPort, router: &Router) -> Result<Values
     if !regex.is_empty() {
         values.insert("FED_OUTBOUND".to_owned(), format!("|{regex}"));
     }
-    let routes = emergency_routes(&snapshot.view())?;
-    for (dialled, outbound) in routes {
-        let (attempts, mut legs) = (outbound.attempts(&snapshot.view(), &servers, "", 0)?, Vec::new());
+    let wait = snapshot.view().setting(EMERGENCY_PROGRESS_TIMEOUT)?;
+    let wait = wait
+        .as_ref()
+        .map_or(DEFAULT_EMERGENCY_PROGRESS_TIMEOUT, |set| set.value.as_str());
+    values.insert("FED_EMERGENCY_WAIT".to_owned(), wait.to_owned());
+    let mut routes = Vec::new();
+    for (dialled, outbound) in emergency_routes(&snapshot.view())? {
+        let attempts = outbound.attempts(&snapshot.view(), &servers, "", 0)?;
+        routes.push((dialled, outbound.number, attempts));
+    }
+    let nodes = routes
+        .iter()
+        .flat_map(|(.., attempts)| attempts)
+        .map(|attempt| attempt.node);
+    let dead = dead(port, nodes.collect()).await;
+    for (dialled, number, mut attempts) in routes {
+        attempts.sort_by_key(|attempt| dead.contains(&attempt.node));
+        let mut legs = Vec::new();
         for attempt in attempts {
+            let both = |line: Line| format!("{}|{}", line.dial_string(&number), line.forced_dial_string(&number));
             let (kind, leg) = match attempt.node == port.here() {
-                true => (
-                    "local",
-                    Line::find(port, &attempt.trunk)?.map(|line| line.dial_string(&outbound.number)),
-                ),
+                true => ("local", Line::find(port, &attempt.trunk)?.map(both)),
                 false => ("relay", router.relay_leg(attempt.node).await?),
             };
             let caller_id = attempt.caller_id.unwrap_or_default();
             legs.extend(leg.map(|leg| format!("{kind}|{}|{caller_id}|{leg}", attempt.trunk)));
         }
+        while legs.join("&").len() > LONGEST && drop_repeat(&mut legs, |leg| leg.split('|').nth(1).unwrap_or_default())
+        {
+        }
         values.insert(format!("FED_SOS_{dialled}"), list(legs));
     }
     values.insert(NAMES.to_owned(), list(values.keys().cloned().collect()));
     Ok(values)
+}
+
+/// The nodes whose server is down. One without a session may have lost only its fed-node, and then still relays.
+async fn dead(port: &dyn MapPort, mut nodes: BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+    nodes.retain(|node| *node != port.here() && matches!(port.local().view().session_of(*node), Ok(None)));
+    let probe =
+        |node| async move { (!sip::node_answers(port, node, PROBE_ATTEMPTS, PROBE_TIMEOUT).await).then_some(node) };
+    join_all(nodes.into_iter().map(probe))
+        .await
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+/// Writes the copy that the dialplan of a server without ARI reads, which survives a restart.
+pub(super) async fn store(ami: &Ami, wanted: &Values) -> Result<(), AmiError> {
+    let action = |action, name: &str| Action::new(action).with("Family", ROUTES).with("Key", name);
+    let mut present = ami.database(ROUTES).await?;
+    for (name, value) in wanted.iter().filter(|(_, value)| !value.is_empty()) {
+        if present.remove(name).as_ref() != Some(value) {
+            ami.send(action("DBPut", name).with("Val", value)).await?;
+        }
+    }
+    for name in present.keys() {
+        ami.send(action("DBDel", name)).await?;
+    }
+    Ok(())
 }
 
 /// What Asterisk is known to hold; `None` at first.

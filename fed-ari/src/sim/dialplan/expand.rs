@@ -102,6 +102,8 @@ impl Expander<'_> {
             // Nor are they encrypted.
             "CHANNEL" if matches!(args, "endpoint" | "pjsip,secure") => String::new(),
             "PJSIP_ENDPOINT" if args.ends_with(",transport") => String::new(),
+            // Only asked for a number that the federation has refused, and there is no other dialplan.
+            "DIALPLAN_EXISTS" if args.starts_with("fed-users,") => "0".to_owned(),
             "PJSIP_DIAL_CONTACTS" => self.dial_contacts(args),
             _ => {
                 self.shared.record_unsupported(format!("function {function}({args})"));

@@ -23,6 +23,7 @@ pub(super) const FRAGMENTS: &[&str] = &[
     include_str!("queue.conf"),
     include_str!("room.conf"),
     include_str!("outbound.conf"),
+    include_str!("emergency.conf"),
     include_str!("inbound.conf"),
     include_str!("voicemail.conf"),
 ];
@@ -33,7 +34,6 @@ pub const DIALPLAN_MODULES: &[&str] = &[
     "app_userevent.so",
     "func_callerid.so",
     "func_channel.so",
-    "func_frame_trace.so",
     "func_hangupcause.so",
     "func_md5.so",
     "func_pjsip_endpoint.so",

@@ -10,9 +10,10 @@ use serde::Serialize;
 use crate::base::{Exit, Failure, Outcome};
 use crate::cli::{AsteriskConfigArgs, Intent, Output, Show, emit, print};
 use crate::config::{Config, RedirectTransport};
-use crate::install::realtime::{self, Provisioning};
+use crate::install::realtime;
 use crate::install::{
-    Installed, Plan, TlsFolder, drivers, has_transport, modules, options, plan_removal, redirect_transport, second_node,
+    Installed, Plan, TlsFolder, drivers, has_transport, modules, options, plan_removal, redirect_transport,
+    second_node, standby,
 };
 use crate::talk;
 
@@ -21,39 +22,31 @@ use crate::talk;
 /// # Errors
 /// What stands in the way, with the file and the remedy; none of Asterisk's files has been changed then.
 pub async fn command(config: &Config, args: &AsteriskConfigArgs, output: Output) -> Outcome {
-    install(config, args, None, None, output).await
+    install(config, args, options::Request::default(), output).await
 }
 
-/// As [`command`], with the global options, `--provisioning` and `--drivers`.
+/// As [`command`], with the global options, and the `choices` of the flags that `args` cannot hold.
 pub(crate) async fn run(
     config: &Config,
     mut args: AsteriskConfigArgs,
-    provisioning: Option<Provisioning>,
-    drivers: Option<Drivers>,
+    choices: options::Request,
     intent: Intent,
 ) -> Outcome {
     let is_dry_run = args.write && intent.dry_run;
     args.write &= !intent.dry_run;
-    install(config, &args, provisioning, drivers, intent.output).await?;
+    install(config, &args, choices, intent.output).await?;
     if is_dry_run {
         talk!("nothing was changed (--dry-run)");
     }
     Ok(())
 }
 
-async fn install(
-    config: &Config,
-    args: &AsteriskConfigArgs,
-    provisioning: Option<Provisioning>,
-    drivers: Option<Drivers>,
-    output: Output,
-) -> Outcome {
+async fn install(config: &Config, args: &AsteriskConfigArgs, choices: options::Request, output: Output) -> Outcome {
     let request = options::Request {
         write: args.write,
-        provisioning,
-        drivers,
         version: args.asterisk_version,
         asking: args.ask.map(Into::into),
+        ..choices
     };
     let options = options::options(config, &request).await?;
     let folder = &config.asterisk.config_dir;
@@ -81,6 +74,14 @@ async fn install(
     }
     second_node::refuse(config, &plan, &options.stanzas).await?;
     let failed = |error| Failure::of(Exit::Failed, &error);
+    match options.standby.as_ref().map(|_| standby::create(config)) {
+        Some(Err(error)) if request.standby.is_none() && !standby::is_installed(folder) => {
+            talk!("warning: the standby configuration stays off: {error}");
+            let standby = Some(false);
+            return Box::pin(install(config, args, options::Request { standby, ..request }, output)).await;
+        }
+        created => created.transpose().map(drop).map_err(failed)?,
+    }
     let ami = plan.read("manager.conf").map(ami_address);
     let staged = plan.stage().map_err(failed)?;
     if let Some(path) = options.keep_password()? {
@@ -97,6 +98,9 @@ async fn install(
         }
     }
     let installed = staged.commit().map_err(failed)?;
+    if options.standby.is_none() {
+        warn_of_database(config, standby::delete(config));
+    }
     record_drivers(
         config,
         Some(options.drivers)
@@ -133,6 +137,7 @@ pub(crate) fn remove(config: &Config, intent: Intent) -> Outcome {
     let removed = plan.stage().and_then(|staged| staged.commit());
     let removed = removed.map_err(|error| Failure::of(Exit::Failed, &error))?;
     warn_of_database(config, realtime::store(config).delete());
+    warn_of_database(config, standby::delete(config));
     record_drivers(config, None)?;
     print(intent.output, &Report(removed))
 }

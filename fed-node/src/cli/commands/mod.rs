@@ -108,7 +108,9 @@ pub async fn dispatch(cli: Cli) -> Outcome {
             run::run(config).await
         }
         Command::Recover(args) => recover::recover(&owned(&args.flags)?, intent),
-        Command::AsteriskConfig(args) => asterisk_config::run(&config(&args.flags)?, args, None, None, intent).await,
+        Command::AsteriskConfig(args) => {
+            asterisk_config::run(&config(&args.flags)?, args, Default::default(), intent).await
+        }
         Command::Dev(args) => dev::dev(&args).await,
         Command::Explain(args) => explain::explain(&args, output),
         Command::Doctor(args) => doctor::command(cli.config.as_deref(), &args.flags, &cli.access, output).await,

@@ -19,7 +19,7 @@ const LONGEST: usize = 3_000;
 /// The lists as they are in Asterisk, by number.
 pub(crate) type Lists = BTreeMap<u32, String>;
 
-fn variable(list: u32) -> String {
+pub(crate) fn variable(list: u32) -> String {
     format!("FED_TOLD_{list:02X}")
 }
 
@@ -32,7 +32,7 @@ fn list_of(name: &str) -> u32 {
 }
 
 /// The lists that hold any of `changed`, of all these names.
-pub(super) fn lists<'a>(names: impl Iterator<Item = &'a str>, changed: &BTreeSet<&str>) -> Lists {
+pub(crate) fn lists<'a>(names: impl Iterator<Item = &'a str>, changed: &BTreeSet<&str>) -> Lists {
     let mut lists: BTreeMap<u32, (String, usize)> = BTreeMap::new();
     for name in changed {
         lists.entry(list_of(name)).or_default();

@@ -10,6 +10,7 @@ mod probe;
 mod provisioning;
 mod report;
 mod services;
+mod standby;
 mod voicemail;
 
 use std::path::Path;

@@ -31,6 +31,11 @@ pub(super) async fn rows(facts: &Facts) -> Vec<Row> {
             super::provisioning::check(config, facts).await,
         ),
         row(
+            "standby configuration",
+            "an Asterisk that starts without its fed-node has no pushed devices, trunks or emergency routes",
+            super::standby::check(config, asterisk),
+        ),
+        row(
             "service wiring",
             "lamps, queues, pickup, parking, call pull, call limits and text messages need AMI and these stanzas",
             wiring(config, asterisk).await,

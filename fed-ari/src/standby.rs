@@ -1,0 +1,157 @@
+//! The standby configuration: the ARI requests that provision this server, saved where Asterisk can read them.
+//!
+//! Pushed objects and global variables live in Asterisk's memory. An Asterisk that starts without its fed-node sends
+//! these requests to itself (`fed-standby` in the dialplan). The result is what an earlier fed-node process would have
+//! left, so the returning one takes over as after its own restart.
+
+use std::{
+    fs::{self, Permissions},
+    io::{self, Write},
+    os::unix::fs::{OpenOptionsExt, PermissionsExt},
+    path::PathBuf,
+    time::{Duration, UNIX_EPOCH},
+};
+
+use data_encoding::BASE64;
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use crate::client::{AriClient, AriError, encode};
+
+/// Holds the Unix time at which Asterisk began to load the files, until it has finished.
+const LOADING: &str = "FED_STANDBY";
+const LONGEST_LOAD_S: u64 = 600;
+const POLL: Duration = Duration::from_millis(250);
+
+/// The files, in the order in which Asterisk loads them.
+#[derive(Clone, Copy)]
+pub(crate) enum Part {
+    Routes,
+    Trunks,
+    Objects,
+}
+
+impl Part {
+    fn file(self) -> &'static str {
+        match self {
+            Self::Routes => "1-routes.http",
+            Self::Trunks => "2-trunks.http",
+            Self::Objects => "3-objects.http",
+        }
+    }
+}
+
+/// The content of one file: pipelined HTTP requests.
+pub(crate) struct Requests {
+    /// The path of ARI, without a final slash.
+    root: String,
+    authorization: String,
+    text: String,
+}
+
+impl Requests {
+    pub(crate) fn new(client: &AriClient) -> Self {
+        let config = client.config();
+        let prefix = config.root().splitn(4, '/').nth(3);
+        let account = format!("{}:{}", config.username, client.password());
+        Self {
+            root: prefix.map_or_else(|| "/ari".to_owned(), |prefix| format!("/{prefix}/ari")),
+            authorization: BASE64.encode(account.as_bytes()),
+            text: String::new(),
+        }
+    }
+
+    pub(crate) fn put<A: AsRef<str>>(&mut self, kind: &str, id: &str, fields: &[(A, String)]) {
+        let field = |(name, value): &(A, String)| json!({ "attribute": name.as_ref(), "value": value });
+        let path = format!("config/dynamic/res_pjsip/{kind}/{}", encode(id));
+        self.add(
+            "PUT",
+            &path,
+            &json!({ "fields": Value::from_iter(fields.iter().map(field)) }),
+        );
+    }
+
+    pub(crate) fn set_global(&mut self, name: &str, value: &str) {
+        self.add("POST", "variable", &json!({ "variable": name, "value": value }));
+    }
+
+    fn add(&mut self, method: &str, path: &str, body: &Value) {
+        let body = body.to_string();
+        self.text.push_str(&format!(
+            "{method} {}/asterisk/{path} HTTP/1.1\r\nAuthorization: Basic {}\r\nContent-Type: application/json\r\n\
+             Content-Length: {}\r\n\r\n{body}",
+            self.root,
+            self.authorization,
+            body.len()
+        ));
+    }
+
+    /// The last request makes Asterisk close the connection, which ends the loader's wait.
+    fn finish(self) -> String {
+        self.text + "GET / HTTP/1.1\r\nConnection: close\r\n\r\n"
+    }
+}
+
+/// The folder of the files. `asterisk-config` creates it to switch the standby configuration on.
+#[derive(Clone)]
+pub(crate) struct Standby(PathBuf);
+
+impl Standby {
+    /// `None` while it is switched off.
+    pub(crate) fn of(client: &AriClient) -> Option<Self> {
+        let folder = client.store()?.standby_folder();
+        (client.has_ari() && folder.is_dir()).then_some(Self(folder))
+    }
+
+    pub(crate) fn has(&self, part: Part) -> bool {
+        self.0.join(part.file()).exists()
+    }
+
+    /// Replaces a file atomically, unless it is up to date. After a failure, which is logged, the old file stays.
+    pub(crate) async fn save(&self, part: Part, requests: Requests) -> bool {
+        let path = self.0.join(part.file());
+        let write = move || {
+            let (text, staged) = (requests.finish(), path.with_extension("new"));
+            if fs::read(&path).is_ok_and(|old| old == text.as_bytes()) {
+                return true;
+            }
+            let written = (|| {
+                let mut options = fs::OpenOptions::new();
+                let mut file = options
+                    .write(true)
+                    .create(true)
+                    .truncate(true)
+                    .mode(0o640)
+                    .open(&staged)?;
+                file.set_permissions(Permissions::from_mode(0o640))?;
+                file.write_all(text.as_bytes())?;
+                file.sync_all()?;
+                fs::rename(&staged, &path)
+            })();
+            if let Err(error) = &written {
+                tracing::warn!(%error, file = %path.display(), "failed to save the standby configuration");
+                let _ = fs::remove_file(&staged);
+            }
+            written.is_ok()
+        };
+        // It fails only if the runtime is shutting down.
+        tokio::task::spawn_blocking(write).await.unwrap_or(false)
+    }
+
+    /// Deletes the files of a node that has left.
+    pub(crate) fn clear(&self) -> io::Result<()> {
+        fs::read_dir(&self.0)?.try_for_each(|entry| fs::remove_file(entry?.path()))
+    }
+}
+
+/// Waits while Asterisk loads the files, which would overwrite newer objects. Call it after claiming Asterisk: the
+/// dialplan sets its variable before it looks for a claim, so at least one side sees the other.
+pub(crate) async fn wait_until_loaded(client: &AriClient) -> Result<(), AriError> {
+    while Standby::of(client).is_some()
+        && let Ok(since) = client.get_global(LOADING).await?.parse::<u64>()
+        && UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().abs_diff(since) < LONGEST_LOAD_S
+    {
+        sleep(POLL).await;
+    }
+    Ok(())
+}

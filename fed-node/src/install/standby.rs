@@ -1,0 +1,56 @@
+//! Whether a server has a standby configuration, and its folder.
+
+use std::fs::Permissions;
+use std::io;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
+use std::path::{Path, PathBuf};
+
+use fed_ari::stanzas::{BEGIN, standby};
+
+use super::files::{InstallError, included_paths, read, unusable};
+use super::realtime;
+use crate::config::Config;
+
+pub(crate) fn folder(config: &Config) -> PathBuf {
+    realtime::store(config).standby_folder()
+}
+
+/// Whether Asterisk loads it at its start.
+pub(crate) fn is_installed(config_dir: &Path) -> bool {
+    matches!(read(&config_dir.join(standby::FILE)), Ok(Some(text)) if text.contains(standby::COMMAND))
+}
+
+/// On for a new installation. An existing one keeps its choice, because the files hold secrets.
+pub(super) fn is_default(config: &Config) -> bool {
+    let config_dir = &config.asterisk.config_dir;
+    let has_block = |path: &PathBuf| matches!(read(path), Ok(Some(text)) if text.contains(BEGIN));
+    let is_new = || {
+        !included_paths(config_dir, "extensions*.conf")
+            .unwrap_or_default()
+            .iter()
+            .any(has_block)
+    };
+    is_installed(config_dir) || (is_new() && standby::is_usable(&folder(config)))
+}
+
+/// Creates the folder, for the owner of the data folder to write and for Asterisk's group to read.
+pub(crate) fn create(config: &Config) -> Result<(), InstallError> {
+    realtime::create_folder(config)?;
+    let folder = folder(config);
+    let create = || match std::fs::create_dir(&folder) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        created => {
+            created?;
+            std::fs::set_permissions(&folder, Permissions::from_mode(0o2750))?;
+            lchown(&folder, Some(realtime::folder(config).metadata()?.uid()), None)
+        }
+    };
+    create().map_err(|error| unusable(&folder, error))
+}
+
+pub(crate) fn delete(config: &Config) -> io::Result<()> {
+    match std::fs::remove_dir_all(folder(config)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
+}
