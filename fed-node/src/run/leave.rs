@@ -101,6 +101,11 @@ impl Leaver {
         })?;
         let handover = self.voicemail.hand_over().await;
         let handed_over = handover.inspect_err(|error| tracing::warn!("{}", error.message()))?;
+        // Another node may have failed or left during the handover.
+        if !how.lose_quorum {
+            let kept = self.cluster.check_removal(self.cluster.id(), ANSWERING_WITHIN).await;
+            kept.map_err(|error| error::not_changed(&error))?;
+        }
         self.leaving.send_replace(true);
         let outcome = self.take_out(who, self.cluster.id(), how).await;
         match outcome {

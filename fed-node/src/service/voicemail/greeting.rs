@@ -43,7 +43,10 @@ impl Voicemail {
             return refuse("vm-nobodyavail");
         };
         let stored = messages(&view, &user)?;
-        if stored.iter().filter(|(_, message)| message.is_playable()).count() as u64 >= mailbox.max_messages {
+        // Pending messages have a quota of their own: they may be lost, or pile up while no peer accepts a copy.
+        let voice = stored.iter().filter(|(_, message)| message.greeting.is_none());
+        let (playable, pending): (Vec<_>, Vec<_>) = voice.partition(|(_, message)| message.is_playable());
+        if playable.len().max(pending.len()) as u64 >= mailbox.max_messages {
             return refuse("vm-mailboxfull");
         }
         if let Err(error) = self.check_space() {
