@@ -25,10 +25,13 @@ fn the_last_node_of_a_lost_federation_goes_on_and_takes_new_ones_in() {
         "{planned}"
     );
     assert_eq!(planned.matches("(voter, 127.0.0.1:").count(), 2, "{planned}");
+    // A node that has just joined may still have written after `old` was read.
+    let stored = survivor.setup(&["recover", "-o", "json"]).ok().json()["revision"].take();
+    assert!(stored.as_u64().unwrap() >= old["revision"].as_u64().unwrap());
     let done = survivor.setup(&["recover", "--yes", "-o", "json"]).ok().json();
     assert_eq!(done["done"], true);
     assert_ne!(done["new_cluster"], old["cluster"]);
-    assert_eq!(done["revision"], old["revision"]);
+    assert_eq!(done["revision"], stored);
     survivor.run();
     until("it leads alone", || {
         (survivor.json(&["status"])["quorum"] == true).then_some(())

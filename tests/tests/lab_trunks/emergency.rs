@@ -287,7 +287,8 @@ fn servers_that_restart_without_any_fed_node_carry_emergency_calls(lab: &mut Lab
         t.near.asterisk.log_lines(PASSWORD)? == 0,
         "Asterisk logged the trunk's password"
     );
-    eventually(DEADLINE, || lab.expect_no_drift(3))
+    eventually(DEADLINE, || lab.expect_no_drift(3))?;
+    lab.set_provisioning(0, Provisioning::Push)
 }
 
 /// Waits until the server's standby configuration contains `text`.

@@ -36,10 +36,11 @@ fn a_provider_reaches_only_dids_and_configured_forwards(t: &Roles<'_>) -> Result
     let forged = format!("<sip:1%0Aagi_arg_1%3A{allowed}@{}>", t.near.ip);
     let mut established = caller.phone.call_with(t.near.sip(), &own, &[("Diversion", &forged)])?;
     established.wait_answer(DEADLINE).context("a line break in a header")?;
-    ann.incoming()?;
+    let incoming = ann.incoming()?;
     let status = established.transfer(&format!("sip:{allowed}@{}", t.near.ip))?;
     ensure!(status == 603, "the provider's REFER got {status}");
     established.hang_up()?;
+    incoming.wait_hang_up(DEADLINE)?;
     refused(ann.call(&barred)?, 403)?;
     // An endpoint of the administrator's, whose context includes fed-users.
     let stranger = t

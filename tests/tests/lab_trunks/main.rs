@@ -18,10 +18,11 @@ fn main() -> std::process::ExitCode {
         inbound::CASES,
         fraud::CASES,
         text::CASES,
-        faults::CASES,
-        rehearsal::CASES,
         emergency::CASES,
         emergency::DESTRUCTIVE,
+        faults::CASES,
+        // It replaces the lab's federation.
+        rehearsal::CASES,
     ]
     .concat();
     fed_tests::lab::cases::main(carrier::start, &cases)
