@@ -47,7 +47,8 @@ UNCHECKED_SCRIPTS := $(addprefix scripts/,env.sh etcd lab-roots package prerequi
 
 # With the features that only add code, so that nothing is compiled twice.
 lint: lint-prerequisites ## the linters and type checkers for Rust, shell, JavaScript and Python
-	shellcheck .ci/run fed-node/tests/fixtures/create $(filter-out $(UNCHECKED_SCRIPTS),$(wildcard scripts/*))
+	shellcheck .ci/run $(addprefix fed-node/tests/fixtures/,create create-stanzas services.sh) \
+	  $(filter-out $(UNCHECKED_SCRIPTS),$(wildcard scripts/*))
 	scripts/lint-js
 	scripts/lint-python
 	$(ENV); cargo fmt --all --check
