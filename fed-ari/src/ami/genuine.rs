@@ -88,6 +88,7 @@ fn is_intact(packet: &Packet, class: &str, prefix: &str, after: &[&str]) -> bool
 }
 
 #[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 mod tests {
     use proptest::{prelude::*, test_runner::RngSeed};
     use regex::Regex;
