@@ -136,9 +136,10 @@ fn the_stanzas_of_8137379_are_rewritten_as_a_new_installation_has_them() {
     let (upgraded, mut new) = (install("upgraded", true), install("new", false));
     (new.agi, new.flags[2]) = (upgraded.agi, upgraded.flags[2].clone());
     let write = ["asterisk-config", "--write", "--asterisk-version", "22"];
-    // An upgrade keeps the provisioning mode that was installed.
+    // An upgrade keeps the provisioning mode that was installed, and leaves the standby configuration off.
     upgraded.setup(&write).ok();
-    new.setup(&[&write[..], &["--provisioning", "push"]].concat()).ok();
+    new.setup(&[&write[..], &["--provisioning", "push", "--standby", "off"]].concat())
+        .ok();
 
     let read = |node: &Node, name: &Path| fs::read_to_string(node.dir.join("etc").join(name)).unwrap();
     let names = fs::read_dir(fixture("stanzas-8137379")).unwrap();

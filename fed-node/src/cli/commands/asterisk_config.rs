@@ -242,8 +242,12 @@ impl Show for Report {
 impl Report {
     fn reloads(&self) -> Vec<String> {
         let changed = self.0.iter().filter(|file| file.changed);
-        changed
-            .filter_map(|file| Some(format!("module reload {}", file.reload.as_ref()?)))
-            .collect()
+        let mut commands = Vec::new();
+        for command in changed.filter_map(|file| Some(format!("module reload {}", file.reload.as_ref()?))) {
+            if !commands.contains(&command) {
+                commands.push(command);
+            }
+        }
+        commands
     }
 }
