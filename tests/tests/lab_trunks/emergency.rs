@@ -15,6 +15,7 @@ use crate::support::{DEADLINE, Roles, User, append_config, cases, kill_server, r
 pub(crate) const CASES: &[Case] = cases![
     both a_silent_or_stalled_provider_is_left_and_a_slow_one_is_called_again,
     both a_trunk_that_ignores_probes_is_tried_last,
+    both a_call_waits_for_a_trunk_that_is_still_being_loaded,
     both a_starting_server_leaves_other_numbers_to_the_own_dialplan,
 ];
 
@@ -160,6 +161,25 @@ fn an_iax2_trunk_whose_probe_has_failed_is_still_called(lab: &mut Lab) -> Result
     carrier.asterisk.cli("module load chan_iax2.so")?;
     unreachable?;
     public.receives(ann.call(&number)?, &ann.phone, &format!("iax-h3 {number} 15550303"))
+}
+
+fn a_call_waits_for_a_trunk_that_is_still_being_loaded(t: &Roles<'_>) -> Result<()> {
+    let provider = Scripted::new(t, &[t.near], "")?;
+    let (number, ann) = (route(t, &[&provider.trunk])?, t.user("ann", t.near, "")?);
+    let endpoint = format!("fed-line-{}", provider.trunk);
+    let path = format!("/asterisk/config/dynamic/res_pjsip/endpoint/{endpoint}");
+    t.near.asterisk.ari("DELETE", &path)?;
+    let call = ann.call(&number)?;
+    eventually(DEADLINE, || {
+        ensure!(
+            t.near.asterisk.log_lines(&format!("'{endpoint}' was not found"))? > 0,
+            "no attempt has failed"
+        );
+        Ok(())
+    })?;
+    // Any change makes fed-node write the endpoint again.
+    t.run(&format!("provider set {} --codec ulaw", provider.trunk))?;
+    talk(call, &ann.phone, &provider.phone).map(drop)
 }
 
 /// FreePBX includes `fed-users` before its own routes.
