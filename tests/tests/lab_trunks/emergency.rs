@@ -315,9 +315,10 @@ fn servers_that_restart_without_any_fed_node_carry_emergency_calls(lab: &mut Lab
 fn is_saved(host: &Host, text: &str) -> Result<()> {
     let folder = host.asterisk.realtime_folder().join("standby");
     eventually(DEADLINE, || {
-        let mut texts = std::fs::read_dir(&folder)?
-            .flatten()
-            .map(|file| std::fs::read_to_string(file.path()).unwrap_or_default());
+        // Not the file that is still being written, which Asterisk would not load.
+        let files = std::fs::read_dir(&folder)?.flatten().map(|file| file.path());
+        let loaded = files.filter(|path| path.extension().is_some_and(|extension| extension == "http"));
+        let mut texts = loaded.map(|path| std::fs::read_to_string(path).unwrap_or_default());
         ensure!(
             texts.any(|saved| saved.contains(text)),
             "{} has not saved {text}",

@@ -103,5 +103,7 @@ fn a_registration_moves_when_its_owner_is_drained_or_killed(lab: &mut Lab) -> Re
         ann.call(&format!("{prefix}30123"))?,
         &ann.phone,
         &format!("shared 30123 {did}"),
-    )
+    )?;
+    let host = &lab.hosts[drained];
+    host.node()?.run(&["node", "undrain", &host.name]).map(drop)
 }
