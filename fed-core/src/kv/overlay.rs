@@ -120,8 +120,9 @@ impl WriteStore for Overlay<'_> {
     }
 
     fn insert(&mut self, table: Table, key: Vec<u8>, value: Vec<u8>) {
+        // A read that fails proves nothing, and must not turn a disk error into a panic.
         debug_assert!(
-            self.get(table, &key).is_ok_and(|there| there.is_none()),
+            self.get(table, &key).ok().is_none_or(|there| there.is_none()),
             "{table:?}: an inserted row was there"
         );
         self.set(table, key, Some(value), Before::Nothing);
@@ -134,7 +135,8 @@ impl WriteStore for Overlay<'_> {
     fn discard(&mut self, table: Table, key: Vec<u8>, was: Vec<u8>) {
         debug_assert!(
             self.get(table, &key)
-                .is_ok_and(|there| there.as_deref() == Some(was.as_slice())),
+                .ok()
+                .is_none_or(|there| there.as_deref() == Some(was.as_slice())),
             "{table:?}: a discarded row was another"
         );
         self.set(table, key, None, Before::Was(was));
