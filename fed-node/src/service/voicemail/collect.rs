@@ -37,7 +37,7 @@ pub(super) struct Spool(HashMap<String, Progress>);
 
 #[derive(Default)]
 struct Progress {
-    /// The dialplan or the menu has reported the end of the recording.
+    /// The dialplan or the menu has reported the end of the recording. An attended transfer reports it too early.
     finished: bool,
     /// The size of an unclosed file, and since when it has had it.
     size: Option<(usize, Instant)>,
@@ -161,7 +161,7 @@ impl Voicemail {
                 return Ok(());
             }
             let file = ari.recording(&recording.name).await?;
-            if !(progress.finished || recording::is_closed(&file) || progress.is_abandoned(file.len())) {
+            if !(recording::is_closed(&file) || progress.is_abandoned(file.len())) {
                 return Ok(());
             }
             if let Some(audio) = recording::playable(&file) {
