@@ -63,7 +63,7 @@ doc: prerequisites ## the crates' documentation
 traces: prerequisites ## OpenTelemetry (feature otel): one trace from Asterisk's event to every node that applies it
 	$(ENV); cargo test --workspace --features fed-node/otel --locked --test node -- traces::
 
-demo: lab-prerequisites ## three real Asterisks, calls, a move, a lamp, a queue, voicemail, a dead host (WAIT=0 ends it at once)
+demo: lab-prerequisites ## three real Asterisks, calls, a move, a lamp, a queue, voicemail, a dead host, a menu (WAIT=0 ends it at once)
 	$(ENV); $(BUILD) --bin fed-node --bin demo
 	$(ENV); WAIT=$${WAIT:-1} "$$CARGO_TARGET_DIR/debug/demo"
 
@@ -74,7 +74,7 @@ bench: prerequisites ## three fed-nodes against three etcds under the same load,
 	$(ENV); "$$CARGO_TARGET_DIR/release/chaos" bench --etcd "$$(scripts/etcd)" $(if $(filter cost,$(TLS)),--cost-of-tls,$(if $(TLS),--tls)) $(if $(ROWS),--rows $(ROWS)) \
 	  $(if $(SECONDS),--seconds $(SECONDS)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(OUT),--out $(OUT)) $(if $(DIR),--dir $(DIR))
 
-bench-calls: lab-prerequisites ## call set-up time and REGISTER rate beside plain Asterisk, as a table (TLS=cost: beside ours without certificates, CALLS=, SECONDS=)
+bench-calls: lab-prerequisites ## time and CPU per call, and REGISTER rate, beside plain Asterisk (ROWS=calls,cpu,others, CALLS=, SECONDS=, TLS=cost)
 	$(ENV); cargo build --release --workspace --bins --locked
 	$(ENV); "$$CARGO_TARGET_DIR/release/bench_calls"
 
@@ -192,8 +192,9 @@ test-package: lab-prerequisites package-prerequisites ## install, run, upgrade a
 test-containers: package ## the image and compose.yml of packaging/docker run with podman: installed, elected, killed, back (root)
 	scripts/test-containers "$$($(ENV); ls -t $(if $(OUT),$(OUT),"$$CARGO_TARGET_DIR/release")/fed-node_*.deb | head -1)"
 
-# Runs once for each released commit; REV=commit or OLD=path/to/fed-node selects another version.
-upgrade-test: prerequisites ## three nodes of an older program replaced one by one under writes (OLD=, REV=, FEATURES=)
+# Runs once for each released commit; REV=commit or OLD=path/to/fed-node selects another version. The lab of mixed
+# versions is written for the last released commit. `scripts/older` overwrites the built fed-node, so the build follows it.
+upgrade-test: lab-prerequisites ## older nodes replaced under writes, and calls between versions on real Asterisk (OLD=, REV=, FEATURES=)
 	$(ENV); failed=; for from in $(or $(abspath $(OLD)),$(REV),$(RELEASED)); do \
 	  old=$(if $(OLD),$$from,$$(scripts/older $$from)); \
 	  test -x "$$old" || { echo "upgrade-test: $$old is not a program" >&2; exit 2; }; \
@@ -201,6 +202,13 @@ upgrade-test: prerequisites ## three nodes of an older program replaced one by o
 	  FED_OLD_BINARY="$$old" cargo test --workspace --locked $(if $(FEATURES),--features $(FEATURES)) --test node -- \
 	    upgrade:: --ignored --nocapture || failed="$$failed $$from"; \
 	done; [ -z "$$failed" ] || { echo "upgrade-test: failed from$$failed" >&2; exit 1; }
+ifeq ($(OLD)$(REV),)
+	$(ENV); old=$$(scripts/older $(lastword $(RELEASED))); \
+	  $(BUILD) $(if $(FEATURES),--features $(FEATURES)) --bin fed-node; \
+	  FED_OLD_BINARY="$$old" cargo test --workspace --locked $(if $(FEATURES),--features $(FEATURES)) --test lab_upgrade -- --ignored
+else
+	@echo "upgrade-test: the lab of mixed versions did not run; it runs without OLD= and REV=" >&2
+endif
 
 semver: prerequisites ## check the public API of the library crates against the released commits
 	$(ENV); scripts/semver $(RELEASED)

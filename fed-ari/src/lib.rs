@@ -2,18 +2,23 @@
 
 pub mod ami;
 pub mod bridge;
+mod call;
 pub mod classic;
 pub mod client;
+mod conf;
 mod digest;
+mod features;
 #[cfg(test)]
 #[path = "../../tests/fuzz/mod.rs"]
 mod fuzzing;
 mod limits;
+mod names;
 pub mod plan;
 pub mod port;
 pub mod realtime;
 pub mod render;
 pub mod router;
+mod runtime;
 pub mod services;
 pub mod sim;
 pub mod sip;

@@ -13,6 +13,9 @@ pub(crate) const QUERY_VALUE: usize = 3_600;
 /// 21.11 and 22.6.
 pub(crate) const COMMAND_VALUE: usize = QUERY_VALUE / 3;
 
+/// A value that fits into an AMI header.
+pub(crate) const AMI_VALUE: usize = 980;
+
 /// The devices in one registration query. Each takes up to 105 bytes in AGI and 120 in a URL.
 pub(crate) const DEVICES_PER_QUERY: usize = 16;
 

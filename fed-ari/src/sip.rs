@@ -5,7 +5,7 @@ mod message;
 use std::{
     hash::{BuildHasher, RandomState},
     io,
-    net::{Ipv4Addr, Ipv6Addr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     time::Duration,
 };
 
@@ -71,4 +71,13 @@ pub(crate) async fn probe_node(port: &dyn MapPort, node: NodeId, within: Duratio
         return Ok(true);
     };
     answers(server, b"SIP/2.0 ", within + port.round_trip(node)).await
+}
+
+/// The address at which this host reaches a socket that is bound to `address`.
+pub(crate) fn reachable(address: std::net::SocketAddr) -> std::net::SocketAddr {
+    match address.ip() {
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => (Ipv4Addr::LOCALHOST, address.port()).into(),
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => (Ipv6Addr::LOCALHOST, address.port()).into(),
+        _ => address,
+    }
 }

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 
 use fed_core::{kv::StoreError, map::MapView};
 
-use crate::stanzas::{ConfigFile, ConfigObject};
+use crate::conf::{ConfigFile, ConfigObject};
 
 /// The setting that turns encryption `on` or `off`. Also the capability of a node that is ready for it.
 pub const SETTING: &str = "trunk_encryption";

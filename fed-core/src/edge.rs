@@ -5,7 +5,7 @@
 
 use crate::command::{Command, Expect};
 use crate::ids::{NodeId, UserId};
-use crate::kinds::{Kind, RecordCommand, UserOptions};
+use crate::kinds::{Kind, RecordCommand, Schedule, UserOptions};
 use crate::kv::StoreError;
 use crate::map::MapView;
 pub use crate::map::partial::{PartialMap, Update};
@@ -54,7 +54,8 @@ pub fn permits(view: &MapView<'_>, edge: NodeId, command: &Command) -> Result<bo
         Command::PutUser { user, .. } => user.id.clone(),
         _ => match RecordCommand::of(command) {
             Some(RecordCommand { record, .. }) if record.kind == UserOptions::NAME => UserId::stored(record.id),
-            _ => return Ok(false),
+            Some(put) => return Schedule::only_switches(view, &put),
+            None => return Ok(false),
         },
     };
     is_bound_at(view, &user, edge)

@@ -1,7 +1,7 @@
 //! Record kinds: typed records that share one applier, one API and one set of commands.
 //!
-//! To add a kind, implement [`Kind`] in a file of this folder and list it in `REGISTRY`. Storage, compare-and-set,
-//! references, numbers, sealing, events, audit, roles, the API and the command line follow from that.
+//! To add a kind, implement [`Kind`] and list it in [`crate::features`]. Storage, compare-and-set, references,
+//! numbers, routing, sealing, events, audit, roles, the API and the command line follow from that.
 //!
 //! A record's body is JSON. It is validated and normalized before it is proposed, and stored verbatim, so replicas of
 //! different versions store the same bytes. Fields at their default are omitted: a record needs a field's feature
@@ -13,88 +13,52 @@ use std::sync::LazyLock;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::call::{Check, Destination, Entry, Objection};
 use crate::command::{Object, Refusal};
 use crate::ids::{Number, UserId};
 use crate::records::Role;
 
 mod assignment;
-mod class;
 mod command;
 mod device_options;
 mod domain;
-mod feature_codes;
-mod field;
-mod group;
+pub(crate) mod field;
 mod iax2_secret;
-mod inbound_route;
-mod outbound_route;
-mod parking_lot;
-mod pickup_group;
 mod profile;
-mod provider;
-mod queue;
-mod room;
-mod rules;
+pub(crate) mod rules;
 mod schema;
 mod secrets;
 #[cfg(test)]
-mod tests;
-mod trunk;
-mod user_options;
-mod voicemail;
+pub(crate) mod tests;
 
 pub use assignment::Assignment;
-pub use class::Class;
 pub(crate) use command::level_of;
 pub use command::{RecordChange, RecordCommand};
 pub use device_options::DeviceOptions;
 pub use domain::Domain;
-pub use feature_codes::FeatureCodes;
 pub use field::{Body, Field, FieldType, InvalidField};
-pub use group::Group;
 pub use iax2_secret::Iax2Secret;
-pub use inbound_route::InboundRoute;
-pub use outbound_route::OutboundRoute;
-pub use parking_lot::ParkingLot;
-pub use pickup_group::PickupGroup;
 pub use profile::Profile;
-pub use provider::Provider;
-pub use queue::Queue;
-pub use room::Room;
 pub(crate) use schema::Links;
 pub use schema::Schema;
 pub use secrets::REDACTED;
-pub use trunk::Trunk;
-pub use user_options::UserOptions;
-pub use voicemail::{Greeting, Mailbox, SmtpServer, VoiceMessage, VoicemailReceipts};
 
-static REGISTRY: LazyLock<Vec<Schema>> = LazyLock::new(|| {
-    vec![
-        Schema::new::<Profile>(),
-        Schema::new::<DeviceOptions>(),
-        Schema::new::<Iax2Secret>(),
-        Schema::new::<Class>(),
-        Schema::new::<FeatureCodes>(),
-        Schema::new::<Group>(),
-        Schema::new::<ParkingLot>(),
-        Schema::new::<PickupGroup>(),
-        Schema::new::<Queue>(),
-        Schema::new::<Room>(),
-        Schema::new::<UserOptions>(),
-        Schema::new::<Assignment>(),
-        Schema::new::<Domain>(),
-        Schema::new::<Mailbox>(),
-        Schema::new::<SmtpServer>(),
-        Schema::new::<Provider>(),
-        Schema::new::<Trunk>(),
-        Schema::new::<OutboundRoute>(),
-        Schema::new::<InboundRoute>(),
-        Schema::new::<VoiceMessage>(),
-        Schema::new::<VoicemailReceipts>(),
-        #[cfg(test)]
-        Schema::new::<tests::Room>(),
-    ]
-});
+pub use crate::features::class::Class;
+pub use crate::features::codes::{FeatureCodes, UserOptions};
+pub use crate::features::group::Group;
+pub use crate::features::inbound::InboundRoute;
+pub use crate::features::music::Music;
+pub use crate::features::outbound::OutboundRoute;
+pub use crate::features::parking::ParkingLot;
+pub use crate::features::pickup::PickupGroup;
+pub use crate::features::queue::Queue;
+pub use crate::features::room::Room;
+pub use crate::features::schedule::Schedule;
+pub use crate::features::sound::Sound;
+pub use crate::features::trunk::{Provider, Trunk};
+pub use crate::features::voicemail::{Greeting, Mailbox, SmtpServer, VoiceMessage, VoicemailReceipts};
+
+static REGISTRY: LazyLock<Vec<Schema>> = LazyLock::new(crate::features::registry);
 
 /// Every kind.
 #[must_use]
@@ -128,6 +92,8 @@ pub trait Kind: Serialize + DeserializeOwned + Default + 'static {
     const NODE_WRITABLE: bool = false;
     /// Marks the nodes' own bookkeeping: they write it without audit entries, and the help omits its commands.
     const INTERNAL: bool = false;
+    /// How a call enters one of its records.
+    const ENTRY: Option<Entry> = None;
 
     /// Checks a record before it is proposed. Never called during apply, so rules may change between versions.
     /// Secret fields may be sealed here: their rule is given to [`Field::secret`].
@@ -150,6 +116,24 @@ pub trait Kind: Serialize + DeserializeOwned + Default + 'static {
     /// contains a `|`, and names the conflict in a refusal without it.
     fn keys(&self) -> Vec<String> {
         Vec::new()
+    }
+
+    /// Where this record can send a call. The checks for dead ends, loops and deletions follow from it.
+    fn destinations(&self) -> Vec<Destination> {
+        Vec::new()
+    }
+
+    /// Why the record is refused in view of the rest of the map. Like [`Kind::validate`], never called during apply.
+    ///
+    /// # Errors
+    /// If the store fails.
+    fn objection(&self, _check: &Check<'_>) -> Objection {
+        Ok(None)
+    }
+
+    /// The feature level that its values need beyond that of its fields.
+    fn level(&self) -> u32 {
+        0
     }
 }
 
@@ -207,9 +191,9 @@ pub struct RecordRef {
 }
 
 const KEY_PREFIX: &str = "record/";
-const ID_RULE: &str = "use 1 to 40 of A-Z a-z 0-9 . _ - beginning with a letter or a digit";
+pub(crate) const ID_RULE: &str = "use 1 to 40 of A-Z a-z 0-9 . _ - beginning with a letter or a digit";
 
-fn is_id(text: &str) -> bool {
+pub(crate) fn is_id(text: &str) -> bool {
     UserId::try_from(text.to_owned()).is_ok()
 }
 

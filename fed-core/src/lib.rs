@@ -5,15 +5,17 @@
 //! same log therefore gives the same map on every node.
 //!
 //! Where to start: [`records`] and [`kinds`] say what the map holds, [`command`] how it changes, [`map`] applies and
-//! reads it, [`route`] decides where a call goes, [`machine`] is the generic applier that gives every
+//! reads it, [`call`] and [`features`] decide where a call goes, [`machine`] is the generic applier that gives every
 //! command one effect and every change a revision.
 
 pub mod audit;
+pub mod call;
 pub mod capability;
 pub mod codec;
 pub mod command;
 pub mod edge;
 pub mod event;
+pub mod features;
 pub mod ids;
 pub mod kinds;
 pub mod kv;

@@ -4,17 +4,15 @@
 //! while the session in which they were sent is open.
 
 mod lamp;
-mod parking;
-mod pickup;
 mod table;
 
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{DeviceId, NodeId};
 
+pub use crate::features::parking::Slot;
+pub use crate::features::pickup::{directed_pickup, group_pickup, pull};
 pub use lamp::Lamp;
-pub use parking::Slot;
-pub use pickup::{directed_pickup, group_pickup, pull};
 pub use table::{Table, Update};
 
 /// What an entry describes.

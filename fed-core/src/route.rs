@@ -4,11 +4,12 @@ use std::fmt;
 
 use crate::ids::{DeviceId, NodeId, Number};
 
-pub(crate) mod decide;
 mod locate;
 mod resolve;
 
-pub use decide::{MOST_FORWARDS, route, route_alone};
+pub use crate::call::planner::MOST_FORWARDS;
+pub use crate::call::stages::{route, route_alone};
+pub(crate) use locate::places_of;
 pub use locate::{locate, places};
 pub use resolve::{Dialled, resolve};
 

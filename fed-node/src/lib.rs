@@ -12,6 +12,7 @@
     reason = "a stderr that cannot be written would be a panic: talk! bears it"
 )]
 
+mod audio;
 pub mod backup;
 mod base;
 pub mod cli;

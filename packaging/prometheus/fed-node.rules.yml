@@ -118,7 +118,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "A scheduled backup at {{ $labels.instance }} is incomplete"
-          description: "It lacks voicemail audio, or was made without a quorum. The complete backups are kept. Run `fed-node doctor`."
+          description: "It lacks voicemail or sounds, or was made without a quorum. The complete backups are kept. Run `fed-node doctor`."
       - alert: FedVoicemailUnavailable
         expr: max(fed_node_voicemail_underreplicated{copies="0"}) > 0
         for: 5m

@@ -183,6 +183,22 @@ suite("the web console", {
     assert.doesNotMatch(await steps.innerText(), /for 1 s/);
   },
 
+  async "uploads and plays a sound"(user) {
+    const file = (name) => new URL(`../../fed-node/tests/fixtures/sounds/${name}`, import.meta.url).pathname;
+    await user.visit("records/sound");
+    await user.click("Add");
+    await user.fill({ ID: "welcome" });
+    await user.field("Audio").setInputFiles(file("tone.opus"));
+    await user.seesError("Ogg Opus");
+    await user.field("Audio").setInputFiles(file("tone.mp3"));
+    await user.sees("Uploaded 0.5 s");
+    await user.click("Play");
+    await user.page.waitForFunction(() => document.querySelector("audio")?.duration > 0.4);
+    await user.screenshot("sound-form");
+    await user.submit();
+    assert.match(fed("sound", "show", "welcome"), /[0-9a-f]{64}/);
+  },
+
   async "runs SQL"(user) {
     const result = user.page.getByLabel("Result");
     await user.visit("sql");

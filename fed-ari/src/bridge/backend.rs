@@ -11,10 +11,10 @@ use fed_core::ids::{DeviceId, NodeId};
 use super::BridgeFault;
 use crate::{
     ami::{Action, Ami, AmiError},
+    call::Router,
     classic::Driver,
     client::{AriClient, AriError, Channel, Ended, Fields, Listing},
     port::MapPort,
-    router::Router,
 };
 
 #[derive(Debug, thiserror::Error)]

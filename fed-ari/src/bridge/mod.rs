@@ -11,7 +11,6 @@ mod calls;
 mod config;
 mod provision;
 mod registration;
-mod status;
 mod supervisor;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
@@ -23,6 +22,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
+pub use crate::runtime::bridge_status::{BridgeCounts, BridgeFault, BridgeStatus, Phase};
 pub use config::{BridgeConfig, Rhythm};
 pub use provision::{
     drift::{Compared, ObjectDrift, check_objects},
@@ -32,13 +32,12 @@ pub use registration::{
     Heard,
     drift::{Drift, DriftError, check_drift, drift},
 };
-pub use status::{BridgeCounts, BridgeFault, BridgeStatus, Phase};
 
 use self::{
     registration::Registrations,
     supervisor::{Supervisor, withdraw},
 };
-use crate::{client::AriClient, port::MapPort, router::Router};
+use crate::{call::Router, client::AriClient, port::MapPort};
 
 /// How long a bridge may take to stop.
 const STOPPING: Duration = Duration::from_secs(2);

@@ -58,7 +58,7 @@ impl Driver {
         )
     }
 
-    pub(super) fn of_technology(technology: Technology) -> Option<Self> {
+    pub(crate) fn of_technology(technology: Technology) -> Option<Self> {
         match technology {
             Technology::Pjsip => None,
             Technology::Sip => Some(Self::Sip),

@@ -4,7 +4,6 @@
 //! may use them beside PJSIP, or instead of PJSIP and ARI.
 
 mod driver;
-pub(crate) mod peers;
 
 use std::{collections::HashMap, fmt, net::SocketAddr, str::FromStr};
 
@@ -14,8 +13,8 @@ use parking_lot::Mutex;
 pub(crate) use self::driver::Driver;
 use crate::{
     ami::{Ami, AmiError},
+    names::device_of_channel,
     port::MapPort,
-    render::device_of_channel,
 };
 
 /// The capability of a node whose calls with other nodes use `chan_sip`.
@@ -128,7 +127,7 @@ impl Drivers {
     }
 
     /// Without PJSIP, `chan_sip` takes its place.
-    fn serves(self, driver: Driver, technology: Technology) -> bool {
+    pub(crate) fn serves(self, driver: Driver, technology: Technology) -> bool {
         self.has(driver)
             && (Driver::of_technology(technology) == Some(driver) || (driver == Driver::Sip && !self.pjsip))
     }

@@ -68,6 +68,11 @@ impl Store {
         self.folder.join(DATABASE)
     }
 
+    /// The folder from which Asterisk plays sounds, each as `<audio>.wav`.
+    pub fn sound_folder(&self) -> PathBuf {
+        self.folder.join("sounds")
+    }
+
     /// The folder of the standby configuration, which Asterisk reads with the same permissions as the database.
     pub fn standby_folder(&self) -> PathBuf {
         self.folder.join("standby")

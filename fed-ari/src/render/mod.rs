@@ -9,7 +9,6 @@ mod class;
 mod device;
 pub(crate) mod lamps;
 mod meaning;
-mod name;
 mod numbers;
 mod profile;
 mod scope;
@@ -25,17 +24,18 @@ use fed_core::{
 
 use crate::client::{Capabilities, ObjectType};
 
+pub(crate) use crate::names::FORWARDING_CONTACT;
+pub use crate::names::{
+    ASKING_CONTEXT, DEVICES_CONTEXT, NO_MESSAGES, OUTSIDE_CONTEXT, PEERS, PULSE, PUT_EXTEN, TRUNK_CONTEXT,
+    device_of_channel, devices_variable, identify, is_ours, is_redirect_aor, redirect_aor, trunk,
+};
+pub(crate) use crate::names::{MESSAGES_CONTEXT, PROBE};
 pub use attribute::{Attribute, Meaning, attribute};
 pub use device::LOCATE_DIRECTLY;
 pub(crate) use meaning::one_address;
 pub use meaning::same_meaning;
-pub(crate) use name::FORWARDING_CONTACT;
-pub use name::{
-    ASKING_CONTEXT, DEVICES_CONTEXT, NO_MESSAGES, OUTSIDE_CONTEXT, PEERS, PULSE, PUT_EXTEN, TRUNK_CONTEXT,
-    device_of_channel, devices_variable, identify, is_ours, is_redirect_aor, redirect_aor, trunk,
-};
-pub(crate) use name::{MESSAGES_CONTEXT, PROBE};
 pub(crate) use numbers::NUMBERS_LOADED;
+pub(crate) use profile::music_class;
 pub use scope::Scope;
 pub(crate) use trunk::NO_NATIVE_BRIDGE;
 

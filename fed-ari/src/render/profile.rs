@@ -1,12 +1,17 @@
 //! Applies a device's profile to its objects.
 
-use fed_core::{kinds::DeviceOptions, kv::StoreError, map::MapView, records::Device};
+use fed_core::{
+    kinds::{DeviceOptions, Music},
+    kv::StoreError,
+    map::MapView,
+    records::Device,
+};
 
 use super::{
     Object,
     annotation::{Field, PROFILE},
 };
-use crate::client::ObjectType;
+use crate::{client::ObjectType, names::PREFIX};
 
 /// Appends the profile's options to the device's endpoint and aor. The federation's own values stay in front of them,
 /// and so remain in effect on an Asterisk that rejects an option.
@@ -18,11 +23,15 @@ pub(super) fn apply(
 ) -> Result<(), StoreError> {
     let id = device.id.as_str();
     let profile = view.profile_of(settings)?;
+    let music = music_class(view, Music::choice(&profile))?;
     for object in objects.iter_mut().filter(|object| object.id == id) {
+        if object.kind == ObjectType::Endpoint && Music::choice(&profile).is_none() {
+            object.fields.extend(music.clone().map(|class| (MUSIC, class)));
+        }
         let options: Vec<Field> = match object.kind {
             ObjectType::Endpoint => profile
                 .endpoint_options()
-                .filter_map(|option| endpoint_field(device, option))
+                .filter_map(|option| endpoint_field(device, music.as_deref(), option))
                 .collect(),
             ObjectType::Aor => profile
                 .aor_options()
@@ -38,10 +47,18 @@ pub(super) fn apply(
     Ok(())
 }
 
+pub(super) const MUSIC: &str = "moh_suggest";
+
+/// Asterisk's name for the federation's hold music that applies for a choice, if any does.
+pub(crate) fn music_class(view: &MapView<'_>, choice: Option<&str>) -> Result<Option<String>, StoreError> {
+    Ok(Music::chosen(view, choice)?.map(|id| format!("{PREFIX}{id}")))
+}
+
 /// A profile's codecs replace the default list, but not the device's own.
-fn endpoint_field(device: &Device, (name, value): (&'static str, &str)) -> Option<Field> {
+fn endpoint_field(device: &Device, music: Option<&str>, (name, value): (&'static str, &str)) -> Option<Field> {
     match name {
         "allow" => device.codecs.is_empty().then(|| (name, format!("!all,{value}"))),
+        MUSIC => Some((name, music.unwrap_or(value).to_owned())),
         _ => Some((name, value.to_owned())),
     }
 }

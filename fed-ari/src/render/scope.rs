@@ -3,10 +3,7 @@
 use fed_core::{
     event::Change,
     ids::{DeviceId, NodeId, UserId},
-    kinds::{
-        Class, DeviceOptions, FeatureCodes, Group, Iax2Secret, Kind, Mailbox, ParkingLot, Profile, Queue, RecordChange,
-        Room,
-    },
+    kinds::{Class, DeviceOptions, FeatureCodes, Iax2Secret, Kind, Mailbox, Music, Profile, RecordChange},
     records::setting,
     services::EMERGENCY_NUMBERS,
 };
@@ -59,11 +56,11 @@ impl Scope {
 
     /// Which part a change concerns; `None` where nothing in Asterisk depends on it, as for a binding: nothing is pushed when a device moves.
     pub fn of_change(change: &Change) -> Option<Self> {
-        if let Some(RecordChange { record, .. }) = RecordChange::of(change) {
+        if let Some(RecordChange { record, schema, .. }) = RecordChange::of(change) {
             return match record.kind {
-                Profile::NAME | Class::NAME => Some(Self::All),
-                // These have numbers.
-                FeatureCodes::NAME | Group::NAME | Queue::NAME | Room::NAME | ParkingLot::NAME => Some(Self::All),
+                Profile::NAME | Class::NAME | FeatureCodes::NAME | Music::NAME => Some(Self::All),
+                // Its numbers may have changed.
+                _ if schema.takes_calls() => Some(Self::All),
                 Mailbox::NAME => UserId::new(record.id).ok().map(Self::User),
                 DeviceOptions::NAME | Iax2Secret::NAME => DeviceId::new(record.id).ok().map(Self::Device),
                 _ => None,

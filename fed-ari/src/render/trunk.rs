@@ -2,7 +2,7 @@
 
 use fed_core::{kv::StoreError, map::MapView, records::Node};
 
-use super::{NO_MESSAGES, Object, PEERS, TRUNK_CONTEXT, Target, identify, trunk};
+use super::{NO_MESSAGES, Object, PEERS, TRUNK_CONTEXT, Target, identify, music_class, profile::MUSIC, trunk};
 use crate::{classic, client::ObjectType, trunk_encryption};
 
 /// A frame hook that traces nothing, and so keeps the leg off the native RTP bridge.
@@ -30,6 +30,9 @@ pub(super) fn to_node(view: &MapView<'_>, target: &Target, node: &Node) -> Resul
     objects.extend(inbound(target, &codecs, &id, &id, host(&node.sip_address), "yes"));
     for endpoint in objects.iter_mut().filter(|object| object.kind == ObjectType::Endpoint) {
         endpoint.fields.push(("set_var", NO_NATIVE_BRIDGE.into()));
+        endpoint
+            .fields
+            .extend(music_class(view, None)?.map(|class| (MUSIC, class)));
         if node.capabilities.iter().any(|name| name == classic::WITHOUT_PJSIP) {
             endpoint.fields.push(("from_user", classic::FROM_USER.into()));
         }

@@ -73,6 +73,8 @@ pub(crate) async fn dial(shared: &Arc<Shared>, channel: &Arc<Channel>, args: &st
         .next()
         .unwrap_or_default()
         .split('&')
+        // Simulated calls carry no headers from the URI.
+        .filter_map(|t| t.split('?').next())
         .filter(|t| !t.is_empty())
         .collect();
     let timeout = args

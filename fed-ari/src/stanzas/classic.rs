@@ -1,8 +1,6 @@
-//! The stanzas for the [classic](crate::classic) drivers, and the translation of the dialplan for them.
+//! The stanzas for the [classic](crate::classic) drivers.
 
 use std::{net::SocketAddr, path::Path};
-
-use regex::Regex;
 
 use super::{
     Asking, ConfigFile, RealtimeConflict, Stanza, StanzaOptions, dialplan, header,
@@ -10,58 +8,9 @@ use super::{
     services::{ami_account, ami_listener},
 };
 use crate::{
-    classic::{AMI_USER, Driver, Drivers, REALM_FILE, ROUTES, VARIABLES},
+    classic::{AMI_USER, Driver, Drivers, REALM_FILE},
     render::{Meaning, same_meaning},
 };
-
-/// A regular expression and its replacement, in which `$$` is a dollar sign.
-type Rule = (&'static str, &'static str);
-
-/// The fragments assume that a device's channel is `PJSIP/<device>-<8 digits>`.
-const ANY_CHANNEL: &[Rule] = &[
-    (r"\$\{(\w+):6:-9\}", r#"$$["$${$1}" : "[^/]*/(.*)-"]"#),
-    (r"\$\{(\w+):0:-9\}", r#"$$["$${$1}" : "(.*)-"]"#),
-    (r"PARKER:6", "CUT(PARKER,/,2)"),
-    (
-        r"PJSIP/\$\{FED_ARG\}",
-        r#"$${IF($${REGEX("~" $${FED_ARG})}?:PJSIP/)}$${STRREPLACE(FED_ARG,~,/)}"#,
-    ),
-];
-
-/// `chan_sip` in the place of PJSIP.
-const WITHOUT_PJSIP: &[Rule] = &[
-    (
-        r#"\$\{CHANNEL:0:(\d+)\}" (!?=) "PJSIP/"#,
-        r#"$${CHANNEL:0:$$[$1 - 2]}" $2 "SIP/"#,
-    ),
-    (r"PJSIP(/\$\{DIALEDPEERNUMBER)", "SIP$1"),
-    (r"PJSIP_HEADER\(read,", "SIP_HEADER("),
-    (r"Set\(PJSIP_HEADER\(add,(.*?)\)=", "SIPAddHeader($1: "),
-    // Trunk encryption, the choice of one codec, and PJSIP's contacts do not apply.
-    (
-        r"\$\{(PJSIP_ENDPOINT\(\S*?,(transport|allow)|PJSIP_DIAL_CONTACTS\(.*?|CHANNEL\(pjsip,.*?)\)\}",
-        "",
-    ),
-    (r"Set\(PJSIP_(MEDIA_OFFER|MOH_PASSTHROUGH).*", "NoOp()"),
-    (r"PJSIP_ENDPOINT\(", "REALTIME_FIELD(sippeers,name,"),
-    (r"CHANNEL\(endpoint\)", "CHANNEL(peername)"),
-    (
-        r"AST_SORCERY\(res_pjsip,aor,(.*?)-fed,max_contacts",
-        "DB(@VARIABLES@/FED_DEVICE_$1",
-    ),
-    (r"GLOBAL\((FED_(DEVICES_|PREFIX_|MAILBOX_|CODES))", "DB(@VARIABLES@/$1"),
-    // Without ARI there is no standby configuration, so the routes must survive a restart in AstDB.
-    (r"GLOBAL\((FED_(SOS_|OUTBOUND|EMERGENCY_))", "DB(@ROUTES@/$1"),
-    (r"\{FED_NUMBERS_LOADED\}", "{DB(@VARIABLES@/FED_NUMBERS_LOADED)}"),
-    // Only ARI can fetch a recording, so mailboxes are served by another node.
-    (
-        r"(?s)\[fed-voicemail\]\n.*?exten => here,",
-        "[fed-voicemail]\ninclude => fed-hangup\ninclude => fed-voicemail-remote\nexten => here,",
-    ),
-];
-
-/// The line of `fed-fallback` that looks up a device's PJSIP contacts.
-const FALLBACK: &str = " same => n,Set(FED_FOUND=&";
 
 /// The address at which fed-node reaches AMI once the stanzas are installed.
 pub fn ami_address(manager: &ConfigFile) -> SocketAddr {
@@ -121,14 +70,11 @@ pub fn add_driver_stanzas(
         stanzas.retain(|stanza| !["http.conf", "ari.conf", "pjsip.conf", "sorcery.conf"].contains(&stanza.file));
     }
     for stanza in stanzas.iter_mut().filter(|stanza| stanza.file == "extensions.conf") {
-        stanza.text = match drivers.has_pjsip() {
-            true => translate(&stanza.text, drivers),
-            // Realtime provisioning has added lookups that need PJSIP.
-            false => translate(
-                &dialplan::contexts(options, &ConfigFile::default()).unwrap_or_default(),
-                drivers,
-            ),
-        };
+        // An edge node's contexts follow the generated ones, which have been checked against the file.
+        let generated = |drivers| dialplan::contexts(options, drivers, &ConfigFile::default()).unwrap_or_default();
+        stanza.text = stanza
+            .text
+            .replacen(&generated(Drivers::default()), &generated(drivers), 1);
     }
     Ok(())
 }
@@ -176,42 +122,5 @@ fn append(stanzas: &mut Vec<Stanza>, file: &'static str, text: &str) {
             text: text.to_owned(),
             reload: None,
         }),
-    }
-}
-
-fn translate(dialplan: &str, drivers: Drivers) -> String {
-    let mut text = dialplan.to_owned();
-    for (pattern, replacement) in ANY_CHANNEL
-        .iter()
-        .chain(if drivers.has_pjsip() { &[] } else { WITHOUT_PJSIP })
-    {
-        let pattern = Regex::new(pattern).expect("the patterns are valid");
-        text = pattern.replace_all(&text, *replacement).into_owned();
-    }
-    for driver in drivers.classic() {
-        let leg = driver.leg("${FED_DEVICE}");
-        text = text.replace(
-            FALLBACK,
-            &format!(" same => n,Set(FED_DIAL_1=${{FED_DIAL_1}}{leg})\n{FALLBACK}"),
-        );
-    }
-    text.replace("@VARIABLES@", VARIABLES).replace("@ROUTES@", ROUTES)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_rule_applies_and_no_pjsip_function_is_left() {
-        let original = dialplan::FRAGMENTS.concat();
-        assert_eq!(original.matches(FALLBACK).count(), 1);
-        for (pattern, _) in ANY_CHANNEL.iter().chain(WITHOUT_PJSIP) {
-            assert!(Regex::new(pattern).expect("a pattern").is_match(&original), "{pattern}");
-        }
-        let translated = translate(&original, "sip".parse().expect("a driver"));
-        for line in translated.lines().filter(|line| !line.starts_with(';')) {
-            assert!(!line.contains("PJSIP_") && !line.contains("res_pjsip"), "{line}");
-        }
     }
 }

@@ -50,7 +50,7 @@ pub fn add_stanzas(stanzas: &mut Vec<Stanza>, read: impl Fn(&'static str) -> Con
             reload: None,
         }),
     };
-    let contexts = include_str!("dialplan/edge.conf").replace("@NAME@", dialplan::NAME);
+    let contexts = include_str!("edge.conf").replace("@NAME@", dialplan::NAME);
     append("extensions.conf", format!("\n{}", contexts.replace("@URL@", URL)));
     // This section is applied last, so the wizard sees only lookups that the others have missed.
     let wizard = "[res_pjsip_endpoint_identifier_ip](+)\nendpoint=realtime,fed_edge,allow_unqualified_fetch=no\n";

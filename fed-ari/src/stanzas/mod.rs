@@ -4,31 +4,34 @@
 //! place of the one written before. A line that the block does not hold is never touched, so everything outside stays as the
 //! administrator wrote it, byte by byte.
 
-mod block;
 mod classic;
-mod comment;
 mod dialplan;
 pub mod edge;
-mod file;
 mod realtime;
 mod refreshes;
-pub(crate) mod services;
+mod services;
 mod sorcery;
 pub mod standby;
 mod trunks;
 
 use std::net::SocketAddr;
 
-pub use block::{BEGIN, END, install, installed, remove};
 pub use classic::{add_driver_stanzas, ami_address};
 pub use dialplan::{DIALPLAN_MODULES, context_names};
-pub use file::{ConfigFile, ConfigObject};
 pub use realtime::{REALTIME_FILES, REALTIME_MODULES, RealtimeConflict, add_realtime_stanzas};
 pub use refreshes::{REFRESH_OPTION, Refreshes};
 pub use services::{SERVICE_FILES, SERVICE_MODULES, add_service_stanzas};
 pub use trunks::{OpenLine, OwnTrunk, open_lines, own_trunks};
 
-use crate::client::{AsteriskVersion, Capabilities, Feature};
+pub use crate::conf::{
+    ConfigFile, ConfigObject, StanzaError,
+    block::{BEGIN, END, install, installed, remove},
+};
+
+use crate::{
+    classic::Drivers,
+    client::{AsteriskVersion, Capabilities, Feature},
+};
 
 /// How the dialplan asks fed-node where a call goes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -84,55 +87,6 @@ pub struct Stanza {
     pub text: String,
     /// The module to reload for it to take effect, or `None` where Asterisk must be restarted.
     pub reload: Option<&'static str>,
-}
-
-/// A file that cannot be extended as it is.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum StanzaError {
-    /// A section of ours is there already, written by somebody else.
-    #[error(
-        "{file} already has a section [{section}] that fed-node did not write; rename or remove it, then run this command again"
-    )]
-    SectionTaken {
-        /// The file.
-        file: &'static str,
-        /// The section.
-        section: String,
-    },
-    /// What is added at the end would be part of a comment.
-    #[error("{file} ends inside a comment that a `;--` opens: close it with `--;`, then run this command again")]
-    OpenComment {
-        /// The file.
-        file: &'static str,
-    },
-    /// Objects of this type go to a database first.
-    #[error(
-        "{file} maps {object} to {wizard}, which would store fed-node's objects in its database; put a line `{object}=memory` before that one, or remove the database mapping; then run this command again"
-    )]
-    MappedElsewhere {
-        /// The file.
-        file: &'static str,
-        /// The object type.
-        object: &'static str,
-        /// The mapping there is.
-        wizard: String,
-    },
-    /// A name or password that could change the meaning of the file.
-    #[error("{what} {value:?} is not allowed in a configuration file; use letters, digits, - and _ only")]
-    Unsafe {
-        /// What it is.
-        what: &'static str,
-        /// Its value; a password is not shown.
-        value: String,
-    },
-    /// An end without a begin, or the other way round.
-    #[error(
-        "{what} in the file has no matching marker; remove the marker lines and everything between them, then run this command again"
-    )]
-    BrokenMarkers {
-        /// The marker.
-        what: &'static str,
-    },
 }
 
 /// What each file needs, given the files as they are; `read` answers a file's content, empty where there is none.
@@ -194,7 +148,7 @@ pub fn stanzas_for_version(
         },
         Stanza {
             file: "extensions.conf",
-            text: dialplan::contexts(options, &read("extensions.conf"))?,
+            text: dialplan::contexts(options, Drivers::default(), &read("extensions.conf"))?,
             reload: Some("pbx_config.so"),
         },
     ])

@@ -22,9 +22,6 @@ fed_aor => sqlite3,fed,aor_any,2
 fed_auth => sqlite3,fed,auth
 ";
 
-/// How the names of users' variables begin.
-const USER_VARIABLES: [&str; 3] = ["FED_DEVICES_", "FED_PREFIX_", "FED_MAILBOX_"];
-
 /// Something in Asterisk's configuration that rules out realtime provisioning.
 #[derive(Debug, thiserror::Error)]
 #[error("{file} {why}")]
@@ -58,12 +55,8 @@ pub fn add_realtime_stanzas(
             &format!("cannot hold the path {database:?}; choose another data_dir"),
         );
     };
-    for stanza in stanzas.iter_mut() {
-        match stanza.file {
-            "sorcery.conf" => add_mappings(&mut stanza.text, &read(stanza.file))?,
-            "extensions.conf" => stanza.text = with_stored_variables(&stanza.text),
-            _ => {}
-        }
+    for stanza in stanzas.iter_mut().filter(|stanza| stanza.file == "sorcery.conf") {
+        add_mappings(&mut stanza.text, &read(stanza.file))?;
     }
     let added = [
         (FAMILIES_FILE, header(&read(FAMILIES_FILE), "settings") + FAMILIES),
@@ -106,38 +99,4 @@ fn add_mappings(text: &mut String, file: &ConfigFile) -> Result<(), RealtimeConf
         text.push_str(&format!("{object}=realtime,fed_{object}{options}\n"));
     }
     Ok(())
-}
-
-/// Adds the database's value wherever the dialplan reads a variable that may belong to a user.
-fn with_stored_variables(dialplan: &str) -> String {
-    const READ: &str = "${GLOBAL(";
-    let mut parts = dialplan.split(READ);
-    let mut text = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let mut depth = 1;
-        let end = part.find(|c: char| {
-            depth += i32::from(c == '(') - i32::from(c == ')');
-            depth == 0
-        });
-        if let Some(end) = end.filter(|_| USER_VARIABLES.iter().any(|prefix| part.starts_with(prefix))) {
-            text.push_str(&format!("${{AST_SORCERY(res_pjsip,aor,~{},mailboxes)}}", &part[..end]));
-        }
-        text.extend([READ, part]);
-    }
-    text
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_variables_of_users_are_read_from_the_database() {
-        let (user, other) = ("${GLOBAL(FED_DEVICES_${F(a)})}", "${GLOBAL(FED_CODES)}");
-        let stored = "${AST_SORCERY(res_pjsip,aor,~FED_DEVICES_${F(a)},mailboxes)}";
-        assert_eq!(
-            with_stored_variables(&[other, user].concat()),
-            [other, stored, user].concat()
-        );
-    }
 }

@@ -3,7 +3,7 @@
 //! Otherwise a phone that went to another server and came back is told apart from one that stayed away only after its old contact is gone.
 //! What an administrator has set stays.
 
-use super::file::{ConfigFile, ConfigObject};
+use crate::conf::{ConfigFile, ConfigObject};
 use crate::render::{Meaning, same_meaning};
 
 /// The option of the `global` object.

@@ -1,9 +1,13 @@
 //! The stanzas that telephone services need: an AMI user, an endpoint for PUBLISH, queues, parking and call records.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use super::{ConfigFile, Stanza, StanzaError, StanzaOptions, header, is_plain};
-use crate::render::{Meaning, NO_MESSAGES, same_meaning};
+use crate::{
+    names::{AMI_ADDRESS, AMI_USER, IAX_REGISTRATIONS, IAX_TRUNKS, MUSIC_FILE, PARKING_LOT, PUBLISHER, QUEUES_FILE},
+    render::{Meaning, NO_MESSAGES, same_meaning},
+    sip::reachable,
+};
 
 /// The files that [`add_service_stanzas`] extends in addition to [`FILES`](super::FILES).
 pub const SERVICE_FILES: &[&str] = &[
@@ -12,13 +16,13 @@ pub const SERVICE_FILES: &[&str] = &[
     "res_parking.conf",
     "cdr_manager.conf",
     "iax.conf",
+    "musiconhold.conf",
 ];
 
 /// Modules without which calls work, but a service does not.
 pub const SERVICE_MODULES: &[&str] = &[
     "app_confbridge.so",
     "app_directed_pickup.so",
-    "app_exec.so",
     "app_originate.so",
     "app_playback.so",
     "app_queue.so",
@@ -35,6 +39,7 @@ pub const SERVICE_MODULES: &[&str] = &[
     "res_ari_recordings.so",
     "res_http_media_cache.so",
     "res_manager_devicestate.so",
+    "res_musiconhold.so",
     "res_parking.so",
     "res_pjsip_dialog_info_body_generator.so",
     "res_pjsip_exten_state.so",
@@ -47,23 +52,9 @@ pub const SERVICE_MODULES: &[&str] = &[
     "res_pjsip_publish_asterisk.so",
 ];
 
-pub(crate) const AMI_USER: &str = "fed-node";
-pub(crate) const PARKING_LOT: &str = "fed";
-
-/// The endpoint, auth and publication by which fed-node sets device and mailbox states.
-pub(crate) const PUBLISHER: &str = "fed-publisher";
-
-/// The field of that endpoint that holds the AMI address. fed-node reads it over ARI, so it needs no access to
-/// `manager.conf`, and never tries to log in to an Asterisk without these stanzas.
-pub(crate) const AMI_ADDRESS: &str = "@fed_ami";
-
 /// The AMI events that fed-node receives, by the start of their names.
 const EVENTS: &str = "Newchannel|Newstate|Hold|Unhold|Hangup|ParkedCall|UnParkedCall|ExtensionStatus|MessageWaiting|\
                       UserEvent|Cdr";
-
-/// The file of IAX2 trunks, and its section of `register` lines.
-pub(crate) const IAX_TRUNKS: &str = "fed-iax-trunks.conf";
-pub(crate) const IAX_REGISTRATIONS: &str = "fed-registrations";
 
 const AMI_PORT: u16 = 5038;
 
@@ -102,11 +93,7 @@ pub fn add_service_stanzas(
     let parking = format!("[{PARKING_LOT}]\ncontext=fed-parked\nparkpos=1-99999999\n");
     let added = [
         ("manager.conf", manager, "manager"),
-        (
-            "queues.conf",
-            "#tryinclude fed-queues.conf\n".to_owned(),
-            "app_queue.so",
-        ),
+        ("queues.conf", format!("#tryinclude {QUEUES_FILE}\n"), "app_queue.so"),
         ("res_parking.conf", parking, "res_parking.so"),
         (
             "cdr_manager.conf",
@@ -114,6 +101,11 @@ pub fn add_service_stanzas(
             "cdr_manager.so",
         ),
         ("iax.conf", iax_trunks(&read("iax.conf")), "chan_iax2.so"),
+        (
+            "musiconhold.conf",
+            format!("#tryinclude {MUSIC_FILE}\n"),
+            "res_musiconhold.so",
+        ),
     ];
     stanzas.extend(added.map(|(file, text, module)| Stanza {
         file,
@@ -158,15 +150,6 @@ pub(super) fn ami_listener(file: &ConfigFile) -> (String, SocketAddr) {
         .parse()
         .unwrap_or(loopback.ip());
     (String::new(), reachable(SocketAddr::new(host, loopback.port())))
-}
-
-/// The address at which this host reaches a socket that is bound to `address`.
-pub(crate) fn reachable(address: SocketAddr) -> SocketAddr {
-    match address.ip() {
-        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => (Ipv4Addr::LOCALHOST, address.port()).into(),
-        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => (Ipv6Addr::LOCALHOST, address.port()).into(),
-        _ => address,
-    }
 }
 
 /// The start of a user's section.

@@ -37,7 +37,7 @@ pub fn add_stanzas(
     if read(FILE).ends_in_comment() {
         return Err(StanzaError::OpenComment { file: FILE });
     }
-    let context = include_str!("dialplan/standby.conf")
+    let context = include_str!("standby.conf")
         .replace("@HOST@", &options.http.ip().to_string())
         .replace("@PORT@", &options.http.port().to_string())
         .replace("@HEX_PORT@", &format!("{:04X}", options.http.port()))

@@ -1,6 +1,6 @@
 //! Trunks that an administrator has between the same servers: Asterisk tells by the address whose a call is, and takes it for his.
 
-use super::file::{ConfigFile, ConfigObject};
+use crate::conf::{ConfigFile, ConfigObject};
 use crate::render::TRUNK_CONTEXT;
 
 /// An endpoint of the administrator's own that takes what comes from some addresses, in a context that sends no call on to the federation.

@@ -185,7 +185,7 @@ async fn a_call_on_its_way_to_a_node_that_has_died_is_taken_back_and_refused() {
             call.steps()
         );
         assert!(
-            call.steps().iter().any(|step| step.contains("fed-ask,again")),
+            call.steps().iter().any(|step| step.contains("fed-ask,ended")),
             "{:?}",
             call.steps()
         );
@@ -294,7 +294,7 @@ async fn a_customers_own_call_that_goes_after_her_is_not_taken_back_whatever_its
         own.steps()
     );
     assert!(
-        asked.steps().iter().any(|step| step.contains("fed-ask,again")),
+        asked.steps().iter().any(|step| step.contains("fed-ask,ended")),
         "the other call was taken back: {:?}",
         asked.steps()
     );

@@ -8,7 +8,7 @@
 use std::fmt;
 
 use super::schema::to_json;
-use super::{Body, KEY_PREFIX, Kind, RecordRef, Schema, named};
+use super::{Body, FeatureCodes, KEY_PREFIX, Kind, Links, RecordRef, Schema, named};
 use crate::command::{Command, Expect, Refusal};
 use crate::event::Change;
 
@@ -67,6 +67,21 @@ impl RecordCommand {
             record: self.record.clone(),
             deleted: self.json.is_none(),
         }
+    }
+
+    /// For a record that does not exist yet: adds the defaults that were introduced after its kind, up to `level`.
+    pub fn complete_new(&mut self, level: u32) {
+        if self.value::<FeatureCodes>() == Some(FeatureCodes::default()) {
+            self.json = Some(to_json(&FeatureCodes::of_level(level)))
+                .filter(|_| level > 7)
+                .or(self.json.take());
+        }
+    }
+
+    /// Empty for a deletion.
+    pub(crate) fn links(&self) -> Links {
+        let links = self.json.as_deref().and_then(|json| self.schema.links(json));
+        links.unwrap_or_default()
     }
 
     /// Validates a command that another member built.
@@ -142,7 +157,7 @@ pub(crate) fn level_of(command: &Command) -> Option<u32> {
     Some(RecordCommand::of(command).map_or(u32::MAX, |command| {
         let used = command.body().unwrap_or_default().into_keys();
         used.map(|name| command.schema.field(&name).map_or(u32::MAX, |field| field.level))
-            .fold(command.schema.level(), u32::max)
+            .fold(command.schema.level().max(command.links().level), u32::max)
     }))
 }
 

@@ -144,7 +144,7 @@ pub(super) fn printable(text: &str) -> String {
 }
 
 /// `; did you mean NAME?` if one of `known` is close to `given`, otherwise nothing.
-pub(super) fn suggestion<'k>(given: &str, known: impl IntoIterator<Item = &'k str>) -> String {
+pub(crate) fn suggestion<'k>(given: &str, known: impl IntoIterator<Item = &'k str>) -> String {
     let given = printable(given).to_ascii_lowercase();
     let distances = known
         .into_iter()

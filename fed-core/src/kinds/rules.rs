@@ -9,7 +9,7 @@ use crate::ids::Number;
 use crate::records::Role;
 
 /// The same roles as for users.
-pub(super) const OPERATOR: Access = Access {
+pub(crate) const OPERATOR: Access = Access {
     read: Role::Reader,
     write: Role::Operator,
 };
@@ -17,7 +17,7 @@ pub(super) const OPERATOR: Access = Access {
 type Checked = Result<(), InvalidField>;
 
 /// At most `most` distinct items, each of which passes `rule`.
-pub(super) fn list(field: &str, items: &[String], most: usize, rule: impl Fn(&str) -> Result<(), String>) -> Checked {
+pub(crate) fn list(field: &str, items: &[String], most: usize, rule: impl Fn(&str) -> Result<(), String>) -> Checked {
     if items.len() > most {
         return Err(InvalidField::new(field, format!("give at most {most}")));
     }
@@ -33,11 +33,11 @@ pub(super) fn list(field: &str, items: &[String], most: usize, rule: impl Fn(&st
     Ok(())
 }
 
-pub(super) fn optional(field: &str, value: &Option<String>, rule: impl Fn(&str) -> Result<(), String>) -> Checked {
+pub(crate) fn optional(field: &str, value: &Option<String>, rule: impl Fn(&str) -> Result<(), String>) -> Checked {
     list(field, value.as_slice(), 1, rule)
 }
 
-pub(super) fn range(field: &str, value: u64, range: RangeInclusive<u64>) -> Checked {
+pub(crate) fn range(field: &str, value: u64, range: RangeInclusive<u64>) -> Checked {
     if range.contains(&value) {
         return Ok(());
     }
@@ -48,12 +48,12 @@ pub(super) fn range(field: &str, value: u64, range: RangeInclusive<u64>) -> Chec
 }
 
 /// The numbers of a record that is useless without one.
-pub(super) fn required_numbers(items: &[String]) -> Checked {
+pub(crate) fn required_numbers(items: &[String]) -> Checked {
     required("number", items, 100, number)
 }
 
 /// As [`list`], with at least one item.
-pub(super) fn required(
+pub(crate) fn required(
     field: &str,
     items: &[String],
     most: usize,
@@ -65,38 +65,43 @@ pub(super) fn required(
     list(field, items, most, rule)
 }
 
-pub(super) fn id(text: &str) -> Result<(), String> {
+pub(crate) fn id(text: &str) -> Result<(), String> {
     is_id(text).then_some(()).ok_or_else(|| ID_RULE.to_owned())
 }
 
-pub(super) fn number(text: &str) -> Result<(), String> {
+pub(crate) fn number(text: &str) -> Result<(), String> {
     Number::new(text).map(drop).map_err(|error| error.rule.to_owned())
 }
 
-pub(super) fn one_of(text: &str, known: &[&str]) -> Result<(), String> {
+pub(crate) fn one_of(text: &str, known: &[&str]) -> Result<(), String> {
     known
         .contains(&text)
         .then_some(())
         .ok_or_else(|| format!("use one of {}", known.join(", ")))
 }
 
-pub(super) fn stored_numbers<'a>(texts: impl IntoIterator<Item = &'a String>) -> Vec<Number> {
+pub(crate) fn stored_numbers<'a>(texts: impl IntoIterator<Item = &'a String>) -> Vec<Number> {
     texts.into_iter().cloned().map(Number::stored).collect()
 }
 
-pub(super) fn node_name(text: &str) -> Result<(), String> {
+pub(crate) fn node_name(text: &str) -> Result<(), String> {
     let valid = (1..=63).contains(&text.len()) && text.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
     valid.then_some(()).ok_or_else(|| "use the name of a node".to_owned())
 }
 
-pub(super) fn value(field: &str, value: &String, rule: impl Fn(&str) -> Result<(), String>) -> Checked {
+pub(crate) fn value(field: &str, value: &String, rule: impl Fn(&str) -> Result<(), String>) -> Checked {
     list(field, std::slice::from_ref(value), 1, rule)
 }
 
-pub(super) fn external_number(text: &str) -> Result<(), String> {
+pub(crate) fn external_number(text: &str) -> Result<(), String> {
     let digits = text.strip_prefix('+').unwrap_or(text);
     let valid = (1..=24).contains(&digits.len()) && digits.bytes().all(|c| c.is_ascii_digit());
     valid
         .then_some(())
         .ok_or_else(|| "use 1 to 24 digits, optionally after +".to_owned())
+}
+
+pub(crate) fn pin(pin: &str) -> Result<(), &'static str> {
+    let valid = (4..=12).contains(&pin.len()) && pin.bytes().all(|c| c.is_ascii_digit());
+    valid.then_some(()).ok_or("use 4 to 12 digits")
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::field::suggestion;
 use super::{Access, Body, Field, ID_RULE, InvalidField, Kind, Owner, RecordRef, is_id};
+use crate::call::{Check, Destination, Entry, Objection};
 use crate::command::Refusal;
 use crate::ids::Number;
 
@@ -31,6 +32,8 @@ pub struct Schema {
     /// The default of every field.
     pub defaults: Body,
     pub(crate) node_writable: bool,
+    pub(crate) entry: Option<Entry>,
+    pub(crate) objection: fn(&str, &Check<'_>) -> Objection,
     put_event: String,
     deleted_event: String,
     validate: fn(&str) -> Result<(), InvalidField>,
@@ -43,10 +46,13 @@ pub(crate) struct Links {
     pub(crate) references: BTreeSet<RecordRef>,
     pub(crate) numbers: BTreeSet<Number>,
     pub(crate) keys: BTreeSet<String>,
+    /// Not indexed: records may name each other in any order.
+    pub(crate) destinations: Vec<Destination>,
+    pub(crate) level: u32,
 }
 
 impl Schema {
-    pub(super) fn new<K: Kind>() -> Self {
+    pub(crate) fn new<K: Kind>() -> Self {
         let stem = K::NAME.replace('-', "_");
         Self {
             name: K::NAME,
@@ -57,6 +63,8 @@ impl Schema {
             owner: K::OWNER,
             internal: K::INTERNAL,
             node_writable: K::NODE_WRITABLE,
+            entry: K::ENTRY,
+            objection: |json, check| serde_json::from_str(json).map_or(Ok(None), |record: K| record.objection(check)),
             defaults: serde_json::from_str(&to_json(&K::default())).expect("a kind is a struct"),
             put_event: format!("{stem}_put"),
             deleted_event: format!("{stem}_deleted"),
@@ -66,10 +74,17 @@ impl Schema {
             },
             links: |json| {
                 let record: K = serde_json::from_str(json).ok()?;
+                let destinations = record.destinations();
+                let named = destinations.iter().filter_map(Destination::reference);
                 Some(Links {
-                    references: record.references().into_iter().collect(),
+                    references: record.references().into_iter().chain(named).collect(),
                     numbers: record.numbers().into_iter().collect(),
                     keys: record.keys().into_iter().collect(),
+                    level: destinations
+                        .iter()
+                        .map(Destination::level)
+                        .fold(record.level(), u32::max),
+                    destinations,
                 })
             },
         }
@@ -88,6 +103,12 @@ impl Schema {
     #[must_use]
     pub fn level(&self) -> u32 {
         self.fields.iter().map(|field| field.level).min().unwrap_or(u32::MAX)
+    }
+
+    /// Whether calls can enter its records.
+    #[must_use]
+    pub fn takes_calls(&self) -> bool {
+        self.entry.is_some()
     }
 
     /// The field with this name.

@@ -15,7 +15,7 @@ use crate::sealing::SealKey;
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct Room {
+pub(crate) struct Room {
     numbers: Vec<Number>,
     hosts: Vec<String>,
     pin: Option<String>,

@@ -6,17 +6,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::partial::{Part, Update};
 use super::{MapView, keys};
+use crate::call::Destination;
+use crate::call::loops::forwards;
 use crate::event::{Change, UnboundWhy};
-use crate::ids::{DeviceId, NodeId, Number, Revision, UserId};
+use crate::features::codes::Code;
+use crate::ids::{DeviceId, NodeId, Revision, UserId};
 use crate::kinds::{self, Kind, Owner, PickupGroup, RecordChange, VoiceMessage};
 use crate::kv::{StoreError, Table};
-use crate::records::{Binding, Forwards};
+use crate::records::Binding;
 use crate::route::{Dialled, resolve};
-use crate::services::{Code, Service};
+use crate::services::Service;
 
 /// The users that an edge asks for.
 #[derive(Serialize, Deserialize)]
@@ -107,19 +109,8 @@ impl Projection {
             match resolve(view, &name)? {
                 Some(Dialled::Device(id)) => names.extend(view.device(&id)?.map(|found| found.value.user.to_string())),
                 Some(Dialled::User(id)) => {
-                    let forwards = view.user(&id)?.map(|user| user.value.forwards);
-                    let Forwards {
-                        always,
-                        busy,
-                        no_answer,
-                        offline,
-                    } = forwards.unwrap_or_default();
-                    names.extend(
-                        [always, busy, no_answer, offline]
-                            .into_iter()
-                            .flatten()
-                            .map(String::from),
-                    );
+                    let to = view.user(&id)?.map(|user| forwards(user.value.forwards));
+                    names.extend(to.iter().flatten().map(Destination::text));
                     if self.users.insert(id.clone()) {
                         self.stale.insert(Part::User(id));
                     }
@@ -130,7 +121,7 @@ impl Projection {
         Ok(())
     }
 
-    /// Where a feature code or the number of a record may lead.
+    /// Where a feature code, a destination or the number of a record may lead.
     fn names_behind(&self, view: &MapView<'_>, name: &str) -> Result<Vec<String>, StoreError> {
         match Code::parse(view, name)? {
             Some((code, _)) if code.service == Service::Pickup => {
@@ -144,15 +135,21 @@ impl Projection {
             Some((_, number)) => return Ok(vec![number.to_owned()]),
             None => {}
         }
-        let record = view.record_of_number(&Number::stored(name.to_owned()))?;
-        let body = record.and_then(|record| Some(view.record_body(kinds::named(record.kind)?, &record.id)));
-        let fields = body.transpose()?.flatten().map(|body| body.value).unwrap_or_default();
-        // Any text may be a name. That needs no rule per kind, and a wrong guess only adds a user.
-        let values = fields.into_values().flat_map(|value| match value {
-            Value::Array(list) => list,
-            other => vec![other],
+        let record = match Destination::parse(name) {
+            Destination::Mailbox(user) => return Ok(vec![user]),
+            to => to.target(view)?,
+        };
+        let links = record
+            .map(|record| view.links(&record))
+            .transpose()?
+            .unwrap_or_default();
+        let referenced = links.references.into_iter().map(|to| match Owner::named(to.kind) {
+            Some(_) => to.id,
+            None => Destination::Record(to).text(),
         });
-        Ok(values.filter_map(|value| value.as_str().map(str::to_owned)).collect())
+        Ok(referenced
+            .chain(links.destinations.iter().map(Destination::text))
+            .collect())
     }
 
     /// Records an event of the full map.

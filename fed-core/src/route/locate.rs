@@ -29,7 +29,7 @@ pub fn places(view: &MapView<'_>, here: NodeId, device: &DeviceId) -> Result<Vec
 }
 
 /// The places of live bindings, in the order of [`places`].
-pub(super) fn places_of(
+pub(crate) fn places_of(
     view: &MapView<'_>,
     here: NodeId,
     mut live: Vec<Record<Binding>>,

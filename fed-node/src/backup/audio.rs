@@ -1,4 +1,5 @@
-//! Voicemail audio in a backup: one entry for each stored message, after the state's files.
+//! Voicemail audio in a backup: one entry for each stored message, after the state's files. Reading a backup
+//! verifies and restores these entries together with those of [`sounds`].
 
 use std::collections::HashMap;
 use std::fs;
@@ -6,15 +7,14 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::sync::Arc;
 
-use data_encoding::HEXLOWER;
 use fed_core::kinds::VoiceMessage;
 use fed_core::map::MapView;
 use fed_raft::Backup;
-use sha2::{Digest, Sha256};
 
 use super::archive::Packer;
 use super::scratch::Scratch;
-use crate::datadir::audio::AudioStore;
+use super::sounds;
+use crate::datadir::audio::{AudioStore, checksum};
 
 /// What the names of the entries begin with.
 pub(super) const PREFIX: &str = "voicemail.";
@@ -82,7 +82,7 @@ impl Entries {
         if let Some(folder) = &self.folder {
             fs::write(folder.path().join(&name), audio)?;
         }
-        self.checksums.insert(name, HEXLOWER.encode(&Sha256::digest(audio)));
+        self.checksums.insert(name, checksum(audio));
         Ok(())
     }
 
@@ -101,8 +101,20 @@ impl Entries {
                 None => missing.push(id),
             }
         }
+        let mut present_sounds = Vec::new();
+        for (id, name) in sounds::referenced(backup).map_err(io::Error::other)? {
+            match self.checksums.get(&sounds::entry_name(&id)) {
+                Some(checksum) if *checksum == id => present_sounds.push(id),
+                Some(_) => {
+                    let why = format!("the audio of sound {name} is damaged: use another backup");
+                    return Err(io::Error::other(why));
+                }
+                None => missing.push(format!("sound {name}")),
+            }
+        }
         Ok(Verified {
             present,
+            present_sounds,
             missing,
             deleted,
             folder: self.folder,
@@ -110,10 +122,11 @@ impl Entries {
     }
 }
 
-/// The ids of a backup's messages, by what it has of them.
+/// The ids of a backup's messages and sounds, by what it has of them.
 pub(crate) struct Verified {
     present: Vec<String>,
-    /// No reachable node had their audio.
+    present_sounds: Vec<String>,
+    /// No reachable node had their audio. A sound is listed as `sound NAME`.
     pub(crate) missing: Vec<String>,
     /// They were deleted while the backup was made.
     pub(crate) deleted: Vec<String>,
@@ -125,11 +138,16 @@ impl Verified {
     pub(crate) fn restore(&self, data_dir: &Path) -> io::Result<()> {
         let folder = self.folder.as_ref();
         let folder = folder.ok_or_else(|| io::Error::other("the audio was not unpacked"))?;
-        let store = AudioStore::new(data_dir);
-        for id in &self.present {
-            let file = folder.path().join(entry_name(id));
+        let restore = |store: AudioStore, id: &str, entry: String| {
+            let file = folder.path().join(entry);
             store.write(id, &fs::read(&file)?)?;
-            fs::remove_file(file)?;
+            fs::remove_file(file)
+        };
+        for id in &self.present {
+            restore(AudioStore::new(data_dir), id, entry_name(id))?;
+        }
+        for id in &self.present_sounds {
+            restore(AudioStore::sounds(data_dir), id, sounds::entry_name(id))?;
         }
         Ok(())
     }

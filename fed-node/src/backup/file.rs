@@ -83,7 +83,7 @@ impl Writing {
     }
 
     /// Ends the file, reads all of it again, opens the state in it and compares hash and counts; then it gets its name.
-    /// The state is unpacked inside `staging` meanwhile. Also returns the ids of the messages whose audio is missing.
+    /// The state is unpacked inside `staging` meanwhile. Also returns the messages and sounds whose audio is missing.
     pub(crate) fn keep(self, path: &Path, key: &Secret, staging: &Path) -> Outcome<(Head, Vec<String>)> {
         let written = self.out.finish().and_then(Sealing::finish);
         let synced = written
@@ -237,7 +237,7 @@ impl Opened {
                 cluster_key = Some(bytes);
                 continue;
             }
-            if name.starts_with(audio::PREFIX) {
+            if name.starts_with(audio::PREFIX) || name.starts_with(super::sounds::PREFIX) {
                 if size > VoiceMessage::MAX_BYTES {
                     return Err(not_whole(path, &format!("{name} is too large: use another backup")));
                 }

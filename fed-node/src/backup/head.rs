@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::time;
 
-/// The newest content format. It adds voicemail audio; a backup without any has format 1.
-pub(crate) const FORMAT: u32 = 2;
+/// The newest content format. Format 2 adds voicemail audio and 3 adds sounds. A backup has the lowest that fits.
+pub(crate) const FORMAT: u32 = 3;
 
 /// What a backup holds. Fields are only ever added.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,9 +56,15 @@ impl Head {
     pub(crate) fn of(backup: &Backup, node_name: &str, complete: bool, cluster_key: bool) -> Result<Self, StoreError> {
         let (info, view) = (backup.info(), MapView::new(backup));
         let counts = view.counts()?;
-        let has_audio = view.record_count(Schema::of::<VoiceMessage>())? > 0;
+        let format = if !super::sounds::referenced(backup)?.is_empty() {
+            FORMAT
+        } else if view.record_count(Schema::of::<VoiceMessage>())? > 0 {
+            2
+        } else {
+            1
+        };
         Ok(Self {
-            format: if has_audio { FORMAT } else { 1 },
+            format,
             program: env!("CARGO_PKG_VERSION").to_owned(),
             made_at: time::utc(time::unix_now()),
             federation: info.cluster.to_string(),

@@ -14,6 +14,7 @@ pub(crate) mod rehearsal;
 mod schedule;
 mod scratch;
 mod seal;
+mod sounds;
 mod source;
 mod space;
 
@@ -22,4 +23,5 @@ pub(crate) use audio::{FetchAudio, Fetched};
 pub use file::at_path;
 pub use head::Head;
 pub use schedule::{Schedule, Scheduled};
+pub(crate) use sounds::FetchSound;
 pub use source::{Making, Source};

@@ -208,7 +208,7 @@ fn save(made: &Making, source: &Source, config: &BackupConfig, key: &Secret) -> 
         Ok(0) if made.head().complete => None,
         Ok(0) => Some("the node had no quorum".to_owned()),
         Ok(missing) => Some(format!(
-            "no reachable node has the audio of {missing} voicemail message(s)"
+            "no reachable node has the audio of {missing} voicemail message(s) or sound(s)"
         )),
         Err(error) => {
             writing.discard();

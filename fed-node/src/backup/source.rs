@@ -16,6 +16,8 @@ use super::audio::{self, FetchAudio, Fetched};
 use super::file::{CLUSTER_KEY, HEAD};
 use super::head::Head;
 use super::scratch::Scratch;
+use super::sounds::{self, FetchSound};
+use crate::audio::MAX_WAV_BYTES;
 use crate::datadir::audio::AudioStore;
 
 /// Longest wait for a majority to confirm that nothing acknowledged is missing.
@@ -33,6 +35,7 @@ pub struct Source {
     data_dir: PathBuf,
     node_name: String,
     audio: FetchAudio,
+    sounds: FetchSound,
     /// Bytes that scheduled backups leave free.
     pub(super) reserve: u64,
 }
@@ -48,9 +51,10 @@ impl Source {
             }
             _ => {}
         }
-        let store = AudioStore::new(data_dir);
+        let (store, sounds) = (AudioStore::new(data_dir), AudioStore::sounds(data_dir));
         Self {
             audio: Arc::new(move |id, message| store.read(id, message).map_or(Fetched::Unavailable, Fetched::Audio)),
+            sounds: Arc::new(move |id| sounds.read_verified(id, id).ok()),
             reserve: 0,
             cluster,
             data_dir: data_dir.to_owned(),
@@ -58,9 +62,9 @@ impl Source {
         }
     }
 
-    /// Takes voicemail audio from `audio`, and not only from this node's data folder.
-    pub(crate) fn with_audio(self, audio: FetchAudio) -> Self {
-        Self { audio, ..self }
+    /// Takes voicemail and sounds from these functions, and not only from this node's data folder.
+    pub(crate) fn with_audio(self, audio: FetchAudio, sounds: FetchSound) -> Self {
+        Self { audio, sounds, ..self }
     }
 
     /// Has scheduled backups leave this many bytes free.
@@ -92,12 +96,23 @@ impl Source {
         };
         let head = Head::of(&backup, &self.node_name, complete, key.is_some()).map_err(|error| words(&error))?;
         let files = backup.info().files.clone();
+        let sounds = sounds::referenced(&backup).map_err(|error| words(&error))?;
+        let store = AudioStore::sounds(&self.data_dir);
+        let size = |id: &String| {
+            store
+                .path(id)
+                .and_then(std::fs::metadata)
+                .map_or(MAX_WAV_BYTES, |file| file.len())
+        };
+        let sound_bytes = sounds.keys().map(size).sum();
         let messages = tokio::task::spawn_blocking(move || audio::messages(&backup)).await;
         Ok(Making {
             messages: messages
                 .map_err(|error| words(&error))?
                 .map_err(|error| words(&error))?,
-            audio: AssertUnwindSafe(self.audio.clone()),
+            audio: AssertUnwindSafe((self.audio.clone(), self.sounds.clone())),
+            sounds,
+            sound_bytes,
             head,
             files,
             folder,
@@ -114,8 +129,10 @@ pub struct Making {
     folder: PathBuf,
     key: Option<Vec<u8>>,
     messages: Vec<(String, VoiceMessage)>,
-    /// It only reads. The wrapper keeps the auto traits of this public type.
-    audio: AssertUnwindSafe<FetchAudio>,
+    sounds: sounds::Referenced,
+    sound_bytes: u64,
+    /// They only read. The wrapper keeps the auto traits of this public type.
+    audio: AssertUnwindSafe<(FetchAudio, FetchSound)>,
     _scratch: Scratch,
 }
 
@@ -137,10 +154,10 @@ impl Making {
     /// An upper bound for the size of the file, with a margin for framing and for data that does not compress.
     pub(super) fn most_bytes(&self) -> u64 {
         let audio: u64 = self.messages.iter().map(|(_, message)| message.bytes).sum();
-        (self.head.bytes + audio) / 50 * 51 + (64 << 10)
+        (self.head.bytes + audio + self.sound_bytes) / 50 * 51 + (64 << 10)
     }
 
-    /// As [`Making::pack`]; returns the number of messages whose audio is missing.
+    /// As [`Making::pack`]; returns the number of messages and sounds whose audio is missing.
     pub(super) fn pack_counting(&self, out: impl Write) -> io::Result<usize> {
         let mut packer = Packer::new(out);
         let head = serde_json::to_vec_pretty(&self.head)?;
@@ -151,7 +168,9 @@ impl Making {
         for (name, size) in &self.files {
             packer.add(name, *size, File::open(self.folder.join(name))?)?;
         }
-        let missing = audio::pack(&mut packer, &self.messages, &self.audio.0)?;
+        let (fetch_message, fetch_sound) = &self.audio.0;
+        let missing = audio::pack(&mut packer, &self.messages, fetch_message)?
+            + sounds::pack(&mut packer, &self.sounds, fetch_sound)?;
         packer.finish().map(|_| missing)
     }
 }

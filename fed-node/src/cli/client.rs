@@ -12,6 +12,7 @@ use fed_proto::client::federation_client::FederationClient;
 use fed_proto::client::operations_client::OperationsClient;
 use fed_proto::client::placement_client::PlacementClient;
 use fed_proto::client::records_client::RecordsClient;
+use fed_proto::client::sounds_client::SoundsClient;
 use fed_proto::client::sql_client::SqlClient;
 use fed_proto::client::storage_client::StorageClient;
 use fed_proto::client::voicemail_client::VoicemailClient;
@@ -39,6 +40,7 @@ pub struct Client {
     pub(crate) placement: PlacementClient<InterceptedService<Channel, Bearer>>,
     /// The calls for records of any kind.
     pub records: RecordsClient<InterceptedService<Channel, Bearer>>,
+    pub(crate) sounds: SoundsClient<InterceptedService<Channel, Bearer>>,
     pub(crate) sql: SqlClient<InterceptedService<Channel, Bearer>>,
     pub(crate) storage: StorageClient<InterceptedService<Channel, Bearer>>,
     pub(crate) voicemail: VoicemailClient<InterceptedService<Channel, Bearer>>,
@@ -102,6 +104,7 @@ impl Client {
         let placement = PlacementClient::with_interceptor(channel.clone(), bearer.clone());
         let records = RecordsClient::with_interceptor(channel.clone(), bearer.clone());
         let records = records.max_decoding_message_size(LARGEST_ANSWER);
+        let sounds = SoundsClient::with_interceptor(channel.clone(), bearer.clone());
         let sql = SqlClient::with_interceptor(channel.clone(), bearer.clone());
         let storage = StorageClient::with_interceptor(channel.clone(), bearer.clone());
         let voicemail = VoicemailClient::with_interceptor(channel.clone(), bearer.clone());
@@ -112,6 +115,7 @@ impl Client {
             operations,
             placement: placement.max_decoding_message_size(LARGEST_ANSWER),
             records,
+            sounds: sounds.max_decoding_message_size(LARGEST_ANSWER),
             sql,
             storage,
             voicemail: voicemail.max_decoding_message_size(LARGEST_ANSWER),

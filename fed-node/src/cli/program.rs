@@ -3,12 +3,14 @@
 use std::path::PathBuf;
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, CommandFactory, FromArgMatches, Subcommand};
-use fed_core::kinds::{Kind, Mailbox};
+use fed_core::kinds::{Kind, Mailbox, Sound};
 
 use super::commands::capacity;
 use super::commands::migration::{self, DrainCommand, MoveCommand};
 use super::commands::roster::{self, ExportFlags, ImportFlags};
-use super::commands::{asterisk_config, backup, connect, dispatch, health, record, sql, version, voicemail, web};
+use super::commands::{
+    asterisk_config, backup, connect, dispatch, health, record, sound, sql, version, voicemail, web,
+};
 use super::{Access, Cli, Client, Intent, Output, help};
 use crate::base::{Exit, Failure, Outcome};
 use crate::config::{self, Config, ConfigFlags};
@@ -22,6 +24,7 @@ pub fn command() -> Command {
         .subcommand(capacity::command())
         .subcommands(fed_core::kinds::all().iter().map(record::command))
         .mut_subcommand(Mailbox::NAME, voicemail::MessageCommand::augment_subcommands)
+        .mut_subcommand(Sound::NAME, sound::augment)
         .subcommand(web::command())
         .subcommand(sql::command())
         .subcommand(Command::new("version").about("Print the version of this program"))
@@ -103,6 +106,9 @@ pub async fn execute(matches: &ArgMatches) -> Outcome {
     let intent = Intent { output, dry_run, yes };
     if let Some(command) = voicemail::parse(matches) {
         return voicemail::run(&client(matches).await?, command, intent).await;
+    }
+    if let Some(command) = sound::parse(matches) {
+        return sound::run(&client(matches).await?, command, intent).await;
     }
     if let Some(command) = migration::parse(matches, "node") {
         return migration::drain(&client(matches).await?, command, intent).await;

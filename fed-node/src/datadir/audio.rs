@@ -1,33 +1,66 @@
-//! A node's copies of voicemail audio: `<data_dir>/voicemail/<message id>.wav`. Every method blocks.
+//! A folder of audio files, each named `<id>.wav`. Every method blocks.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, FileExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use data_encoding::HEXLOWER;
 use fed_core::kinds::{Schema, VoiceMessage};
+use sha2::{Digest, Sha256};
+
+/// SHA-256 in lower-case hex.
+pub(crate) fn checksum(audio: &[u8]) -> String {
+    HEXLOWER.encode(&Sha256::digest(audio))
+}
 
 #[derive(Debug, Clone)]
 pub(crate) struct AudioStore {
-    data_dir: PathBuf,
+    folder: PathBuf,
+    contents: Contents,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Contents {
+    Voicemail,
+    Sounds,
+    /// Sounds that Asterisk's group reads.
+    SharedSounds,
 }
 
 impl AudioStore {
+    /// Voicemail, by message id.
     pub(crate) fn new(data_dir: &Path) -> Self {
-        Self {
-            data_dir: data_dir.to_owned(),
+        let (folder, contents) = (data_dir.join("voicemail"), Contents::Voicemail);
+        Self { folder, contents }
+    }
+
+    /// Sounds, by checksum.
+    pub(crate) fn sounds(data_dir: &Path) -> Self {
+        let (folder, contents) = (data_dir.join("sounds"), Contents::Sounds);
+        Self { folder, contents }
+    }
+
+    /// Asterisk's copies of the sounds. Only `asterisk-config` creates their folder.
+    pub(crate) fn shared(folder: PathBuf) -> Self {
+        let contents = Contents::SharedSounds;
+        Self { folder, contents }
+    }
+
+    pub(crate) fn folder(&self) -> &Path {
+        &self.folder
+    }
+
+    /// Ids also come from clients, peers and backups, and must not lead out of the folder.
+    pub(crate) fn path(&self, id: &str) -> io::Result<PathBuf> {
+        let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
+        if self.contents == Contents::Voicemail {
+            let valid = Schema::of::<VoiceMessage>().reference(id);
+            valid.map_err(|why| invalid(why.to_string()))?;
+        } else if id.len() != 64 || HEXLOWER.decode(id.as_bytes()).is_err() {
+            return Err(invalid("an audio id has 64 lower-case hex digits".to_owned()));
         }
-    }
-
-    fn folder(&self) -> PathBuf {
-        self.data_dir.join("voicemail")
-    }
-
-    /// Ids also come from peers and backups, and must not lead out of the folder.
-    fn path(&self, id: &str) -> io::Result<PathBuf> {
-        let valid = Schema::of::<VoiceMessage>().reference(id);
-        valid.map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why.to_string()))?;
-        Ok(self.folder().join(format!("{id}.wav")))
+        Ok(self.folder.join(format!("{id}.wav")))
     }
 
     pub(crate) fn contains(&self, id: &str) -> bool {
@@ -37,27 +70,34 @@ impl AudioStore {
     /// Stores audio durably. The file has its name only when it is whole.
     pub(crate) fn write(&self, id: &str, audio: &[u8]) -> io::Result<()> {
         let path = self.path(id)?;
-        if !self.folder().is_dir() {
+        let is_shared = self.contents == Contents::SharedSounds;
+        if !is_shared && !self.folder.is_dir() {
             DirBuilder::new().recursive(true).mode(0o700).create(self.folder())?;
-            File::open(&self.data_dir)?.sync_all()?;
+            File::open(self.folder.join(".."))?.sync_all()?;
         }
         let partial = path.with_extension(format!("part{:08x}", rand::random::<u32>()));
         let mut file = File::create_new(&partial)?;
-        let written = file.write_all(audio).and_then(|()| file.sync_all());
-        written
+        file.set_permissions(Permissions::from_mode(if is_shared { 0o640 } else { 0o600 }))
+            .and_then(|()| file.write_all(audio))
+            .and_then(|()| file.sync_all())
             .and_then(|()| fs::rename(&partial, &path))
             .inspect_err(|_| drop(fs::remove_file(&partial)))?;
         File::open(self.folder())?.sync_all()
     }
 
-    /// The verified audio. A damaged file is set aside, so that replication replaces it.
+    /// A message's verified audio.
     pub(crate) fn read(&self, id: &str, message: &VoiceMessage) -> io::Result<Vec<u8>> {
+        self.read_verified(id, &message.sha256)
+    }
+
+    /// Sets a damaged file aside, so that replication replaces it.
+    pub(crate) fn read_verified(&self, id: &str, sha256: &str) -> io::Result<Vec<u8>> {
         let path = self.path(id)?;
         let audio = fs::read(&path)?;
-        if message.matches(&audio) {
+        if checksum(&audio) == sha256 {
             return Ok(audio);
         }
-        tracing::warn!(file = %path.display(), "voicemail audio is damaged; another node's copy will replace it");
+        tracing::warn!(file = %path.display(), "an audio file is damaged; another node's copy will replace it");
         fs::rename(&path, path.with_extension("damaged"))?;
         Err(io::Error::new(
             io::ErrorKind::InvalidData,
@@ -73,7 +113,7 @@ impl AudioStore {
         Ok(chunk)
     }
 
-    /// Every file with the id of its message, including partial and damaged ones.
+    /// Every file with its id, including partial and damaged ones.
     pub(crate) fn files(&self) -> io::Result<Vec<(String, PathBuf)>> {
         let entries = match fs::read_dir(self.folder()) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),

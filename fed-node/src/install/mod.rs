@@ -10,6 +10,7 @@ pub(crate) mod modules;
 pub(crate) mod options;
 pub(crate) mod realtime;
 pub(crate) mod second_node;
+pub(crate) mod sounds;
 mod staged;
 pub(crate) mod standby;
 mod text;

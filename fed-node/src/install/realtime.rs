@@ -2,7 +2,7 @@
 
 use std::fs::{File, Permissions};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, fchown};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, fchown, lchown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -48,10 +48,31 @@ pub(crate) fn create(config: &Config) -> Result<(), InstallError> {
     store.create().map_err(|error| unusable(&store.path(), error))
 }
 
-/// The folder also holds the standby configuration.
-pub(super) fn create_folder(config: &Config) -> Result<(), InstallError> {
+/// Creates a folder inside the shared one, with the same owner and group.
+pub(super) fn create_subfolder(config: &Config, path: &Path) -> Result<(), InstallError> {
+    create_folder(config)?;
+    let create = || match std::fs::create_dir(path) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        created => {
+            created?;
+            std::fs::set_permissions(path, Permissions::from_mode(0o2750))?;
+            lchown(path, Some(folder(config).metadata()?.uid()), None)
+        }
+    };
+    create().map_err(|error| unusable(path, error))
+}
+
+pub(super) fn delete_subfolder(path: &Path) -> io::Result<()> {
+    match std::fs::remove_dir_all(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
+}
+
+/// The folder also holds the standby configuration and the sounds.
+fn create_folder(config: &Config) -> Result<(), InstallError> {
     let (folder, store) = (folder(config), store(config));
-    let is_new = !store.path().exists() && !store.standby_folder().exists();
+    let is_new = !store.path().exists() && !store.standby_folder().exists() && !store.sound_folder().exists();
     share_with_asterisk(config, &folder, is_new).map_err(|error| unusable(&folder, error))
 }
 

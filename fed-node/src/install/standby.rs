@@ -1,13 +1,11 @@
 //! Whether a server has a standby configuration, and its folder.
 
-use std::fs::Permissions;
 use std::io;
-use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 
 use fed_ari::stanzas::{BEGIN, standby};
 
-use super::files::{InstallError, included_paths, read, unusable};
+use super::files::{InstallError, included_paths, read};
 use super::realtime;
 use crate::config::Config;
 
@@ -35,22 +33,9 @@ pub(super) fn is_default(config: &Config) -> bool {
 
 /// Creates the folder, for the owner of the data folder to write and for Asterisk's group to read.
 pub(crate) fn create(config: &Config) -> Result<(), InstallError> {
-    realtime::create_folder(config)?;
-    let folder = folder(config);
-    let create = || match std::fs::create_dir(&folder) {
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-        created => {
-            created?;
-            std::fs::set_permissions(&folder, Permissions::from_mode(0o2750))?;
-            lchown(&folder, Some(realtime::folder(config).metadata()?.uid()), None)
-        }
-    };
-    create().map_err(|error| unusable(&folder, error))
+    realtime::create_subfolder(config, &folder(config))
 }
 
 pub(crate) fn delete(config: &Config) -> io::Result<()> {
-    match std::fs::remove_dir_all(folder(config)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        result => result,
-    }
+    realtime::delete_subfolder(&folder(config))
 }

@@ -31,6 +31,7 @@ use crate::datadir::{self, staging};
 use crate::security::{self, Admission, LocalToken, Refusals, Vault};
 use crate::server::http::metrics;
 use crate::server::sip::RedirectServer;
+use crate::service::sounds::Sounds;
 use crate::service::sql::Sql;
 use crate::service::voicemail::Voicemail;
 use crate::service::{ApiService, Asked, AsteriskSide, Authenticator, Batcher, Guard, Limits, NodeView};
@@ -190,9 +191,10 @@ impl Running {
             states: PeerStates::serve(&services),
             router: router.clone(),
         };
-        let voicemail = Voicemail::start(&cluster, &services, &vault, &router, agi_address.ip(), &mut tasks);
+        let voicemail = Voicemail::start(&cluster, &services, &vault, agi_address.ip(), &mut tasks);
+        let sounds = Sounds::start(config, Some(&cluster), &services, &mut tasks);
         let source = Source::new(cluster.clone(), &config.data_dir, &config.node.name)
-            .with_audio(voicemail.audio_for_backups())
+            .with_audio(voicemail.audio_for_backups(), sounds.audio_for_backups())
             .with_reserve(config.disk.min_free_mb << 20);
         let view = NodeView {
             cluster: cluster.clone(),
@@ -222,6 +224,7 @@ impl Running {
             http_url: Default::default(),
             edges: Default::default(),
             asked: Asked::default(),
+            sounds,
             voicemail,
             router: router.clone(),
             services: services.clone(),

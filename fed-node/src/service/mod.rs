@@ -4,6 +4,7 @@
 //! a [`ServiceError`] to its protocol. The methods are in each area's `methods.rs`, and all run through
 //! [`auth::enforce`]. Requests and replies are the plain message structs of `fed_proto`.
 
+mod audio_transfer;
 pub(crate) mod auth;
 mod blocking;
 pub(crate) mod calls;
@@ -18,6 +19,7 @@ mod fuzz;
 pub(crate) mod node;
 pub(crate) mod placement;
 pub(crate) mod records;
+pub(crate) mod sounds;
 pub(crate) mod sql;
 pub(crate) mod voicemail;
 

@@ -113,6 +113,7 @@ pub struct NodeView {
     pub(crate) router: Arc<fed_ari::router::Router>,
     /// The telephone services.
     pub(crate) services: Arc<fed_ari::services::Services>,
+    pub(crate) sounds: Arc<super::sounds::Sounds>,
     pub(crate) voicemail: Arc<super::voicemail::Voicemail>,
 }
 

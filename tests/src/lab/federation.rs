@@ -1,6 +1,7 @@
 //! The lab's hosts as one federation: founded, joined, installed and populated as the README tells an administrator to.
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -50,6 +51,35 @@ impl Host {
         SocketAddr::new(self.ip, REDIRECT_PORT)
     }
 
+    /// Waits until the dialplan has no context `fed-lookup`, which fed-node removes after adding its extensions.
+    ///
+    /// # Errors
+    /// If the context remains.
+    pub fn wait_short_path(&self, timeout: Duration) -> Result<()> {
+        eventually(timeout, || {
+            let shown = self.asterisk.cli("dialplan show fed-lookup")?;
+            ensure!(shown.contains("no existence of"), "at {}: {shown}", self.name);
+            Ok(())
+        })
+    }
+
+    /// Waits until this host's node reports `other` as down.
+    ///
+    /// # Errors
+    /// If it does not.
+    pub fn wait_peer_down(&self, other: &Self, timeout: Duration) -> Result<()> {
+        eventually(timeout, || {
+            let nodes = self.node()?.json(&["node", "list"])?;
+            let is_down = |node: &&serde_json::Value| node["name"] == other.name && node["state"] == "down";
+            ensure!(
+                all_objects(&nodes).iter().any(is_down),
+                "{} is not down: {nodes}",
+                other.name
+            );
+            Ok(())
+        })
+    }
+
     /// Starts fed-node again after a kill and waits until it answers.
     ///
     /// # Errors
@@ -74,8 +104,13 @@ impl Lab {
     /// Founds the federation at the first host, joins the others, and installs the stanzas into each Asterisk's configuration.
     /// Asterisks are not running yet when this is called by [`Lab::start_federated`].
     pub(super) fn federate(&mut self, by_stasis: &[usize]) -> Result<()> {
+        self.federate_with(&super::fed_node_binary()?, by_stasis)
+    }
+
+    pub(super) fn federate_with(&mut self, program: &Path, by_stasis: &[usize]) -> Result<()> {
         for host in &mut self.hosts {
             host.node = Some(host.prepare_node(&host.name, 0)?);
+            host.node_mut()?.set_program(program);
         }
         for number in 0..self.hosts.len() {
             // In the README's order.

@@ -196,9 +196,17 @@ impl Lab {
     /// # Errors
     /// As [`Lab::start_federated`].
     pub fn start_with_labelled_prompts(versions: &[Version]) -> Result<Self> {
+        Self::start_with_program(versions, &fed_node_binary()?)
+    }
+
+    /// As [`Lab::start_with_labelled_prompts`], with this fed-node program at every host.
+    ///
+    /// # Errors
+    /// As [`Lab::start_federated`].
+    pub fn start_with_program(versions: &[Version], program: &Path) -> Result<Self> {
         let lab = Self::make(versions.iter().copied().map(Wanted::from), |lab| {
             lab.hosts.iter().try_for_each(|host| host.asterisk.label_prompts())?;
-            lab.federate(&[])
+            lab.federate_with(program, &[])
         })?;
         lab.wait_healthy(BOOT)?;
         Ok(lab)

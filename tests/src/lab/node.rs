@@ -86,6 +86,11 @@ impl FedNode {
         })
     }
 
+    /// Selects the program for later commands and starts, as a package upgrade does.
+    pub fn set_program(&mut self, program: &Path) {
+        program.clone_into(&mut self.binary);
+    }
+
     /// Its data folder.
     pub fn data_dir(&self) -> &Path {
         &self.data

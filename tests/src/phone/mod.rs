@@ -31,6 +31,7 @@ pub use codec::Codec;
 pub(crate) use digest::authorise;
 pub use incoming::Incoming;
 pub use message::{Message, byte};
+pub use prompt::labelled_wav;
 pub use rtp::Rtp;
 pub use sdp::H264;
 pub use subscription::Subscription;

@@ -2,6 +2,8 @@
 
 use anyhow::{Context, Result};
 
+use super::Codec;
+
 const MARK: &[u8] = b"PROMPT";
 const SILENCE: u8 = 0xff;
 
@@ -13,6 +15,21 @@ pub(crate) fn labelled(name: &str) -> Vec<u8> {
         frame
     };
     (0..5).flat_map(frame).collect()
+}
+
+/// A WAV file (8 kHz, mono, 16 bits) that a phone hears as the labelled prompt `name` once it is encoded to mu-law.
+pub fn labelled_wav(name: &str) -> Vec<u8> {
+    let levels = labelled(name)
+        .into_iter()
+        .filter_map(|sample| Codec::Ulaw.level(sample));
+    let data: Vec<u8> = levels.flat_map(|level| (level as i16).to_le_bytes()).collect();
+    let chunk = |id: &[u8], body: &[u8]| [id, &(body.len() as u32).to_le_bytes(), body].concat();
+    // PCM and one channel; samples a second; bytes a second; bytes and bits a sample.
+    let format = [0x0001_0001_u32, 8_000, 16_000, 0x0010_0002]
+        .map(u32::to_le_bytes)
+        .concat();
+    let wave = [b"WAVE".to_vec(), chunk(b"fmt ", &format), chunk(b"data", &data)];
+    chunk(b"RIFF", &wave.concat())
 }
 
 /// The prompts heard in one call.

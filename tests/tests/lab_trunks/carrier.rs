@@ -59,7 +59,15 @@ fn configure(etc: &Path) -> Result<()> {
 
 /// A federation with the providers `sip` and `iax`, and the trunks `h1` and `h2`, which authenticate by address.
 pub(crate) fn start() -> Result<Lab> {
-    let mut lab = Lab::start_with_labelled_prompts(&[Version::V22, Version::V16, Version::V22])?;
+    connect(Lab::start_with_labelled_prompts(&[
+        Version::V22,
+        Version::V16,
+        Version::V22,
+    ])?)
+}
+
+/// Adds the providers and trunks of [`start`] to a federation of three servers.
+pub(crate) fn connect(mut lab: Lab) -> Result<Lab> {
     lab.add_control(Version::V22, configure)?;
     let (t, ip) = (Roles::new(&lab, 0, 1), lab.controls[0].ip);
     t.run("feature-codes add default")?;
@@ -178,6 +186,11 @@ impl Public {
             phone,
             server,
         }))
+    }
+
+    #[allow(dead_code, reason = "only lab_menus uses it")]
+    pub(crate) fn phone(&self) -> &Phone {
+        &self.0.phone
     }
 
     /// Makes the provider dial this.

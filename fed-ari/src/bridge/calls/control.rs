@@ -9,11 +9,11 @@ use super::{legs, moved};
 use crate::{
     ami::Action,
     bridge::backend::{BackendResult, CallControl},
+    call::Router,
     classic::{Classic, Driver},
     client::{AriClient, Channel},
     port::MapPort,
     render::trunk,
-    router::Router,
 };
 
 /// [`moved::MOVED`] in Q.850.

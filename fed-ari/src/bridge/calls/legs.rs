@@ -4,9 +4,9 @@ use fed_core::ids::{DeviceId, NodeId};
 
 use super::moved::{MOVED, dial_again, dialled, own_caller};
 use crate::{
+    call::Router,
     client::{AriClient, AriError, Channel, LegState},
     render::trunk,
-    router::Router,
 };
 
 /// The legs to a node that are silent: over its trunk, and those of devices that the redirect server sent there.

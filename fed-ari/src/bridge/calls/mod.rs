@@ -17,7 +17,7 @@ use tokio::{
 };
 
 use super::backend::backends;
-use crate::{client::AriClient, port::MapPort, router::Router};
+use crate::{call::Router, client::AriClient, port::MapPort};
 
 /// Calls sent to one node within this time share one check.
 const COALESCE: Duration = Duration::from_millis(200);

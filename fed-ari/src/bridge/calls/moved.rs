@@ -6,10 +6,10 @@ use fed_core::ids::{DeviceId, Number};
 
 use crate::{
     bridge::backend::CallControl,
+    call::Router,
     client::{AriClient, AriError, Channel, Dialplan, HangupReason, LegState},
     port::MapPort,
     render::{ASKING_CONTEXT, PUT_EXTEN},
-    router::Router,
 };
 
 /// The hangup cause on which the generated dialplan asks for a new route.

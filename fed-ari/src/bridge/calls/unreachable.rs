@@ -5,7 +5,7 @@ use std::{collections::HashSet, time::Duration};
 use fed_core::ids::NodeId;
 use tokio::time::sleep;
 
-use crate::{bridge::backend::CallControl, client::Channel, port::MapPort, router::Router, sip};
+use crate::{bridge::backend::CallControl, call::Router, client::Channel, port::MapPort, sip};
 
 /// Delays before each scan after a session has ended. Some calls were routed just before that was known.
 const SCAN_DELAYS_MS: [u64; 4] = [0, 100, 200, 400];

@@ -11,6 +11,7 @@ use tokio::{
 use super::apply::{Applied, Applier, ApplyError, Waits};
 use crate::{
     bridge::{BridgeFault, BridgeStatus, registration::Registrations},
+    call::Router,
     client::ObjectType,
     port::MapSnapshot,
     render::Scope,
@@ -43,6 +44,7 @@ pub(crate) struct Applying {
     /// Up to which revision everything is in Asterisk.
     pub(crate) written: watch::Sender<Option<Revision>>,
     pub(crate) registrations: Arc<Registrations>,
+    pub(crate) router: Arc<Router>,
 }
 
 impl Applying {
@@ -85,6 +87,7 @@ impl Applying {
                 wanted.insert(scope);
             }
             if !wanted.is_empty() {
+                self.router.extensions_written(revision).await;
                 let waits = |kind| !scopes.is_empty() && (kind == ObjectType::Aor || portions < MOST_PORTIONS);
                 if self.apply(&wanted, &mut behind, &again, &waits).await {
                     portions += 1;

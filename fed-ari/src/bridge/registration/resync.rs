@@ -31,9 +31,9 @@ use super::{
 };
 use crate::{
     bridge::{
+        BridgeFault, BridgeStatus, Phase,
         backend::{BackendError, list_contacts},
         config::RETRY_DELAYS,
-        status::{BridgeFault, BridgeStatus, Phase},
     },
     client::Contact,
     port::{MapPort, PortError},

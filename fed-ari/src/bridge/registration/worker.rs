@@ -21,9 +21,9 @@ use super::{
 };
 use crate::{
     bridge::{
+        BridgeCounts,
         backend::{BackendError, BackendResult, source_of},
         calls::Trigger,
-        status::BridgeCounts,
     },
     client::{AriClient, AriError, ContactStatus, Ended},
     port::{MapPort, Proposed, Registration, SEEN_AT},

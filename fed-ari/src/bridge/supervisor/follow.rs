@@ -30,10 +30,10 @@ use crate::{
             watermark::{Candidate, Watermark},
         },
     },
+    call::Router,
     client::{AriClient, AsteriskInfo, Capabilities},
     port::{MapEvent, MapPort},
     render::{Scope, Target},
-    router::Router,
 };
 
 /// In realtime mode, the endpoints that Asterisk has loaded.
@@ -167,6 +167,7 @@ impl Supervisor {
             status: self.status.clone(),
             written,
             registrations: Arc::clone(&self.registrations),
+            router: Arc::clone(&self.router),
         };
         let applying = applying.keep_applied(snapshot.clone(), scope_receiver, scopes.clone(), to_follow);
         let applying = AbortOnDropHandle::new(tokio::spawn(applying));

@@ -20,10 +20,10 @@ use crate::{
         provision::owner::Before,
         registration::Registrations,
     },
+    call::{Router, answer_stasis},
     client::{
         AriClient, AriEvent, AsteriskInfo, AsteriskVersion, Capabilities, ENDPOINT_EVENT, EventStream, Feature, Link,
     },
-    router::{Router, answer_stasis},
 };
 
 const SOURCES: [&str; 1] = ["endpoint:PJSIP"];

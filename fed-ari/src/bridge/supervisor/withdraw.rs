@@ -74,7 +74,7 @@ async fn keep(owner: &Owner, client: &AriClient) -> Result<Infallible, BridgeFau
 }
 
 async fn take_out(client: &AriClient) -> Result<usize, AriError> {
-    crate::services::trunks::withdraw(client).await;
+    crate::features::withdraw(client).await;
     let listed = client.endpoints("PJSIP").await?;
     let ours: Vec<String> = stream::iter(listed)
         .map(|endpoint| async move {

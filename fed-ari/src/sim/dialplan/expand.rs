@@ -56,9 +56,16 @@ impl Expander<'_> {
         if let Some((function, args)) = name.strip_suffix(')').and_then(|n| n.split_once('(')) {
             return self.function(function, args, depth);
         }
-        let mut parts = name.splitn(3, ':');
-        let name = parts.next().unwrap_or_default();
-        let value = self.value(name);
+        let (name, range) = name.split_at(
+            name.rfind(')')
+                .map_or(name.find(':').unwrap_or(name.len()), |end| end + 1),
+        );
+        let value = if name.ends_with(')') {
+            self.variable(name, depth)
+        } else {
+            self.value(name)
+        };
+        let mut parts = range.splitn(3, ':').skip(1);
         match parts.next() {
             None => value,
             Some(offset) => slice(&value, offset, parts.next()),
@@ -85,6 +92,8 @@ impl Expander<'_> {
     fn function(&self, function: &str, args: &str, depth: usize) -> String {
         match function {
             "LEN" => args.chars().count().to_string(),
+            "EXISTS" | "ISNULL" => u8::from(args.is_empty() == (function == "ISNULL")).to_string(),
+            "SHIFT" => self.shift(args),
             "FILTER" => args
                 .split_once(',')
                 .map_or_else(String::new, |(set, text)| filter(set, text)),
@@ -101,6 +110,9 @@ impl Expander<'_> {
             "PJSIP_HEADER" => String::new(),
             // Nor are they encrypted.
             "CHANNEL" if matches!(args, "endpoint" | "pjsip,secure") => String::new(),
+            // Nor have they media, or realtime provisioning.
+            "CHANNEL" if matches!(args, "audionativeformat" | "musicclass") => String::new(),
+            "AST_SORCERY" => String::new(),
             "PJSIP_ENDPOINT" if args.ends_with(",transport") => String::new(),
             // Only asked for a number that the federation has refused, and there is no other dialplan.
             "DIALPLAN_EXISTS" if args.starts_with("fed-users,") => "0".to_owned(),
@@ -120,6 +132,15 @@ impl Expander<'_> {
         let number = args.next().and_then(|n| n.trim().parse::<usize>().ok()).unwrap_or(0);
         let part = number.checked_sub(1).and_then(|at| value.split(delimiter).nth(at));
         part.unwrap_or_default().to_owned()
+    }
+
+    /// `SHIFT(variable,delimiter)`: removes and returns the first part.
+    fn shift(&self, args: &str) -> String {
+        let (name, delimiter) = args.split_once(',').unwrap_or((args, ","));
+        let value = self.value(name);
+        let (first, rest) = value.split_once(delimiter).unwrap_or((&value, ""));
+        self.channel.set(name, rest);
+        first.to_owned()
     }
 
     /// `STRREPLACE(variable,text[,with])`: every place at which the text stands, those that come to be by it excepted.

@@ -40,6 +40,8 @@ struct Context {
 #[derive(Clone, Debug)]
 pub(crate) struct Extension {
     pattern: String,
+    /// The priority of its first step.
+    first: usize,
     steps: Vec<Step>,
 }
 
@@ -54,7 +56,7 @@ pub(crate) struct Step {
 impl Dialplan {
     /// Reads `exten =>`, `same =>`, `include =>` with priorities 1, 2, .. or `n`, labelled or not. Anything else is passed over.
     ///
-    /// Steps are numbered from 1 whatever their priority, and switches are ignored, so `fed-users` claims every number.
+    /// Switches are ignored. Priority 1 of an extension that starts later leads to its start, so `fed-users` claims every number.
     pub(crate) fn parse(text: &str) -> Self {
         let mut dialplan = Self::default();
         for line in text
@@ -80,12 +82,31 @@ impl Dialplan {
 
     /// The extension that matches in a context or its includes, exact ones before patterns.
     pub(crate) fn find(&self, context: &str, exten: &str) -> Option<&Extension> {
-        self.search(context, exten, 8)
+        self.search(context, exten, 8, &|_| true)
     }
 
-    fn search(&self, context: &str, exten: &str, depth: usize) -> Option<&Extension> {
+    /// The step at a place, with its real priority.
+    pub(crate) fn step(&self, context: &str, exten: &str, priority: usize) -> Option<(usize, &Step)> {
+        let extension = self.search(context, exten, 8, &|e| priority == 1 || e.step(priority).is_some())?;
+        let priority = priority.max(extension.first);
+        Some((priority, extension.step(priority)?))
+    }
+
+    /// The priority of a label or number.
+    pub(crate) fn priority(&self, context: &str, exten: &str, target: &str) -> Option<usize> {
+        self.search(context, exten, 8, &|e| e.priority(target).is_some())?
+            .priority(target)
+    }
+
+    fn search(
+        &self,
+        context: &str,
+        exten: &str,
+        depth: usize,
+        fits: &dyn Fn(&Extension) -> bool,
+    ) -> Option<&Extension> {
         let found: Vec<&Context> = self.contexts.iter().filter(|c| c.name == context).collect();
-        let own = || found.iter().flat_map(|c| &c.extensions);
+        let own = || found.iter().flat_map(|c| &c.extensions).filter(|e| fits(e));
         own()
             .find(|e| e.pattern == exten)
             .or_else(|| own().find(|e| e.pattern.strip_prefix('_').is_some_and(|p| matches(p, exten))))
@@ -93,7 +114,7 @@ impl Dialplan {
                 let includes = found.iter().flat_map(|c| &c.includes);
                 includes
                     .filter(|_| depth > 0)
-                    .find_map(|name| self.search(name, exten, depth - 1))
+                    .find_map(|name| self.search(name, exten, depth - 1, fits))
             })
     }
 }
@@ -115,6 +136,7 @@ impl Context {
                     Some(known) => known.steps.push(step),
                     None => self.extensions.push(Extension {
                         pattern: pattern.trim().to_owned(),
+                        first: rest.split([',', '(']).next().and_then(|n| n.parse().ok()).unwrap_or(1),
                         steps: vec![step],
                     }),
                 }
@@ -146,9 +168,9 @@ impl Step {
 }
 
 impl Extension {
-    /// The step of a priority, from 1.
+    /// The step of a priority.
     pub(crate) fn step(&self, priority: usize) -> Option<&Step> {
-        self.steps.get(priority.checked_sub(1)?)
+        self.steps.get(priority.checked_sub(self.first)?)
     }
 
     /// The priority of a label or number.
@@ -159,7 +181,7 @@ impl Extension {
                 .steps
                 .iter()
                 .position(|s| s.label.as_deref() == Some(target))
-                .map(|at| at + 1),
+                .map(|at| at + self.first),
         }
     }
 }

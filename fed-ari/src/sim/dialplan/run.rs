@@ -35,20 +35,22 @@ pub(crate) async fn run(shared: &Arc<Shared>, channel: &Arc<Channel>) -> Run {
             match dialplan.find(&place.context, &place.exten) {
                 None if step_number == 0 => return Run::NoExtension,
                 None => None,
-                Some(extension) => extension.step(place.priority).cloned(),
+                Some(_) => dialplan
+                    .step(&place.context, &place.exten, place.priority)
+                    .map(|(at, step)| (at, step.clone())),
             }
         };
-        let Some(step) = step else {
+        let Some((priority, step)) = step else {
             return Run::Ended(fall_through(channel));
         };
         if let Some(cause) = channel.ended_with() {
             return Run::Ended(cause);
         }
-        channel.place.lock().priority += 1;
+        channel.place.lock().priority = priority + 1;
         let args = expand(&step.args, channel, shared);
         channel.note(&step.app, &args);
         *channel.doing.lock() = Doing {
-            priority: place.priority,
+            priority,
             app: step.app.clone(),
             args: args.clone(),
         };
@@ -204,11 +206,7 @@ fn place(shared: &Shared, here: &Place, target: &str) -> Option<Place> {
         [context, exten, priority] => ((*context).to_owned(), (*exten).to_owned(), *priority),
         _ => return None,
     };
-    let priority = shared
-        .dialplan
-        .lock()
-        .find(&context, &exten)
-        .and_then(|e| e.priority(priority))?;
+    let priority = shared.dialplan.lock().priority(&context, &exten, priority)?;
     Some(Place {
         context,
         exten,

@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 
 use super::MapView;
 use crate::ids::{DeviceId, Number};
-use crate::kinds::{Body, DeviceOptions, Kind, Owner, Profile, RecordRef, Schema};
+use crate::kinds::{self, Body, DeviceOptions, Kind, Links, Owner, Profile, RecordRef, Schema};
 use crate::kv::{ReadStore, StoreError, Table, scan_prefix};
 use crate::map::{keys, rows};
 use crate::records::Record;
@@ -186,11 +186,36 @@ impl MapView<'_> {
         Ok(self.record::<K>(id)?.map(|record| record.value).unwrap_or_default())
     }
 
-    pub(in crate::map) fn record_json(&self, record: &RecordRef) -> Result<Option<Record<String>>, StoreError> {
+    /// Empty if the record does not exist.
+    pub(crate) fn links(&self, record: &RecordRef) -> Result<Links, StoreError> {
+        let stored = self.record_json(record)?.zip(kinds::named(record.kind));
+        Ok(stored
+            .and_then(|(row, schema)| schema.links(&row.value))
+            .unwrap_or_default())
+    }
+
+    /// Whether a user has a number that begins with `prefix` and is longer.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails.
+    pub fn has_longer_number(&self, prefix: &str) -> Result<bool, StoreError> {
+        let mut found = false;
+        scan_prefix(self.store, keys::NUMBERS, prefix.as_bytes(), &mut |key, _| {
+            found = key.len() > prefix.len();
+            if found {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            }
+        })?;
+        Ok(found)
+    }
+
+    pub(crate) fn record_json(&self, record: &RecordRef) -> Result<Option<Record<String>>, StoreError> {
         rows::read(self.store, keys::RECORDS, &keys::record(record))
     }
 
-    pub(in crate::map) fn exists(&self, target: &RecordRef) -> Result<bool, StoreError> {
+    pub(crate) fn exists(&self, target: &RecordRef) -> Result<bool, StoreError> {
         let (table, key) = match Owner::named(target.kind) {
             Some(Owner::User) => (keys::USERS, keys::text(&target.id)),
             Some(Owner::Device) => (keys::DEVICES, keys::text(&target.id)),

@@ -13,7 +13,7 @@ use crate::config::{Config, RedirectTransport};
 use crate::install::realtime;
 use crate::install::{
     Installed, Plan, TlsFolder, drivers, has_transport, modules, options, plan_removal, redirect_transport,
-    second_node, standby,
+    second_node, sounds, standby,
 };
 use crate::talk;
 
@@ -110,6 +110,9 @@ async fn install(config: &Config, args: &AsteriskConfigArgs, choices: options::R
     if options.database.is_none() {
         warn_of_database(config, realtime::store(config).retire());
     }
+    if let Err(error) = sounds::create(config) {
+        talk!("warning: this server cannot play sounds: {error}");
+    }
     if let Err(error) = TlsFolder::create(config) {
         talk!(
             "trunk encryption is unavailable: cannot create fed-tls in {}: {error}",
@@ -138,6 +141,9 @@ pub(crate) fn remove(config: &Config, intent: Intent) -> Outcome {
     let removed = removed.map_err(|error| Failure::of(Exit::Failed, &error))?;
     warn_of_database(config, realtime::store(config).delete());
     warn_of_database(config, standby::delete(config));
+    if let Err(error) = sounds::delete(config) {
+        talk!("warning: failed to remove Asterisk's copies of the sounds: {error}");
+    }
     record_drivers(config, None)?;
     print(intent.output, &Report(removed))
 }

@@ -25,6 +25,7 @@ pub mod recover;
 pub mod roster;
 mod route;
 mod setting;
+pub(super) mod sound;
 pub(super) mod sql;
 mod status;
 mod token;

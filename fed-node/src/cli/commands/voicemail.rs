@@ -148,7 +148,11 @@ async fn save(client: &Client, id: &str, path: &Path, intent: Intent) -> Outcome
         client.voicemail.clone().get_audio(request).await
     };
     crate::backup::file::Writing::may_begin(path)?;
-    let wav = client.read(call).await?.wav;
+    save_wav(path, &client.read(call).await?.wav, intent)
+}
+
+/// Writes a new private file, and reports it.
+pub(super) fn save_wav(path: &Path, wav: &[u8], intent: Intent) -> Outcome {
     let (file, bytes) = (path.display().to_string(), wav.len());
     if intent.dry_run {
         return tell_made(
@@ -158,7 +162,7 @@ async fn save(client: &Client, id: &str, path: &Path, intent: Intent) -> Outcome
         );
     }
     let created = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
-    let written = created.and_then(|mut out| out.write_all(&wav).inspect_err(|_| drop(fs::remove_file(path))));
+    let written = created.and_then(|mut out| out.write_all(wav).inspect_err(|_| drop(fs::remove_file(path))));
     written.map_err(|error| Failure::failed(format!("{file}: {error}")))?;
     print(intent.output, &Saved { file, bytes })
 }

@@ -159,6 +159,7 @@ async fn start(
     tasks.spawn(services.clone().route_with(router.clone()));
     crate::service::placement::load::serve(&services, &router);
     crate::service::sql::Sql::new(&services, config).start(Weak::new(), tasks);
+    crate::service::sounds::Sounds::start(config, None, &services, tasks);
     tasks.spawn(voicemail::count_messages(services.clone()));
     tasks.spawn(follow_clocks(
         edge.clone(),

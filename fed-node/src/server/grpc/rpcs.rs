@@ -9,6 +9,7 @@ use fed_proto::client::operations_server::Operations;
 use fed_proto::client::placement_server::Placement;
 use fed_proto::client::records_server::Records;
 use fed_proto::client::registrar_server::Registrar;
+use fed_proto::client::sounds_server::Sounds;
 use fed_proto::client::sql_server::Sql;
 use fed_proto::client::storage_server::Storage;
 use fed_proto::client::voicemail_server::Voicemail;
@@ -124,6 +125,12 @@ rpcs! {
     put_record(pb::PutRecordRequest) -> pb::WriteReply;
     delete_record(pb::DeleteRecordRequest) -> pb::WriteReply;
     write_records(pb::WriteRecordsRequest) -> pb::WriteManyReply;
+}
+
+rpcs! {
+    Sounds {}
+    upload_sound(pb::UploadSoundRequest) -> pb::UploadSoundReply;
+    download_sound(pb::DownloadSoundRequest) -> pb::DownloadSoundReply;
 }
 
 rpcs! {

@@ -23,8 +23,10 @@ pub(crate) static DESCRIPTORS: LazyLock<DescriptorPool> =
 pub(crate) fn services(api: &ApiService) -> Routes {
     let federation = pb::federation_server::FederationServer::new(api.clone());
     let records = pb::records_server::RecordsServer::new(api.clone());
+    let sounds = pb::sounds_server::SoundsServer::new(api.clone());
     Routes::new(guard(api, federation.max_decoding_message_size(LARGEST_REQUEST)))
         .add_service(guard(api, records.max_decoding_message_size(LARGEST_REQUEST)))
+        .add_service(guard(api, sounds.max_decoding_message_size(LARGEST_REQUEST)))
         .add_service(guard(api, pb::calls_server::CallsServer::new(api.clone())))
         .add_service(guard(api, pb::console_server::ConsoleServer::new(api.clone())))
         .add_service(guard(api, pb::operations_server::OperationsServer::new(api.clone())))

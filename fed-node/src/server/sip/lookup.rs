@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fed_ari::port::{MapPort, MapSnapshot, decide_settled, fresh_for};
-use fed_core::ids::{DeviceId, NodeId};
+use fed_core::call::{Action, Call, Live, LocalTime, Plan};
+use fed_core::ids::{DeviceId, NodeId, UserId};
 use fed_core::kv::StoreError;
 use fed_core::map::MapView;
-use fed_core::route::{self, Caller, Cause, Outcome, StageCondition};
+use fed_core::route::{self, Caller, Cause, StageCondition};
 use tracing::error;
 
 use super::locator::{Located, Locator, Place, Target};
@@ -104,11 +105,34 @@ struct Found {
     after_s: u32,
 }
 
+/// A redirect knows the time, for schedules, but no calls.
+struct Clock;
+
+impl Live for Clock {
+    fn calls(&self, _: &UserId) -> usize {
+        0
+    }
+
+    fn turn(&self, _: &str) -> usize {
+        0
+    }
+
+    fn local_time(&self, zone: &str) -> Option<LocalTime> {
+        fed_ari::services::local_time(zone)
+    }
+}
+
 fn to_ring(view: &MapView<'_>, here: NodeId, asked: &str) -> Result<Result<Vec<Found>, Cause>, StoreError> {
-    let stages = match route::route(view, here, &Caller::default(), asked)?.outcome {
-        Outcome::Refuse(cause) => return Ok(Err(cause)),
-        Outcome::Ring { stages, .. } => stages,
-    };
+    let nobody = Caller::default();
+    let mut call = Call::new(here, &nobody, asked);
+    call.services = false;
+    call.live = Some(&Clock);
+    let Plan {
+        steps: stages, cause, ..
+    } = Plan::of(view, &call)?;
+    if stages.is_empty() {
+        return Ok(Err(cause));
+    }
     let mut found: Vec<Found> = Vec::new();
     // The stage that the next turn has to follow.
     let (mut last, mut turn, mut after_s) = (0, 0, 0);
@@ -116,7 +140,12 @@ fn to_ring(view: &MapView<'_>, here: NodeId, asked: &str) -> Result<Result<Vec<F
         if stage.on != StageCondition::Always || stage.after != last {
             continue;
         }
-        for target in stage.targets {
+        let targets = if let Action::Ring(targets) = stage.action {
+            targets
+        } else {
+            Vec::new()
+        };
+        for target in targets {
             if !found
                 .iter()
                 .any(|known| (&known.device, &known.place) == (&target.device, &target.place))

@@ -24,6 +24,10 @@ pub const RULES: &[(&str, &[(&str, Role)])] = &[
     // A table may require more.
     ("Sql", &[("Query", Role::Reader)]),
     ("Registrar", REGISTRAR),
+    (
+        "Sounds",
+        &[("UploadSound", Role::Operator), ("DownloadSound", Role::Reader)],
+    ),
     ("Storage", &[("GetVoicemailCopies", Role::Reader)]),
     ("Voicemail", VOICEMAIL),
 ];
@@ -109,6 +113,7 @@ const VOICEMAIL: &[(&str, Role)] = &[("ListMessages", Role::Operator), ("GetAudi
 /// The calls that change something, or hand everything out: refusing one of them is noted in the audit log.
 const CHANGES: &[&str] = &[
     "GetAudio",
+    "UploadSound",
     "PutRecord",
     "DeleteRecord",
     "WriteRecords",

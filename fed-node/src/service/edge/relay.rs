@@ -15,8 +15,8 @@ use super::wire::{self, Failure};
 use crate::service::cluster::{peers, service_requests};
 use crate::service::{ANSWER_WITHIN, NodeView};
 
-/// The services that an edge may use at other nodes. Members also hand each other keys, audio and call records.
-const SERVICES: &[&str] = &["group-turn", "parking", "peer-states", "presence", "text"];
+/// The services that an edge may use at other nodes. Members also hand each other keys, voicemail and call records.
+const SERVICES: &[&str] = &["group-turn", "parking", "peer-states", "presence", "sound-read", "text"];
 
 /// Sent in place of a `MemberQuestion`, whose field numbers it avoids.
 #[derive(Message)]
@@ -142,6 +142,8 @@ mod tests {
         for (request, allowed) in [
             (question(What::Heard(Default::default())), true),
             (service("presence"), true),
+            (service("sound-read"), true),
+            (service("sound-copy"), false),
             (service("voicemail"), false),
             (question(What::AuthorityKey(Default::default())), false),
             ([service("presence"), key.clone()].concat(), false),

@@ -50,7 +50,7 @@ pub(super) fn charge(caller: &Caller, count: usize) -> Result<(), ServiceError> 
 impl ApiService {
     /// Changes the map in the caller's name.
     pub(crate) async fn propose(&self, caller: &Caller, command: Command) -> Result<pb::WriteReply, ServiceError> {
-        let sealed = self.sealed(caller, vec![command]).await?;
+        let sealed = self.sealed(caller, vec![command], Mode::Atomic).await?;
         let command = sealed
             .into_iter()
             .next()
@@ -95,7 +95,7 @@ impl ApiService {
         if mode == Mode::DryRun && !caller.role.holds(rules::CREDENTIALS) {
             commands.iter_mut().for_each(with_another_digest);
         }
-        let sealed = self.sealed(caller, commands).await?.into_iter();
+        let sealed = self.sealed(caller, commands, mode).await?.into_iter();
         if mode == Mode::DryRun {
             let (snapshot, _) = self.snapshot(pb::Consistency::Linearizable as i32).await?;
             let commands = sealed.collect::<Result<Vec<_>, _>>()?;
@@ -149,10 +149,11 @@ impl ApiService {
 
     /// The commands with every secret sealed; one that keeps the digest it has gets it from the map, one that would give somebody a name
     /// of the dialplan's is refused. Each by itself: what is wrong with one does not concern the others. To a caller who may not read digests a right one is as good a change as a wrong one.
-    pub(crate) async fn sealed(
+    pub(super) async fn sealed(
         &self,
         caller: &Caller,
         commands: Vec<Command>,
+        mode: Mode,
     ) -> Result<Vec<Result<Command, ServiceError>>, ServiceError> {
         self.0.vault.settled().await;
         // Whoever keeps a digest, or a name, must see the newest; else the map is only asked what is sealed already.
@@ -193,6 +194,10 @@ impl ApiService {
             default_realm(&mut command, &view)?;
             self.complete_record(&mut command, &view)?;
             checker.check(&command)?;
+            // A dry run uploads nothing.
+            if mode != Mode::DryRun {
+                self.check_sound_audio(&command, &view)?;
+            }
             if cannot_seal && security::carries_secret(&command) {
                 return Err(ServiceError::failed_precondition(NO_KEY));
             }

@@ -117,7 +117,8 @@ impl ApiService {
         self.call(caller, "WriteRecords", run).await
     }
 
-    /// Fills in the secrets that a record command keeps. Also checks its feature level, which a dry run would miss.
+    /// Fills in the secrets that a record command keeps, and the defaults of a new record. Also checks its feature
+    /// level, which a dry run would miss.
     pub(super) fn complete_record(&self, command: &mut Command, view: &MapView<'_>) -> ServiceResult<()> {
         let Some(mut put) = RecordCommand::of(command) else {
             return Ok(());
@@ -129,6 +130,9 @@ impl ApiService {
         let stored = view
             .record_body(put.schema, &put.record.id)
             .map_err(|error| damaged(&error))?;
+        if stored.is_none() {
+            put.complete_new(current);
+        }
         put.keep_secrets(stored.as_ref()).map_err(|why| refused(&why))?;
         *command = put.into();
         Ok(())

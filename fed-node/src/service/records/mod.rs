@@ -23,6 +23,5 @@ pub(crate) mod route;
 mod services;
 pub mod settings;
 mod trunk_encryption;
-mod trunks;
 pub(crate) mod watch;
 pub(crate) mod write;

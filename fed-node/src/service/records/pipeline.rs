@@ -186,7 +186,10 @@ async fn written(service: &ApiService, caller: &Caller, changes: Vec<(u64, Comma
         return Vec::new();
     }
     let (ids, commands): (Vec<u64>, Vec<Command>) = changes.into_iter().unzip();
-    let sealed = match service.sealed(caller, commands).await {
+    let sealed = match service
+        .sealed(caller, commands, super::changes::Mode::Independent)
+        .await
+    {
         Ok(sealed) => sealed,
         Err(status) => return ids.into_iter().map(|id| (id, Err(status.clone()))).collect(),
     };

@@ -3,6 +3,7 @@
 
 use std::collections::HashMap;
 
+pub(crate) use fed_core::call::RESERVED_NAMES as RESERVED;
 use fed_core::command::Command;
 use fed_core::ids::{DeviceId, Number};
 use fed_core::map::MapView;
@@ -10,12 +11,6 @@ use fed_core::map::MapView;
 use super::convert::BadRequest;
 use crate::service::ServiceError;
 use crate::service::error::damaged;
-
-/// Extensions that Asterisk goes to by itself (hangup, invalid, start, timeouts, the exits of a voice mailbox, exceptions, a fax tone,
-/// a call file that failed): calls to one of that name would be taken for that, or the other way about.
-///
-/// Where calls are forwarded is not looked at: the router looks it up in the map and dials devices, and no dialplan goes there.
-pub(crate) const RESERVED: [&str; 10] = ["a", "e", "failed", "fax", "h", "i", "o", "s", "t", "T"];
 
 /// Checks the id and the numbers of a user; `had` are the numbers of the one that is there.
 ///

@@ -5,10 +5,11 @@ use fed_core::kv::StoreError;
 use fed_core::map::MapView;
 use fed_core::route::{Caller, Cause, Outcome, Place, RoutePlan, Stage, StageCondition, Target};
 use fed_core::services::{self, Call};
+use fed_core::trunks::Inbound;
 use fed_proto::client as pb;
 
 use super::lookup::found;
-use super::{trunks, write};
+use super::write;
 use crate::service::error::damaged;
 use crate::service::{ApiService, ServiceError};
 
@@ -51,7 +52,7 @@ impl ApiService {
 fn decide(view: &MapView<'_>, call: &Call<'_>, freshness: pb::Freshness) -> Result<pb::RouteReply, StoreError> {
     let verdict = services::admit(view, call)?;
     let mut reply = if verdict.as_ref().is_none_or(|verdict| verdict.allowed) {
-        route_reply(services::plan(view, call)?, view, call.here, freshness)?
+        route_reply(Inbound::explain(view, call)?.into(), view, call.here, freshness)?
     } else {
         pb::RouteReply {
             cause: Some(pb::Cause {
@@ -64,7 +65,6 @@ fn decide(view: &MapView<'_>, call: &Call<'_>, freshness: pb::Freshness) -> Resu
         }
     };
     reply.explanation.splice(..0, verdict.map(|verdict| verdict.reason));
-    reply.explanation.extend(trunks::explain_did(view, call.dialled)?);
     Ok(reply)
 }
 

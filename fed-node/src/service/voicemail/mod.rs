@@ -1,15 +1,13 @@
 //! Voicemail. Asterisk records into its spool; [`collect`] turns each recording into a record in the map and audio on
-//! two nodes, which [`replicas`] transfers and [`upkeep`] maintains. [`greeting`] and [`menu`] talk to callers.
+//! two nodes, which [`replicas`] transfers and [`upkeep`] maintains. [`calls`] serves the handlers that talk to callers.
 
+mod calls;
 mod census;
 mod collect;
 mod email;
-mod greeting;
 mod handover;
 mod lamps;
-mod lockout;
 mod media;
-mod menu;
 mod methods;
 mod orphans;
 mod recording;
@@ -22,7 +20,6 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use fed_ari::port::MapSnapshot;
-use fed_ari::router::Router;
 use fed_ari::services::Services;
 use fed_core::command::{Command, Expect, Reply};
 use fed_core::ids::{NodeId, UserId};
@@ -51,7 +48,6 @@ pub(crate) struct Voicemail {
     vault: Arc<Vault>,
     store: AudioStore,
     media: media::MediaServer,
-    lockout: Mutex<lockout::Lockout>,
     spool: tokio::sync::Mutex<collect::Spool>,
     /// Only the leader has one.
     census: Mutex<Option<census::Census>>,
@@ -63,12 +59,11 @@ pub(crate) struct Voicemail {
 }
 
 impl Voicemail {
-    /// Registers the handlers and starts the tasks. `agi` is the address at which Asterisk reaches this node.
+    /// Serves the mailboxes and starts the tasks. `agi` is the address at which Asterisk reaches this node.
     pub(crate) fn start(
         cluster: &Cluster<FederationMap>,
         services: &Arc<Services>,
         vault: &Arc<Vault>,
-        router: &Router,
         agi: IpAddr,
         tasks: &mut JoinSet<()>,
     ) -> Arc<Self> {
@@ -78,7 +73,6 @@ impl Voicemail {
             vault: vault.clone(),
             store: AudioStore::new(&services.data_dir),
             media: media::MediaServer::new(agi, services.clone()),
-            lockout: Mutex::default(),
             spool: tokio::sync::Mutex::default(),
             census: Mutex::default(),
             leaving: AtomicBool::new(false),
@@ -87,9 +81,8 @@ impl Voicemail {
             email_due: Notify::new(),
         });
         voicemail.serve_peers();
-        router.register("voicemail-greeting", Arc::new(greeting::Greeter(voicemail.clone())));
-        router.register("voicemail-menu", Arc::new(menu::MenuHandler(voicemail.clone())));
         if services.ari.is_some() {
+            services.use_voicemail_store(voicemail.clone());
             tasks.spawn(voicemail.clone().follow_recordings());
             tasks.spawn(voicemail.clone().run_collector());
         }

@@ -14,15 +14,11 @@ use futures::{Stream, StreamExt};
 use serde::{Deserialize, Serialize};
 
 use super::{Result, Voicemail};
+use crate::service::audio_transfer::{self, CHUNK_TIMEOUT, COPY_TIMEOUT, INVENTORY_TIMEOUT};
 
 const SERVICE: &str = "voicemail";
-/// Small enough not to delay the session keep-alives on the same connection.
-const CHUNK: usize = 256 << 10;
 /// Messages per inventory request.
 pub(super) const PAGE: usize = 5_000;
-const INVENTORY_TIMEOUT: Duration = Duration::from_secs(3);
-const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
-const COPY_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -70,13 +66,8 @@ impl Voicemail {
                 list.await
             }
             Request::Read { id, message, offset } => {
-                let chunk = self.on_disk(move |store| {
-                    if offset == 0 {
-                        // Sets a damaged file aside.
-                        store.read(&id, &message)?;
-                    }
-                    Ok(store.read_at(&id, offset, CHUNK)?)
-                });
+                let chunk =
+                    self.on_disk(move |store| Ok(audio_transfer::read_chunk(store, &id, &message.sha256, offset)?));
                 chunk.await
             }
             Request::Copy { id, message } => {
@@ -151,23 +142,11 @@ impl Voicemail {
     }
 
     pub(super) async fn download(&self, node: NodeId, id: &str, message: &VoiceMessage) -> Result<Vec<u8>> {
-        let mut audio = Vec::new();
-        while (audio.len() as u64) < message.bytes.min(VoiceMessage::MAX_BYTES) {
-            let request = Request::Read {
-                id: id.to_owned(),
-                message: message.clone(),
-                offset: audio.len() as u64,
-            };
-            let chunk = self.ask(node, request, CHUNK_TIMEOUT).await?;
-            if chunk.is_empty() {
-                break;
-            }
-            audio.extend_from_slice(&chunk);
-        }
-        if !message.matches(&audio) {
-            return Err(format!("the audio from node {node} does not match its checksum").into());
-        }
-        Ok(audio)
+        let chunk = |offset| {
+            let (id, message) = (id.to_owned(), message.clone());
+            self.ask(node, Request::Read { id, message, offset }, CHUNK_TIMEOUT)
+        };
+        audio_transfer::download(&message.sha256, message.bytes.min(VoiceMessage::MAX_BYTES), chunk).await
     }
 
     /// A message's verified audio, from this node or from the first one that reports a copy.

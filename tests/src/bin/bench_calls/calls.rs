@@ -1,6 +1,8 @@
-//! Calls: INVITE to 180 at the caller's phone, static `Dial` over a trunk, the asking route and `Dial(PJSIP/callee)` by redirect, in turns,
-//! so that whatever else the machine does falls on all three alike.
+//! Time from the INVITE to the 180 at the caller: by a static `Dial`, by `fed-users`, and by `Dial(PJSIP/callee)`.
+//! The ways alternate, so that other load on the machine affects all three alike.
 
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -8,67 +10,78 @@ use fed_tests::figures::Figures;
 use fed_tests::lab::Lab;
 use fed_tests::phone::{Behaviour, Phone, Transport};
 
-use crate::{PAIRS, versions};
+use crate::{PAIRS, baseline, versions};
 
-const SOON: Duration = Duration::from_secs(5);
+pub(crate) const SOON: Duration = Duration::from_secs(5);
+/// The pause after a call, so that its teardown does not delay the next one.
+pub(crate) const TEARDOWN: Duration = Duration::from_millis(10);
 
-/// A phone at one host and one that rings at another.
+/// Adds a user with these flags, and returns the registered phone and the user's number.
+pub(crate) fn new_phone(lab: &Lab, host: usize, flags: &[&str]) -> Result<(Phone, String)> {
+    static NEXT: AtomicU32 = AtomicU32::new(2001);
+    let number = NEXT.fetch_add(1, Ordering::Relaxed).to_string();
+    let id = format!("user{number}");
+    lab.add_user(0, &id, &[&["--number", &number], flags].concat())?;
+    Ok((lab.registered(&id, Transport::Udp, host)?, number))
+}
+
+/// A caller and a phone that rings, at the same host or at two.
 pub(crate) struct Pair {
     from: usize,
-    caller: Phone,
-    callee: Phone,
+    pub(crate) caller: Phone,
+    pub(crate) callee: Phone,
+    pub(crate) number: String,
 }
 
 impl Pair {
-    /// Registers both.
     pub(crate) fn register(lab: &Lab, (from, to): (usize, usize)) -> Result<Self> {
-        let phone = |id: String, at| {
-            lab.add_user(0, &id, &[])?;
-            lab.registered(&id, Transport::Udp, at)
-        };
-        let caller = phone(format!("caller{from}{to}"), from)?;
-        let callee = phone(format!("callee{from}{to}"), to)?;
+        let ((caller, _), (callee, number)) = (new_phone(lab, from, &[])?, new_phone(lab, to, &[])?);
         callee.behave(Behaviour::Ring);
-        Ok(Self { from, caller, callee })
+        Ok(Self {
+            from,
+            caller,
+            callee,
+            number,
+        })
     }
 
-    /// What reaches the one who is called: by the federation's question, and by its redirect server.
+    /// The federation's ways to the callee, each with what the caller dials.
     pub(crate) fn ways(&self) -> [(&'static str, String); 2] {
-        let callee = self.callee.id();
         [
-            ("federation, asked", callee.to_owned()),
-            ("federation, by redirect", format!("7{callee}")),
+            ("fed-users", self.number.clone()),
+            ("plain Dial, by redirect", format!("7{}", self.callee.id())),
         ]
     }
 
-    /// From the INVITE until the caller hears that it rings; the call is taken back.
-    pub(crate) fn ring(&self, lab: &Lab, dialled: &str) -> Result<Duration> {
+    /// Measures the time until `caller` hears ringing, and cancels the call.
+    pub(crate) fn ring(&self, lab: &Lab, caller: &Phone, dialled: &str) -> Result<Duration> {
         let server = &lab.hosts[self.from];
-        let mut call = self.caller.call(server.sip(), dialled)?;
+        let mut call = caller.call(server.sip(), dialled)?;
         let rang = call
             .wait_ringing(SOON)
             .with_context(|| format!("dialling {dialled} at {}", server.name))?;
         let incoming = self.callee.incoming(SOON)?;
         call.cancel()?;
         incoming.wait_cancel(SOON)?;
+        thread::sleep(TEARDOWN);
         Ok(rang - call.invited)
     }
 }
 
-pub(crate) fn compare(lab: &Lab, calls: usize) -> Result<()> {
-    println!("call set-up, INVITE to 180 at the caller, {calls} calls each in turns (ms)\n");
+pub(crate) fn compare(lab: &mut Lab, calls: usize) -> Result<()> {
+    println!("time until the phone rings, INVITE to 180 at the caller, {calls} calls each in turns (ms)\n");
     println!(
         "{:<10} {:<26} {:>8} {:>8} {:>10}",
         "servers", "way", "p50", "p99", "p50 more"
     );
-    for (from, to) in PAIRS {
-        let pair = Pair::register(lab, (from, to))?;
-        let mut ways = vec![("static Dial", format!("8{}{}", to + 1, pair.callee.id()))];
-        ways.extend(pair.ways());
+    for (from, to) in PAIRS.into_iter().chain([(2, 3), (0, 0), (2, 2)]) {
+        let (pair, static_caller) = (Pair::register(lab, (from, to))?, baseline::caller(lab, from)?);
+        let mut ways = vec![("static Dial", &static_caller, baseline::number(&pair.callee, to))];
+        ways.extend(pair.ways().map(|(way, dialled)| (way, &pair.caller, dialled)));
         let mut figures = vec![Figures::default(); ways.len()];
         for turn in 0..=calls {
-            for ((_, dialled), figures) in ways.iter().zip(&mut figures) {
-                let took = pair.ring(lab, dialled)?;
+            for ((_, caller, dialled), figures) in ways.iter().zip(&mut figures) {
+                let took = pair.ring(lab, caller, dialled)?;
                 // The first round warms up.
                 if turn > 0 {
                     figures.add(took);
@@ -76,7 +89,7 @@ pub(crate) fn compare(lab: &Lab, calls: usize) -> Result<()> {
             }
         }
         let (servers, baseline) = (versions(lab, (from, to)), figures[0].percentile(0.5));
-        for ((way, _), figures) in ways.iter().zip(&mut figures) {
+        for ((way, ..), figures) in ways.iter().zip(&mut figures) {
             let (p50, p99) = (figures.percentile(0.5), figures.percentile(0.99));
             println!(
                 "{servers:<10} {way:<26} {p50:>8.2} {p99:>8.2} {:>+10.2}",
@@ -84,6 +97,6 @@ pub(crate) fn compare(lab: &Lab, calls: usize) -> Result<()> {
             );
         }
     }
-    println!("\ngoal: at most +5 ms at the median\n");
+    println!("\ngoal: at most +5 ms at the median through fed-users\n");
     Ok(())
 }

@@ -22,11 +22,11 @@ pub(crate) fn compare(secured: &Lab, clear: &Lab, calls: usize, rounds: usize, t
             (secured, Pair::register(secured, servers)?),
             (clear, Pair::register(clear, servers)?),
         ];
-        for (way, dialled) in &pairs[0].1.ways() {
+        for (index, (way, _)) in pairs[0].1.ways().iter().enumerate() {
             let mut figures = [Figures::default(), Figures::default()];
             for turn in 0..=calls {
                 for ((lab, pair), figures) in pairs.iter().zip(&mut figures) {
-                    let took = pair.ring(lab, dialled)?;
+                    let took = pair.ring(lab, &pair.caller, &pair.ways()[index].1)?;
                     // The first round warms up.
                     if turn > 0 {
                         figures.add(took);

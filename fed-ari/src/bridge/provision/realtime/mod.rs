@@ -1,6 +1,7 @@
 //! Realtime provisioning. `writer` keeps every user's objects in the SQLite file, and `tracker` makes Asterisk raise
 //! contact events for the devices that it loads from there. All other objects are pushed as usual.
 
+mod classic;
 mod peers;
 mod rows;
 mod tracker;

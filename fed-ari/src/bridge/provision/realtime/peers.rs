@@ -23,7 +23,7 @@ use super::{Error, Progress, Writer};
 use crate::{
     ami::{Action, Ami},
     bridge::registration::Registrations,
-    classic::{Driver, Drivers, REALM_FILE, VARIABLES, peers},
+    classic::{Driver, Drivers, REALM_FILE, VARIABLES},
     client::ObjectType,
     limits::split_list,
     port::MapPort,
@@ -215,7 +215,7 @@ impl<'a> Peers<'a> {
                 None => tracing::warn!(name, "failed to resolve the SIP address of a node"),
             }
             if let (Some(endpoint), Some(address)) = (self.common.objects.get(&key), self.addresses.get(&name)) {
-                rows.push(peers::of_trunk(endpoint, *address));
+                rows.push(super::classic::of_trunk(endpoint, *address));
             }
         }
         Ok(self.store.run(move |db| tables::replace(db, NODES, &rows)).await?)

@@ -7,7 +7,7 @@ use crate::{
         BridgeFault,
         provision::apply::{Deviation, Probes},
     },
-    classic::{Drivers, peers},
+    classic::Drivers,
     client::{AriClient, AriError},
     plan::payload::{self, Probed},
     realtime::Row,
@@ -35,7 +35,7 @@ pub(super) fn of_user(
     let mut rows = UserRows::default();
     let Ok(user) = UserId::new(user) else { return Ok(rows) };
     let desired = render_scope(view, target, &Scope::User(user))?;
-    let (peers, unserved) = peers::of_devices(view, drivers, &desired)?;
+    let (peers, unserved) = super::classic::of_devices(view, drivers, &desired)?;
     rows.own = peers;
     rows.faults
         .extend(unserved.into_iter().map(|(id, why)| BridgeFault::Object {

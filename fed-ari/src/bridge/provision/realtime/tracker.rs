@@ -265,7 +265,9 @@ fn untrack(db: &rusqlite::Connection, is_unused: impl Fn(&str) -> bool) -> rusql
 /// The aor and id of every registration. ARI cannot list them; without AMI, each is found at its next refresh.
 async fn contacts(client: &AriClient) -> Vec<(String, String)> {
     let list = async {
-        let ami = crate::services::connect(client).await?.ok_or("AMI is not configured")?;
+        let ami = crate::runtime::link::connect(client)
+            .await?
+            .ok_or("AMI is not configured")?;
         let listed = ami.list(Action::new("PJSIPShowContacts")).await;
         ami.close();
         match listed {

@@ -30,12 +30,12 @@ impl Show for Verified {
     }
 }
 
-/// Warns if a backup lacks the audio of these messages.
+/// Warns if a backup lacks the audio of these messages or sounds.
 pub(super) fn warn_of_missing(missing: &[String]) {
     if let Some(first) = missing.first() {
         talk!(
-            "warning: the backup lacks the audio of {} voicemail message(s), such as {first}: no reachable node had it \
-             when the backup was created",
+            "warning: the backup lacks the audio of {} voicemail message(s) or sound(s), such as {first}: no \
+             reachable node had it when the backup was created",
             missing.len()
         );
     }

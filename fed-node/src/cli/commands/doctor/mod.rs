@@ -10,6 +10,7 @@ mod probe;
 mod provisioning;
 mod report;
 mod services;
+mod sounds;
 mod standby;
 mod voicemail;
 
@@ -111,6 +112,7 @@ pub async fn examine(config: Option<&Path>, flags: &ConfigFlags, access: &Access
     for row in rows
         .into_iter()
         .chain(emergency)
+        .chain(sounds::row(&facts, access).await)
         .chain(voicemail::row(&facts, access).await)
     {
         report.worst = report.worst.max(row.grade);

@@ -1,13 +1,14 @@
 //! The commands and flags of each record kind, derived from its schema.
 
 use std::collections::HashSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command, value_parser};
 use fed_core::kinds::{self, Body, Field, FieldType, Schema};
 use serde_json::Value;
 
 use crate::base::{Failure, Outcome};
+use crate::cli::commands::sound;
 use crate::config::read_secret_file;
 
 /// `<kind> <verb> ...`
@@ -175,6 +176,11 @@ impl Edits {
             body.insert(name.to_owned(), value);
         }
         Ok(())
+    }
+
+    /// The `--file` of a sound.
+    pub(super) fn audio_file(&self) -> Option<&Path> {
+        self.0.try_get_one::<PathBuf>(sound::FILE).ok()?.map(PathBuf::as_path)
     }
 
     fn edit_map(&self, field: &'static str, stored: Option<&Value>) -> Outcome<Value> {

@@ -13,6 +13,7 @@ use serde::Serialize;
 use args::{RecordArgs, Verb};
 pub(crate) use args::{command, parse};
 
+use super::sound;
 use crate::base::{Failure, Outcome};
 use crate::cli::change::{Intent, change_with_records};
 use crate::cli::client::Client;
@@ -29,6 +30,9 @@ pub(crate) async fn record(client: &Client, args: RecordArgs, intent: Intent) ->
         Verb::Add(id, edits) => {
             let mut body = schema.defaults.clone();
             edits.apply(schema.fields, &mut body)?;
+            if let Some(file) = edits.audio_file() {
+                sound::upload(client, file, &mut body, intent).await?;
+            }
             (
                 vec![records::put(schema, &id, &body, None)?],
                 format!("{kind} {id} added"),
@@ -37,6 +41,9 @@ pub(crate) async fn record(client: &Client, args: RecordArgs, intent: Intent) ->
         Verb::Set(id, edits) => {
             let mut stored = records::get(client, schema, &id).await?;
             edits.apply(schema.fields, &mut stored.body)?;
+            if let Some(file) = edits.audio_file() {
+                sound::upload(client, file, &mut stored.body, intent).await?;
+            }
             let put = records::put(schema, &id, &stored.body, Some(stored.revision))?;
             (vec![put], format!("{kind} {id} changed"))
         }

@@ -10,10 +10,12 @@ use crate::server::quota::{Excess, Quota};
 /// 64 for each change of a full batch. Less than on gRPC, because each value is built twice more.
 const MAX_VALUES: usize = 1 << 18;
 
-pub(super) fn parse(body: &[u8]) -> Result<Map<String, Value>, String> {
+/// With `has_file`, a string may be as long as the body.
+pub(super) fn parse(body: &[u8], has_file: bool) -> Result<Map<String, Value>, String> {
     let malformed = |why| format!("the body must be a JSON object: {why}");
     let mut scan = Scan {
         quota: Quota::new(MAX_VALUES),
+        has_file,
         depth: 0,
         excess: None,
     };
@@ -24,6 +26,7 @@ pub(super) fn parse(body: &[u8]) -> Result<Map<String, Value>, String> {
 
 struct Scan {
     quota: Quota,
+    has_file: bool,
     depth: usize,
     /// Why the scan stopped, unless it was a syntax error.
     excess: Option<Excess>,
@@ -87,6 +90,9 @@ impl<'de> Visitor<'de> for &mut Scan {
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<(), E> {
+        if self.has_file {
+            return Ok(());
+        }
         self.require(|_| Quota::string(text.len()))
     }
 
@@ -113,7 +119,8 @@ mod fuzz {
     fn a_small_body_is_parsed_as_without_the_scan() {
         let corpus = [br#"{"a": [1, -2, 3.5, null, true, "\u00e9\"", {"b": {}}], "": []}"#.to_vec()];
         fuzz("JSON scan", &corpus, &["[", "]", "{}", "\\", "1e999"], |bytes| {
-            let (bounded, plain) = (parse(bytes), serde_json::from_slice::<Map<String, Value>>(bytes).ok());
+            let bounded = parse(bytes, false);
+            let plain = serde_json::from_slice::<Map<String, Value>>(bytes).ok();
             if bounded != Err(Excess::Depth.to_string()) {
                 assert_eq!(bounded.as_ref().ok(), plain.as_ref());
             }

@@ -42,7 +42,7 @@ pub(super) fn request(
     // A PUT replaces the object, so a forgotten body must not count as an empty one.
     let body: Object = match body.is_empty() && route.verb != Verb::Put {
         true => Object::new(),
-        false => bounded::parse(body)?,
+        false => bounded::parse(body, message.name() == "UploadSoundRequest")?,
     };
     let mut request = match route.body {
         Some(field) => Value::from_iter([(field, body)]),

@@ -87,6 +87,8 @@ pub(super) const ROUTES: &[Route] = &[
     route(Verb::Put, "/v1/records/{kind}/{id}", "PutRecord").body("body"),
     route(Verb::Delete, "/v1/records/{kind}/{id}", "DeleteRecord"),
     route(Verb::Post, "/v1/batch", "WriteRecords"),
+    route(Verb::Post, "/v1/sounds", "UploadSound"),
+    route(Verb::Get, "/v1/sounds/{id}", "DownloadSound").id("audio"),
     route(Verb::Get, "/v1/where/{id}", "Where"),
     route(Verb::Get, "/v1/route", "Route"),
     route(Verb::Post, "/v1/sql", "Query"),

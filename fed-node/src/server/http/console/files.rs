@@ -29,6 +29,7 @@ const FILES: &[(&str, &str, &str)] = &[
     asset!("poll.js", SCRIPT),
     asset!("record-forms.js", SCRIPT),
     asset!("server-map.js", SCRIPT),
+    asset!("sound-input.js", SCRIPT),
     asset!("user-forms.js", SCRIPT),
     asset!("pages/audit.js", SCRIPT),
     asset!("pages/calls.js", SCRIPT),

@@ -1,6 +1,7 @@
 // Forms and dialogs, generated from field descriptions.
 
 import { actions, button, failure, h, labelOf, notice, toast, update } from "./dom.js";
+import { soundInput } from "./sound-input.js";
 
 /** @import {Child} from "./dom.js" */
 /** @import {Values} from "./types.js" */
@@ -8,7 +9,7 @@ import { actions, button, failure, h, labelOf, notice, toast, update } from "./d
 /**
  * @typedef {object} Field
  * @property {string} name
- * @property {string} [type] text (the default), integer, boolean, list, map, secret or password.
+ * @property {string} [type] text (the default), integer, boolean, list, map, secret, password or audio.
  * @property {string} [label]
  * @property {string} [help]
  * @property {string} [placeholder]
@@ -43,6 +44,8 @@ function randomPassword() {
 
 /** @type {Record<string, (field: Field, value: unknown, id: string) => Control>} */
 const CONTROLS = {
+  audio: soundInput,
+
   text(field, value, id) {
     const element = input(field, value, id);
     const typed = () => (field.type === "secret" ? element.value : element.value.trim());

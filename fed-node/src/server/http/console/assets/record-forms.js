@@ -47,6 +47,9 @@ export const formField = (field) => ({
   suggest: { member: suggestUsers, mailbox: suggestUsers, profile: suggestRecords("profile") }[field.name],
 });
 
+/** @type {Field} */
+const AUDIO = { name: "audio", type: "audio", help: "WAV, MP3 or Ogg Vorbis; at most 5 minutes and 6 MB" };
+
 /** @param {Kind} kind */
 export const defaults = (kind) =>
   Object.fromEntries(kind.fields.map((field) => [field.name, JSON.parse(field.default)]));
@@ -66,7 +69,10 @@ export function editRecord(kind, record, id = record?.id) {
     suggest: kind.owner === "user" ? suggestUsers : undefined,
   };
   const identity = fieldset(id ? [] : [idField]);
-  const body = fieldset(kind.fields.map(formField), record?.body ?? defaults(kind));
+  const fields = kind.fields.map((field) =>
+    kind.name === "sound" && field.name === "audio" ? AUDIO : formField(field),
+  );
+  const body = fieldset(fields, record?.body ?? defaults(kind));
   openForm(`${labelOf(kind.name)}: ${id ?? "new"}`, [identity.element, body.element], "Save", async () => {
     const put = { kind: kind.name, id, ...identity.read(), body: body.read(), expect: unchanged(record) };
     await write({ put });

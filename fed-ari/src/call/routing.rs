@@ -1,0 +1,360 @@
+//! Answers the routing requests of `fed-call` and `fed-trunk`.
+
+use std::{collections::HashMap, io};
+
+use fed_core::{
+    ids::DeviceId,
+    kinds::{Music, Schema},
+    kv::StoreError,
+    map::MapView,
+};
+
+use super::{
+    Ask, Question, Router, Source, Turn, Variables,
+    channel::{Channel, read},
+    contacts,
+    dialling::{Dialling, Leg},
+    in_vain,
+    router::NORMAL_UNSPECIFIED,
+    variables::{dials, questions, render},
+};
+use crate::{
+    client::{Capabilities, Feature},
+    names::PREFIX,
+    port::MapSnapshot,
+    render::music_class,
+};
+
+/// How often one call follows a phone that moves, or leaves a server that fails.
+const REROUTES: usize = 2;
+
+/// The options of `Dial` with and without the pre-dial handler, which costs the call about a millisecond.
+const PRE_DIAL: &str = "ib(fed-leg^s^1)";
+const PLAIN: &str = "i";
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Request {
+    /// A call to a number.
+    Route,
+    /// A call from another node.
+    Trunk,
+    /// A stage ended unanswered.
+    Ended,
+    /// A stage is dialled again after a phone's 302, and needs new capabilities.
+    Redial,
+}
+
+impl Request {
+    pub(super) fn named(name: &str) -> Option<Self> {
+        let all = [
+            ("route", Self::Route),
+            ("trunk", Self::Trunk),
+            ("ended", Self::Ended),
+            ("redial", Self::Redial),
+        ];
+        all.into_iter()
+            .find(|(known, _)| *known == name)
+            .map(|(_, request)| request)
+    }
+}
+
+/// What decides how the legs of a call are dialled.
+struct Caller {
+    /// The id that the call keeps across servers.
+    call_id: String,
+    /// Whether the legs need headers beyond the call id.
+    has_headers: bool,
+    codec: String,
+    music: String,
+}
+
+/// `asked` is called once the whole request has arrived.
+pub(super) async fn answer(
+    router: &Router,
+    request: Request,
+    channel: &mut dyn Channel,
+    asked: impl FnOnce() + Send,
+) -> io::Result<()> {
+    let [blind, forwarder, transferrer, origin] = Source::VARIABLES;
+    let names = [
+        blind,
+        forwarder,
+        transferrer,
+        origin,
+        "FED_NAME",
+        "FED_RANG",
+        "CALLERID(num)",
+        "FED_CALL",
+        "CHANNEL(linkedid)",
+        "FED_LEG_HEADERS",
+        "FED_FORWARDS",
+        "CHANNEL(audionativeformat)",
+        "CHANNEL(musicclass)",
+    ];
+    let first = if request == Request::Trunk {
+        Question::Trunk
+    } else {
+        Question::Route
+    };
+    let reading = async { read(channel, names).await.inspect(|_| asked()) };
+    let (values, snapshot) = tokio::try_join!(reading, async { Ok(router.look(first).await) })?;
+    let [
+        blind,
+        forwarder,
+        transferrer,
+        origin,
+        dialled,
+        rang,
+        number,
+        call,
+        linked,
+        headers,
+        forwards,
+        codec,
+        music,
+    ] = values;
+    let source = Source::new(
+        channel.name(),
+        [&blind, &forwarder, &transferrer, &origin],
+        router.drivers(),
+    );
+    let caller = Caller {
+        call_id: if call.is_empty() {
+            format!("{}-{linked}", router.port.here())
+        } else {
+            call
+        },
+        has_headers: !(headers.is_empty() && forwards.is_empty()),
+        codec,
+        music,
+    };
+    // Only a capability or ticket contains this character.
+    let is_from_trunk = request == Request::Trunk || dialled.contains('~');
+    let mut ask = Ask {
+        question: first,
+        dialled,
+        device: router.drivers().device_of_channel(channel.name()),
+        number: Some(number).filter(|number| !number.is_empty()),
+        rang: Turn::read(&rang),
+        again: false,
+    };
+    let decide = async |channel: &mut dyn Channel, ask: &Ask| {
+        let complete = |decision: &mut Dialling| leg_variables(router, &snapshot, &source, &caller, decision);
+        let mut set = decide(router, channel, ask, &source, snapshot.clone(), complete).await?;
+        if is_from_trunk && dials(&set) {
+            // A second stage only stands in for a device that has moved on.
+            set.insert(set.len() - 1, ("FED_STAGES".to_owned(), "1".to_owned()));
+        }
+        io::Result::Ok(set)
+    };
+    let mut set = Variables::new();
+    if request == Request::Ended {
+        let names = ["HANGUPCAUSE", "DIALSTATUS", "FED_WHO_${FED_STAGE}", "FED_AGAIN"];
+        let [cause, status, who, reroutes] = read(channel, names).await?;
+        let reroutes = reroutes.parse().unwrap_or(0);
+        if cause.parse() == Ok(NORMAL_UNSPECIFIED) && reroutes < REROUTES {
+            let question = if is_from_trunk {
+                Question::Moved
+            } else {
+                Question::Route
+            };
+            let rerouted = decide(
+                channel,
+                &Ask {
+                    question,
+                    again: true,
+                    ..ask.clone()
+                },
+            )
+            .await?;
+            set.push(("FED_AGAIN".to_owned(), (reroutes + 1).to_string()));
+            if dials(&rerouted) {
+                return channel.finish([set, rerouted].concat()).await;
+            }
+        }
+        let rang = format!("{rang}{who}:{status}|");
+        ask.rang = Turn::read(&rang);
+        set.push(("FED_RANG".to_owned(), rang));
+    }
+    let is_first = matches!(request, Request::Route | Request::Trunk);
+    if is_first || !is_from_trunk {
+        let decided = decide(channel, &ask).await?;
+        // Without a new plan, the dialplan follows the previous one.
+        set.extend(decided.iter().filter(|_| is_first || dials(&decided)).cloned());
+    }
+    channel.finish(set).await
+}
+
+/// Decides a call and renders it. `complete` may change the dial strings, and returns further variables.
+pub(super) async fn decide(
+    router: &Router,
+    channel: &mut dyn Channel,
+    ask: &Ask,
+    source: &Source,
+    snapshot: MapSnapshot,
+    complete: impl Fn(&mut Dialling) -> Variables,
+) -> io::Result<Variables> {
+    let (mut decision, noting) = router.answer(ask, source, snapshot).await;
+    let (mut devices, mut retry) = (decision.devices(), in_vain(ask));
+    let (mut found, ()) = tokio::join!(registered(router, channel, &devices), noting.done());
+    loop {
+        let further = complete(&mut decision);
+        let contacts = found?;
+        let told = render(
+            &decision,
+            &contacts.iter().map(|(device, dial)| (device, dial.clone())).collect(),
+        );
+        let Some(next) = retry.take().filter(|_| told.in_vain) else {
+            let further = if dials(&told.set) { further } else { Vec::new() };
+            return Ok([router.ticket_variables(ask), further, told.set].concat());
+        };
+        decision = router.ask_from(&next, source).await;
+        devices = decision.devices();
+        found = registered(router, channel, &devices).await;
+    }
+}
+
+/// The dial strings of those devices that are registered at this Asterisk now.
+async fn registered(
+    router: &Router,
+    channel: &mut dyn Channel,
+    devices: &[DeviceId],
+) -> io::Result<HashMap<DeviceId, String>> {
+    let (drivers, mut answer) = (router.drivers(), String::new());
+    for question in questions(devices).into_iter().filter(|_| drivers.has_pjsip()) {
+        answer.extend(channel.evaluate(&[question]).await?);
+    }
+    let mut found: HashMap<_, _> = contacts(devices, &answer)
+        .into_iter()
+        .map(|(id, dial)| (id.clone(), dial))
+        .collect();
+    for driver in drivers.classic() {
+        for device in devices {
+            if drivers.has_peer(&*router.port, driver, device.as_str()) {
+                let leg = channel.evaluate(&[driver.leg(device.as_str())]).await?.concat();
+                if let Some(only) = leg.strip_prefix('&') {
+                    found
+                        .entry(device.clone())
+                        .and_modify(|dial| dial.push_str(&leg))
+                        .or_insert(only.to_owned());
+                }
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// Chooses the options of `Dial`, and the hold music. Without the pre-dial handler, the call id travels in the URI.
+fn leg_variables(
+    router: &Router,
+    snapshot: &MapSnapshot,
+    source: &Source,
+    caller: &Caller,
+    decision: &mut Dialling,
+) -> Variables {
+    let view = snapshot.view();
+    let music = remote_music(&view, decision).unwrap_or_default();
+    let mut set = vec![("FED_STAGE".to_owned(), "1".to_owned())];
+    // A class that the administrator's dialplan has chosen stays.
+    let is_ours = ["", "default"].contains(&caller.music.as_str()) || caller.music.starts_with(PREFIX);
+    if is_ours && music.as_deref() != Some(caller.music.as_str()).filter(|class| class.starts_with(PREFIX)) {
+        set.push(("CHANNEL(musicclass)".to_owned(), music.clone().unwrap_or_default()));
+    }
+    let is_plain = decision.devices().is_empty()
+        && source.channel.starts_with("PJSIP/")
+        && !caller.has_headers
+        && music.is_none()
+        && caller
+            .call_id
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
+        && trunk_keeps_codec(router, &view, &caller.codec).unwrap_or(false);
+    for (_, dial) in decision.remote_legs().into_iter().filter(|_| is_plain) {
+        dial.push_str(&format!("?X-Fed-Call={}", caller.call_id));
+    }
+    set.push((
+        "FED_OPTIONS".to_owned(),
+        (if is_plain { PLAIN } else { PRE_DIAL }).to_owned(),
+    ));
+    set
+}
+
+/// Whether a trunk leg gets the caller's codec without the pre-dial handler. Older versions offer their own order.
+fn trunk_keeps_codec(router: &Router, view: &MapView<'_>, codec: &str) -> Result<bool, StoreError> {
+    let version = view
+        .node(router.port.here())?
+        .and_then(|node| node.value.asterisk_version?.parse().ok());
+    if version.is_some_and(|version| Capabilities::of_version(version).has(Feature::CallOfferPreference)) {
+        return Ok(true);
+    }
+    Ok(view.trunk_codecs()?.split(',').next() == Some(codec.trim_matches(['(', ')'])))
+}
+
+/// The music that the first remote callee's profile chooses. The caller's server plays it when that callee holds.
+fn remote_music(view: &MapView<'_>, decision: &Dialling) -> Result<Option<String>, StoreError> {
+    let first = decision.stages().first().and_then(|stage| stage.legs().first());
+    let (Some(Leg::There { device, .. }), 1..) = (first, view.record_count(Schema::of::<Music>())?) else {
+        return Ok(None);
+    };
+    let profile = view.profile_of(&view.device_options(device)?)?;
+    Music::choice(&profile).map_or(Ok(None), |choice| music_class(view, Some(choice)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::call::testing::{Office, Script};
+
+    async fn request(office: &Office, request: Request, script: &mut Script) {
+        answer(&office.router, request, script, || ()).await.expect("answers");
+    }
+
+    #[tokio::test]
+    async fn only_a_plain_remote_call_goes_without_the_pre_dial_handler() {
+        let office = Office::new();
+        for (variable, value, options) in [
+            ("FED_NAME", "1002", PLAIN),
+            ("FED_NAME", "1003", PRE_DIAL),
+            ("FED_LEG_HEADERS", "X-A=1", PRE_DIAL),
+            ("FED_FORWARDS", "1", PRE_DIAL),
+            ("CHANNEL(audionativeformat)", "(g722)", PRE_DIAL),
+            ("CHANNEL(linkedid)", "a&b", PRE_DIAL),
+        ] {
+            let mut script = Script::of("ann").with("FED_NAME", "1002").with(variable, value);
+            request(&office, Request::Route, &mut script).await;
+            assert_eq!(
+                (script.get("FED_ACTION"), script.get("FED_OPTIONS")),
+                ("dial", options),
+                "{variable}"
+            );
+            assert_eq!(
+                script.get("FED_DIAL_1").ends_with("?X-Fed-Call=1-7.1"),
+                options == PLAIN,
+                "{variable}"
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn a_leg_is_rerouted_twice_and_only_if_this_node_cancelled_it() {
+        let office = Office::new();
+        let mut script = Script::of("ann").with("FED_NAME", "1002");
+        request(&office, Request::Route, &mut script).await;
+        script = script
+            .with("HANGUPCAUSE", "31")
+            .with("DIALSTATUS", "CHANUNAVAIL")
+            .with("FED_WHO_${FED_STAGE}", "bob");
+        let mut unrelated = script.clone().with("FED_ACTION", "next");
+        request(&office, Request::Ended, &mut unrelated).await;
+        assert_eq!(
+            (unrelated.get("FED_ACTION"), unrelated.get("FED_RANG")),
+            ("next", "bob:CHANUNAVAIL|")
+        );
+        office.router.recalling("1002");
+        for expected in ["dial", "dial", "next"] {
+            script = script.with("FED_ACTION", "next");
+            request(&office, Request::Ended, &mut script).await;
+            assert_eq!(script.get("FED_ACTION"), expected);
+        }
+    }
+}

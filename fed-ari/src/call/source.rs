@@ -1,0 +1,86 @@
+//! Where a call comes from, as the channel's variables tell it.
+
+use std::sync::Arc;
+
+use fed_core::{
+    call::{Diversions, Live, LocalTime, Origin},
+    ids::{DeviceId, UserId},
+    presence::CallState,
+};
+
+use super::Ask;
+use crate::{
+    classic::Drivers,
+    runtime::{Services, local_time},
+};
+
+/// The values of `FED_ORIGIN`.
+const ORIGINS: [(&str, Origin); 3] = [
+    ("queue", Origin::Queue),
+    ("overflow", Origin::Overflow),
+    ("inbound", Origin::Inbound),
+];
+
+/// The default stands for a dialplan that reports nothing, and cannot run services.
+#[derive(Debug, Default)]
+pub(crate) struct Source {
+    pub(super) channel: String,
+    pub(crate) origin: Origin,
+    /// The device that dialled, forwarded or transferred the call.
+    pub(crate) device: Option<DeviceId>,
+    pub(super) services: bool,
+}
+
+impl Source {
+    /// What [`Source::new`] takes the values of.
+    pub(super) const VARIABLES: [&str; 4] = ["BLINDTRANSFER", "FORWARDERNAME", "TRANSFERERNAME", "FED_ORIGIN"];
+
+    pub(super) fn new(channel: &str, [blind, forwarder, transferrer, origin]: [&str; 4], drivers: Drivers) -> Self {
+        let known = ORIGINS.into_iter().find(|(name, _)| *name == origin);
+        let undiverted = known.map_or(Origin::Dialled, |(_, origin)| origin);
+        let (origin, actor) = Diversions::new(channel, [blind, forwarder, transferrer]).actor(undiverted);
+        let device = actor.and_then(|actor| drivers.device_of_channel(actor));
+        Self {
+            channel: channel.to_owned(),
+            origin,
+            device,
+            services: true,
+        }
+    }
+
+    pub(super) fn actor(&self, ask: &Ask) -> Option<DeviceId> {
+        if self.services {
+            self.device.clone()
+        } else {
+            ask.device.clone()
+        }
+    }
+
+    /// The value of `FED_ORIGIN` for an origin.
+    pub(super) fn name_of(origin: Origin) -> &'static str {
+        ORIGINS
+            .into_iter()
+            .find(|(_, known)| *known == origin)
+            .map_or("", |(name, _)| name)
+    }
+}
+
+/// [`Live`] as one channel sees it. An empty channel name stands for a dry run, which changes nothing.
+pub(super) struct ChannelView<'a>(pub(super) Option<&'a Arc<Services>>, pub(super) &'a str);
+
+impl Live for ChannelView<'_> {
+    fn calls(&self, user: &UserId) -> usize {
+        let Some(services) = self.0 else { return 0 };
+        let (calls, here) = (services.calls_of_user(user), services.port.here());
+        let others = calls.iter().filter(|call| call.node != here || call.channel != self.1);
+        others.filter(|call| call.state != CallState::Ringing).count()
+    }
+
+    fn turn(&self, group: &str) -> usize {
+        self.0.map_or(0, |services| services.take_turn(group, self.1))
+    }
+
+    fn local_time(&self, zone: &str) -> Option<LocalTime> {
+        local_time(zone)
+    }
+}

@@ -1,0 +1,222 @@
+//! Keeps all callers of a queue or room at its owner.
+
+mod failover;
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use fed_core::{
+    ids::NodeId,
+    kinds::{self, Kind, Queue, Room},
+    records::NodeState,
+    services::hosts,
+};
+
+use crate::{
+    ami::{Action, Ami},
+    call::{Context, Ending, Feature, Result, Router, Step, Then, entry},
+    names::PREFIX,
+    port::MapPort,
+    render::trunk,
+    runtime::Services,
+};
+
+pub(super) const FEATURE: Feature = Feature::new(&[
+    entry!("fed-hosted/s", rejoin),
+    entry!("fed-hosted/join", join),
+    entry!("fed-hosted/left", left),
+])
+.with_dialplan(&[include_str!("hosted.conf")])
+.with_task(|services, router| {
+    Box::pin(async move {
+        if let Some(ari) = &services.ari {
+            failover::watch(&*services.port, ari, &router).await;
+        }
+    })
+});
+
+/// How often a drained node looks for callers from nodes that have not applied the drain yet.
+const DRAIN_RECHECK: Duration = Duration::from_secs(2);
+
+/// The cause with which a former owner releases a caller; see `hosted.conf`.
+const RELEASED: &str = "7";
+
+/// Join times are tenths of a second modulo this, so that a priority fits Asterisk's `int`.
+const TIME_RANGE: u32 = 2_000_000_000;
+
+/// The first host that answers SIP. A node that reaches none hosts its own callers.
+async fn owner(port: &dyn MapPort, router: &Router, kind: &str, id: &str) -> Result<NodeId> {
+    let record = kinds::named(kind).ok_or("unknown kind")?.reference(id)?;
+    let hosts = hosts(&port.local().view(), &record)?;
+    for node in hosts {
+        if router.still_silent([node].into_iter()).await.is_empty() {
+            return Ok(node);
+        }
+    }
+    Ok(port.here())
+}
+
+/// Notes on the channel which queue or room it is in, so that it can rejoin.
+pub(super) async fn remember(cx: &mut Context<'_>, kind: &str, id: &str) -> Result {
+    cx.set("FED_HOSTED", &format!("{kind}/{id}")).await
+}
+
+/// Sends the caller to the owner of the record in the argument. `target` gets the join time and the priority.
+pub(super) async fn send_to_owner(
+    cx: &mut Context<'_>,
+    (kind, context): (&str, &'static str),
+    target: impl FnOnce(u32, u32) -> String,
+) -> Result<Step> {
+    let earlier: Option<u32> = cx.read(["FED_JOINED"]).await?.concat().parse().ok();
+    let now = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default()
+        .as_millis()
+        / 100;
+    let joined = earlier.unwrap_or((now % u128::from(TIME_RANGE)) as u32);
+    // Callers who rejoin keep their order and precede new ones, whose order depends on no clock.
+    let argument = target(joined, earlier.map_or(0, |joined| TIME_RANGE.saturating_sub(joined)));
+    let node = owner(&*cx.services.port, cx.router, kind, &cx.argument).await?;
+    cx.set("FED_JOINED", &joined.to_string()).await?;
+    Ok(Step::Send {
+        node,
+        context,
+        argument,
+        then: Then::ask("fed-hosted/left", Ending::UNAVAILABLE),
+    })
+}
+
+async fn rejoin(cx: &mut Context<'_>) -> Result<Step> {
+    cx.set("FED_TRIES", "0").await?;
+    cx.set("SHARED(FED_RELEASED)", "").await?;
+    join(cx).await
+}
+
+async fn join(cx: &mut Context<'_>) -> Result<Step> {
+    let [hosted] = cx.read(["FED_HOSTED"]).await?;
+    let (kind, id) = hosted.split_once('/').ok_or("the caller is in no queue or room")?;
+    Ok(Step::enter(format!("fed-{kind}/join"), id))
+}
+
+/// The leg to the owner has ended.
+async fn left(cx: &mut Context<'_>) -> Result<Step> {
+    // Asterisk 22 does not pass an answered leg's cause on. Read it from the leg or, once that is gone, from its handler.
+    let names = [
+        "DIALSTATUS",
+        "FED_REMOTE_TRUNK",
+        "IMPORT(${DIALEDPEERNAME},HANGUPCAUSE)",
+        "SHARED(FED_RELEASED)",
+    ];
+    let [status, trunk, cause, released] = cx.read(names).await?;
+    match status.as_str() {
+        "ANSWER" if cause == RELEASED || released == "1" || cx.router.is_lost(&trunk) => rejoin(cx).await,
+        "ANSWER" => Ok(Step::End(Ending::NORMAL)),
+        _ => retry(cx).await,
+    }
+}
+
+/// The dialplan counts the attempts, because it also retries while fed-node restarts.
+pub(super) async fn retry(cx: &mut Context<'_>) -> Result<Step> {
+    cx.set("FED_HANDLER", "fed-hosted/join").await?;
+    Ok(Step::Goto("fed-hosted,retry,1".to_owned()))
+}
+
+/// When to call [`hand_over`] again even if the map does not change.
+pub(super) fn recheck(services: &Services) -> Result<Option<Duration>> {
+    let node = services.port.local().view().node(services.port.here())?;
+    Ok(node
+        .filter(|node| node.value.state == NodeState::Draining)
+        .map(|_| DRAIN_RECHECK))
+}
+
+/// Makes callers rejoin if their record of this kind is now elsewhere, or was `dropped` from Asterisk. This empties a
+/// drained node, and reunites the halves after a partition or a restart of fed-node.
+pub(super) async fn hand_over<K: Kind>(services: &Services, ami: &Ami, router: &Router, dropped: &[String]) -> Result {
+    let (port, live, kind) = (&*services.port, services.live_nodes(), K::NAME);
+    let is_unused = port.local().view().record_count(kinds::Schema::of::<K>())? == 0 && dropped.is_empty();
+    let Some(ari) = services.ari.as_ref().filter(|_| !is_unused) else {
+        return Ok(());
+    };
+    for channel in ari.channels().await? {
+        let place = &channel.dialplan;
+        // The first contexts are those of earlier releases.
+        match (place.context.as_str(), place.app_name.as_str(), kind) {
+            ("fed-queue" | "fed-service", "Queue", Queue::NAME)
+            | ("fed-room" | "fed-service", "ConfBridge", Room::NAME) => {}
+            _ => continue,
+        }
+        let Some(id) = place
+            .app_data
+            .split(',')
+            .next()
+            .and_then(|name| name.strip_prefix(PREFIX))
+        else {
+            continue;
+        };
+        let is_queue = kind == Queue::NAME;
+        let is_dropped = dropped.iter().any(|queue| queue == id);
+        let is_owner = owner(port, router, kind, id).await? == port.here();
+        // A node that is stopping has ended its session, and would be gone when the caller asks for the new owner.
+        let has_session = port.local().view().session_of(port.here())?.is_some();
+        if !is_dropped && (is_owner || !has_session) {
+            continue;
+        }
+        // A caller who talks to a member is still in the application.
+        if is_queue
+            && ari
+                .channel_variable(&channel.id, "BRIDGEPEER")
+                .await?
+                .is_some_and(|peer| !peer.is_empty())
+        {
+            continue;
+        }
+        // The caller's own server can rejoin only with its fed-node.
+        let is_from = |node: &NodeId| channel.name.starts_with(&format!("PJSIP/{}-", trunk(*node)));
+        let extension = if !is_owner && live.iter().any(is_from) {
+            "release"
+        } else {
+            "s"
+        };
+        let redirect = Action::new("Redirect")
+            .with("Channel", &channel.name)
+            .with("Context", "fed-hosted");
+        match ami.send(redirect.with("Exten", extension).with("Priority", 1)).await {
+            Ok(_) => tracing::info!(kind, id, channel = channel.name, "moved a caller to the current owner"),
+            Err(error) => tracing::debug!(channel = channel.name, %error, "failed to move a caller"),
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::call::testing::{Office, Script};
+
+    #[tokio::test]
+    async fn a_released_caller_rejoins_and_an_unreachable_owner_is_tried_again() {
+        let office = Office::new();
+        office.put("room", "r", r#"{"number":["500"],"node":"n1"}"#);
+        let script = Script::of("ann")
+            .with("FED_HOSTED", "room/r")
+            .with("DIALSTATUS", "ANSWER");
+        assert_eq!(
+            office.call(&mut script.clone(), "fed-hosted/left", "").await,
+            Step::End(Ending::NORMAL)
+        );
+        let step = office
+            .call(
+                &mut script.clone().with("SHARED(FED_RELEASED)", "1"),
+                "fed-hosted/left",
+                "",
+            )
+            .await;
+        assert!(
+            matches!(&step, Step::Execute(room, _) if room == "ConfBridge(fed-r)"),
+            "{step:?}"
+        );
+        let mut script = script.with("DIALSTATUS", "CHANUNAVAIL");
+        let step = office.call(&mut script, "fed-hosted/left", "").await;
+        assert_eq!(step, Step::Goto("fed-hosted,retry,1".to_owned()));
+        assert_eq!(script.get("FED_HANDLER"), "fed-hosted/join");
+    }
+}

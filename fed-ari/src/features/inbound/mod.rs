@@ -1,0 +1,90 @@
+//! Calls from providers.
+
+use fed_core::{
+    call::{Destination, Origin},
+    map::MapView,
+    trunks::Inbound,
+};
+
+use super::trunk::{Counted, Line, admit};
+use crate::{
+    call::{Context, Ending, Feature, Result, Step, entry},
+    runtime::local_time,
+};
+
+pub(super) const FEATURE: Feature =
+    Feature::new(&[entry!("fed-in/s", receive)]).with_dialplan(&[include_str!("inbound.conf")]);
+
+async fn receive(cx: &mut Context<'_>) -> Result<Step> {
+    let [trunk, did, to] = cx.read(["FED_TRUNK", "FED_DID", "FED_TO"]).await?;
+    let Some(line) = Line::find(&*cx.services.port, &trunk)? else {
+        return Ok(Step::End(Ending::UNKNOWN));
+    };
+    let decided = destination(&cx.map().view(), &line, &did, &to)?;
+    Ok(match decided {
+        Ok(to) if admit(cx, Counted::Trunk, &line.id, line.trunk.max_channels).await? => {
+            Step::Route(to, Origin::Inbound)
+        }
+        Ok(_) => Step::End(Ending::BUSY),
+        Err(why) => {
+            tracing::info!(trunk, did, to, why, "inbound call refused");
+            Step::End(Ending::UNKNOWN)
+        }
+    })
+}
+
+/// From the user parts of the request URI and of `To`. `Err` holds the reason for refusing the call.
+fn destination(
+    view: &MapView<'_>,
+    line: &Line,
+    requested: &str,
+    to: &str,
+) -> Result<std::result::Result<Destination, String>> {
+    // A provider that calls the registered contact names the DID in `To`, or not at all.
+    let numbers = match requested == line.username() || requested == "s" {
+        true => vec![to, requested, line.trunk.caller_id.as_deref().unwrap_or_default()],
+        false => vec![requested],
+    };
+    let clock = |zone: &str| {
+        let now = local_time(zone);
+        if now.is_none() {
+            tracing::warn!(zone, "opening hours are ignored: install tzdata on this host");
+        }
+        now
+    };
+    for did in numbers {
+        if let Some(Inbound { id, to, .. }) = Inbound::find(view, did, clock)? {
+            return Ok(to
+                .fault(view)?
+                .map_or(Ok(to), |fault| Err(format!("inbound-route {id}: {fault}"))));
+        }
+    }
+    Ok(Err(
+        "no inbound route has this DID: see `fed-node inbound-route add`".to_owned()
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::call::testing::{Office, Script};
+
+    #[tokio::test]
+    async fn only_a_did_of_a_route_leads_anywhere() {
+        let office = Office::new();
+        office.add_trunk();
+        office.put("inbound-route", "main", r#"{"did":["5550100"],"to":"1002"}"#);
+        let routed = Step::Route(Destination::parse("1002"), Origin::Inbound);
+        for (did, to, expected) in [
+            ("5550100", "", &routed),
+            ("s", "5550100", &routed),
+            ("1002", "5550100", &Step::End(Ending::UNKNOWN)),
+        ] {
+            let mut script = Script::of("fed-line-t")
+                .with("FED_TRUNK", "t")
+                .with("FED_DID", did)
+                .with("FED_TO", to);
+            assert_eq!(office.call(&mut script, "fed-in/s", "").await, *expected);
+        }
+    }
+}

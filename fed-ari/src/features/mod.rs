@@ -1,0 +1,60 @@
+//! The call features, one folder each: its handlers, what it provisions, and the dialplan that it needs without fed-node.
+//!
+//! `docs/adding-a-feature.md` describes how to add one.
+
+mod class;
+mod codes;
+mod hosting;
+mod inbound;
+mod music;
+pub(crate) mod outbound;
+mod parking;
+mod pickup;
+mod queue;
+mod room;
+mod schedule;
+pub(crate) mod sound;
+mod texts;
+pub(crate) mod trunk;
+pub(crate) mod voicemail;
+
+use crate::{
+    call::Feature,
+    client::AriClient,
+    runtime::{Fault, extensions, link},
+};
+
+pub(crate) static ALL: &[Feature] = &[
+    crate::call::BASE,
+    class::FEATURE,
+    codes::FEATURE,
+    hosting::FEATURE,
+    inbound::FEATURE,
+    music::FEATURE,
+    outbound::FEATURE,
+    parking::FEATURE,
+    pickup::FEATURE,
+    queue::FEATURE,
+    room::FEATURE,
+    schedule::FEATURE,
+    sound::FEATURE,
+    texts::FEATURE,
+    trunk::FEATURE,
+    voicemail::FEATURE,
+];
+
+/// Removes the trunks, routes and numbers from the Asterisk of a node that has left, which would otherwise stay registered.
+pub(crate) async fn withdraw(ari: &AriClient) {
+    let removed = async {
+        trunk::withdraw_sip(ari).await?;
+        if let Some(ami) = link::connect(ari).await? {
+            trunk::withdraw_iax(&ami).await?;
+            outbound::withdraw(&ami).await?;
+            extensions::withdraw(&ami).await?;
+        }
+        Ok::<_, Fault>(())
+    };
+    if let Err(error) = removed.await {
+        tracing::warn!(%error, "failed to remove the trunks: delete fed-iax-trunks.conf and restart Asterisk");
+    }
+}

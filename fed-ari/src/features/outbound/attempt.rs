@@ -1,0 +1,107 @@
+//! One attempt, at the server that calls the provider. The argument is a [`line_argument`](super::line_argument).
+//!
+//! It ends with the cause 34 if the trunk failed; any other cause is the callee's.
+
+use fed_core::kinds::OutboundRoute;
+
+use crate::{
+    call::{Context, Ending, Result, Step, Then},
+    features::trunk::{Counted, Line, admit},
+};
+
+const NO_ANSWER: Ending = Ending::cause(19);
+
+/// The global variable that tells the trunk's health check of a refused call.
+fn refused(trunk: &str) -> String {
+    format!("GLOBAL(FED_REFUSED_{trunk})")
+}
+
+pub(super) async fn seize(cx: &mut Context<'_>) -> Result<Step> {
+    let [trunk, route, number, caller_id] = cx.arguments();
+    let Some(line) = Line::find(&*cx.services.port, &trunk)? else {
+        return Ok(Step::End(Ending::FAILED));
+    };
+    let route_limit = cx
+        .map()
+        .view()
+        .record::<OutboundRoute>(&route)?
+        .map_or(0, |route| route.value.max_channels);
+    let trunk_limit = if route.is_empty() { 0 } else { line.trunk.max_channels };
+    if !admit(cx, Counted::Trunk, &trunk, trunk_limit).await? || !admit(cx, Counted::Route, &route, route_limit).await?
+    {
+        return Ok(Step::End(Ending::FAILED));
+    }
+    let identity = [
+        ("CALLERID(name)", ""),
+        ("CALLERID(num)", &caller_id),
+        ("CALLERID(pres)", "allowed"),
+    ];
+    for (name, value) in identity.into_iter().filter(|_| !caller_id.is_empty()) {
+        cx.set(name, value).await?;
+    }
+    let leg = line.dial_string(&number);
+    cx.set(&refused(&trunk), "").await?;
+    cx.set("FED_LEG", &leg).await?;
+    Ok(Step::Execute(
+        format!("Dial({leg},,i)"),
+        Then::ask("fed-line/ended", Ending::FAILED),
+    ))
+}
+
+pub(super) async fn ended(cx: &mut Context<'_>) -> Result<Step> {
+    let names = [
+        "FED_LEG",
+        "DIALSTATUS",
+        "HANGUPCAUSE",
+        "HANGUPCAUSE(${HANGUPCAUSE_KEYS()},tech)",
+    ];
+    let [leg, status, cause, reply] = cx.read(names).await?;
+    let code = reply
+        .strip_prefix("SIP ")
+        .and_then(|reply| reply.get(..3)?.parse().ok());
+    let ending = outcome(
+        leg.starts_with("PJSIP/"),
+        status == "BUSY",
+        cause.parse().unwrap_or(0),
+        code,
+    );
+    if ending.is_none() {
+        let [trunk] = cx.arguments();
+        cx.set(&refused(&trunk), "1").await?;
+    }
+    Ok(Step::End(ending.unwrap_or(Ending::FAILED)))
+}
+
+/// `None` if the provider refuses this account's calls.
+fn outcome(is_sip: bool, is_busy: bool, cause: u8, code: Option<u16>) -> Option<Ending> {
+    Some(match (code, cause) {
+        (Some(300..=399 | 500..=599), _) => Ending::FAILED,
+        // Dial reports a redirect, which it must not follow, as busy, and may return before that response is recorded.
+        (None | Some(..200 | 401 | 407), _) if is_sip && is_busy => Ending::FAILED,
+        _ if is_busy || code == Some(603) => Ending::BUSY,
+        (_, 1 | 22 | 28) => Ending::cause(cause),
+        (Some(480), _) | (_, 16 | 19 | 31) => NO_ANSWER,
+        (_, 21 | 50) => return None,
+        _ => Ending::FAILED,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_callees_responses_are_passed_on() {
+        for (is_busy, cause, code, expected) in [
+            (true, 17, Some(486), Some(Ending::BUSY)),
+            (true, 17, None, Some(Ending::FAILED)),
+            (false, 21, Some(603), Some(Ending::BUSY)),
+            (false, 21, Some(403), None),
+            (false, 1, Some(404), Some(Ending::UNKNOWN)),
+            (false, 20, Some(480), Some(NO_ANSWER)),
+            (false, 1, Some(503), Some(Ending::FAILED)),
+        ] {
+            assert_eq!(outcome(true, is_busy, cause, code), expected, "{code:?}");
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! The global variables with which the dialplan recognizes external numbers, and works without fed-node.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use fed_core::{
+    ids::NodeId,
+    kinds::{Schema, Trunk},
+    kv::StoreError,
+    services::{DEFAULT_EMERGENCY_PROGRESS_TIMEOUT, EMERGENCY_PROGRESS_TIMEOUT},
+    trunks::{Servers, emergency_routes, outbound_regex},
+};
+use futures::future::join_all;
+
+use super::drop_repeat;
+use crate::{
+    ami::{Action, Ami, AmiError},
+    call::Router,
+    classic::ROUTES,
+    features::trunk::{Line, RECHECK, matters, read},
+    limits::split_list,
+    port::MapPort,
+    runtime::{Fault, Follower, Services},
+    sip,
+    standby::{Part, Requests, Standby},
+};
+
+/// Lists the others, so that a restarted fed-node can clear them.
+const NAMES: &str = "FED_LINE_VARIABLES";
+
+/// A value that fits into an AMI header.
+const LONGEST: usize = 980;
+
+/// Servers to which an inbound call is offered while this fed-node is down.
+const RELAYS: usize = 3;
+
+const PROBE_ATTEMPTS: usize = 2;
+const PROBE_TIMEOUT: Duration = Duration::from_millis(400);
+
+type Values = BTreeMap<String, String>;
+
+async fn render(port: &dyn MapPort, router: &Router) -> Result<Values, StoreError> {
+    let (snapshot, mut values) = (port.local(), Values::new());
+    if snapshot.view().record_count(Schema::of::<Trunk>())? == 0 {
+        return Ok(values);
+    }
+    let list = |items: Vec<String>| split_list(&items.join("&"), LONGEST).0.to_owned();
+    let servers = Servers::read(&snapshot.view(), port.here())?;
+    let mut relays = Vec::new();
+    for node in servers.others().into_iter().take(RELAYS) {
+        relays.extend(router.relay_leg(node.id).await?);
+    }
+    values.insert("FED_RELAYS".to_owned(), list(relays));
+    values.insert("FED_RELAY_KEY".to_owned(), router.relay_key()?);
+    let regex = outbound_regex(&snapshot.view(), LONGEST)?;
+    if !regex.is_empty() {
+        values.insert("FED_OUTBOUND".to_owned(), format!("|{regex}"));
+    }
+    let wait = snapshot.view().setting(EMERGENCY_PROGRESS_TIMEOUT)?;
+    let wait = wait
+        .as_ref()
+        .map_or(DEFAULT_EMERGENCY_PROGRESS_TIMEOUT, |set| set.value.as_str());
+    values.insert("FED_EMERGENCY_WAIT".to_owned(), wait.to_owned());
+    let mut routes = Vec::new();
+    for (dialled, outbound) in emergency_routes(&snapshot.view())? {
+        let attempts = outbound.attempts(&snapshot.view(), &servers, "", 0)?;
+        routes.push((dialled, outbound.number, attempts));
+    }
+    let nodes = routes
+        .iter()
+        .flat_map(|(.., attempts)| attempts)
+        .map(|attempt| attempt.node);
+    let dead = dead(port, nodes.collect()).await;
+    for (dialled, number, mut attempts) in routes {
+        attempts.sort_by_key(|attempt| dead.contains(&attempt.node));
+        let mut legs = Vec::new();
+        for attempt in attempts {
+            let both = |line: Line| format!("{}|{}", line.dial_string(&number), line.forced_dial_string(&number));
+            let (kind, leg) = match attempt.node == port.here() {
+                true => ("local", Line::find(port, &attempt.trunk)?.map(both)),
+                false => ("relay", router.relay_leg(attempt.node).await?),
+            };
+            let caller_id = attempt.caller_id.unwrap_or_default();
+            legs.extend(leg.map(|leg| format!("{kind}|{}|{caller_id}|{leg}", attempt.trunk)));
+        }
+        while legs.join("&").len() > LONGEST && drop_repeat(&mut legs, |leg| leg.split('|').nth(1).unwrap_or_default())
+        {
+        }
+        values.insert(format!("FED_SOS_{dialled}"), list(legs));
+    }
+    values.insert(NAMES.to_owned(), list(values.keys().cloned().collect()));
+    Ok(values)
+}
+
+/// The nodes whose server is down. One without a session may have lost only its fed-node, and then still relays.
+async fn dead(port: &dyn MapPort, mut nodes: BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+    nodes.retain(|node| *node != port.here() && matches!(port.local().view().session_of(*node), Ok(None)));
+    let probe =
+        |node| async move { (!sip::node_answers(port, node, PROBE_ATTEMPTS, PROBE_TIMEOUT).await).then_some(node) };
+    join_all(nodes.into_iter().map(probe))
+        .await
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+/// Writes the copy that the dialplan of a server without ARI reads, which survives a restart.
+async fn store(ami: &Ami, wanted: &Values) -> Result<(), AmiError> {
+    let action = |action, name: &str| Action::new(action).with("Family", ROUTES).with("Key", name);
+    let mut present = ami.database(ROUTES).await?;
+    for (name, value) in wanted.iter().filter(|(_, value)| !value.is_empty()) {
+        if present.remove(name).as_ref() != Some(value) {
+            ami.send(action("DBPut", name).with("Val", value)).await?;
+        }
+    }
+    for name in present.keys() {
+        ami.send(action("DBDel", name)).await?;
+    }
+    Ok(())
+}
+
+/// What Asterisk is known to hold; `None` at first.
+#[derive(Default)]
+struct Variables(Option<Values>);
+
+impl Variables {
+    async fn sync(&mut self, ami: &Ami, wanted: Values) -> Result<(), AmiError> {
+        if wanted.is_empty() && self.0.as_ref() == Some(&wanted) {
+            return Ok(());
+        }
+        // A reload with `clearglobalvars` removes them all.
+        let names = read(ami, NAMES).await?;
+        let written = self.0.take().filter(|_| !names.is_empty()).unwrap_or_default();
+        let mut changes = Values::new();
+        if !names.is_empty() {
+            let old = names
+                .split('&')
+                .chain([NAMES])
+                .chain(written.keys().map(String::as_str));
+            changes.extend(old.map(|name| (name.to_owned(), String::new())));
+        }
+        changes.extend(wanted.clone());
+        changes.retain(|name, value| written.get(name) != Some(&*value));
+        for (name, value) in changes {
+            ami.send(Action::new("Setvar").with("Variable", name).with("Value", value))
+                .await?;
+        }
+        self.0 = Some(wanted);
+        Ok(())
+    }
+}
+
+/// Uses the AMI connection that opens before the devices are pushed, so that emergency calls work early.
+pub(super) async fn keep(services: &Services, router: &Router) -> Result<(), Fault> {
+    let ami = services.connected_for_cdr().await;
+    let (mut follower, mut variables) = (Follower::new(services, &ami), Variables::default());
+    while services.is_claimed() {
+        let values = render(&*services.port, router).await?;
+        variables.sync(&ami, values.clone()).await?;
+        match &services.ari {
+            None => store(&ami, &values).await?,
+            Some(ari) => {
+                if let Some(standby) = Standby::of(ari) {
+                    let mut requests = Requests::new(ari);
+                    values.iter().for_each(|(name, value)| requests.set_global(name, value));
+                    standby.save(Part::Routes, requests).await;
+                }
+            }
+        }
+        if !follower.next(Some(RECHECK), matters).await {
+            break;
+        }
+    }
+    Ok(())
+}
+
+pub(crate) async fn withdraw(ami: &Ami) -> Result<(), Fault> {
+    Ok(Variables::default().sync(ami, BTreeMap::new()).await?)
+}

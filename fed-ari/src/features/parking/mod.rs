@@ -1,0 +1,153 @@
+//! Assigns parking slots across the federation, and finds parked calls.
+//!
+//! A call stays at the server where it was parked, and its slot shows in presence. Until it does, the live node with
+//! the lowest id reserves the slot. The two sides of a partition may fill the same slot; neither call is lost.
+
+use std::{
+    future::ready,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use fed_core::presence::Slot;
+use tokio::time::timeout;
+
+use crate::{
+    call::{Context, Ending, Feature, Result, Step, Then, entry},
+    names::PARKING_LOT,
+    runtime::Services,
+};
+
+pub(super) const FEATURE: Feature = Feature::new(&[
+    entry!("fed-park/park", park),
+    entry!("fed-park/retrieve", retrieve),
+    entry!("fed-park/here", unpark).unprivileged(),
+])
+.with_dialplan(&[include_str!("park.conf")])
+.with_task(|services, _| {
+    let arbiter = Arc::clone(&services);
+    services.peers.serve_json(SERVICE, move |_, slots: Vec<u32>| {
+        ready(Ok(reserve_here(&arbiter, &slots)))
+    });
+    Box::pin(ready(()))
+});
+
+const SERVICE: &str = "parking";
+const RESERVATION: Duration = Duration::from_secs(5);
+const PEER_TIMEOUT: Duration = Duration::from_millis(800);
+
+/// For all peers together. The dialplan waits three seconds.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+const FULL: Ending = Ending {
+    cause: Ending::FAILED.cause,
+    ..Ending::say("pbx-parkingfailed")
+};
+const EMPTY: Ending = Ending::say("pbx-invalidpark");
+
+/// Parks in the slot that the argument names, or in the first free one of the user's lots.
+async fn park(cx: &mut Context<'_>) -> Result<Step> {
+    let slots = match cx.argument.as_str() {
+        "" => Slot::of_user(&cx.map().view(), cx.user.as_ref())?,
+        slot => Vec::from_iter(Slot::named(&cx.map().view(), slot)?),
+    };
+    let Some(slot) = reserve(cx.services, &slots).await else {
+        return Ok(Step::End(FULL));
+    };
+    cx.set("FED_PARK_TIME", &slot.return_after.to_string()).await?;
+    cx.set("PARKINGEXTEN", &slot.number.to_string()).await?;
+    // `Park` announces the slot unless the transfer was blind.
+    let application = format!("Park({PARKING_LOT},t({})c(fed-park,return,1))", slot.return_after);
+    Ok(Step::Execute(application, Then::end(FULL)))
+}
+
+/// A call to a slot retrieves it. A blind transfer to a slot parks the call there.
+async fn retrieve(cx: &mut Context<'_>) -> Result<Step> {
+    if cx.read(["BLINDTRANSFER"]).await? != [""] {
+        return park(cx).await;
+    }
+    let node = cx
+        .argument
+        .parse()
+        .ok()
+        .and_then(|slot| cx.services.presence.table.lock().parked_at(slot));
+    let (argument, then) = (cx.argument.clone(), Then::end(EMPTY));
+    Ok(node.map_or(Step::End(EMPTY), |node| Step::Send {
+        node,
+        context: "fed-park",
+        argument,
+        then,
+    }))
+}
+
+async fn unpark(cx: &mut Context<'_>) -> Result<Step> {
+    Ok(Step::Execute(
+        format!("ParkedCall({PARKING_LOT},{})", cx.argument),
+        Then::end(Ending::NORMAL),
+    ))
+}
+
+fn is_free(services: &Services, slot: u32) -> bool {
+    services.presence.table.lock().parked_at(slot).is_none()
+}
+
+fn reserve_here(services: &Services, slots: &[u32]) -> Option<u32> {
+    let mut reserved = services.presence.reservations.lock();
+    reserved.retain(|_, since| since.elapsed() < RESERVATION);
+    let slot = slots
+        .iter()
+        .copied()
+        .find(|slot| !reserved.contains_key(slot) && is_free(services, *slot))?;
+    reserved.insert(slot, Instant::now());
+    Some(slot)
+}
+
+/// Reserves the first free slot at the first node that answers.
+async fn reserve(services: &Services, slots: &[Slot]) -> Option<Slot> {
+    // Without AMI the call could never be found again.
+    services.ami()?;
+    let free: Vec<u32> = slots
+        .iter()
+        .map(|slot| slot.number)
+        .filter(|slot| is_free(services, *slot))
+        .collect();
+    let ask = async {
+        for node in services.live_nodes() {
+            if let Ok(slot) = services.peers.request_json(node, SERVICE, &free, PEER_TIMEOUT).await {
+                return slot;
+            }
+        }
+        reserve_here(services, &free)
+    };
+    let number: Option<u32> = timeout(TIMEOUT, ask)
+        .await
+        .unwrap_or_else(|_| reserve_here(services, &free));
+    slots.iter().copied().find(|slot| Some(slot.number) == number)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::call::testing::{Office, Script};
+
+    #[test]
+    fn a_slot_is_reserved_once() {
+        let office = Office::new();
+        let reserved = [(); 3].map(|()| reserve_here(&office.services, &[701, 702]));
+        assert_eq!(reserved, [Some(701), Some(702), None]);
+    }
+
+    #[tokio::test]
+    async fn an_empty_slot_is_announced_and_nothing_is_parked_without_ami() {
+        let office = Office::new();
+        assert_eq!(
+            office.call(&mut Script::of("ann"), "fed-park/retrieve", "701").await,
+            Step::End(EMPTY)
+        );
+        let mut transferred = Script::of("ann").with("BLINDTRANSFER", "PJSIP/cat-00000002");
+        assert_eq!(
+            office.call(&mut transferred, "fed-park/retrieve", "701").await,
+            Step::End(FULL)
+        );
+    }
+}

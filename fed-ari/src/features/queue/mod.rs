@@ -1,0 +1,127 @@
+//! Call queues. Every server defines every queue, and the callers of one wait at its owner.
+
+mod file;
+
+use fed_core::{
+    call::{Destination, Origin},
+    kinds::{Kind, Music, Queue, Schema, UserOptions},
+};
+
+use super::hosting;
+use crate::{
+    call::{Context, Ending, Feature, Result, Router, Step, Then, entry},
+    names::PREFIX,
+    runtime::{Follower, Services, link},
+};
+
+pub(super) const FEATURE: Feature = Feature::new(&[
+    entry!("fed-queue/s", enter),
+    entry!("fed-queue/join", join),
+    entry!("fed-queue/here", wait).unprivileged(),
+    entry!("fed-queue/left", left).unprivileged(),
+])
+.with_dialplan(&[include_str!("agent.conf")])
+.with_task(|services, router| Box::pin(async move { link::repeat("queues", || keep(&services, &router)).await }));
+
+async fn enter(cx: &mut Context<'_>) -> Result<Step> {
+    hosting::remember(cx, Queue::NAME, &cx.argument.clone()).await?;
+    cx.set("FED_JOINED", "").await?;
+    cx.answer().await?;
+    Ok(Step::enter("fed-hosted/s", ""))
+}
+
+/// The target is `id~joined~priority~timeout~number`. Earlier releases overflow to the number.
+async fn join(cx: &mut Context<'_>) -> Result<Step> {
+    let (id, queue) = (cx.argument.clone(), cx.record::<Queue>()?);
+    let timeout = Some(queue.max_wait)
+        .filter(|wait| *wait > 0)
+        .map(|wait| wait.to_string())
+        .unwrap_or_default();
+    let number = queue
+        .number
+        .first()
+        .filter(|_| overflows(&queue))
+        .cloned()
+        .unwrap_or_default();
+    let target = |joined, priority| format!("{id}~{joined}~{priority}~{timeout}~{number}");
+    hosting::send_to_owner(cx, (Queue::NAME, "fed-queue"), target).await
+}
+
+fn overflows(queue: &Queue) -> bool {
+    queue.overflow.is_some() || queue.mailbox.is_some()
+}
+
+async fn wait(cx: &mut Context<'_>) -> Result<Step> {
+    let [id, joined, priority, timeout] = cx.arguments();
+    hosting::remember(cx, Queue::NAME, &id).await?;
+    cx.set("FED_JOINED", &joined).await?;
+    cx.set("QUEUE_PRIO", &priority).await?;
+    cx.answer().await?;
+    cx.argument = id;
+    let application = format!("Queue({PREFIX}{},,,,{timeout})", cx.argument);
+    Ok(Step::Execute(
+        application,
+        Then::ask("fed-queue/left", Ending::UNAVAILABLE),
+    ))
+}
+
+/// The queue is full, or the caller has waited too long.
+async fn left(cx: &mut Context<'_>) -> Result<Step> {
+    // A queue that was just added may not be loaded yet.
+    if cx.read(["QUEUESTATUS"]).await? == ["UNKNOWN"] {
+        return hosting::retry(cx).await;
+    }
+    cx.set("QUEUE_PRIO", "0").await?;
+    cx.set("BLINDTRANSFER", "").await?;
+    if !overflows(&cx.record()?) {
+        return Ok(Step::End(Ending::UNAVAILABLE));
+    }
+    let queue = Destination::Record(Schema::of::<Queue>().reference(&cx.argument)?);
+    cx.pass_on(queue, Origin::Overflow, Ending::UNAVAILABLE).await
+}
+
+async fn keep(services: &Services, router: &Router) -> Result {
+    if services.ari.is_none() {
+        return std::future::pending().await;
+    }
+    let ami = services.connected().await;
+    let (mut follower, mut file) = (Follower::new(services, &ami), file::QueueFile::open(&ami).await?);
+    let kinds = [Queue::NAME, UserOptions::NAME, Music::NAME];
+    loop {
+        let dropped = file.sync(services, &ami).await?;
+        hosting::hand_over::<Queue>(services, &ami, router, &dropped).await?;
+        let matters = |change: &_| Follower::is_of(change, &kinds) || Follower::moves_hosts(change);
+        if !follower.next(hosting::recheck(services)?, matters).await {
+            return Ok(());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::call::testing::{Office, Script};
+
+    #[tokio::test]
+    async fn a_caller_waits_at_the_owner_and_then_overflows() {
+        let (office, mut script) = (Office::new(), Script::of("ann"));
+        office.put(
+            "queue",
+            "q",
+            r#"{"number":["600"],"member":["cat"],"max_wait":9,"overflow":"1002","node":"n1"}"#,
+        );
+        let step = office.call(&mut script, "fed-queue/s", "q").await;
+        assert!(
+            matches!(&step, Step::Execute(queue, _) if queue == "Queue(fed-q,,,,9)"),
+            "{step:?}"
+        );
+        assert_eq!((script.get("FED_HOSTED"), script.get("QUEUE_PRIO")), ("queue/q", "0"));
+        let step = office.call(&mut script, "fed-queue/left", "q").await;
+        assert_eq!(step, Step::Route(Destination::parse("queue:q"), Origin::Overflow));
+        let mut circling = script.with("FED_FORWARDS", "11111");
+        assert_eq!(
+            office.call(&mut circling, "fed-queue/left", "q").await,
+            Step::End(Ending::UNAVAILABLE)
+        );
+    }
+}

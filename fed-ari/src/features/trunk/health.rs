@@ -1,0 +1,191 @@
+//! Polls Asterisk for the state of this node's trunks. Some of its replies contain passwords, so none is logged.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::{State, limit::Counted, line::Line, read};
+use crate::{
+    ami::{Action, Ami, AmiError, Packet},
+    runtime::{Fault, Services, config_file::unless_refused},
+};
+
+const INTERVAL: Duration = Duration::from_secs(1);
+const INTERVAL_PER_TRUNK: Duration = Duration::from_millis(100);
+
+/// The state of one trunk at one node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TrunkHealth {
+    /// The trunk's id.
+    pub trunk: String,
+    /// `registered`, `up`, `unmonitored`, `pending`, `rejected`, `unreachable` or `failed`.
+    pub state: &'static str,
+    /// Whether this node owns the registration.
+    pub owner: bool,
+    /// Its calls at this node.
+    pub channels: u64,
+    /// What is wrong, and the remedy.
+    pub problem: Option<String>,
+}
+
+impl Services {
+    /// The trunks that run at this node, as of the last poll.
+    pub fn trunk_health(&self) -> Vec<TrunkHealth> {
+        self.state::<State>().health.lock().clone()
+    }
+
+    /// The same in the OpenMetrics text format.
+    pub fn trunk_metrics(&self) -> String {
+        let trunks = self.trunk_health();
+        let gauge = |name: &str, help: &str, value: fn(&TrunkHealth) -> u64| {
+            let head = format!("# HELP {name} {help}\n# TYPE {name} gauge\n");
+            let samples = trunks
+                .iter()
+                .map(|one| format!("{name}{{trunk=\"{}\"}} {}\n", one.trunk, value(one)));
+            std::iter::once(head).chain(samples).collect::<String>()
+        };
+        [
+            gauge(
+                "fed_trunk_up",
+                "1 unless the trunk has a problem at this node.",
+                |one| one.problem.is_none().into(),
+            ),
+            gauge("fed_trunk_registered", "1 if this node is registered.", |one| {
+                (one.state == "registered").into()
+            }),
+            gauge("fed_trunk_channels", "Calls on the trunk at this node.", |one| {
+                one.channels
+            }),
+        ]
+        .concat()
+    }
+}
+
+/// What Asterisk reports, in the words of its channel driver.
+struct Observed {
+    /// `None` if it does not have the trunk.
+    probe: Option<String>,
+    registration: String,
+    last_call_refused: bool,
+    channels: u64,
+}
+
+pub(super) async fn poll(services: &Services) {
+    loop {
+        let (mut trunks, before) = (Vec::new(), services.trunk_health());
+        for line in Line::all_here(&*services.port).unwrap_or_default() {
+            let observed = observe(services, &line).await;
+            let (state, problem) = match &observed {
+                Ok(observed) => judge(&line, observed),
+                Err(fault) => ("failed", Some(fault.to_string())),
+            };
+            let was = before.iter().find(|old| old.trunk == line.id).map(|old| old.state);
+            // The first poll may precede the provisioning.
+            if was.is_some_and(|was| was != state) {
+                match &problem {
+                    Some(problem) => tracing::warn!(trunk = line.id, state, "{problem}"),
+                    None => tracing::info!(trunk = line.id, state, "the state of a trunk changed"),
+                }
+            }
+            let channels = observed.map_or(0, |observed| observed.channels);
+            trunks.push(TrunkHealth {
+                trunk: line.id,
+                state,
+                owner: line.registers,
+                channels,
+                problem,
+            });
+        }
+        let pause = INTERVAL + INTERVAL_PER_TRUNK * trunks.len() as u32;
+        *services.state::<State>().health.lock() = trunks;
+        // Polling, because Asterisk's registration events do not name the trunk.
+        sleep(pause).await;
+    }
+}
+
+/// The header `wanted` of the first event in a list that has `value` in the header `key`.
+async fn find(ami: &Ami, action: Action, (key, value): (&str, &str), wanted: &str) -> Result<Option<String>, AmiError> {
+    let events: Vec<Packet> = unless_refused(ami.list(action).await)?.unwrap_or_default();
+    Ok(events
+        .iter()
+        .find(|event| event.get(key) == value)
+        .map(|event| event.get(wanted).to_ascii_lowercase()))
+}
+
+async fn observe(services: &Services, line: &Line) -> Result<Observed, Fault> {
+    let ami = services
+        .ami()
+        .ok_or("AMI is not connected: run `fed-node doctor` at this node")?;
+    if let Some(fault) = services.state::<State>().faults.lock().get(&line.id) {
+        return Err(fault.as_str().into());
+    }
+    let name = line.name();
+    let named = ("ObjectName", name.as_str());
+    let (probe, registration) = match line.provider.is_iax2() {
+        true => (
+            find(&ami, Action::new("IAXpeerlist"), named, "Status"),
+            find(&ami, Action::new("IAXregistry"), ("Username", line.username()), "State"),
+        ),
+        false => (
+            find(
+                &ami,
+                Action::new("PJSIPShowEndpoint").with("Endpoint", &name),
+                ("Event", "ContactStatusDetail"),
+                "Status",
+            ),
+            find(&ami, Action::new("PJSIPShowRegistrationsOutbound"), named, "Status"),
+        ),
+    };
+    Ok(Observed {
+        probe: probe.await?,
+        registration: if line.registers {
+            registration.await?.unwrap_or_default()
+        } else {
+            String::new()
+        },
+        last_call_refused: !read(&ami, &format!("FED_REFUSED_{}", line.id)).await?.is_empty(),
+        channels: Counted::Trunk.count(&ami, &line.id).await?,
+    })
+}
+
+fn judge(line: &Line, observed: &Observed) -> (&'static str, Option<String>) {
+    let (id, provider, address) = (&line.id, &line.trunk.provider, line.address());
+    let Some(probe) = observed.probe.as_deref().and_then(|probe| probe.split(' ').next()) else {
+        let why =
+            "Asterisk has not loaded it: run `fed-node asterisk-config --write` and `fed-node doctor` at this node";
+        return ("failed", Some(why.to_owned()));
+    };
+    let password = format!("check the username, and run `fed-node trunk set {id} --password-file FILE`");
+    match (probe, observed.registration.as_str()) {
+        ("unreachable" | "lagged", _) | (_, "timeout") => {
+            let remedy = "check its host, its port and the firewall, or set --qualify 0 if it ignores probes";
+            (
+                "unreachable",
+                Some(format!("provider {provider} does not answer at {address}: {remedy}")),
+            )
+        }
+        (_, "rejected" | "no authentication") => (
+            "rejected",
+            Some(format!(
+                "provider {provider} did not accept the registration: {password}"
+            )),
+        ),
+        (_, "registered") => ("registered", None),
+        _ if line.registers => ("pending", None),
+        _ if observed.last_call_refused && !line.trunk.register => {
+            let remedy = if line.trunk.username.is_some() {
+                &password
+            } else {
+                "have it allow this node's address"
+            };
+            (
+                "rejected",
+                Some(format!("provider {provider} refused the last call: {remedy}")),
+            )
+        }
+        ("reachable" | "ok", _) => ("up", None),
+        _ if line.provider.qualify == 0 => ("unmonitored", None),
+        _ => ("pending", None),
+    }
+}

@@ -1,0 +1,264 @@
+//! A trunk together with its provider, and what Asterisk needs for it.
+
+use fed_core::{
+    ids::NodeId,
+    kinds::{Provider, Schema, Trunk},
+    kv::StoreError,
+    map::MapView,
+    trunks::Servers,
+};
+
+use crate::{port::MapPort, render::NO_MESSAGES};
+
+const CONTEXT: &str = "fed-inbound";
+
+pub(crate) type Options = Vec<(&'static str, String)>;
+
+/// The name of a trunk's objects in Asterisk. No device id begins with `fed-`.
+pub(crate) fn object_name(trunk: &str) -> String {
+    format!("fed-line-{trunk}")
+}
+
+pub(crate) struct Line {
+    pub(crate) id: String,
+    pub(crate) trunk: Trunk,
+    pub(crate) provider: Provider,
+    pub(crate) owner: Option<NodeId>,
+    /// Whether this node is the owner.
+    pub(crate) registers: bool,
+    runs_here: bool,
+}
+
+fn options(pairs: &[(&'static str, &str)]) -> Options {
+    let set = pairs.iter().filter(|(_, value)| !value.is_empty());
+    set.map(|(name, value)| (*name, (*value).to_owned())).collect()
+}
+
+fn bracketed(host: &str) -> String {
+    if host.contains(':') {
+        format!("[{host}]")
+    } else {
+        host.to_owned()
+    }
+}
+
+impl Line {
+    fn read(view: &MapView<'_>, servers: &Servers, here: NodeId, id: &str) -> Result<Option<Self>, StoreError> {
+        let Some(trunk) = view.record::<Trunk>(id)? else {
+            return Ok(None);
+        };
+        let owner = servers.owner(id, &trunk);
+        Ok(view.record::<Provider>(&trunk.value.provider)?.map(|provider| Self {
+            id: id.to_owned(),
+            provider: provider.value,
+            owner,
+            registers: owner == Some(here),
+            runs_here: servers.runs_here(&trunk.value),
+            trunk: trunk.value,
+        }))
+    }
+
+    pub(crate) fn find(port: &dyn MapPort, id: &str) -> Result<Option<Self>, StoreError> {
+        let snapshot = port.local();
+        Self::read(
+            &snapshot.view(),
+            &Servers::read(&snapshot.view(), port.here())?,
+            port.here(),
+            id,
+        )
+    }
+
+    /// The trunks that run at this node.
+    pub(crate) fn all_here(port: &dyn MapPort) -> Result<Vec<Self>, StoreError> {
+        let (snapshot, mut lines) = (port.local(), Vec::new());
+        let view = snapshot.view();
+        if view.record_count(Schema::of::<Trunk>())? > 0 {
+            let servers = Servers::read(&view, port.here())?;
+            for (id, _) in view.record_bodies(Schema::of::<Trunk>(), "", usize::MAX)? {
+                lines.extend(Self::read(&view, &servers, port.here(), &id)?.filter(|line| line.runs_here));
+            }
+        }
+        Ok(lines)
+    }
+
+    pub(crate) fn name(&self) -> String {
+        object_name(&self.id)
+    }
+
+    pub(crate) fn dial_string(&self, number: &str) -> String {
+        match self.provider.is_iax2() {
+            true => format!("IAX2/{}/{number}", self.name()),
+            false => format!("PJSIP/{number}@{}", self.name()),
+        }
+    }
+
+    /// As [`Line::dial_string`], but Asterisk calls the provider even if it does not answer probes.
+    pub(crate) fn forced_dial_string(&self, number: &str) -> String {
+        match self.provider.is_iax2() {
+            true => format!("IAX2/{}/{number}", self.unprobed_name()),
+            false => {
+                let user = format!("sip:{}@", number.replace('#', "%23"));
+                format!("PJSIP/{}/{}", self.name(), self.uris().0.replacen("sip:", &user, 1))
+            }
+        }
+    }
+
+    fn unprobed_name(&self) -> String {
+        format!("fed-unprobed-{}", self.id)
+    }
+
+    pub(crate) fn username(&self) -> &str {
+        self.trunk.username.as_deref().unwrap_or_default()
+    }
+
+    pub(crate) fn password(&self) -> &str {
+        self.trunk.password.as_deref().unwrap_or_default()
+    }
+
+    /// `host` or `host:port`.
+    pub(crate) fn address(&self) -> String {
+        match self.provider.port {
+            0 => bracketed(&self.provider.host),
+            port => format!("{}:{port}", bracketed(&self.provider.host)),
+        }
+    }
+
+    fn domain(&self) -> String {
+        bracketed(self.provider.domain.as_ref().unwrap_or(&self.provider.host))
+    }
+
+    /// The request URI, and the outbound proxy or nothing.
+    fn uris(&self) -> (String, String) {
+        let uri = |address: String| match self.provider.protocol.as_str() {
+            "udp" => format!("sip:{address}"),
+            protocol => format!("sip:{address};transport={protocol}"),
+        };
+        match self.provider.domain {
+            Some(_) => (uri(self.domain()), format!("{};lr", uri(self.address()))),
+            None => (uri(self.address()), String::new()),
+        }
+    }
+
+    fn codecs(&self) -> String {
+        format!("!all,{}", self.provider.codec.join(","))
+    }
+
+    /// The provider's realm is not known beforehand, so this needs the password and not a digest.
+    pub(crate) fn auth(&self) -> Options {
+        options(&[("username", self.trunk.login()), ("password", self.password())])
+    }
+
+    pub(crate) fn aor(&self) -> Options {
+        let ((uri, proxy), qualify) = (self.uris(), self.provider.qualify.to_string());
+        options(&[
+            ("contact", &uri),
+            ("outbound_proxy", &proxy),
+            ("qualify_frequency", &qualify),
+        ])
+    }
+
+    pub(crate) fn endpoint(&self) -> Options {
+        let (name, domain, has_account) = (self.name(), self.domain(), self.trunk.username.is_some());
+        options(&[
+            ("context", CONTEXT),
+            ("message_context", NO_MESSAGES),
+            ("set_var", &format!("FED_TRUNK={}", self.id)),
+            ("identify_by", "ip"),
+            ("allow_transfer", "no"),
+            ("allow_subscribe", "no"),
+            ("aors", &name),
+            ("outbound_auth", if has_account { &name } else { "" }),
+            ("outbound_proxy", &self.uris().1),
+            ("transport", self.provider.transport.as_deref().unwrap_or_default()),
+            (
+                "from_user",
+                if self.provider.caller_id_in_from {
+                    ""
+                } else {
+                    self.username()
+                },
+            ),
+            ("from_domain", if has_account { &domain } else { "" }),
+            ("allow", &self.codecs()),
+            (
+                "media_encryption",
+                if self.provider.protocol == "tls" { "sdes" } else { "no" },
+            ),
+            ("direct_media", "no"),
+            ("rtp_symmetric", "yes"),
+            ("send_pai", "yes"),
+            // Both would reveal internal numbers.
+            ("send_diversion", "no"),
+            ("send_connected_line", "no"),
+        ])
+    }
+
+    pub(crate) fn identify(&self) -> Options {
+        options(&[
+            ("endpoint", &self.name()),
+            ("match", &self.provider.sources().join(",")),
+        ])
+    }
+
+    pub(crate) fn registration(&self) -> Options {
+        let (name, (uri, proxy)) = (self.name(), self.uris());
+        options(&[
+            ("server_uri", &uri),
+            ("client_uri", &format!("sip:{}@{}", self.username(), self.domain())),
+            ("contact_user", self.username()),
+            ("outbound_auth", &name),
+            ("outbound_proxy", &proxy),
+            ("transport", self.provider.transport.as_deref().unwrap_or_default()),
+            ("expiration", &self.trunk.expiry.to_string()),
+            ("line", "yes"),
+            ("endpoint", &name),
+            ("max_random_initial_delay", "0"),
+            // Never give up, but retry a rejected password slowly: providers lock accounts.
+            ("max_retries", "1000000000"),
+            ("retry_interval", "10"),
+            ("forbidden_retry_interval", "120"),
+            ("fatal_retry_interval", "120"),
+        ])
+    }
+
+    /// The sections of `iax.conf` for calls to and from the provider.
+    pub(crate) fn iax_sections(&self) -> [(String, Options); 3] {
+        let provider = &self.provider;
+        let both = options(&[
+            ("secret", self.password()),
+            ("auth", "md5"),
+            ("context", CONTEXT),
+            ("allow", &self.codecs()),
+            ("transfer", "no"),
+        ]);
+        let interval_ms = (provider.qualify * 1_000).to_string();
+        let peer = options(&[
+            ("type", "peer"),
+            ("host", &provider.host),
+            (
+                "port",
+                &if provider.port == 0 {
+                    String::new()
+                } else {
+                    provider.port.to_string()
+                },
+            ),
+            ("username", self.username()),
+        ]);
+        let probes = options(&[
+            ("qualify", if provider.qualify == 0 { "no" } else { "3000" }),
+            ("qualifyfreqok", &interval_ms),
+            ("qualifyfreqnotok", &interval_ms),
+        ]);
+        let mut user = options(&[("type", "user"), ("setvar", &format!("FED_TRUNK={}", self.id))]);
+        if !provider.has_named_source() {
+            user.push(("deny", "0.0.0.0/0,::/0".to_owned()));
+            user.extend(provider.sources().iter().map(|source| ("permit", source.clone())));
+        }
+        [
+            (self.name(), [peer.clone(), probes, both.clone()].concat()),
+            (self.unprobed_name(), [peer, both.clone()].concat()),
+            (self.trunk.login().to_owned(), [user, both].concat()),
+        ]
+    }
+}

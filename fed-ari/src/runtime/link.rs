@@ -1,0 +1,143 @@
+//! The lifecycle of the AMI connections, and of the tasks that depend on them.
+
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+use fed_core::ids::Revision;
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
+
+use super::{
+    Fault, Services,
+    bridge_status::{BridgeStatus, Phase},
+    busy_lamps, channels, extensions, message_lamps,
+    publisher::Account,
+};
+use crate::{
+    ami::{Action, Ami, genuine},
+    client::{AriClient, ObjectType},
+    names::{AMI_ADDRESS, AMI_USER, PUBLISHER},
+};
+
+const RETRY: Duration = Duration::from_secs(2);
+
+/// How often an Asterisk without the service stanzas is checked for them.
+const RECHECK: Duration = Duration::from_secs(10);
+
+/// How often the connection for call records is tested.
+const PING_EVERY: Duration = Duration::from_secs(10);
+
+/// The revision up to which the bridge has provisioned Asterisk; `None` while it has no link.
+pub(crate) type Written = watch::Receiver<Option<Revision>>;
+
+/// Checks that the running Asterisk has the service stanzas and accepts the AMI login.
+///
+/// # Errors
+/// What is missing.
+pub async fn check(ari: &AriClient) -> Result<(), String> {
+    match timeout(ari.config().timeouts.request, connect(ari)).await {
+        Ok(Ok(Some(_))) => Ok(()),
+        Ok(Ok(None)) => Err(format!("Asterisk has not loaded [{PUBLISHER}] from pjsip.conf")),
+        Ok(Err(fault)) => Err(fault.to_string()),
+        Err(_) => Err("the AMI login timed out".to_owned()),
+    }
+}
+
+/// Asks Asterisk for its AMI address and logs in. Returns `None` if it lacks the service stanzas.
+pub(crate) async fn connect(ari: &AriClient) -> Result<Option<Ami>, Fault> {
+    if let Some(classic) = ari.classic() {
+        return ari.ami_login(classic.address, AMI_USER).await.map(Some);
+    }
+    let endpoint = ari.get_object(ObjectType::Endpoint, PUBLISHER).await?;
+    let Some(address) = endpoint.as_ref().and_then(|fields| fields.get(AMI_ADDRESS)) else {
+        return Ok(None);
+    };
+    let address: SocketAddr = address.parse()?;
+    ari.ami_login(address, AMI_USER).await.map(Some)
+}
+
+/// Keeps AMI connected while the bridge has a link, and so only while this node owns the Asterisk.
+pub(super) async fn run(services: &Arc<Services>, ari: &AriClient, written: Written) {
+    let mut link = written.clone();
+    while link.wait_for(Option::is_some).await.is_ok() {
+        let connections = repeat("AMI", || async {
+            let result = serve(services, ari, &written).await;
+            services.disconnect();
+            result
+        });
+        tokio::select! {
+            () = connections => {}
+            _ = link.wait_for(Option::is_none) => {}
+        }
+        services.disconnect();
+    }
+}
+
+pub(super) fn is_claimed(status: &BridgeStatus) -> bool {
+    matches!(status.phase, Phase::Reconciling | Phase::Up)
+}
+
+/// Keeps a second connection for call records, because Asterisk does not repeat missed events.
+///
+/// It opens as soon as this node has claimed the Asterisk, before the resync, and outlasts the bridge's link.
+pub(super) async fn run_cdr(services: &Services, ari: &AriClient, status: watch::Receiver<BridgeStatus>) {
+    repeat("call records", || async {
+        if status.clone().wait_for(is_claimed).await.is_err() {
+            return Ok(());
+        }
+        let Some(ami) = connect(ari).await? else {
+            sleep(RECHECK).await;
+            return Ok(());
+        };
+        services.cdr_ami.send_replace(Some(ami.clone()));
+        let mut action = Action::new("Events").with("EventMask", "cdr,user");
+        while !ami.is_closed() {
+            // An action that is not answered closes the connection.
+            let _ = ami.send(action).await;
+            let _ = timeout(PING_EVERY, ami.closed()).await;
+            action = Action::new("Ping");
+        }
+        Ok(())
+    })
+    .await;
+}
+
+/// Runs one connection to its end.
+async fn serve(services: &Arc<Services>, ari: &AriClient, written: &Written) -> Result<(), Fault> {
+    let Some(ami) = connect(ari).await? else {
+        sleep(RECHECK).await;
+        return Ok(());
+    };
+    for filter in genuine::filters() {
+        let add = Action::new("Filter").with("Operation", "Add");
+        ami.send(add.with("Filter", filter)).await?;
+    }
+    tracing::debug!("connected to AMI");
+    super::native_bridging::suspend_if_needed(&ami).await?;
+    services.ami.send_replace(Some(ami.clone()));
+    let account = Account::new(ari, &ami);
+    // Lamps need PJSIP.
+    tokio::select! {
+        biased;
+        () = ami.closed() => Ok(()),
+        result = channels::track(services, &ami, ari.drivers()) => result,
+        () = repeat("the short call path", || extensions::keep(services, &ami)) => Ok(()),
+        () = repeat("busy lamps", || busy_lamps::run(services, &ami, &account)), if ari.has_ari() => Ok(()),
+        () = repeat("message lamps", || message_lamps::run(services, ari, &ami, &account, written.clone())),
+            if ari.has_ari() => Ok(()),
+    }
+}
+
+/// Restarts a task whenever it ends. A repeated failure is logged once.
+pub(crate) async fn repeat<F: Future<Output = Result<(), Fault>>>(name: &str, task: impl Fn() -> F) {
+    let mut previous = None;
+    loop {
+        let fault = task().await.err().map(|fault| fault.to_string());
+        if let Some(why) = fault.as_ref().filter(|_| fault != previous) {
+            tracing::warn!("{name} unavailable: {why}; see `fed-node doctor`");
+        }
+        previous = fault;
+        sleep(RETRY).await;
+    }
+}

@@ -1,0 +1,242 @@
+//! What the call features share: the map, ARI, AMI, requests between nodes, presence and lamps.
+//!
+//! An Asterisk without the service stanzas gets no AMI connection, and whatever needs one stays idle.
+
+pub(crate) mod bridge_status;
+mod busy_lamps;
+mod channels;
+pub(crate) mod config_file;
+mod dirty;
+pub(crate) mod extensions;
+mod follower;
+mod hints;
+pub(crate) mod link;
+mod message_lamps;
+mod native_bridging;
+pub(crate) mod peers;
+mod presence;
+mod publisher;
+mod recent;
+mod turns;
+
+use std::{
+    any::{Any, TypeId},
+    collections::HashMap,
+    path::PathBuf,
+    sync::{Arc, OnceLock},
+};
+
+use fed_core::{
+    call::LocalTime,
+    ids::{DeviceId, NodeId, Revision, UserId},
+    kinds::Sound,
+    kv::StoreError,
+    map::MapView,
+    presence::Call,
+};
+use jiff::{Timestamp, tz::TimeZone};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use self::{
+    bridge_status::BridgeStatus,
+    peers::{PeerTransport, Peers},
+    presence::Presence,
+    turns::Turns,
+};
+pub(crate) use self::{follower::Follower, recent::Recent};
+use crate::{ami::Ami, client::AriClient, port::MapPort};
+
+/// Why a handler or a background task failed. It is only logged.
+pub(crate) type Fault = Box<dyn std::error::Error + Send + Sync>;
+
+/// The time in an IANA time zone; `None` if this host's database lacks it.
+pub fn local_time(zone: &str) -> Option<LocalTime> {
+    let now = TimeZone::get(zone).ok()?.to_datetime(Timestamp::now());
+    Some(LocalTime::new(
+        (now.year() as u16, now.month() as u16, now.day() as u16),
+        now.weekday().to_monday_zero_offset() as u8,
+        now.hour() as u16 * 60 + now.minute() as u16,
+    ))
+}
+
+/// What the background tasks and AGI handlers of services work with. Every node has one.
+pub struct Services {
+    /// The map.
+    pub port: Arc<dyn MapPort>,
+    /// This node's Asterisk, if it has one with ARI.
+    pub ari: Option<AriClient>,
+    /// Requests to and from other nodes.
+    pub peers: Peers,
+    /// This node's data folder.
+    pub data_dir: PathBuf,
+    /// This node's Asterisk, with or without ARI.
+    asterisk: Option<AriClient>,
+    ami: watch::Sender<Option<Ami>>,
+    cdr_ami: watch::Sender<Option<Ami>>,
+    bridge_status: OnceLock<watch::Receiver<BridgeStatus>>,
+    pub(crate) presence: Presence,
+    pub(crate) turns: Turns,
+    /// Where Asterisk finds the audio of sounds.
+    pub(crate) sound_folder: Option<PathBuf>,
+    /// The revision that the [`extensions`] reflect; `None` while the dialplan does not depend on them.
+    extensions: watch::Sender<Option<Revision>>,
+    states: Mutex<HashMap<TypeId, Arc<dyn Any + Send + Sync>>>,
+}
+
+impl Services {
+    /// Nothing happens until [`Services::run`].
+    pub fn new(
+        port: Arc<dyn MapPort>,
+        ari: Option<AriClient>,
+        transport: Box<dyn PeerTransport>,
+        data_dir: PathBuf,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            peers: Peers::new(port.here(), transport),
+            presence: Presence::new(port.here()),
+            ami: watch::Sender::new(None),
+            cdr_ami: watch::Sender::new(None),
+            bridge_status: OnceLock::new(),
+            port,
+            ari: ari.clone().filter(AriClient::has_ari),
+            sound_folder: ari
+                .as_ref()
+                .and_then(AriClient::store)
+                .map(|store| store.sound_folder()),
+            asterisk: ari,
+            data_dir,
+            turns: Turns::default(),
+            extensions: watch::Sender::new(None),
+            states: Mutex::default(),
+        })
+    }
+
+    /// [`Services::run`], given what the bridge has written and its status.
+    pub(crate) fn run_beside(
+        self: Arc<Self>,
+        bridge: Option<(link::Written, watch::Receiver<BridgeStatus>)>,
+    ) -> impl Future<Output = ()> + Send + use<> {
+        if let Some((_, status)) = &bridge {
+            self.bridge_status.get_or_init(|| status.clone());
+        }
+        presence::serve(&self);
+        turns::serve(&self);
+        let running = Running(self);
+        async move {
+            let services = &running.0;
+            let link = async {
+                if let (Some(ari), Some((written, status))) = (&services.asterisk, bridge) {
+                    tokio::join!(link::run(services, ari, written), link::run_cdr(services, ari, status));
+                }
+            };
+            tokio::join!(presence::follow_map(services), link);
+        }
+    }
+
+    /// What a feature keeps in memory, one value for each type.
+    pub(crate) fn state<T: Any + Default + Send + Sync>(&self) -> Arc<T> {
+        let mut states = self.states.lock();
+        let state = states
+            .entry(TypeId::of::<T>())
+            .or_insert_with(|| Arc::new(T::default()));
+        Arc::clone(state)
+            .downcast()
+            .expect("each value is stored under its type")
+    }
+
+    /// The name by which Asterisk plays a sound, if this server holds its audio.
+    pub(crate) fn sound_file(&self, view: &MapView<'_>, id: &str) -> Result<Option<String>, StoreError> {
+        let path = self
+            .sound_folder
+            .as_ref()
+            .zip(Sound::audio_of(view, id)?)
+            .map(|(folder, audio)| folder.join(audio));
+        Ok(path
+            .filter(|path| path.with_extension("wav").is_file())
+            .map(|path| path.display().to_string()))
+    }
+
+    /// The open AMI connection, if there is one.
+    pub fn ami(&self) -> Option<Ami> {
+        self.ami.borrow().clone().filter(|ami| !ami.is_closed())
+    }
+
+    /// Waits for an open AMI connection. Asterisk may have restarted since the previous one.
+    pub async fn connected(&self) -> Ami {
+        open(&self.ami).await
+    }
+
+    /// Waits for the AMI connection for `Cdr` and `UserEvent` events, which does not depend on provisioning.
+    pub async fn connected_for_cdr(&self) -> Ami {
+        open(&self.cdr_ami).await
+    }
+
+    /// Whether this node owns its Asterisk, which it may still be provisioning.
+    pub(crate) fn is_claimed(&self) -> bool {
+        self.bridge_status
+            .get()
+            .is_some_and(|status| link::is_claimed(&status.borrow()))
+    }
+
+    /// The nodes that have a session in the local replica, in ascending order.
+    pub fn live_nodes(&self) -> Vec<NodeId> {
+        presence::sessions(&*self.port).into_keys().collect()
+    }
+
+    /// The calls of a device at all nodes.
+    pub fn calls_of_device(&self, device: &DeviceId) -> Vec<Call> {
+        self.presence.table.lock().calls(std::slice::from_ref(device))
+    }
+
+    /// The calls of a user's devices at all nodes.
+    pub fn calls_of_user(&self, user: &UserId) -> Vec<Call> {
+        let devices = self.port.local().view().device_ids_of(user).unwrap_or_default();
+        self.presence.table.lock().calls(&devices)
+    }
+
+    /// Keeps the device state `Fed:<name>` of a number, user or device up to date in this node's Asterisk.
+    pub fn watch(&self, name: &str) {
+        self.presence.busy_lamps.watch(name);
+    }
+
+    /// Sets the counts for the message lamps of a user's phones at this node.
+    pub fn set_message_counts(&self, user: &UserId, new: u32, old: u32) {
+        self.presence.message_lamps.set(user, (new, old));
+    }
+
+    /// Closes AMI and withdraws the presence that was learned through it.
+    fn disconnect(&self) {
+        if let Some(ami) = self.ami.send_replace(None) {
+            ami.close();
+        }
+        self.presence.clear();
+    }
+}
+
+/// Waits until `slot` holds an open connection.
+async fn open(slot: &watch::Sender<Option<Ami>>) -> Ami {
+    let mut connections = slot.subscribe();
+    loop {
+        if let Some(ami) = slot.borrow().clone().filter(|ami| !ami.is_closed()) {
+            return ami;
+        }
+        // The sender outlives the receiver, so this cannot fail.
+        let _ = connections.changed().await;
+    }
+}
+
+/// Closes AMI when the services stop, and drops the handlers and tasks that refer back to the services.
+struct Running(Arc<Services>);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.0.peers.stop_serving();
+        self.0.states.lock().clear();
+        self.0.presence.stop_sending();
+        self.0.disconnect();
+        if let Some(ami) = self.0.cdr_ami.send_replace(None) {
+            ami.close();
+        }
+    }
+}

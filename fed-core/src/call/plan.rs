@@ -1,0 +1,58 @@
+//! What a call does, step by step.
+
+use super::service::ServiceCall;
+use crate::route::{Cause, Outside, StageCondition, Target};
+
+/// What to do with a call, and why.
+///
+/// The first step comes first. When a step ends unanswered, the next is the first later one whose `after` names it
+/// and whose `on` fits how it ended.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Plan {
+    /// Empty if the call is refused.
+    pub steps: Vec<Step>,
+    /// Why it is refused, or how it ends if no step is answered.
+    pub cause: Cause,
+    /// Each part of the decision, in words.
+    pub explanation: Vec<String>,
+}
+
+/// One step of a [`Plan`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Step {
+    /// What happens.
+    pub action: Action,
+    /// Seconds until it counts as unanswered.
+    pub timeout_s: u16,
+    /// The index of the step that this one follows; the first names itself.
+    pub after: usize,
+    /// How that step must have ended.
+    pub on: StageCondition,
+}
+
+impl Step {
+    /// A step that follows the one at index `after`.
+    #[must_use]
+    pub fn new(action: Action, timeout_s: u16, after: usize, on: StageCondition) -> Self {
+        Self {
+            action,
+            timeout_s,
+            after,
+            on,
+        }
+    }
+}
+
+/// What a [`Step`] does.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Action {
+    /// Rings devices together.
+    Ring(Vec<Target>),
+    /// Hands the call to a feature. No step follows.
+    Enter(ServiceCall),
+    /// Dials the external target of a forward.
+    DialOut(Outside),
+}

@@ -1,0 +1,62 @@
+//! Ring groups.
+
+mod record;
+
+use std::collections::BTreeSet;
+
+pub use record::Group;
+
+use super::voicemail::{mailbox_of, with_mailbox};
+use crate::call::planner::LONGEST_RING_S;
+use crate::call::{Decided, Follows, Planner};
+use crate::ids::UserId;
+use crate::kinds::RecordRef;
+use crate::kv::StoreError;
+use crate::map::MapView;
+use crate::route::{Cause, StageCondition};
+
+fn plan(planner: &mut Planner<'_>, record: &RecordRef, _: &str, follows: Follows) -> Decided {
+    let group: Group = planner.view.record_or_default(&record.id)?;
+    planner.explain(format!("{record} has the strategy {}", group.strategy));
+    let (mut available, mut cause) = (Vec::new(), Cause::Offline);
+    for member in members(planner.view, &group)? {
+        match planner.member(&member)? {
+            Ok(targets) => available.push(targets),
+            Err(Cause::Offline) => {}
+            Err(_) => cause = Cause::Busy,
+        }
+    }
+    match (group.strategy.as_str(), planner.call.live) {
+        _ if available.is_empty() => {}
+        (Group::ALL, _) => available = vec![available.concat()],
+        (Group::ROUND_ROBIN, Some(live)) => {
+            let first = live.turn(&record.id) % available.len();
+            available.rotate_left(first);
+        }
+        _ => {}
+    }
+    let timeout_s = u16::try_from(group.ring_timeout).unwrap_or(LONGEST_RING_S);
+    let mailbox = mailbox_of(planner, group.mailbox.as_deref())?;
+    with_mailbox(planner, mailbox, follows, |planner| {
+        let mut next = follows;
+        for targets in available {
+            next = Some((planner.ring(targets, timeout_s, next)?, StageCondition::Always));
+        }
+        let overflowed = planner.overflow(record, &group.number, group.overflow.as_deref(), next)?;
+        Ok((overflowed || next != follows).then_some(()).ok_or(cause))
+    })
+}
+
+/// The users of a group and of its nested groups, in order, each once.
+fn members(view: &MapView<'_>, group: &Group) -> Result<Vec<UserId>, StoreError> {
+    let mut open: Vec<String> = group.member.iter().rev().cloned().collect();
+    let (mut seen, mut users) = (BTreeSet::new(), Vec::new());
+    while let Some(member) = open.pop() {
+        match Group::nested(&member) {
+            _ if !seen.insert(member.clone()) => {}
+            Some(id) => open.extend(view.record_or_default::<Group>(id)?.member.into_iter().rev()),
+            None => users.push(UserId::stored(member)),
+        }
+    }
+    Ok(users)
+}

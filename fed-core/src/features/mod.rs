@@ -1,0 +1,53 @@
+//! The call features, one folder each: its records, and its part of a call's plan.
+//!
+//! `docs/adding-a-feature.md` describes how to add one.
+
+pub(crate) mod class;
+pub(crate) mod codes;
+pub(crate) mod group;
+pub(crate) mod inbound;
+pub(crate) mod music;
+pub(crate) mod outbound;
+pub(crate) mod parking;
+pub(crate) mod pickup;
+pub(crate) mod queue;
+pub(crate) mod room;
+pub(crate) mod schedule;
+pub(crate) mod sound;
+pub(crate) mod texts;
+pub(crate) mod trunk;
+pub(crate) mod voicemail;
+
+use crate::kinds::{self, Schema};
+
+/// Every record kind, in the order of the help.
+pub(crate) fn registry() -> Vec<Schema> {
+    vec![
+        Schema::new::<kinds::Profile>(),
+        Schema::new::<kinds::DeviceOptions>(),
+        Schema::new::<kinds::Iax2Secret>(),
+        Schema::new::<class::Class>(),
+        Schema::new::<codes::FeatureCodes>(),
+        Schema::new::<group::Group>(),
+        Schema::new::<parking::ParkingLot>(),
+        Schema::new::<pickup::PickupGroup>(),
+        Schema::new::<sound::Sound>(),
+        Schema::new::<music::Music>(),
+        Schema::new::<queue::Queue>(),
+        Schema::new::<room::Room>(),
+        Schema::new::<schedule::Schedule>(),
+        Schema::new::<codes::UserOptions>(),
+        Schema::new::<kinds::Assignment>(),
+        Schema::new::<kinds::Domain>(),
+        Schema::new::<voicemail::Mailbox>(),
+        Schema::new::<voicemail::SmtpServer>(),
+        Schema::new::<trunk::Provider>(),
+        Schema::new::<trunk::Trunk>(),
+        Schema::new::<outbound::OutboundRoute>(),
+        Schema::new::<inbound::InboundRoute>(),
+        Schema::new::<voicemail::VoiceMessage>(),
+        Schema::new::<voicemail::VoicemailReceipts>(),
+        #[cfg(test)]
+        Schema::new::<kinds::tests::Room>(),
+    ]
+}

@@ -1,0 +1,217 @@
+//! Calls to external numbers: their routes, and the order of trunks.
+
+mod plan;
+mod record;
+
+use std::collections::BTreeMap;
+
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+pub(crate) use plan::{dial, forward};
+pub use record::OutboundRoute;
+
+use super::class::emergency_numbers;
+use super::codes::Code;
+use super::trunk::{Index, Servers, Shape, caller_id_key, fill};
+use crate::ids::{NodeId, Number};
+use crate::kinds::{InboundRoute, Trunk};
+use crate::kv::StoreError;
+use crate::map::MapView;
+use crate::route::{Dialled, resolve};
+
+/// A trunk that fails at one node may work at another, whose uplink differs.
+const NODES_PER_TRUNK: usize = 2;
+
+/// An emergency call tries this many, the further ones after all other trunks.
+const EMERGENCY_NODES_PER_TRUNK: usize = 8;
+
+/// How many numbers one emergency pattern yields for [`emergency_routes`].
+const NUMBERS_PER_PATTERN: usize = 10;
+
+/// A DID pattern with a shorter literal prefix is a catch-all, not a block of own numbers.
+const SHORTEST_BLOCK: usize = 5;
+
+/// A number and the outbound route that matches it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Outbound {
+    /// The route's id.
+    pub id: String,
+    /// The route.
+    pub route: OutboundRoute,
+    /// The pattern that matched.
+    pub pattern: String,
+    /// The number after rewriting.
+    pub number: String,
+    /// Whether the dialled number is an emergency number.
+    pub emergency: bool,
+}
+
+/// One way to place a call.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Attempt {
+    /// The trunk's id.
+    pub trunk: String,
+    /// The node whose Asterisk calls the provider.
+    pub node: NodeId,
+    /// `None` keeps the caller's own.
+    pub caller_id: Option<String>,
+}
+
+impl Outbound {
+    /// The route for a dialled number, in which `-` and `.` are ignored.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails.
+    pub fn find(view: &MapView<'_>, dialled: &str) -> Result<Option<Self>, StoreError> {
+        let dialled = dialled.replace(['-', '.'], "");
+        let Some((shape, id)) = Index::Outbound.find(view, &dialled)? else {
+            return Ok(None);
+        };
+        let route: OutboundRoute = view.record_or_default(&id)?;
+        let prepend = route.prepend.as_deref().unwrap_or_default();
+        let rest = dialled.get(route.strip as usize..);
+        let emergencies = emergency_numbers(view)?;
+        let emergency = emergencies.find(&dialled).is_some();
+        let number = if emergency && shape.length().is_none() {
+            // The rules for ordinary numbers would turn 911 into 11, or 112 into +49112.
+            let unprefixed = rest.filter(|rest| emergencies.find(rest).is_some());
+            Some(unprefixed.unwrap_or(dialled.as_str()).to_owned())
+        } else {
+            rest.map(|rest| format!("{prepend}{rest}"))
+        };
+        let number = number.filter(|number| !number.is_empty());
+        Ok(number.map(|number| Self {
+            id,
+            route,
+            pattern: shape.text(),
+            number,
+            emergency,
+        }))
+    }
+
+    /// What to try, in order, for the user with the id or number `caller`. `seed` decides among weighted trunks.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails.
+    pub fn attempts(
+        &self,
+        view: &MapView<'_>,
+        servers: &Servers,
+        caller: &str,
+        seed: u64,
+    ) -> Result<Vec<Attempt>, StoreError> {
+        let presented = self.caller_id(view, caller)?;
+        let mut ranked = Vec::new();
+        for (position, id, weight) in self.route.shares() {
+            let Some(trunk) = view.sealed_record::<Trunk>(id)? else {
+                continue;
+            };
+            let main = trunk.value.caller_id.clone();
+            // Emergency services locate the caller by the trunk's number.
+            let (site, caller_id) = match self.emergency {
+                true => (servers.remoteness(&trunk.value), main.or(presented.clone())),
+                false => (0, presented.clone().or(main)),
+            };
+            let gateways = servers.gateways(id, &trunk, self.emergency, seed);
+            let most = if self.emergency {
+                EMERGENCY_NODES_PER_TRUNK
+            } else {
+                NODES_PER_TRUNK
+            };
+            for (round, node) in gateways.into_iter().take(most).enumerate() {
+                let attempt = Attempt {
+                    trunk: id.to_owned(),
+                    node: node.id,
+                    caller_id: caller_id.clone(),
+                };
+                let is_relayed = self.emergency && node.id != servers.here;
+                ranked.push((
+                    (
+                        round >= NODES_PER_TRUNK,
+                        site,
+                        round,
+                        is_relayed,
+                        position,
+                        draw(id, weight, seed),
+                    ),
+                    attempt,
+                ));
+            }
+        }
+        ranked.sort_by_key(|(rank, _)| *rank);
+        Ok(ranked.into_iter().map(|(_, attempt)| attempt).collect())
+    }
+
+    /// The user's own DID, or else the route's caller ID.
+    fn caller_id(&self, view: &MapView<'_>, caller: &str) -> Result<Option<String>, StoreError> {
+        let mut names: Vec<String> = Vec::new();
+        if !self.emergency
+            && let Some(Dialled::User(id)) = resolve(view, caller)?
+            && let Some(user) = view.user(&id)?
+        {
+            names.extend(user.value.numbers.into_iter().map(String::from));
+            names.push(id.into());
+        }
+        for name in &names {
+            if let Some(route) = view.record_of_key(&caller_id_key(name))? {
+                return Ok(view
+                    .record_or_default::<InboundRoute>(&route.id)?
+                    .did
+                    .into_iter()
+                    .next());
+            }
+        }
+        let extension = names.first().map_or("", String::as_str);
+        Ok(self
+            .route
+            .caller_id
+            .as_deref()
+            .and_then(|template| fill(template, extension)))
+    }
+
+    /// Whether the provider would send the call back. A forward there could loop, and each pass is a new, paid call.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails.
+    pub fn is_own_did(&self, view: &MapView<'_>) -> Result<bool, StoreError> {
+        let found = Index::Inbound.find(view, &self.number)?;
+        Ok(found.is_some_and(|(shape, _)| shape.prefix_length() >= SHORTEST_BLOCK))
+    }
+}
+
+/// An exponentially distributed sort key, which is the lowest with a probability proportional to `weight`.
+fn draw(id: &str, weight: u16, seed: u64) -> u64 {
+    let uniform = xxh3_64_with_seed(id.as_bytes(), seed) as f64 / u64::MAX as f64;
+    (-uniform.ln() / f64::from(weight) * 1e12) as u64
+}
+
+/// Whether the federation itself takes calls to this number, before any outbound route.
+pub(crate) fn is_internal(view: &MapView<'_>, number: &str) -> Result<bool, StoreError> {
+    Ok(resolve(view, number)?.is_some()
+        || view.record_of_number(&Number::stored(number.to_owned()))?.is_some()
+        || Code::parse(view, number)?.is_some())
+}
+
+/// The emergency numbers that have an outbound route. Of a pattern, only the ten lowest numbers are listed.
+///
+/// # Errors
+/// [`StoreError`] when the store fails.
+pub fn emergency_routes(view: &MapView<'_>) -> Result<BTreeMap<String, Outbound>, StoreError> {
+    let mut routes = BTreeMap::new();
+    for pattern in emergency_numbers(view)?.iter() {
+        let mut shapes = vec![Shape::of(pattern)];
+        while !shapes[0].split().is_empty() {
+            shapes = shapes.iter().flat_map(Shape::split).take(NUMBERS_PER_PATTERN).collect();
+        }
+        for number in shapes.iter().map(Shape::example) {
+            if let Some(outbound) = Outbound::find(view, &number)?
+                && !is_internal(view, &number)?
+            {
+                routes.insert(number, outbound);
+            }
+        }
+    }
+    Ok(routes)
+}

@@ -1,0 +1,115 @@
+//! External numbers in a plan. The trunk is chosen when the call is placed; the plan only explains the choice.
+
+use super::Outbound;
+use crate::call::actor::authorize;
+use crate::call::service::Service;
+use crate::call::{Action, Decided, Follows, Origin, Planner};
+use crate::features::trunk::Servers;
+use crate::ids::Number;
+use crate::kv::StoreError;
+use crate::route::{Cause, Outside};
+
+/// The dialplan context that dials by the outbound routes, without checking the caller.
+const CONTEXT: &str = "fed-outbound";
+
+/// The outbound route for a number, if the dialplan can follow one.
+fn route(planner: &Planner<'_>, number: &str) -> Result<Option<Outbound>, StoreError> {
+    Ok(Outbound::find(planner.view, number)?.filter(|_| planner.call.services))
+}
+
+/// A number that the actor dialled, and that is not internal.
+pub(crate) fn dial(planner: &mut Planner<'_>, dialled: &str, follows: Follows) -> Decided {
+    let Some(outbound) = route(planner, dialled)? else {
+        let shown: String = dialled.chars().take(60).collect();
+        planner.explain(format!(
+            "{} is not a number or name in the federation",
+            shown.escape_debug()
+        ));
+        return Ok(Err(Cause::UnknownUser));
+    };
+    let user = authorize(planner.view, planner.call)?;
+    let has_trunk = explain_trunks(planner, &outbound, user.as_ref().map_or("", |user| user.as_str()))?;
+    Ok(match user {
+        Err(reason) if !outbound.emergency => planner.bar(reason, follows),
+        // The handler returns a transferred call to the transferrer.
+        _ if has_trunk || planner.call.origin == Origin::Transferred => {
+            planner.enter(Service::Outbound, dialled, follows)
+        }
+        _ => Err(Cause::Unavailable),
+    })
+}
+
+/// A configured forward: by the outbound routes, or else in the administrator's `outside_context`.
+pub(crate) fn forward(
+    planner: &mut Planner<'_>,
+    to: &Number,
+    by: Option<Number>,
+    timeout_s: u16,
+    follows: Follows,
+) -> Decided {
+    let context = match (route(planner, to.as_str())?, planner.view.outside_context()?) {
+        (Some(outbound), _) if explain_trunks(planner, &outbound, by.as_ref().map_or("", Number::as_str))? => {
+            CONTEXT.to_owned()
+        }
+        (Some(_), _) => return Ok(Err(Cause::Unavailable)),
+        (None, Some(context)) => context,
+        (None, None) => return dial(planner, to.as_str(), follows),
+    };
+    let description = format!("dial the external number {to} in context {context} for {timeout_s} s");
+    let number = to.clone();
+    planner.add(
+        Action::DialOut(Outside { number, context, by }),
+        &description,
+        timeout_s,
+        follows,
+    );
+    Ok(Ok(()))
+}
+
+/// Returns whether any trunk can carry the call.
+fn explain_trunks(planner: &mut Planner<'_>, outbound: &Outbound, caller: &str) -> Result<bool, StoreError> {
+    let Outbound {
+        id,
+        pattern,
+        number,
+        route,
+        ..
+    } = outbound;
+    planner.explain(format!(
+        "outbound-route {id} matches by the pattern {pattern} and sends {number}"
+    ));
+    if outbound.emergency {
+        planner.explain("emergency call: this site's trunks come first, and no limit applies".to_owned());
+    }
+    for shared in route
+        .trunk
+        .iter()
+        .filter(|shared| shared.contains('+') && !outbound.emergency)
+    {
+        planner.explain(format!(
+            "the trunks {shared} share the calls by weight, so their order varies"
+        ));
+    }
+    let attempts = outbound.attempts(
+        planner.view,
+        &Servers::read(planner.view, planner.call.here)?,
+        caller,
+        0,
+    )?;
+    for (_, trunk, _) in route.shares() {
+        if attempts.iter().all(|attempt| attempt.trunk != trunk) {
+            planner.explain(format!("trunk {trunk} is skipped: it runs at no live node"));
+        }
+    }
+    for (count, attempt) in (1..).zip(&attempts) {
+        let (node, caller_id) = (
+            planner.node_name(attempt.node)?,
+            attempt.caller_id.as_deref().unwrap_or("unchanged"),
+        );
+        planner.explain(format!(
+            "attempt {count}: trunk {} at {node}, caller ID {caller_id}",
+            attempt.trunk
+        ));
+    }
+    Ok(!attempts.is_empty() || outbound.emergency)
+}

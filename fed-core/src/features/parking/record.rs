@@ -1,0 +1,94 @@
+//! Parking lots.
+
+use serde::{Deserialize, Serialize};
+
+use crate::call::service::Service;
+use crate::call::{Entry, Reach};
+use crate::features::class::Feature;
+use crate::ids::Number;
+use crate::kinds::{Access, Field, FieldType, InvalidField, Kind, Owner, RecordRef, rules};
+
+const MAX_SLOTS: u32 = 100;
+const HIGHEST_SLOT: u64 = 99_999_999;
+
+/// A range of slots in which calls are parked, and from which they are retrieved at any node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct ParkingLot {
+    /// The number of the first slot.
+    pub first: u32,
+    /// The number of the last slot.
+    pub last: u32,
+    /// Seconds until a parked call returns to the device that parked it.
+    pub return_after: u32,
+    /// The users whose park code leads here. A lot without members serves the users who are in no lot.
+    pub member: Vec<String>,
+}
+
+impl Default for ParkingLot {
+    fn default() -> Self {
+        Self {
+            first: 0,
+            last: 0,
+            return_after: 120,
+            member: Vec::new(),
+        }
+    }
+}
+
+impl ParkingLot {
+    /// Its slots, in order.
+    pub fn slots(&self) -> impl Iterator<Item = u32> + use<> {
+        // Also called during apply, for bodies that this node has not validated.
+        (self.first..=self.last).take(MAX_SLOTS as usize)
+    }
+}
+
+impl Kind for ParkingLot {
+    const NAME: &'static str = "parking-lot";
+    const HELP: &'static str = "Parking lots";
+    const ACCESS: Access = rules::OPERATOR;
+    const FIELDS: &'static [Field] = &[
+        Field::new("first", FieldType::Integer, 6, "Number of the first slot"),
+        Field::new("last", FieldType::Integer, 6, "Number of the last slot"),
+        Field::new(
+            "return_after",
+            FieldType::Integer,
+            6,
+            "Seconds until a call returns to its parker (default 120)",
+        ),
+        Field::new(
+            "member",
+            FieldType::List,
+            6,
+            "User whose park code leads here (default: users in no other lot)",
+        ),
+    ];
+    const EXAMPLE: &'static str = r#"{"first":7101,"last":7102,"member":["example"],"return_after":60}"#;
+    const ENTRY: Option<Entry> = Some(Entry {
+        reach: Reach::Internal,
+        feature: Some(Feature::Park),
+        plan: |planner, _, slot, follows| planner.invoke(Service::Unpark, Some(Feature::Park), slot, follows),
+    });
+
+    fn validate(&self) -> Result<(), InvalidField> {
+        let first = u64::from(self.first);
+        rules::range("first", first, 1..=HIGHEST_SLOT)?;
+        rules::range(
+            "last",
+            self.last.into(),
+            first..=HIGHEST_SLOT.min(first + u64::from(MAX_SLOTS) - 1),
+        )?;
+        rules::range("return_after", self.return_after.into(), 1..=3_600)?;
+        rules::list("member", &self.member, 200, rules::id)
+    }
+
+    fn references(&self) -> Vec<RecordRef> {
+        self.member.iter().map(|id| Owner::User.reference(id)).collect()
+    }
+
+    fn numbers(&self) -> Vec<Number> {
+        self.slots().map(|slot| Number::stored(slot.to_string())).collect()
+    }
+}

@@ -1,0 +1,48 @@
+//! Call queues.
+
+mod record;
+
+pub use record::Queue;
+
+use super::voicemail::{mailbox_of, with_mailbox};
+use crate::call::service::Service;
+use crate::call::{Decided, Follows, Origin, Planner};
+use crate::kinds::{RecordRef, UserOptions};
+use crate::kv::StoreError;
+use crate::map::MapView;
+use crate::route::Cause;
+
+fn plan(planner: &mut Planner<'_>, record: &RecordRef, _: &str, follows: Follows) -> Decided {
+    let queue: Queue = planner.view.record_or_default(&record.id)?;
+    let members = logged_in(planner.view, &record.id, &queue)?;
+    let (present, all) = (members.len(), queue.member.len());
+    let paused = members.iter().filter(|(_, paused)| *paused).count();
+    planner.explain(format!(
+        "{record}: {present} of {all} members logged in, {paused} paused"
+    ));
+    let is_unserved = planner.call.origin == Origin::Overflow && planner.chain.len() == 1;
+    if present > 0 && !is_unserved {
+        planner.explain_host(record)?;
+        return Ok(planner.enter(Service::Queue, &record.id, follows));
+    }
+    let mailbox = mailbox_of(planner, queue.mailbox.as_deref())?;
+    with_mailbox(planner, mailbox, follows, |planner| {
+        let overflowed = planner.overflow(record, &queue.number, queue.overflow.as_deref(), follows)?;
+        Ok(overflowed.then_some(()).ok_or(Cause::Offline))
+    })
+}
+
+/// The members who are logged in to the queue `id`, each with whether they are paused.
+///
+/// # Errors
+/// [`StoreError`] when the store fails.
+pub fn logged_in<'q>(view: &MapView<'_>, id: &str, queue: &'q Queue) -> Result<Vec<(&'q str, bool)>, StoreError> {
+    let mut members = Vec::new();
+    for member in &queue.member {
+        let options: UserOptions = view.record_or_default(member)?;
+        if !options.logged_out.iter().any(|queue| queue == id) {
+            members.push((member.as_str(), options.paused));
+        }
+    }
+    Ok(members)
+}

@@ -1,0 +1,69 @@
+//! Conference rooms.
+
+use serde::{Deserialize, Serialize};
+
+use super::class::Feature;
+use crate::call::service::Service;
+use crate::call::{Check, Entry, Objection, Reach};
+use crate::ids::Number;
+use crate::kinds::{Access, Field, FieldType, InvalidField, Kind, rules};
+
+/// A conference that callers join from any node.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Room {
+    /// Its numbers; at least one.
+    pub number: Vec<String>,
+    /// The PIN that callers must enter.
+    pub pin: Option<String>,
+    /// The most participants; 0 is unlimited.
+    pub max_members: u64,
+    /// The name of the node that hosts it first.
+    pub node: Option<String>,
+}
+
+impl Kind for Room {
+    const NAME: &'static str = "room";
+    const HELP: &'static str = "Conference rooms";
+    const ACCESS: Access = rules::OPERATOR;
+    const FIELDS: &'static [Field] = &[
+        Field::new("number", FieldType::List, 6, "Number of the room"),
+        Field::secret("pin", 6, "PIN of 4 to 12 digits", rules::pin),
+        Field::new(
+            "max_members",
+            FieldType::Integer,
+            6,
+            "Most participants (default 0: unlimited)",
+        ),
+        Field::new(
+            "node",
+            FieldType::Text,
+            6,
+            "Name of the node that hosts it until that node fails",
+        ),
+    ];
+    const EXAMPLE: &'static str = r#"{"max_members":10,"node":"n1","number":["900"],"pin":"4711"}"#;
+    const ENTRY: Option<Entry> = Some(Entry {
+        reach: Reach::Terminal,
+        feature: Some(Feature::Room),
+        plan: |planner, record, _, follows| {
+            planner.explain_host(record)?;
+            planner.invoke(Service::Room, Some(Feature::Room), &record.id, follows)
+        },
+    });
+
+    fn validate(&self) -> Result<(), InvalidField> {
+        rules::required_numbers(&self.number)?;
+        rules::range("max_members", self.max_members, 0..=1000)?;
+        rules::optional("node", &self.node, rules::node_name)
+    }
+
+    fn numbers(&self) -> Vec<Number> {
+        rules::stored_numbers(&self.number)
+    }
+
+    fn objection(&self, check: &Check<'_>) -> Objection {
+        check.hosted(self.node.as_deref())
+    }
+}

@@ -1,0 +1,55 @@
+//! Where a text message goes.
+
+use super::class::{Feature, permits};
+use crate::ids::DeviceId;
+use crate::kv::StoreError;
+use crate::map::MapView;
+use crate::records::Binding;
+use crate::route::{Dialled, resolve};
+
+/// Why a text message is not sent. The sender is shown the error's text.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Undeliverable {
+    /// The sender is not a device of the federation, or its class lacks the feature.
+    #[error("you may not send messages")]
+    Forbidden,
+    /// No user or device has that number or name.
+    #[error("there is no such user")]
+    Unknown,
+    /// The recipient has no live binding.
+    #[error("the recipient is offline")]
+    Offline,
+    /// The store failed.
+    #[error("the server cannot read its data")]
+    Store(#[from] StoreError),
+}
+
+/// The number under which a message from `sender` appears, and the registrations that receive it.
+///
+/// # Errors
+/// See [`Undeliverable`].
+pub fn route_text(
+    view: &MapView<'_>,
+    sender: &DeviceId,
+    dialled: &str,
+) -> Result<(String, Vec<Binding>), Undeliverable> {
+    let device = view.device(sender)?.ok_or(Undeliverable::Forbidden)?.value;
+    let user = view.user(&device.user)?.ok_or(Undeliverable::Forbidden)?.value;
+    if !permits(view, &user, Feature::Message)? {
+        return Err(Undeliverable::Forbidden);
+    }
+    let devices = match resolve(view, dialled)?.ok_or(Undeliverable::Unknown)? {
+        Dialled::User(user) => view.device_ids_of(&user)?,
+        Dialled::Device(device) => vec![device],
+    };
+    let mut bindings = Vec::new();
+    for device in &devices {
+        bindings.extend(view.live_bindings_of(device)?.into_iter().map(|binding| binding.value));
+    }
+    if bindings.is_empty() {
+        return Err(Undeliverable::Offline);
+    }
+    let from = user.numbers.first().map_or(user.id.as_str(), |number| number.as_str());
+    Ok((from.to_owned(), bindings))
+}

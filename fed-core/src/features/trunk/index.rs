@@ -1,0 +1,221 @@
+//! Finds the most specific pattern for a number, with one seek per digit however many patterns there are.
+//!
+//! Each pattern is a [key](crate::kinds::Kind::keys) `LABEL PREFIX|REST`: its literal prefix, and the rest in a
+//! canonical form, so that two spellings of one pattern collide. The format is frozen.
+
+use crate::kv::StoreError;
+use crate::map::MapView;
+use crate::services::{Pattern, Patterns};
+
+const DIGITS: &str = "0123456789";
+const LONGEST_NUMBER: usize = 32;
+
+/// A pattern in canonical form.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Shape {
+    /// The characters allowed at each position, sorted.
+    sets: Vec<String>,
+    /// Whether any digits may follow. Other characters may not: a provider could read `*31#` as a service code.
+    open: bool,
+}
+
+impl Shape {
+    pub(crate) fn of(pattern: &Pattern) -> Self {
+        let (mut sets, tail) = pattern.sets();
+        sets.extend((0..tail.unwrap_or(0)).map(|_| DIGITS.to_owned()));
+        Self {
+            sets,
+            open: tail.is_some(),
+        }
+    }
+
+    fn literal(number: &str) -> Self {
+        Self {
+            sets: number.chars().map(String::from).collect(),
+            open: false,
+        }
+    }
+
+    /// The length of its numbers, if that is fixed.
+    pub(crate) fn length(&self) -> Option<usize> {
+        (!self.open).then_some(self.sets.len())
+    }
+
+    pub(crate) fn prefix_length(&self) -> usize {
+        self.sets.iter().take_while(|set| set.len() == 1).count()
+    }
+
+    /// Whether it matches every number that `other` matches.
+    pub(crate) fn covers(&self, other: &Self) -> bool {
+        let allowed = |at: usize| {
+            self.sets
+                .get(at)
+                .map_or(if self.open { DIGITS } else { "" }, String::as_str)
+        };
+        (self.open || !other.open)
+            && self.sets.len() <= other.sets.len()
+            && other
+                .sets
+                .iter()
+                .enumerate()
+                .all(|(at, set)| set.chars().all(|c| allowed(at).contains(c)))
+    }
+
+    /// Lower is more specific. As in Asterisk, the first position with fewer choices decides.
+    fn rank(&self) -> Vec<usize> {
+        self.sets
+            .iter()
+            .map(String::len)
+            .chain(self.open.then_some(usize::MAX))
+            .collect()
+    }
+
+    /// Its lowest and shortest number.
+    pub(crate) fn example(&self) -> String {
+        self.sets.iter().filter_map(|set| set.chars().next()).collect()
+    }
+
+    /// One pattern for each choice at the first position that has several.
+    pub(crate) fn split(&self) -> Vec<Self> {
+        let at = self.prefix_length();
+        let narrow = |choice: char| {
+            let mut narrowed = self.clone();
+            narrowed.sets[at] = choice.to_string();
+            narrowed
+        };
+        self.sets
+            .get(at)
+            .into_iter()
+            .flat_map(|set| set.chars())
+            .map(narrow)
+            .collect()
+    }
+
+    /// `PREFIX|REST`.
+    fn key(&self) -> String {
+        let position = |set: &String| match set.as_str() {
+            DIGITS => "X".to_owned(),
+            "123456789" => "Z".to_owned(),
+            "23456789" => "N".to_owned(),
+            _ if set.len() == 1 => set.clone(),
+            _ => format!("[{set}]"),
+        };
+        let mut key: String = self.sets.iter().map(position).collect();
+        key.insert(self.prefix_length(), '|');
+        key.extend(self.open.then_some('!'));
+        key.replace("X!", ".")
+    }
+
+    pub(crate) fn text(&self) -> String {
+        self.key().replace('|', "")
+    }
+}
+
+/// The patterns of all routes of one direction.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Index {
+    Outbound,
+    Inbound,
+}
+
+impl Index {
+    fn label(self) -> &'static str {
+        match self {
+            Self::Outbound => "pattern ",
+            Self::Inbound => "DID ",
+        }
+    }
+
+    /// Providers send the same DID with or without `+`.
+    fn significant(self, text: &str) -> &str {
+        text.strip_prefix('+').filter(|_| self == Self::Inbound).unwrap_or(text)
+    }
+
+    pub(crate) fn parse(self, text: &str) -> Result<Shape, String> {
+        let shape = Shape::of(&Pattern::parse(self.significant(text.trim_start_matches('_')))?);
+        if !(1..=LONGEST_NUMBER).contains(&shape.sets.len()) || shape.sets[1..].iter().any(|set| set.contains('+')) {
+            return Err(format!(
+                "it can never match: use 1 to {LONGEST_NUMBER} positions, and + only in the first"
+            ));
+        }
+        Ok(shape)
+    }
+
+    pub(crate) fn keys(self, patterns: &[String]) -> Vec<String> {
+        let shapes = patterns.iter().filter_map(|text| self.parse(text).ok());
+        shapes.map(|shape| format!("{}{}", self.label(), shape.key())).collect()
+    }
+
+    /// The patterns whose keys begin with `start`, each with the id of its route.
+    fn scan(self, view: &MapView<'_>, start: &str, limit: usize) -> Result<Vec<(Shape, String)>, StoreError> {
+        let keys = view
+            .record_keys(&format!("{}{start}", self.label()), limit)?
+            .into_iter();
+        let shape = |key: &str| Pattern::parse(&key[self.label().len()..].replace('|', "")).ok();
+        Ok(keys
+            .filter_map(|(key, route)| Some((Shape::of(&shape(&key)?), route.id)))
+            .collect())
+    }
+
+    /// The most specific pattern that matches, and the id of its route.
+    pub(crate) fn find(self, view: &MapView<'_>, number: &str) -> Result<Option<(Shape, String)>, StoreError> {
+        let number = self.significant(number);
+        if number.len() > LONGEST_NUMBER || !number.chars().all(|c| c.is_ascii_digit() || "+*#".contains(c)) {
+            return Ok(None);
+        }
+        let literal = Shape::literal(number);
+        for length in (0..=number.len()).rev() {
+            let found = self
+                .scan(view, &format!("{}|", &number[..length]), usize::MAX)?
+                .into_iter();
+            let best = found
+                .filter(|(shape, _)| shape.covers(&literal))
+                .min_by_key(|(shape, _)| shape.rank());
+            if best.is_some() {
+                return Ok(best);
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// A POSIX expression for the numbers with an outbound route; empty without routes. If the exact one exceeds `limit`
+/// bytes, it tests only the first character.
+///
+/// # Errors
+/// [`StoreError`] when the store fails.
+pub fn outbound_regex(view: &MapView<'_>, limit: usize) -> Result<String, StoreError> {
+    Ok(match exact_patterns(view, limit)? {
+        Some(patterns) if patterns.is_empty() => String::new(),
+        Some(patterns) => Patterns::of(patterns).regex(),
+        None => format!("[{}].*", first_keys(view)?),
+    })
+}
+
+/// Dialplan patterns, without the underscore, for the numbers that [`outbound_regex`] matches.
+///
+/// # Errors
+/// [`StoreError`] when the store fails.
+pub fn outbound_patterns(view: &MapView<'_>, limit: usize) -> Result<Vec<String>, StoreError> {
+    exact_patterns(view, limit)?.map_or_else(|| Ok(vec![format!("[{}]!", first_keys(view)?)]), Ok)
+}
+
+fn exact_patterns(view: &MapView<'_>, limit: usize) -> Result<Option<Vec<String>>, StoreError> {
+    let some = Index::Outbound.scan(view, "", limit)?;
+    let patterns: Vec<String> = some.iter().map(|(shape, _)| shape.text()).collect();
+    Ok((patterns.is_empty() || Patterns::of(&patterns).regex().len() < limit).then_some(patterns))
+}
+
+/// The keys with which a routed number can begin.
+fn first_keys(view: &MapView<'_>) -> Result<String, StoreError> {
+    let without_prefix = Index::Outbound.scan(view, "|", usize::MAX)?;
+    let mut first = String::new();
+    for key in "0123456789+*#".chars() {
+        if without_prefix.iter().any(|(shape, _)| shape.sets[0].contains(key))
+            || !Index::Outbound.scan(view, &key.to_string(), 1)?.is_empty()
+        {
+            first.push(key);
+        }
+    }
+    Ok(first)
+}

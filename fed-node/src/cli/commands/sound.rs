@@ -1,0 +1,104 @@
+//! `sound add|set --file` and `sound save`. The other verbs and flags of `sound` are those of every record kind.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+use clap::{Arg, ArgMatches, Command, FromArgMatches, Subcommand, value_parser};
+use fed_core::kinds::{Body, Kind, Schema, Sound};
+use fed_proto::client as pb;
+use tonic::Code;
+
+use super::voicemail::save_wav;
+use crate::base::{Exit, Failure, Outcome};
+use crate::cli::change::Intent;
+use crate::cli::client::Client;
+use crate::cli::records;
+use crate::datadir::audio::checksum;
+use crate::{audio, talk};
+
+/// The id of `--file`.
+pub(super) const FILE: &str = "audio-file";
+const AUDIO: &str = "audio";
+const MAX_FILE_BYTES: u64 = 100_000_000;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum SoundCommand {
+    /// Save a sound's audio as a WAV file
+    #[command(after_help = "Example:\n  fed-node sound save welcome welcome.wav")]
+    Save {
+        /// Name of the sound
+        name: String,
+        /// File to create
+        file: PathBuf,
+    },
+}
+
+/// Extends the generic `sound` command.
+pub(crate) fn augment(command: Command) -> Command {
+    let file = Arg::new(FILE)
+        .long("file")
+        .value_name("FILE")
+        .value_parser(value_parser!(PathBuf))
+        .conflicts_with(AUDIO)
+        .help("WAV, MP3 or Ogg Vorbis file to upload; at most 5 minutes and 100 MB");
+    let example = |verb: &str| format!("Example:\n  fed-node sound {verb} welcome --file greeting.wav");
+    SoundCommand::augment_subcommands(command.mut_subcommands(|verb| match verb.get_name() {
+        "add" => verb.arg(file.clone()).after_help(example("add")),
+        "set" => verb.arg(file.clone().group("edits")).after_help(example("set")),
+        _ => verb,
+    }))
+}
+
+/// `None` for any other command.
+pub(crate) fn parse(matches: &ArgMatches) -> Option<SoundCommand> {
+    SoundCommand::from_arg_matches(matches.subcommand_matches(Sound::NAME)?).ok()
+}
+
+pub(crate) async fn run(client: &Client, SoundCommand::Save { name, file }: SoundCommand, intent: Intent) -> Outcome {
+    crate::backup::file::Writing::may_begin(&file)?;
+    let sound = records::get(client, Schema::of::<Sound>(), &name).await?;
+    let audio = sound.body.get(AUDIO).and_then(|audio| audio.as_str());
+    let audio = audio.ok_or_else(|| Failure::new(Exit::Refused, format!("sound {name} has not been recorded yet")))?;
+    let audio = audio.to_owned();
+    let reply = client
+        .sounds
+        .clone()
+        .download_sound(pb::DownloadSoundRequest { audio })
+        .await;
+    save_wav(&file, &reply.map_err(Failure::of_read)?.into_inner().wav, intent)
+}
+
+/// Converts a file, uploads it unless this is a dry run, and makes it the audio of `body`.
+///
+/// Converting it here lets the source be larger than a request.
+pub(super) async fn upload(client: &Client, path: &Path, body: &mut Body, intent: Intent) -> Outcome {
+    let invalid = |why: String| Failure::usage(format!("{}: {why}; nothing was changed", path.display()));
+    let source = read(path).map_err(|error| invalid(error.to_string()))?;
+    let file = audio::convert(&source).map_err(|why| invalid(why.to_string()))?;
+    talk!("{}: {:.1} s of audio", path.display(), audio::seconds(&file));
+    let mut id = checksum(&file);
+    if !intent.dry_run {
+        let reply = client
+            .sounds
+            .clone()
+            .upload_sound(pb::UploadSoundRequest { file })
+            .await;
+        let reply = reply.map_err(|status| match status.code() {
+            Code::Unimplemented => Failure::new(Exit::Refused, "this node has no sounds: upgrade every node first"),
+            // An upload changes nothing in the map, so its outcome is never unknown.
+            _ => Failure::of_read(status),
+        });
+        id = reply?.into_inner().audio;
+    }
+    body.insert(AUDIO.to_owned(), id.into());
+    Ok(())
+}
+
+fn read(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    if File::open(path)?.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)? as u64 > MAX_FILE_BYTES {
+        return Err(io::Error::other("the file is larger than the limit of 100 MB"));
+    }
+    Ok(bytes)
+}

@@ -1,0 +1,74 @@
+//! Service methods for the audio of sounds.
+
+use fed_core::command::Command;
+use fed_core::kinds::{RecordCommand, Schema, Sound};
+use fed_core::map::MapView;
+use fed_proto::client as pb;
+use fed_raft::ProposeError;
+
+use crate::audio;
+use crate::service::error::{damaged, not_proposed};
+use crate::service::{ApiService, Caller, ServiceError, ServiceResult};
+
+/// In base64, this fits into an HTTP request.
+const MAX_UPLOAD_BYTES: usize = 6_000_000;
+
+impl ApiService {
+    pub(crate) async fn upload_sound(
+        &self,
+        caller: &Caller,
+        request: pb::UploadSoundRequest,
+    ) -> ServiceResult<pb::UploadSoundReply> {
+        let run = async {
+            self.must_hold_now(caller)?;
+            let (needed, current) = (Schema::of::<Sound>().level(), self.0.cluster.feature_level());
+            if needed > current {
+                return Err(not_proposed(&ProposeError::FeatureLevel { needed, current }));
+            }
+            if request.file.len() > MAX_UPLOAD_BYTES {
+                return Err(ServiceError::out_of_range(
+                    "the file is larger than the limit of 6 MB: use MP3, or `fed-node sound add --file`",
+                ));
+            }
+            let staged = self.0.sounds.upload(request.file).await?;
+            let (audio, seconds) = (staged.id.clone(), audio::seconds(&staged.wav));
+            self.0.door.did(&caller.who, &format!("uploaded sound audio {audio}"));
+            Ok(pb::UploadSoundReply { audio, seconds })
+        };
+        self.call(caller, "UploadSound", run).await
+    }
+
+    pub(crate) async fn download_sound(
+        &self,
+        caller: &Caller,
+        request: pb::DownloadSoundRequest,
+    ) -> ServiceResult<pb::DownloadSoundReply> {
+        let run = async {
+            let (sounds, id) = (&self.0.sounds, &request.audio);
+            let path = sounds.store.path(id);
+            path.map_err(|why| ServiceError::invalid_argument(why.to_string()))?;
+            let wav = sounds.audio(id).await;
+            let wav = wav.map_err(|why| ServiceError::not_found(why.to_string()))?;
+            Ok(pb::DownloadSoundReply { wav })
+        };
+        self.call(caller, "DownloadSound", run).await
+    }
+
+    /// Refuses a command that gives a sound audio that this node does not have.
+    pub(crate) fn check_sound_audio(&self, command: &Command, view: &MapView<'_>) -> ServiceResult<()> {
+        let Some(put) = RecordCommand::of(command) else {
+            return Ok(());
+        };
+        let Some(audio) = put.value::<Sound>().and_then(|sound| sound.audio) else {
+            return Ok(());
+        };
+        let name = &put.record.id;
+        let stored = Sound::audio_of(view, name).map_err(|error| damaged(&error))?;
+        if self.0.sounds.claim(&audio) || stored.as_ref() == Some(&audio) {
+            return Ok(());
+        }
+        Err(ServiceError::failed_precondition(format!(
+            "the audio of sound {name} is not stored at this node: upload it first, with --file or UploadSound"
+        )))
+    }
+}
