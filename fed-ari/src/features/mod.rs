@@ -6,6 +6,7 @@ mod class;
 mod codes;
 mod hosting;
 mod inbound;
+mod menu;
 mod music;
 pub(crate) mod outbound;
 mod parking;
@@ -30,6 +31,7 @@ pub(crate) static ALL: &[Feature] = &[
     codes::FEATURE,
     hosting::FEATURE,
     inbound::FEATURE,
+    menu::FEATURE,
     music::FEATURE,
     outbound::FEATURE,
     parking::FEATURE,

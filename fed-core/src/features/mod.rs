@@ -6,6 +6,7 @@ pub(crate) mod class;
 pub(crate) mod codes;
 pub(crate) mod group;
 pub(crate) mod inbound;
+pub mod menu;
 pub(crate) mod music;
 pub(crate) mod outbound;
 pub(crate) mod parking;
@@ -35,6 +36,7 @@ pub(crate) fn registry() -> Vec<Schema> {
         Schema::new::<music::Music>(),
         Schema::new::<queue::Queue>(),
         Schema::new::<room::Room>(),
+        Schema::new::<menu::Menu>(),
         Schema::new::<schedule::Schedule>(),
         Schema::new::<codes::UserOptions>(),
         Schema::new::<kinds::Assignment>(),

@@ -1,0 +1,166 @@
+//! Voice menus.
+
+use serde::{Deserialize, Serialize};
+
+use super::sound::Sound;
+use crate::call::{Check, Destination, Entry, Objection, Reach};
+use crate::edge::is_edge;
+use crate::ids::{NodeId, Number};
+use crate::kinds::FieldType::{Boolean, Integer, List, Text};
+use crate::kinds::{Access, Field, InvalidField, Kind, RecordRef, rules};
+use crate::kv::StoreError;
+use crate::map::MapView;
+use crate::route::{Dialled, resolve};
+
+const LEVEL: u32 = 9;
+const LONGEST_NUMBER: usize = 15;
+const KEYS: &str = "0123456789*#";
+
+/// A greeting, and a destination for each key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Menu {
+    /// Its numbers.
+    pub number: Vec<String>,
+    /// The id of a sound.
+    pub greeting: String,
+    /// Each as `KEY=DESTINATION`.
+    pub key: Vec<String>,
+    /// Seconds to wait for a key after the greeting.
+    pub timeout: u64,
+    /// How often the greeting is repeated after silence or a wrong key.
+    pub retries: u64,
+    /// The [`Destination`] after the last retry; `None` ends the call.
+    pub fallback: Option<String>,
+    /// Whether callers may type a user's number.
+    pub direct_dial: bool,
+}
+
+impl Default for Menu {
+    fn default() -> Self {
+        Self {
+            number: Vec::new(),
+            greeting: String::new(),
+            key: Vec::new(),
+            timeout: 5,
+            retries: 2,
+            fallback: None,
+            direct_dial: false,
+        }
+    }
+}
+
+impl Menu {
+    fn keys(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.key.iter().filter_map(|text| text.split_once('='))
+    }
+
+    /// Whether the caller may still be typing a longer number. An edge node does not know all numbers.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails.
+    pub fn awaits_more(&self, view: &MapView<'_>, here: NodeId, typed: &str) -> Result<bool, StoreError> {
+        let is_edge = view.node(here)?.is_some_and(|node| is_edge(&node.value));
+        let may_continue = if is_edge {
+            typed.len() < LONGEST_NUMBER
+        } else {
+            view.has_longer_number(typed)?
+        };
+        Ok(self.direct_dial && is_digits(typed) && may_continue)
+    }
+
+    /// Where the typed keys lead. Direct dialling reaches users only, never a feature code or an outside line.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails.
+    pub fn choice(&self, view: &MapView<'_>, typed: &str) -> Result<Option<Destination>, StoreError> {
+        if let Some((_, to)) = self.keys().find(|(key, _)| *key == typed) {
+            return Ok(Some(Destination::parse(to)));
+        }
+        let is_user = self.direct_dial && is_digits(typed) && matches!(resolve(view, typed)?, Some(Dialled::User(_)));
+        Ok(is_user.then(|| Destination::Internal(typed.to_owned())))
+    }
+}
+
+fn is_digits(typed: &str) -> bool {
+    typed.bytes().all(|key| key.is_ascii_digit())
+}
+
+impl Kind for Menu {
+    const NAME: &'static str = "menu";
+    const HELP: &'static str = "Voice menus";
+    const ACCESS: Access = rules::OPERATOR;
+    const FIELDS: &'static [Field] = &[
+        Field::new("number", List, LEVEL, "Number of the menu"),
+        Field::new("greeting", Text, LEVEL, "Sound that callers hear"),
+        Field::new(
+            "key",
+            List,
+            LEVEL,
+            "KEY=DESTINATION, such as 1=1001, 2=menu:sales or 9=mailbox:ann",
+        ),
+        Field::new(
+            "timeout",
+            Integer,
+            LEVEL,
+            "Seconds to wait for a key after the greeting (default 5)",
+        ),
+        Field::new(
+            "retries",
+            Integer,
+            LEVEL,
+            "Repeats after silence or a wrong key (default 2)",
+        ),
+        Field::new(
+            "fallback",
+            Text,
+            LEVEL,
+            "Destination after the last retry (default: the call ends)",
+        ),
+        Field::new("direct_dial", Boolean, LEVEL, "Callers may type a user's number"),
+    ];
+    const EXAMPLE: &'static str = concat!(
+        r#"{"direct_dial":true,"fallback":"mailbox:example","greeting":"example","key":["1=example"],"#,
+        r#""number":["700"],"retries":1,"timeout":3}"#
+    );
+    const ENTRY: Option<Entry> = Some(Entry::handler(Reach::Terminal));
+
+    fn validate(&self) -> Result<(), InvalidField> {
+        rules::list("number", &self.number, 100, rules::number)?;
+        if self.greeting.is_empty() {
+            return Err(InvalidField::new("greeting", "name the sound that callers hear"));
+        }
+        rules::value("greeting", &self.greeting, rules::id)?;
+        rules::list("key", &self.key, KEYS.len(), |text| match text.split_once('=') {
+            Some((key, _)) if self.keys().filter(|(other, _)| *other == key).count() > 1 => {
+                Err("that key has another destination too".to_owned())
+            }
+            Some((key, to)) if key.len() == 1 && KEYS.contains(key) => Destination::check(to),
+            _ => Err("write KEY=DESTINATION, with one of 0-9, * and # as the key".to_owned()),
+        })?;
+        rules::range("timeout", self.timeout, 1..=60)?;
+        rules::range("retries", self.retries, 0..=9)?;
+        rules::optional("fallback", &self.fallback, Destination::check)
+    }
+
+    fn numbers(&self) -> Vec<Number> {
+        rules::stored_numbers(&self.number)
+    }
+
+    fn references(&self) -> Vec<RecordRef> {
+        vec![RecordRef::new(Sound::NAME, &self.greeting)]
+    }
+
+    fn destinations(&self) -> Vec<Destination> {
+        self.keys()
+            .map(|(_, to)| to)
+            .chain(self.fallback.as_deref())
+            .map(Destination::parse)
+            .collect()
+    }
+
+    fn objection(&self, check: &Check<'_>) -> Objection {
+        Sound::fault(check.view, &self.greeting)
+    }
+}
