@@ -9,6 +9,7 @@ mod capability;
 mod codec;
 mod common;
 mod cost;
+mod destinations;
 mod edge;
 mod fuzz;
 #[path = "../../../tests/fuzz/mod.rs"]

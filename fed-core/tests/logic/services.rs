@@ -13,7 +13,7 @@ use fed_core::services::{Call, Live, Origin, Pattern, Service, ServiceCall, admi
 use serde_json::{Value, json};
 
 /// Ann (101), Bob (102) and Cat (103), each at a node of their own.
-fn office() -> Federation {
+pub(crate) fn office() -> Federation {
     let mut federation = Federation::of(3);
     for (node, id) in (1..).zip(["ann", "bob", "cat"]) {
         federation.provision(id, &[&format!("10{node}")]);
@@ -36,7 +36,7 @@ impl Live for BobTalks {
 }
 
 impl Federation {
-    fn put(&mut self, kind: &str, id: &str, body: Value) {
+    pub(crate) fn put(&mut self, kind: &str, id: &str, body: Value) {
         self.done(
             kinds::named(kind)
                 .unwrap()

@@ -423,7 +423,7 @@ fn the_stanzas_are_installed_once_and_the_password_is_found_by_the_node() {
         "{text}"
     );
     let again = node.setup(&["asterisk-config", "--write"]).ok();
-    assert_eq!(again.out.matches("unchanged").count(), 11, "{again:?}");
+    assert_eq!(again.out.matches("unchanged").count(), 12, "{again:?}");
     // The password that was made up is found.
     node.run();
 }

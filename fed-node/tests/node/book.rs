@@ -77,6 +77,7 @@ fn run(script: &str, folder: &Path, environment: &BTreeMap<String, String>, plac
     let mut shell = Command::new("bash");
     for (name, value) in command
         .env("PATH", std::env::join_paths(folders).unwrap())
+        .env("SOUNDS", concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/sounds"))
         .envs(environment)
         .get_envs()
     {
@@ -406,6 +407,8 @@ fn the_commands_of_the_profiles_page_work() {
 fn the_commands_of_the_service_pages_work() {
     assert!(run_page("services.md") >= 8);
     assert!(run_page("voicemail.md") >= 2);
+    assert!(run_page("sounds.md") >= 1);
+    assert!(run_page("menus.md") >= 2);
     assert!(run_page("trunks.md") >= 1);
 }
 
@@ -421,6 +424,8 @@ const RUN: &[&str] = &[
     "migration.md",
     "services.md",
     "voicemail.md",
+    "sounds.md",
+    "menus.md",
     "trunks.md",
     "profiles.md",
     "sql.md",

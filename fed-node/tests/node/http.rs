@@ -58,7 +58,7 @@ impl Curl {
         curl
     }
 
-    fn send(&self, request: &str, body: &str) -> (u16, Value) {
+    pub(crate) fn send(&self, request: &str, body: &str) -> (u16, Value) {
         let mut curl = self.command(request);
         if !body.is_empty() {
             curl.args(["--data-binary", body]);

@@ -10,7 +10,7 @@ const LAYERS: &[&[&str]] = &[
     &["service"],
     &["backup", "install"],
     &["security"],
-    &["datadir", "telemetry"],
+    &["audio", "datadir", "telemetry"],
     &["config"],
     &["base"],
 ];

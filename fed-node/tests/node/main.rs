@@ -45,6 +45,7 @@ mod roster;
 mod sealing;
 #[path = "../../../tests/skip.rs"]
 mod skip;
+mod sounds;
 mod sql;
 mod start;
 mod strangers;

@@ -143,7 +143,10 @@ fn freepbx_gets_the_blocks_in_its_custom_files_and_removal_empties_them() {
         assert!(layout.text(custom).contains("BEGIN fed-node"), "{custom}");
         assert_eq!(path(custom).metadata().unwrap().permissions().mode() & 0o007, 0);
     }
+    let sounds = crate::sounds::sound_folder(&layout.0);
+    assert_eq!(sounds.metadata().unwrap().permissions().mode() & 0o7777, 0o2750);
     layout.0.setup(&["asterisk-config", "--remove"]).ok();
+    assert!(!sounds.exists());
     assert_eq!(custom.map(|name| layout.text(name)).concat(), "");
 }
 

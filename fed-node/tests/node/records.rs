@@ -48,7 +48,12 @@ fn digest(name: &str, password: &str) -> String {
 fn every_kind_has_api_roles_audit_watch_export_and_backup() {
     let federation = Federation::start(1);
     let node = &federation.nodes[0];
-    run(node, "user add example --auth-name 0004f2aabbcc --password-stdin").ok();
+    run(
+        node,
+        "user add example --auth-name 0004f2aabbcc --mailbox 1 --password-stdin",
+    )
+    .ok();
+    crate::sounds::store_example_audio(node);
     let runtime = Runtime::new().unwrap();
     let mut clients = [Role::Reader, Role::Operator, Role::Admin].map(|role| {
         let token = std::fs::read_to_string(node.token(role.name(), &["--role", role.name()])).unwrap();

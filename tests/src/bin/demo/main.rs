@@ -4,6 +4,7 @@
 //! `--simulated`, all but the services is shown on simulated Asterisks.
 
 mod console;
+mod menu;
 mod services;
 mod simulated;
 
@@ -137,7 +138,9 @@ fn show(lab: &mut Lab) -> Result<()> {
     );
     carol.register(lab.hosts[2].sip())?;
     eventually(SOON, || lab.hosts[0].expect_located("carol", &lab.hosts[2]))?;
-    call(lab, &elsewhere, 1, "1003", &carol)
+    call(lab, &elsewhere, 1, "1003", &carol)?;
+
+    menu::show(lab, &carol)
 }
 
 fn call(lab: &Lab, caller: &Phone, from: usize, dialled: &str, callee: &Phone) -> Result<()> {
@@ -175,6 +178,7 @@ fn stay(lab: &Lab) -> Result<()> {
         "user list",
         "where alice",
         "route 1001 --explain",
+        "route 15550100 --explain",
         "voicemail messages bob",
         "drift",
         "watch",

@@ -10,9 +10,9 @@ use fed_tests::{both_hear, eventually};
 use super::done;
 
 /// Long enough for the stock prompts.
-const DEADLINE: Duration = Duration::from_secs(40);
+pub(super) const DEADLINE: Duration = Duration::from_secs(40);
 
-fn configure(lab: &Lab, command: &str) -> Result<()> {
+pub(super) fn configure(lab: &Lab, command: &str) -> Result<()> {
     let clock = Instant::now();
     lab.hosts[0].node()?.run(&command.split(' ').collect::<Vec<_>>())?;
     done(clock, &format!("fed-node {command}"));

@@ -1,0 +1,50 @@
+//! Sounds, hold music, menus, schedules and the short call path, with Asterisk 16 and 22 in both roles.
+
+#[allow(dead_code, reason = "lab_trunks uses all of it")]
+#[path = "../lab_trunks/carrier.rs"]
+mod carrier;
+mod extensions;
+mod mailboxes;
+mod menus;
+mod music;
+#[allow(dead_code, reason = "lab_services uses all of it")]
+#[path = "../lab_services/office.rs"]
+mod office;
+mod parties;
+mod records;
+mod schedules;
+mod sounds;
+#[allow(dead_code, reason = "lab_services uses all of it")]
+#[path = "../lab_services/support.rs"]
+mod support;
+
+use std::process::ExitCode;
+
+use anyhow::Result;
+use fed_tests::lab::cases::{self, Case};
+use fed_tests::lab::{Lab, Provisioning};
+use parties::no_call_is_left_behind;
+
+const CASES: &[&[Case]] = &[
+    menus::CASES,
+    schedules::CASES,
+    sounds::CASES,
+    music::CASES,
+    mailboxes::CASES,
+    extensions::CASES,
+    support::cases![once no_call_is_left_behind],
+    // The cases that kill or isolate a server run last.
+    music::DESTRUCTIVE,
+    extensions::DESTRUCTIVE,
+    sounds::DESTRUCTIVE,
+];
+
+fn main() -> ExitCode {
+    cases::main(start, &CASES.concat())
+}
+
+fn start() -> Result<Lab> {
+    let mut lab = carrier::start()?;
+    lab.set_provisioning(2, Provisioning::Realtime)?;
+    Ok(lab)
+}

@@ -1,0 +1,63 @@
+//! What the parties of a call say and hear.
+
+use anyhow::{Context, Result, ensure};
+use fed_tests::eventually;
+use fed_tests::lab::Lab;
+use fed_tests::phone::{Call, Phone, Rtp};
+
+use crate::office::shows;
+use crate::support::{DEADLINE, User};
+
+/// Waits until each party hears the other.
+pub(crate) fn hear_each_other(one: (&Phone, &Rtp), other: (&Phone, &Rtp)) -> Result<()> {
+    one.1.wait_voice(other.0, DEADLINE)?;
+    other.1.wait_voice(one.0, DEADLINE)
+}
+
+/// Waits for each prompt and then presses the keys beside it.
+pub(crate) fn dialogue(call: &Call, steps: &[(&str, &str)]) -> Result<()> {
+    steps.iter().try_for_each(|(prompt, keys)| {
+        call.rtp().wait_prompt(prompt, DEADLINE)?;
+        call.rtp().press(keys)
+    })
+}
+
+/// Waits until the phone has sent another 1.5 s of its voice.
+pub(crate) fn speak(call: &Call) -> Result<()> {
+    let enough = call.rtp().sent() + 75;
+    eventually(DEADLINE, || {
+        (call.rtp().sent() >= enough)
+            .then_some(())
+            .context("the phone is silent")
+    })
+}
+
+/// Checks that the call has carried at least 0.4 s of the speaker's voice.
+pub(crate) fn has_heard(call: &Call, speaker: &User) -> Result<()> {
+    let packets = call.rtp().heard_from(speaker.phone.voice());
+    ensure!(
+        packets >= 20,
+        "{packets} packets of {} among {:?}",
+        speaker.id,
+        call.rtp().prompts()
+    );
+    Ok(())
+}
+
+/// Checks that the owner's message lamp shows one message, and that it has the caller's voice.
+pub(crate) fn has_message(owner: &User, caller: &User) -> Result<()> {
+    owner
+        .subscribe("message-summary", &owner.id)?
+        .wait_for("Voice-Message: 1/0", DEADLINE)?;
+    let mut call = owner.connect("*97")?;
+    dialogue(&call, &[("vm-helpexit", "1"), ("vm-starmain", "")])?;
+    has_heard(&call, caller)?;
+    call.hang_up()
+}
+
+/// Checks that the calls of the earlier cases have ended at every server.
+pub(crate) fn no_call_is_left_behind(lab: &mut Lab) -> Result<()> {
+    lab.hosts
+        .iter()
+        .try_for_each(|host| shows(host, "core show channels", "\n0 active channels"))
+}
