@@ -23,5 +23,5 @@ pub(crate) use audio::{FetchAudio, Fetched};
 pub use file::at_path;
 pub use head::Head;
 pub use schedule::{Schedule, Scheduled};
-pub(crate) use sounds::FetchSound;
+pub(crate) use sounds::{FetchSound, audio_in};
 pub use source::{Making, Source};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::sync::Arc;
 
-use fed_core::kinds::Sound;
+use fed_core::kinds::{Schema, Sound};
 use fed_core::kv::StoreError;
 use fed_core::map::MapView;
 use fed_raft::Backup;
@@ -25,9 +25,14 @@ pub(super) fn entry_name(id: &str) -> String {
 }
 
 pub(super) fn referenced(backup: &Backup) -> Result<Referenced, StoreError> {
-    let sounds = MapView::new(backup).records::<Sound>()?.into_iter();
+    audio_in(&MapView::new(backup))
+}
+
+/// Leaves the PINs sealed, so it needs no key.
+pub(crate) fn audio_in(view: &MapView<'_>) -> Result<Referenced, StoreError> {
+    let sounds = view.record_bodies(Schema::of::<Sound>(), "", usize::MAX)?.into_iter();
     Ok(sounds
-        .filter_map(|(name, sound)| Some((sound.value.audio?, name)))
+        .filter_map(|(name, sound)| Some((sound.value.get("audio")?.as_str()?.to_owned(), name)))
         .collect())
 }
 

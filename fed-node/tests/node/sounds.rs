@@ -236,6 +236,13 @@ fn a_backup_restores_sounds_and_reports_missing_audio() {
     let (node, audio) = (&federation.nodes[0], wav(2, 0));
     add(node, "a", &audio);
     add(node, "same", &audio);
+    let pin = node.dir.join("pin");
+    write_private(&pin, "4711");
+    run(
+        node,
+        &format!("sound set same --number 790 --pin-file {}", pin.display()),
+    )
+    .ok();
     let key = node.dir.join("key");
     write_private(&key, "a key of some length");
     let backup = |verb: &str, name: &str| {

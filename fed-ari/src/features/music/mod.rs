@@ -82,10 +82,10 @@ mod tests {
     fn a_class_lists_the_sounds_on_disk_in_order() {
         let office = Office::new();
         let [a, b, lost] = ["a", "b", "lost"].map(|id| office.add_sound(id));
-        std::fs::remove_file(format!("{lost}.wav")).unwrap();
+        std::fs::remove_file(format!("{lost}.wav")).expect("succeeds");
         office.put("music", "jazz", r#"{"sound":["b","lost","a"]}"#);
         office.put("music", "mute", r#"{"sound":["lost"]}"#);
-        let classes = classes(&office.services).unwrap();
+        let classes = classes(&office.services).expect("succeeds");
         assert_eq!(
             classes["fed-jazz"],
             [("mode", "playlist".to_owned()), ("entry", b), ("entry", a)]

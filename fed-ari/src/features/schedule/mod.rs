@@ -53,8 +53,8 @@ mod tests {
                 .snapshot()
                 .view()
                 .record::<Schedule>("day")
-                .unwrap()
-                .unwrap()
+                .expect("exists")
+                .expect("exists")
                 .value;
             assert_eq!(schedule.switch.is_some(), is_forced, "{keys}");
         }

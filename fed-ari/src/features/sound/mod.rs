@@ -128,7 +128,7 @@ mod tests {
             step,
             Step::Execute(format!("Playback({file})"), Then::end(Ending::NORMAL))
         );
-        std::fs::remove_file(format!("{file}.wav")).unwrap();
+        std::fs::remove_file(format!("{file}.wav")).expect("succeeds");
         assert_eq!(
             office.call(&mut script, "fed-feature/announce", "hello").await,
             Step::End(Ending::UNAVAILABLE)

@@ -58,7 +58,7 @@ mod tests {
 
     #[test]
     fn wrong_guesses_lock_out_other_callers_until_time_passes_or_the_pin_changes() {
-        let (mut lockout, user, start) = (Lockout::default(), UserId::new("alice").unwrap(), Instant::now());
+        let (mut lockout, user, start) = (Lockout::default(), UserId::new("alice").expect("an id"), Instant::now());
         let mut check =
             |own, pin, guess, periods: u32| lockout.check(&user, own, pin, guess, start + LOCKED_FOR * periods);
         for _ in 0..GUESSES {

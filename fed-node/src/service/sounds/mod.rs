@@ -17,7 +17,6 @@ use fed_ari::port::MapSnapshot;
 use fed_ari::services::Services;
 use fed_core::edge::is_edge;
 use fed_core::ids::NodeId;
-use fed_core::kinds::Sound;
 use fed_core::map::FederationMap;
 use fed_raft::Cluster;
 use parking_lot::Mutex;
@@ -134,6 +133,5 @@ async fn read(store: &AudioStore, id: &str) -> Result<Vec<u8>> {
 
 /// The ids of the audio that sounds reference.
 fn referenced(snapshot: &MapSnapshot) -> Result<BTreeSet<String>> {
-    let sounds = snapshot.view().records::<Sound>()?;
-    Ok(sounds.into_iter().filter_map(|(_, sound)| sound.value.audio).collect())
+    Ok(crate::backup::audio_in(&snapshot.view())?.into_keys().collect())
 }
