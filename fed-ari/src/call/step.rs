@@ -24,7 +24,7 @@ pub(crate) enum Step {
     },
     /// Runs a dialplan application such as `Queue(sales)`, after this request has ended.
     Execute(String, Then),
-    /// Plans the call anew, for a destination that a record chose. No phone answers for it any longer.
+    /// Routes the call to a destination that a record chose. No service class applies to that destination.
     Route(Destination, Origin),
     /// Continues in the dialplan: at a label of the extension that made the request, or at `context,extension,priority`.
     Goto(String),
