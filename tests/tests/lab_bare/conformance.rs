@@ -36,6 +36,7 @@ pub(crate) fn statements(lab: &mut Lab) -> Result<()> {
 
 fn statements_at(host: &mut Host) -> Result<()> {
     host.node_mut()?.kill()?;
+    disable_standby(host)?;
     extend_dialplan(host)?;
     disable_publisher(host)?;
     let (user, password) = host.asterisk.ari_credentials()?;
@@ -95,6 +96,11 @@ fn disable_publisher(host: &Host) -> Result<()> {
     let file = host.asterisk.etc().join("pjsip.conf");
     let text = std::fs::read_to_string(&file)?.replace("[fed-publisher]", "[fed-publisher](!)");
     Ok(std::fs::write(file, text)?)
+}
+
+/// The standby configuration would create the endpoints of the earlier cases three seconds after that start.
+fn disable_standby(host: &Host) -> Result<()> {
+    Ok(std::fs::write(host.asterisk.etc().join("cli.conf"), "")?)
 }
 
 /// Kills this Asterisk and starts it again for whoever has connected; without anybody it is only a pause.
