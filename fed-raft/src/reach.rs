@@ -63,6 +63,13 @@ impl<M: Machine> Node<M> {
         let tried = voters.map(|voter| self.reached_by(voter, &all));
         let tried: BTreeMap<u64, BTreeSet<u64>> = join_all(tried).await.into_iter().flatten().collect();
         if let Some(next) = better_placed(&reached, &tried) {
+            // A member that has just returned may have answered the voter before its first answer arrives here.
+            let missing: Vec<u64> = tried[&next].difference(&reached).copied().collect();
+            let answered = self.try_to_reach(&missing).await;
+            let is_missing = |member: &Member| missing.contains(&member.id.0) && !answered.contains(&member.id.0);
+            if !self.members().iter().any(|member| is_missing(member) && lost(member)) {
+                return;
+            }
             tracing::info!(to = next, ?reached, by_it = ?tried[&next], "handing the leadership to a node that reaches more members");
             // Late or refused: this node leads on, and asks again.
             drop(timeout(TRANSFER, self.hand_over_to(|member| member.id.0 != next)).await);
