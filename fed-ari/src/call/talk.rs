@@ -107,7 +107,10 @@ impl Talk {
         let line = arguments
             .iter()
             .fold(verb.to_owned(), |line, argument| line + " " + &quoted(argument));
-        self.output.write_all((line + "\n").as_bytes()).await
+        self.output.write_all((line + "\n").as_bytes()).await?;
+        // Asterisk holds its reply until the rest of its environment is acknowledged (Nagle's algorithm), and after a
+        // write the kernel would delay that acknowledgement by 40 ms.
+        self.output.as_ref().set_quickack(true)
     }
 
     /// The first line of the reply to a command.
