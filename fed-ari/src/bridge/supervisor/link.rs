@@ -10,7 +10,7 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
-use super::{follow::Supervisor, health, qualify::FailedQualifies};
+use super::{follow::Supervisor, health, qualify::Unqualified};
 use crate::{
     bridge::{
         BridgeFault, Phase,
@@ -206,7 +206,7 @@ async fn dispatch(
     mut events: EventStream,
     fatal: mpsc::Sender<BridgeFault>,
 ) {
-    let mut failed_qualifies = FailedQualifies::default();
+    let mut unqualified = Unqualified::default();
     let fault = loop {
         match events.next().await {
             Link::Disconnected { why } => break BridgeFault::NoAri(why),
@@ -223,7 +223,7 @@ async fn dispatch(
             }
             Link::Event(AriEvent::ContactStatusChange {
                 aor, uri, status, told, ..
-            }) if failed_qualifies.is_relevant(&aor, &uri, status) => {
+            }) if unqualified.is_relevant(&aor, &uri, status) => {
                 registrations.contact_changed(&aor, &uri, status, told);
             }
             Link::Connected { .. } | Link::Event(_) => {}

@@ -1,26 +1,25 @@
-//! Tracks contacts that failed a qualify (`qualify_frequency`), so that their recovery is not taken for a REGISTER.
+//! Keeps the result of a qualify (`qualify_frequency`) from being taken for a REGISTER.
 
 use std::collections::HashSet;
 
 use crate::client::ContactStatus;
 
-/// Asterisk reports both a refresh and a successful qualify as `Reachable`. The first one after a failure is the
-/// qualify, because a refresh of an unreachable contact is still reported as `Unreachable`.
+/// The contacts that have failed a qualify, or have had none since Asterisk started.
+///
+/// Asterisk reports both a refresh and a successful qualify as `Reachable`. For these contacts it is the qualify, because
+/// a refresh repeats the previous status.
 #[derive(Debug, Default)]
-pub(crate) struct FailedQualifies(HashSet<(String, String)>);
+pub(crate) struct Unqualified(HashSet<(String, String)>);
 
-impl FailedQualifies {
-    /// Returns `false` for an event that only reports a recovery.
+impl Unqualified {
+    /// Returns `false` for an event that only reports a qualify.
     pub(crate) fn is_relevant(&mut self, aor: &str, uri: &str, status: ContactStatus) -> bool {
-        if self.0.is_empty() && status != ContactStatus::Unreachable {
-            return true;
-        }
         let contact = (aor.to_owned(), uri.to_owned());
         match status {
-            ContactStatus::Unreachable => drop(self.0.insert(contact)),
+            ContactStatus::Unreachable | ContactStatus::NonQualified => drop(self.0.insert(contact)),
             ContactStatus::Reachable => return !self.0.remove(&contact),
             ContactStatus::Removed | ContactStatus::Created => drop(self.0.remove(&contact)),
-            _ => {}
+            ContactStatus::Unknown => {}
         }
         true
     }
@@ -29,11 +28,11 @@ impl FailedQualifies {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ContactStatus::{Created, Reachable, Removed, Unreachable};
+    use ContactStatus::{Created, NonQualified, Reachable, Removed, Unreachable};
 
     #[test]
     fn an_answer_after_silence_is_no_registration() {
-        let mut failed = FailedQualifies::default();
+        let mut failed = Unqualified::default();
         for (uri, status, relevant) in [
             ("sip:a", Created, true),
             ("sip:a", Reachable, true),
@@ -43,6 +42,9 @@ mod tests {
             // From here on it may be a refresh.
             ("sip:a", Reachable, true),
             ("sip:a", Unreachable, true),
+            // A refresh after a restart of Asterisk, and then the first qualify.
+            ("sip:c", NonQualified, true),
+            ("sip:c", Reachable, false),
             ("sip:a", Removed, true),
             ("sip:a", Reachable, true),
         ] {
