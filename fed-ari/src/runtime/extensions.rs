@@ -84,10 +84,22 @@ impl Holder {
                 names.extend(set.value.prefixes().map(|code| format!("_{code}.")));
             }
             let outbound = outbound_patterns(view, AMI_VALUE)?;
-            names.extend(outbound.iter().map(|pattern| format!("_{pattern}")));
+            names.extend(outbound.iter().flat_map(|pattern| with_dots(pattern)));
         }
         Ok(names)
     }
+}
+
+/// An outbound pattern as extensions: itself, and one for each position at which a number can have its first dot.
+///
+/// Asterisk ignores dashes, but not dots. A general pattern for dots would turn the 404 of unknown numbers into 484.
+fn with_dots(pattern: &str) -> Vec<String> {
+    let starts = pattern.char_indices().skip(1).filter(|(index, next)| {
+        let before = &pattern[..*index];
+        before.matches('[').count() == before.matches(']').count() && !".!".contains(*next)
+    });
+    let dotted = starts.map(|(index, _)| format!("_{}[.].", &pattern[..index]));
+    dotted.chain([format!("_{pattern}")]).collect()
 }
 
 /// The extensions that Asterisk should have.
@@ -281,6 +293,12 @@ mod tests {
 
     use super::*;
     use crate::port::memory::MemoryMap;
+
+    #[test]
+    fn a_dot_may_follow_each_position_but_the_last() {
+        assert_eq!(with_dots("0[1-4]X"), ["_0[.].", "_0[1-4][.].", "_0[1-4]X"]);
+        assert_eq!(with_dots("0Z."), ["_0[.].", "_0Z."]);
+    }
 
     #[test]
     fn an_extension_stays_while_any_holder_needs_it() {

@@ -12,6 +12,7 @@ use crate::support::{DEADLINE, Roles, cases};
 pub(crate) const CASES: &[Case] = cases![
     serial sip_and_iax2_accounts_report_a_wrong_password_then_carry_calls_both_ways,
     serial a_failed_trunk_is_skipped_but_a_busy_callee_is_final,
+    once a_number_may_be_written_with_dots_and_dashes,
     once channel_limits_hold_across_servers_and_transfers,
     once bad_input_names_the_record_and_the_remedy,
 ];
@@ -105,6 +106,27 @@ fn a_failed_trunk_is_skipped_but_a_busy_callee_is_final(t: &Roles<'_>) -> Result
         for user in [&ann, &bob] {
             refused(user.call(&number)?, heard).with_context(|| format!("{sent} for {}", user.id))?;
         }
+    }
+    Ok(())
+}
+
+fn a_number_may_be_written_with_dots_and_dashes(lab: &mut Lab) -> Result<()> {
+    let public = Public::new(lab)?;
+    for t in [&Roles::new(lab, 0, 1), &Roles::new(lab, 1, 0)] {
+        let (ann, name) = (t.user("ann", t.near, "")?, t.number());
+        t.run(&format!("outbound-route add {name} --pattern 0{name}XXXX --trunk h1"))?;
+        eventually(DEADLINE, || {
+            contains(
+                &t.near.asterisk.cli("dialplan show fed-extensions")?,
+                &format!("_0{name}XXXX"),
+            )
+        })?;
+        t.near.wait_short_path(DEADLINE)?;
+        for dialled in [format!("0.{name}.12.34"), format!("0{name}-123.4")] {
+            public.receives(ann.call(&dialled)?, &ann.phone, &format!("h1 0{name}1234"))?;
+        }
+        refused(ann.call(&format!("0{name}.12345"))?, 404)?;
+        refused(ann.call("4321")?, 404)?;
     }
     Ok(())
 }
