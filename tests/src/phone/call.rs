@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
-use super::sdp::{hold_offer, media_of, sdp};
-use super::{Arrived, Incoming, Inner, Message, RESEND, Rtp, Transport, token};
+use super::sdp::{fax_sdp, hold_offer, media_of, sdp};
+use super::{Arrived, Incoming, Inner, LegState, Message, RESEND, Rtp, Transport, token};
 
 /// How a call that was placed ended before it was answered.
 #[derive(Debug, Clone)]
@@ -31,15 +31,15 @@ impl Ended {
 /// A call this phone placed.
 #[derive(Debug)]
 pub struct Call {
-    phone: Arc<Inner>,
+    pub(super) phone: Arc<Inner>,
     server: SocketAddr,
-    invite: Message,
+    pub(super) invite: Message,
     events: Receiver<Arrived>,
     rtp: Arc<Rtp>,
     answer: Option<Message>,
     over: bool,
-    /// How many re-INVITEs it has sent.
-    offers: u32,
+    /// How many requests it has sent within the dialog.
+    requests: u32,
     /// When the INVITE that was not challenged left the phone.
     pub invited: Instant,
     /// When the first 180 or 183 was there.
@@ -78,7 +78,7 @@ impl Call {
             rtp,
             answer: None,
             over: false,
-            offers: 0,
+            requests: 0,
             invited,
             ringing: None,
             answered: None,
@@ -187,12 +187,7 @@ impl Call {
     /// # Errors
     /// When the call was never answered or the server does not confirm.
     pub fn hang_up(&mut self) -> Result<()> {
-        let answer = self
-            .answer
-            .clone()
-            .filter(|_| self.answered.is_some())
-            .context("the call was never answered")?;
-        let bye = self.within("BYE", &answer);
+        let bye = self.next_request("BYE")?;
         self.phone.wire.send(&bye, self.server)?;
         let mut deadline = Instant::now() + RESEND;
         let last = Instant::now() + Duration::from_secs(5);
@@ -222,21 +217,26 @@ impl Call {
     /// # Errors
     /// If the server does not accept the offer.
     pub fn hold(&mut self, is_held: bool) -> Result<()> {
-        let answer = self.answer.clone().context("the call was never answered")?;
-        self.offers += 1;
-        let invite = self
-            .within("INVITE", &answer)
-            .with("Contact", format!("<{}>", self.phone.contact()))
-            .with_body(
-                "application/sdp",
-                hold_offer(&self.phone, &self.rtp, is_held, self.offers + 1)?,
-            );
+        let offer = hold_offer(&self.phone, &self.rtp, is_held, self.requests + 2)?;
+        self.offer(offer).map(drop)
+    }
+
+    /// Switches an answered call to T.38, and returns the SDP of the answer. Needs [`super::Phone::enable_fax`].
+    ///
+    /// # Errors
+    /// If the server does not accept the offer.
+    pub fn switch_to_fax(&mut self) -> Result<String> {
+        self.offer(fax_sdp(&self.phone, self.requests + 2).context("the phone is no fax")?)
+    }
+
+    fn offer(&mut self, sdp: String) -> Result<String> {
+        let invite = self.next_request("INVITE")?.with_body("application/sdp", sdp);
         self.phone.wire.send(&invite, self.server)?;
         let deadline = Instant::now() + Duration::from_secs(5);
         loop {
             let (at, message) = self.next(deadline)?;
             match message.status().filter(|_| message.cseq() == invite.cseq()) {
-                Some(200) => return self.phone.wire.send(&self.within("ACK", &answer), self.server),
+                Some(200) => return self.confirm(&message).map(|()| message.body),
                 Some(201..) => bail!("the offer was refused: {}", message.start),
                 Some(_) => {}
                 None => self.note(at, message)?,
@@ -249,18 +249,20 @@ impl Call {
     /// # Errors
     /// If the server does not respond.
     pub fn transfer(&mut self, uri: &str) -> Result<u16> {
-        let answer = self.answer.as_ref().context("the call was never answered")?;
-        let refer = self
-            .within("REFER", answer)
-            .with("Contact", format!("<{}>", self.phone.contact()))
-            .with("Refer-Sub", "false")
-            .with("Refer-To", format!("<{uri}>"));
-        self.phone.wire.send(&refer, self.server)?;
+        self.request("REFER", |refer| {
+            refer.with("Refer-Sub", "false").with("Refer-To", format!("<{uri}>"))
+        })
+    }
+
+    /// Sends a request within the dialog, and returns the status of its response.
+    pub(super) fn request(&mut self, method: &str, complete: impl FnOnce(Message) -> Message) -> Result<u16> {
+        let request = complete(self.next_request(method)?);
+        self.phone.wire.send(&request, self.server)?;
         let deadline = Instant::now() + Duration::from_secs(20);
         loop {
             let (at, message) = self.next(deadline)?;
             match message.status() {
-                Some(status) if message.cseq() == refer.cseq() => return Ok(status),
+                Some(status) if message.cseq() == request.cseq() => return Ok(status),
                 _ => self.note(at, message)?,
             }
         }
@@ -271,15 +273,11 @@ impl Call {
     /// # Errors
     /// If the server does not take this phone out of the call.
     pub fn transfer_to(&mut self, other: &Incoming) -> Result<()> {
-        let answer = self.answer.as_ref().context("the call was never answered")?;
         let replaces = other.replaces().context("the other call has no From tag")?;
-        let refer = self
-            .within("REFER", answer)
-            .with("Contact", format!("<{}>", self.phone.contact()))
-            .with(
-                "Refer-To",
-                format!("<sip:transfer@{}?Replaces={replaces}>", self.server),
-            );
+        let refer = self.next_request("REFER")?.with(
+            "Refer-To",
+            format!("<sip:transfer@{}?Replaces={replaces}>", self.server),
+        );
         self.phone.wire.send(&refer, self.server)?;
         other.wait_hang_up(Duration::from_secs(20)).map(drop)
     }
@@ -310,6 +308,25 @@ impl Call {
     /// The final response, once there is one.
     pub fn answer(&self) -> Option<&Message> {
         self.answer.as_ref()
+    }
+
+    pub(super) fn poll(&mut self) -> Result<LegState> {
+        while let Ok((at, message)) = self.events.try_recv() {
+            self.note(at, message)?;
+        }
+        Ok(match (&self.answer, self.answered) {
+            (None, _) => LegState::Early,
+            (_, Some(_)) if !self.over => LegState::Up,
+            _ => LegState::Ended,
+        })
+    }
+
+    /// This dialog as the value of `Replaces` in a URI (RFC 3891).
+    pub(super) fn replaces(&self) -> Option<String> {
+        let (_, server_tag) = self.answer.as_ref()?.header("To")?.split_once(";tag=")?;
+        let (_, own_tag) = self.invite.header("From")?.split_once(";tag=")?;
+        let id = self.invite.call_id();
+        Some(format!("{id}%3Bto-tag%3D{server_tag}%3Bfrom-tag%3D{own_tag}"))
     }
 
     fn next(&self, deadline: Instant) -> Result<Arrived> {
@@ -361,8 +378,7 @@ impl Call {
                         self.rtp.talk_to(remote, codec);
                     }
                 }
-                let ack = self.within("ACK", &message);
-                self.phone.wire.send(&ack, self.server)?;
+                self.confirm(&message)?;
                 self.answer = Some(message);
             }
             Some(300..) => {
@@ -387,16 +403,28 @@ impl Call {
         self.phone.wire.send(&ack, self.server)
     }
 
-    fn within(&self, method: &str, answer: &Message) -> Message {
+    /// Acknowledges a 2xx response. The route set is that of the first one.
+    fn confirm(&self, response: &Message) -> Result<()> {
+        let sequence = response.cseq().map_or(1, |(n, _)| n);
+        let ack = self.within("ACK", sequence, self.answer.as_ref().unwrap_or(response));
+        self.phone.wire.send(&ack, self.server)
+    }
+
+    fn next_request(&mut self, method: &str) -> Result<Message> {
+        self.requests += 1;
+        let answer = self.answer.as_ref().filter(|_| self.answered.is_some());
+        let sequence = self.invite.cseq().map_or(1, |(n, _)| n) + self.requests;
+        let request = self.within(method, sequence, answer.context("the call was never answered")?);
+        Ok(match method {
+            "INVITE" | "REFER" => request.with("Contact", format!("<{}>", self.phone.contact())),
+            _ => request,
+        })
+    }
+
+    fn within(&self, method: &str, sequence: u32, answer: &Message) -> Message {
         let target = answer
             .uri_in("Contact")
             .unwrap_or_else(|| format!("sip:{}", self.server));
-        let invited = self.invite.cseq().map_or(1, |(n, _)| n) + self.offers;
-        let sequence = match method {
-            "ACK" | "INVITE" => invited,
-            "REFER" => invited + 1,
-            _ => invited + 2,
-        };
         let routes: Vec<&str> = answer.all("Record-Route").collect();
         let request = Message::new(format!("{method} {target} SIP/2.0"));
         routes

@@ -10,12 +10,12 @@ use parking_lot::Mutex;
 
 use super::call::wait_for_method;
 use super::sdp::{hold_offer, media_of, sdp};
-use super::{Arrived, Behaviour, Inner, Message, Origin, Rtp, token};
+use super::{Arrived, Behaviour, Inner, LegState, Message, Origin, Rtp, token};
 
 /// A call that came in.
 #[derive(Debug)]
 pub struct Incoming {
-    phone: Arc<Inner>,
+    pub(super) phone: Arc<Inner>,
     /// The INVITE.
     pub invite: Message,
     origin: Origin,
@@ -25,6 +25,7 @@ pub struct Incoming {
     rtp: Arc<Rtp>,
     tag: String,
     answered: Mutex<bool>,
+    is_over: bool,
 }
 
 impl Incoming {
@@ -64,6 +65,7 @@ impl Incoming {
             rtp,
             tag,
             answered: Mutex::new(false),
+            is_over: status >= 300,
         };
         if behaviour == Behaviour::Answer {
             call.answer()?;
@@ -126,7 +128,7 @@ impl Incoming {
     /// # Errors
     /// When the other side does not confirm.
     pub fn hang_up(&self) -> Result<()> {
-        self.request("BYE", &[])
+        self.request("BYE", |bye| bye)
             .context("the end of the call was not confirmed")?;
         *self.answered.lock() = false;
         Ok(())
@@ -137,13 +139,13 @@ impl Incoming {
     /// # Errors
     /// If the server does not respond.
     pub fn transfer(&self, uri: &str) -> Result<u16> {
-        let headers = [
-            // Without a subscription, the response itself tells the outcome (RFC 4488).
-            ("Refer-Sub", "false".to_owned()),
-            ("Refer-To", format!("<{uri}>")),
-            ("Contact", format!("<{}>", self.phone.contact())),
-        ];
-        self.request("REFER", &headers)
+        self.request("REFER", |refer| {
+            refer
+                // Without a subscription, the response itself tells the outcome (RFC 4488).
+                .with("Refer-Sub", "false")
+                .with("Refer-To", format!("<{uri}>"))
+                .with("Contact", format!("<{}>", self.phone.contact()))
+        })
     }
 
     /// Holds or resumes an answered call. The phone keeps sending media.
@@ -168,8 +170,24 @@ impl Incoming {
     }
 
     /// Sends a request within the dialog and returns the status of its response.
-    fn request(&self, method: &str, headers: &[(&str, String)]) -> Result<u16> {
-        self.exchange(&self.within(method, self.phone.sequence.fetch_add(1, Ordering::Relaxed), headers)?)
+    pub(super) fn request(&self, method: &str, complete: impl FnOnce(Message) -> Message) -> Result<u16> {
+        let sequence = self.phone.sequence.fetch_add(1, Ordering::Relaxed);
+        self.exchange(&complete(self.within(method, sequence, &[])?))
+    }
+
+    pub(super) fn poll(&mut self) -> Result<LegState> {
+        let dialog = self.phone.dialogs.lock().get(self.invite.call_id()).cloned();
+        if dialog.is_some_and(|dialog| dialog.is_ended)
+            && !std::mem::replace(&mut self.is_over, true)
+            && !std::mem::take(self.answered.get_mut())
+        {
+            self.reply(487, "Request Terminated")?;
+        }
+        Ok(match (self.is_over, *self.answered.get_mut()) {
+            (true, _) => LegState::Ended,
+            (_, true) => LegState::Up,
+            (_, false) => LegState::Early,
+        })
     }
 
     fn within(&self, method: &str, sequence: u32, headers: &[(&str, String)]) -> Result<Message> {

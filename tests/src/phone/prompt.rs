@@ -22,6 +22,10 @@ pub fn labelled_wav(name: &str) -> Vec<u8> {
     let levels = labelled(name)
         .into_iter()
         .filter_map(|sample| Codec::Ulaw.level(sample));
+    wav(levels)
+}
+
+pub(super) fn wav(levels: impl Iterator<Item = i32>) -> Vec<u8> {
     let data: Vec<u8> = levels.flat_map(|level| (level as i16).to_le_bytes()).collect();
     let chunk = |id: &[u8], body: &[u8]| [id, &(body.len() as u32).to_le_bytes(), body].concat();
     // PCM and one channel; samples a second; bytes a second; bytes and bits a sample.

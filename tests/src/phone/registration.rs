@@ -1,13 +1,73 @@
-//! Many devices behind one phone's socket, for benchmarks. The phone answers their calls and OPTIONS.
+//! REGISTER requests.
 
 use std::net::SocketAddr;
+use std::time::Instant;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow};
 
-use super::{Message, Phone, Registered, authorise, registered, token};
+use super::{Message, Phone, authorise, token};
 use crate::lab::password_of;
 
+/// When a registration happened.
+#[derive(Debug, Clone, Copy)]
+pub struct Registered {
+    /// The REGISTER that was accepted left the phone.
+    pub sent: Instant,
+    /// Its 200 OK was there.
+    pub ok: Instant,
+}
+
 impl Phone {
+    /// Registers at a server for ten minutes.
+    ///
+    /// # Errors
+    /// When no answer comes, or the server refuses; the text holds the status.
+    pub fn register(&self, server: SocketAddr) -> Result<Registered> {
+        self.register_for(server, 600)
+    }
+
+    /// Takes the registration away again.
+    ///
+    /// # Errors
+    /// As [`Phone::register`].
+    pub fn unregister(&self, server: SocketAddr) -> Result<Registered> {
+        self.register_for(server, 0)
+    }
+
+    /// Registers for that many seconds; the status of a refusal is in the error.
+    ///
+    /// # Errors
+    /// As [`Phone::register`].
+    pub fn register_for(&self, server: SocketAddr, expires: u32) -> Result<Registered> {
+        self.register_contact(server, &self.inner.contact(), expires)
+    }
+
+    /// Registers for that many seconds with a contact of the test's choosing, whatever that is.
+    ///
+    /// # Errors
+    /// As [`Phone::register`].
+    pub fn register_contact(&self, server: SocketAddr, contact: &str, expires: u32) -> Result<Registered> {
+        let inner = &self.inner;
+        let uri = format!("sip:{}", server.ip());
+        let build = |authorization: Option<(String, String)>| {
+            let request = inner
+                .request("REGISTER", &uri, &inner.registration)
+                .with("To", inner.address_at(server))
+                .with("Contact", format!("<{contact}>"))
+                .with("Expires", expires.to_string());
+            match authorization {
+                Some((name, value)) => request.with(&name, value),
+                None => request,
+            }
+        };
+        let (first, _) = inner.ask(&build(None), server)?;
+        let Some(authorization) = inner.answer_challenge(&first.1, "REGISTER", &uri) else {
+            return registered(&first.1, first.0, first.0);
+        };
+        let (answer, sent) = inner.ask(&build(Some(authorization)), server)?;
+        registered(&answer.1, sent, answer.0).with_context(|| format!("{} at {server}", inner.id))
+    }
+
     /// Registers another device at this phone's address for ten minutes, with the lab's password for it.
     ///
     /// # Errors
@@ -30,5 +90,12 @@ impl Phone {
         let credentials = authorise(header, "REGISTER", &uri, device, &password_of(device)).context("bad challenge")?;
         let ((at, answer), sent) = self.inner.ask(&request(2).with("Authorization", credentials), server)?;
         registered(&answer, sent, at).with_context(|| format!("{device} at {server}"))
+    }
+}
+
+fn registered(answer: &Message, sent: Instant, ok: Instant) -> Result<Registered> {
+    match answer.status() {
+        Some(200) => Ok(Registered { sent, ok }),
+        _ => Err(anyhow!("registration refused: {}", answer.start)),
     }
 }

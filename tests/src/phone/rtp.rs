@@ -1,6 +1,6 @@
 //! Real RTP: a socket that sends 50 packets a second and counts, by speaker, what it hears. What was converted on its way has lost its speaker.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::hash::{BuildHasher, RandomState};
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
@@ -13,7 +13,8 @@ use parking_lot::Mutex;
 
 use super::prompt::Prompts;
 use super::sdp::TELEPHONE_EVENT;
-use super::{Codec, Inner, Phone};
+use super::tone::Tones;
+use super::{Codec, Inner, Phone, Tone};
 use crate::eventually;
 
 const PACKET: Duration = Duration::from_millis(20);
@@ -33,6 +34,9 @@ pub struct Rtp {
     socket: Arc<UdpSocket>,
     voice: u8,
     is_muted: bool,
+    tone: Option<Tone>,
+    tones: Arc<Mutex<Tones>>,
+    is_held: Arc<AtomicBool>,
     remote: Arc<Mutex<Option<(SocketAddr, Codec)>>>,
     heard: Arc<[AtomicU64; 256]>,
     prompts: Arc<Mutex<Prompts>>,
@@ -57,6 +61,9 @@ impl Rtp {
             socket: Arc::new(socket),
             voice: phone.voice,
             is_muted: phone.is_muted.load(Ordering::Relaxed),
+            tone: *phone.tone.lock(),
+            tones: Arc::default(),
+            is_held: Arc::default(),
             remote: Arc::default(),
             heard: Arc::new(std::array::from_fn(|_| AtomicU64::new(0))),
             prompts: Arc::default(),
@@ -90,20 +97,28 @@ impl Rtp {
             self.voice,
         );
         let (keys, sequence) = (self.keys.clone(), self.sequence.clone());
+        let (tone, is_held) = (self.tone, self.is_held.clone());
         thread::spawn(move || {
+            let mut encoded = None;
             let mut packet = [voice; HEADER + 160];
             packet[0] = 0x80;
             packet[8..12].copy_from_slice(&u32::from_be_bytes([voice, 1, 2, 3]).to_be_bytes());
             let mut timestamp = 0u32;
             while !stop.load(Ordering::Relaxed) {
-                packet[2..4].copy_from_slice(&sequence.fetch_add(1, Ordering::Relaxed).to_be_bytes());
+                let to = remote
+                    .lock()
+                    .filter(|_| tone.is_none() || !is_held.load(Ordering::Relaxed));
+                let number = sequence.fetch_add(to.is_some().into(), Ordering::Relaxed);
+                packet[2..4].copy_from_slice(&number.to_be_bytes());
                 packet[4..8].copy_from_slice(&timestamp.to_be_bytes());
-                let to = *remote.lock();
                 let key = keys.lock().pop_front().flatten();
                 if let (Some((to, _)), Some((code, position))) = (to, key) {
                     let _ = socket.send_to(&telephone_event(&packet[..HEADER], timestamp, code, position), to);
                 } else if let Some((to, codec)) = to {
                     packet[1] = codec.payload_type();
+                    if let Some(tone) = tone.filter(|_| encoded.replace(codec) != Some(codec)) {
+                        packet[HEADER..].copy_from_slice(&tone.frame(codec));
+                    }
                     if socket.send_to(&packet[..HEADER + codec.payload()], to).is_ok() {
                         sent.fetch_add(1, Ordering::Relaxed);
                     }
@@ -112,6 +127,19 @@ impl Rtp {
                 thread::sleep(PACKET);
             }
         });
+    }
+
+    pub(super) fn is_held(&self) -> bool {
+        self.is_held.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_held(&self, is_held: bool) {
+        self.is_held.store(is_held, Ordering::Relaxed);
+    }
+
+    /// The tones that it hears now. Needs [`Phone::send_tone`].
+    pub fn tones(&self) -> BTreeSet<Tone> {
+        self.tones.lock().current()
     }
 
     /// Makes the sequence numbers step back, as those of a phone that restarts its stream may.
@@ -203,7 +231,7 @@ impl Rtp {
 
     fn listen(&self) {
         let (socket, heard, stop) = (self.socket.clone(), self.heard.clone(), self.stop.clone());
-        let prompts = self.prompts.clone();
+        let (prompts, tones) = (self.prompts.clone(), self.tone.map(|_| self.tones.clone()));
         thread::spawn(move || {
             let mut packet = [0u8; 2048];
             while !stop.load(Ordering::Relaxed) {
@@ -213,6 +241,9 @@ impl Rtp {
                     && length == HEADER + codec.payload()
                 {
                     prompts.lock().receive(&packet[HEADER..length]);
+                    if let Some(tones) = &tones {
+                        tones.lock().receive(codec, &packet[HEADER..length]);
+                    }
                     let middle = packet[HEADER + codec.payload() / 2];
                     heard[usize::from(middle)].fetch_add(1, Ordering::Relaxed);
                 }

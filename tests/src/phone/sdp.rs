@@ -26,12 +26,23 @@ pub(super) fn answer_new_offer(phone: &Inner, offer: &Message, media: Option<&Rt
     let answer = offer
         .response(200, "OK", "")
         .with("Contact", format!("<{}>", phone.contact()));
-    Some(answer.with_body("application/sdp", sdp(phone, rtp, &codecs).ok()?))
+    let fax = fax_sdp(phone, 2).filter(|_| offer.body.contains("m=image"));
+    Some(answer.with_body("application/sdp", fax.or_else(|| sdp(phone, rtp, &codecs).ok())?))
+}
+
+/// An offer or an answer with T.38 alone; `None` unless the phone is a fax.
+pub(super) fn fax_sdp(phone: &Inner, version: u32) -> Option<String> {
+    let (ip, port) = (phone.advertised().ip(), (*phone.fax_port.lock())?);
+    Some(format!(
+        "v=0\r\no=- 1 {version} IN IP4 {ip}\r\ns=-\r\nc=IN IP4 {ip}\r\nt=0 0\r\nm=image {port} udptl t38\r\n\
+         a=T38FaxVersion:0\r\na=T38MaxBitRate:14400\r\na=T38FaxRateManagement:transferredTCF\r\n\
+         a=T38FaxMaxDatagram:400\r\na=T38FaxUdpEC:t38UDPRedundancy\r\n"
+    ))
 }
 
 /// An offer or an answer: its voice at this port, in one of these codecs.
 pub(super) fn sdp(phone: &Inner, rtp: &Rtp, codecs: &[Codec]) -> Result<String> {
-    let (ip, port) = (phone.wire.local().ip(), rtp.port()?);
+    let (ip, port) = (phone.advertised().ip(), rtp.port()?);
     let family = if ip.is_ipv6() { "IP6" } else { "IP4" };
     let mut text =
         format!("v=0\r\no=- 1 1 IN {family} {ip}\r\ns=-\r\nc=IN {family} {ip}\r\nt=0 0\r\nm=audio {port} RTP/AVP");
@@ -47,7 +58,8 @@ pub(super) fn sdp(phone: &Inner, rtp: &Rtp, codecs: &[Codec]) -> Result<String> 
     for codec in codecs {
         write!(text, "\r\na=rtpmap:{} {}/8000", codec.payload_type(), codec.name())?;
     }
-    text += "\r\na=ptime:20\r\na=sendrecv\r\n";
+    let direction = if rtp.is_held() { "sendonly" } else { "sendrecv" };
+    write!(text, "\r\na=ptime:20\r\na={direction}\r\n")?;
     if let Some(port) = *phone.video_port.lock() {
         write!(text, "m=video {port} RTP/AVP {H264}\r\na=rtpmap:{H264} H264/90000\r\n")?;
     }
@@ -56,8 +68,8 @@ pub(super) fn sdp(phone: &Inner, rtp: &Rtp, codecs: &[Codec]) -> Result<String> 
 
 /// A new offer that holds or resumes the call (RFC 3264). `version` must grow with each offer.
 pub(super) fn hold_offer(phone: &Inner, rtp: &Rtp, is_held: bool, version: u32) -> Result<String> {
-    let offer = sdp(phone, rtp, &phone.codecs.lock())?.replace("o=- 1 1 ", &format!("o=- 1 {version} "));
-    Ok(offer.replace("a=sendrecv", if is_held { "a=sendonly" } else { "a=sendrecv" }))
+    rtp.set_held(is_held);
+    Ok(sdp(phone, rtp, &phone.codecs.lock())?.replace("o=- 1 1 ", &format!("o=- 1 {version} ")))
 }
 
 /// Where the other side wants its packets, and the first of its codecs that this phone speaks.

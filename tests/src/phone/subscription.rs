@@ -101,6 +101,16 @@ impl Subscription {
         }
     }
 
+    /// The body of the latest NOTIFY.
+    pub fn latest(&self) -> String {
+        while self.receive(Instant::now()).is_ok() {}
+        let current = self.current.lock();
+        current
+            .as_ref()
+            .map(|(_, notify)| notify.body.clone())
+            .unwrap_or_default()
+    }
+
     /// Returns the final response. The first NOTIFY may overtake it.
     fn send(&self, request: &Message, server: SocketAddr) -> Result<Message> {
         self.phone.wire.send(request, server)?;
