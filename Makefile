@@ -149,6 +149,12 @@ chaos-ci: chaos-prerequisites ## the core of it in four minutes: partitions, kil
 	$(ENV); $(BUILD) --bins
 	$(ENV); "$$CARGO_TARGET_DIR/debug/chaos" run --quiet $(if $(OUT),--out $(OUT)) chaos/plans/ci/*.toml
 
+.PHONY: chaos-calls
+chaos-calls: lab-prerequisites ## offices on real Asterisks against a model of what users expect (SEED=1, SEQUENCES=20, PLANS=, OUT=, FLAGS=--help)
+	$(ENV); $(BUILD) --bin fed-node --bin chaos_calls
+	$(ENV); "$$CARGO_TARGET_DIR/debug/chaos_calls" $(if $(SEED),--seed $(SEED)) $(if $(SEQUENCES),--sequences $(SEQUENCES)) \
+	  $(if $(OUT),--out $(OUT)) $(FLAGS) $(or $(PLANS),chaos/plans/calls/*.toml)
+
 # The simulation is a build of its own: nothing real under the nodes, and tokio's order of things decided by the seed.
 SIM_ENV := $(ENV); export CARGO_TARGET_DIR="$$CARGO_TARGET_DIR/simulation" RUSTFLAGS="--cfg tokio_unstable" \
   CARGO_PROFILE_DEV_OPT_LEVEL=1 CARGO_PROFILE_DEV_DEBUG=0

@@ -1,0 +1,343 @@
+//! What the users of an office expect. It knows nothing of servers, channels or the product.
+//!
+//! A phone has two lines, of which at most one is not on hold. An action is impossible if a phone has no button for it
+//! in its state, or if users would accept several outcomes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::action::{Action, Party, Target, Verb};
+
+pub(crate) type LineId = usize;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum State {
+    /// The phone rings for the caller on that line.
+    Ringing(LineId),
+    /// Other phones ring for it. If all reject the call, a mailbox may take it.
+    Calling {
+        has_mailbox: bool,
+    },
+    Talking(LineId),
+    /// In a queue, with the order of arrival.
+    Queued(usize, usize),
+    Room(usize),
+    Parked(usize),
+    Menu,
+    Mailbox,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Line {
+    pub(crate) party: Party,
+    pub(crate) state: State,
+    pub(crate) is_placed: bool,
+    pub(crate) is_answered: bool,
+    pub(crate) is_held: bool,
+}
+
+/// An action in terms of one phone's lines.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Gesture {
+    Dial(LineId, Target),
+    Answer(LineId),
+    End(LineId),
+    Hold(LineId, bool),
+    Blind(LineId, Target),
+    Attended { held: LineId, active: LineId },
+    Press(LineId, char),
+    Move(usize),
+    Forward(Option<Party>),
+}
+
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Model {
+    pub(crate) lines: BTreeMap<LineId, Line>,
+    /// The lines that dialled a person or the group, and whose call has kept its two parties.
+    pub(crate) plain: BTreeSet<LineId>,
+    forwards: BTreeMap<Party, Party>,
+    clock: usize,
+}
+
+fn require(condition: bool) -> Option<()> {
+    condition.then_some(())
+}
+
+impl Model {
+    /// The office after an action; `None` if the action is impossible.
+    pub(crate) fn after(&self, action: Action) -> Option<(Self, Gesture)> {
+        let mut next = self.clone();
+        let gesture = next.apply(action)?;
+        next.offer_to_agent()?;
+        Some((next, gesture))
+    }
+
+    pub(crate) fn find(&self, matches: impl Fn(&Line) -> bool) -> Vec<LineId> {
+        let found = self.lines.iter().filter(|(_, line)| matches(line));
+        found.map(|(id, _)| *id).collect()
+    }
+
+    pub(crate) fn is_forwarding(&self, party: Party) -> bool {
+        self.forwards.contains_key(&party)
+    }
+
+    fn only(&self, matches: impl Fn(&Line) -> bool) -> Option<LineId> {
+        let [id] = self.find(matches).try_into().ok()?;
+        Some(id)
+    }
+
+    fn apply(&mut self, Action(party, verb): Action) -> Option<Gesture> {
+        let is_ringing = |line: &Line| matches!(line.state, State::Ringing(_));
+        let ringing = self.only(|line| line.party == party && is_ringing(line));
+        let held = self.find(|line| line.party == party && line.is_held).first().copied();
+        let active = self.only(|line| line.party == party && !line.is_held && !is_ringing(line));
+        let is_internal = party != Party::Outsider;
+        Some(match verb {
+            Verb::Call(target) => {
+                require(active.is_none() && self.is_free(party))?;
+                let id = self.add(party, State::Menu, true);
+                if matches!(target, Target::Person(_) | Target::Group) {
+                    self.plain.insert(id);
+                }
+                self.dial(id, target)?;
+                Gesture::Dial(id, target)
+            }
+            Verb::Answer => {
+                require(active.is_none())?;
+                self.take(ringing?, ringing?)?;
+                Gesture::Answer(ringing?)
+            }
+            Verb::Reject => self.reject(ringing?).map(|()| ringing.map(Gesture::End))??,
+            Verb::HangUp => {
+                let id = active.or(held)?;
+                self.end(id);
+                Gesture::End(id)
+            }
+            Verb::Hold => {
+                let line = self.lines.get_mut(&active?)?;
+                require(matches!(line.state, State::Talking(_) | State::Room(_)))?;
+                line.is_held = true;
+                Gesture::Hold(active?, true)
+            }
+            Verb::Resume => {
+                require(active.is_none())?;
+                self.lines.get_mut(&held?)?.is_held = false;
+                Gesture::Hold(held?, false)
+            }
+            Verb::Blind(target) => {
+                let id = active.or(held).filter(|_| is_internal)?;
+                let other = self.leave(id)?;
+                self.transfer(other, party, target)?;
+                Gesture::Blind(id, target)
+            }
+            Verb::Attended => {
+                let (held, active) = held.zip(active).filter(|_| is_internal)?;
+                let other = self.leave(held)?;
+                match self.lines[&active].state {
+                    State::Room(room) => self.lines.remove(&active).map(|_| self.put(other, State::Room(room)))?,
+                    _ => self.leave(active).and_then(|target| self.connect(other, target))?,
+                }
+                Gesture::Attended { held, active }
+            }
+            Verb::Press(key) => {
+                require(self.lines[&active?].state == State::Menu)?;
+                self.route(active?, Target::KEYS.iter().find(|(known, _)| *known == key)?.1)?;
+                Gesture::Press(active?, key)
+            }
+            Verb::Move(server) => require(is_internal && ringing.is_none()).map(|()| Gesture::Move(server))?,
+            Verb::Forward(to) => {
+                require([Party::Bob, Party::Dan].contains(&party) && to != self.forwards.remove(&party))?;
+                require(to.is_none_or(|to| to != party && to == to.user() && may_call(party, to)))?;
+                self.forwards.extend(to.map(|to| (party, to)));
+                Gesture::Forward(to)
+            }
+        })
+    }
+
+    /// Whether it has a free line, and no call that waits for an answer.
+    fn is_free(&self, party: Party) -> bool {
+        let lines = self.find(|line| line.party == party);
+        lines.len() < 2 && lines.iter().all(|id| self.lines[id].is_answered)
+    }
+
+    fn add(&mut self, party: Party, state: State, is_placed: bool) -> LineId {
+        self.clock += 1;
+        let line = Line {
+            party,
+            state,
+            is_placed,
+            is_answered: false,
+            is_held: false,
+        };
+        self.lines.insert(self.clock, line);
+        self.clock
+    }
+
+    fn put(&mut self, id: LineId, state: State) {
+        self.lines.entry(id).and_modify(|line| {
+            line.is_answered |= !matches!(state, State::Calling { .. });
+            line.state = state;
+        });
+    }
+
+    fn connect(&mut self, one: LineId, other: LineId) -> Option<()> {
+        require(self.lines[&one].party.user() != self.lines[&other].party.user())?;
+        self.put(one, State::Talking(other));
+        self.put(other, State::Talking(one));
+        Some(())
+    }
+
+    /// Removes a line from its conversation, and returns the other party's, who must not be holding.
+    fn leave(&mut self, id: LineId) -> Option<LineId> {
+        let State::Talking(other) = self.lines.remove(&id)?.state else {
+            return None;
+        };
+        self.plain.retain(|plain| ![id, other].contains(plain));
+        require(!self.lines[&other].is_held).map(|()| other)
+    }
+
+    fn end(&mut self, id: LineId) {
+        let is_linked = |line: &Line| [State::Ringing(id), State::Talking(id)].contains(&line.state);
+        self.lines.retain(|other, line| *other != id && !is_linked(line));
+    }
+
+    /// `taker` answers the call that rings on a line.
+    fn take(&mut self, ringing: LineId, taker: LineId) -> Option<()> {
+        let State::Ringing(caller) = self.lines[&ringing].state else {
+            return None;
+        };
+        self.connect(caller, taker)?;
+        self.lines.retain(|_, line| line.state != State::Ringing(caller));
+        self.plain.retain(|plain| *plain != caller || ringing == taker);
+        Some(())
+    }
+
+    fn reject(&mut self, id: LineId) -> Option<()> {
+        let State::Ringing(caller) = self.lines.remove(&id)?.state else {
+            return None;
+        };
+        match self.lines[&caller].state {
+            _ if !self.find(|line| line.state == State::Ringing(caller)).is_empty() => {}
+            State::Calling { has_mailbox: true } => {
+                self.plain.remove(&caller);
+                self.put(caller, State::Mailbox);
+            }
+            State::Calling { .. } => self.end(caller),
+            _ => {}
+        }
+        Some(())
+    }
+
+    fn dial(&mut self, id: LineId, target: Target) -> Option<()> {
+        let party = self.lines[&id].party;
+        match target {
+            Target::Person(callee) if !may_call(party, callee) => self.end(id),
+            Target::Slot(_) | Target::Pickup(_) | Target::Pull if party == Party::Outsider => return None,
+            Target::Slot(slot) => self.connect(id, self.only(|line| line.state == State::Parked(slot))?)?,
+            Target::Pickup(user) => {
+                let ringing = self.find(|line| line.party.user() == user && matches!(line.state, State::Ringing(_)));
+                let first = *ringing.first().filter(|_| user != party.user())?;
+                require(
+                    ringing
+                        .iter()
+                        .all(|id| self.lines[id].state == self.lines[&first].state),
+                )?;
+                self.take(first, id)?;
+            }
+            Target::Pull => {
+                let old = self.only(|line| line.party.user() == party.user() && line.party != party)?;
+                require(!self.lines[&old].is_held)?;
+                let other = self.leave(old)?;
+                self.connect(id, other)?;
+            }
+            _ => self.route(id, target)?,
+        }
+        Some(())
+    }
+
+    fn transfer(&mut self, id: LineId, by: Party, target: Target) -> Option<()> {
+        match target {
+            Target::Person(callee) if !may_call(by, callee) => self.route(id, Target::Person(by)),
+            Target::Park => {
+                let slot = (0..2).find(|slot| self.find(|line| line.state == State::Parked(*slot)).is_empty())?;
+                self.put(id, State::Parked(slot));
+                Some(())
+            }
+            _ => {
+                self.route(id, target)?;
+                require(
+                    self.find(|line| line.party == by && line.state == State::Ringing(id))
+                        .is_empty(),
+                )
+            }
+        }
+    }
+
+    fn route(&mut self, id: LineId, target: Target) -> Option<()> {
+        let caller = self.lines[&id].party;
+        let state = match target {
+            Target::Person(user) => {
+                self.ring(id, &[self.follow_forwards(user)?])?;
+                let has_mailbox = self.forward_chain(user).any(|user| user == Party::Dan);
+                State::Calling { has_mailbox }
+            }
+            Target::Group => {
+                let [one, other] = Party::GROUP.map(|member| self.follow_forwards(member));
+                self.ring(id, &[one?, other?])?;
+                State::Calling { has_mailbox: false }
+            }
+            Target::Queue(queue) if caller != Party::AGENT => {
+                self.clock += 1;
+                State::Queued(queue, self.clock)
+            }
+            Target::Room(room) => State::Room(room),
+            Target::Menu => State::Menu,
+            _ => return None,
+        };
+        self.put(id, state);
+        Some(())
+    }
+
+    /// At most two phones forward, so a longer chain is a loop.
+    fn forward_chain(&self, user: Party) -> impl Iterator<Item = Party> {
+        std::iter::successors(Some(user), |user| self.forwards.get(user).copied()).take(3)
+    }
+
+    /// `None` for a loop.
+    fn follow_forwards(&self, user: Party) -> Option<Party> {
+        self.forward_chain(user).find(|user| !self.forwards.contains_key(user))
+    }
+
+    fn ring(&mut self, id: LineId, users: &[Party]) -> Option<()> {
+        for user in users {
+            require(*user != self.lines[&id].party.user())?;
+            for phone in Party::ALL.into_iter().filter(|phone| phone.user() == *user) {
+                require(self.is_free(phone))?;
+                self.add(phone, State::Ringing(id), false);
+            }
+        }
+        Some(())
+    }
+
+    /// An agent without a call gets the longest-waiting caller. Users expect no order between two queues.
+    fn offer_to_agent(&mut self) -> Option<()> {
+        let mut waiting = BTreeSet::new();
+        for (id, line) in &self.lines {
+            if let State::Queued(queue, since) = line.state
+                && self.find(|line| line.state == State::Ringing(*id)).is_empty()
+            {
+                waiting.insert((queue, since, *id));
+            }
+        }
+        if let Some((&(queue, _, first), &(last_queue, ..))) = waiting.first().zip(waiting.last()) {
+            require(queue == last_queue)?;
+            if self.find(|line| line.party == Party::AGENT).is_empty() {
+                self.add(Party::AGENT, State::Ringing(first), false);
+            }
+        }
+        Some(())
+    }
+}
+
+fn may_call(caller: Party, callee: Party) -> bool {
+    (caller, callee) != (Party::Dan, Party::Outsider)
+}

@@ -1,0 +1,182 @@
+//! One office's numbers, and its records in the federation. Offices share the servers and nothing else.
+
+use std::fs;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use fed_tests::eventually;
+use fed_tests::lab::{Host, Lab, Namespace, password_of};
+use fed_tests::phone::{Phone, Tone, Transport, labelled_wav};
+
+use crate::action::{Party, SERVERS, Target};
+
+pub(crate) const MUSIC: Tone = Tone(Party::ALL.len());
+/// No timer may expire during a sequence.
+pub(crate) const RING_SECONDS: u32 = 300;
+/// Precedes an internal number in its DID.
+pub(crate) const DID_PREFIX: &str = "1666";
+pub(crate) const SETUP: Duration = Duration::from_secs(30);
+
+pub(crate) struct Office<'a> {
+    pub(crate) lab: &'a Lab,
+    /// 0 to 9.
+    pub(crate) index: u8,
+    /// The same phone for every sequence, because the servers know its address.
+    pub(crate) provider: Phone,
+    _provider_network: Namespace,
+}
+
+impl<'a> Office<'a> {
+    pub(crate) fn new(lab: &'a Lab, index: u8) -> Result<Self> {
+        let (network, ip): (_, IpAddr) = lab.extra_place(&format!("p{index}"), 100 + index)?;
+        Ok(Self {
+            lab,
+            index,
+            provider: Phone::new(&network, ip, "provider", "none", Transport::Udp)?,
+            _provider_network: network,
+        })
+    }
+
+    pub(crate) fn is_control(&self) -> bool {
+        self.lab.hosts.len() < SERVERS
+    }
+
+    pub(crate) fn host(&self, server: usize) -> &'a Host {
+        &self.lab.hosts[server % self.lab.hosts.len()]
+    }
+
+    pub(crate) fn sip(&self, server: usize) -> SocketAddr {
+        self.host(server).sip()
+    }
+
+    /// The id of a device or record.
+    pub(crate) fn id(&self, name: impl std::fmt::Display) -> String {
+        format!("office{}{name}", self.index)
+    }
+
+    pub(crate) fn number(&self, target: Target) -> String {
+        let internal = |offset: usize| format!("2{}{offset:02}", self.index);
+        match target {
+            Target::Person(Party::Outsider) => format!("0{}555123", self.index),
+            Target::Person(party) => internal(1 + party.user() as usize),
+            Target::Group => internal(10),
+            Target::Queue(index) => internal(11 + index),
+            Target::Room(index) => internal(13 + index),
+            Target::Menu => internal(15),
+            Target::Slot(index) => internal(21 + index),
+            Target::Park => "*70".to_owned(),
+            Target::Pickup(user) => format!("**{}", self.number(Target::Person(user))),
+            Target::Pull => "*11".to_owned(),
+        }
+    }
+
+    /// Adds the office with the commands that an administrator would use.
+    pub(crate) fn provision(&self) -> Result<()> {
+        let node = self.host(0).node()?;
+        let run = |line: String| node.run(&Vec::from_iter(line.split_whitespace())).map(drop);
+        let with_password = |device: &str, line: String, name: &[&str]| {
+            let words = line.split_whitespace().chain(["--password-stdin"]);
+            node.run_with_input(&Vec::from_iter(words.chain(name.iter().copied())), &password_of(device))
+        };
+        let (office, ring) = (self.id(""), format!("--ring-timeout {RING_SECONDS}"));
+        run(format!("class add {office} --deny 0."))?;
+        for user in Party::USERS {
+            let (id, number) = (self.id(user), self.number(Target::Person(user)));
+            let class = if user == Party::Dan { &office } else { "unrestricted" };
+            let line = format!("user add {id} --number {number} {ring} --service-class {class}");
+            with_password(&id, line, &["--name", user.display_name()])?;
+        }
+        let (mobile, watcher) = (self.id(Party::Mobile), self.id("watcher"));
+        with_password(
+            &mobile,
+            format!("device add {mobile} --user {}", self.id(Party::Ann)),
+            &[],
+        )?;
+        with_password(&watcher, format!("user add {watcher}"), &[])?;
+        run(format!("voicemail add {} --max-messages 500", self.id(Party::Dan)))?;
+        let members =
+            |users: &[Party]| String::from_iter(users.iter().map(|user| format!(" --member {}", self.id(user))));
+        let add = |kind: &str, name: &str, target, flags: String| {
+            run(format!(
+                "{kind} add {} --number {} {flags}",
+                self.id(name),
+                self.number(target)
+            ))
+        };
+        add("group", "", Target::Group, format!("{ring} {}", members(&Party::GROUP)))?;
+        // Of each pair, one is on Asterisk 22 and one on 16.
+        for (index, name) in ["a", "b"].into_iter().enumerate() {
+            let (agent, owner) = (members(&[Party::AGENT]), &self.host(index).name);
+            add(
+                "queue",
+                name,
+                Target::Queue(index),
+                format!("{ring} {agent} --node {owner}"),
+            )?;
+            add(
+                "room",
+                name,
+                Target::Room(index),
+                format!("--node {}", self.host(2 - index).name),
+            )?;
+        }
+        if has_menus(self.lab)? {
+            let greeting = self.lab.folder().join("greeting.wav");
+            fs::write(&greeting, labelled_wav("greeting"))?;
+            run(format!("sound add {office} --file {}", greeting.display()))?;
+            let keys = Target::KEYS.map(|(key, target)| format!("--key {key}={}", self.number(target)));
+            add(
+                "menu",
+                "",
+                Target::Menu,
+                format!("--greeting {office} --timeout 60 {}", keys.join(" ")),
+            )?;
+        }
+        let [first, last] = [0, 1].map(|slot| self.number(Target::Slot(slot)));
+        let lot = format!("--first {first} --last {last} --return-after {RING_SECONDS}");
+        run(format!("parking-lot add {office} {lot} {}", members(&Party::USERS)))?;
+        let (ip, port, index) = (self.provider.address().ip(), self.provider.address().port(), self.index);
+        run(format!(
+            "provider add {office} --host {ip} --port {port} --transport transport-udp --qualify 0"
+        ))?;
+        run(format!("trunk add {office} --provider {office} --node h1 --node h2"))?;
+        run(format!(
+            "outbound-route add {office} --pattern 0{index}XXXXXX --trunk {office}"
+        ))?;
+        run(format!(
+            "inbound-route add {office} --did {DID_PREFIX}2{index}XX --to 2{index}XX"
+        ))?;
+        self.lab.hosts.iter().try_for_each(|host| self.wait_provisioned(host))
+    }
+
+    fn wait_provisioned(&self, host: &Host) -> Result<()> {
+        host.node()?.run(&["inbound-route", "show", &self.id("")])?;
+        eventually(SETUP, || {
+            let (office, globals) = (self.id(""), host.asterisk.cli("dialplan show globals")?);
+            let has_trunk = host.name == self.host(2).name || globals.contains(&format!(r#"Identify","{office}""#));
+            let has_route = globals.contains(&format!("0{}[0-9]", self.index));
+            let has_queue = host.asterisk.cli("queue show")?.contains(&format!("{office}b"));
+            ensure!(has_trunk && has_route && has_queue, "{} lacks {office}", host.name);
+            Ok(())
+        })
+    }
+}
+
+/// Release 8137379 has none.
+pub(crate) fn has_menus(lab: &Lab) -> Result<bool> {
+    Ok(lab.hosts[0].node()?.try_run(&["menu", "list"])?.status.success())
+}
+
+/// Makes a tone the default hold music, and turns call records on.
+pub(crate) fn prepare(host: &Host) -> Result<()> {
+    let etc = host.asterisk.etc();
+    let folder = etc.with_file_name("lib").join("music");
+    fs::create_dir_all(&folder)?;
+    fs::write(folder.join("tone.wav"), MUSIC.wav())?;
+    let music = "[default]\nmode=files\ndirectory=/var/lib/asterisk/music\n";
+    fs::write(etc.join("musiconhold.conf"), music)?;
+    fs::write(etc.join("cdr.conf"), "[general]\nenable=yes\n")?;
+    host.asterisk.cli("moh reload")?;
+    host.asterisk.cli("module reload cdr").map(drop)
+}

@@ -1,0 +1,202 @@
+//! Plays a plan with real phones.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use fed_tests::eventually;
+use fed_tests::phone::{Behaviour, Codec, Leg, Phone, Tone, Transport};
+
+use crate::action::{Party, Target};
+use crate::check::{Failure, Lamps, Promise};
+use crate::model::{Gesture, LineId, Model};
+use crate::office::{DID_PREFIX, Office, SETUP};
+use crate::plan::{Plan, Quirk};
+use crate::records::Placed;
+
+pub(crate) struct Desk {
+    pub(crate) phone: Phone,
+    server: usize,
+    sends_info: bool,
+}
+
+/// A sequence in progress.
+pub(crate) struct Run<'a> {
+    pub(crate) office: &'a Office<'a>,
+    pub(crate) lamps: &'a Lamps,
+    pub(crate) desks: BTreeMap<Party, Desk>,
+    pub(crate) legs: BTreeMap<LineId, (Party, Leg)>,
+    pub(crate) placed: BTreeMap<LineId, Placed>,
+    pub(crate) model: Model,
+}
+
+/// Returns the first failure, with the number of steps that were played.
+pub(crate) fn play(office: &Office<'_>, lamps: &Lamps, plan: &Plan) -> Result<Option<(usize, Failure)>> {
+    let mut run = Run::new(office, lamps, plan)?;
+    let mut failure = None;
+    for (count, action) in (1..).zip(&plan.steps) {
+        let (next, gesture) = run
+            .model
+            .after(*action)
+            .with_context(|| format!("impossible: {action}"))?;
+        run.model = next;
+        let performed = run.perform(action.0, gesture);
+        let checked =
+            (performed.map_err(|why| Failure::new(Promise::Calls, format!("{why:#}")))).and_then(|()| run.settle());
+        if let Err(why) = checked {
+            failure = Some((count, why));
+            break;
+        }
+    }
+    let ended = run.finish(failure.is_none());
+    if failure.is_some() || ended.is_err() {
+        run.clear()?;
+    }
+    Ok(failure.or(ended.err().map(|why| (plan.steps.len(), why))))
+}
+
+impl<'a> Run<'a> {
+    fn new(office: &'a Office<'a>, lamps: &'a Lamps, plan: &Plan) -> Result<Self> {
+        let mut run = Self {
+            office,
+            lamps,
+            desks: BTreeMap::new(),
+            legs: BTreeMap::new(),
+            placed: BTreeMap::new(),
+            model: Model::default(),
+        };
+        for party in Party::ALL {
+            let setup = plan.phones.get(&party).cloned().unwrap_or_default();
+            let has = |quirk| setup.quirks.contains(&quirk);
+            let transport = if has(Quirk::Tcp) {
+                Transport::Tcp
+            } else {
+                Transport::Udp
+            };
+            let phone = match party {
+                Party::Outsider => office.provider.clone(),
+                _ => office.lab.phone_of(&office.id(party), transport)?,
+            };
+            phone.behave(Behaviour::Ring);
+            phone.enable_keypad();
+            phone.send_tone(Tone(party as usize));
+            phone.speak(&[if has(Quirk::Alaw) { Codec::Alaw } else { Codec::Ulaw }]);
+            if has(Quirk::Nat) && party != Party::Outsider {
+                phone.use_private_address();
+            }
+            let (server, sends_info) = (setup.server.saturating_sub(1), has(Quirk::KeysByInfo));
+            let desk = Desk {
+                phone,
+                server,
+                sends_info,
+            };
+            run.desks.insert(party, desk);
+            if party != Party::Outsider {
+                run.register(party)?;
+            }
+        }
+        Ok(run)
+    }
+
+    fn register(&self, party: Party) -> Result<()> {
+        let desk = &self.desks[&party];
+        match self.office.is_control() {
+            true => eventually(SETUP, || desk.phone.register(self.office.sip(0))).map(drop),
+            false => self.office.lab.register(&desk.phone, desk.server).map(drop),
+        }
+    }
+
+    fn leg(&mut self, id: LineId) -> Result<&mut Leg> {
+        Ok(&mut self.legs.get_mut(&id).context("the phone has no such call")?.1)
+    }
+
+    fn perform(&mut self, party: Party, gesture: Gesture) -> Result<()> {
+        let (office, desk) = (self.office, self.desks.get_mut(&party).context("no such phone")?);
+        let server = office.sip(desk.server);
+        match gesture {
+            Gesture::Dial(id, target) => {
+                let (name, own) = (party.display_name(), office.number(Target::Person(party)));
+                let from = format!("\"{name}\" <sip:{own}@{}>;tag={id}", desk.phone.address().ip());
+                let (number, headers) = match party {
+                    Party::Outsider => (
+                        DID_PREFIX.to_owned() + &office.number(target),
+                        &[("From", from.as_str())][..],
+                    ),
+                    _ => (office.number(target), &[][..]),
+                };
+                self.placed.insert(id, Placed::now(party, &number));
+                let call = desk.phone.call_with(server, &number, headers)?;
+                self.legs.insert(id, (party, Leg::Placed(call.into())));
+            }
+            Gesture::Answer(id) => match self.leg(id)? {
+                Leg::Received(call) => call.answer()?,
+                Leg::Placed(_) => bail!("the phone does not ring"),
+            },
+            Gesture::End(id) => {
+                self.leg(id)?.end()?;
+                self.remove(id);
+            }
+            Gesture::Hold(id, is_held) => self.leg(id)?.hold(is_held)?,
+            Gesture::Blind(id, target) => {
+                self.leg(id)?
+                    .transfer(&format!("sip:{}@{}", office.number(target), server.ip()))?;
+                self.remove(id);
+            }
+            Gesture::Attended { held, active } => {
+                let uri = self.leg(active)?.replacing_uri()?;
+                self.leg(held)?.transfer(&uri)?;
+                self.remove(held);
+            }
+            Gesture::Press(id, key) if desk.sends_info => self.leg(id)?.send_key(key)?,
+            Gesture::Press(id, key) => self.leg(id)?.rtp().press(&key.to_string())?,
+            Gesture::Move(server) => {
+                desk.server = server;
+                self.register(party)?;
+            }
+            Gesture::Forward(None) => desk.phone.behave(Behaviour::Ring),
+            Gesture::Forward(Some(to)) => {
+                let number = office.number(Target::Person(to)).leak();
+                desk.phone.behave(Behaviour::Redirect(number, server));
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn remove(&mut self, id: LineId) {
+        self.legs.remove(&id);
+        self.placed.entry(id).and_modify(Placed::end);
+    }
+
+    /// Everybody hangs up. Those who wait in a queue go first, so that no further phone rings.
+    fn finish(&mut self, is_checked: bool) -> Result<(), Failure> {
+        let mut ids = Vec::from_iter(self.legs.keys().copied());
+        ids.sort_by_key(|id| (self.legs[id].0 == Party::AGENT, self.model.is_ringing(*id)));
+        let model = std::mem::take(&mut self.model);
+        for id in ids {
+            // The other party may be hanging up at the same moment.
+            let _ = self.leg(id).and_then(Leg::end);
+            self.remove(id);
+        }
+        if !is_checked {
+            return Ok(());
+        }
+        self.check_nothing_left()?;
+        self.check_records(&model.plain)
+    }
+
+    /// After a failure, makes the office usable for the next sequence.
+    fn clear(&mut self) -> Result<()> {
+        eventually(SETUP, || {
+            for desk in self.desks.values() {
+                while let Ok(call) = desk.phone.incoming(Duration::ZERO) {
+                    Leg::Received(call.into()).end()?;
+                }
+            }
+            let left = self.channels()?;
+            for (host, channel) in &left {
+                host.asterisk.cli(&format!("channel request hangup {channel}"))?;
+            }
+            left.is_empty().then_some(()).context("channels cannot be hung up")
+        })
+    }
+}
