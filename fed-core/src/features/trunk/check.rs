@@ -1,5 +1,9 @@
 //! Checks of trunks and routes that need the rest of the map.
 
+use std::net::{IpAddr, SocketAddr};
+
+use ipnet::IpNet;
+
 use super::Index;
 use super::index::Shape;
 use crate::call::Objection;
@@ -27,7 +31,10 @@ pub fn objection(view: &MapView<'_>, record: &RecordRef) -> Objection {
             &view.record_or_default::<OutboundRoute>(id)?.pattern,
         ),
         InboundRoute::NAME => inbound(view, &view.record_or_default(id)?),
-        Trunk::NAME | Provider::NAME => trunks(view, record),
+        Provider::NAME => {
+            captures(view, &view.record_or_default(id)?)?.map_or_else(|| trunks(view, record), |why| Ok(Some(why)))
+        }
+        Trunk::NAME => trunks(view, record),
         _ => Ok(None),
     }
 }
@@ -81,6 +88,33 @@ fn inbound(view: &MapView<'_>, route: &InboundRoute) -> Objection {
         return Ok(Some("caller_id needs a user as the destination".to_owned()));
     }
     never_matches(view, Index::Inbound, &route.did)
+}
+
+/// Older versions of Asterisk try their identifies in hash order, so such a provider could get the calls of a node.
+fn captures(view: &MapView<'_>, provider: &Provider) -> Objection {
+    let nodes = view.nodes()?.into_iter().map(|node| node.value.sip_address);
+    let others = Vec::from_iter(nodes.chain(view.sip_peers()?));
+    let network = |text: &str| {
+        let address = text
+            .parse::<IpAddr>()
+            .ok()
+            .or_else(|| Some(text.parse::<SocketAddr>().ok()?.ip()));
+        let network = text.parse().ok().or(address.map(IpNet::from));
+        // No other server calls from there.
+        network.filter(|network: &IpNet| !network.addr().is_loopback())
+    };
+    for source in provider.sources().iter().filter(|_| !provider.is_iax2()) {
+        let overlaps = |other: &&String| {
+            (network(source).zip(network(other)))
+                .is_some_and(|(one, other)| one.contains(&other) || other.contains(&one))
+        };
+        if let Some(other) = others.iter().find(overlaps) {
+            return Ok(Some(format!(
+                "the source {source} covers {other}, which is a node or in sip_peers: list the provider's own addresses"
+            )));
+        }
+    }
+    Ok(None)
 }
 
 /// Checks a trunk, or the trunks of a provider.
