@@ -1,7 +1,7 @@
 //! Decides a call from the map and from what the call brings. Pure.
 
 use fed_core::{
-    call::{Action, Call, Live, Plan},
+    call::{Action, Call, Live, Origin, Plan},
     capability::{self, Claims, Path, ReplayGuard, Spent},
     ids::{DeviceId, NodeId},
     kv::StoreError,
@@ -132,7 +132,7 @@ fn route(
     };
     let mut call = Call::new(here, &caller, &ask.dialled);
     (call.origin, call.actor, call.services) = (source.origin, source.actor(ask), source.services);
-    call.live = live;
+    (call.live, call.mailboxes) = (live, !(source.is_shared && source.origin == Origin::Forwarded));
     // Without a session, the map has no live binding at this node.
     call.isolated = moment.stale || view.session_of(here)?.is_none();
     let Plan {

@@ -3,6 +3,7 @@
 use std::{collections::HashMap, io};
 
 use fed_core::{
+    call::Origin,
     ids::DeviceId,
     kinds::{Music, Schema},
     kv::StoreError,
@@ -13,7 +14,7 @@ use super::{
     Ask, Question, Router, Source, Turn, Variables,
     channel::{Channel, read},
     contacts,
-    dialling::{Dialling, Leg},
+    dialling::{Dialling, Leg, Stage},
     in_vain,
     router::NORMAL_UNSPECIFIED,
     variables::{dials, questions, render},
@@ -64,6 +65,8 @@ struct Caller {
     call_id: String,
     /// Whether the legs need headers beyond the call id.
     has_headers: bool,
+    /// Whether this is one leg of a call to several users.
+    stays_shared: bool,
     codec: String,
     music: String,
 }
@@ -88,6 +91,7 @@ pub(super) async fn answer(
         "CHANNEL(linkedid)",
         "FED_LEG_HEADERS",
         "FED_FORWARDS",
+        "FED_SHARED",
         "CHANNEL(audionativeformat)",
         "CHANNEL(musicclass)",
     ];
@@ -110,14 +114,18 @@ pub(super) async fn answer(
         linked,
         headers,
         forwards,
+        shared,
         codec,
         music,
     ] = values;
-    let source = Source::new(
+    let mut source = Source::new(
         channel.name(),
         [&blind, &forwarder, &transferrer, &origin],
         router.drivers(),
     );
+    source.is_shared = shared == "1";
+    // Only a capability or ticket contains this character.
+    let is_from_trunk = request == Request::Trunk || dialled.contains('~');
     let caller = Caller {
         call_id: if call.is_empty() {
             format!("{}-{linked}", router.port.here())
@@ -125,11 +133,10 @@ pub(super) async fn answer(
             call
         },
         has_headers: !(headers.is_empty() && forwards.is_empty()),
+        stays_shared: source.is_shared && (is_from_trunk || source.origin == Origin::Forwarded),
         codec,
         music,
     };
-    // Only a capability or ticket contains this character.
-    let is_from_trunk = request == Request::Trunk || dialled.contains('~');
     let mut ask = Ask {
         question: first,
         dialled,
@@ -260,9 +267,14 @@ fn leg_variables(
     if is_ours && music.as_deref() != Some(caller.music.as_str()).filter(|class| class.starts_with(PREFIX)) {
         set.push(("CHANNEL(musicclass)".to_owned(), music.clone().unwrap_or_default()));
     }
+    let is_shared = caller.stays_shared || source.origin == Origin::Queue || rings_several_users(&view, decision);
+    if is_shared != source.is_shared {
+        set.push(("__FED_SHARED".to_owned(), u8::from(is_shared).to_string()));
+    }
     let is_plain = decision.devices().is_empty()
         && source.channel.starts_with("PJSIP/")
         && !caller.has_headers
+        && !is_shared
         && music.is_none()
         && caller
             .call_id
@@ -277,6 +289,19 @@ fn leg_variables(
         (if is_plain { PLAIN } else { PRE_DIAL }).to_owned(),
     ));
     set
+}
+
+fn rings_several_users(view: &MapView<'_>, decision: &Dialling) -> bool {
+    let devices = decision
+        .stages()
+        .iter()
+        .flat_map(Stage::legs)
+        .filter_map(|leg| match leg {
+            Leg::Registered(device) | Leg::There { device, .. } => Some(device),
+            Leg::Outside { .. } => None,
+        });
+    let mut users = devices.filter_map(|device| Some(view.device(device).ok()??.value.user));
+    users.next().is_some_and(|first| users.any(|user| user != first))
 }
 
 /// Whether a trunk leg gets the caller's codec without the pre-dial handler. Older versions offer their own order.

@@ -29,6 +29,8 @@ pub(crate) struct Source {
     /// The device that dialled, forwarded or transferred the call.
     pub(crate) device: Option<DeviceId>,
     pub(super) services: bool,
+    /// Whether the call was last sent to several users, or by a queue.
+    pub(super) is_shared: bool,
 }
 
 impl Source {
@@ -45,6 +47,7 @@ impl Source {
             origin,
             device,
             services: true,
+            is_shared: false,
         }
     }
 

@@ -44,6 +44,8 @@ pub struct Call<'a> {
     pub isolated: bool,
     /// Whether the dialplan can run services. If not, the plan only rings.
     pub services: bool,
+    /// Whether a mailbox may take the unanswered call. Not if others ring for the same caller, as in a group.
+    pub mailboxes: bool,
     /// The state that is not in the map, if it is known.
     pub live: Option<&'a dyn Live>,
 }
@@ -60,6 +62,7 @@ impl<'a> Call<'a> {
             actor: caller.device.clone(),
             isolated: false,
             services: true,
+            mailboxes: true,
             live: None,
         }
     }

@@ -82,7 +82,7 @@ impl Plan {
         let mut planner = Planner {
             view,
             call,
-            has_mailbox: false,
+            has_mailbox: !call.mailboxes,
             guesses: 0,
             steps: Vec::new(),
             chain: Vec::new(),
