@@ -1,5 +1,6 @@
 //! What a handler works with: the channel, the map, and prompts and keys.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fed_core::{
@@ -60,7 +61,7 @@ pub(super) enum Timer {
 pub(crate) struct Context<'a> {
     pub(super) channel: &'a mut dyn Channel,
     pub(crate) router: &'a Router,
-    pub(crate) services: &'a Services,
+    pub(crate) services: &'a Arc<Services>,
     /// The name under which the handler was called.
     pub(crate) handler: String,
     /// An id or a number.
@@ -90,6 +91,17 @@ impl Context<'_> {
         Ok(record
             .ok_or_else(|| format!("{} {:?} does not exist", K::NAME, self.argument))?
             .value)
+    }
+
+    /// Puts the party of another channel into the answer. Asterisk drops an update that comes between an answer and its ACK.
+    pub(crate) async fn show_party_of(&mut self, channel: &str) -> Result {
+        for part in ["name", "num", "pres"] {
+            let [value] = self.read([&format!("IMPORT({channel},CALLERID({part}))")]).await?;
+            if !value.is_empty() {
+                self.set(&format!("CONNECTEDLINE({part},i)"), &value).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Proposes the compare-and-set command that `change` derives from the current map, and returns its other result.

@@ -2,6 +2,7 @@
 //!
 //! An Asterisk without the service stanzas gets no AMI connection, and whatever needs one stays idle.
 
+mod arbiter;
 pub(crate) mod bridge_status;
 mod busy_lamps;
 mod channels;

@@ -1,5 +1,7 @@
 //! Queues.
 
+use std::time::{Duration, Instant};
+
 use anyhow::{Result, ensure};
 use fed_tests::eventually;
 use fed_tests::lab::Lab;
@@ -8,7 +10,11 @@ use fed_tests::lab::cases::Case;
 use crate::office::{OUTSIDE, add, hears, prepare, ringing_user, shows, takes};
 use crate::support::{DEADLINE, Roles, cases, kill_server};
 
-pub(crate) const CASES: &[Case] = cases![both callers_at_different_servers_wait_in_one_order];
+pub(crate) const CASES: &[Case] = cases![
+    both callers_at_different_servers_wait_in_one_order,
+    both an_agent_of_two_owners_gets_one_call_at_a_time_and_one_wrap_up,
+    both callers_overflow_when_no_member_can_take_them,
+];
 pub(crate) const DESTRUCTIVE: &[Case] = cases![once callers_keep_their_order_when_the_owner_dies];
 
 fn callers_at_different_servers_wait_in_one_order(t: &Roles<'_>) -> Result<()> {
@@ -54,6 +60,56 @@ fn callers_at_different_servers_wait_in_one_order(t: &Roles<'_>) -> Result<()> {
     hears(&ann, &number, OUTSIDE)?;
     t.run(&format!("queue remove {name} --yes"))?;
     status("No such queue")
+}
+
+fn an_agent_of_two_owners_gets_one_call_at_a_time_and_one_wrap_up(t: &Roles<'_>) -> Result<()> {
+    let agent = ringing_user(t, "agent", t.third)?;
+    let mut callers = Vec::new();
+    for host in [t.near, t.far] {
+        let (_, number) = add(
+            t,
+            "queue",
+            &format!("--member {} --node {} --wrap-up 3", agent.id, host.name),
+        )?;
+        callers.push((t.user("ann", host, "")?, number));
+    }
+    let mut calls = [callers[0].0.call(&callers[0].1)?, callers[1].0.call(&callers[1].1)?];
+    calls
+        .iter_mut()
+        .try_for_each(|call| call.wait_answer(DEADLINE).map(drop))?;
+    let offered = agent.incoming()?;
+    let first = usize::from(
+        !offered
+            .invite
+            .header("From")
+            .is_some_and(|from| from.contains(&callers[0].0.number)),
+    );
+    offered.answer()?;
+    calls[first].rtp().wait_voice(&agent.phone, DEADLINE)?;
+    ensure!(agent.phone.invites() == 1, "both queues rang the agent");
+
+    let ended = Instant::now();
+    offered.hang_up()?;
+    let rest = takes(&agent, &calls[1 - first], &callers[1 - first].0)?.at - ended;
+    ensure!(rest >= Duration::from_secs(3), "the agent rang again after {rest:?}");
+    Ok(())
+}
+
+fn callers_overflow_when_no_member_can_take_them(t: &Roles<'_>) -> Result<()> {
+    prepare(t)?;
+    let (ann, mut agent) = (t.user("ann", t.near, "--profile lines")?, t.offline_user("agent", "")?);
+    let flags = format!("--member {} --node {} --overflow 030123", agent.id, t.far.name);
+    let (name, number) = add(t, "queue", &flags)?;
+    hears(&ann, &number, OUTSIDE)?;
+
+    t.register(&mut agent, t.third)?;
+    hears(&agent, "*47", "activated")?;
+    shows(t.far, &format!("queue show fed-{name}"), "(paused")?;
+    let mut waiting = ann.connect(&number)?;
+    shows(t.far, &format!("queue show fed-{name}"), "has 1 calls")?;
+    hears(&agent, "*46", "agent-loggedoff")?;
+    waiting.rtp().wait_prompt(OUTSIDE, DEADLINE)?;
+    waiting.hang_up()
 }
 
 fn callers_keep_their_order_when_the_owner_dies(lab: &mut Lab) -> Result<()> {

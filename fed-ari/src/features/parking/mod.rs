@@ -10,7 +10,6 @@ use std::{
 };
 
 use fed_core::presence::Slot;
-use tokio::time::timeout;
 
 use crate::{
     call::{Context, Ending, Feature, Result, Step, Then, entry},
@@ -34,10 +33,6 @@ pub(super) const FEATURE: Feature = Feature::new(&[
 
 const SERVICE: &str = "parking";
 const RESERVATION: Duration = Duration::from_secs(5);
-const PEER_TIMEOUT: Duration = Duration::from_millis(800);
-
-/// For all peers together. The dialplan waits three seconds.
-const TIMEOUT: Duration = Duration::from_secs(2);
 
 const FULL: Ending = Ending {
     cause: Ending::FAILED.cause,
@@ -81,6 +76,8 @@ async fn retrieve(cx: &mut Context<'_>) -> Result<Step> {
 }
 
 async fn unpark(cx: &mut Context<'_>) -> Result<Step> {
+    let parked = format!("${{PARK_GET_CHANNEL({},{PARKING_LOT})}}", cx.argument.parse::<u32>()?);
+    cx.show_party_of(&parked).await?;
     Ok(Step::Execute(
         format!("ParkedCall({PARKING_LOT},{})", cx.argument),
         Then::end(Ending::NORMAL),
@@ -111,17 +108,9 @@ async fn reserve(services: &Services, slots: &[Slot]) -> Option<Slot> {
         .map(|slot| slot.number)
         .filter(|slot| is_free(services, *slot))
         .collect();
-    let ask = async {
-        for node in services.live_nodes() {
-            if let Ok(slot) = services.peers.request_json(node, SERVICE, &free, PEER_TIMEOUT).await {
-                return slot;
-            }
-        }
-        reserve_here(services, &free)
-    };
-    let number: Option<u32> = timeout(TIMEOUT, ask)
-        .await
-        .unwrap_or_else(|_| reserve_here(services, &free));
+    let number = services
+        .arbitrate(SERVICE, &free, || reserve_here(services, &free))
+        .await;
     slots.iter().copied().find(|slot| Some(slot.number) == number)
 }
 

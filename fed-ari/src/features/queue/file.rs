@@ -23,6 +23,7 @@ type Section = Vec<(&'static str, String)>;
 struct Written {
     section: Section,
     paused: BTreeMap<String, bool>,
+    has_logins: bool,
 }
 
 /// The queues in the file, by id.
@@ -35,7 +36,7 @@ impl QueueFile {
         Ok(Self(ids.map(|id| (id.to_owned(), Written::default())).collect()))
     }
 
-    /// Returns the queues that it deleted or recreated, whose callers are no longer served.
+    /// Returns the queues whose callers must rejoin: it deleted or recreated them, or their last member logged out.
     pub(super) async fn sync(&mut self, services: &Services, ami: &Ami) -> Result<Vec<String>, Fault> {
         let snapshot = services.port.local();
         let queues: BTreeMap<_, _> = snapshot.view().records::<Queue>()?.into_iter().collect();
@@ -62,10 +63,17 @@ impl QueueFile {
                 *written = Written {
                     section,
                     paused: BTreeMap::new(),
+                    has_logins: written.has_logins,
                 };
             }
             // Logging out pauses the member too: a reload would reset every member's wrap-up time and statistics.
             let present = logged_in(&snapshot.view(), id, queue)?;
+            if std::mem::replace(&mut written.has_logins, !present.is_empty())
+                && present.is_empty()
+                && super::overflows(queue)
+            {
+                dropped.push(id.clone());
+            }
             for member in &queue.member {
                 let paused = !present.contains(&(member.as_str(), false));
                 if written.paused.insert(member.clone(), paused) != Some(paused) {

@@ -1,16 +1,20 @@
 //! Call queues. Every server defines every queue, and the callers of one wait at its owner.
 
+mod agents;
 mod file;
 
 use fed_core::{
     call::{Destination, Origin},
+    ids::UserId,
     kinds::{Kind, Music, Queue, Schema, UserOptions},
+    services::logged_in,
 };
 
 use super::hosting;
 use crate::{
     call::{Context, Ending, Feature, Result, Router, Step, Then, entry},
     names::PREFIX,
+    port::MapSnapshot,
     runtime::{Follower, Services, link},
 };
 
@@ -18,10 +22,14 @@ pub(super) const FEATURE: Feature = Feature::new(&[
     entry!("fed-queue/s", enter),
     entry!("fed-queue/join", join),
     entry!("fed-queue/here", wait).unprivileged(),
+    entry!("fed-queue/offer", agents::offer),
     entry!("fed-queue/left", left).unprivileged(),
 ])
 .with_dialplan(&[include_str!("agent.conf")])
-.with_task(|services, router| Box::pin(async move { link::repeat("queues", || keep(&services, &router)).await }));
+.with_task(|services, router| {
+    agents::serve(&services);
+    Box::pin(async move { link::repeat("queues", || keep(&services, &router)).await })
+});
 
 async fn enter(cx: &mut Context<'_>) -> Result<Step> {
     hosting::remember(cx, Queue::NAME, &cx.argument.clone()).await?;
@@ -51,12 +59,38 @@ fn overflows(queue: &Queue) -> bool {
     queue.overflow.is_some() || queue.mailbox.is_some()
 }
 
+/// Whether every member is known to be logged out or without a registered phone.
+fn is_deserted(snapshot: &MapSnapshot, id: &str, queue: &Queue) -> Result<bool> {
+    let view = snapshot.view();
+    for (member, _) in logged_in(&view, id, queue)? {
+        // An edge's map can lack the member.
+        let user = UserId::new(member)?;
+        if snapshot.stale || view.user(&user)?.is_none() {
+            return Ok(false);
+        }
+        for device in view.device_ids_of(&user)? {
+            if !view.bindings_of(&device)?.is_empty() {
+                return Ok(false);
+            }
+        }
+    }
+    Ok(true)
+}
+
 async fn wait(cx: &mut Context<'_>) -> Result<Step> {
     let [id, joined, priority, timeout] = cx.arguments();
     hosting::remember(cx, Queue::NAME, &id).await?;
     cx.set("FED_JOINED", &joined).await?;
     cx.set("QUEUE_PRIO", &priority).await?;
     cx.answer().await?;
+    // The caller's server may know the queue before this one does.
+    let queue = cx.map().view().record::<Queue>(&id)?.map(|queue| queue.value);
+    let queue = queue.unwrap_or_default();
+    if overflows(&queue) && is_deserted(&cx.map(), &id, &queue)? {
+        cx.set("QUEUESTATUS", "JOINEMPTY").await?;
+        return Ok(Step::enter("fed-queue/left", id));
+    }
+    cx.set("_FED_WRAP_UP", &queue.wrap_up.to_string()).await?;
     cx.argument = id;
     let application = format!("Queue({PREFIX}{},,,,{timeout})", cx.argument);
     Ok(Step::Execute(
@@ -65,7 +99,7 @@ async fn wait(cx: &mut Context<'_>) -> Result<Step> {
     ))
 }
 
-/// The queue is full, or the caller has waited too long.
+/// The queue is full or deserted, or the caller has waited too long.
 async fn left(cx: &mut Context<'_>) -> Result<Step> {
     // A queue that was just added may not be loaded yet.
     if cx.read(["QUEUESTATUS"]).await? == ["UNKNOWN"] {
@@ -108,7 +142,7 @@ mod tests {
         office.put(
             "queue",
             "q",
-            r#"{"number":["600"],"member":["cat"],"max_wait":9,"overflow":"1002","node":"n1"}"#,
+            r#"{"number":["600"],"member":["bob"],"max_wait":9,"overflow":"1002","node":"n1"}"#,
         );
         let step = office.call(&mut script, "fed-queue/s", "q").await;
         assert!(
@@ -118,6 +152,11 @@ mod tests {
         assert_eq!((script.get("FED_HOSTED"), script.get("QUEUE_PRIO")), ("queue/q", "0"));
         let step = office.call(&mut script, "fed-queue/left", "q").await;
         assert_eq!(step, Step::Route(Destination::parse("queue:q"), Origin::Overflow));
+        let mut offered = Script::of("bob");
+        for label in ["ring", "busy"] {
+            let step = office.call(&mut offered, "fed-queue/offer", "").await;
+            assert_eq!(step, Step::Goto(label.to_owned()));
+        }
         let mut circling = script.with("FED_FORWARDS", "11111");
         assert_eq!(
             office.call(&mut circling, "fed-queue/left", "q").await,
