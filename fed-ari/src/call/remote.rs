@@ -113,8 +113,13 @@ pub(super) async fn dial(
     let parent = cx.channel_name().to_owned();
     cx.set("_FED_PARENT", &parent).await?;
     cx.set("FED_REMOTE_TRUNK", &trunk(node)).await?;
+    // Without option `o`, the leg would show as the extension `s` after a transfer or an update of the display.
+    let is_number = |text: &&String| !text.is_empty() && text.chars().all(|c| c.is_ascii_digit() || "+*#".contains(c));
+    let [dialled] = cx.read(["FED_NAME"]).await?;
+    let number = [&cx.argument, &dialled].into_iter().find(is_number);
+    let shown = number.map(|number| format!("o({number})")).unwrap_or_default();
     Ok(Step::Execute(
-        format!("Dial({leg},,gib(fed-remote^leg^1({target})))"),
+        format!("Dial({leg},,gi{shown}b(fed-remote^leg^1({target})))"),
         then,
     ))
 }

@@ -60,6 +60,7 @@ async fn take_over(cx: &mut Context<'_>) -> Result<Step> {
     if application == "ConfBridge" || peer.is_empty() || peer.contains(',') {
         return Ok(Step::End(NOTHING));
     }
+    cx.show_party_of(&peer).await?;
     Ok(Step::Execute(
         format!("Bridge({peer},x)"),
         Then::ask("fed-pull/ended", Ending::NORMAL),
