@@ -6,6 +6,7 @@ mod faults;
 mod fraud;
 mod inbound;
 mod outbound;
+mod providers;
 mod rehearsal;
 #[allow(dead_code, reason = "lab_services uses all of it")]
 #[path = "../lab_services/support.rs"]
@@ -16,6 +17,7 @@ fn main() -> std::process::ExitCode {
     let cases = [
         outbound::CASES,
         inbound::CASES,
+        providers::CASES,
         fraud::CASES,
         text::CASES,
         emergency::CASES,

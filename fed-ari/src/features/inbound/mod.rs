@@ -20,6 +20,17 @@ async fn receive(cx: &mut Context<'_>) -> Result<Step> {
     let Some(line) = Line::find(&*cx.services.port, &trunk)? else {
         return Ok(Step::End(Ending::UNKNOWN));
     };
+    // Asterisk takes a call for that of the first trunk with its source address. The contact names the account.
+    let is_called = |other: &Line| {
+        other.trunk.username.as_ref() == Some(&did) && other.provider.sources() == line.provider.sources()
+    };
+    let line = match is_called(&line) {
+        true => line,
+        false => Line::all_here(&*cx.services.port)?
+            .into_iter()
+            .find(is_called)
+            .unwrap_or(line),
+    };
     let decided = destination(&cx.map().view(), &line, &did, &to)?;
     Ok(match decided {
         Ok(to) if admit(cx, Counted::Trunk, &line.id, line.trunk.max_channels).await? => {

@@ -31,31 +31,30 @@ pub(super) async fn seize(cx: &mut Context<'_>) -> Result<Step> {
     {
         return Ok(Step::End(Ending::FAILED));
     }
-    let identity = [
-        ("CALLERID(name)", ""),
-        ("CALLERID(num)", &caller_id),
-        ("CALLERID(pres)", "allowed"),
-    ];
+    let identity = [("CALLERID(name)", ""), ("CALLERID(num)", &caller_id)];
     for (name, value) in identity.into_iter().filter(|_| !caller_id.is_empty()) {
         cx.set(name, value).await?;
+    }
+    // A number that was unavailable, not withheld, has been replaced. An emergency call is never anonymous.
+    let [presentation] = cx.read(["CALLERID(num-pres)"]).await?;
+    if !caller_id.is_empty() && (route.is_empty() || !presentation.starts_with("prohib")) {
+        cx.set("CALLERID(pres)", "allowed").await?;
     }
     let leg = line.dial_string(&number);
     cx.set(&refused(&trunk), "").await?;
     cx.set("FED_LEG", &leg).await?;
     Ok(Step::Execute(
-        format!("Dial({leg},,i)"),
+        format!("Dial({leg},,io({number}))"),
         Then::ask("fed-line/ended", Ending::FAILED),
     ))
 }
 
 pub(super) async fn ended(cx: &mut Context<'_>) -> Result<Step> {
-    let names = [
-        "FED_LEG",
-        "DIALSTATUS",
-        "HANGUPCAUSE",
-        "HANGUPCAUSE(${HANGUPCAUSE_KEYS()},tech)",
-    ];
-    let [leg, status, cause, reply] = cx.read(names).await?;
+    let names = ["FED_LEG", "DIALSTATUS", "HANGUPCAUSE", "HANGUPCAUSE_KEYS()", "RINGTIME"];
+    let [leg, status, cause, channels, rang] = cx.read(names).await?;
+    // Some releases list the channel a second time for a Reason header.
+    let channel = channels.split(',').next().unwrap_or_default();
+    let [reply] = cx.read([&format!("HANGUPCAUSE({channel},tech)")]).await?;
     let code = reply
         .strip_prefix("SIP ")
         .and_then(|reply| reply.get(..3)?.parse().ok());
@@ -65,6 +64,10 @@ pub(super) async fn ended(cx: &mut Context<'_>) -> Result<Step> {
         cause.parse().unwrap_or(0),
         code,
     );
+    // Another trunk would ring the callee a second time.
+    if !rang.is_empty() && ending.is_none_or(|ending| ending == Ending::FAILED) {
+        return Ok(Step::End(NO_ANSWER));
+    }
     if ending.is_none() {
         let [trunk] = cx.arguments();
         cx.set(&refused(&trunk), "1").await?;

@@ -1,6 +1,7 @@
 //! Calls to external numbers: who may place them, and one trunk and server after another.
 
 mod attempt;
+mod progress;
 mod proxy;
 mod variables;
 
@@ -45,6 +46,8 @@ async fn place(cx: &mut Context<'_>) -> Result<Step> {
     let [tried, status, cause] = cx.read(["FED_ATTEMPT", "DIALSTATUS", "HANGUPCAUSE"]).await?;
     let (tried, cause) = (tried.parse().unwrap_or(0), cause.parse().unwrap_or(0));
     match (tried, status.as_str()) {
+        // Given up for lack of progress, so the cause is that of an earlier attempt.
+        (_, "" | "CANCEL") => {}
         (1.., "ANSWER") => return Ok(Step::End(Ending::NORMAL)),
         (1.., "BUSY") => return Ok(Step::End(Ending::BUSY)),
         (1.., _) if FINAL_CAUSES.contains(&cause) => return Ok(Step::End(Ending::cause(cause))),
@@ -65,12 +68,15 @@ async fn place(cx: &mut Context<'_>) -> Result<Step> {
     let seed = BuildHasherDefault::<DefaultHasher>::default().hash_one(cx.unique_id());
     let attempts = outbound.attempts(&snapshot.view(), &Servers::read(&snapshot.view(), here)?, &caller, seed)?;
     let then = Then::ask(if cx.handler == TRUSTED { TRUSTED } else { CHECKED }, Ending::FAILED);
-    for (index, attempt) in attempts.into_iter().enumerate().skip(tried) {
+    for (index, attempt) in attempts.iter().enumerate().skip(tried) {
         if !cx.router.still_silent([attempt.node].into_iter()).await.is_empty() {
             continue;
         }
-        let argument = line_argument(&outbound, &attempt);
+        let argument = line_argument(&outbound, attempt);
         cx.set("FED_ATTEMPT", &(index + 1).to_string()).await?;
+        if attempts[index..].iter().any(|later| later.trunk != attempt.trunk) {
+            progress::limit(cx).await?;
+        }
         if attempt.node != here {
             return Ok(Step::Send {
                 node: attempt.node,
@@ -81,7 +87,7 @@ async fn place(cx: &mut Context<'_>) -> Result<Step> {
         }
         cx.set("_FED_LINE", &argument).await?;
         return Ok(Step::Execute(
-            format!("Dial(Local/{}@fed-line/n,,i)", cx.argument),
+            format!("Dial(Local/{0}@fed-line/n,,io({0}))", cx.argument),
             then,
         ));
     }
@@ -171,7 +177,7 @@ mod tests {
         office.add_trunk();
         office.put("outbound-route", "all", r#"{"pattern":["555XXXX"],"trunk":["t"]}"#);
         let dial = Step::Execute(
-            "Dial(Local/5550100@fed-line/n,,i)".to_owned(),
+            "Dial(Local/5550100@fed-line/n,,io(5550100))".to_owned(),
             Then::ask(CHECKED, Ending::FAILED),
         );
         let (barred, outsider) = (
@@ -179,7 +185,10 @@ mod tests {
             Script::of("fed-line-t").with("FED_TRUNK", "t"),
         );
         let transferred = outsider.clone().with("BLINDTRANSFER", "PJSIP/ann-00000002");
-        let failed = |cause| Script::of("ann").with("FED_ATTEMPT", "1").with("HANGUPCAUSE", cause);
+        let failed = |cause| {
+            let script = Script::of("ann").with("FED_ATTEMPT", "1");
+            script.with("DIALSTATUS", "CHANUNAVAIL").with("HANGUPCAUSE", cause)
+        };
         for (mut script, expected) in [
             (Script::of("ann"), &dial),
             (Script::of("stranger"), &barred),

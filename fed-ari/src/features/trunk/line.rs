@@ -186,7 +186,11 @@ impl Line {
             ),
             ("direct_media", "no"),
             ("rtp_symmetric", "yes"),
+            // Tones for a provider without telephone events.
+            ("dtmf_mode", "auto"),
             ("send_pai", "yes"),
+            // A withheld number travels with `Privacy: id`, and providers refuse a call without one.
+            ("trust_id_outbound", "yes"),
             // Both would reveal internal numbers.
             ("send_diversion", "no"),
             ("send_connected_line", "no"),
