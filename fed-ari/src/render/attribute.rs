@@ -95,6 +95,8 @@ const ATTRIBUTES: &[Attribute] = &[
     row(Endpoint, "identify_by", List),
     row(Endpoint, "trust_id_inbound", Flag),
     row(Endpoint, "trust_id_outbound", Flag),
+    row(Endpoint, "t38_udptl", Flag),
+    row(Endpoint, "t38_udptl_ec", Text),
     row(Endpoint, "send_pai", Flag),
     row(Endpoint, "allow_transfer", Flag),
     row(Identify, "endpoint", Text),

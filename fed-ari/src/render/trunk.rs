@@ -41,6 +41,10 @@ pub(super) fn to_node(view: &MapView<'_>, target: &Target, node: &Node) -> Resul
                 ("transport", trunk_encryption::transport_id(port)),
                 ("media_encryption", "sdes".into()),
             ]);
+        } else {
+            // UDPTL cannot be encrypted.
+            let fax = [("t38_udptl", "yes".into()), ("t38_udptl_ec", "redundancy".into())];
+            endpoint.fields.extend(fax);
         }
     }
     Ok(objects)

@@ -4,6 +4,7 @@ mod audio;
 mod classes;
 mod codes;
 mod console;
+mod fax;
 mod groups;
 mod http;
 mod lamps;
@@ -26,6 +27,7 @@ use fed_tests::lab::{Lab, Provisioning, Version};
 const CASES: &[&[Case]] = &[
     phone::CASES,
     audio::CASES,
+    fax::CASES,
     http::CASES,
     classes::CASES,
     codes::CASES,
