@@ -29,6 +29,14 @@ pub(super) fn is_between_nodes(channel: &str) -> bool {
     endpoint(channel).is_some_and(|endpoint| endpoint.starts_with("fed-node-"))
 }
 
+/// The far half of a Local channel that stays in the call: to a provider, or to a queue's member.
+pub(super) fn is_inner(channel: &str) -> bool {
+    channel.ends_with(";2")
+        && ["@fed-line-", "@fed-agent-"]
+            .iter()
+            .any(|context| channel.contains(context))
+}
+
 /// The federation's device on that channel.
 pub(super) fn device<'a>(view: &MapView<'_>, channel: &'a str) -> Option<&'a str> {
     let endpoint = endpoint(channel)?;

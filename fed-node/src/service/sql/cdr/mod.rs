@@ -34,7 +34,10 @@ const COLUMNS: &[Column] = &[
     Column::integer("started", "Seconds since 1970; indexed"),
     Column::integer("id", "Increases with each record at a server; indexed"),
     Column::text("call_id", "The same at every server; indexed"),
-    Column::integer("is_origin", "0 if the call came from another server"),
+    Column::integer(
+        "is_origin",
+        "0 if the call came from another server, or another record has the same talk time",
+    ),
     Column::integer("answered", "Seconds since 1970"),
     Column::integer("ended", "Seconds since 1970"),
     Column::integer("duration", "Seconds from start to end"),
@@ -160,6 +163,7 @@ fn record(here: NodeId, view: &MapView<'_>, event: &Packet) -> Option<Entry> {
         own_id: channel::call_id(here, unique_id),
         linked_id: channel::call_id(here, text("FedLinkedId")?),
         started: seconds("FedStart")?,
+        is_repeat: channel::is_inner(caller),
         details: row![
             Some(seconds("FedAnswer")?).filter(|answered| *answered > 0),
             seconds("FedEnd")?,

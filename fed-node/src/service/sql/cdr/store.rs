@@ -20,6 +20,8 @@ pub(super) enum Entry {
         own_id: String,
         linked_id: String,
         started: i64,
+        /// Whether another record of this server covers the same time of the call.
+        is_repeat: bool,
         details: Row,
     },
 }
@@ -68,6 +70,7 @@ impl Store {
                     own_id,
                     linked_id,
                     started,
+                    is_repeat,
                     details,
                 } => {
                     let brought: Option<String> = db
@@ -76,7 +79,11 @@ impl Store {
                         )?
                         .query_row((own_id, linked_id), |row| row.get(0))
                         .optional()?;
-                    let leading = row![*started, brought.as_deref().unwrap_or(linked_id), brought.is_none()];
+                    let leading = row![
+                        *started,
+                        brought.as_deref().unwrap_or(linked_id),
+                        brought.is_none() && !is_repeat
+                    ];
                     let insert = format!("INSERT INTO cdr VALUES (?, NULL, ?, ?{})", ", ?".repeat(details.len()));
                     db.prepare_cached(&insert)?
                         .execute(params_from_iter(leading.iter().chain(details).map(to_sql)))?;
