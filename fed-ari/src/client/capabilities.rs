@@ -133,7 +133,14 @@ impl AsteriskVersion {
 
     /// Keeps the objects of `pjsip_wizard.conf` in a read-only store of their own.
     pub(crate) fn has_separate_wizard_store(self) -> bool {
+        let is_certified = |first: Self| (first.major, first.minor) == (self.major, self.minor) && self >= first;
         is_since(&[v(18, 25, 0), v(20, 10, 0), v(21, 5, 0)], self)
+            || [v(18, 9, 11), v(20, 7, 2)].into_iter().any(is_certified)
+    }
+
+    /// Raises no `ExtensionStatus` event for a new hint whose device is unavailable.
+    pub(crate) fn has_silent_hints(self) -> bool {
+        is_since(&[v(20, 21, 0), v(22, 11, 0), v(23, 5, 0)], self)
     }
 }
 

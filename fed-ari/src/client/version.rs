@@ -49,7 +49,10 @@ impl FromStr for AsteriskVersion {
                 .transpose()
         };
         let major = next()?.ok_or_else(|| InvalidVersion(text.to_owned()))?;
-        Ok(Self::new(major, next()?.unwrap_or(0), next()?.unwrap_or(0)))
+        // A certified release counts its fixes as `-cert11`.
+        let certified = numbers[end..].strip_prefix("-cert");
+        let fix = certified.and_then(|rest| rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok());
+        Ok(Self::new(major, next()?.unwrap_or(0), next()?.or(fix).unwrap_or(0)))
     }
 }
 
@@ -69,11 +72,30 @@ mod tests {
             ("16.28.0~dfsg-0+deb11u4", (16, 28, 0)),
             ("22.10.1~dfsg+~cs6.15.60671435-1", (22, 10, 1)),
             ("Asterisk 20.12.0", (20, 12, 0)),
-            ("certified/18.9-cert5", (18, 9, 0)),
+            ("certified/18.9-cert5", (18, 9, 5)),
+            ("certified-20.7-cert11", (20, 7, 11)),
             ("21", (21, 0, 0)),
         ] {
             let (major, minor, patch) = expected;
             assert_eq!(text.parse(), Ok(AsteriskVersion::new(major, minor, patch)), "{text}");
+        }
+    }
+
+    #[test]
+    fn backports_and_the_newest_releases_are_told_from_their_neighbours() {
+        for (text, has_wizard_store, has_silent_hints) in [
+            ("certified-20.7-cert1", false, false),
+            ("certified-20.7-cert2", true, false),
+            ("certified/18.9-cert11", true, false),
+            ("20.8.1", false, false),
+            ("21.12.3", true, false),
+            ("22.10.1", true, false),
+            ("22.11.0-rc1", true, true),
+            ("24.0.0", true, true),
+        ] {
+            let version: AsteriskVersion = text.parse().expect("a version");
+            let found = (version.has_separate_wizard_store(), version.has_silent_hints());
+            assert_eq!(found, (has_wizard_store, has_silent_hints), "{text}");
         }
     }
 

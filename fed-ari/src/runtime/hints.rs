@@ -14,7 +14,10 @@ use super::{
     Fault, Services,
     busy_lamps::{PREFIX, exists},
 };
-use crate::ami::{Action, Ami, AmiError, Packet};
+use crate::{
+    ami::{Action, Ami, AmiError, Packet},
+    client::AsteriskVersion,
+};
 
 /// Watched names that the map does not have. A key may be programmed before its user is added.
 const UNKNOWN_NAMES: usize = 200;
@@ -25,6 +28,16 @@ const BATCH: usize = 100;
 /// Listing drops the names whose hints are gone, and finds those beyond the limit that have come to exist.
 const LIST_EVERY: Duration = Duration::from_secs(600);
 
+/// On versions that raise no event for a new hint, a new lamp stays dark until the next listing.
+const POLL_EVERY: Duration = Duration::from_secs(2);
+
+fn listing_interval(services: &Services) -> Result<Duration, Fault> {
+    let node = services.port.local().view().node(services.port.here())?;
+    let version = node.and_then(|node| node.value.asterisk_version?.parse().ok());
+    let is_polled = version.is_some_and(AsteriskVersion::has_silent_hints);
+    Ok(if is_polled { POLL_EVERY } else { LIST_EVERY })
+}
+
 /// Follows the hints until the connection ends.
 pub(super) async fn follow(services: &Services, ami: &Ami) -> Result<(), Fault> {
     // Creating a hint raises this event.
@@ -32,7 +45,7 @@ pub(super) async fn follow(services: &Services, ami: &Ami) -> Result<(), Fault> 
     loop {
         let hints = ami.list(Action::new("ExtensionStateList")).await?;
         let mut watched = watch(services, hints.iter().flat_map(names).collect()).await?;
-        let (due, mut kept) = (Instant::now() + LIST_EVERY, watched.len());
+        let (due, mut kept) = (Instant::now() + listing_interval(services)?, watched.len());
         while let Ok(event) = timeout_at(due, events.recv()).await {
             for name in names(&event.ok_or(AmiError::Closed)?) {
                 services.presence.busy_lamps.subscribe(&name);

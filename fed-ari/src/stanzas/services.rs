@@ -159,7 +159,9 @@ pub(super) fn ami_account(user: &str, password: &str, host: IpAddr) -> String {
     } else {
         host
     };
-    format!("[{user}]\nsecret={password}\ndeny=0.0.0.0/0,::/0\npermit={source}\nwritetimeout=5000\n")
+    format!(
+        "[{user}]\nsecret={password}\ndeny=0.0.0.0/0,::/0\npermit={source}\nwritetimeout=5000\nallowmultiplelogin=yes\n"
+    )
 }
 
 fn ami_user(password: &str, host: IpAddr) -> String {
