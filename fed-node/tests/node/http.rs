@@ -245,11 +245,10 @@ fn an_event_stream_resumes_after_its_last_id_and_ends_with_its_token() {
     let federation = Federation::start(1);
     let node = &federation.nodes[0];
     let api = Curl::plain(node).role(node, "operator");
-    let events = api.command("GET /v1/events").output().unwrap();
-    assert!(
-        String::from_utf8_lossy(&events.stdout).contains(r#""kind":"started""#),
-        "{events:?}"
-    );
+    let events = api.command("GET /v1/events").arg("--include").output().unwrap();
+    for part in ["x-accel-buffering: no", r#""kind":"started""#] {
+        assert!(String::from_utf8_lossy(&events.stdout).contains(part), "{events:?}");
+    }
 
     let seen = api.ok("PUT /v1/users/seen", "{}")["revision"].clone();
     let mut watch = api

@@ -7,6 +7,7 @@ use fed_core::kinds::{Mailbox, Schema, SmtpServer, VoiceMessage};
 use lettre::message::header::ContentType;
 use lettre::message::{Attachment, MultiPart, SinglePart};
 use lettre::transport::smtp::authentication::Credentials;
+use lettre::transport::smtp::extension::ClientId;
 use lettre::{Message, SmtpTransport, Transport};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
@@ -135,6 +136,10 @@ fn submit(server: &SmtpServer, mail: &Message) -> Result {
     }
     if let (Some(username), Some(password)) = (&server.username, &server.password) {
         transport = transport.credentials(Credentials::new(username.clone(), password.clone()));
+    }
+    // Some relays refuse the default, `[127.0.0.1]`.
+    if let Some(sender) = mail.envelope().from() {
+        transport = transport.hello_name(ClientId::Domain(sender.domain().to_owned()));
     }
     let sent = transport.timeout(Some(SMTP_TIMEOUT)).build().send(mail);
     sent.map(drop)

@@ -70,6 +70,7 @@ pub(super) fn a_message_is_mailed_once_a_server_accepts_it(lab: &mut Lab) -> Res
     t.run("smtp set mock --tls none --from pbx@example.com")?;
     let mail = next_session()?;
     for part in [
+        "EHLO example.com".to_owned(),
         format!("AUTH PLAIN {}", BASE64_STANDARD.encode("\0pbx\0smtp-secret")),
         "MAIL FROM:<pbx@example.com>RCPT TO:<bob@example.com>".to_owned(),
         format!("Subject: Voicemail from {}", ann.number),

@@ -72,7 +72,9 @@ impl Api {
                 let failed = |error| Event::default().event("error").data(body_of(&error).to_string());
                 Ok::<_, Infallible>(event(rpc, reply).unwrap_or_else(failed))
             });
-            return Ok(Sse::new(events).keep_alive(KeepAlive::default()).into_response());
+            // nginx would otherwise hold the events back.
+            let unbuffered = [("x-accel-buffering", "no")];
+            return Ok((unbuffered, Sse::new(events).keep_alive(KeepAlive::default())).into_response());
         }
         let reply = replies
             .message()
