@@ -276,13 +276,12 @@ impl Model {
         let caller = self.lines[&id].party;
         let state = match target {
             Target::Person(user) => {
-                self.ring(id, &[self.follow_forwards(user)?])?;
+                self.ring(id, &[user])?;
                 let has_mailbox = self.forward_chain(user).any(|user| user == Party::Dan);
                 State::Calling { has_mailbox }
             }
             Target::Group => {
-                let [one, other] = Party::GROUP.map(|member| self.follow_forwards(member));
-                self.ring(id, &[one?, other?])?;
+                self.ring(id, &Party::GROUP)?;
                 State::Calling { has_mailbox: false }
             }
             Target::Queue(queue) if caller != Party::AGENT => {
@@ -302,15 +301,14 @@ impl Model {
         std::iter::successors(Some(user), |user| self.forwards.get(user).copied()).take(3)
     }
 
-    /// `None` for a loop.
-    fn follow_forwards(&self, user: Party) -> Option<Party> {
-        self.forward_chain(user).find(|user| !self.forwards.contains_key(user))
-    }
-
     fn ring(&mut self, id: LineId, users: &[Party]) -> Option<()> {
         for user in users {
-            require(*user != self.lines[&id].party.user())?;
-            for phone in Party::ALL.into_iter().filter(|phone| phone.user() == *user) {
+            require(
+                self.forward_chain(*user)
+                    .all(|user| user != self.lines[&id].party.user()),
+            )?;
+            let user = self.forward_chain(*user).find(|user| !self.is_forwarding(*user))?;
+            for phone in Party::ALL.into_iter().filter(|phone| phone.user() == user) {
                 require(self.is_free(phone))?;
                 self.add(phone, State::Ringing(id), false);
             }
