@@ -263,6 +263,8 @@ impl Model {
         let missing = self
             .committed
             .range(node.purged.max(node.snapshot) + 1..)
+            // A slow candidate can win after its successor has begun. It owes only what earlier leaders wrote.
+            .filter(|(_, note)| (note.place.term, note.place.leader) <= (term, id))
             .find(|(index, note)| node.log.get(index) != Some(note));
         let incomplete = missing.map(|(index, note)| {
             format!(
