@@ -60,7 +60,8 @@ async fn take_over(cx: &mut Context<'_>) -> Result<Step> {
     if application == "ConfBridge" || peer.is_empty() || peer.contains(',') {
         return Ok(Step::End(NOTHING));
     }
-    cx.show_party_of(&peer).await?;
+    // The name of a Local channel can hold dialled text, which Asterisk must not expand.
+    cx.show_party_of(&format!("${{{}}}", names[1])).await?;
     Ok(Step::Execute(
         format!("Bridge({peer},x)"),
         Then::ask("fed-pull/ended", Ending::NORMAL),
