@@ -57,7 +57,9 @@ fn weight(verb: Verb) -> u64 {
     match verb {
         Verb::Answer | Verb::Attended | Verb::Call(Target::Slot(_)) | Verb::Press(_) => 16,
         Verb::Call(Target::Person(_)) | Verb::Hold | Verb::HangUp => 8,
-        Verb::Call(Target::Pickup(_) | Target::Pull) | Verb::Blind(Target::Person(_)) | Verb::Resume => 5,
+        Verb::Call(Target::Pickup(_) | Target::Pull)
+        | Verb::Blind(Target::Person(_) | Target::Group)
+        | Verb::Resume => 5,
         Verb::Reject | Verb::Blind(Target::Park) | Verb::Call(Target::Queue(_) | Target::Room(_)) => 2,
         Verb::Call(_) | Verb::Blind(_) | Verb::Move(_) | Verb::Forward(_) => 1,
     }
