@@ -191,6 +191,8 @@ impl Director<'_> {
         let Some(disk) = &mut damaged.disk else {
             return Err(RunFailure::Plan("a node without a disk cannot be damaged".into()));
         };
+        // On a failing disk, the node would stop for that reason before it reads the damage.
+        disk.set_fault(Fault::default());
         let harmed = disk.harm(&[folder.as_str()], ending, harm_to(place, torn), &mut random)?;
         harmed.ok_or_else(|| RunFailure::Plan(format!("n{} has no {place:?} to damage yet", node + 1)))
     }
