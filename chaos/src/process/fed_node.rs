@@ -136,7 +136,8 @@ impl FedNode {
         if self.plaintext {
             return Ok(self.addresses.peer.to_string());
         }
-        self.token(&["join"])
+        // The plans set the clocks of two nodes up to two hours apart.
+        self.token(&["join", "--ttl=1d"])
     }
 
     /// The numbered operator identity of this running node, created on first use. Without TLS there are no identities.

@@ -174,7 +174,9 @@ impl Arena {
         let others = |(other, node): (usize, &ArenaNode)| {
             other != number && node.member && node.process.is_running() && !node.paused
         };
-        let Some(seed) = self.nodes.iter().enumerate().position(others) else {
+        // One whose disk is failing may stop before it has issued the token.
+        let candidates = self.nodes.iter().enumerate().filter(|node| others(*node));
+        let Some((seed, _)) = candidates.min_by_key(|(_, node)| node.may_end) else {
             return Err(RunFailure::Plan(
                 "a node cannot join again: no other member runs".into(),
             ));
