@@ -68,6 +68,7 @@ pub(crate) fn within_deadline(steady: Duration, mut check: impl FnMut() -> Resul
             Err(failure) if start.elapsed() > DEADLINE => return Err(failure),
             Err(_) => since = None,
         }
+        // Only paces the polling: DEADLINE bounds the loop, and the checks decide the result.
         sleep(POLL.max(2 * began.elapsed()));
     }
 }

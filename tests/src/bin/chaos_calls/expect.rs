@@ -40,7 +40,7 @@ impl Model {
         })
     }
 
-    /// The line whose party the display names. A provider is not told of transfers.
+    /// The line whose party the display names. A provider receives no connected-line updates.
     pub(crate) fn display(&self, id: LineId) -> Option<&Line> {
         match self.lines[&id].state {
             _ if self.lines[&id].party == Party::Outsider => None,

@@ -168,7 +168,8 @@ pub(crate) fn has_menus(lab: &Lab) -> Result<bool> {
     Ok(lab.hosts[0].node()?.try_run(&["menu", "list"])?.status.success())
 }
 
-/// Makes a tone the default hold music, and turns call records on.
+/// Makes a tone the default hold music, and turns call records on. The file is a WAV, as uploaded sounds are; G.711
+/// music can share the voice's translator, with which Debian's Asterisk 22 loses audio (`docs/asterisk.md`).
 pub(crate) fn prepare(host: &Host) -> Result<()> {
     let etc = host.asterisk.etc();
     let folder = etc.with_file_name("lib").join("music");
