@@ -15,6 +15,7 @@ mod fastagi;
 mod guesses;
 mod handler;
 mod legacy;
+mod offer;
 mod places;
 mod relay;
 mod remote;

@@ -91,6 +91,7 @@ pub(super) async fn answer(
         "CHANNEL(linkedid)",
         "FED_LEG_HEADERS",
         "FED_FORWARDS",
+        "REDIRECTING(to-num)",
         "FED_SHARED",
         "CHANNEL(audionativeformat)",
         "CHANNEL(musicclass)",
@@ -114,6 +115,7 @@ pub(super) async fn answer(
         linked,
         headers,
         forwards,
+        target,
         shared,
         codec,
         music,
@@ -132,7 +134,7 @@ pub(super) async fn answer(
         } else {
             call
         },
-        has_headers: !(headers.is_empty() && forwards.is_empty()),
+        has_headers: !(headers.is_empty() && forwards.is_empty() && target.is_empty()),
         stays_shared: source.is_shared && (is_from_trunk || source.origin == Origin::Forwarded),
         codec,
         music,
@@ -276,6 +278,7 @@ fn leg_variables(
         && !caller.has_headers
         && !is_shared
         && music.is_none()
+        && !passes_hold_on(&view, decision)
         && caller
             .call_id
             .chars()
@@ -289,6 +292,20 @@ fn leg_variables(
         (if is_plain { PLAIN } else { PRE_DIAL }).to_owned(),
     ));
     set
+}
+
+/// Whether a remote device has `moh_passthrough`, for which the pre-dial handler signals a hold instead of playing music.
+fn passes_hold_on(view: &MapView<'_>, decision: &Dialling) -> bool {
+    let legs = decision.stages().iter().flat_map(Stage::legs);
+    let mut profiles = legs.filter_map(|leg| match leg {
+        Leg::There { device, .. } => view.profile_of(&view.device_options(device).ok()?).ok(),
+        _ => None,
+    });
+    profiles.any(|profile| {
+        profile
+            .endpoint_options()
+            .any(|option| option == ("moh_passthrough", "yes"))
+    })
 }
 
 fn rings_several_users(view: &MapView<'_>, decision: &Dialling) -> bool {
@@ -342,6 +359,7 @@ mod tests {
             ("FED_NAME", "1003", PRE_DIAL),
             ("FED_LEG_HEADERS", "X-A=1", PRE_DIAL),
             ("FED_FORWARDS", "1", PRE_DIAL),
+            ("REDIRECTING(to-num)", "1002", PRE_DIAL),
             ("CHANNEL(audionativeformat)", "(g722)", PRE_DIAL),
             ("CHANNEL(linkedid)", "a&b", PRE_DIAL),
         ] {

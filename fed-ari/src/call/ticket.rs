@@ -12,8 +12,8 @@ use fed_core::{
 };
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
-use super::{Ask, Question, Router, Variables, router::unix_s};
-use crate::render::{FORWARDING_CONTACT, TRUNK_CONTEXT};
+use super::{Ask, Question, Router, Variables, offer, router::unix_s};
+use crate::render::{FORWARDING_CONTACT, TRUNK_CONTEXT, allowed_codecs};
 
 /// Seconds for which a ticket can start or reroute a call.
 pub(super) const LIFETIME_S: u32 = 30;
@@ -41,6 +41,8 @@ pub struct OwnDial {
     diverted: bool,
     /// `"Name" <number>`.
     caller: Option<String>,
+    /// The audio codecs of the SDP offer.
+    offer: Vec<&'static str>,
 }
 
 impl OwnDial {
@@ -58,7 +60,15 @@ impl OwnDial {
                 .collect(),
             diverted: find("Diversion").is_some(),
             caller: find("From").and_then(|(_, from)| caller_id(from)),
+            offer: Vec::new(),
         })
+    }
+
+    /// Adds the body of the INVITE.
+    #[must_use]
+    pub fn with_offer(self, sdp: &[u8]) -> Self {
+        let offer = offer::audio_codecs(&String::from_utf8_lossy(sdp));
+        Self { offer, ..self }
     }
 
     fn variables(&self, has_caller: bool) -> Variables {
@@ -84,7 +94,7 @@ impl OwnDial {
         }
         if !self.diverted {
             // Dial has marked the call as diverted, which phones, voicemail and providers would act on.
-            variables.push(("REDIRECTING(from-num)".to_owned(), String::new()));
+            variables.push(("REDIRECTING(from-num,i)".to_owned(), String::new()));
         }
         variables
     }
@@ -114,7 +124,15 @@ pub(super) struct Ticket {
 impl Router {
     /// The dial string by which this node's Asterisk reaches `device`, once. `None` if the map has no capability key.
     pub fn forward(&self, device: &DeviceId, dial: &OwnDial) -> Option<String> {
-        let key = self.port.local().view().capability_key().ok()??;
+        let snapshot = self.port.local();
+        let key = snapshot.view().capability_key().ok()??;
+        let mut dial = dial.clone();
+        if let Ok(Some(allow)) = allowed_codecs(&snapshot.view(), device)
+            && offer::differs(&dial.offer, &allow)
+        {
+            dial.headers
+                .insert(0, format!("X-Fed-Offer={}", dial.offer.join("%2C")));
+        }
         let claims = Claims {
             device: device.clone(),
             path: Path::default(),
@@ -126,13 +144,7 @@ impl Router {
         // Unguessable, because the capability contains a MAC and never leaves this process.
         let name = format!("{device}~{:016x}", RandomState::new().hash_one(&capability));
         let target = format!("Local/{name}@{TRUNK_CONTEXT}");
-        self.tickets.insert(
-            name,
-            Ticket {
-                capability,
-                dial: dial.clone(),
-            },
-        );
+        self.tickets.insert(name, Ticket { capability, dial });
         Some(target)
     }
 
@@ -202,7 +214,7 @@ mod tests {
             variables(&headers).expect("an own Dial"),
             [
                 "_FED_LEG_HEADERS=alert-info=%3Ca%3E%26%24%7BB%7D&X-Id=7",
-                "REDIRECTING(from-num)="
+                "REDIRECTING(from-num,i)="
             ]
         );
     }

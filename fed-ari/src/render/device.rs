@@ -1,6 +1,7 @@
 //! Devices: auth, aors and endpoint of each, and the global variables of its user's numbers.
 
 use fed_core::{
+    ids::DeviceId,
     kv::StoreError,
     map::MapView,
     records::{Device, TransportProfile, User, setting},
@@ -164,6 +165,16 @@ pub(super) fn objects(
     super::lamps::apply(view, user, id, &mut objects)?;
     super::class::apply(view, user, &mut objects)?;
     Ok(objects)
+}
+
+/// The `allow` list in effect for a device, if it exists.
+pub(crate) fn allowed_codecs(view: &MapView<'_>, id: &DeviceId) -> Result<Option<String>, StoreError> {
+    let profile = view.profile_of(&view.device_options(id)?)?;
+    let of_profile = profile.endpoint_options().find(|(name, _)| *name == "allow");
+    Ok(view.device(id)?.map(|device| match of_profile {
+        Some((_, allow)) if device.value.codecs.is_empty() => allow.to_owned(),
+        _ => codecs(&device.value),
+    }))
 }
 
 fn codecs(device: &Device) -> String {

@@ -32,6 +32,7 @@ pub use crate::names::{
 pub(crate) use crate::names::{MESSAGES_CONTEXT, PROBE};
 pub use attribute::{Attribute, Meaning, attribute};
 pub use device::LOCATE_DIRECTLY;
+pub(crate) use device::allowed_codecs;
 pub(crate) use meaning::one_address;
 pub use meaning::same_meaning;
 pub(crate) use numbers::NUMBERS_LOADED;

@@ -105,6 +105,19 @@ impl Incoming {
         self.reply(status, if status == 486 { "Busy Here" } else { "Refused" })
     }
 
+    /// Forwards the call to a URI (302), with this `Diversion` header.
+    ///
+    /// # Errors
+    /// When the response cannot be sent.
+    pub fn forward(&self, uri: &str, diversion: &str) -> Result<()> {
+        let response = self
+            .invite
+            .response(302, "Moved Temporarily", &self.tag)
+            .with("Contact", format!("<{uri}>"))
+            .with("Diversion", diversion);
+        self.phone.wire.reply(&response, &self.origin)
+    }
+
     /// Waits for the CANCEL of a call that was not answered; gives the CANCEL itself.
     ///
     /// # Errors
@@ -144,6 +157,7 @@ impl Incoming {
                 // Without a subscription, the response itself tells the outcome (RFC 4488).
                 .with("Refer-Sub", "false")
                 .with("Refer-To", format!("<{uri}>"))
+                .with("Referred-By", format!("<{}>", self.phone.contact()))
                 .with("Contact", format!("<{}>", self.phone.contact()))
         })
     }

@@ -6,6 +6,7 @@ mod media;
 mod numbers;
 mod office;
 mod own_dial;
+mod signalling;
 
 use std::process::ExitCode;
 
@@ -32,6 +33,13 @@ fn main() -> ExitCode {
         own_dial::an_attended_transfer_updates_both_displays,
         own_dial::an_originate_keeps_its_caller_id,
         own_dial::the_alternatives_for_option_i_originate_and_headers_work,
+        signalling::a_phone_with_moh_passthrough_is_told_of_a_hold,
+        signalling::a_302_gives_one_181_and_keeps_its_diversion,
+        signalling::a_302_without_a_number_does_not_dial_the_callers_target,
+        signalling::history_info_keeps_both_entries,
+        signalling::the_target_of_a_blind_transfer_gets_referred_by,
+        signalling::a_pre_dial_handler_chooses_the_offer,
+        signalling::an_own_dial_sends_at_most_one_181,
         numbers::a_mistyped_blind_transfer_keeps_the_call,
         numbers::other_numbers_reach_later_includes,
         numbers::a_menu_collects_an_extension_and_runs_its_own_h,

@@ -15,7 +15,7 @@ pub(crate) const DEADLINE: Duration = Duration::from_secs(20);
 const DIALPLAN: &str = include_str!("extensions.conf");
 
 /// Name, number, a line for the endpoint in `pjsip.conf`, and the equivalent flags of `fed-node device set`.
-const USERS: [(&str, &str, &str, &str); 10] = [
+const USERS: [(&str, &str, &str, &str); 11] = [
     ("ann", "1001", "", ""),
     ("bob", "1002", "", ""),
     ("cat", "1003", "", ""),
@@ -36,6 +36,12 @@ const USERS: [(&str, &str, &str, &str); 10] = [
         "--codec=g722 --codec=ulaw --codec=h264",
     ),
     ("web", "1031", "webrtc=yes", "--transport=webrtc"),
+    (
+        "pbx",
+        "1041",
+        "moh_passthrough=yes\nsend_history_info=yes",
+        "--profile=pbx",
+    ),
 ];
 
 /// Where a situation takes place. On the control, `near` and `far` are the same server.
@@ -107,6 +113,7 @@ pub(crate) fn start() -> Result<Lab> {
     run("setting set dialplan_context office")?;
     run("profile add restricted --set context=restricted")?;
     run("profile add srtp --set media_encryption=sdes")?;
+    run("profile add pbx --set moh_passthrough=yes --set send_history_info=yes")?;
     for (id, number, _, flags) in USERS {
         lab.add_user(0, id, &["--number", number, "--name", id])?;
         if !flags.is_empty() {

@@ -107,7 +107,7 @@ impl Expander<'_> {
             "CHANNEL" if args == "linkedid" => self.channel.linked.clone(),
             "TIMEOUT" if args == "absolute" => seconds_left(self.channel.limit()),
             // Simulated calls carry no extra headers.
-            "PJSIP_HEADER" => String::new(),
+            "PJSIP_HEADER" | "REDIRECTING" => String::new(),
             // Nor are they encrypted.
             "CHANNEL" if matches!(args, "endpoint" | "pjsip,secure") => String::new(),
             // Nor have they media, or realtime provisioning.

@@ -120,7 +120,7 @@ impl Request {
             call_id: call_id.to_owned(),
             cseq: cseq.to_owned(),
             max_forwards: max_forwards.and_then(number),
-            own_dial: OwnDial::from_headers(message.headers()),
+            own_dial: OwnDial::from_headers(message.headers()).map(|dial| dial.with_offer(body.unwrap_or_default())),
         })
     }
 }
