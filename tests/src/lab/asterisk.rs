@@ -21,8 +21,11 @@ use super::namespace::Namespace;
 use super::roots::Version;
 use crate::phone::prompt;
 
-/// The stock prompts, relative to the root folder.
-const PROMPTS: &str = "usr/share/asterisk/sounds/en_US_f_Allison";
+/// The stock prompts, relative to the root folder: of Debian's package, and of `make install`.
+const PROMPTS: [&str; 2] = [
+    "usr/share/asterisk/sounds/en_US_f_Allison",
+    "var/lib/asterisk/sounds/en",
+];
 
 /// Folders of one instance, under its host's folder.
 #[derive(Debug)]
@@ -92,9 +95,18 @@ impl Asterisk {
         })
     }
 
+    fn prompts(&self) -> Result<String> {
+        let found = PROMPTS
+            .iter()
+            .map(|folder| self.root.join(folder))
+            .find(|folder| folder.is_dir());
+        let found = found.with_context(|| format!("{} has no prompts in {PROMPTS:?}", self.root.display()))?;
+        Ok(path(&found))
+    }
+
     /// From the next start, replaces each stock prompt with a labelled one and logs each dialplan step to `log/steps`.
     pub(super) fn label_prompts(&self) -> Result<()> {
-        let stock = path(&self.root.join(PROMPTS));
+        let stock = self.prompts()?;
         let files = command::run("find", &[&stock, "-type", "f", "-printf", "%P\\n"])?;
         for name in files.lines().filter_map(|file| file.strip_suffix(".gsm")) {
             let file = self.home.join(format!("prompts/{name}.ulaw"));
@@ -115,7 +127,7 @@ impl Asterisk {
             bail!("the Asterisk of {} runs already", self.name);
         }
         let (root, home) = (path(&self.root), path(&self.home));
-        let realtime = path(&self.realtime_folder());
+        let (realtime, prompts) = (path(&self.realtime_folder()), self.prompts()?);
         let script = format!(
             "set -e\n\
              echo {name} >/proc/sys/kernel/hostname\n\
@@ -126,7 +138,7 @@ impl Asterisk {
              mount --bind {home}/log {root}/var/log/asterisk\n\
              mount --bind {home}/cache {root}/tmp\n\
              [ ! -d {root}/var/cache/asterisk ] || mount --bind {home}/cache {root}/var/cache/asterisk\n\
-             [ ! -d {home}/prompts ] || mount --bind {home}/prompts {root}/{PROMPTS}\n\
+             [ ! -d {home}/prompts ] || mount --bind {home}/prompts {prompts}\n\
              [ ! -d {realtime} ] || mount --bind -o X-mount.mkdir {realtime} {root}{realtime}\n\
              mount -t tmpfs tmpfs {root}/run\n\
              mkdir -p {root}/run/asterisk\n\

@@ -42,7 +42,7 @@ pub use namespace::Namespace;
 pub use network::Network;
 pub use node::{FedNode, binary as fed_node_binary};
 pub use provisioning::Provisioning;
-pub use roots::{Version, available, checkout};
+pub use roots::{Installation, Version, available, checkout};
 pub use server::Server;
 
 use crate::phone::{Phone, Transport};
@@ -220,6 +220,10 @@ impl Lab {
 
     fn make(wanted: impl Iterator<Item = Wanted>, before_boot: impl FnOnce(&mut Self) -> Result<()>) -> Result<Self> {
         static NEXT: AtomicU32 = AtomicU32::new(0);
+        let mut wanted: Vec<Wanted> = wanted.collect();
+        for (host, version) in wanted.iter_mut().zip(roots::replacements()?.into_iter().cycle()) {
+            host.version = version;
+        }
         run_id::sweep()?;
         let run = RunId::new(NEXT.fetch_add(1, Ordering::Relaxed))?;
         let folder = run.folder();
@@ -236,7 +240,6 @@ impl Lab {
             folder,
             keep: true,
         };
-        let wanted: Vec<Wanted> = wanted.collect();
         let hosts = u8::try_from(wanted.len())?;
         for (number, wanted) in (1..=hosts).zip(wanted) {
             let host = lab.make_host(number, hosts, wanted)?;

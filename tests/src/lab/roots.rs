@@ -1,9 +1,10 @@
-//! Where the Asterisks come from: Debian root folders in a cache outside the checkout, made by `scripts/lab-roots`.
+//! Where the Asterisks come from: Debian root folders in a cache outside the checkout, made by `scripts/lab-roots`,
+//! or the root folders in `FED_LAB_ASTERISKS`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 
 use super::command;
 
@@ -14,6 +15,45 @@ pub enum Version {
     V16,
     /// 22.10, from Debian forky.
     V22,
+    /// One from `FED_LAB_ASTERISKS`.
+    Installed(&'static Installation),
+}
+
+/// A root folder in which an Asterisk is installed.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Installation {
+    root: PathBuf,
+    release: String,
+    major: u8,
+}
+
+impl Installation {
+    fn at(folder: &Path) -> Result<Self> {
+        for part in ["usr/sbin/asterisk", "etc/asterisk", "etc/hosts", "var/lib/asterisk"] {
+            ensure!(folder.join(part).exists(), "it has no {part}");
+        }
+        let root = folder.canonicalize()?;
+        let printed = command::finish(Command::new("chroot").arg(&root).args(["/usr/sbin/asterisk", "-V"]))?;
+        let release = printed.trim().trim_start_matches("Asterisk ").to_owned();
+        let major = (release.split(|c: char| !c.is_ascii_digit()))
+            .find_map(|digits| digits.parse().ok())
+            .with_context(|| format!("{release:?} is not a release"))?;
+        Ok(Self { root, release, major })
+    }
+}
+
+/// The Asterisks in `FED_LAB_ASTERISKS`, which replace those of hosts 1, 2, 3 and so on in turn.
+pub(super) fn replacements() -> Result<Vec<Version>> {
+    let list = std::env::var("FED_LAB_ASTERISKS").unwrap_or_default();
+    let version = |folder: &str| {
+        let found = Installation::at(Path::new(folder))
+            .with_context(|| format!("FED_LAB_ASTERISKS: {folder} is not a root folder with a working Asterisk"))?;
+        Ok(Version::Installed(Box::leak(Box::new(found))))
+    };
+    list.split(':')
+        .filter(|folder| !folder.is_empty())
+        .map(version)
+        .collect()
 }
 
 impl Version {
@@ -22,6 +62,7 @@ impl Version {
         match self {
             Self::V16 => 16,
             Self::V22 => 22,
+            Self::Installed(found) => found.major,
         }
     }
 
@@ -30,6 +71,7 @@ impl Version {
         match self {
             Self::V16 => "16.28.0",
             Self::V22 => "22.10.1",
+            Self::Installed(found) => &found.release,
         }
     }
 
@@ -38,6 +80,9 @@ impl Version {
     /// # Errors
     /// When it cannot be made.
     pub(super) fn root(self) -> Result<PathBuf> {
+        if let Self::Installed(found) = self {
+            return Ok(found.root.clone());
+        }
         let script = checkout().join("scripts/lab-roots");
         let printed = command::finish(Command::new(&script).arg(self.number().to_string()))?;
         Ok(PathBuf::from(
