@@ -5,7 +5,7 @@ use std::fs;
 use anyhow::{Context, Result, ensure};
 use fed_tests::eventually;
 use fed_tests::lab::{Daemon, FedNode, Host, Lab, Located, checkout};
-use fed_tests::phone::{Behaviour, Transport};
+use fed_tests::phone::{Behaviour, Phone, Transport};
 
 use crate::support::{
     BOTH, DEADLINE, MODERN, OLD, Provider, User, applied, evicted, fails_with, knows_emergency, located, run, words,
@@ -66,6 +66,7 @@ pub(crate) fn a_site_registers_calls_and_hands_over_users(lab: &mut Lab) -> Resu
     ann.talks_to(&bob)?;
     run(lab, "group add both --number 2200 --member 2202 --member 2203")?;
     forks(&ann, &bob, &cat)?;
+    let many = a_large_group_rings(lab, site, &bob)?;
     let (_failing, provider) = external_calls(lab, &ann, &bob)?;
 
     // Kamailio must forget the phone that leaves, or the new session below would bind it again.
@@ -87,10 +88,35 @@ pub(crate) fn a_site_registers_calls_and_hands_over_users(lab: &mut Lab) -> Resu
     stranger(lab, &ann)?.is_refused("110", 503)?;
     start_node(&mut node)?;
     located(lab, ann.id, Some(site))?;
+    for phone in &many {
+        located(lab, phone.id(), Some(site))?;
+    }
     located(lab, bob.id, None)?;
     cat.talks_to(&ann)?;
     ann.phone.unregister(ann.server)?;
     located(lab, ann.id, None)
+}
+
+/// Registers 100 phones and rings 20. Kamailio's defaults would synchronize 80 and ring 12.
+fn a_large_group_rings(lab: &Lab, site: &Host, caller: &User) -> Result<Vec<Phone>> {
+    let mut phones = Vec::new();
+    for number in 3000..3100 {
+        lab.add_user(MODERN, &number.to_string(), &[])?;
+        phones.push(lab.phone_of(&number.to_string(), Transport::Udp)?);
+    }
+    for phone in &phones {
+        phone.behave(Behaviour::Ring);
+        eventually(DEADLINE, || phone.register(site.sip()))?;
+    }
+    let members = Vec::from_iter(phones[..20].iter().map(Phone::id)).join(" --member ");
+    run(lab, &format!("group add large --number 2300 --member {members}"))?;
+    eventually(DEADLINE, || lab.hosts[MODERN].expect_located("3099", site))?;
+    let mut call = caller.call("2300")?;
+    for phone in &phones[..20] {
+        phone.incoming(DEADLINE).context(phone.id().to_owned())?.refuse(486)?;
+    }
+    call.wait_refusal(DEADLINE)?;
+    Ok(phones)
 }
 
 /// Leaves two providers, of which the first fails. The class of `ann` bars external numbers.
