@@ -1,4 +1,5 @@
 //! Two stand-alone Asterisks with registered phones follow `docs/existing-servers.md`, into a federation and back.
+//! The first also has a mailbox of `app_voicemail` and a queue of `app_queue`.
 
 use std::fs;
 use std::process::{Command, ExitCode};
@@ -16,7 +17,10 @@ const TIMEOUT: Duration = Duration::from_secs(40);
 /// What a small stand-alone server with `autoload=no` loads.
 const MODULES: &str = "res_pjproject res_sorcery_config res_sorcery_memory res_sorcery_astdb res_pjsip chan_pjsip \
     res_pjsip_session res_pjsip_pubsub res_pjsip_registrar res_pjsip_authenticator_digest res_pjsip_sdp_rtp \
-    res_pjsip_endpoint_identifier_user res_rtp_asterisk pbx_config app_dial bridge_simple codec_ulaw";
+    res_pjsip_endpoint_identifier_user res_rtp_asterisk pbx_config app_dial bridge_simple codec_ulaw \
+    res_pjsip_caller_id codec_gsm format_gsm format_wav format_wav_gsm res_adsi app_voicemail app_queue";
+const APPLICATIONS: &str = "exten => 500,1,VoiceMail(101@default,s)\nexten => 600,1,Queue(sales)\n";
+const PIN: &str = "0717";
 
 fn main() -> ExitCode {
     let name = "unchanged_phones_call_each_other_swap_servers_and_return";
@@ -39,8 +43,11 @@ fn start() -> Result<Lab> {
     ] {
         let pjsip = "\u{feff}[global]\ntype=global\nuser_agent=Office\n[udp]\ntype=transport\nbind=0.0.0.0\n\
             [desk](!)\ntype=endpoint\ncontext=office\nallow=!all,ulaw\ndtmf_mode=info\n#include phones.conf\n";
+        // The test phone sends its keys by RTP.
+        let dtmf = if id == 201 { "dtmf_mode=rfc4733\n" } else { "" };
         let phones = format!(
-            "[{id}](desk)\nauth=auth{id}\naors={id}\ncallerid=Desk <{id}>\n[auth{id}]\ntype=auth\n{credentials}\n\
+            "[{id}](desk)\n{dtmf}auth=auth{id}\naors={id}\ncallerid=Desk <{id}>\nmailboxes={id}\n\
+             [auth{id}]\ntype=auth\n{credentials}\n\
              [{id}]\ntype=aor\n[{id}](+type=aor)\nmax_contacts=1\n"
         );
         let modules: String = MODULES.split(' ').map(|name| format!("load={name}.so\n")).collect();
@@ -48,7 +55,13 @@ fn start() -> Result<Lab> {
             fs::write(etc.join("pjsip.conf"), pjsip)?;
             fs::write(etc.join("phones.conf"), phones)?;
             fs::write(etc.join("modules.conf"), format!("[modules]\nautoload=no\n{modules}"))?;
-            let dialplan = format!("[office]\nexten => {id},1,Dial(PJSIP/{id},20)\n");
+            let mut dialplan = format!("[office]\nexten => {id},1,Dial(PJSIP/{id},20)\n");
+            if id == 101 {
+                dialplan += APPLICATIONS;
+                let mailbox = format!("[general]\nformat=wav49|gsm|wav\n[default]\n101 => {PIN},Desk\n");
+                fs::write(etc.join("voicemail.conf"), mailbox)?;
+                fs::write(etc.join("queues.conf"), "[general]\n[sales]\nmember => PJSIP/101\n")?;
+            }
             Ok(fs::write(etc.join("extensions.conf"), dialplan)?)
         })?;
     }
@@ -62,11 +75,13 @@ fn migrate(lab: &mut Lab) -> Result<()> {
         lab.phone("201", "second", Transport::Udp)?,
     ];
     phones[0].authenticate_as("00e0aa");
+    phones[1].enable_keypad();
     register(lab, &phones, [0, 1])?;
     ensure!(
         phones[0].register(lab.hosts[1].sip()).is_err(),
         "the servers already share users"
     );
+    leave_message(&lab.hosts[0], &phones[0])?;
     let mut nodes = [
         lab.hosts[0].prepare_node("pbx1", 0)?,
         lab.hosts[1].prepare_node("pbx2", 0)?,
@@ -77,6 +92,14 @@ fn migrate(lab: &mut Lab) -> Result<()> {
     follow(lab, &mut nodes, "3. Cut over")?;
     in_sync(lab, &nodes, &phones, [0, 1])?;
     call_each_other(lab, &phones, [0, 1]).context("without registering again")?;
+
+    follow(lab, &mut nodes, "4. Import")?;
+    let dialplan = lab.hosts[0].asterisk.etc().join("extensions.conf");
+    fs::write(&dialplan, fs::read_to_string(&dialplan)?.replace(APPLICATIONS, ""))?;
+    follow(lab, &mut nodes, "5. Cut over")?;
+    in_sync(lab, &nodes, &phones, [0, 1])?;
+    the_message_is_heard_elsewhere(lab, &nodes[1], &phones).context("the imported message")?;
+    the_queue_rings_its_member(lab, &phones).context("the imported queue")?;
 
     register(lab, &phones, [1, 0])?;
     in_sync(lab, &nodes, &phones, [1, 0])?;
@@ -130,7 +153,12 @@ fn run(host: &mut Host, node: &mut FedNode, line: &str) -> Result<String> {
             let line = line
                 .replace("fed-node ", &format!("{} ", node.shell()))
                 .replace("--write", &write);
-            let line = line.replace("/etc/asterisk", &etc.to_string_lossy());
+            let spool = host.asterisk.spool();
+            fs::create_dir_all(spool.join("voicemail"))?;
+            let line = line
+                .replace("voicemail.conf", "voicemail.conf --spool /var/spool/asterisk/voicemail")
+                .replace("/var/spool/asterisk", &spool.to_string_lossy())
+                .replace("/etc/asterisk", &etc.to_string_lossy());
             return finish(Command::new("sh").args(["-c", &line]).current_dir(etc));
         }
     }
@@ -185,6 +213,46 @@ fn call_each_other(lab: &Lab, phones: &[Phone; 2], at: [usize; 2]) -> Result<()>
         incoming.wait_hang_up(TIMEOUT)?;
     }
     Ok(())
+}
+
+fn leave_message(host: &Host, caller: &Phone) -> Result<()> {
+    let mut call = caller.call(host.sip(), "500")?;
+    call.wait_answer(TIMEOUT)?;
+    let mailbox = host.asterisk.spool().join("voicemail/default/101");
+    eventually(TIMEOUT, || {
+        let mut sizes = fs::read_dir(mailbox.join("tmp"))?.filter_map(|file| Some(file.ok()?.metadata().ok()?.len()));
+        sizes.find(|size| *size > 30_000).context("less than 2 s are recorded")
+    })?;
+    call.hang_up()?;
+    eventually(TIMEOUT, || {
+        Ok(fs::metadata(mailbox.join("INBOX/msg0000.txt")).map(drop)?)
+    })
+}
+
+fn the_message_is_heard_elsewhere(lab: &Lab, node: &FedNode, [owner, listener]: &[Phone; 2]) -> Result<()> {
+    let listed = node.json(&["voicemail", "messages", "101"])?;
+    ensure!(listed[0]["caller"] == "101" && listed[1].is_null(), "{listed}");
+    let lamp = owner.subscribe(lab.hosts[0].sip(), "message-summary", "101")?;
+    lamp.wait_for("Voice-Message: 1/0", TIMEOUT)?;
+    let mut call = listener.call(lab.hosts[1].sip(), "*97101")?;
+    call.wait_answer(TIMEOUT)?;
+    eventually(TIMEOUT, || (call.rtp().heard() > 0).then_some(()).context("no prompt"))?;
+    call.rtp().press(&format!("{PIN}#"))?;
+    // The stock prompts have no labels that would show when the menu takes the key.
+    eventually(TIMEOUT, || {
+        call.rtp().press("1")?;
+        call.rtp().wait_voice(owner, Duration::from_secs(4))
+    })?;
+    call.hang_up()
+}
+
+fn the_queue_rings_its_member(lab: &Lab, [member, caller]: &[Phone; 2]) -> Result<()> {
+    let mut call = caller.call(lab.hosts[1].sip(), "600")?;
+    call.wait_answer(TIMEOUT)?;
+    let incoming = member.incoming(TIMEOUT)?;
+    both_hear(&call, caller, &incoming, member)?;
+    call.hang_up()?;
+    incoming.wait_hang_up(TIMEOUT).map(drop)
 }
 
 fn settings_are_kept(lab: &Lab) -> Result<()> {

@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use super::args::Output;
 use super::client::Client;
+use super::notes::Notes;
 use super::output::{Show, print};
 use super::ready::{changed, reaches_asterisk, wait_for_asterisks};
 use super::views::Done;
@@ -174,7 +175,7 @@ impl From<pb::WouldChange> for ChangeView {
 }
 
 /// Changes as lines for people.
-pub(crate) fn change_lines(changes: &[ChangeView]) -> Vec<String> {
+fn change_lines(changes: &[ChangeView]) -> Vec<String> {
     let mut lines = Vec::new();
     for change in changes {
         lines.push(format!("{} would be {}", change.object, change.change));
@@ -187,6 +188,21 @@ pub(crate) fn change_lines(changes: &[ChangeView]) -> Vec<String> {
         }
     }
     lines
+}
+
+/// [`change_lines`] if they are few or `details` is set; otherwise one line for each kind of object and change.
+pub(crate) fn change_summary(changes: &[ChangeView], details: bool) -> Vec<String> {
+    const FEW: usize = 20;
+    let lines = change_lines(changes);
+    if details || lines.len() <= FEW {
+        return lines;
+    }
+    let mut groups = Notes::default();
+    for ChangeView { object, change, .. } in changes {
+        let (kind, id) = object.split_once(' ').unwrap_or((object, ""));
+        groups.add(&format!("{kind} records that would be {change}"), id);
+    }
+    [groups.lines(), vec!["--details lists every field".to_owned()]].concat()
 }
 
 impl Show for Would {

@@ -8,8 +8,10 @@ mod change;
 mod client;
 pub(crate) mod commands;
 mod device_options;
+mod dialplan;
 mod help;
 mod nodes;
+mod notes;
 mod output;
 mod pages;
 mod password;
@@ -29,7 +31,7 @@ pub use args::{
 };
 pub use bearer::Bearer;
 pub use change::Intent;
-pub(crate) use change::{ChangeView, change_lines, tell_made};
+pub(crate) use change::{ChangeView, change_summary, tell_made};
 pub use client::{Api, Client};
 #[cfg(test)]
 pub(crate) use commands::status_fixture;

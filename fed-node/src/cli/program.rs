@@ -9,7 +9,7 @@ use super::commands::capacity;
 use super::commands::migration::{self, DrainCommand, MoveCommand};
 use super::commands::roster::{self, ExportFlags, ImportFlags};
 use super::commands::{
-    asterisk_config, backup, connect, dispatch, health, record, sound, sql, version, voicemail, web,
+    applications, asterisk_config, backup, connect, dispatch, health, record, sound, sql, version, voicemail, web,
 };
 use super::{Access, Cli, Client, Intent, Output, help};
 use crate::base::{Exit, Failure, Outcome};
@@ -22,7 +22,12 @@ pub fn command() -> Command {
     let root = Cli::command()
         .mut_subcommands(add_flags)
         .subcommand(capacity::command())
-        .subcommands(fed_core::kinds::all().iter().map(record::command))
+        .subcommands(
+            fed_core::kinds::all()
+                .iter()
+                .map(record::command)
+                .map(applications::augment),
+        )
         .mut_subcommand(Mailbox::NAME, voicemail::MessageCommand::augment_subcommands)
         .mut_subcommand(Sound::NAME, sound::augment)
         .subcommand(web::command())

@@ -14,6 +14,8 @@ fn the_help_texts_are_the_committed_ones() {
         "user",
         "user add",
         "user import",
+        "voicemail import",
+        "queue import",
         "device add",
         "plan",
         "plan leave",

@@ -176,3 +176,22 @@ fn missing_modules_are_named_by_doctor_and_added_unless_disabled() {
         "{text}"
     );
 }
+
+#[test]
+fn doctor_warns_of_applications_that_stay_at_one_server() {
+    for (step, grade, seen, remedy) in [
+        ("ConfBridge(1)", "warn", "ConfBridge in [office]", "fed-node room add"),
+        ("Dial(PJSIP/1)", "ok", "use no", ""),
+    ] {
+        let layout = Layout::new(&[("extensions.conf", &format!("[office]\nexten => 1,1,{step}\n"))]);
+        layout.install();
+        let report = layout.0.setup(&["-o", "json", "doctor"]).json();
+        let mut rows = report["checks"].as_array().unwrap().iter();
+        let row = rows.find(|row| row["check"] == "dialplan applications").unwrap();
+        let has = |field: &str, text| row[field].to_string().contains(text);
+        assert!(
+            row["grade"] == grade && has("seen", seen) && has("mend", remedy),
+            "{row}"
+        );
+    }
+}

@@ -195,7 +195,7 @@ fn with_keep_going_the_right_users_are_imported_and_the_wrong_lines_are_kept_in_
     // All that is wrong the first time: what clashes with the map as well.
     assert_eq!(std::fs::read_to_string(&errors).unwrap().lines().count(), 4);
 
-    let dry = node.asks(&["user", "import", path, "--keep-going", "--dry-run"]);
+    let dry = node.asks(&["user", "import", path, "--keep-going", "--dry-run", "--details"]);
     assert!(
         dry.code == 1
             && dry

@@ -19,7 +19,7 @@ fn fixture(name: &str) -> String {
 }
 
 /// A file in the stored format, whose samples depend on `seed`. 17 seconds fill a chunk of a transfer.
-fn wav(seconds: u32, seed: u8) -> Vec<u8> {
+pub(crate) fn wav(seconds: u32, seed: u8) -> Vec<u8> {
     let bytes = seconds * 16_000;
     let format = b"WAVEfmt \x10\0\0\0\x01\0\x01\0\x40\x1f\0\0\x80\x3e\0\0\x02\0\x10\0data";
     let mut wav = [
@@ -134,7 +134,10 @@ fn the_http_api_takes_a_file_up_to_its_limit_from_an_operator() {
         curl.send("POST /v1/sounds", &format!("@{}", file(node, body.as_bytes())))
     };
     let audio = wav(300, 0);
-    assert_eq!(upload(&reader, &wav(1, 0)).0, 403);
+    // The larger body is still being sent when the node refuses it.
+    for refused in [&wav(1, 0), &audio] {
+        assert_eq!(upload(&reader, refused).0, 403);
+    }
     let mut padded = audio.clone();
     padded.resize(6_000_000, 0);
     let uploaded = json!({"audio": id(&audio), "seconds": 300.0});

@@ -77,22 +77,28 @@ pub(super) async fn upload(client: &Client, path: &Path, body: &mut Body, intent
     let source = read(path).map_err(|error| invalid(error.to_string()))?;
     let file = audio::convert(&source).map_err(|why| invalid(why.to_string()))?;
     talk!("{}: {:.1} s of audio", path.display(), audio::seconds(&file));
-    let mut id = checksum(&file);
-    if !intent.dry_run {
-        let reply = client
-            .sounds
-            .clone()
-            .upload_sound(pb::UploadSoundRequest { file })
-            .await;
-        let reply = reply.map_err(|status| match status.code() {
-            Code::Unimplemented => Failure::new(Exit::Refused, "this node has no sounds: upgrade every node first"),
-            // An upload changes nothing in the map, so its outcome is never unknown.
-            _ => Failure::of_read(status),
-        });
-        id = reply?.into_inner().audio;
-    }
+    let id = if intent.dry_run {
+        checksum(&file)
+    } else {
+        send(client, file).await?
+    };
     body.insert(AUDIO.to_owned(), id.into());
     Ok(())
+}
+
+/// Uploads converted audio, and returns its id.
+pub(super) async fn send(client: &Client, file: Vec<u8>) -> Outcome<String> {
+    let reply = client
+        .sounds
+        .clone()
+        .upload_sound(pb::UploadSoundRequest { file })
+        .await;
+    let reply = reply.map_err(|status| match status.code() {
+        Code::Unimplemented => Failure::new(Exit::Refused, "this node has no sounds: upgrade every node first"),
+        // An upload changes nothing in the map, so its outcome is never unknown.
+        _ => Failure::of_read(status),
+    });
+    Ok(reply?.into_inner().audio)
 }
 
 fn read(path: &Path) -> io::Result<Vec<u8>> {

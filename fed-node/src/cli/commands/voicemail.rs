@@ -107,7 +107,8 @@ impl Show for Listing {
     }
 }
 
-async fn list(client: &Client, user: &str) -> Outcome<Listing> {
+/// A user's messages and greetings, oldest first.
+pub(super) async fn messages(client: &Client, user: &str) -> Outcome<Vec<pb::VoicemailMessage>> {
     let call = |_, consistency| async move {
         let request = pb::ListMessagesRequest {
             user: user.to_owned(),
@@ -115,7 +116,11 @@ async fn list(client: &Client, user: &str) -> Outcome<Listing> {
         };
         client.voicemail.clone().list_messages(request).await
     };
-    let messages = client.read(call).await?.messages.into_iter().map(|message| Listed {
+    Ok(client.read(call).await?.messages)
+}
+
+async fn list(client: &Client, user: &str) -> Outcome<Listing> {
+    let messages = messages(client, user).await?.into_iter().map(|message| Listed {
         id: message.id,
         state: message.state,
         received: time::utc(message.received),

@@ -3,6 +3,7 @@
 //! A cell may be a password, so no error of this module quotes one below the header.
 
 mod cell;
+pub(crate) mod config;
 mod delimited;
 pub(crate) mod input;
 mod json;

@@ -110,9 +110,16 @@ impl ApiService {
                 .writes
                 .into_iter()
                 .map(|write| command(caller, write.what))
-                .collect::<Result<_, _>>()?;
-            let mode = if request.dry_run { Mode::DryRun } else { Mode::Atomic };
-            self.write_commands(caller, commands, mode).await
+                .collect::<Result<Vec<_>, _>>()?;
+            if request.dry_run {
+                return self.write_commands(caller, commands, Mode::DryRun).await;
+            }
+            let uploaded = self.uploaded_messages(&commands);
+            let reply = self.write_commands(caller, commands, Mode::Atomic).await?;
+            for (id, message) in &uploaded {
+                self.deliver_uploaded(id, message).await?;
+            }
+            Ok(reply)
         };
         self.call(caller, "WriteRecords", run).await
     }

@@ -90,7 +90,7 @@ impl Sounds {
     }
 
     /// Verified audio, from this node or from another member.
-    async fn audio(&self, id: &str) -> Result<Vec<u8>> {
+    pub(crate) async fn audio(&self, id: &str) -> Result<Vec<u8>> {
         match read(&self.store, id).await {
             Ok(audio) => Ok(audio),
             Err(_) => self.fetch(id).await,

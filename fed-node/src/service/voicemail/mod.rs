@@ -13,6 +13,7 @@ mod orphans;
 mod recording;
 mod replicas;
 mod upkeep;
+mod uploaded;
 
 use std::net::IpAddr;
 use std::sync::Arc;

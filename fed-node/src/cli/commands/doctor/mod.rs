@@ -3,6 +3,7 @@
 //! [`probe`] gathers facts, and [`checks`] are pure functions over them. A fact that could not be gathered is reported
 //! as not checked, never as healthy.
 
+mod applications;
 mod checks;
 mod emergency;
 mod facts;

@@ -41,6 +41,11 @@ pub(super) async fn rows(facts: &Facts) -> Vec<Row> {
             wiring(config, asterisk).await,
         ),
         row(
+            "dialplan applications",
+            "callers at different servers reach different mailboxes, conferences, queues and parking lots",
+            super::applications::check(config),
+        ),
+        row(
             "busy lamp hints",
             "a phone's subscriptions are looked up in its context",
             hints(config, facts),

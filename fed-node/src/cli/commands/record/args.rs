@@ -8,7 +8,7 @@ use fed_core::kinds::{self, Body, Field, FieldType, Schema};
 use serde_json::Value;
 
 use crate::base::{Failure, Outcome};
-use crate::cli::commands::sound;
+use crate::cli::commands::{applications, sound};
 use crate::config::read_secret_file;
 
 /// `<kind> <verb> ...`
@@ -25,7 +25,7 @@ pub(super) enum Verb {
     Show(String),
     List,
     Remove(String),
-    Import(PathBuf),
+    Import(PathBuf, applications::Flags),
     Export { with_secrets: bool },
 }
 
@@ -41,7 +41,10 @@ pub(crate) fn parse(matches: &ArgMatches) -> Option<RecordArgs> {
         "show" => Verb::Show(id()?),
         "list" => Verb::List,
         "remove" => Verb::Remove(id()?),
-        "import" => Verb::Import(matches.get_one::<PathBuf>("file")?.clone()),
+        "import" => Verb::Import(
+            matches.get_one::<PathBuf>("file")?.clone(),
+            applications::Flags::of(matches),
+        ),
         "export" => Verb::Export {
             with_secrets: schema.has_secrets() && matches.get_flag("with-secrets"),
         },

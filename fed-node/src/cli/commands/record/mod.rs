@@ -13,7 +13,7 @@ use serde::Serialize;
 use args::{RecordArgs, Verb};
 pub(crate) use args::{command, parse};
 
-use super::sound;
+use super::{applications, sound};
 use crate::base::{Failure, Outcome};
 use crate::cli::change::{Intent, change_with_records};
 use crate::cli::client::Client;
@@ -57,8 +57,19 @@ pub(crate) async fn record(client: &Client, args: RecordArgs, intent: Intent) ->
             };
             (vec![pb::record_write::What::Delete(delete)], done)
         }
-        Verb::Import(path) => {
-            let puts = import(client, schema, &path).await?;
+        Verb::Import(path, flags) => {
+            let bytes = input::read(&path).map_err(|error| unusable(&path, &error.to_string()))?;
+            let source = applications::Source::detect(schema, &path, &bytes).map_err(|why| unusable(&path, &why))?;
+            if let Some(source) = source {
+                return applications::import(client, &source, &flags, intent).await;
+            }
+            if flags != applications::Flags::default() {
+                return Err(unusable(
+                    &path,
+                    "these options are for Asterisk's files, and this is not one",
+                ));
+            }
+            let puts = import(client, schema, &path, &bytes).await?;
             let done = format!("{kind} records imported: {}", puts.len());
             (puts, done)
         }
@@ -95,13 +106,21 @@ pub(crate) async fn record(client: &Client, args: RecordArgs, intent: Intent) ->
     change_with_records(client, intent, Vec::new(), writes, done).await
 }
 
-async fn import(client: &Client, schema: &'static Schema, path: &Path) -> Outcome<Vec<pb::record_write::What>> {
-    let invalid = |why: String| Failure::usage(format!("{}: {why}; nothing was changed", path.display()));
-    let bytes = input::read(path).map_err(|error| invalid(error.to_string()))?;
+fn unusable(path: &Path, why: &str) -> Failure {
+    Failure::usage(format!("{}: {why}; nothing was changed", path.display()))
+}
+
+async fn import(
+    client: &Client,
+    schema: &'static Schema,
+    path: &Path,
+    bytes: &[u8],
+) -> Outcome<Vec<pb::record_write::What>> {
+    let invalid = |why: String| unusable(path, &why);
     if schema.has_secrets() && !input::is_stdin(path) {
         refuse_open_file(path).map_err(Failure::usage)?;
     }
-    let (rows, notes) = file::read(schema, &bytes).map_err(|error| invalid(error.to_string()))?;
+    let (rows, notes) = file::read(schema, bytes).map_err(|error| invalid(error.to_string()))?;
     for note in notes {
         talk!("{note}");
     }

@@ -18,10 +18,12 @@ use super::{adopt, cutover};
 use crate::base::{Exit, Failure, Outcome};
 use crate::cli::device_options::StoredOptions;
 use crate::cli::sheet::input;
-use crate::cli::{Client, ImportArgs, Intent, all_devices, all_nodes, all_users, changed, print, realm, records};
+use crate::cli::{
+    Client, ImportArgs, Intent, all_devices, all_nodes, all_users, changed, dialplan, print, realm, records,
+};
 use crate::config::refuse_open_file;
 use crate::service::records::diff;
-use crate::talk;
+use crate::{install, talk};
 
 // The flags that the frozen `ImportArgs` cannot hold. A doc comment would replace the command's help.
 #[derive(Debug, Default, clap::Args)]
@@ -35,6 +37,9 @@ pub(crate) struct ImportFlags {
     /// Let another system's file change existing users
     #[arg(long)]
     update: bool,
+    /// With --dry-run, list every field and old section instead of a summary
+    #[arg(long)]
+    details: bool,
 }
 
 fn encoding(name: &str) -> Result<&'static Encoding, &'static str> {
@@ -113,6 +118,7 @@ pub(crate) async fn import_with(
         changes: Vec::new(),
         profiles: profiles.keys().cloned().collect(),
         notes,
+        details: flags.details,
         disable: match source.config.take() {
             Some(file) => cutover::in_file(&file, &roster.devices),
             None => asterisk.map_or_else(Vec::new, |folder| cutover::in_folder(folder, &roster.devices)),
@@ -177,6 +183,14 @@ fn load(path: &Path, flags: &ImportFlags, asterisk: Option<&Path>) -> Outcome<So
             return Err(Failure::usage(format!("{why}; nothing was changed")));
         }
         source.notes.say(&format!("warning: {name} is accessible to all users"));
+    }
+    let beside = source.config.as_ref().map(|_| origin.folder);
+    let mut folders = beside.into_iter().chain(asterisk).filter(|_| source.foreign);
+    let dialplan = folders.find_map(|folder| install::parsed(folder, dialplan::FILE).ok());
+    for dialplan::PerServer { used, remedy } in dialplan.iter().flat_map(dialplan::per_server) {
+        source.notes.say(&format!(
+            "warning: the dialplan's {used} will stay separate at each server: use {remedy}"
+        ));
     }
     Ok(source)
 }

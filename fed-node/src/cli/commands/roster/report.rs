@@ -10,11 +10,13 @@ use super::cutover::OldStanza;
 use super::source::Files;
 use crate::base::codes::Code;
 use crate::base::{Exit, Failure, Outcome};
-use crate::cli::{ChangeView, Show, change_lines, sheet};
+use crate::cli::{ChangeView, Show, change_summary, sheet};
 
 /// Errors shown for each kind, and kinds shown.
 const EXAMPLES: usize = 5;
 const KINDS: usize = 15;
+/// A dry run counts more old sections than this instead of listing them.
+const FEW_SECTIONS: usize = 10;
 
 #[derive(Debug, Serialize)]
 pub(super) struct Imported {
@@ -35,13 +37,20 @@ pub(super) struct Imported {
     /// Also printed to stderr.
     pub(super) notes: Vec<String>,
     pub(super) disable: Vec<OldStanza>,
+    #[serde(skip)]
+    pub(super) details: bool,
 }
 
 impl Show for Imported {
     fn text(&self) -> String {
         let verb = if self.dry_run { "would be " } else { "" };
-        let mut lines = change_lines(&self.changes);
-        if !self.disable.is_empty() {
+        let mut lines = change_summary(&self.changes, self.details);
+        if self.dry_run && !self.details && self.disable.len() > FEW_SECTIONS {
+            let count = self.disable.len();
+            lines.push(format!(
+                "to cut over, {count} sections must be disabled; --details and the import list them"
+            ));
+        } else if !self.disable.is_empty() {
             lines.push(
                 "to cut over, disable these sections and restart Asterisk; until then they stay in effect:".to_owned(),
             );

@@ -9,8 +9,7 @@ use super::super::row::Row;
 use super::options::Raw;
 use super::phone::{assign_users, set_caller_id};
 use super::{Format, Origin, Source};
-use crate::cli::sheet::{MAX_ROWS, Unreadable, flag, input, is_json};
-use crate::install::included_paths;
+use crate::cli::sheet::{MAX_ROWS, Unreadable, config, flag, input};
 
 const PROVIDED: &str = "user name numbers device password transport codecs max_contacts mailbox profile auth_name";
 /// Options of `[general]` in `sip.conf` that are defaults for peers.
@@ -20,6 +19,8 @@ const PEER_DEFAULTS: &str = "context disallow allow dtmfmode language directmedi
 /// Options that become columns, or only describe the file's structure.
 const CONSUMED: &str = "type aor.type auth aors callerid mailboxes mailbox aor.mailboxes aor.max_contacts host secret \
     md5secret fullname cid_number regexten hint_exten accepts_auth accepts_registrations";
+/// Sections that need no type.
+const GENERAL: [&str; 3] = ["general", "global", "authentication"];
 
 enum NoPhone {
     Skipped(&'static str),
@@ -32,21 +33,10 @@ const OPEN: NoPhone = NoPhone::Skipped("not imported, devices without a password
 /// The credentials of a phone, and its options.
 type Phone = Result<(Row, Raw), NoPhone>;
 
-/// Whether the text has a section with an option, or only directives.
-pub(super) fn is_config(text: &str) -> bool {
-    let lines = || text.lines().map(str::trim_ascii);
-    let directive = |line: &str| {
-        let word = line.split([' ', '\t']).next().unwrap_or_default();
-        ["#include", "#tryinclude", "#exec"].contains(&word)
-    };
-    let mut below_section = lines().skip_while(|line| !line.starts_with('['));
-    let option = |line: &str| {
-        line.split_once('=')
-            .is_some_and(|(name, _)| !name.contains([',', ';', '|']) && name.split_whitespace().count() == 1)
-    };
-    // In a CSV file, `#include the night shift` is a comment.
-    let only_directives = lines().all(|line| line.is_empty() || line.starts_with([';', '#', '[']));
-    !is_json(text) && (below_section.any(option) || (only_directives && lines().any(directive)))
+/// Whether the file has a section with a type, or only general sections.
+pub(super) fn is_for_sip(file: &ConfigFile) -> bool {
+    file.objects().any(|object| !kind(object).is_empty())
+        || file.objects().all(|object| GENERAL.contains(&object.name()))
 }
 
 pub(super) fn read(source: &mut Source, text: &str, origin: &Origin<'_>) -> Result<(), Unreadable> {
@@ -56,15 +46,15 @@ pub(super) fn read(source: &mut Source, text: &str, origin: &Origin<'_>) -> Resu
     if file.runs_programs() {
         source.notes.say("not imported: the output of #exec, which is not run");
     }
-    let recoded = origin.encoding.is_some_and(|encoding| encoding != encoding_rs::UTF_8)
-        || source.notes.0.contains_key(input::GUESSED);
+    let recoded =
+        origin.encoding.is_some_and(|encoding| encoding != encoding_rs::UTF_8) || source.notes.contains(input::GUESSED);
     let objects = Objects::new(&file);
     for object in file.objects() {
         let phone = match (kind(object).as_str(), origin.format) {
             ("endpoint", None | Some(Format::Pjsip)) => objects.endpoint(object),
             ("wizard", None | Some(Format::Wizard)) => objects.wizard(object),
             ("friend" | "peer" | "user", None | Some(Format::Sip)) => objects.peer(object),
-            ("", _) if !["general", "global", "authentication"].contains(&object.name()) => {
+            ("", _) if !GENERAL.contains(&object.name()) => {
                 Err(NoPhone::Skipped("not imported, sections without a type"))
             }
             _ => continue,
@@ -99,36 +89,14 @@ pub(super) fn read(source: &mut Source, text: &str, origin: &Origin<'_>) -> Resu
 }
 
 fn parse(source: &mut Source, text: &str, origin: &Origin<'_>) -> Result<ConfigFile, Unreadable> {
-    let (mut size, mut failure) = (text.len(), None);
-    let mut include = |pattern: &str| {
-        let mut files = Vec::new();
-        for path in included_paths(origin.folder, pattern).map_err(|error| error.to_string())? {
-            // Asterisk ignores everything but regular files.
-            if path.is_file() {
-                let name = path.display().to_string();
-                let bytes = input::read(&path).map_err(|error| format!("{name}: {error}"))?;
-                size += bytes.len();
-                if size as u64 > input::MAX_BYTES {
-                    return Err(format!("with its includes it is {}", input::TOO_LARGE));
-                }
-                let (text, guessed) =
-                    input::text(&bytes, origin.encoding).map_err(|error| format!("{name}: {error}"))?;
-                if guessed {
-                    source.notes.say(input::GUESSED);
-                }
-                files.push((name, text));
-            }
-        }
-        Ok(files)
-    };
-    let file = ConfigFile::parse_named(origin.name, text, |pattern| match failure {
-        Some(_) => Vec::new(),
-        None => include(pattern).map_err(|why| failure = Some(why)).unwrap_or_default(),
-    });
-    match (failure, file.problem()) {
-        (Some(why), _) => Err(Unreadable::new(1, why)),
-        (_, Some((name, line, why))) => Err(Unreadable::new(source.files.line(name, line), why)),
-        _ => Ok(file),
+    let parsed = config::parse(origin.name, text, origin.folder, origin.encoding);
+    let (file, guessed) = parsed.map_err(|why| Unreadable::new(1, why))?;
+    if guessed {
+        source.notes.say(input::GUESSED);
+    }
+    match file.problem() {
+        Some((name, line, why)) => Err(Unreadable::new(source.files.line(name, line), why)),
+        None => Ok(file),
     }
 }
 

@@ -8,7 +8,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::path::Path;
 
 use encoding_rs::Encoding;
@@ -17,6 +17,8 @@ use fed_core::kinds::Profile;
 
 use super::check::LineError;
 use super::row::Row;
+use crate::cli::notes::Notes;
+use crate::cli::sheet::config::is_config;
 use crate::cli::sheet::input::{self, Content};
 use crate::cli::sheet::{Unreadable, is_json};
 
@@ -100,17 +102,19 @@ impl Source {
             (Content::Text(text), Some(Format::Pjsip | Format::Wizard | Format::Sip)) => {
                 asterisk::read(self, text, origin)
             }
-            (Content::Text(text), None) if asterisk::is_config(text) => asterisk::read(self, text, origin),
+            (Content::Text(text), None) if is_config(origin.name, text) => asterisk::read(self, text, origin),
             (Content::Text(text), Some(Format::Json)) if !is_json(text) => {
                 Err(Unreadable::new(1, "expected a JSON array of objects"))
             }
             _ => table::read(self, &content, origin.format),
         }?;
         if self.foreign && self.entries.is_empty() && self.errors.is_empty() {
-            return Err(Unreadable::new(
-                1,
-                "the file has no SIP phone that registers with a password",
-            ));
+            const NO_PHONE: &str = "the file has no SIP phone that registers with a password";
+            // A server may have no phones, but any other file without them is the wrong one.
+            if !self.config.as_ref().is_some_and(asterisk::is_for_sip) {
+                return Err(Unreadable::new(1, NO_PHONE));
+            }
+            self.notes.say(&format!("nothing to import: {NO_PHONE}"));
         }
         Ok(())
     }
@@ -184,33 +188,5 @@ impl Files {
         } else {
             self.long(line)
         }
-    }
-}
-
-/// What was assumed or left out: one line for each kind, with the names that it concerns.
-#[derive(Default)]
-pub(super) struct Notes(BTreeMap<String, BTreeSet<String>>);
-
-impl Notes {
-    pub(super) fn say(&mut self, text: &str) {
-        self.0.entry(text.to_owned()).or_default();
-    }
-
-    pub(super) fn add(&mut self, label: &str, name: &str) {
-        let name = name.chars().filter(|c| !c.is_control()).take(60).collect();
-        self.0.entry(label.to_owned()).or_default().insert(name);
-    }
-
-    pub(super) fn lines(&self) -> Vec<String> {
-        const NAMED: usize = 60;
-        let line = |(label, names): (&String, &BTreeSet<String>)| {
-            let named: Vec<&str> = names.iter().take(NAMED).map(String::as_str).collect();
-            match names.len() {
-                0 => label.clone(),
-                1..=NAMED => format!("{label}: {}", named.join(", ")),
-                all => format!("{label}: {} and {} more", named.join(", "), all - NAMED),
-            }
-        };
-        self.0.iter().map(line).collect()
     }
 }

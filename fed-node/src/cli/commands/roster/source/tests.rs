@@ -1,3 +1,5 @@
+use std::collections::BTreeMap;
+
 use rand::prelude::*;
 
 use super::super::check::check_against;
@@ -164,7 +166,7 @@ fn doubtful_input_is_refused_without_its_password() {
             "[a]\ntype=friend\nhost=dynamic\nsecret=canary\ndeny=all",
             "value of deny",
         ),
-        ("[udp]\ntype=transport", "no SIP phone"),
+        ("[office]\nexten=1,1,Answer", "no SIP phone"),
         (&format!("[t0]\na=1\n{doubling}"), "expand"),
         (&format!("user\n{}", "x".repeat(60_000)), "use 1 to 40"),
     ] {
