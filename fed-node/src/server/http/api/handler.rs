@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use axum::RequestPartsExt;
+use axum::body::Body;
 use axum::extract::{Path, Query, Request};
 use axum::http::request::Parts;
 use axum::http::uri::Authority;
@@ -30,6 +31,7 @@ use crate::service::{ANSWER_WITHIN, ApiService, Caller, ServiceError, ServiceRes
 
 /// Shorter than the listener's own timeout, which replies in gRPC's way, with status 200.
 const TIMEOUT: Duration = ANSWER_WITHIN.saturating_sub(Duration::from_secs(5));
+const DISCARD_WITHIN: Duration = Duration::from_secs(5);
 /// Messages above this size are converted off the async workers.
 const LARGE: usize = 16 << 10;
 
@@ -47,10 +49,19 @@ impl Api {
 
     async fn respond(&self, route: Route, request: Request) -> ServiceResult<Response> {
         let (mut head, body) = request.into_parts();
-        let (rpc, parameters) = target(&route, &mut head).await?;
-        let path = path_of(rpc.name());
-        let caller = admit(&self.service, &path, &head.headers, &head.extensions).await?;
-        refuse_cross_site(&route, &head, &caller)?;
+        let admitted = async {
+            let (rpc, parameters) = target(&route, &mut head).await?;
+            let path = path_of(rpc.name());
+            let caller = admit(&self.service, &path, &head.headers, &head.extensions).await?;
+            refuse_cross_site(&route, &head, &caller).map(|()| (rpc, parameters, path, caller))
+        };
+        let (rpc, parameters, path, caller) = match admitted.await {
+            Ok(admitted) => admitted,
+            Err(refusal) => {
+                discard(&head, body).await;
+                return Err(refusal);
+            }
+        };
         let body = axum::body::to_bytes(body, LARGEST_REQUEST).await.map_err(|why| {
             ServiceError::invalid_argument(format!(
                 "cannot read the body (at most {} MiB): {why}",
@@ -105,6 +116,22 @@ struct Reply {
 impl AsRef<[u8]> for Reply {
     fn as_ref(&self) -> &[u8] {
         self.text.as_bytes()
+    }
+}
+
+/// Reads the body of a refused request without keeping it. Dropping it would reset the stream, and a client that is still
+/// sending would report that instead of the refusal.
+async fn discard(head: &Parts, body: Body) {
+    let (mut chunks, mut left) = (body.into_data_stream(), LARGEST_REQUEST);
+    let reading = async {
+        while let Some(Ok(chunk)) = chunks.next().await {
+            left = left.checked_sub(chunk.len())?;
+        }
+        Some(())
+    };
+    // Such a client sends no body until it is told to.
+    if header(head, "expect").is_none() {
+        let _ = tokio::time::timeout(DISCARD_WITHIN, reading).await;
     }
 }
 
