@@ -4,6 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use super::{ConfigFile, Stanza, StanzaError, StanzaOptions, header, is_plain};
 use crate::{
+    ami::saved_records,
     names::{AMI_ADDRESS, AMI_USER, IAX_REGISTRATIONS, IAX_TRUNKS, MUSIC_FILE, PARKING_LOT, PUBLISHER, QUEUES_FILE},
     render::{Meaning, NO_MESSAGES, same_meaning},
     sip::reachable,
@@ -33,6 +34,7 @@ pub const SERVICE_MODULES: &[&str] = &[
     "format_wav.so",
     "func_base64.so",
     "func_cdr.so",
+    "func_db.so",
     "func_frame_trace.so",
     "func_groupcount.so",
     "func_module.so",
@@ -118,9 +120,10 @@ pub fn add_service_stanzas(
 /// Sends call records over AMI. Option `u` gives seconds since 1970; the standard fields are in local time.
 fn call_records(file: &ConfigFile) -> String {
     format!(
-        "{}enabled=yes\n\n{}start,u=FedStart\nanswer,u=FedAnswer\nend,u=FedEnd\nlinkedid=FedLinkedId\ndnid=FedDialled\n",
+        "{}enabled=yes\n\n{}start,u=FedStart\nanswer,u=FedAnswer\nend,u=FedEnd\nlinkedid=FedLinkedId\ndnid=FedDialled\n{}",
         header(file, "general"),
-        header(file, "mappings")
+        header(file, "mappings"),
+        saved_records::mapping()
     )
 }
 

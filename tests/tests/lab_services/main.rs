@@ -13,6 +13,7 @@ mod parking;
 mod phone;
 mod pickup;
 mod queues;
+mod records;
 mod rooms;
 mod sql;
 mod support;

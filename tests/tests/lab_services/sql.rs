@@ -1,15 +1,14 @@
 //! SQL over live calls, and call records.
 
-use std::fs;
-
 use anyhow::{Context, Result, ensure};
 use fed_tests::eventually;
 use fed_tests::lab::Lab;
 use fed_tests::lab::cases::Case;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::office::{add, ringing_user, takes};
-use crate::support::{DEADLINE, Roles, User, cases};
+use crate::office::{add, ringing_user, shows, takes};
+use crate::records::{expect, record_calls, rows};
+use crate::support::{DEADLINE, Roles, User, cases, restore};
 
 pub(crate) const CASES: &[Case] = cases![
     both a_call_between_servers_is_one_row_and_keeps_its_id,
@@ -18,35 +17,9 @@ pub(crate) const CASES: &[Case] = cases![
 ];
 pub(crate) const DESTRUCTIVE: &[Case] = cases![
     once calls_are_recorded_while_provisioning_is_down,
+    once a_call_that_ends_while_fed_node_is_down_gets_one_record,
     once records_survive_restarts_and_a_dead_asterisk_is_named,
 ];
-
-/// The lab's Asterisks start without CDRs.
-fn record_calls(t: &Roles<'_>) -> Result<()> {
-    static DONE: parking_lot::Mutex<bool> = parking_lot::Mutex::new(false);
-    let mut done = DONE.lock();
-    if !*done {
-        for host in &t.lab.hosts {
-            fs::write(host.asterisk.etc().join("cdr.conf"), "[general]\nenable=yes\n")?;
-            host.asterisk.cli("module reload cdr")?;
-        }
-        *done = true;
-    }
-    // Complete once every node has connected to AMI.
-    eventually(DEADLINE, || rows(t, "SELECT * FROM bridges")).map(drop)
-}
-
-fn rows(t: &Roles<'_>, statement: &str) -> Result<Value> {
-    Ok(t.third.node()?.json(&["sql", statement])?["rows"].take())
-}
-
-fn expect(t: &Roles<'_>, statement: &str, expected: Value) -> Result<()> {
-    eventually(DEADLINE, || {
-        let found = rows(t, statement)?;
-        ensure!(found == expected, "{statement}: {found} instead of {expected}");
-        Ok(())
-    })
-}
 
 /// The condition that selects the user's current call.
 fn call_of(t: &Roles<'_>, caller: &User) -> Result<String> {
@@ -207,6 +180,36 @@ fn calls_are_recorded_while_provisioning_is_down(lab: &mut Lab) -> Result<()> {
     t.far.asterisk.cli("module load res_ari_asterisk.so")?;
     lab.wait_healthy(DEADLINE)?;
     recorded
+}
+
+fn a_call_that_ends_while_fed_node_is_down_gets_one_record(lab: &mut Lab) -> Result<()> {
+    let t = Roles::new(lab, 0, 1);
+    record_calls(&t)?;
+    let (ann, bob) = (t.user("ann", t.near, "--name Ö'Hara(&Co)")?, t.user("bob", t.far, "")?);
+    // The first call's records arrive as events too.
+    ann.connect(&bob.number)?.hang_up()?;
+    let mut call = ann.connect(&bob.number)?;
+    call.rtp().wait_voice(&bob.phone, DEADLINE)?;
+    for host in &mut lab.hosts[..2] {
+        host.node_mut()?.kill()?;
+    }
+    call.hang_up()?;
+    for host in &lab.hosts[..2] {
+        shows(host, "core show channels count", "0 active channels")?;
+    }
+    restore(lab)?;
+    let t = Roles::new(lab, 0, 1);
+    let calls = format!(
+        "SELECT direction, caller_name, dialled, callee_device, disposition, records FROM cdr_calls
+         WHERE started > unixepoch() - 600 AND caller_device = '{}'",
+        ann.id
+    );
+    let row = json!(["internal", "Ö'Hara(&Co)", bob.number, bob.id, "ANSWERED", 2]);
+    expect(&t, &calls, json!([row, row]))?;
+    for host in &lab.hosts[..2] {
+        shows(host, "database show fed-cdr", "0 results")?;
+    }
+    expect(&t, &calls, json!([row, row]))
 }
 
 fn records_survive_restarts_and_a_dead_asterisk_is_named(lab: &mut Lab) -> Result<()> {

@@ -24,6 +24,8 @@ pub(crate) struct Column {
     pub(super) name: &'static str,
     pub(super) is_text: bool,
     help: &'static str,
+    /// An expression over the stored columns. Nodes are sent that, so it also works at older ones.
+    pub(super) derived: Option<&'static str>,
 }
 
 impl Column {
@@ -32,6 +34,7 @@ impl Column {
             name,
             is_text: true,
             help,
+            derived: None,
         }
     }
 
@@ -40,6 +43,14 @@ impl Column {
             name,
             is_text: false,
             help,
+            derived: None,
+        }
+    }
+
+    pub(super) const fn derived(self, expression: &'static str) -> Self {
+        Self {
+            derived: Some(expression),
+            ..self
         }
     }
 
@@ -171,7 +182,7 @@ pub(super) static TABLES: LazyLock<Vec<Table>> = LazyLock::new(|| {
             ..Table::new(live.name, live.help, &columns, Source::Live(live.rows))
         }
     }));
-    tables.push(cdr::table());
+    tables.extend([cdr::table(), cdr::history()]);
     tables.extend(replicated::tables());
     let (of_tables, of_columns) = (
         Source::Catalog(Table::describe),

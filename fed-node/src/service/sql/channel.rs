@@ -29,10 +29,10 @@ pub(super) fn is_between_nodes(channel: &str) -> bool {
     endpoint(channel).is_some_and(|endpoint| endpoint.starts_with("fed-node-"))
 }
 
-/// The far half of a Local channel that stays in the call: to a provider, or to a queue's member.
+/// The far half of a Local channel, whose record repeats that of the near half.
 pub(super) fn is_inner(channel: &str) -> bool {
     channel.ends_with(";2")
-        && ["@fed-line-", "@fed-agent-"]
+        && ["@fed-line-", "@fed-agent-", "@fed-member-", "@fed-forwarded-"]
             .iter()
             .any(|context| channel.contains(context))
 }

@@ -12,7 +12,7 @@ use fed_core::ids::NodeId;
 use fed_core::map::MapView;
 use fed_core::records::Role;
 use parking_lot::Mutex;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tokio::time::sleep;
 
 use self::store::{Entry, Store, StoreResult};
@@ -26,6 +26,7 @@ pub(super) const ROLE: Role = Role::Operator;
 /// Entries that wait in memory while the store cannot be written.
 const BACKLOG: usize = 50_000;
 const RETRY: Duration = Duration::from_secs(10);
+const COLLECT_AFTER: Duration = Duration::from_secs(5);
 const PRUNE_EVERY: Duration = Duration::from_secs(60);
 
 /// After `node`, in the order of `schema.sql`.
@@ -56,7 +57,49 @@ const COLUMNS: &[Column] = &[
     Column::text("channel_id", "Unique id of the calling channel"),
     Column::text("account_code", "Account code"),
     Column::text("user_field", "CDR(userfield)"),
+    Column::text("trunk", "The trunk, if this leg came from or went to a provider").derived(include_str!("trunk.sql")),
+    Column::text("direction", "inbound or outbound, if it has a trunk").derived(
+        "CASE WHEN callee_channel GLOB '[PI]*/fed-line-*' OR callee_channel GLOB 'IAX2/fed-unprobed-*' THEN 'outbound' \
+         WHEN channel GLOB '[PI]*/fed-line-*' THEN 'inbound' END",
+    ),
+    // A call id ends in the time at which Asterisk created the first channel, a dot and a counter.
+    Column::integer("call_started", "Seconds since 1970; the same in all records of a call").derived(
+        "CAST(iif(call_id GLOB '*-[1-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9].[0-9]*', \
+         substr(rtrim(call_id, '0123456789'), -11, 10), started) AS INTEGER)",
+    ),
 ];
+
+/// In the order of `history.sql`.
+const HISTORY_COLUMNS: &[Column] = &[
+    Column::integer("started", "Seconds since 1970; filter by it"),
+    Column::text("call_id", "As in cdr"),
+    Column::text(
+        "direction",
+        "inbound, outbound or internal; a forwarded outside call is inbound",
+    ),
+    Column::text("trunk", "The trunk of that direction"),
+    Column::text("caller_number", "Caller ID number"),
+    Column::text("caller_name", "Caller ID name"),
+    Column::text("caller_device", "The calling device"),
+    Column::text("dialled", "What the caller dialled"),
+    Column::text("callee_device", "The first device that answered"),
+    Column::text(
+        "disposition",
+        "ANSWERED, also by a service; otherwise that of the last attempt",
+    ),
+    Column::integer("answered", "Seconds since 1970"),
+    Column::integer("ended", "Seconds since 1970"),
+    Column::integer("billsec", "Seconds from the first answer to the end"),
+    Column::integer("records", "Its rows in cdr"),
+];
+
+pub(super) fn history() -> Table {
+    let view = Source::View(include_str!("history.sql"));
+    Table {
+        role: ROLE,
+        ..Table::new("cdr_calls", "Finished calls, each in one row", HISTORY_COLUMNS, view)
+    }
+}
 
 pub(super) fn table() -> Table {
     let table = Table::new(
@@ -82,11 +125,14 @@ pub(super) async fn run(services: &Services, min_free_mb: u64) {
     let store = LazyStore {
         path: path(&services.data_dir),
         open: Arc::default(),
+        min_free_mb,
     };
+    let received = Notify::new();
     let (queue, backlog) = mpsc::channel(BACKLOG);
     tokio::join!(
-        receive(services, queue),
-        write(&store, backlog, min_free_mb),
+        receive(services, queue, &received),
+        write(&store, backlog),
+        collect(services, &store, &received),
         prune(services, &store)
     );
 }
@@ -96,6 +142,7 @@ pub(super) async fn run(services: &Services, min_free_mb: u64) {
 struct LazyStore {
     path: PathBuf,
     open: Arc<Mutex<Option<Store>>>,
+    min_free_mb: u64,
 }
 
 impl LazyStore {
@@ -104,7 +151,7 @@ impl LazyStore {
         &self,
         work: impl FnOnce(&mut Store) -> StoreResult<T> + Send + 'static,
     ) -> Option<T> {
-        let Self { path, open } = self.clone();
+        let Self { path, open, .. } = self.clone();
         let done = tokio::task::spawn_blocking(move || -> StoreResult<T> {
             let mut open = open.lock();
             let mut store = open.take().map_or_else(|| Store::open(&path), Ok)?;
@@ -117,12 +164,48 @@ impl LazyStore {
             .inspect_err(|error| tracing::warn!("failed to update {}: {error}", self.path.display()))
             .ok()
     }
+
+    /// Returns whether the entries were stored.
+    async fn append(&self, batch: Arc<Vec<Entry>>) -> bool {
+        let Self { path, min_free_mb, .. } = self.clone();
+        let written = self.with(move |store| {
+            // Call records must not take the space that the Raft log needs.
+            let disk = rustix::fs::statvfs(&path)?;
+            if disk.f_bavail.saturating_mul(disk.f_frsize) >> 21 < min_free_mb {
+                return Err("less than twice disk.min_free_mb is free".into());
+            }
+            store.write(&batch)
+        });
+        written.await.is_some()
+    }
 }
 
-async fn receive(services: &Services, queue: mpsc::Sender<Entry>) {
+/// Stores the records that Asterisk has saved, of which this node may have missed some, and has Asterisk delete them.
+async fn collect(services: &Services, store: &LazyStore, received: &Notify) {
+    loop {
+        let ami = services.connected_for_cdr().await;
+        let append = |events: Vec<Packet>| {
+            let (here, snapshot) = (services.port.here(), services.port.local());
+            let entries = events.iter().filter_map(|event| record(here, &snapshot.view(), event));
+            store.append(Arc::new(entries.collect()))
+        };
+        if let Err(error) = ami.collect_call_records(append).await {
+            tracing::debug!(%error, "failed to collect the call records that Asterisk has saved");
+        }
+        tokio::select! {
+            // Batches the work.
+            () = received.notified() => sleep(COLLECT_AFTER).await,
+            () = ami.closed() => sleep(Duration::from_millis(100)).await,
+            () = sleep(PRUNE_EVERY) => {}
+        }
+    }
+}
+
+async fn receive(services: &Services, queue: mpsc::Sender<Entry>, received: &Notify) {
     loop {
         let mut events = services.connected_for_cdr().await.events(&["Cdr", "UserEvent"]);
         while let Some(event) = events.recv().await {
+            received.notify_one();
             let here = services.port.here();
             let entry = match (event.event(), event.get("UserEvent")) {
                 ("Cdr", _) => record(here, &services.port.local().view(), &event),
@@ -187,23 +270,11 @@ fn record(here: NodeId, view: &MapView<'_>, event: &Packet) -> Option<Entry> {
     })
 }
 
-async fn write(store: &LazyStore, mut backlog: mpsc::Receiver<Entry>, min_free_mb: u64) {
+async fn write(store: &LazyStore, mut backlog: mpsc::Receiver<Entry>) {
     let mut received = Vec::new();
     while backlog.recv_many(&mut received, 1_000).await > 0 {
         let batch = Arc::new(std::mem::take(&mut received));
-        loop {
-            let (batch, path) = (batch.clone(), store.path.clone());
-            let written = store.with(move |store| {
-                // Call records must not take the space that the Raft log needs.
-                let disk = rustix::fs::statvfs(&path)?;
-                if disk.f_bavail.saturating_mul(disk.f_frsize) >> 21 < min_free_mb {
-                    return Err("less than twice disk.min_free_mb is free".into());
-                }
-                store.write(&batch)
-            });
-            if written.await.is_some() {
-                break;
-            }
+        while !store.append(batch.clone()).await {
             // Gives the administrator time to free space or replace the file.
             sleep(RETRY).await;
         }

@@ -84,7 +84,12 @@ impl Store {
                         brought.as_deref().unwrap_or(linked_id),
                         brought.is_none() && !is_repeat
                     ];
-                    let insert = format!("INSERT INTO cdr VALUES (?, NULL, ?, ?{})", ", ?".repeat(details.len()));
+                    // A record arrives twice: as an event, and from AstDB.
+                    let insert = format!(
+                        "INSERT INTO cdr SELECT ?, NULL, ?, ?{} WHERE NOT EXISTS (SELECT 1 FROM cdr WHERE started = ?1 \
+                         AND (ended, disposition, application, callee_channel, channel_id) IS (?5, ?8, ?16, ?18, ?19))",
+                        ", ?".repeat(details.len())
+                    );
                     db.prepare_cached(&insert)?
                         .execute(params_from_iter(leading.iter().chain(details).map(to_sql)))?;
                 }

@@ -59,7 +59,17 @@ fn connect(job: &Job, fetcher: &Arc<Mutex<Fetcher>>) -> Result<Connection, Fault
     for table in TABLES.iter() {
         let view = match (&table.source, store) {
             (Source::View(select), _) => (*select).to_owned(),
-            (Source::CallRecords, Some((node, _))) => format!("SELECT '{}', * FROM main.cdr", node.replace('\'', "''")),
+            (Source::CallRecords, Some((node, _))) => {
+                let derived = table
+                    .columns
+                    .iter()
+                    .filter_map(|column| Some(format!(", {}", column.derived?)));
+                format!(
+                    "SELECT '{}', *{} FROM main.cdr",
+                    node.replace('\'', "''"),
+                    String::from_iter(derived)
+                )
+            }
             _ => {
                 vtab::register(&db, table, fetcher.clone())?;
                 continue;

@@ -91,7 +91,10 @@ impl Scan {
 
     /// The statement for a node, with one parameter for each filter. An extra row shows that there are more.
     pub(super) fn sql(&self, table: &Table) -> String {
-        let name = |column: usize| identifier(table.columns[column].name);
+        let name = |column: usize| {
+            let column = &table.columns[column];
+            column.derived.map_or_else(|| identifier(column.name), str::to_owned)
+        };
         let columns = (0..table.columns.len()).filter(|column| self.columns & (1 << column) != 0);
         let mut sql = format!(
             "SELECT {} FROM {} WHERE 1",
