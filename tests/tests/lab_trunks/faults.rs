@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use fed_tests::eventually;
 use fed_tests::lab::Lab;
 use fed_tests::lab::cases::Case;
@@ -24,6 +24,12 @@ fn emergency_calls_use_the_own_site_without_a_quorum_and_without_fed_node(lab: &
     ] {
         contains(&format!("{taken:?}"), "112 is an emergency number")?;
     }
+    t.run("outbound-route add police --pattern 110 --trunk h1")?;
+    contains(
+        &format!("{:?}", t.run("trunk set h1 --disabled")),
+        "110 would have no trunk",
+    )?;
+    t.run("outbound-route remove police --yes")?;
     t.run("class add internal --allow 2XXX")?;
     let users = [
         t.user("ann", t.near, "")?,
@@ -85,6 +91,20 @@ fn a_registration_moves_when_its_owner_is_drained_or_killed(lab: &mut Lab) -> Re
     let (prefix, drained) = (route(t, "--trunk shared")?, registered_at(lab, None)?);
     t.register(&mut ann, &lab.hosts[drained])?;
     t.run(&format!("node drain {} --no-wait", lab.hosts[drained].name))?;
+    let (started, name) = (Instant::now(), "fed-line-shared");
+    while lab.hosts[drained]
+        .asterisk
+        .cli("pjsip show registrations")?
+        .contains(name)
+    {
+        ensure!(started.elapsed() < DEADLINE, "the drained node stays registered");
+    }
+    let contacts = lab.controls[0].asterisk.contacts()?;
+    let is_successor = |uri: &str| !uri.contains(&lab.hosts[drained].ip.to_string());
+    ensure!(
+        contacts.iter().any(|(aor, uri)| aor == "shared" && is_successor(uri)),
+        "the drained node unregistered before its successor had registered: {contacts:?}"
+    );
     let owner = registered_at(lab, Some(drained))?;
     public
         .reaches("PJSIP/shared", &ann)

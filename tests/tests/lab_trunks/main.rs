@@ -5,8 +5,11 @@ mod emergency;
 mod faults;
 mod fraud;
 mod inbound;
+mod options;
 mod outbound;
 mod providers;
+#[path = "../lab_services/records.rs"]
+mod records;
 mod rehearsal;
 #[allow(dead_code, reason = "lab_services uses all of it")]
 #[path = "../lab_services/support.rs"]
@@ -18,6 +21,7 @@ fn main() -> std::process::ExitCode {
         outbound::CASES,
         inbound::CASES,
         providers::CASES,
+        options::CASES,
         fraud::CASES,
         text::CASES,
         emergency::CASES,

@@ -16,7 +16,7 @@ pub(super) const FEATURE: Feature =
     Feature::new(&[entry!("fed-in/s", receive)]).with_dialplan(&[include_str!("inbound.conf")]);
 
 async fn receive(cx: &mut Context<'_>) -> Result<Step> {
-    let [trunk, did, to] = cx.read(["FED_TRUNK", "FED_DID", "FED_TO"]).await?;
+    let [trunk, did, to, caller] = cx.read(["FED_TRUNK", "FED_DID", "FED_TO", "CALLERID(num)"]).await?;
     let Some(line) = Line::find(&*cx.services.port, &trunk)? else {
         return Ok(Step::End(Ending::UNKNOWN));
     };
@@ -31,6 +31,15 @@ async fn receive(cx: &mut Context<'_>) -> Result<Step> {
             .find(is_called)
             .unwrap_or(line),
     };
+    if line.trunk.disabled {
+        return Ok(Step::End(Ending::FAILED));
+    }
+    let shown = line.trunk.inbound_number(&caller);
+    if shown != caller {
+        cx.set("CALLERID(num)", &shown).await?;
+        // The provider gets the number back as it sent it, if the call is forwarded from this server.
+        cx.set("__FED_RECEIVED", &caller).await?;
+    }
     let decided = destination(&cx.map().view(), &line, &did, &to)?;
     Ok(match decided {
         Ok(to) if admit(cx, Counted::Trunk, &line.id, line.trunk.max_channels).await? => {
@@ -44,7 +53,7 @@ async fn receive(cx: &mut Context<'_>) -> Result<Step> {
     })
 }
 
-/// From the user parts of the request URI and of `To`. `Err` holds the reason for refusing the call.
+/// From the user parts of the request URI and of `To`, or the trunk's `did_header`. `Err` holds the reason for refusing the call.
 fn destination(
     view: &MapView<'_>,
     line: &Line,
@@ -54,6 +63,7 @@ fn destination(
     // A provider that calls the registered contact names the DID in `To`, or not at all.
     let numbers = match requested == line.username() || requested == "s" {
         true => vec![to, requested, line.trunk.caller_id.as_deref().unwrap_or_default()],
+        false if line.trunk.did_header.is_some() && !to.is_empty() => vec![to],
         false => vec![requested],
     };
     let clock = |zone: &str| {

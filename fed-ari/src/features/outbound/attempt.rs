@@ -17,7 +17,7 @@ fn refused(trunk: &str) -> String {
 }
 
 pub(super) async fn seize(cx: &mut Context<'_>) -> Result<Step> {
-    let [trunk, route, number, caller_id] = cx.arguments();
+    let [trunk, route, number, caller_id, diverted_by] = cx.arguments();
     let Some(line) = Line::find(&*cx.services.port, &trunk)? else {
         return Ok(Step::End(Ending::FAILED));
     };
@@ -43,8 +43,13 @@ pub(super) async fn seize(cx: &mut Context<'_>) -> Result<Step> {
     let leg = line.dial_string(&number);
     cx.set(&refused(&trunk), "").await?;
     cx.set("FED_LEG", &leg).await?;
+    let hook = line.trunk.outbound_hook.as_deref().filter(|_| !route.is_empty());
+    let pre_dial = match (hook.unwrap_or_default(), diverted_by.as_str()) {
+        ("", "") => String::new(),
+        (hook, by) => format!("b(fed-line-leg^s^1({trunk}^{number}^{hook}^{by}^{}))", line.domain()),
+    };
     Ok(Step::Execute(
-        format!("Dial({leg},,io({number}))"),
+        format!("Dial({leg},,io({number}){pre_dial})"),
         Then::ask("fed-line/ended", Ending::FAILED),
     ))
 }

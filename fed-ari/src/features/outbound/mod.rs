@@ -61,12 +61,13 @@ async fn place(cx: &mut Context<'_>) -> Result<Step> {
     let Some(outbound) = Outbound::find(&snapshot.view(), &cx.argument)? else {
         return refuse(cx, Ending::UNKNOWN, "no outbound route matches");
     };
-    let caller = match caller(cx, &outbound).await? {
+    let (caller, origin) = match caller(cx, &outbound).await? {
         Ok(caller) => caller,
         Err(why) => return refuse(cx, Ending::BARRED, &why),
     };
     let seed = BuildHasherDefault::<DefaultHasher>::default().hash_one(cx.unique_id());
-    let attempts = outbound.attempts(&snapshot.view(), &Servers::read(&snapshot.view(), here)?, &caller, seed)?;
+    let servers = Servers::read(&snapshot.view(), here)?;
+    let attempts = outbound.forwarded_attempts(&snapshot.view(), &servers, &caller, &origin, seed)?;
     let then = Then::ask(if cx.handler == TRUSTED { TRUSTED } else { CHECKED }, Ending::FAILED);
     for (index, attempt) in attempts.iter().enumerate().skip(tried) {
         if !cx.router.still_silent([attempt.node].into_iter()).await.is_empty() {
@@ -98,16 +99,18 @@ async fn place(cx: &mut Context<'_>) -> Result<Step> {
     Ok(Step::End(Ending::FAILED))
 }
 
-/// The user or number whose caller ID is presented, or the reason for refusing the call.
-async fn caller(cx: &mut Context<'_>, outbound: &Outbound) -> Result<std::result::Result<String, String>> {
+/// The user or number whose caller ID is presented, and the caller's number if that user has forwarded the call. `Err`
+/// holds the reason for refusing the call.
+async fn caller(cx: &mut Context<'_>, outbound: &Outbound) -> Result<std::result::Result<(String, String), String>> {
     let names = [
         "CALLERID(num)",
         "FED_FORWARDS",
         "FED_DIVERTED",
         "FED_TRUNK",
         "SIPREFERTOHDR",
+        "FED_RECEIVED",
     ];
-    let ([number, forwards, diverter, trunk, refer_to], source) = (cx.read(names).await?, cx.source().await?);
+    let ([number, forwards, diverter, trunk, refer_to, received], source) = (cx.read(names).await?, cx.source().await?);
     let (snapshot, nobody) = (cx.map(), Caller::default());
     let mut call = Call::new(cx.services.port.here(), &nobody, &cx.argument);
     (call.actor, call.origin) = (source.device, source.origin);
@@ -130,7 +133,10 @@ async fn caller(cx: &mut Context<'_>, outbound: &Outbound) -> Result<std::result
             "a forward to an own DID could loop: use the internal number".to_owned()
         ));
     }
-    Ok(caller)
+    let origin = [received, number]
+        .into_iter()
+        .find(|number| is_forward && !number.is_empty());
+    Ok(caller.map(|caller| (caller, origin.unwrap_or_default())))
 }
 
 /// Whether a `Refer-To` header or the name of a Local channel has this number as its user part.
@@ -159,11 +165,12 @@ fn drop_repeat<T>(attempts: &mut Vec<T>, trunk: impl Fn(&T) -> &str) -> bool {
     last.map(|index| attempts.remove(index)).is_some()
 }
 
-/// `trunk~route~number~caller ID`, without a route in an emergency.
+/// `trunk~route~number~caller ID`, without a route in an emergency. A number for `Diversion` may follow.
 fn line_argument(outbound: &Outbound, attempt: &Attempt) -> String {
     let route = if outbound.emergency { "" } else { &outbound.id };
     let caller_id = attempt.caller_id.as_deref().unwrap_or_default();
-    format!("{}~{route}~{}~{caller_id}", attempt.trunk, outbound.number)
+    let diversion = String::from_iter(attempt.diverted_by.iter().map(|by| format!("~{by}")));
+    format!("{}~{route}~{}~{caller_id}{diversion}", attempt.trunk, attempt.number)
 }
 
 #[cfg(test)]

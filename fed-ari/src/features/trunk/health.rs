@@ -4,7 +4,12 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::{State, limit::Counted, line::Line, read};
+use super::{
+    State,
+    limit::Counted,
+    line::{Line, object_name},
+    read,
+};
 use crate::{
     ami::{Action, Ami, AmiError, Packet},
     runtime::{Fault, Services, config_file::unless_refused},
@@ -19,7 +24,7 @@ const INTERVAL_PER_TRUNK: Duration = Duration::from_millis(100);
 pub struct TrunkHealth {
     /// The trunk's id.
     pub trunk: String,
-    /// `registered`, `up`, `unmonitored`, `pending`, `rejected`, `unreachable` or `failed`.
+    /// `registered`, `up`, `unmonitored`, `pending`, `rejected`, `unreachable`, `failed` or `disabled`.
     pub state: &'static str,
     /// Whether this node owns the registration.
     pub owner: bool,
@@ -77,6 +82,7 @@ pub(super) async fn poll(services: &Services) {
         for line in Line::all_here(&*services.port).unwrap_or_default() {
             let observed = observe(services, &line).await;
             let (state, problem) = match &observed {
+                _ if line.trunk.disabled => ("disabled", None),
                 Ok(observed) => judge(&line, observed),
                 Err(fault) => ("failed", Some(fault.to_string())),
             };
@@ -113,6 +119,14 @@ async fn find(ami: &Ami, action: Action, (key, value): (&str, &str), wanted: &st
         .map(|event| event.get(wanted).to_ascii_lowercase()))
 }
 
+/// The state of a SIP trunk's registration; empty if Asterisk has none.
+pub(super) async fn registration(ami: &Ami, trunk: &str) -> Result<String, AmiError> {
+    let (list, name) = (Action::new("PJSIPShowRegistrationsOutbound"), object_name(trunk));
+    Ok(find(ami, list, ("ObjectName", &name), "Status")
+        .await?
+        .unwrap_or_default())
+}
+
 async fn observe(services: &Services, line: &Line) -> Result<Observed, Fault> {
     let ami = services
         .ami()
@@ -120,29 +134,25 @@ async fn observe(services: &Services, line: &Line) -> Result<Observed, Fault> {
     if let Some(fault) = services.state::<State>().faults.lock().get(&line.id) {
         return Err(fault.as_str().into());
     }
-    let name = line.name();
-    let named = ("ObjectName", name.as_str());
-    let (probe, registration) = match line.provider.is_iax2() {
-        true => (
-            find(&ami, Action::new("IAXpeerlist"), named, "Status"),
-            find(&ami, Action::new("IAXregistry"), ("Username", line.username()), "State"),
-        ),
-        false => (
-            find(
-                &ami,
-                Action::new("PJSIPShowEndpoint").with("Endpoint", &name),
-                ("Event", "ContactStatusDetail"),
-                "Status",
-            ),
-            find(&ami, Action::new("PJSIPShowRegistrationsOutbound"), named, "Status"),
+    let (name, is_iax2) = (line.name(), line.provider.is_iax2());
+    let probe = match is_iax2 {
+        true => find(&ami, Action::new("IAXpeerlist"), ("ObjectName", &name), "Status"),
+        false => find(
+            &ami,
+            Action::new("PJSIPShowEndpoint").with("Endpoint", &name),
+            ("Event", "ContactStatusDetail"),
+            "Status",
         ),
     };
     Ok(Observed {
         probe: probe.await?,
-        registration: if line.registers {
-            registration.await?.unwrap_or_default()
-        } else {
-            String::new()
+        registration: match (line.registers, is_iax2) {
+            (false, _) => String::new(),
+            (true, false) => registration(&ami, &line.id).await?,
+            (true, true) => {
+                let state = find(&ami, Action::new("IAXregistry"), ("Username", line.username()), "State");
+                state.await?.unwrap_or_default()
+            }
         },
         last_call_refused: !read(&ami, &format!("FED_REFUSED_{}", line.id)).await?.is_empty(),
         channels: Counted::Trunk.count(&ami, &line.id).await?,

@@ -19,6 +19,7 @@ pub(crate) fn object_name(trunk: &str) -> String {
     format!("fed-line-{trunk}")
 }
 
+#[derive(Clone)]
 pub(crate) struct Line {
     pub(crate) id: String,
     pub(crate) trunk: Trunk,
@@ -32,6 +33,15 @@ pub(crate) struct Line {
 fn options(pairs: &[(&'static str, &str)]) -> Options {
     let set = pairs.iter().filter(|(_, value)| !value.is_empty());
     set.map(|(name, value)| (*name, (*value).to_owned())).collect()
+}
+
+/// The administrator's options replace the federation's, except for the variables.
+fn overridden<'a>(mut own: Options, custom: impl Iterator<Item = (&'static str, &'a str)>) -> Options {
+    for (name, value) in custom {
+        own.retain(|(other, _)| *other != name || name == "set_var");
+        own.push((name, value.to_owned()));
+    }
+    own
 }
 
 fn bracketed(host: &str) -> String {
@@ -68,7 +78,7 @@ impl Line {
         )
     }
 
-    /// The trunks that run at this node.
+    /// The trunks that run at this node, including the disabled ones.
     pub(crate) fn all_here(port: &dyn MapPort) -> Result<Vec<Self>, StoreError> {
         let (snapshot, mut lines) = (port.local(), Vec::new());
         let view = snapshot.view();
@@ -79,6 +89,25 @@ impl Line {
             }
         }
         Ok(lines)
+    }
+
+    /// The trunk without the administrator's PJSIP options, for an Asterisk that rejects one. `None` if it has none.
+    pub(crate) fn without_options(&self) -> Option<Self> {
+        let mut plain = self.clone();
+        (!std::mem::take(&mut plain.trunk.options).is_empty()).then_some(plain)
+    }
+
+    /// What `fed-inbound` needs to know, under the option that sets a channel variable.
+    fn variables(&self, option: &'static str) -> Options {
+        let all = [
+            ("FED_TRUNK", Some(&self.id)),
+            ("FED_DID_HEADER", self.trunk.did_header.as_ref()),
+            ("FED_HOOK", self.trunk.inbound_hook.as_ref()),
+        ];
+        Vec::from_iter(
+            all.into_iter()
+                .filter_map(|(name, value)| Some((option, format!("{name}={}", value?)))),
+        )
     }
 
     pub(crate) fn name(&self) -> String {
@@ -123,7 +152,7 @@ impl Line {
         }
     }
 
-    fn domain(&self) -> String {
+    pub(crate) fn domain(&self) -> String {
         bracketed(self.provider.domain.as_ref().unwrap_or(&self.provider.host))
     }
 
@@ -150,19 +179,19 @@ impl Line {
 
     pub(crate) fn aor(&self) -> Options {
         let ((uri, proxy), qualify) = (self.uris(), self.provider.qualify.to_string());
-        options(&[
+        let own = options(&[
             ("contact", &uri),
             ("outbound_proxy", &proxy),
             ("qualify_frequency", &qualify),
-        ])
+        ]);
+        overridden(own, self.trunk.profile().aor_options())
     }
 
     pub(crate) fn endpoint(&self) -> Options {
         let (name, domain, has_account) = (self.name(), self.domain(), self.trunk.username.is_some());
-        options(&[
+        let own = options(&[
             ("context", CONTEXT),
             ("message_context", NO_MESSAGES),
-            ("set_var", &format!("FED_TRUNK={}", self.id)),
             ("identify_by", "ip"),
             ("allow_transfer", "no"),
             ("allow_subscribe", "no"),
@@ -194,7 +223,11 @@ impl Line {
             // Both would reveal internal numbers.
             ("send_diversion", "no"),
             ("send_connected_line", "no"),
-        ])
+        ]);
+        overridden(
+            [own, self.variables("set_var")].concat(),
+            self.trunk.profile().endpoint_options(),
+        )
     }
 
     pub(crate) fn identify(&self) -> Options {
@@ -254,7 +287,7 @@ impl Line {
             ("qualifyfreqok", &interval_ms),
             ("qualifyfreqnotok", &interval_ms),
         ]);
-        let mut user = options(&[("type", "user"), ("setvar", &format!("FED_TRUNK={}", self.id))]);
+        let mut user = [options(&[("type", "user")]), self.variables("setvar")].concat();
         if !provider.has_named_source() {
             user.push(("deny", "0.0.0.0/0,::/0".to_owned()));
             user.extend(provider.sources().iter().map(|source| ("permit", source.clone())));

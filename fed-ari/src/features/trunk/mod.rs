@@ -1,5 +1,6 @@
 //! Trunks to providers: their objects in Asterisk, their health and their channel limits.
 
+mod handover;
 mod health;
 mod iax;
 mod limit;
@@ -30,7 +31,7 @@ use crate::{
 
 pub(super) const FEATURE: Feature = Feature::new(&[]).with_task(|services, router| {
     limit::serve(&services);
-    sip::serve(&services);
+    handover::serve(&services);
     Box::pin(async move {
         tokio::join!(
             link::repeat("trunks", || keep(&services, &router)),
@@ -60,17 +61,22 @@ async fn keep(services: &Services, router: &Router) -> Result<(), Fault> {
     let (mut objects, mut file) = (Objects::open(ari).await?, IaxFile::default());
     let realtime = ari.is_realtime().await?;
     while services.is_claimed() {
-        let lines = Line::all_here(&*services.port)?;
-        let (iax, sip): (Vec<_>, Vec<_>) = lines.into_iter().partition(|line| line.provider.is_iax2());
+        let lines = Line::all_here(&*services.port)?
+            .into_iter()
+            .filter(|line| !line.trunk.disabled);
+        let (iax, sip): (Vec<_>, Vec<_>) = lines.partition(|line| line.provider.is_iax2());
         let mut faults = file.sync(&ami, &iax).await?;
-        let unregistered = objects.sync(ari, Some(&ami), &sip, &router.relay_key()?).await?;
+        let leaving = sip.iter().filter(|line| !line.registers && objects.registers(&line.id));
+        let taken_over = handover::overlap(services, leaving).await;
+        let mut unregistered = objects.sync(ari, Some(&ami), &sip, &router.relay_key()?).await?;
+        unregistered.retain(|trunk| !taken_over.contains(trunk));
         faults.extend(objects.faults());
         *services.state::<State>().faults.lock() = faults;
         if let Some(standby) = Standby::of(ari) {
             let requests = sip::standby(Requests::new(ari), &sip, realtime);
             standby.save(Part::Trunks, requests).await;
         }
-        sip::notify_owners(services, &unregistered).await;
+        handover::notify_owners(services, &unregistered).await;
         if !follower.next(Some(RECHECK), matters).await {
             break;
         }

@@ -5,12 +5,9 @@
 
 use std::{
     collections::BTreeMap,
-    sync::Arc,
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
-use fed_core::records::NodeState;
-use futures::future::join_all;
 use tokio::time::sleep;
 
 use super::line::{Line, Options, object_name};
@@ -18,15 +15,12 @@ use crate::{
     ami::{Action, Ami},
     client::{AriClient, AriError, ObjectType},
     digest::md5_hex,
-    runtime::Services,
     standby::Requests,
 };
 
 const INVENTORY: &str = "FED_LINES";
-const REFRESH: &str = "trunk-refresh";
 const RETRY: Duration = Duration::from_secs(30);
 const UNREGISTERING: Duration = Duration::from_millis(500);
-const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Asterisk resolves an identify's names only when it is created.
 const RESOLVE_EVERY_S: u64 = 300;
@@ -66,6 +60,13 @@ impl Objects {
             .iter()
             .rev()
             .map(|((_, trunk, _), (_, why))| (trunk.clone(), why.clone()))
+    }
+
+    /// Whether Asterisk holds a registration of the trunk.
+    pub(super) fn registers(&self, trunk: &str) -> bool {
+        self.written
+            .iter()
+            .any(|(part, id, _)| *part == Part::Registration && id == trunk)
     }
 
     /// Makes Asterisk hold exactly `lines`, and returns the trunks that it unregistered.
@@ -187,6 +188,10 @@ pub(super) fn standby(mut requests: Requests, lines: &[Line], realtime: bool) ->
                 if line.trunk.username.is_some() && !realtime {
                     requests.put("auth", &name, &line.auth());
                 }
+                if let Some(plain) = line.without_options() {
+                    requests.put("aor", &name, &plain.aor());
+                    requests.put("endpoint", &name, &without(plain.endpoint(), &OPTIONAL));
+                }
                 requests.put("aor", &name, &line.aor());
                 ("endpoint", line.endpoint())
             }
@@ -226,12 +231,22 @@ async fn delete(ari: &AriClient, item: &Item) -> Result<(), AriError> {
 }
 
 async fn create(ari: &AriClient, item: &Item, line: &Line) -> Result<(), AriError> {
-    match write(ari, item, line, &[]).await {
-        Err(AriError::Refused { status: 400, .. }) if item.0 != Part::Identify => {
-            write(ari, item, line, &OPTIONAL).await
-        }
-        result => result,
+    let is_rejected = |result: &Result<(), AriError>| matches!(result, Err(AriError::Refused { status: 400, .. }));
+    let mut result = write(ari, item, line, &[]).await;
+    if is_rejected(&result) && item.0 != Part::Identify {
+        result = write(ari, item, line, &OPTIONAL).await;
     }
+    if let Some(plain) = line
+        .without_options()
+        .filter(|_| is_rejected(&result) && item.0 == Part::Endpoint)
+    {
+        tracing::warn!(
+            trunk = line.id,
+            "Asterisk rejected an option of the trunk, so none applies; see Asterisk's log"
+        );
+        result = write(ari, item, &plain, &OPTIONAL).await;
+    }
+    result
 }
 
 async fn write(ari: &AriClient, item: &Item, line: &Line, omitted: &[&str]) -> Result<(), AriError> {
@@ -266,48 +281,4 @@ fn explain(part: Part, line: &Line, error: &AriError) -> String {
         (Part::Identify, _) => format!("a name of provider {provider} does not resolve: check its host and source"),
         _ => format!("Asterisk refused it: check the transport and codecs of provider {provider}, and Asterisk's log"),
     }
-}
-
-/// A former owner that was cut off kept registering, and may have displaced the current one at the provider. Now that
-/// it has unregistered, the current owner must register again. A drained node hands over at once, so it displaced none.
-pub(super) async fn notify_owners(services: &Services, unregistered: &[String]) {
-    let port = &*services.port;
-    if matches!(port.local().view().node(port.here()), Ok(Some(node)) if node.value.state == NodeState::Draining) {
-        return;
-    }
-    let mut requests = Vec::new();
-    for trunk in unregistered {
-        if let Ok(Some(Line {
-            owner: Some(owner),
-            registers: false,
-            ..
-        })) = Line::find(port, trunk)
-        {
-            requests.push(
-                services
-                    .peers
-                    .request_json::<_, ()>(owner, REFRESH, trunk, PEER_TIMEOUT),
-            );
-        }
-    }
-    for error in join_all(requests).await.into_iter().filter_map(Result::err) {
-        tracing::debug!(%error, "failed to have the owner of a trunk register again");
-    }
-}
-
-pub(super) fn serve(services: &Arc<Services>) {
-    let shared = Arc::clone(services);
-    services.peers.serve_json(REFRESH, move |_, trunk: String| {
-        let (ami, register) = (
-            shared.ami(),
-            Action::new("PJSIPRegister").with("Registration", object_name(&trunk)),
-        );
-        async move {
-            ami.ok_or("AMI is not connected")?
-                .send(register)
-                .await
-                .map(drop)
-                .map_err(|why| why.to_string())
-        }
-    });
 }

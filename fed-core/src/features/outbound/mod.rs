@@ -12,9 +12,9 @@ pub use record::OutboundRoute;
 
 use super::class::emergency_numbers;
 use super::codes::Code;
-use super::trunk::{Index, Servers, Shape, caller_id_key, fill};
+use super::trunk::{Index, Servers, Shape, caller_id_key, fill, rewrite};
 use crate::ids::{NodeId, Number};
-use crate::kinds::{InboundRoute, Trunk};
+use crate::kinds::{InboundRoute, Trunk, rules};
 use crate::kv::StoreError;
 use crate::map::MapView;
 use crate::route::{Dialled, resolve};
@@ -30,6 +30,9 @@ const NUMBERS_PER_PATTERN: usize = 10;
 
 /// A DID pattern with a shorter literal prefix is a catch-all, not a block of own numbers.
 const SHORTEST_BLOCK: usize = 5;
+
+/// A shorter number is an extension, although perhaps not one of the federation's.
+const SHORTEST_OUTSIDE: usize = 7;
 
 /// A number and the outbound route that matches it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,6 +60,10 @@ pub struct Attempt {
     pub node: NodeId,
     /// `None` keeps the caller's own.
     pub caller_id: Option<String>,
+    /// The called number in the trunk's format.
+    pub number: String,
+    /// The number for the `Diversion` header of a forwarded outside call.
+    pub diverted_by: Option<String>,
 }
 
 impl Outbound {
@@ -102,6 +109,25 @@ impl Outbound {
         caller: &str,
         seed: u64,
     ) -> Result<Vec<Attempt>, StoreError> {
+        self.forwarded_attempts(view, servers, caller, "", seed)
+    }
+
+    /// As [`Outbound::attempts`], for a call from the number `origin` that the user has forwarded.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails.
+    pub fn forwarded_attempts(
+        &self,
+        view: &MapView<'_>,
+        servers: &Servers,
+        caller: &str,
+        origin: &str,
+        seed: u64,
+    ) -> Result<Vec<Attempt>, StoreError> {
+        let is_outside = !self.emergency
+            && origin.len() >= SHORTEST_OUTSIDE
+            && rules::external_number(origin).is_ok()
+            && !is_internal(view, origin)?;
         let presented = self.caller_id(view, caller)?;
         let mut ranked = Vec::new();
         for (position, id, weight) in self.route.shares() {
@@ -114,6 +140,15 @@ impl Outbound {
                 true => (servers.remoteness(&trunk.value), main.or(presented.clone())),
                 false => (0, presented.clone().or(main)),
             };
+            let shown = |number: &str| rewrite::apply(&trunk.value.rewrite_caller_id, number);
+            let (caller_id, diverted_by) = match caller_id.as_deref().map(shown) {
+                Some(own) if is_outside && trunk.value.diversion => (Some(shown(origin)), Some(own)),
+                own => (own, None),
+            };
+            let number = match self.emergency {
+                true => self.number.clone(),
+                false => rewrite::apply(&trunk.value.rewrite_number, &self.number),
+            };
             let gateways = servers.gateways(id, &trunk, self.emergency, seed);
             let most = if self.emergency {
                 EMERGENCY_NODES_PER_TRUNK
@@ -125,6 +160,8 @@ impl Outbound {
                     trunk: id.to_owned(),
                     node: node.id,
                     caller_id: caller_id.clone(),
+                    number: number.clone(),
+                    diverted_by: diverted_by.clone(),
                 };
                 let is_relayed = self.emergency && node.id != servers.here;
                 ranked.push((

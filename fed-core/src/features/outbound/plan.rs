@@ -6,6 +6,7 @@ use crate::call::service::Service;
 use crate::call::{Action, Decided, Follows, Origin, Planner};
 use crate::features::trunk::Servers;
 use crate::ids::Number;
+use crate::kinds::Trunk;
 use crate::kv::StoreError;
 use crate::route::{Cause, Outside};
 
@@ -98,7 +99,11 @@ fn explain_trunks(planner: &mut Planner<'_>, outbound: &Outbound, caller: &str) 
     )?;
     for (_, trunk, _) in route.shares() {
         if attempts.iter().all(|attempt| attempt.trunk != trunk) {
-            planner.explain(format!("trunk {trunk} is skipped: it runs at no live node"));
+            let why = match planner.view.sealed_record::<Trunk>(trunk)? {
+                Some(trunk) if trunk.value.disabled => "it is disabled",
+                _ => "it runs at no live node",
+            };
+            planner.explain(format!("trunk {trunk} is skipped: {why}"));
         }
     }
     for (count, attempt) in (1..).zip(&attempts) {
@@ -106,9 +111,11 @@ fn explain_trunks(planner: &mut Planner<'_>, outbound: &Outbound, caller: &str) 
             planner.node_name(attempt.node)?,
             attempt.caller_id.as_deref().unwrap_or("unchanged"),
         );
+        let rewritten = (attempt.number != *number).then(|| format!(", as {}", attempt.number));
         planner.explain(format!(
-            "attempt {count}: trunk {} at {node}, caller ID {caller_id}",
-            attempt.trunk
+            "attempt {count}: trunk {} at {node}, caller ID {caller_id}{}",
+            attempt.trunk,
+            rewritten.unwrap_or_default()
         ));
     }
     Ok(!attempts.is_empty() || outbound.emergency)

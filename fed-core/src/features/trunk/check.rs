@@ -7,7 +7,7 @@ use ipnet::IpNet;
 use super::Index;
 use super::index::Shape;
 use crate::call::Objection;
-use crate::features::outbound::is_internal;
+use crate::features::outbound::{emergency_routes, is_internal};
 use crate::ids::DeviceId;
 use crate::kinds::{InboundRoute, Kind, OutboundRoute, Provider, RecordRef, Schema, Trunk};
 use crate::kv::StoreError;
@@ -144,6 +144,15 @@ fn trunks(view: &MapView<'_>, record: &RecordRef) -> Objection {
         if *is_iax2 && let Some(rule) = iax2_rule(view, trunk)? {
             return Ok(Some(format!("the IAX2 trunk {id} needs {rule}")));
         }
+        for (number, outbound) in emergency_routes(view)?.iter().filter(|_| is_trunk && trunk.disabled) {
+            let uses = |id: &str| outbound.route.shares().any(|(_, used, _)| used == id);
+            if uses(id) && !all.iter().any(|(other, _, trunk)| uses(other) && !trunk.disabled) {
+                return Ok(Some(format!(
+                    "the emergency number {number} would have no trunk: first add another to outbound-route {}",
+                    outbound.id
+                )));
+            }
+        }
         for (other, other_is_iax2, rival) in all.iter().filter(|(other, ..)| other != id) {
             if other.eq_ignore_ascii_case(id) {
                 return Ok(Some(format!(
@@ -160,6 +169,9 @@ fn trunks(view: &MapView<'_>, record: &RecordRef) -> Objection {
 
 /// The login becomes a section of `iax.conf`, and the password a part of its `register` line.
 fn iax2_rule(view: &MapView<'_>, trunk: &Trunk) -> Result<Option<&'static str>, StoreError> {
+    if !trunk.options.is_empty() || trunk.did_header.is_some() || trunk.diversion {
+        return Ok(Some("a SIP provider for options, did_header and diversion"));
+    }
     let Some(password) = &trunk.password else {
         return Ok(Some("a username and a password"));
     };

@@ -5,6 +5,7 @@ mod index;
 mod placement;
 mod provider;
 mod record;
+pub(crate) mod rewrite;
 
 pub use check::objection;
 pub(crate) use index::{Index, Shape};

@@ -59,7 +59,9 @@ impl Servers {
     }
 
     fn of(&self, trunk: &Trunk) -> impl Iterator<Item = &(Node, Option<SessionId>)> {
-        self.nodes.iter().filter(move |(node, _)| runs_at(trunk, node))
+        self.nodes
+            .iter()
+            .filter(move |(node, _)| !trunk.disabled && runs_at(trunk, node))
     }
 
     /// 0 for this node, 1 within its zone, otherwise 2.
@@ -72,7 +74,7 @@ impl Servers {
         }
     }
 
-    /// Whether the trunk runs at this node.
+    /// Whether the trunk runs at this node, or would if it were not disabled.
     #[must_use]
     pub fn runs_here(&self, trunk: &Trunk) -> bool {
         self.own().is_some_and(|own| runs_at(trunk, own))

@@ -1,10 +1,17 @@
 //! Trunks: accounts at providers, and the nodes that use them.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
+use super::rewrite;
 use crate::call::{Check, Objection};
-use crate::kinds::FieldType::{Boolean, Integer, List, Text};
-use crate::kinds::{Access, Field, InvalidField, Kind, Provider, RecordRef, rules};
+use crate::kinds::FieldType::{Boolean, Integer, List, Map, Text};
+use crate::kinds::{Access, Field, InvalidField, Kind, Profile, Provider, RecordRef, rules};
+
+/// Endpoint options that keep a provider from reaching more than its DIDs, or that the provider's record sets.
+const RESERVED: &str = "allow allow_subscribe allow_transfer aor.qualify_frequency context message_context \
+                        outbound_auth overlap_context subscribe_context transport";
 
 /// A connection to a provider.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,6 +38,24 @@ pub struct Trunk {
     pub caller_id: Option<String>,
     /// Simultaneous calls in both directions, in the whole federation; 0 is unlimited.
     pub max_channels: u64,
+    /// Whether it is out of service.
+    pub disabled: bool,
+    /// PJSIP options, as in a [`Profile`].
+    pub options: BTreeMap<String, String>,
+    /// Rules `OLD=NEW` for the prefix of called numbers.
+    pub rewrite_number: Vec<String>,
+    /// The same for the caller ID that it presents.
+    pub rewrite_caller_id: Vec<String>,
+    /// The same for the numbers of outside callers.
+    pub rewrite_inbound: Vec<String>,
+    /// The SIP header that holds the DID.
+    pub did_header: Option<String>,
+    /// Whether a forwarded outside call presents its caller, and the forwarding user in `Diversion`.
+    pub diversion: bool,
+    /// A dialplan context that runs as a subroutine for each inbound call.
+    pub inbound_hook: Option<String>,
+    /// The same on each outbound leg, except in an emergency.
+    pub outbound_hook: Option<String>,
 }
 
 impl Default for Trunk {
@@ -46,6 +71,15 @@ impl Default for Trunk {
             zone: Vec::new(),
             caller_id: None,
             max_channels: 0,
+            disabled: false,
+            options: BTreeMap::new(),
+            rewrite_number: Vec::new(),
+            rewrite_caller_id: Vec::new(),
+            rewrite_inbound: Vec::new(),
+            did_header: None,
+            diversion: false,
+            inbound_hook: None,
+            outbound_hook: None,
         }
     }
 }
@@ -67,6 +101,32 @@ impl Trunk {
             .as_deref()
             .or(self.username.as_deref())
             .unwrap_or_default()
+    }
+
+    /// Its PJSIP options.
+    #[must_use]
+    pub fn profile(&self) -> Profile {
+        self.options.iter().collect()
+    }
+
+    /// An outside caller's number as phones show it.
+    #[must_use]
+    pub fn inbound_number(&self, received: &str) -> String {
+        rewrite::apply(&self.rewrite_inbound, received)
+    }
+}
+
+fn token(text: &str) -> Result<(), String> {
+    let plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c));
+    (plain && (1..=64).contains(&text.len()))
+        .then_some(())
+        .ok_or_else(|| "use 1 to 64 letters, digits, _ and -".to_owned())
+}
+
+fn hook(context: &str) -> Result<(), String> {
+    match context.to_ascii_lowercase().starts_with("fed-") {
+        true => Err("name a context of your own".to_owned()),
+        false => token(context),
     }
 }
 
@@ -129,10 +189,67 @@ impl Kind for Trunk {
             7,
             "Simultaneous calls in the federation (default 0: unlimited)",
         ),
+        Field::new(
+            "disabled",
+            Boolean,
+            9,
+            "Take it out of service; calls in progress continue",
+        ),
+        Field::new(
+            "options",
+            Map,
+            9,
+            "PJSIP endpoint option (dtmf_mode=info) or aor option (aor.qualify_timeout=5)",
+        ),
+        Field::new(
+            "rewrite_number",
+            List,
+            9,
+            "OLD=NEW for the prefix of called numbers, such as +49=0",
+        ),
+        Field::new(
+            "rewrite_caller_id",
+            List,
+            9,
+            "OLD=NEW for the prefix of the caller ID that it presents",
+        ),
+        Field::new(
+            "rewrite_inbound",
+            List,
+            9,
+            "OLD=NEW for the prefix of outside callers' numbers",
+        ),
+        Field::new(
+            "did_header",
+            Text,
+            9,
+            "SIP header that holds the DID, such as P-Called-Party-ID",
+        ),
+        Field::new(
+            "diversion",
+            Boolean,
+            9,
+            "Forwarded outside calls present their caller, with a Diversion header",
+        ),
+        Field::new(
+            "inbound_hook",
+            Text,
+            9,
+            "Your dialplan context to run for each inbound call",
+        ),
+        Field::new(
+            "outbound_hook",
+            Text,
+            9,
+            "Your dialplan context to run on each outbound leg",
+        ),
     ];
     const EXAMPLE: &'static str = concat!(
-        r#"{"auth_name":"login","caller_id":"+12025550100","expiry":300,"max_channels":10,"node":["n1"],"#,
-        r#""password":"secret","provider":"example","register":true,"username":"account","zone":["east"]}"#
+        r#"{"auth_name":"login","caller_id":"+12025550100","did_header":"To","disabled":true,"diversion":true,"#,
+        r#""expiry":300,"inbound_hook":"in","max_channels":10,"node":["n1"],"options":{"dtmf_mode":"info"},"#,
+        r#""outbound_hook":"out","password":"secret","provider":"example","register":true,"#,
+        r#""rewrite_caller_id":["+1="],"rewrite_inbound":["+1=91"],"rewrite_number":["+=011"],"#,
+        r#""username":"account","zone":["east"]}"#
     );
 
     fn validate(&self) -> Result<(), InvalidField> {
@@ -163,6 +280,17 @@ impl Kind for Trunk {
                 .ok_or_else(|| "use the value of a node's node.zone".to_owned())
         })?;
         rules::optional("caller_id", &self.caller_id, rules::external_number)?;
+        if let Some(name) = RESERVED.split(' ').find(|name| self.options.contains_key(*name)) {
+            let why = "the federation sets it; see the provider's fields, and --inbound-hook";
+            return Err(InvalidField::new(&format!("option {name}"), why));
+        }
+        self.profile().validate()?;
+        rewrite::check("rewrite_number", &self.rewrite_number)?;
+        rewrite::check("rewrite_caller_id", &self.rewrite_caller_id)?;
+        rewrite::check("rewrite_inbound", &self.rewrite_inbound)?;
+        rules::optional("did_header", &self.did_header, token)?;
+        rules::optional("inbound_hook", &self.inbound_hook, hook)?;
+        rules::optional("outbound_hook", &self.outbound_hook, hook)?;
         rules::range("max_channels", self.max_channels, 0..=100_000)
     }
 

@@ -1,0 +1,86 @@
+//! Passes a registration from its former owner to the current one.
+
+use std::{sync::Arc, time::Duration};
+
+use fed_core::records::NodeState;
+use futures::future::join_all;
+use tokio::time::{sleep, timeout};
+
+use super::{
+    health::registration,
+    line::{Line, object_name},
+};
+use crate::{
+    ami::Action,
+    runtime::{Services, peers::PeerError},
+};
+
+const REFRESH: &str = "trunk-refresh";
+const STATUS: &str = "trunk-registration";
+const PEER_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a drained node stays registered for its successor. Older versions of Asterisk delay a REGISTER by 10 s.
+const OVERLAP: Duration = Duration::from_secs(12);
+const POLL: Duration = Duration::from_millis(100);
+
+/// At a drained node, waits until the provider has answered the new owners of `leaving`, so that it always has a contact.
+/// Returns the trunks that it accepted.
+pub(super) async fn overlap(services: &Services, leaving: impl Iterator<Item = &Line>) -> Vec<String> {
+    let port = &*services.port;
+    if !matches!(port.local().view().node(port.here()), Ok(Some(node)) if node.value.state == NodeState::Draining) {
+        return Vec::new();
+    }
+    let accepted = async |line: &Line| loop {
+        let status = services
+            .peers
+            .request_json::<_, String>(line.owner?, STATUS, &line.id, PEER_TIMEOUT);
+        match status.await.as_deref() {
+            Ok("registered") => return Some(line.id.clone()),
+            Ok("rejected") | Err(PeerError::Unsupported) => return None,
+            _ => sleep(POLL).await,
+        }
+    };
+    let results = join_all(Vec::from_iter(leaving.map(|line| timeout(OVERLAP, accepted(line))))).await;
+    results.into_iter().flatten().flatten().collect()
+}
+
+/// Has the owners of trunks register again after this node has unregistered. It may have displaced them at the provider
+/// while it was cut off, or the provider may have refused a second contact.
+pub(super) async fn notify_owners(services: &Services, unregistered: &[String]) {
+    let mut requests = Vec::new();
+    for trunk in unregistered {
+        if let Ok(Some(line)) = Line::find(&*services.port, trunk)
+            && let Some(owner) = line.owner.filter(|_| !line.registers)
+        {
+            requests.push(
+                services
+                    .peers
+                    .request_json::<_, ()>(owner, REFRESH, trunk, PEER_TIMEOUT),
+            );
+        }
+    }
+    for error in join_all(requests).await.into_iter().filter_map(Result::err) {
+        tracing::debug!(%error, "failed to have the owner of a trunk register again");
+    }
+}
+
+pub(super) fn serve(services: &Arc<Services>) {
+    let shared = Arc::clone(services);
+    services.peers.serve_json(REFRESH, move |_, trunk: String| {
+        let (ami, register) = (
+            shared.ami(),
+            Action::new("PJSIPRegister").with("Registration", object_name(&trunk)),
+        );
+        async move {
+            let sent = ami.ok_or("AMI is not connected")?.send(register).await;
+            sent.map(drop).map_err(|why| why.to_string())
+        }
+    });
+    let shared = Arc::clone(services);
+    services.peers.serve_json(STATUS, move |_, trunk: String| {
+        let ami = shared.ami();
+        async move {
+            let status = registration(&ami.ok_or("AMI is not connected")?, &trunk).await;
+            status.map_err(|why| why.to_string())
+        }
+    });
+}
