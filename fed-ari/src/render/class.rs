@@ -26,7 +26,7 @@ pub(super) fn apply(view: &MapView<'_>, user: &User, objects: &mut [Object]) -> 
         set(endpoint, "subscribe_context", &context);
     }
     set(endpoint, "context", CONTEXT);
-    if !class.has(Feature::Transfer) {
+    if !class.has(Feature::Transfer) && !class.has(Feature::Park) {
         set(endpoint, "allow_transfer", "no");
     }
     let diversions = [Feature::Forward, Feature::Transfer]

@@ -232,7 +232,7 @@ fn affected(services: &Services, stale: BTreeSet<Stale>) -> Result<(BTreeSet<Str
                 calls.retain(|call| call.node != services.port.here());
                 remote.push((
                     format!("PJSIP/{id}"),
-                    Lamp::of_calls(&calls).map_or(NO_STATE, Lamp::as_str),
+                    Lamp::of_device(&view, &id, &calls)?.map_or(NO_STATE, Lamp::as_str),
                 ));
             }
         }

@@ -1,6 +1,7 @@
 //! What a busy lamp shows.
 
 use super::{Call, CallState, Slot, Table};
+use crate::ids::DeviceId;
 use crate::kv::StoreError;
 use crate::map::MapView;
 use crate::route::{Dialled, resolve};
@@ -13,7 +14,7 @@ pub enum Lamp {
     Unavailable,
     /// Registered and without a call, or a free parking slot.
     Idle,
-    /// Do-not-disturb is on.
+    /// Do-not-disturb is on, or a phone has as many calls as its `device_state_busy_at`.
     Busy,
     /// Ringing.
     Ringing,
@@ -39,6 +40,25 @@ impl Lamp {
         })
     }
 
+    /// The same for the calls of one device, whose profile may set `device_state_busy_at`.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails.
+    pub fn of_device(view: &MapView<'_>, device: &DeviceId, calls: &[Call]) -> Result<Option<Self>, StoreError> {
+        let answered = calls.iter().filter(|call| call.state != CallState::Ringing).count();
+        if answered > 0 {
+            let profile = view.profile_of(&view.device_options(device)?)?;
+            let limit = profile
+                .options
+                .get("device_state_busy_at")
+                .and_then(|limit| limit.parse().ok());
+            if limit.is_some_and(|limit| (1..=answered).contains(&limit)) {
+                return Ok(Some(Self::Busy));
+            }
+        }
+        Ok(Self::of_calls(calls))
+    }
+
     /// The lamp for a number, user, device or parking slot.
     ///
     /// # Errors
@@ -56,6 +76,11 @@ impl Lamp {
             }
         };
         if let Some(lamp) = Self::of_calls(&table.calls(&devices)) {
+            for device in devices.iter().filter(|_| lamp != Self::RingingInUse) {
+                if Self::of_device(view, device, &table.calls(std::slice::from_ref(device)))? == Some(Self::Busy) {
+                    return Ok(Self::Busy);
+                }
+            }
             return Ok(lamp);
         }
         let do_not_disturb = user.is_some_and(|user| user.value.do_not_disturb);

@@ -7,14 +7,18 @@ use fed_tests::eventually;
 use fed_tests::lab::{Host, Lab, cases::Case};
 use fed_tests::phone::Behaviour;
 
-use crate::support::{DEADLINE, Roles, append_config, cases, restore};
+use crate::support::{DEADLINE, Roles, append_config, cases, in_roles, restore};
 
 pub(crate) const CASES: &[Case] = cases![
     both a_lamp_follows_a_user_at_another_server,
     both own_hints_and_queues_see_calls_at_other_servers,
+    both a_phone_is_busy_everywhere_at_its_device_state_busy_at,
     once a_mailbox_of_app_voicemail_lights_phones_everywhere,
 ];
-pub(crate) const DESTRUCTIVE: &[Case] = cases![once presence_expires_and_returns_with_its_node];
+pub(crate) const DESTRUCTIVE: &[Case] = cases![
+    once presence_expires_and_returns_with_its_node,
+    once lamps_work_where_ami_allows_one_login_for_each_user,
+];
 
 pub(crate) const IDLE: &str = "<state>terminated";
 pub(crate) const RINGING: &str = "<state>early";
@@ -57,6 +61,26 @@ fn a_lamp_follows_a_user_at_another_server(t: &Roles<'_>) -> Result<()> {
         "{report}"
     );
     Ok(())
+}
+
+fn a_phone_is_busy_everywhere_at_its_device_state_busy_at(t: &Roles<'_>) -> Result<()> {
+    let profile = t.name("busy");
+    t.run(&format!("profile add {profile} --set device_state_busy_at=2"))?;
+    let (ann, bob) = (
+        t.user("ann", t.third, "")?,
+        t.user("bob", t.far, &format!("--profile {profile}"))?,
+    );
+    let becomes = |state: &str| {
+        let command = format!("dialplan eval function DEVICE_STATE(PJSIP/{})", bob.id);
+        expect_output(t.near, &command, &format!("Result: {state}"))
+    };
+    let mut first = ann.connect(&bob.number)?;
+    becomes("INUSE")?;
+    let mut second = ann.connect(&bob.number)?;
+    becomes("BUSY")?;
+    second.hang_up()?;
+    becomes("INUSE")?;
+    first.hang_up()
 }
 
 fn own_hints_and_queues_see_calls_at_other_servers(t: &Roles<'_>) -> Result<()> {
@@ -159,4 +183,15 @@ fn presence_expires_and_returns_with_its_node(lab: &mut Lab) -> Result<()> {
     let of_bob = eventually(DEADLINE, || ann.subscribe("dialog", &bob.number))?;
     of_bob.wait_for(IN_USE, DEADLINE)?;
     far_call.hang_up()
+}
+
+fn lamps_work_where_ami_allows_one_login_for_each_user(lab: &mut Lab) -> Result<()> {
+    let host = &mut lab.hosts[1];
+    let file = host.asterisk.etc().join("manager.conf");
+    let text = fs::read_to_string(&file)?.replacen("\n[general]\n", "\n[general]\nallowmultiplelogin=no\n", 1);
+    ensure!(text.contains("\nallowmultiplelogin=no"), "no [general] in {text}");
+    fs::write(file, text)?;
+    host.asterisk.kill()?;
+    restore(lab)?;
+    in_roles(lab, 1, 0, a_lamp_follows_a_user_at_another_server)
 }

@@ -11,6 +11,7 @@ use crate::support::{DEADLINE, Roles, User, cases, isolate, restore};
 pub(crate) const CASES: &[Case] = cases![
     both servers_share_the_slots_of_a_lot,
     both an_attended_park_announces_its_slot_and_the_call_returns,
+    both a_class_may_allow_parking_alone_and_a_refused_transfer_returns,
 ];
 pub(crate) const DESTRUCTIVE: &[Case] = cases![
     once a_server_that_is_cut_off_keeps_parking,
@@ -78,6 +79,27 @@ fn an_attended_park_announces_its_slot_and_the_call_returns(t: &Roles<'_>) -> Re
     park.transfer_to(&incoming)?;
     talk((&ann, ann.incoming()?.rtp()), (&bob, call.rtp()))?;
     call.hang_up()
+}
+
+fn a_class_may_allow_parking_alone_and_a_refused_transfer_returns(t: &Roles<'_>) -> Result<()> {
+    let class = t.name("class");
+    t.run(&format!("class add {class} --feature park"))?;
+    let (ann, bob, cid) = (
+        t.user("ann", t.near, &format!("--service-class {class}"))?,
+        t.user("bob", t.far, "")?,
+        t.user("cid", t.third, "")?,
+    );
+    let slots = add_lot(t, [&ann, &bob], 600)?;
+    for (transferrer, refused) in [(&ann, bob.number.as_str()), (&bob, "*78")] {
+        let mut call = park(&cid, transferrer, refused)?;
+        talk((transferrer, transferrer.incoming()?.rtp()), (&cid, call.rtp()))?;
+        call.hang_up()?;
+    }
+    let lamp = bob.subscribe("dialog", &slots[0])?;
+    let mut parked = park(&cid, &ann, "*70")?;
+    lamp.wait_for(IN_USE, DEADLINE)?;
+    talk((&bob, bob.connect(&slots[0])?.rtp()), (&cid, parked.rtp()))?;
+    parked.hang_up()
 }
 
 fn a_server_that_is_cut_off_keeps_parking(lab: &mut Lab) -> Result<()> {

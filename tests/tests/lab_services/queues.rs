@@ -109,6 +109,14 @@ fn callers_overflow_when_no_member_can_take_them(t: &Roles<'_>) -> Result<()> {
     shows(t.far, &format!("queue show fed-{name}"), "has 1 calls")?;
     hears(&agent, "*46", "agent-loggedoff")?;
     waiting.rtp().wait_prompt(OUTSIDE, DEADLINE)?;
+    waiting.hang_up()?;
+
+    hears(&agent, "*45", "agent-loginok")?;
+    hears(&agent, "*47", "activated")?;
+    let mut waiting = ann.connect(&number)?;
+    shows(t.far, &format!("queue show fed-{name}"), "has 1 calls")?;
+    agent.phone.unregister(agent.server)?;
+    waiting.rtp().wait_prompt(OUTSIDE, DEADLINE)?;
     waiting.hang_up()
 }
 

@@ -23,7 +23,7 @@ type Section = Vec<(&'static str, String)>;
 struct Written {
     section: Section,
     paused: BTreeMap<String, bool>,
-    has_logins: bool,
+    is_staffed: bool,
 }
 
 /// The queues in the file, by id.
@@ -36,7 +36,7 @@ impl QueueFile {
         Ok(Self(ids.map(|id| (id.to_owned(), Written::default())).collect()))
     }
 
-    /// Returns the queues whose callers must rejoin: it deleted or recreated them, or their last member logged out.
+    /// Returns the queues whose callers must rejoin: it deleted or recreated them, or their last member has left.
     pub(super) async fn sync(&mut self, services: &Services, ami: &Ami) -> Result<Vec<String>, Fault> {
         let snapshot = services.port.local();
         let queues: BTreeMap<_, _> = snapshot.view().records::<Queue>()?.into_iter().collect();
@@ -63,15 +63,13 @@ impl QueueFile {
                 *written = Written {
                     section,
                     paused: BTreeMap::new(),
-                    has_logins: written.has_logins,
+                    is_staffed: written.is_staffed,
                 };
             }
             // Logging out pauses the member too: a reload would reset every member's wrap-up time and statistics.
             let present = logged_in(&snapshot.view(), id, queue)?;
-            if std::mem::replace(&mut written.has_logins, !present.is_empty())
-                && present.is_empty()
-                && super::overflows(queue)
-            {
+            let is_staffed = !super::overflows(queue) || !super::is_deserted(&snapshot, id, queue)?;
+            if std::mem::replace(&mut written.is_staffed, is_staffed) && !is_staffed {
                 dropped.push(id.clone());
             }
             for member in &queue.member {

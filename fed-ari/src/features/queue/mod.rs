@@ -3,9 +3,12 @@
 mod agents;
 mod file;
 
+use std::collections::BTreeSet;
+
 use fed_core::{
     call::{Destination, Origin},
-    ids::UserId,
+    event::Change,
+    ids::{DeviceId, UserId},
     kinds::{Kind, Music, Queue, Schema, UserOptions},
     services::logged_in,
 };
@@ -114,6 +117,17 @@ async fn left(cx: &mut Context<'_>) -> Result<Step> {
     cx.pass_on(queue, Origin::Overflow, Ending::UNAVAILABLE).await
 }
 
+/// The devices whose registrations decide whether a queue overflows.
+fn overflow_phones(snapshot: &MapSnapshot) -> Result<BTreeSet<DeviceId>> {
+    let (view, mut phones) = (snapshot.view(), BTreeSet::new());
+    for (_, queue) in view.records::<Queue>()? {
+        for member in queue.value.member.iter().filter(|_| overflows(&queue.value)) {
+            phones.extend(view.device_ids_of(&UserId::new(member)?)?);
+        }
+    }
+    Ok(phones)
+}
+
 async fn keep(services: &Services, router: &Router) -> Result {
     if services.ari.is_none() {
         return std::future::pending().await;
@@ -122,9 +136,13 @@ async fn keep(services: &Services, router: &Router) -> Result {
     let (mut follower, mut file) = (Follower::new(services, &ami), file::QueueFile::open(&ami).await?);
     let kinds = [Queue::NAME, UserOptions::NAME, Music::NAME];
     loop {
+        let phones = overflow_phones(&services.port.local())?;
         let dropped = file.sync(services, &ami).await?;
         hosting::hand_over::<Queue>(services, &ami, router, &dropped).await?;
-        let matters = |change: &_| Follower::is_of(change, &kinds) || Follower::moves_hosts(change);
+        let matters = |change: &Change| match change {
+            Change::Bound { binding } | Change::Unbound { binding, .. } => phones.contains(&binding.device),
+            _ => Follower::is_of(change, &kinds) || Follower::moves_hosts(change),
+        };
         if !follower.next(hosting::recheck(services)?, matters).await {
             return Ok(());
         }

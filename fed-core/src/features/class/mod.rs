@@ -175,11 +175,6 @@ fn apply(
     if emergency_numbers(view)?.find(number).is_some() {
         return Ok((true, format!("does not apply to the emergency number {shown}")));
     }
-    let needed = match origin {
-        Origin::Forwarded => Some(Feature::Forward),
-        Origin::Transferred => Some(Feature::Transfer),
-        _ => None,
-    };
     let code = Code::parse(view, number)?;
     let holder = view.record_of_number(&Number::stored(number.to_owned()))?;
     let entry = holder.as_ref().and_then(Entry::of);
@@ -188,6 +183,12 @@ fn apply(
     let invoked = code
         .and_then(|(code, _)| code.feature)
         .or(internal.and_then(|entry| entry.feature));
+    let needed = match origin {
+        Origin::Forwarded => Some(Feature::Forward),
+        // Phones park by a transfer.
+        Origin::Transferred if invoked != Some(Feature::Park) => Some(Feature::Transfer),
+        _ => None,
+    };
     if let Some(missing) = [needed, invoked, entry.and_then(|entry| entry.feature)]
         .into_iter()
         .flatten()
