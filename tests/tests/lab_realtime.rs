@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use fed_tests::eventually;
 use fed_tests::lab::cases::{self, Case};
 use fed_tests::lab::{Host, Lab, Provisioning, Version, run};
-use fed_tests::phone::{Phone, Transport};
+use fed_tests::phone::{Behaviour, Phone, Transport};
 
 const DEADLINE: Duration = Duration::from_secs(40);
 
@@ -33,7 +33,7 @@ fn main() -> ExitCode {
             message_counts_are_published_only_for_loaded_devices,
             only_asterisk_reads_the_file_and_logs_no_digest,
             phones_register_and_call_without_fed_node,
-            switching_in_either_direction_keeps_registrations,
+            switching_in_either_direction_keeps_registrations_and_lamps,
         ],
     )
 }
@@ -180,20 +180,35 @@ fn profiles_apply_and_rejected_options_are_reported(lab: &mut Lab, at: usize) ->
     command(host, &format!("user remove {id} --yes")).map(drop)
 }
 
+fn leave_messages(caller: &Phone, host: &Host, owners: &[Phone]) -> Result<()> {
+    let calls = owners
+        .iter()
+        .map(|owner| caller.call(host.sip(), &format!("3{}", owner.id())));
+    let mut calls = calls.collect::<Result<Vec<_>>>()?;
+    calls
+        .iter_mut()
+        .try_for_each(|call| call.wait_answer(DEADLINE).map(drop))?;
+    let mut enough = Vec::new();
+    for call in &calls {
+        call.rtp().wait_prompt("beep", DEADLINE)?;
+        enough.push(call.rtp().sent() + 75);
+    }
+    calls.iter_mut().zip(enough).try_for_each(|(call, enough)| {
+        eventually(DEADLINE, || {
+            (call.rtp().sent() >= enough)
+                .then_some(())
+                .context("the phone is silent")
+        })?;
+        call.hang_up()
+    })
+}
+
 fn message_counts_are_published_only_for_loaded_devices(lab: &mut Lab, at: usize) -> Result<()> {
     let (caller, id) = (add(lab, at, 7)?, format!("28{at}"));
     lab.add_user(at, &id, &["--number", &format!("3{id}"), "--mailbox", "1"])?;
     let phone = lab.phone_of(&id, Transport::Udp)?;
     let (host, other) = (&lab.hosts[at], &lab.hosts[1 - at]);
-    let mut call = caller.call(other.sip(), &format!("3{id}"))?;
-    call.wait_answer(DEADLINE)?;
-    call.rtp().wait_prompt("beep", DEADLINE)?;
-    let enough = call.rtp().sent() + 75;
-    eventually(DEADLINE, || {
-        ensure!(call.rtp().sent() >= enough, "the phone is silent");
-        Ok(())
-    })?;
-    call.hang_up()?;
+    leave_messages(&caller, other, std::slice::from_ref(&phone))?;
     let lamp = phone.subscribe(other.sip(), "message-summary", &id)?;
     lamp.wait_for("Voice-Message: 1/0", DEADLINE)?;
 
@@ -252,9 +267,18 @@ fn phones_register_and_call_without_fed_node(lab: &mut Lab, at: usize) -> Result
     lab.wait_healthy(DEADLINE)
 }
 
-fn switching_in_either_direction_keeps_registrations(lab: &mut Lab, at: usize) -> Result<()> {
+fn switching_in_either_direction_keeps_registrations_and_lamps(lab: &mut Lab, at: usize) -> Result<()> {
     let phone = add(lab, at, 6)?;
     lab.register(&phone, at)?;
+    // More than the tracker lists at once.
+    let mut owners = Vec::new();
+    for id in (0..9).map(|count| format!("29{count}{at}")) {
+        lab.add_user(at, &id, &["--number", &format!("3{id}"), "--mailbox", "1"])?;
+        let owner = lab.phone_of(&id, Transport::Udp)?;
+        owner.behave(Behaviour::Refuse(486));
+        lab.register(&owner, at)?;
+        owners.push(owner);
+    }
     for mode in [Provisioning::Push, Provisioning::Realtime] {
         let host = &mut lab.hosts[at];
         let report = host.install_provisioning(mode)?;
@@ -271,6 +295,12 @@ fn switching_in_either_direction_keeps_registrations(lab: &mut Lab, at: usize) -
             exists == (mode == Provisioning::Realtime),
             "{mode:?}: the file exists: {exists}"
         );
+    }
+    leave_messages(&phone, &lab.hosts[at], &owners)?;
+    for owner in &owners {
+        owner
+            .wait_request("NOTIFY", "Voice-Message: 1/0", DEADLINE)
+            .context(owner.id().to_owned())?;
     }
     Ok(())
 }

@@ -3,7 +3,7 @@
 use std::{collections::HashSet, sync::Arc};
 
 use parking_lot::Mutex;
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedMutexGuard, mpsc};
 
 use super::{AriClient, AriError, AriEvent, ContactStatus, Fields, ObjectType, event::endpoint_of};
 use crate::realtime::{CANARY, DatabaseError, Row, Store, tables};
@@ -27,14 +27,21 @@ pub(super) struct Realtime {
     listener: Mutex<Option<Listener>>,
     /// See [`AriClient::loaded_endpoints`].
     loads: Mutex<Option<mpsc::UnboundedSender<String>>>,
+    /// See [`AriClient::lock_listing`].
+    listing: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl AriClient {
     /// Enables realtime provisioning through `store`, for whenever its file exists and Asterisk reads it.
     #[must_use]
     pub fn with_realtime(mut self, store: Arc<Store>) -> Self {
-        let (listener, loads) = Default::default();
-        self.realtime = Some(Arc::new(Realtime { store, listener, loads }));
+        let (listener, loads, listing) = Default::default();
+        self.realtime = Some(Arc::new(Realtime {
+            store,
+            listener,
+            loads,
+            listing,
+        }));
         self
     }
 
@@ -53,6 +60,12 @@ impl AriClient {
 
     pub(crate) fn store(&self) -> Option<&Arc<Store>> {
         self.realtime.as_ref().map(|realtime| &realtime.store)
+    }
+
+    /// The tracker holds this lock while Asterisk's listing of endpoints is incomplete. A module that is reloaded
+    /// meanwhile would forget the others.
+    pub(crate) async fn lock_listing(&self) -> Option<OwnedMutexGuard<()>> {
+        Some(Arc::clone(&self.realtime.as_ref()?.listing).lock_owned().await)
     }
 
     pub(crate) fn listen(&self, listener: Option<Listener>) {

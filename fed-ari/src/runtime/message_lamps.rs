@@ -159,6 +159,7 @@ pub(super) async fn run(
         }
         // Only a reload makes Asterisk notice an endpoint's changed `mailboxes`. It notifies nobody; republishing does.
         if subscribed {
+            let _complete = ari.lock_listing().await;
             ari.reload_module("res_pjsip_mwi.so").await?;
         }
     }

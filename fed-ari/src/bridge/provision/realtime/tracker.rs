@@ -14,7 +14,7 @@ use fed_core::ids::{DeviceId, Revision};
 use futures::future::try_join_all;
 use parking_lot::Mutex;
 use tokio::{
-    sync::{broadcast, mpsc, watch},
+    sync::{OwnedMutexGuard, broadcast, mpsc, watch},
     time::{sleep, timeout},
 };
 
@@ -62,6 +62,8 @@ pub(crate) struct Tracker {
     changes: broadcast::Receiver<Arc<Vec<RowKey>>>,
     /// Endpoints to track when there are no arrivals.
     backlog: BTreeSet<String>,
+    /// Held during a batch, and while there is a backlog.
+    listing: Option<OwnedMutexGuard<()>>,
 }
 
 impl Tracker {
@@ -111,6 +113,7 @@ impl Tracker {
             touched,
             changes,
             backlog: BTreeSet::new(),
+            listing: client.lock_listing().await,
         };
         let mut backlog: BTreeSet<String> = tracker.loaded.lock().iter().cloned().collect();
         backlog.retain(|id| !tracked.contains(id) || tracker.device(id).is_none());
@@ -120,7 +123,11 @@ impl Tracker {
 
     pub(crate) async fn run(mut self) -> BridgeFault {
         loop {
+            self.listing.take_if(|_| self.backlog.is_empty());
             let batch = self.next_batch().await;
+            if self.listing.is_none() {
+                self.listing = self.client.lock_listing().await;
+            }
             while let Err(error) = self.track(&batch).await {
                 tracing::warn!(%error, "failed to track realtime devices; retrying");
                 // The link ends by itself if Asterisk is gone.
