@@ -33,6 +33,9 @@ const REROUTES: usize = 2;
 const PRE_DIAL: &str = "ib(fed-leg^s^1)";
 const PLAIN: &str = "i";
 
+/// The dial string of each device that is registered at this Asterisk.
+type Contacts = HashMap<DeviceId, String>;
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Request {
     /// A call to a number.
@@ -148,7 +151,10 @@ pub(super) async fn answer(
         again: false,
     };
     let decide = async |channel: &mut dyn Channel, ask: &Ask| {
-        let complete = |decision: &mut Dialling| leg_variables(router, &snapshot, &source, &caller, decision);
+        let complete = |decision: &mut Dialling, contacts: &mut Contacts| {
+            let members = isolate_members(&snapshot.view(), decision, contacts);
+            [members, leg_variables(router, &snapshot, &source, &caller, decision)].concat()
+        };
         let mut set = decide(router, channel, ask, &source, snapshot.clone(), complete).await?;
         if is_from_trunk && dials(&set) {
             // A second stage only stands in for a device that has moved on.
@@ -201,14 +207,14 @@ pub(super) async fn decide(
     ask: &Ask,
     source: &Source,
     snapshot: MapSnapshot,
-    complete: impl Fn(&mut Dialling) -> Variables,
+    complete: impl Fn(&mut Dialling, &mut Contacts) -> Variables,
 ) -> io::Result<Variables> {
     let (mut decision, noting) = router.answer(ask, source, snapshot).await;
     let (mut devices, mut retry) = (decision.devices(), in_vain(ask));
     let (mut found, ()) = tokio::join!(registered(router, channel, &devices), noting.done());
     loop {
-        let further = complete(&mut decision);
-        let contacts = found?;
+        let mut contacts = found?;
+        let further = complete(&mut decision, &mut contacts);
         let told = render(
             &decision,
             &contacts.iter().map(|(device, dial)| (device, dial.clone())).collect(),
@@ -224,11 +230,7 @@ pub(super) async fn decide(
 }
 
 /// The dial strings of those devices that are registered at this Asterisk now.
-async fn registered(
-    router: &Router,
-    channel: &mut dyn Channel,
-    devices: &[DeviceId],
-) -> io::Result<HashMap<DeviceId, String>> {
+async fn registered(router: &Router, channel: &mut dyn Channel, devices: &[DeviceId]) -> io::Result<Contacts> {
     let (drivers, mut answer) = (router.drivers(), String::new());
     for question in questions(devices).into_iter().filter(|_| drivers.has_pjsip()) {
         answer.extend(channel.evaluate(&[question]).await?);
@@ -251,6 +253,22 @@ async fn registered(
         }
     }
     Ok(found)
+}
+
+/// Gives each local phone a `Dial` of its own if several users ring together, because a 302 restarts the `Dial`.
+fn isolate_members(view: &MapView<'_>, decision: &Dialling, contacts: &mut Contacts) -> Variables {
+    if decision.stages().iter().all(|stage| stage.legs().len() < 2) || !rings_several_users(view, decision) {
+        return Vec::new();
+    }
+    let isolate = |(device, dial): (&DeviceId, &mut String)| {
+        let own = std::mem::replace(dial, format!("Local/{device}@fed-member"));
+        (format!("_FED_MEMBER_{device}"), own)
+    };
+    contacts
+        .iter_mut()
+        .filter(|(_, dial)| !dial.is_empty())
+        .map(isolate)
+        .collect()
 }
 
 /// Chooses the options of `Dial`, and the hold music. Without the pre-dial handler, the call id travels in the URI.

@@ -52,7 +52,7 @@ pub(crate) enum Gesture {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Model {
     pub(crate) lines: BTreeMap<LineId, Line>,
-    /// The lines that dialled a person or the group, and whose call has kept its two parties.
+    /// The lines whose call has lasted as long as they have, and has not been joined with another call.
     pub(crate) plain: BTreeSet<LineId>,
     forwards: BTreeMap<Party, Party>,
     clock: usize,
@@ -95,7 +95,10 @@ impl Model {
             Verb::Call(target) => {
                 require(active.is_none() && self.is_free(party))?;
                 let id = self.add(party, State::Menu, true);
-                if matches!(target, Target::Person(_) | Target::Group) {
+                if matches!(
+                    target,
+                    Target::Person(_) | Target::Group | Target::Queue(_) | Target::Menu
+                ) {
                     self.plain.insert(id);
                 }
                 self.dial(id, target)?;
@@ -125,7 +128,11 @@ impl Model {
             }
             Verb::Blind(target) => {
                 let id = active.or(held).filter(|_| is_internal)?;
+                let plain = self.plain.clone();
                 let other = self.leave(id)?;
+                if plain.contains(&other) && !matches!(target, Target::Park | Target::Room(_)) {
+                    self.plain.insert(other);
+                }
                 self.transfer(other, party, target)?;
                 Gesture::Blind(id, target)
             }
@@ -217,10 +224,7 @@ impl Model {
         };
         match self.lines[&caller].state {
             _ if !self.find(|line| line.state == State::Ringing(caller)).is_empty() => {}
-            State::Calling { has_mailbox: true } => {
-                self.plain.remove(&caller);
-                self.put(caller, State::Mailbox);
-            }
+            State::Calling { has_mailbox: true } => self.put(caller, State::Mailbox),
             State::Calling { .. } => self.end(caller),
             _ => {}
         }

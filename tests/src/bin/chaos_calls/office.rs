@@ -24,6 +24,8 @@ pub(crate) struct Office<'a> {
     pub(crate) index: u8,
     /// The same phone for every sequence, because the servers know its address.
     pub(crate) provider: Phone,
+    /// Whether its servers have the table `cdr_calls`.
+    pub(crate) has_records: bool,
     _provider_network: Namespace,
 }
 
@@ -34,6 +36,7 @@ impl<'a> Office<'a> {
             lab,
             index,
             provider: Phone::new(&network, ip, "provider", "none", Transport::Udp)?,
+            has_records: lab.hosts.len() == SERVERS && has_menus(lab)?,
             _provider_network: network,
         })
     }

@@ -1,7 +1,8 @@
 //! Plays a plan with real phones.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::thread::sleep;
+use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail};
 use fed_tests::eventually;
@@ -32,7 +33,11 @@ pub(crate) struct Run<'a> {
 
 /// Returns the first failure, with the number of steps that were played.
 pub(crate) fn play(office: &Office<'_>, lamps: &Lamps, plan: &Plan) -> Result<Option<(usize, Failure)>> {
+    let second = UNIX_EPOCH.elapsed()?.as_secs();
     let mut run = Run::new(office, lamps, plan)?;
+    // Records have whole seconds, and those of the previous sequence must not count for this one. Asterisk's
+    // clock for call ids lags by a timer tick.
+    sleep(Duration::from_millis(second * 1_000 + 1_020).saturating_sub(UNIX_EPOCH.elapsed()?));
     let mut failure = None;
     for (count, action) in (1..).zip(&plan.steps) {
         let (next, gesture) = run

@@ -1,17 +1,17 @@
-//! Checks the call records of the calls that kept their two parties.
+//! Checks that no call has two rows in `cdr_calls`, and the talk time of the calls that were not joined with others.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use anyhow::Result;
-use fed_tests::lab::all_objects;
+use serde::Deserialize;
 
-use crate::action::Party;
+use crate::action::{Party, Target};
 use crate::check::{Failure, Promise, expect, within_deadline};
 use crate::model::LineId;
 use crate::play::Run;
 
-/// Records have whole seconds, and a call may have several.
+/// Records have whole seconds.
 const TOLERANCE_S: f64 = 2.0;
 
 /// A call as its caller timed it.
@@ -44,63 +44,51 @@ impl Placed {
     }
 }
 
-/// The records with one call id, at the server where the call began.
-#[derive(Debug, Default)]
+/// A row of `cdr_calls`.
+#[derive(Debug, Deserialize)]
 struct Recorded {
-    /// The channel, the dialled number and the start of each.
-    origins: Vec<(String, String, f64)>,
+    started: f64,
+    caller: String,
+    dialled: Option<String>,
     billsec: f64,
 }
 
 impl Run<'_> {
     pub(crate) fn check_records(&self, plain: &BTreeSet<LineId>) -> Result<(), Failure> {
-        let calls = plain.iter().filter_map(|id| self.placed.get(id));
-        let calls = Vec::from_iter(calls.filter_map(|call| Some((call, call.talked?.as_secs_f64()))));
-        let Some((first, _)) = calls.first().filter(|_| !self.office.is_control()) else {
+        let Some(first) = self.placed.values().next().filter(|_| self.office.has_records) else {
             return Ok(());
         };
         within_deadline(Duration::ZERO, || {
-            let recorded = self.recorded(first.started - TOLERANCE_S);
-            let recorded = recorded.map_err(|why| Failure::new(Promise::Records, format!("{why:#}")))?;
-            calls.iter().try_for_each(|(call, talked)| {
-                let channel = match call.caller {
-                    Party::Outsider => format!("PJSIP/fed-line-{}-", self.office.id("")),
-                    caller => format!("PJSIP/{}-", self.office.id(caller)),
-                };
-                let is_origin = |(name, dialled, started): &(String, String, f64)| {
-                    name.starts_with(&channel)
-                        && *dialled == call.dialled
-                        && (started - call.started).abs() < TOLERANCE_S
-                };
-                let found = recorded.values().filter(|of| of.origins.iter().any(is_origin));
-                let seconds = Vec::from_iter(found.map(|of| of.billsec));
-                let holds = seconds.iter().any(|seconds| (seconds - talked).abs() < TOLERANCE_S);
-                expect(holds, Promise::Records, || {
-                    format!(
-                        "{} talked to {} for {talked:.1} s, but the records have {seconds:?}",
-                        call.caller, call.dialled
-                    )
-                })
-            })
+            let recorded = self.recorded(first.started.floor());
+            let mut rows = recorded.map_err(|why| Failure::new(Promise::Records, format!("{why:#}")))?;
+            expect(rows.len() <= self.placed.len(), Promise::Records, || {
+                format!("{} calls have more records: {rows:?}", self.placed.len())
+            })?;
+            let calls = plain.iter().filter_map(|id| self.placed.get(id));
+            for (call, talked) in calls.filter_map(|call| Some((call, call.talked?.as_secs_f64()))) {
+                let found = rows.iter().position(|row| {
+                    row.caller == self.office.number(Target::Person(call.caller))
+                        && row.dialled.as_ref() == Some(&call.dialled)
+                        && (row.started - call.started).abs() < TOLERANCE_S
+                        && (row.billsec - talked).abs() < TOLERANCE_S
+                });
+                let (caller, dialled, started) = (call.caller, &call.dialled, call.started);
+                let seen =
+                    || format!("{caller} called {dialled} at {started:.1} for {talked:.1} s; recorded: {rows:?}");
+                rows.remove(found.ok_or_else(|| Failure::new(Promise::Records, seen()))?);
+            }
+            Ok(())
         })
     }
 
-    fn recorded(&self, since: f64) -> Result<BTreeMap<String, Recorded>> {
+    fn recorded(&self, since: f64) -> Result<Vec<Recorded>> {
+        let callers = Party::ALL.map(|party| format!("'{}'", self.office.number(Target::Person(party))));
         let query = format!(
-            "SELECT call_id, channel, dialled, started, billsec FROM cdr \
-             WHERE started >= {since:.0} AND is_origin AND disposition = 'ANSWERED'"
+            "SELECT started, caller_number, dialled, billsec FROM cdr_calls \
+             WHERE started >= {since:.0} AND caller_number IN ({}) ORDER BY 1",
+            callers.join(", ")
         );
-        let (rows, mut calls) = (
-            self.office.host(0).node()?.json(&["sql", &query])?,
-            BTreeMap::<_, Recorded>::new(),
-        );
-        for row in all_objects(&rows["rows"]) {
-            let text = |column: usize| row[column].as_str().unwrap_or_default().to_owned();
-            let call = calls.entry(text(0)).or_default();
-            call.origins
-                .push((text(1), text(2), row[3].as_f64().unwrap_or_default()));
-            call.billsec += row[4].as_f64().unwrap_or_default();
-        }
-        Ok(calls)
+        let mut reply = self.office.host(0).node()?.json(&["sql", &query])?;
+        Ok(serde_json::from_value(reply["rows"].take())?)
     }
 }
