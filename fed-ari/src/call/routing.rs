@@ -312,7 +312,7 @@ fn leg_variables(
     set
 }
 
-/// Whether a remote device has `moh_passthrough`, for which the pre-dial handler signals a hold instead of playing music.
+/// Whether a remote device has `moh_passthrough`, for which the pre-dial handler makes the trunk signal holds.
 fn passes_hold_on(view: &MapView<'_>, decision: &Dialling) -> bool {
     let legs = decision.stages().iter().flat_map(Stage::legs);
     let mut profiles = legs.filter_map(|leg| match leg {
