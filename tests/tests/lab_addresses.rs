@@ -1,14 +1,15 @@
 //! Nodes that reach each other by IPv6 and by name: real Asterisks 22 and 16 at IPv6 addresses, and 22 and 16 whose addresses are names.
 //! A node is known by the address it is reached at, so calls are tried within each kind.
 
+use std::fs;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use fed_tests::both_hear;
 use fed_tests::lab::cases::{self, Case};
 use fed_tests::lab::{Lab, Located, Reached, Version};
 use fed_tests::phone::Transport;
+use fed_tests::{both_hear, eventually};
 
 const SOON: Duration = Duration::from_secs(15);
 
@@ -23,10 +24,16 @@ fn main() -> ExitCode {
             ];
             Lab::start_reached(&hosts, &[])
         },
-        &[Case {
-            name: "calls_connect_both_ways_between_nodes_reached_by_ipv6_and_by_name",
-            body: all_ways,
-        }],
+        &[
+            Case {
+                name: "calls_connect_both_ways_between_nodes_reached_by_ipv6_and_by_name",
+                body: all_ways,
+            },
+            Case {
+                name: "an_iax2_trunk_follows_its_providers_name",
+                body: iax2_name,
+            },
+        ],
     )
 }
 
@@ -70,4 +77,34 @@ fn all_ways(lab: &mut Lab) -> Result<()> {
         }
     }
     lab.expect_no_drift(lab.hosts.len())
+}
+
+/// The name is unknown at first, then has an address, then another.
+fn iax2_name(lab: &mut Lab) -> Result<()> {
+    let (host, password) = (&lab.hosts[2], lab.folder().join("password"));
+    fed_tests::write_private(&password, "iax-secret")?;
+    for line in [
+        "provider add iax --host iax.lab.example --protocol iax2".to_owned(),
+        format!(
+            "trunk add iax --provider iax --node h3 --username pbx --password-file {}",
+            password.display()
+        ),
+    ] {
+        host.node()?.run(&Vec::from_iter(line.split(' ')))?;
+    }
+    let has_peer = |address: &str| {
+        eventually(2 * SOON, || {
+            let peers = host.asterisk.cli("iax2 show peers")?;
+            ensure!(peers.contains("fed-line-iax") && peers.contains(address), "{peers}");
+            Ok(())
+        })
+    };
+    has_peer("")?;
+    let file = host.asterisk.etc().with_file_name("hosts");
+    let others = fs::read_to_string(&file)?;
+    for address in ["10.77.0.98", "10.77.0.99"] {
+        fs::write(&file, format!("{others}{address} iax.lab.example\n"))?;
+        has_peer(address)?;
+    }
+    Ok(())
 }
