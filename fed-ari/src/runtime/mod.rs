@@ -53,12 +53,25 @@ pub(crate) type Fault = Box<dyn std::error::Error + Send + Sync>;
 
 /// The time in an IANA time zone; `None` if this host's database lacks it.
 pub fn local_time(zone: &str) -> Option<LocalTime> {
-    let now = TimeZone::get(zone).ok()?.to_datetime(Timestamp::now());
+    // Debian 13 and Ubuntu 24.04 keep the files of old names in `tzdata-legacy`, but `tzdata` still lists those names.
+    let renamed = || {
+        let source = std::fs::read_to_string("/usr/share/zoneinfo/tzdata.zi").ok()?;
+        TimeZone::get(link_target(&source, zone)?).ok()
+    };
+    let now = TimeZone::get(zone).ok().or_else(renamed)?.to_datetime(Timestamp::now());
     Some(LocalTime::new(
         (now.year() as u16, now.month() as u16, now.day() as u16),
         now.weekday().to_monday_zero_offset() as u8,
         now.hour() as u16 * 60 + now.minute() as u16,
     ))
+}
+
+/// Finds `L TARGET NAME` in the source of the time zone database.
+fn link_target<'a>(source: &'a str, name: &str) -> Option<&'a str> {
+    let mut links = source
+        .lines()
+        .filter_map(|line| line.strip_prefix("L ")?.split_once(' '));
+    Some(links.find(|(_, link)| link.eq_ignore_ascii_case(name))?.0)
 }
 
 /// What the background tasks and AGI handlers of services work with. Every node has one.
@@ -239,5 +252,16 @@ impl Drop for Running {
         if let Some(ami) = self.0.cdr_ami.send_replace(None) {
             ami.close();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn an_old_zone_name_leads_to_the_current_one() {
+        let source =
+            "Z Asia/Kolkata 5:53:28 - LMT 1854 Jun 28\nL Europe/Kyiv Europe/Kiev\nL Asia/Kolkata Asia/Calcutta\n";
+        assert_eq!(super::link_target(source, "Asia/Calcutta"), Some("Asia/Kolkata"));
+        assert_eq!(super::link_target(source, "Asia/Kolkata"), None);
     }
 }
