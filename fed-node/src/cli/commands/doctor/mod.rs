@@ -5,6 +5,7 @@
 
 mod applications;
 mod checks;
+mod config_folder;
 mod emergency;
 mod facts;
 mod probe;

@@ -12,6 +12,7 @@ use crate::install;
 
 const INSTALL: &str = "fed-node asterisk-config --write, then: systemctl restart asterisk";
 const HINTS: &str = "fed-hints";
+const FRAME_TRACE: &str = "func_frame_trace.so";
 
 pub(super) async fn rows(facts: &Facts) -> Vec<Row> {
     let (Ok(config), Some(asterisk)) = (&facts.config, &facts.asterisk) else {
@@ -50,6 +51,16 @@ pub(super) async fn rows(facts: &Facts) -> Vec<Row> {
             "a phone's subscriptions are looked up in its context",
             hints(config, facts),
         ),
+        row(
+            "trunk secrets",
+            "Asterisk's configuration folder holds this node's TLS key and the passwords of IAX2 trunks",
+            super::config_folder::secrets(&config.asterisk.config_dir),
+        ),
+        row(
+            "Asterisk's folder",
+            "fed-node writes queues, hold music and IAX2 trunks there through AMI",
+            super::config_folder::link(&config.asterisk.config_dir),
+        ),
     ]
 }
 
@@ -71,7 +82,13 @@ async fn wiring(config: &Config, asterisk: &AsteriskFacts) -> Finding {
     }
     let mut missing = SERVICE_MODULES.to_vec();
     missing.retain(|needed| !running.iter().any(|module| module == needed));
+    // Certified Asterisk does not build it by default, and fed-node has a substitute.
+    let lacks_frame_trace = missing.contains(&FRAME_TRACE);
+    missing.retain(|module| *module != FRAME_TRACE);
     match missing.first() {
+        None if lacks_frame_trace => ok(format!(
+            "AMI accepts the login; without {FRAME_TRACE}, native RTP bridging and direct media are off"
+        )),
         None => ok("AMI accepts the login, and the modules are running"),
         Some(first) => warn(
             format!("not running: {}", missing.join(", ")),
