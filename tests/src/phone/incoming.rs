@@ -43,6 +43,7 @@ impl Incoming {
             Behaviour::Answer | Behaviour::Ring => (180, "Ringing", own),
             Behaviour::Stall | Behaviour::Ignore => (100, "Trying", own),
             Behaviour::Refuse(status) => (status, "Refused", own),
+            Behaviour::BusyWithReason => (486, "Busy Here", own),
             Behaviour::Redirect(user, address) => (302, "Moved Temporarily", format!("sip:{user}@{address}")),
         };
         let contact = format!("<{contact}>");
@@ -50,6 +51,9 @@ impl Incoming {
         if status == 302 {
             // Without it Asterisk's `rewrite_contact` puts this phone's own address in place of the other.
             answer = answer.with("Record-Route", "<sip:unused.invalid;lr>");
+        }
+        if behaviour == Behaviour::BusyWithReason {
+            answer = answer.with("Reason", "Q.850;cause=17");
         }
         if behaviour != Behaviour::Ignore {
             phone.wire.reply(&answer, &origin)?;

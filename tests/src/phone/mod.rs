@@ -62,6 +62,8 @@ pub enum Behaviour {
     Ignore,
     /// Refuses with this status.
     Refuse(u16),
+    /// Refuses with 486 and a `Reason` header, as providers do.
+    BusyWithReason,
     /// Says that it moved (302), to this user part at this address.
     Redirect(&'static str, SocketAddr),
 }

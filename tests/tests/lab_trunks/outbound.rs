@@ -107,6 +107,8 @@ fn a_failed_trunk_is_skipped_but_a_busy_callee_is_final(t: &Roles<'_>) -> Result
             refused(user.call(&number)?, heard).with_context(|| format!("{sent} for {}", user.id))?;
         }
     }
+    first.phone.behave(Behaviour::BusyWithReason);
+    refused(bob.call(&number)?, 486).context("with a Reason header")?;
     Ok(())
 }
 
