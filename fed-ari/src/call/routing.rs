@@ -70,7 +70,6 @@ struct Caller {
     has_headers: bool,
     /// Whether this is one leg of a call to several users.
     stays_shared: bool,
-    codec: String,
     music: String,
 }
 
@@ -96,7 +95,6 @@ pub(super) async fn answer(
         "FED_FORWARDS",
         "REDIRECTING(to-num)",
         "FED_SHARED",
-        "CHANNEL(audionativeformat)",
         "CHANNEL(musicclass)",
     ];
     let first = if request == Request::Trunk {
@@ -120,7 +118,6 @@ pub(super) async fn answer(
         forwards,
         target,
         shared,
-        codec,
         music,
     ] = values;
     let mut source = Source::new(
@@ -139,7 +136,6 @@ pub(super) async fn answer(
         },
         has_headers: !(headers.is_empty() && forwards.is_empty() && target.is_empty()),
         stays_shared: source.is_shared && (is_from_trunk || source.origin == Origin::Forwarded),
-        codec,
         music,
     };
     let mut ask = Ask {
@@ -301,7 +297,7 @@ fn leg_variables(
             .call_id
             .chars()
             .all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
-        && trunk_keeps_codec(router, &view, &caller.codec).unwrap_or(false);
+        && trunk_keeps_codec(router, &view).unwrap_or(false);
     for (_, dial) in decision.remote_legs().into_iter().filter(|_| is_plain) {
         dial.push_str(&format!("?X-Fed-Call={}", caller.call_id));
     }
@@ -339,15 +335,15 @@ fn rings_several_users(view: &MapView<'_>, decision: &Dialling) -> bool {
     users.next().is_some_and(|first| users.any(|user| user != first))
 }
 
-/// Whether a trunk leg gets the caller's codec without the pre-dial handler. Older versions offer their own order.
-fn trunk_keeps_codec(router: &Router, view: &MapView<'_>, codec: &str) -> Result<bool, StoreError> {
+/// Whether a trunk leg offers only the caller's codec without the pre-dial handler.
+///
+/// Older versions offer all trunk codecs. A Local channel at the other server would then take Opus, and the call would
+/// fail there unless that Asterisk can transcode it.
+fn trunk_keeps_codec(router: &Router, view: &MapView<'_>) -> Result<bool, StoreError> {
     let version = view
         .node(router.port.here())?
         .and_then(|node| node.value.asterisk_version?.parse().ok());
-    if version.is_some_and(|version| Capabilities::of_version(version).has(Feature::CallOfferPreference)) {
-        return Ok(true);
-    }
-    Ok(view.trunk_codecs()?.split(',').next() == Some(codec.trim_matches(['(', ')'])))
+    Ok(version.is_some_and(|version| Capabilities::of_version(version).has(Feature::CallOfferPreference)))
 }
 
 /// The music that the first remote callee's profile chooses. The caller's server plays it when that callee holds.
@@ -378,7 +374,6 @@ mod tests {
             ("FED_LEG_HEADERS", "X-A=1", PRE_DIAL),
             ("FED_FORWARDS", "1", PRE_DIAL),
             ("REDIRECTING(to-num)", "1002", PRE_DIAL),
-            ("CHANNEL(audionativeformat)", "(g722)", PRE_DIAL),
             ("CHANNEL(linkedid)", "a&b", PRE_DIAL),
         ] {
             let mut script = Script::of("ann").with("FED_NAME", "1002").with(variable, value);
@@ -394,6 +389,13 @@ mod tests {
                 "{variable}"
             );
         }
+    }
+
+    #[test]
+    fn asterisk_16_needs_the_pre_dial_handler_to_offer_one_codec() {
+        let office = Office::new();
+        let router = Router::new(std::sync::Arc::new(office.map.port(fed_core::ids::NodeId(2))));
+        assert!(!trunk_keeps_codec(&router, &router.port.local().view()).expect("readable"));
     }
 
     #[tokio::test]

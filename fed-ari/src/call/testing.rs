@@ -47,9 +47,7 @@ impl Script {
             name: format!("PJSIP/{endpoint}-00000001"),
             ..Self::default()
         };
-        let script = script
-            .with("CHANNEL(linkedid)", "7.1")
-            .with("CHANNEL(audionativeformat)", "(ulaw)");
+        let script = script.with("CHANNEL(linkedid)", "7.1");
         script.with("PJSIP_DIAL_CONTACTS(cat,cat)", "PJSIP/cat/sip:cat@192.0.2.9")
     }
 
@@ -158,7 +156,7 @@ impl Office {
                 peer_address: format!("192.0.2.{id}:7401"),
                 client_address: format!("192.0.2.{id}:7400"),
                 sip_address: format!("192.0.2.{id}:5060"),
-                asterisk_version: Some("16.28.0".to_owned()),
+                asterisk_version: Some(if id == 1 { "22.10.1" } else { "16.28.0" }.to_owned()),
                 capabilities: vec![CAPABILITY.to_owned()],
                 state: NodeState::Up,
                 weight: 100,
