@@ -56,7 +56,7 @@ pub const SERVICE_MODULES: &[&str] = &[
 
 /// The AMI events that fed-node receives, by the start of their names.
 const EVENTS: &str = "Newchannel|Newstate|Hold|Unhold|Hangup|ParkedCall|UnParkedCall|ExtensionStatus|MessageWaiting|\
-                      UserEvent|Cdr";
+                      UserEvent|Cdr|AttendedTransfer";
 
 const AMI_PORT: u16 = 5038;
 

@@ -75,7 +75,11 @@ async fn place(cx: &mut Context<'_>) -> Result<Step> {
         }
         let argument = line_argument(&outbound, attempt);
         cx.set("FED_ATTEMPT", &(index + 1).to_string()).await?;
-        if attempts[index..].iter().any(|later| later.trunk != attempt.trunk) {
+        let silent = cx.router.silent();
+        if attempts[index..]
+            .iter()
+            .any(|later| later.trunk != attempt.trunk && !silent.contains(&later.node))
+        {
             progress::limit(cx).await?;
         }
         if attempt.node != here {
@@ -88,7 +92,7 @@ async fn place(cx: &mut Context<'_>) -> Result<Step> {
         }
         cx.set("_FED_LINE", &argument).await?;
         return Ok(Step::Execute(
-            format!("Dial(Local/{0}@fed-line/n,,io({0}))", cx.argument),
+            format!("Dial(Local/{0}@fed-line/nm,,io({0}))", cx.argument),
             then,
         ));
     }
@@ -184,7 +188,7 @@ mod tests {
         office.add_trunk();
         office.put("outbound-route", "all", r#"{"pattern":["555XXXX"],"trunk":["t"]}"#);
         let dial = Step::Execute(
-            "Dial(Local/5550100@fed-line/n,,io(5550100))".to_owned(),
+            "Dial(Local/5550100@fed-line/nm,,io(5550100))".to_owned(),
             Then::ask(CHECKED, Ending::FAILED),
         );
         let (barred, outsider) = (

@@ -85,8 +85,9 @@ impl QueueFile {
     }
 }
 
+/// With option `m` a hold passes through, so that it plays no music into a room.
 fn interface(member: &str) -> String {
-    format!("Local/{member}@fed-agent/n")
+    format!("Local/{member}@fed-agent/nm")
 }
 
 fn section(queue: &Queue) -> Section {

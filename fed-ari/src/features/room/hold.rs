@@ -1,7 +1,7 @@
 //! Keeps hold music out of a room that a call from another server has reached by a transfer or a forward.
 //!
 //! The caller's server plays the music into an ordinary trunk leg, and only signals the hold on a leg to a room (see
-//! `fed-leg`). Here the room's server tells it that an ordinary leg has become one to a room.
+//! `fed-leg`). Here the news that a leg now leads to a room travels back, server by server.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,7 +15,11 @@ use crate::{
 };
 
 const REQUEST: &str = "signal-hold";
-const PEER_TIMEOUT: Duration = Duration::from_secs(1);
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Local channels in a row at one server.
+const MOST_LOCALS: usize = 8;
+/// The variable that marks a leg to a room.
+pub(super) const LEADS_TO_ROOM: &str = "FED_ROOM";
 const CALL_ID: &str = "CHANNEL(pjsip,call-id)";
 
 pub(super) fn serve(services: &Arc<Services>) {
@@ -30,25 +34,74 @@ pub(super) fn serve(services: &Arc<Services>) {
     });
 }
 
-/// Tells the server from which the channel comes, if any.
-pub(super) async fn signal(cx: &mut Context<'_>) -> Result {
-    let endpoint = cx.channel_name().rsplit_once('-').map_or("", |(endpoint, _)| endpoint);
-    let mut nodes = cx.services.live_nodes().into_iter();
-    if let Some(node) = nodes.find(|node| endpoint == format!("PJSIP/{}", trunk(*node))) {
-        let [call_id] = cx.read([CALL_ID]).await?;
-        if let Err(error) = cx
-            .services
-            .peers
-            .request_json::<_, ()>(node, REQUEST, &call_id, PEER_TIMEOUT)
-            .await
-        {
-            tracing::debug!(%node, %error, "the caller's server may play hold music into a room");
+pub(super) async fn signal(cx: &mut Context<'_>) {
+    let signal = async { tell_server(cx.services, &beyond_locals(cx.services, cx.channel_name()).await?).await };
+    if let Err(error) = signal.await {
+        tracing::debug!(%error, "the caller's server may play hold music into a room");
+    }
+}
+
+/// Signals for the parties that attended transfers bring into rooms, because no dialplan runs for those.
+pub(super) async fn follow_transfers(services: &Services) -> Result {
+    let mut events = services.connected().await.events(&["AttendedTransfer"]);
+    while let Some(event) = events.recv().await {
+        for (bridge, near, guest) in [
+            ("SecondBridgeCreator", "TransferTargetChannel", "TransfereeChannel"),
+            ("OrigBridgeCreator", "TransfereeChannel", "TransferTargetChannel"),
+        ] {
+            let signal = async {
+                // Before the transferrer has entered the conference, the guest takes over that channel's variables.
+                let near = Some(event.get(near))
+                    .filter(|near| !near.is_empty())
+                    .unwrap_or(event.get(guest));
+                let near = beyond_locals(services, near).await?;
+                if event.get(bridge) == "ConfBridge" || read(services, &near, LEADS_TO_ROOM).await? == "1" {
+                    tell_server(services, &beyond_locals(services, event.get(guest)).await?).await?;
+                }
+                Result::Ok(())
+            };
+            if let Err(error) = signal.await {
+                tracing::debug!(%error, "the caller's server may play hold music into a room");
+            }
         }
     }
     Ok(())
 }
 
-/// Switches the leg to `node` that has this Call-ID.
+async fn read(services: &Services, channel: &str, name: &str) -> Result<String> {
+    let ami = services.ami().ok_or("AMI is not connected")?;
+    Ok(ami.variable(channel, name).await?)
+}
+
+/// The channel that carries the audio of `channel` to and from its party.
+async fn beyond_locals(services: &Services, channel: &str) -> Result<String> {
+    let mut channel = channel.to_owned();
+    for _ in 0..MOST_LOCALS {
+        let other_half = match channel.rsplit_once(';').filter(|_| channel.starts_with("Local/")) {
+            Some((pair, "1")) => format!("{pair};2"),
+            Some((pair, _)) => format!("{pair};1"),
+            None => break,
+        };
+        channel = read(services, &other_half, "BRIDGEPEER").await?;
+    }
+    Ok(channel)
+}
+
+/// Tells the server at the other end of the channel, if that is a trunk between nodes.
+async fn tell_server(services: &Services, channel: &str) -> Result {
+    let endpoint = channel.rsplit_once('-').map_or("", |(endpoint, _)| endpoint);
+    let mut nodes = services.live_nodes().into_iter();
+    if let Some(node) = nodes.find(|node| endpoint == format!("PJSIP/{}", trunk(*node))) {
+        let call_id = read(services, channel, CALL_ID).await?;
+        services
+            .peers
+            .request_json::<_, ()>(node, REQUEST, &call_id, PEER_TIMEOUT)
+            .await?;
+    }
+    Ok(())
+}
+
+/// Switches the leg to `node` that has this Call-ID, and the legs before it.
 async fn switch_leg(services: &Services, node: NodeId, call_id: &str) -> Result {
     let (Some(ari), Some(ami)) = (&services.ari, services.ami()) else {
         return Err("ARI or AMI is not connected".into());
@@ -58,13 +111,14 @@ async fn switch_leg(services: &Services, node: NodeId, call_id: &str) -> Result 
         if ari.channel_variable(&leg, CALL_ID).await?.as_deref() != Some(call_id) {
             continue;
         }
+        let peer = beyond_locals(services, &read(services, &leg, "BRIDGEPEER").await?).await?;
         // Music that is playing would never be stopped after the switch.
-        let peer = ari.channel_variable(&leg, "BRIDGEPEER").await?.unwrap_or_default();
-        if peer.starts_with("PJSIP/") && ari.channel_variable(&peer, "CHANNEL(rtp,hold)").await?.as_deref() == Some("0")
-        {
-            let action = Action::new("Setvar").with("Channel", &leg);
-            ami.send(action.with("Variable", "PJSIP_MOH_PASSTHROUGH()").with("Value", "yes"))
-                .await?;
+        if peer.starts_with("PJSIP/") && read(services, &peer, "CHANNEL(rtp,hold)").await? == "0" {
+            for (name, value) in [("PJSIP_MOH_PASSTHROUGH()", "yes"), (LEADS_TO_ROOM, "1")] {
+                let action = Action::new("Setvar").with("Channel", &leg);
+                ami.send(action.with("Variable", name).with("Value", value)).await?;
+            }
+            tell_server(services, &peer).await?;
         }
     }
     Ok(())

@@ -18,12 +18,18 @@ pub(super) const FEATURE: Feature = Feature::new(&[
 ])
 .with_task(|services, router| {
     hold::serve(&services);
-    Box::pin(async move { link::repeat("rooms", || keep(&services, &router)).await })
+    Box::pin(async move {
+        tokio::join!(
+            link::repeat("rooms", || keep(&services, &router)),
+            link::repeat("transfers into rooms", || hold::follow_transfers(&services))
+        );
+    })
 });
 
 async fn enter(cx: &mut Context<'_>) -> Result<Step> {
     cx.answer().await?;
-    hold::signal(cx).await?;
+    cx.set(&format!("_{}", hold::LEADS_TO_ROOM), "1").await?;
+    hold::signal(cx).await;
     if let Some(value) = cx.record::<Room>()?.pin
         && !cx
             .has_pin(Pin {
