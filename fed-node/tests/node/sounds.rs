@@ -148,6 +148,9 @@ fn the_http_api_takes_a_file_up_to_its_limit_from_an_operator() {
         assert!(status == 400 && reply.to_string().contains(why), "{status} {reply}");
     }
 
+    let unused = format!("GET /v1/sounds/{}", id(&audio));
+    assert_eq!((reader.send(&unused, "").0, operator.send(&unused, "").0), (404, 200));
+    prints(node, "audit list", "downloaded unused sound audio");
     let record = json!({"audio": id(&audio)}).to_string();
     assert_eq!(operator.send("PUT /v1/records/sound/a", &record).0, 200);
     let download = |id: &str| reader.send(&format!("GET /v1/sounds/{id}"), "");

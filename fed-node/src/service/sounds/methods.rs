@@ -3,6 +3,7 @@
 use fed_core::command::Command;
 use fed_core::kinds::{RecordCommand, Schema, Sound};
 use fed_core::map::MapView;
+use fed_core::records::Role;
 use fed_proto::client as pb;
 use fed_raft::ProposeError;
 
@@ -47,6 +48,22 @@ impl ApiService {
             let (sounds, id) = (&self.0.sounds, &request.audio);
             let path = sounds.store.path(id);
             path.map_err(|why| ServiceError::invalid_argument(why.to_string()))?;
+            // Other audio can be an imported voicemail message.
+            let all = self.read(pb::Consistency::Local as i32, false, |reader| {
+                reader.view.records::<Sound>()
+            });
+            if all
+                .await?
+                .iter()
+                .all(|(_, sound)| sound.value.audio.as_ref() != Some(id))
+            {
+                if !caller.role.holds(Role::Operator) {
+                    return Err(ServiceError::not_found("no sound has this audio"));
+                }
+                self.0
+                    .door
+                    .did(&caller.who, &format!("downloaded unused sound audio {id}"));
+            }
             let wav = sounds.audio(id).await;
             let wav = wav.map_err(|why| ServiceError::not_found(why.to_string()))?;
             Ok(pb::DownloadSoundReply { wav })
