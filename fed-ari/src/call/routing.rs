@@ -11,13 +11,13 @@ use fed_core::{
 };
 
 use super::{
-    Ask, Question, Router, Source, Turn, Variables,
+    Ask, Ending, Question, Router, Source, Turn, Variables,
     channel::{Channel, read},
     contacts,
     dialling::{Dialling, Leg, Stage},
     in_vain,
     router::NORMAL_UNSPECIFIED,
-    variables::{dials, questions, render},
+    variables::{dials, questions, refusal, render},
 };
 use crate::{
     client::{Capabilities, Feature},
@@ -152,6 +152,9 @@ pub(super) async fn answer(
             [members, leg_variables(router, &snapshot, &source, &caller, decision)].concat()
         };
         let mut set = decide(router, channel, ask, &source, snapshot.clone(), complete).await?;
+        if !is_from_trunk && returns_to_forwarder(&source, &set) {
+            return Ok(refusal(Ending::BUSY.cause));
+        }
         if is_from_trunk && dials(&set) {
             // A second stage only stands in for a device that has moved on.
             set.insert(set.len() - 1, ("FED_STAGES".to_owned(), "1".to_owned()));
@@ -249,6 +252,17 @@ async fn registered(router: &Router, channel: &mut dyn Channel, devices: &[Devic
         }
     }
     Ok(found)
+}
+
+/// Whether a member's phone has forwarded a group's call to a group that rings it again, and the others once more.
+fn returns_to_forwarder(source: &Source, set: &Variables) -> bool {
+    let forwarder = source
+        .device
+        .as_ref()
+        .filter(|_| source.is_shared && source.origin == Origin::Forwarded);
+    let stages = set.iter().filter(|(name, _)| name.starts_with("FED_WHO_"));
+    let mut rung = stages.flat_map(|(_, who)| who.split('&'));
+    forwarder.is_some_and(|forwarder| rung.any(|device| device == forwarder.as_str()))
 }
 
 /// Gives each local phone a `Dial` of its own if several users ring together, because a 302 restarts the `Dial`.

@@ -91,7 +91,7 @@ pub(super) fn dials(set: &Variables) -> bool {
     set.last().is_some_and(|(_, action)| action == "dial")
 }
 
-fn refusal(cause: u8) -> Variables {
+pub(super) fn refusal(cause: u8) -> Variables {
     vec![
         ("FED_CAUSE".into(), cause.to_string()),
         ("FED_ACTION".into(), "refuse".into()),

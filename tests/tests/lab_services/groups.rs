@@ -1,12 +1,17 @@
 //! Ring groups.
 
 use anyhow::{Context, Result, ensure};
+use fed_tests::eventually;
 use fed_tests::lab::cases::Case;
+use fed_tests::phone::Behaviour;
 
 use crate::office::{add, explains, ringing_user, takes};
 use crate::support::{DEADLINE, Roles, User, cases};
 
-pub(crate) const CASES: &[Case] = cases![both members_ring_together_in_order_or_in_turn];
+pub(crate) const CASES: &[Case] = cases![
+    both members_ring_together_in_order_or_in_turn,
+    both a_phone_that_forwards_to_its_own_group_rings_nobody_twice,
+];
 
 fn members_ring_together_in_order_or_in_turn(t: &Roles<'_>) -> Result<()> {
     let ann = t.user("ann", t.near, "")?;
@@ -40,4 +45,27 @@ fn members_ring_together_in_order_or_in_turn(t: &Roles<'_>) -> Result<()> {
         call.hang_up()?;
     }
     Ok(())
+}
+
+fn a_phone_that_forwards_to_its_own_group_rings_nobody_twice(t: &Roles<'_>) -> Result<()> {
+    let (ann, cat) = (t.user("ann", t.near, "")?, ringing_user(t, "cat", t.near)?);
+    let (bob, dan) = (t.user("bob", t.near, "")?, t.user("dan", t.far, "")?);
+    let members = [&bob, &cat, &dan].map(|user| format!("--member {}", user.id));
+    let number = &*add(t, "group", &members.join(" "))?.1.leak();
+    for member in [&bob, &dan] {
+        member.phone.behave(Behaviour::Redirect(number, member.server));
+    }
+    let mut call = ann.call(number)?;
+    let _forwarded = [bob.incoming()?, dan.incoming()?];
+    for (host, member) in [(t.near, &bob), (t.far, &dan)] {
+        eventually(DEADLINE, || {
+            let channels = host.asterisk.cli("core show channels concise")?;
+            ensure!(!channels.contains(&format!("/{}", member.id)), "{channels}");
+            Ok(())
+        })?;
+    }
+    takes(&cat, &call, &ann)?;
+    call.wait_answer(DEADLINE)?;
+    ensure!(cat.phone.invites() == 1, "cat got {} calls", cat.phone.invites());
+    call.hang_up()
 }
