@@ -83,6 +83,8 @@ fn all_ways(lab: &mut Lab) -> Result<()> {
 fn iax2_name(lab: &mut Lab) -> Result<()> {
     let (host, password) = (&lab.hosts[2], lab.folder().join("password"));
     fed_tests::write_private(&password, "iax-secret")?;
+    // With this file, chan_iax2 skips a reload if nothing has changed.
+    fs::write(host.asterisk.etc().join("users.conf"), "[general]\n")?;
     for line in [
         "provider add iax --host iax.lab.example --protocol iax2".to_owned(),
         format!(

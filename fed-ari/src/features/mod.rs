@@ -5,7 +5,6 @@
 mod class;
 mod codes;
 mod hosting;
-mod iax_names;
 mod inbound;
 mod menu;
 mod music;
@@ -31,7 +30,6 @@ pub(crate) static ALL: &[Feature] = &[
     class::FEATURE,
     codes::FEATURE,
     hosting::FEATURE,
-    iax_names::FEATURE,
     inbound::FEATURE,
     menu::FEATURE,
     music::FEATURE,

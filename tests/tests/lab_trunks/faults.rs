@@ -29,7 +29,13 @@ fn emergency_calls_use_the_own_site_without_a_quorum_and_without_fed_node(lab: &
         &format!("{:?}", t.run("trunk set h1 --disabled")),
         "110 would have no trunk",
     )?;
+    t.run("trunk add off --provider sip --node h3 --disabled")?;
+    contains(
+        &format!("{:?}", t.run("outbound-route set police --trunk off")),
+        "110 would have no trunk",
+    )?;
     t.run("outbound-route remove police --yes")?;
+    t.run("trunk remove off --yes")?;
     t.run("class add internal --allow 2XXX")?;
     let users = [
         t.user("ann", t.near, "")?,
@@ -86,7 +92,7 @@ fn a_registration_moves_when_its_owner_is_drained_or_killed(lab: &mut Lab) -> Re
             .context(nodes)
     })?;
     t.run(&format!(
-        "trunk add shared --provider sip --username shared {password} --register --caller-id {did}"
+        "trunk add shared --provider sip --username shared {password} --register --overlap --caller-id {did}"
     ))?;
     let (prefix, drained) = (route(t, "--trunk shared")?, registered_at(lab, None)?);
     t.register(&mut ann, &lab.hosts[drained])?;

@@ -63,16 +63,21 @@ fn each_trunk_has_its_own_formats_options_and_hooks(t: &Roles<'_>) -> Result<()>
     incoming.rtp().wait_voice(&ann.phone, DEADLINE)?;
     call.hang_up()?;
 
-    let called = format!("<tel:+{}>", did(t, &format!("--to {}", ann.id))?);
+    let did = did(t, &format!("--to {}", ann.id))?;
+    let called = format!("<sip:%2B{did}@example.org>");
     let call = call_from(t, &spare, "+4940999", "100", &[("P-Called-Party-ID", &called)])?;
     let from = talk(call, &spare.phone, &ann.phone)?;
     contains(&from, &format!("\"via {}\" <sip:9040999@", spare.trunk))?;
 
     let calls = format!(
-        "SELECT direction, trunk, disposition FROM cdr_calls WHERE '{}' IN (caller_device, callee_device) ORDER BY 1",
+        "SELECT direction, dialled, trunk FROM cdr_calls WHERE '{}' IN (caller_device, callee_device) ORDER BY 1",
         ann.id
     );
-    let rows = ["inbound", "outbound"].map(|direction| json!([direction, spare.trunk, "ANSWERED"]));
+    let rows = [
+        ["inbound", &format!("+{did}"), &spare.trunk],
+        ["outbound", &number, &spare.trunk],
+    ]
+    .map(|row| json!(row));
     expect(t, &calls, json!(rows))?;
     let refused = format!(
         "SELECT node, direction, billsec FROM cdr WHERE trunk = '{}'",
@@ -95,6 +100,13 @@ fn a_forwarded_outside_call_presents_its_caller_and_a_diversion(t: &Roles<'_>) -
         has(&incoming, "Diversion", &format!("<sip:+{did}@"))?;
         call.wait_answer(DEADLINE)?;
         call.rtp().wait_voice(&provider.phone, DEADLINE)?;
+        call.hang_up()?;
+
+        let mut call = call_from(t, &provider, "+4940999123", &did, &[("Privacy", "id")])?;
+        let incoming = provider.phone.incoming(DEADLINE)?;
+        has(&incoming, "From", "anonymous")?;
+        has(&incoming, "Privacy", "id")?;
+        call.wait_answer(DEADLINE)?;
         call.hang_up()?;
 
         // An internal number stays inside.

@@ -42,7 +42,10 @@ async fn receive(cx: &mut Context<'_>) -> Result<Step> {
     }
     let decided = destination(&cx.map().view(), &line, &did, &to)?;
     Ok(match decided {
-        Ok(to) if admit(cx, Counted::Trunk, &line.id, line.trunk.max_channels).await? => {
+        Ok((to, matched)) if admit(cx, Counted::Trunk, &line.id, line.trunk.max_channels).await? => {
+            if matched != did {
+                cx.set("CALLERID(dnid)", &matched).await?;
+            }
             Step::Route(to, Origin::Inbound)
         }
         Ok(_) => Step::End(Ending::BUSY),
@@ -53,17 +56,18 @@ async fn receive(cx: &mut Context<'_>) -> Result<Step> {
     })
 }
 
-/// From the user parts of the request URI and of `To`, or the trunk's `did_header`. `Err` holds the reason for refusing the call.
+/// The destination and its DID, from the user parts of the request URI and of `To` or the trunk's `did_header`. `Err`
+/// holds the reason for refusing the call.
 fn destination(
     view: &MapView<'_>,
     line: &Line,
     requested: &str,
     to: &str,
-) -> Result<std::result::Result<Destination, String>> {
+) -> Result<std::result::Result<(Destination, String), String>> {
     // A provider that calls the registered contact names the DID in `To`, or not at all.
     let numbers = match requested == line.username() || requested == "s" {
         true => vec![to, requested, line.trunk.caller_id.as_deref().unwrap_or_default()],
-        false if line.trunk.did_header.is_some() && !to.is_empty() => vec![to],
+        false if line.trunk.did_header.is_some() => vec![to, requested],
         false => vec![requested],
     };
     let clock = |zone: &str| {
@@ -75,9 +79,10 @@ fn destination(
     };
     for did in numbers {
         if let Some(Inbound { id, to, .. }) = Inbound::find(view, did, clock)? {
-            return Ok(to
-                .fault(view)?
-                .map_or(Ok(to), |fault| Err(format!("inbound-route {id}: {fault}"))));
+            return Ok(match to.fault(view)? {
+                None => Ok((to, did.to_owned())),
+                Some(fault) => Err(format!("inbound-route {id}: {fault}")),
+            });
         }
     }
     Ok(Err(

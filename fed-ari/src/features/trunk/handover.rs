@@ -22,11 +22,15 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 const OVERLAP: Duration = Duration::from_secs(12);
 const POLL: Duration = Duration::from_millis(100);
 
+fn is_draining(services: &Services) -> bool {
+    let node = services.port.local().view().node(services.port.here());
+    matches!(node, Ok(Some(node)) if node.value.state == NodeState::Draining)
+}
+
 /// At a drained node, waits until the provider has answered the new owners of `leaving`, so that it always has a contact.
 /// Returns the trunks that it accepted.
 pub(super) async fn overlap(services: &Services, leaving: impl Iterator<Item = &Line>) -> Vec<String> {
-    let port = &*services.port;
-    if !matches!(port.local().view().node(port.here()), Ok(Some(node)) if node.value.state == NodeState::Draining) {
+    if !is_draining(services) {
         return Vec::new();
     }
     let accepted = async |line: &Line| loop {
@@ -50,6 +54,8 @@ pub(super) async fn notify_owners(services: &Services, unregistered: &[String]) 
     for trunk in unregistered {
         if let Ok(Some(line)) = Line::find(&*services.port, trunk)
             && let Some(owner) = line.owner.filter(|_| !line.registers)
+            // Without an overlap, a drained node unregisters before its successor registers.
+            && (line.trunk.overlap || !is_draining(services))
         {
             requests.push(
                 services

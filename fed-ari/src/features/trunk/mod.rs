@@ -3,11 +3,16 @@
 mod handover;
 mod health;
 mod iax;
+mod iax_names;
 mod limit;
 mod line;
 mod sip;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 
 use fed_core::{
     event::Change,
@@ -35,6 +40,7 @@ pub(super) const FEATURE: Feature = Feature::new(&[]).with_task(|services, route
     Box::pin(async move {
         tokio::join!(
             link::repeat("trunks", || keep(&services, &router)),
+            link::repeat("lookups of IAX2 providers", || iax_names::follow(&services)),
             health::poll(&services)
         );
     })
@@ -49,6 +55,7 @@ struct State {
     /// Why Asterisk does not hold a trunk, by its id.
     faults: Mutex<BTreeMap<String, String>>,
     health: Mutex<Vec<TrunkHealth>>,
+    is_iax_stale: AtomicBool,
 }
 
 /// Uses the AMI connection that opens before the devices are pushed, so that emergency calls work early.
@@ -65,8 +72,13 @@ async fn keep(services: &Services, router: &Router) -> Result<(), Fault> {
             .into_iter()
             .filter(|line| !line.trunk.disabled);
         let (iax, sip): (Vec<_>, Vec<_>) = lines.partition(|line| line.provider.is_iax2());
+        if services.state::<State>().is_iax_stale.swap(false, Ordering::Relaxed) {
+            file = IaxFile::default();
+        }
         let mut faults = file.sync(&ami, &iax).await?;
-        let leaving = sip.iter().filter(|line| !line.registers && objects.registers(&line.id));
+        let leaving = sip
+            .iter()
+            .filter(|line| line.trunk.overlap && !line.registers && objects.registers(&line.id));
         let taken_over = handover::overlap(services, leaving).await;
         let mut unregistered = objects.sync(ari, Some(&ami), &sip, &router.relay_key()?).await?;
         unregistered.retain(|trunk| !taken_over.contains(trunk));

@@ -7,7 +7,7 @@ use ipnet::IpNet;
 use super::Index;
 use super::index::Shape;
 use crate::call::Objection;
-use crate::features::outbound::{emergency_routes, is_internal};
+use crate::features::outbound::{Outbound, emergency_routes, is_internal};
 use crate::ids::DeviceId;
 use crate::kinds::{InboundRoute, Kind, OutboundRoute, Provider, RecordRef, Schema, Trunk};
 use crate::kv::StoreError;
@@ -24,6 +24,12 @@ const SEARCH_LIMIT: usize = 200;
 /// [`StoreError`] when the store fails.
 pub fn objection(view: &MapView<'_>, record: &RecordRef) -> Objection {
     let id = record.id.as_str();
+    if [OutboundRoute::NAME, Trunk::NAME].contains(&record.kind)
+        && has_disabled_trunk(view)?
+        && let Some(why) = strands_emergency(view, record)?
+    {
+        return Ok(Some(why));
+    }
     match record.kind {
         OutboundRoute::NAME => never_matches(
             view,
@@ -37,6 +43,32 @@ pub fn objection(view: &MapView<'_>, record: &RecordRef) -> Objection {
         Trunk::NAME => trunks(view, record),
         _ => Ok(None),
     }
+}
+
+/// Spares a large import of routes the search for the emergency routes.
+fn has_disabled_trunk(view: &MapView<'_>) -> Result<bool, StoreError> {
+    let bodies = view.record_bodies(Schema::of::<Trunk>(), "", usize::MAX)?;
+    Ok(bodies.iter().any(|(_, trunk)| trunk.value.contains_key("disabled")))
+}
+
+/// Whether this route or trunk leaves an emergency number with only disabled trunks.
+fn strands_emergency(view: &MapView<'_>, record: &RecordRef) -> Objection {
+    for (number, Outbound { id, route, .. }) in emergency_routes(view)? {
+        let mut is_involved = *record == RecordRef::new(OutboundRoute::NAME, &id);
+        let mut has_trunk = false;
+        for (_, trunk, _) in route.shares() {
+            is_involved |= *record == RecordRef::new(Trunk::NAME, trunk);
+            has_trunk |= view
+                .sealed_record::<Trunk>(trunk)?
+                .is_none_or(|trunk| !trunk.value.disabled);
+        }
+        if is_involved && !has_trunk {
+            return Ok(Some(format!(
+                "the emergency number {number} would have no trunk: outbound-route {id} needs one that is not disabled"
+            )));
+        }
+    }
+    Ok(None)
 }
 
 fn never_matches(view: &MapView<'_>, index: Index, patterns: &[String]) -> Objection {
@@ -143,15 +175,6 @@ fn trunks(view: &MapView<'_>, record: &RecordRef) -> Objection {
         }
         if *is_iax2 && let Some(rule) = iax2_rule(view, trunk)? {
             return Ok(Some(format!("the IAX2 trunk {id} needs {rule}")));
-        }
-        for (number, outbound) in emergency_routes(view)?.iter().filter(|_| is_trunk && trunk.disabled) {
-            let uses = |id: &str| outbound.route.shares().any(|(_, used, _)| used == id);
-            if uses(id) && !all.iter().any(|(other, _, trunk)| uses(other) && !trunk.disabled) {
-                return Ok(Some(format!(
-                    "the emergency number {number} would have no trunk: first add another to outbound-route {}",
-                    outbound.id
-                )));
-            }
         }
         for (other, other_is_iax2, rival) in all.iter().filter(|(other, ..)| other != id) {
             if other.eq_ignore_ascii_case(id) {

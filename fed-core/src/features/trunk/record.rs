@@ -52,6 +52,8 @@ pub struct Trunk {
     pub did_header: Option<String>,
     /// Whether a forwarded outside call presents its caller, and the forwarding user in `Diversion`.
     pub diversion: bool,
+    /// Whether a drained node unregisters only after its successor has registered.
+    pub overlap: bool,
     /// A dialplan context that runs as a subroutine for each inbound call.
     pub inbound_hook: Option<String>,
     /// The same on each outbound leg, except in an emergency.
@@ -78,6 +80,7 @@ impl Default for Trunk {
             rewrite_inbound: Vec::new(),
             did_header: None,
             diversion: false,
+            overlap: false,
             inbound_hook: None,
             outbound_hook: None,
         }
@@ -232,6 +235,12 @@ impl Kind for Trunk {
             "Forwarded outside calls present their caller, with a Diversion header",
         ),
         Field::new(
+            "overlap",
+            Boolean,
+            9,
+            "Drain without a gap; the provider must unregister contacts one by one",
+        ),
+        Field::new(
             "inbound_hook",
             Text,
             9,
@@ -247,7 +256,7 @@ impl Kind for Trunk {
     const EXAMPLE: &'static str = concat!(
         r#"{"auth_name":"login","caller_id":"+12025550100","did_header":"To","disabled":true,"diversion":true,"#,
         r#""expiry":300,"inbound_hook":"in","max_channels":10,"node":["n1"],"options":{"dtmf_mode":"info"},"#,
-        r#""outbound_hook":"out","password":"secret","provider":"example","register":true,"#,
+        r#""outbound_hook":"out","overlap":true,"password":"secret","provider":"example","register":true,"#,
         r#""rewrite_caller_id":["+1="],"rewrite_inbound":["+1=91"],"rewrite_number":["+=011"],"#,
         r#""username":"account","zone":["east"]}"#
     );

@@ -11,6 +11,9 @@ use crate::base::{Failure, Outcome};
 use crate::cli::commands::{applications, sound};
 use crate::config::read_secret_file;
 
+/// Further flags of a kind appear only with `--help`.
+const SHORT_HELP_FLAGS: usize = 11;
+
 /// `<kind> <verb> ...`
 #[derive(Debug)]
 pub(crate) struct RecordArgs {
@@ -75,7 +78,11 @@ pub(crate) fn command(schema: &Schema) -> Command {
         .action(ArgAction::SetTrue)
         .help("Print passwords and PINs in clear text, for an import into another federation; needs the role admin");
     let has_map = schema.fields.iter().any(|field| field.ty == FieldType::Map);
-    let edits: Vec<Arg> = schema.fields.iter().map(flag).chain(has_map.then_some(unset)).collect();
+    let flags = || {
+        let all = schema.fields.iter().map(flag).enumerate();
+        all.map(|(index, arg)| arg.hide_short_help(index >= SHORT_HELP_FLAGS))
+    };
+    let edits: Vec<Arg> = flags().chain(has_map.then_some(unset)).collect();
     let any_edit = ArgGroup::new("edits")
         .args(edits.iter().map(Arg::get_id))
         .multiple(true)
@@ -92,9 +99,7 @@ pub(crate) fn command(schema: &Schema) -> Command {
         .subcommand_required(true)
         .arg_required_else_help(true)
         .subcommands([
-            verb("add", "Add one KIND record")
-                .arg(&id)
-                .args(schema.fields.iter().map(flag)),
+            verb("add", "Add one KIND record").arg(&id).args(flags()),
             verb("set", "Change one KIND record; omitted fields keep their values")
                 .override_usage(format!("fed-node {kind} set [OPTIONS] <{id_name}>"))
                 .arg(&id)

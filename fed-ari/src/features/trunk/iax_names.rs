@@ -1,22 +1,16 @@
-//! Reloads `chan_iax2` when the name of an IAX2 provider gets new addresses. It resolves names only at a reload.
+//! Has the IAX2 trunks rewritten when a provider's name gets new addresses. `chan_iax2` resolves names only when it
+//! reloads a changed file.
 
-use std::{collections::BTreeSet, net::IpAddr, time::Duration};
+use std::{collections::BTreeSet, net::IpAddr, sync::atomic::Ordering, time::Duration};
 
 use tokio::{net::lookup_host, time::sleep};
 
-use super::trunk::Line;
-use crate::{
-    call::Feature,
-    runtime::{Fault, Services, link},
-};
-
-pub(super) const FEATURE: Feature = Feature::new(&[]).with_task(|services, _| {
-    Box::pin(async move { link::repeat("lookups of IAX2 providers", || follow(&services)).await })
-});
+use super::{Line, State};
+use crate::runtime::{Fault, Services};
 
 const RESOLVE_EVERY: Duration = Duration::from_secs(10);
 
-async fn follow(services: &Services) -> Result<(), Fault> {
+pub(super) async fn follow(services: &Services) -> Result<(), Fault> {
     let ami = services.connected().await;
     let mut known = BTreeSet::new();
     while !ami.is_closed() {
@@ -30,7 +24,7 @@ async fn follow(services: &Services) -> Result<(), Fault> {
         }
         // A failed lookup causes no reload, so Asterisk keeps the address that it has.
         if !resolved.is_subset(&known) {
-            ami.command("iax2 reload").await?;
+            services.state::<State>().is_iax_stale.store(true, Ordering::Relaxed);
         }
         known = resolved;
         sleep(RESOLVE_EVERY).await;
