@@ -6,6 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use fed_core::ids::NodeId;
+use tokio::time::sleep;
 
 use crate::{
     ami::Action,
@@ -20,6 +21,12 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 const MOST_LOCALS: usize = 8;
 /// The variable that marks a leg to a room.
 pub(super) const LEADS_TO_ROOM: &str = "FED_ROOM";
+const LINK: &str = "Local/_attended@transfer-";
+/// The first member of each room's bridge.
+const ANNOUNCER: &str = "CBAnn/fed-";
+/// The halves of a link enter their bridges just after they are created.
+const LINK_POLL: Duration = Duration::from_millis(50);
+const LINK_POLLS: usize = 20;
 const CALL_ID: &str = "CHANNEL(pjsip,call-id)";
 
 pub(super) fn serve(services: &Arc<Services>) {
@@ -43,25 +50,48 @@ pub(super) async fn signal(cx: &mut Context<'_>) {
 
 /// Signals for the parties that attended transfers bring into rooms, because no dialplan runs for those.
 pub(super) async fn follow_transfers(services: &Services) -> Result {
-    let mut events = services.connected().await.events(&["AttendedTransfer"]);
+    let mut events = services.connected().await.events(&["AttendedTransfer", "Newchannel"]);
     while let Some(event) = events.recv().await {
-        for (bridge, near, guest) in [
-            ("SecondBridgeCreator", "TransferTargetChannel", "TransfereeChannel"),
-            ("OrigBridgeCreator", "TransfereeChannel", "TransferTargetChannel"),
-        ] {
-            let signal = async {
-                // Before the transferrer has entered the conference, the guest takes over that channel's variables.
-                let near = Some(event.get(near))
-                    .filter(|near| !near.is_empty())
-                    .unwrap_or(event.get(guest));
-                let near = beyond_locals(services, near).await?;
-                if event.get(bridge) == "ConfBridge" || read(services, &near, LEADS_TO_ROOM).await? == "1" {
-                    tell_server(services, &beyond_locals(services, event.get(guest)).await?).await?;
-                }
-                Result::Ok(())
-            };
-            if let Err(error) = signal.await {
-                tracing::debug!(%error, "the caller's server may play hold music into a room");
+        let signalled = match (event.event(), event.get("Channel").strip_suffix(";1")) {
+            ("AttendedTransfer", _) => {
+                joined(
+                    services,
+                    event.get("TransfereeChannel"),
+                    event.get("TransferTargetChannel"),
+                )
+                .await
+            }
+            (_, Some(pair)) if pair.starts_with(LINK) => linked(services, pair).await,
+            _ => Ok(()),
+        };
+        if let Err(error) = signalled {
+            tracing::debug!(%error, "the caller's server may play hold music into a room");
+        }
+    }
+    Ok(())
+}
+
+/// Without a target, the transferee has taken over the transferrer's channel with its variables.
+async fn joined(services: &Services, transferee: &str, target: &str) -> Result {
+    let target = if target.is_empty() { transferee } else { target };
+    for (near, guest) in [(target, transferee), (transferee, target)] {
+        if read(services, &beyond_locals(services, near).await?, LEADS_TO_ROOM).await? == "1" {
+            return tell_server(services, &beyond_locals(services, guest).await?).await;
+        }
+    }
+    Ok(())
+}
+
+/// Asterisk joins a guest to a conference at this server by a pair of Local channels. It raises no transfer event if the
+/// transferrer was alone there.
+async fn linked(services: &Services, pair: &str) -> Result {
+    for _ in 0..LINK_POLLS {
+        sleep(LINK_POLL).await;
+        let one = read(services, &format!("{pair};1"), "BRIDGEPEER").await?;
+        let other = read(services, &format!("{pair};2"), "BRIDGEPEER").await?;
+        for (members, guest) in [(&one, &other), (&other, &one)] {
+            if members.contains(ANNOUNCER) && !guest.is_empty() {
+                return tell_server(services, &beyond_locals(services, guest).await?).await;
             }
         }
     }
