@@ -348,3 +348,27 @@ fn a_decision_among_many_prefixes_beside_one_among_a_hundred() {
         many.div_duration_f64(few)
     );
 }
+
+#[test]
+fn an_emergency_route_keeps_a_trunk_that_is_not_disabled() {
+    let mut map = office();
+    let disable = |map: &mut Federation, id| put(map, "trunk", id, json!({"provider": "p", "disabled": true}));
+    let sos = |map: &mut Federation, trunks| {
+        put(
+            map,
+            "outbound-route",
+            "sos",
+            json!({"pattern": ["112"], "trunk": trunks}),
+        )
+    };
+    sos(&mut map, json!(["a", "b"])).unwrap();
+    disable(&mut map, "a").unwrap();
+    assert_eq!(attempts(&map, 1, "112", 0), ["b@2 222"]);
+    assert!(disable(&mut map, "b").unwrap_err().contains("112 would have no trunk"));
+    sos(&mut map, json!(["a", "all"])).unwrap();
+    assert!(
+        sos(&mut map, json!(["a"]))
+            .unwrap_err()
+            .contains("112 would have no trunk")
+    );
+}

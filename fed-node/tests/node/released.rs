@@ -85,7 +85,13 @@ fn a_data_folder_of_an_earlier_version_opens_whole() {
         // Call records stay at their node, so a backup has none.
         if let Ok(then) = fs::read(node.dir.join("call-records")) {
             let then: Value = serde_json::from_slice(&then).unwrap();
-            let now = node.json(&["sql", "SELECT * FROM cdr ORDER BY id"]);
+            // Later columns follow the released ones.
+            let mut now = node.json(&["sql", "SELECT * FROM cdr ORDER BY id"]);
+            for row in now["rows"].as_array_mut().unwrap() {
+                row.as_array_mut()
+                    .unwrap()
+                    .truncate(then["columns"].as_array().unwrap().len());
+            }
             assert!(
                 then["rows"][0] != Value::Null && includes(&now["rows"], &then["rows"]),
                 "{now} was {then}"

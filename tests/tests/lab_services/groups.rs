@@ -60,7 +60,8 @@ fn a_phone_that_forwards_to_its_own_group_rings_nobody_twice(t: &Roles<'_>) -> R
     for (host, member) in [(t.near, &bob), (t.far, &dan)] {
         eventually(DEADLINE, || {
             let channels = host.asterisk.cli("core show channels concise")?;
-            ensure!(!channels.contains(&format!("/{}", member.id)), "{channels}");
+            let mut names = channels.lines().filter_map(|line| line.split('!').next());
+            ensure!(names.all(|name| !name.contains(&member.id)), "{channels}");
             Ok(())
         })?;
     }

@@ -24,18 +24,6 @@ fn emergency_calls_use_the_own_site_without_a_quorum_and_without_fed_node(lab: &
     ] {
         contains(&format!("{taken:?}"), "112 is an emergency number")?;
     }
-    t.run("outbound-route add police --pattern 110 --trunk h1")?;
-    contains(
-        &format!("{:?}", t.run("trunk set h1 --disabled")),
-        "110 would have no trunk",
-    )?;
-    t.run("trunk add off --provider sip --node h3 --disabled")?;
-    contains(
-        &format!("{:?}", t.run("outbound-route set police --trunk off")),
-        "110 would have no trunk",
-    )?;
-    t.run("outbound-route remove police --yes")?;
-    t.run("trunk remove off --yes")?;
     t.run("class add internal --allow 2XXX")?;
     let users = [
         t.user("ann", t.near, "")?,
