@@ -301,12 +301,13 @@ fn leg_variables(
     if is_shared != source.is_shared {
         set.push(("__FED_SHARED".to_owned(), u8::from(is_shared).to_string()));
     }
+    let holds = hold_variables(&view, decision);
     let is_plain = decision.devices().is_empty()
         && source.channel.starts_with("PJSIP/")
         && !caller.has_headers
         && !is_shared
         && music.is_none()
-        && !passes_hold_on(&view, decision)
+        && holds.is_empty()
         && caller
             .call_id
             .chars()
@@ -319,21 +320,24 @@ fn leg_variables(
         "FED_OPTIONS".to_owned(),
         (if is_plain { PLAIN } else { PRE_DIAL }).to_owned(),
     ));
-    set
+    [set, holds].concat()
 }
 
-/// Whether a remote device has `moh_passthrough`, for which the pre-dial handler makes the trunk signal holds.
-fn passes_hold_on(view: &MapView<'_>, decision: &Dialling) -> bool {
-    let legs = decision.stages().iter().flat_map(Stage::legs);
-    let mut profiles = legs.filter_map(|leg| match leg {
-        Leg::There { device, .. } => view.profile_of(&view.device_options(device).ok()?).ok(),
-        _ => None,
-    });
-    profiles.any(|profile| {
-        profile
-            .endpoint_options()
-            .any(|option| option == ("moh_passthrough", "yes"))
-    })
+/// Marks the remote devices with `moh_passthrough`, for which the pre-dial handler makes the trunk signal holds. Reading
+/// the endpoint there instead would load it at a realtime server.
+fn hold_variables(view: &MapView<'_>, decision: &Dialling) -> Variables {
+    let variable = |leg: &Leg| {
+        let Leg::There { device, .. } = leg else { return None };
+        let profile = view.profile_of(&view.device_options(device).ok()?).ok()?;
+        let passes = profile.options.get("moh_passthrough")? == "yes";
+        passes.then(|| (format!("_FED_PASS_HOLD_{device}"), "yes".to_owned()))
+    };
+    decision
+        .stages()
+        .iter()
+        .flat_map(Stage::legs)
+        .filter_map(variable)
+        .collect()
 }
 
 fn rings_several_users(view: &MapView<'_>, decision: &Dialling) -> bool {

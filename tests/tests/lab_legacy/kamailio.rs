@@ -109,9 +109,9 @@ fn a_large_group_rings(lab: &Lab, site: &Host, caller: &User) -> Result<Vec<Phon
         eventually(DEADLINE, || phone.register(site.sip()))?;
     }
     let members = Vec::from_iter(phones[..20].iter().map(Phone::id)).join(" --member ");
-    run(lab, &format!("group add large --number 2300 --member {members}"))?;
+    run(lab, &format!("group add large --number 3100 --member {members}"))?;
     eventually(DEADLINE, || lab.hosts[MODERN].expect_located("3099", site))?;
-    let mut call = caller.call("2300")?;
+    let mut call = caller.call("3100")?;
     for phone in &phones[..20] {
         phone.incoming(DEADLINE).context(phone.id().to_owned())?.refuse(486)?;
     }
