@@ -98,15 +98,12 @@ async fn keep(services: &Services, router: &Router) -> Result<(), Fault> {
 
 /// Whether a change affects trunks or routes.
 pub(super) fn matters(change: &Change) -> bool {
-    match change {
-        Change::SettingPut { key } | Change::SettingDeleted { key } => {
-            [EMERGENCY_NUMBERS, EMERGENCY_PROGRESS_TIMEOUT].contains(&key.as_str())
-        }
-        _ => {
-            Follower::is_of(change, &[Provider::NAME, Trunk::NAME, OutboundRoute::NAME])
-                || Follower::moves_hosts(change)
-        }
-    }
+    // The change of a record is also one of a setting.
+    let is_setting = matches!(change, Change::SettingPut { key } | Change::SettingDeleted { key }
+        if [EMERGENCY_NUMBERS, EMERGENCY_PROGRESS_TIMEOUT].contains(&key.as_str()));
+    is_setting
+        || Follower::is_of(change, &[Provider::NAME, Trunk::NAME, OutboundRoute::NAME])
+        || Follower::moves_hosts(change)
 }
 
 pub(super) async fn withdraw_sip(ari: &AriClient) -> Result<(), Fault> {
