@@ -154,7 +154,8 @@ async fn with_little_space_only_deletes_are_taken_until_there_is_more() {
     let config = lab.hosts[leader].config.clone();
     config.faults.pretend_free(Some(1 << 20));
     until("one that has more leads", async || {
-        let leads = lab.node(other).status().leader;
+        // The former leader may be the last to learn of it, and refuses writes until then.
+        let leads = lab.node(leader).status().leader;
         leads.is_some() && leads != Some(lab.id(leader))
     })
     .await;
