@@ -55,6 +55,8 @@ struct Timers {
     /// When this node last began an election.
     campaigned: Instant,
     round: Duration,
+    /// When this process ran again after its first stall in the current silence. Later ones must not prevent an election.
+    resumed: Option<Instant>,
 }
 
 impl Timers {
@@ -86,18 +88,27 @@ impl Timers {
         } else {
             round
         };
-        let left = limit
-            .saturating_sub(silence)
-            .max(round.saturating_sub(self.campaigned.elapsed()));
+        self.resumed.take_if(|at| silence < at.elapsed());
+        let left = until_election(
+            (limit, silence),
+            round,
+            [Some(self.campaigned), self.resumed].map(|at| Some(at?.elapsed())),
+        );
         if !left.is_zero() {
             return Ok(left);
         }
         // Begins with a pre-vote. openraft ignores it on a learner or leader, and if a heartbeat has just arrived.
         node.raft.trigger().elect(true).await?;
-        self.campaigned = Instant::now();
+        (self.campaigned, self.resumed) = (Instant::now(), None);
         self.round = self.timeouts.random_round();
         Ok(self.round)
     }
+}
+
+/// The leader may be silent up to `limit`, and a whole round must pass after each of the `events`.
+fn until_election((limit, silence): (Duration, Duration), round: Duration, events: [Option<Duration>; 2]) -> Duration {
+    let rests = events.into_iter().flatten().map(|age| round.saturating_sub(age));
+    rests.fold(limit.saturating_sub(silence), Duration::max)
 }
 
 /// Runs until the engine stops.
@@ -106,16 +117,22 @@ pub(crate) async fn run<M: Machine>(node: Arc<Node<M>>) {
     let mut timers = Timers {
         started: Instant::now(),
         campaigned: Instant::now(),
+        resumed: None,
         round: timeouts.random_round(),
         timeouts,
     };
     let mut changes = node.raft.server_metrics();
     let ticking = async {
         while let Ok(wait) = timers.tick(&node).await {
+            let slept = Instant::now();
             tokio::select! {
                 biased;
                 Ok(()) = changes.changed() => {}
                 () = sleep(wait) => {}
+            }
+            // After a stall of this process, the leader's heartbeats are still unread, or the leader has stalled too.
+            if slept.elapsed() > wait + node.config.heartbeat {
+                timers.resumed.get_or_insert_with(Instant::now);
             }
         }
     };
@@ -125,6 +142,15 @@ pub(crate) async fn run<M: Machine>(node: Arc<Node<M>>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_follower_that_has_stalled_listens_for_a_round_before_it_campaigns() {
+        let [limit, silence, round, long_ago] = [800, 1_100, 300, 9_000].map(Duration::from_millis);
+        let left = |resumed| until_election((limit, silence), round, [Some(long_ago), resumed]);
+        assert_eq!(left(None), Duration::ZERO);
+        assert_eq!(left(Some(Duration::ZERO)), round);
+        assert_eq!(left(Some(round)), Duration::ZERO);
+    }
 
     #[test]
     fn an_election_begins_within_the_configured_silence_and_after_the_lease() {
