@@ -74,6 +74,15 @@ pub fn trunk(node: NodeId) -> String {
     format!("{TRUNK_PREFIX}{node}")
 }
 
+/// The node whose trunk a channel runs on.
+pub(crate) fn node_of_channel(channel: &str) -> Option<NodeId> {
+    let (node, _) = channel
+        .strip_prefix("PJSIP/")?
+        .strip_prefix(TRUNK_PREFIX)?
+        .rsplit_once('-')?;
+    node.parse().ok().map(NodeId)
+}
+
 /// The identify of a trunk. Its name comes after all others: where an administrator has a trunk of his own from the same address, Asterisk, which goes
 /// through them in that order, takes a call for his.
 pub fn identify(trunk: &str) -> String {

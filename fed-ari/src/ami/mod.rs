@@ -3,6 +3,7 @@
 //! An [`Ami`] is one logged-in connection. It never reconnects, because a caller must resynchronize after missing
 //! events anyway.
 
+mod channels;
 pub(crate) mod genuine;
 mod packet;
 pub(crate) mod saved_records;

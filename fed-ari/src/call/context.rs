@@ -168,12 +168,18 @@ impl Context<'_> {
 
     /// Answers the call. From then on the handler may take its time.
     pub(crate) async fn answer(&mut self) -> Result {
+        self.stop_timer().await?;
+        self.command("ANSWER", &[]).await.map(drop)
+    }
+
+    /// Lets the handler take its time.
+    pub(crate) async fn stop_timer(&mut self) -> Result {
         if self.timer == Timer::Running {
             let [own_limit] = self.read(["FED_LIMIT"]).await?;
             self.set("TIMEOUT(absolute)", &own_limit).await?;
             self.timer = Timer::Stopped;
         }
-        self.command("ANSWER", &[]).await.map(drop)
+        Ok(())
     }
 
     /// The name by which Asterisk plays a sound. `None`, with a warning, if this server lacks the audio.

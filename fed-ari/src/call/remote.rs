@@ -20,16 +20,34 @@ const MARK: &str = "0~";
 const LONGEST_ARGUMENT: usize = 200;
 
 impl Router {
-    fn service_key(&self, target: &str) -> Result<[u8; 32]> {
+    fn capability_key(&self) -> Result<[u8; 32]> {
         let key = self.port.local().view().capability_key()?;
-        Ok(capability::service_key(
-            &key.ok_or("the setting capability_key is missing")?,
-            target,
-        ))
+        Ok(key.ok_or("the setting capability_key is missing")?)
+    }
+
+    fn service_key(&self, target: &str) -> Result<[u8; 32]> {
+        Ok(capability::service_key(&self.capability_key()?, target))
     }
 
     /// The dial string for `target` at `node`, to be dialled within `delay_s`.
     pub(crate) async fn service_leg(&self, node: NodeId, target: &str, delay_s: u32) -> Result<String> {
+        self.leg(node, &self.service_key(target)?, (MARK, DeviceId::new("s")?), delay_s)
+            .await
+    }
+
+    /// The dial string that rings a device's registrations at `node`, without its user's forwards or mailbox.
+    pub(crate) async fn device_leg(&self, node: NodeId, device: &DeviceId) -> Result<String> {
+        self.beyond.note(node, trunk(node));
+        self.leg(node, &self.capability_key()?, ("", device.clone()), 0).await
+    }
+
+    async fn leg(
+        &self,
+        node: NodeId,
+        key: &[u8; 32],
+        (mark, device): (&str, DeviceId),
+        delay_s: u32,
+    ) -> Result<String> {
         let snapshot = self.port.local();
         let record = snapshot
             .view()
@@ -37,14 +55,14 @@ impl Router {
             .ok_or_else(|| format!("node {node} does not exist"))?;
         let address = destination(&snapshot.view(), &record.value.sip_address)?;
         let claims = Claims {
-            device: DeviceId::new("s")?,
+            device,
             path: Path::default().then(self.port.here()),
             expires_unix_s: self.unix_s_at(node).saturating_add(delay_s + CAPABILITY_SLACK_S),
             nonce: self.next_nonce(),
             hops: 1,
         };
-        let token = capability::mint(&self.service_key(target)?, node, &claims);
-        let mut leg = format!("PJSIP/{}/sip:{MARK}{token}@{address}", trunk(node));
+        let token = capability::mint(key, node, &claims);
+        let mut leg = format!("PJSIP/{}/sip:{mark}{token}@{address}", trunk(node));
         self.resolver.rewrite(&mut leg).await;
         Ok(leg)
     }
@@ -69,7 +87,6 @@ impl Router {
         }
         let leg = self.service_leg(node, &target, 0).await?;
         self.beyond.note(node, trunk(node));
-        self.crossed.notify_one();
         Ok([leg, target])
     }
 
@@ -86,13 +103,7 @@ impl Router {
                 return Ok(false);
             }
         }
-        self.crossed.notify_one();
         Ok(true)
-    }
-
-    /// Waits until a service call has crossed a trunk of this node.
-    pub(crate) async fn service_crossed(&self) {
-        self.crossed.notified().await;
     }
 
     /// Whether the server behind a trunk endpoint has failed.

@@ -19,7 +19,6 @@ use fed_core::{
 };
 use futures::future::join_all;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
 
 use super::{
     beyond::Beyond,
@@ -88,8 +87,6 @@ pub struct Router {
     pub(super) beyond: Beyond,
     pub(super) clocks: Clocks,
     pub(super) handlers: Handlers,
-    /// Notified when a service call crosses a trunk.
-    pub(super) crossed: Notify,
     /// Authenticates sessions.
     pub(crate) ari: OnceLock<AriClient>,
     pub(super) classic: OnceLock<Arc<Classic>>,
@@ -124,7 +121,6 @@ impl Router {
             beyond: Beyond::default(),
             clocks: Clocks::default(),
             handlers: Handlers::default(),
-            crossed: Notify::new(),
             ari: OnceLock::new(),
             classic: OnceLock::new(),
             services: OnceLock::new(),

@@ -1,4 +1,4 @@
-//! Click to call.
+//! Calls that fed-node starts.
 
 use reqwest::Method;
 
@@ -26,5 +26,24 @@ impl AriClient {
             .query("timeout", &timeout)
             .body(serde_json::json!({ "variables": variables }));
         self.fetch(call).await.map(Some)
+    }
+
+    /// Dials `dial` as part of the call of the channel `originator`, and continues at `context,s,1` when it answers.
+    pub(crate) async fn originate_for(
+        &self,
+        originator: &str,
+        [dial, context, caller_id]: [&str; 3],
+        variables: serde_json::Value,
+    ) -> Result<Channel, AriError> {
+        let call = Call::new(Method::POST, "channels".to_owned(), format!("a call to {dial}"))
+            .query("endpoint", dial)
+            .query("context", context)
+            .query("extension", "s")
+            .query("priority", "1")
+            .query("originator", originator)
+            .query("callerId", caller_id)
+            .query("timeout", "-1")
+            .body(serde_json::json!({ "variables": variables }));
+        self.fetch(call).await
     }
 }

@@ -12,6 +12,7 @@ pub(crate) mod outbound;
 mod parking;
 mod pickup;
 mod queue;
+mod reconnect;
 mod room;
 mod schedule;
 pub(crate) mod sound;
@@ -37,6 +38,7 @@ pub(crate) static ALL: &[Feature] = &[
     parking::FEATURE,
     pickup::FEATURE,
     queue::FEATURE,
+    reconnect::FEATURE,
     room::FEATURE,
     schedule::FEATURE,
     sound::FEATURE,

@@ -22,14 +22,14 @@ mod turns;
 
 use std::{
     any::{Any, TypeId},
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     path::PathBuf,
     sync::{Arc, OnceLock},
 };
 
 use fed_core::{
     call::LocalTime,
-    ids::{DeviceId, NodeId, Revision, UserId},
+    ids::{DeviceId, NodeId, Revision, SessionId, UserId},
     kinds::Sound,
     kv::StoreError,
     map::MapView,
@@ -196,6 +196,11 @@ impl Services {
     /// The nodes that have a session in the local replica, in ascending order.
     pub fn live_nodes(&self) -> Vec<NodeId> {
         presence::sessions(&*self.port).into_keys().collect()
+    }
+
+    /// The open sessions in the local replica.
+    pub(crate) fn sessions(&self) -> BTreeMap<NodeId, SessionId> {
+        presence::sessions(&*self.port)
     }
 
     /// The calls of a device at all nodes.

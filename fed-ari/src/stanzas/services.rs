@@ -56,7 +56,7 @@ pub const SERVICE_MODULES: &[&str] = &[
 
 /// The AMI events that fed-node receives, by the start of their names.
 const EVENTS: &str = "Newchannel|Newstate|Hold|Unhold|Hangup|ParkedCall|UnParkedCall|ExtensionStatus|MessageWaiting|\
-                      UserEvent|Cdr|AttendedTransfer";
+                      UserEvent|Cdr|AttendedTransfer|BridgeEnter|BridgeLeave";
 
 const AMI_PORT: u16 = 5038;
 

@@ -12,6 +12,7 @@ pub(crate) mod outbound;
 pub(crate) mod parking;
 pub(crate) mod pickup;
 pub(crate) mod queue;
+pub(crate) mod reconnect;
 pub(crate) mod room;
 pub(crate) mod schedule;
 pub(crate) mod sound;

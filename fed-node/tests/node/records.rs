@@ -412,6 +412,8 @@ fn bad_input_for_services_names_the_record() {
         ("user remove night --yes", "user night is in use by group reception"),
         ("room add hall --number 112", "112 is an emergency number"),
         ("setting set emergency_progress_timeout 1", "from 2 to 30"),
+        ("setting set reconnect yes", "use off, phones or all"),
+        ("setting set reconnect_timeout 0", "from 5 to 300"),
         ("feature-codes set default --set pull=112", "112 is an emergency number"),
         ("group remove inner --yes", "group inner: it is in use by queue help"),
         ("queue remove help --yes", "queue help: it is in use by user bob"),

@@ -78,6 +78,24 @@ impl Namespace {
         .map_err(|_| anyhow!("the thread inside {path} panicked"))?
     }
 
+    /// Drops the incoming packets that an nftables expression such as `udp dport 5060` matches.
+    ///
+    /// # Errors
+    /// If nft fails.
+    pub fn drop_incoming(&self, expression: &str) -> Result<()> {
+        let chain = format!("type filter hook input priority 0; {expression} drop;");
+        let script = format!("table ip fedlab {{ chain input {{ {chain} }}; }}");
+        super::command::finish(self.command("nft").arg(script)).map(drop)
+    }
+
+    /// Undoes [`Namespace::drop_incoming`].
+    ///
+    /// # Errors
+    /// If nft fails.
+    pub fn accept_incoming(&self) -> Result<()> {
+        super::command::finish(self.command("nft").arg("add table ip fedlab; delete table ip fedlab")).map(drop)
+    }
+
     fn path(&self) -> Option<String> {
         self.owned.as_ref().map(|owned| format!("/run/netns/{}", owned.name))
     }

@@ -57,11 +57,9 @@ pub(crate) fn partition(lab: &mut Lab) -> Result<()> {
 
 /// From where to where the calls go that are up when the first host is cut off: within it, between the others, and across the cut.
 const UP: [(usize, usize); 6] = [(0, 0), (1, 2), (2, 1), (0, 2), (2, 0), (1, 0)];
-/// The first of them with the cut between its hosts.
-const ACROSS: usize = 3;
 
-/// Calls that are up when the network falls apart: those of one side are heard all the while, those across the cut are silent and go on
-/// when it heals. Nobody is rung, registered or hung up by the cut or by the healing.
+/// The fed-nodes lose each other while their Asterisks do not: every call goes on, and nobody is rung, registered or hung
+/// up. `lab_survival` cuts the Asterisks off too.
 pub(crate) fn calls_in_progress(lab: &mut Lab) -> Result<()> {
     let phones = talkers(lab)?;
     let mut talks = Vec::new();
@@ -74,25 +72,20 @@ pub(crate) fn calls_in_progress(lab: &mut Lab) -> Result<()> {
     let before = (up, contacts(lab, &talks)?, rung(&talks));
 
     let cut = Instant::now();
-    lab.network.cut("h1", "h2")?;
-    lab.network.cut("h1", "h3")?;
-    let (whole, across) = talks.split_at_mut(ACROSS);
-    for talk in &mut *across {
-        talk.is_silent("across the cut")?;
-    }
-    Talk::all_go_on(whole, "on one side of the cut")?;
+    let peers = format!(
+        "ip saddr {{ {}, {} }} ip protocol tcp",
+        lab.hosts[1].ip, lab.hosts[2].ip
+    );
+    lab.hosts[0].namespace.drop_incoming(&peers)?;
     // The others have given the first host up: the healing has something to put right.
     let lost = how_long(lab, 1, phones[0][0].id(), cut, |l| matches!(l, Located::Refused(480)))?;
     println!(
         "    the users of the first host were no longer looked for {:.1} s after the cut",
         lost.as_secs_f64()
     );
-    Talk::all_go_on(whole, "since one side has given the other up")?;
-    for talk in &mut *across {
-        talk.is_silent("since one side has given the other up")?;
-    }
-
-    lab.network.heal()?;
+    let cut_off = (0..3).try_for_each(|_| Talk::all_go_on(&mut talks, "since one side has given the other up"));
+    lab.hosts[0].namespace.accept_incoming()?;
+    cut_off?;
     healed(lab)?;
     Talk::all_go_on(&mut talks, "since the network is whole again")?;
     for (at, ((from, to), pair)) in UP.into_iter().zip(&phones).enumerate() {

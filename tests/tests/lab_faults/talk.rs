@@ -1,7 +1,6 @@
 //! A call in progress while something dies.
 
 use std::thread;
-use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use fed_tests::lab::Lab;
@@ -56,21 +55,6 @@ impl<'a> Talk<'a> {
                 .into_iter()
                 .try_for_each(|talk| talk.join().map_err(|_| anyhow!("a talk panicked"))?)
         })
-    }
-
-    /// Fails unless it is up though neither side hears the other any more.
-    pub(crate) fn is_silent(&mut self, when: &str) -> Result<()> {
-        let mut before = self.heard();
-        eventually(SOON, || {
-            thread::sleep(Duration::from_millis(200));
-            let now = self.heard();
-            let more = (now.0 - before.0, now.1 - before.1);
-            before = now;
-            ensure!(more == (0, 0), "{more:?} packets were heard {when}");
-            Ok(())
-        })
-        .with_context(|| self.words())?;
-        self.is_up(when)
     }
 
     /// Ended by the caller.

@@ -8,10 +8,11 @@ use fed_tests::lab::Lab;
 use fed_tests::lab::cases::Case;
 
 use crate::carrier::{PASSWORD, Public, contains, did, has_global, password, route};
-use crate::support::{DEADLINE, Roles, cases, kill_server};
+use crate::support::{DEADLINE, Roles, cases, kill_server, restore};
 
 pub(crate) const CASES: &[Case] = cases![
     once emergency_calls_use_the_own_site_without_a_quorum_and_without_fed_node,
+    once an_outside_party_is_called_back_only_if_enabled,
     once a_registration_moves_when_its_owner_is_drained_or_killed,
 ];
 
@@ -56,6 +57,36 @@ fn emergency_calls_use_the_own_site_without_a_quorum_and_without_fed_node(lab: &
         .asterisk
         .ari("DELETE", "/asterisk/config/dynamic/res_pjsip/endpoint/fed-line-h1")?;
     emergency(0, 2).context("when the site's trunk fails")
+}
+
+fn an_outside_party_is_called_back_only_if_enabled(lab: &mut Lab) -> Result<()> {
+    for (who, is_called_back) in [("phones", false), ("all", true)] {
+        restore(lab)?;
+        let (t, public) = (&Roles::new(lab, 0, 1), Public::new(lab)?);
+        t.run(&format!("setting set reconnect {who}"))?;
+        let (ann, prefix) = (t.user("ann", t.third, "")?, route(t, "--trunk h2 --trunk h1")?);
+        let mut call = ann.connect(&format!("{prefix}30123"))?;
+        let first = public.phone().incoming(DEADLINE)?;
+        contains(first.invite.header("From").unwrap_or_default(), "h2 30123")?;
+        for _ in 0..2 {
+            call.rtp().wait_voice(public.phone(), DEADLINE)?;
+            first.rtp().wait_voice(&ann.phone, DEADLINE)?;
+        }
+        lab.hosts[1].asterisk.kill()?;
+        if is_called_back {
+            let second = public.phone().incoming(DEADLINE)?;
+            contains(second.invite.header("From").unwrap_or_default(), "h1 30123")?;
+            second.rtp().wait_voice(&ann.phone, DEADLINE)?;
+            call.rtp().wait_voice(public.phone(), DEADLINE)?;
+            second.hang_up()?;
+        } else {
+            call.rtp().wait_prompt("im-sorry", DEADLINE)?;
+        }
+        call.wait_hang_up(DEADLINE)?;
+        ensure!(public.phone().invites() == 1 + u64::from(is_called_back), "with {who}");
+        first.hang_up()?;
+    }
+    Roles::new(lab, 0, 1).run("setting unset reconnect").map(drop)
 }
 
 /// Waits until the provider has the account's contact at a host other than `except`.

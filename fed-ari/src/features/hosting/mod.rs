@@ -1,7 +1,5 @@
 //! Keeps all callers of a queue or room at its owner.
 
-mod failover;
-
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use fed_core::{
@@ -25,20 +23,13 @@ pub(super) const FEATURE: Feature = Feature::new(&[
     entry!("fed-hosted/join", join),
     entry!("fed-hosted/left", left),
 ])
-.with_dialplan(&[include_str!("hosted.conf")])
-.with_task(|services, router| {
-    Box::pin(async move {
-        if let Some(ari) = &services.ari {
-            failover::watch(&*services.port, ari, &router).await;
-        }
-    })
-});
+.with_dialplan(&[include_str!("hosted.conf")]);
 
 /// How often a drained node looks for callers from nodes that have not applied the drain yet.
 const DRAIN_RECHECK: Duration = Duration::from_secs(2);
 
 /// The cause with which a former owner releases a caller; see `hosted.conf`.
-const RELEASED: &str = "7";
+pub(super) const RELEASED: &str = "7";
 
 /// Join times are tenths of a second modulo this, so that a priority fits Asterisk's `int`.
 const TIME_RANGE: u32 = 2_000_000_000;

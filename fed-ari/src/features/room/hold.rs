@@ -11,16 +11,15 @@ use tokio::time::sleep;
 use crate::{
     ami::Action,
     call::{Context, Result},
+    names::node_of_channel,
     render::trunk,
     runtime::Services,
 };
 
 const REQUEST: &str = "signal-hold";
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
-/// Local channels in a row at one server.
-const MOST_LOCALS: usize = 8;
 /// The variable that marks a leg to a room.
-pub(super) const LEADS_TO_ROOM: &str = "FED_ROOM";
+pub(crate) const LEADS_TO_ROOM: &str = "FED_ROOM";
 const LINK: &str = "Local/_attended@transfer-";
 /// The first member of each room's bridge.
 const ANNOUNCER: &str = "CBAnn/fed-";
@@ -41,11 +40,14 @@ pub(super) fn serve(services: &Arc<Services>) {
     });
 }
 
-pub(super) async fn signal(cx: &mut Context<'_>) {
+/// Marks a channel that is about to lead to a room.
+pub(crate) async fn signal(cx: &mut Context<'_>) -> Result {
+    cx.set(&format!("_{LEADS_TO_ROOM}"), "1").await?;
     let signal = async { tell_server(cx.services, &beyond_locals(cx.services, cx.channel_name()).await?).await };
     if let Err(error) = signal.await {
         tracing::debug!(%error, "the caller's server may play hold music into a room");
     }
+    Ok(())
 }
 
 /// Signals for the parties that attended transfers bring into rooms, because no dialplan runs for those.
@@ -103,25 +105,14 @@ async fn read(services: &Services, channel: &str, name: &str) -> Result<String> 
     Ok(ami.variable(channel, name).await?)
 }
 
-/// The channel that carries the audio of `channel` to and from its party.
 async fn beyond_locals(services: &Services, channel: &str) -> Result<String> {
-    let mut channel = channel.to_owned();
-    for _ in 0..MOST_LOCALS {
-        let other_half = match channel.rsplit_once(';').filter(|_| channel.starts_with("Local/")) {
-            Some((pair, "1")) => format!("{pair};2"),
-            Some((pair, _)) => format!("{pair};1"),
-            None => break,
-        };
-        channel = read(services, &other_half, "BRIDGEPEER").await?;
-    }
-    Ok(channel)
+    let ami = services.ami().ok_or("AMI is not connected")?;
+    Ok(ami.beyond_locals(channel).await?)
 }
 
 /// Tells the server at the other end of the channel, if that is a trunk between nodes.
 async fn tell_server(services: &Services, channel: &str) -> Result {
-    let endpoint = channel.rsplit_once('-').map_or("", |(endpoint, _)| endpoint);
-    let mut nodes = services.live_nodes().into_iter();
-    if let Some(node) = nodes.find(|node| endpoint == format!("PJSIP/{}", trunk(*node))) {
+    if let Some(node) = node_of_channel(channel).filter(|node| services.live_nodes().contains(node)) {
         let call_id = read(services, channel, CALL_ID).await?;
         services
             .peers

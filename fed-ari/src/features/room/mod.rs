@@ -4,6 +4,7 @@ mod hold;
 
 use fed_core::kinds::{Kind, Room};
 
+pub(super) use self::hold::{LEADS_TO_ROOM, signal};
 use super::hosting;
 use crate::{
     call::{Context, Ending, Feature, Pin, Result, Router, Step, Then, entry},
@@ -28,8 +29,7 @@ pub(super) const FEATURE: Feature = Feature::new(&[
 
 async fn enter(cx: &mut Context<'_>) -> Result<Step> {
     cx.answer().await?;
-    cx.set(&format!("_{}", hold::LEADS_TO_ROOM), "1").await?;
-    hold::signal(cx).await;
+    signal(cx).await?;
     if let Some(value) = cx.record::<Room>()?.pin
         && !cx
             .has_pin(Pin {

@@ -16,7 +16,16 @@ use crate::service::cluster::{peers, service_requests};
 use crate::service::{ANSWER_WITHIN, NodeView};
 
 /// The services that an edge may use at other nodes. Members also hand each other keys, voicemail and call records.
-const SERVICES: &[&str] = &["group-turn", "parking", "peer-states", "presence", "sound-read", "text"];
+const SERVICES: &[&str] = &[
+    "group-turn",
+    "missing-legs",
+    "parking",
+    "reconnect",
+    "peer-states",
+    "presence",
+    "sound-read",
+    "text",
+];
 
 /// Sent in place of a `MemberQuestion`, whose field numbers it avoids.
 #[derive(Message)]
@@ -144,6 +153,8 @@ mod tests {
             (service("presence"), true),
             (service("sound-read"), true),
             (service("sound-copy"), false),
+            // It would choose whom a member calls back.
+            (service("leg-parties"), false),
             (service("voicemail"), false),
             (question(What::AuthorityKey(Default::default())), false),
             ([service("presence"), key.clone()].concat(), false),

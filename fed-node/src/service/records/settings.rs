@@ -9,7 +9,8 @@ use fed_core::kv::StoreError;
 use fed_core::map::MapView;
 use fed_core::records::setting;
 use fed_core::services::{
-    DEFAULT_EMERGENCY_NUMBERS, DEFAULT_EMERGENCY_PROGRESS_TIMEOUT, EMERGENCY_NUMBERS, EMERGENCY_PROGRESS_TIMEOUT,
+    DEFAULT_EMERGENCY_NUMBERS, DEFAULT_EMERGENCY_PROGRESS_TIMEOUT, DEFAULT_RECONNECT, DEFAULT_RECONNECT_TIMEOUT,
+    EMERGENCY_NUMBERS, EMERGENCY_PROGRESS_TIMEOUT, RECONNECT, RECONNECT_TIMEOUT,
 };
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
@@ -72,6 +73,19 @@ pub const KNOWN: &[Known] = &[
         default: DEFAULT_EMERGENCY_PROGRESS_TIMEOUT,
         help: "seconds, 2 to 30, after which an emergency call that a provider has accepted but that does not ring \
             tries the next trunk",
+        secret: false,
+    },
+    Known {
+        key: RECONNECT,
+        default: DEFAULT_RECONNECT,
+        help: "who is called back when a server fails during a call. phones: the federation's; all: outside parties \
+            too, at your cost; off: such calls are ended",
+        secret: false,
+    },
+    Known {
+        key: RECONNECT_TIMEOUT,
+        default: DEFAULT_RECONNECT_TIMEOUT,
+        help: "seconds, 5 to 300, for which the remaining party of such a call waits",
         secret: false,
     },
     Known {

@@ -103,7 +103,14 @@ fn show(lab: &mut Lab) -> Result<()> {
 
     services::leave_voicemail(lab, &carol, &bob)?;
 
-    println!("\nThe host h3 dies (kill -9 of everything, cable pulled)");
+    println!("\nBob talks to alice when her host h3 dies (kill -9 of everything, cable pulled)");
+    let mut talk = bob.call(lab.hosts[1].sip(), "1001")?;
+    talk.wait_answer(SOON)?;
+    let lost = elsewhere.incoming(SOON)?;
+    for _ in 0..2 {
+        talk.rtp().wait_voice(&elsewhere, SOON)?;
+        lost.rtp().wait_voice(&bob, SOON)?;
+    }
     let died = Instant::now();
     lab.network.plug("h3", false)?;
     lab.hosts[2].node_mut()?.kill()?;
@@ -113,7 +120,15 @@ fn show(lab: &mut Lab) -> Result<()> {
         eventually(SOON, || host.expect_located("alice", &lab.hosts[1]))?;
     }
     done(again.ok, "alice registered at h2, reachable from the living nodes");
-    call(lab, &bob, 1, "1001", &elsewhere)?;
+    let back = elsewhere.incoming(SOON)?;
+    back.rtp().wait_voice(&bob, SOON)?;
+    talk.rtp().wait_voice(&elsewhere, SOON)?;
+    done(
+        died,
+        "from the death of h3 until she is called back, and they talk again",
+    );
+    talk.hang_up()?;
+    back.wait_hang_up(SOON)?;
     eventually(SOON, || {
         let located = lab.hosts[0].locate("carol")?;
         ensure!(matches!(located, fed_tests::lab::Located::Refused(480)), "{located:?}");

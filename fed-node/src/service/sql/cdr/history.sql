@@ -12,6 +12,7 @@ SELECT call_started, call_id,
     min(answered),
     max(ended),
     coalesce(max(ended) - min(answered), 0),
-    count(*)
+    count(*),
+    max(context IS 'fed-reconnect' AND disposition = 'ANSWERED')
 FROM cdr
 GROUP BY call_started, call_id

@@ -91,6 +91,10 @@ const HISTORY_COLUMNS: &[Column] = &[
     Column::integer("ended", "Seconds since 1970"),
     Column::integer("billsec", "Seconds from the first answer to the end"),
     Column::integer("records", "Its rows in cdr"),
+    Column::integer(
+        "reconnected",
+        "1 if its parties were joined again after a server had failed",
+    ),
 ];
 
 pub(super) fn history() -> Table {

@@ -1,0 +1,274 @@
+//! Finds the legs whose other server has failed or restarted, for which no BYE will come, and repairs or ends them.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashSet},
+    io::ErrorKind,
+    sync::Arc,
+    time::Duration,
+};
+
+use fed_core::ids::{NodeId, SessionId};
+use futures::future::join_all;
+use serde_json::json;
+use tokio::time::sleep;
+
+use super::{
+    Policy, REPAIR, has_quorum,
+    legs::{Key, Legs, Party, key_of},
+    repairs::Repairs,
+};
+use crate::{
+    ami::{Action, Ami},
+    call::{Result, Router},
+    features::hosting::RELEASED,
+    names::node_of_channel,
+    port::MapPort,
+    runtime::{Services, peers::PeerError},
+    sip,
+};
+
+const SERVICE: &str = "missing-legs";
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
+const INTERVAL: Duration = Duration::from_millis(250);
+const PROBE_ATTEMPTS: usize = 3;
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long a leg is watched for RTP.
+const AUDIO_WINDOW: Duration = Duration::from_millis(200);
+/// Q.850 causes.
+const NORMAL: &str = "16";
+const ABSENT: &str = "20";
+
+/// Tells a node which of its legs do not exist at this server.
+pub(super) fn serve(services: &Arc<Services>) {
+    let shared = Arc::clone(services);
+    services.peers.serve_json(SERVICE, move |from, keys: HashSet<Key>| {
+        let services = Arc::clone(&shared);
+        async move { missing_here(&services, from, keys).await.map_err(|why| why.to_string()) }
+    });
+}
+
+async fn missing_here(services: &Services, from: NodeId, mut keys: HashSet<Key>) -> Result<HashSet<Key>> {
+    // The trunks of such a server may be `chan_sip` peers.
+    if !services.ari.as_ref().is_some_and(|ari| ari.drivers().has_pjsip()) {
+        return Ok(HashSet::new());
+    }
+    let ami = services.ami().ok_or("AMI is not connected")?;
+    let listed = ami.list(Action::new("CoreShowChannels")).await?;
+    let mut channels = Vec::from_iter(listed.iter().map(|channel| channel.get("Channel")));
+    channels.retain(|channel| channel.starts_with("PJSIP/"));
+    channels.sort_by_key(|channel| node_of_channel(channel) != Some(from));
+    for channel in channels {
+        if keys.is_empty() {
+            break;
+        }
+        match key_of(&ami, channel).await {
+            Ok(key) => drop(keys.remove(&key)),
+            Err(error) if ami.is_closed() => return Err(error.into()),
+            // It has ended meanwhile.
+            Err(_) => {}
+        }
+    }
+    Ok(keys)
+}
+
+/// Idle while this server has no leg to another.
+pub(super) async fn watch(services: &Services, router: &Router, ami: &Ami, legs: &Legs) {
+    let (mut failed, mut compared) = (BTreeSet::new(), BTreeMap::<NodeId, SessionId>::new());
+    loop {
+        while failed.is_empty() && legs.by_node().is_empty() {
+            legs.added.notified().await;
+        }
+        sleep(INTERVAL).await;
+        // Without a quorum, sessions prove nothing.
+        let has_quorum = has_quorum(services).await;
+        let sessions = if has_quorum {
+            services.sessions()
+        } else {
+            BTreeMap::new()
+        };
+        for recovered in failed.extract_if(.., |node| sessions.contains_key(node)) {
+            router.set_silent(recovered, false);
+        }
+        let checks = legs.by_node().into_iter().map(|(node, channels)| {
+            let (session, is_compared) = (sessions.get(&node).copied(), compared.get(&node) == sessions.get(&node));
+            async move {
+                let is_done = match session {
+                    None => release_if_failed(services, router, ami, legs, (node, has_quorum)).await,
+                    Some(_) if is_compared => false,
+                    Some(_) => release_missing(services, ami, legs, node, channels).await,
+                };
+                is_done.then_some((node, session))
+            }
+        });
+        for (node, session) in join_all(checks).await.into_iter().flatten() {
+            match session {
+                Some(session) => drop(compared.insert(node, session)),
+                None => drop(failed.insert(node)),
+            }
+        }
+    }
+}
+
+/// Returns whether the server has failed. Any SIP response or RTP packet from it shows that only its fed-node is away.
+async fn release_if_failed(
+    services: &Services,
+    router: &Router,
+    ami: &Ami,
+    legs: &Legs,
+    (node, has_quorum): (NodeId, bool),
+) -> bool {
+    // The second round stands in for the expiry of the session, so that both sides of a partition act at about the same
+    // time, and a short one ends no call.
+    for _ in 0..if has_quorum { 1 } else { 2 } {
+        if answers_sip(&*services.port, node).await {
+            return false;
+        }
+    }
+    let channels = legs.by_node().remove(&node).unwrap_or_default();
+    if has_audio(ami, &channels).await.contains(&true) {
+        return false;
+    }
+    if router.set_silent(node, true) {
+        tracing::warn!(%node, "another node's Asterisk does not answer SIP; its calls are reconnected or ended");
+    }
+    release(services, ami, legs, node, &channels).await;
+    true
+}
+
+/// A node has a new session, so its Asterisk may have restarted unnoticed. Returns whether the node has answered.
+async fn release_missing(services: &Services, ami: &Ami, legs: &Legs, node: NodeId, channels: Vec<String>) -> bool {
+    let mut sent = BTreeMap::new();
+    for channel in channels {
+        // The INVITE of a leg that is still down may not have arrived.
+        if ami
+            .variable(&channel, "CHANNEL(state)")
+            .await
+            .is_ok_and(|state| state != "Down")
+            && let Ok(key) = key_of(ami, &channel).await
+        {
+            sent.insert(key, channel);
+        }
+    }
+    let keys = Vec::from_iter(sent.keys());
+    let missing: Vec<Key> = match services.peers.request_json(node, SERVICE, &keys, PEER_TIMEOUT).await {
+        Ok(missing) => missing,
+        Err(error) => return error == PeerError::Unsupported,
+    };
+    let missing = Vec::from_iter(missing.iter().filter_map(|key| sent.remove(key)));
+    // Meanwhile the BYE of a call that has just ended arrives.
+    let silent = has_audio(ami, &missing).await.into_iter().zip(missing);
+    let dead = Vec::from_iter(silent.filter_map(|(has_audio, channel)| (!has_audio).then_some(channel)));
+    release(services, ami, legs, node, &dead).await;
+    true
+}
+
+/// A closed port is conclusive: a crashed Asterisk may be back for the next attempt, but without its calls.
+async fn answers_sip(port: &dyn MapPort, node: NodeId) -> bool {
+    match sip::probe_node(port, node, PROBE_TIMEOUT).await {
+        Ok(true) => true,
+        Err(error) if error.kind() == ErrorKind::ConnectionRefused => false,
+        _ => sip::node_answers(port, node, PROBE_ATTEMPTS - 1, PROBE_TIMEOUT).await,
+    }
+}
+
+async fn has_audio(ami: &Ami, channels: &[String]) -> Vec<bool> {
+    let counts = || {
+        join_all(
+            channels
+                .iter()
+                .map(|channel| ami.variable(channel, "CHANNEL(rtcp,rxcount)")),
+        )
+    };
+    let before = counts().await;
+    sleep(AUDIO_WINDOW).await;
+    let pairs = before.into_iter().zip(counts().await);
+    pairs
+        .map(|pair| matches!(pair, (Ok(before), Ok(after)) if before != after))
+        .collect()
+}
+
+async fn release(services: &Services, ami: &Ami, legs: &Legs, node: NodeId, dead: &[String]) {
+    let one = async |leg: &String| -> Result {
+        let key = key_of(ami, leg).await?;
+        let repairs = services.state::<Repairs>();
+        let is_up = ami.variable(leg, "CHANNEL(state)").await? == "Up";
+        let started = match legs.far_party(node, &key).filter(|_| is_up) {
+            Some(party) => start_repair(services, ami, (node, &key, party), leg, dead).await,
+            None => Ok(false),
+        };
+        if !matches!(started, Ok(true)) {
+            repairs.end(&key);
+        }
+        tracing::info!(%node, leg, ?started, "released a leg to a failed server");
+        let cause = match (is_up, ami.variable(leg, "FED_SERVICE_LEG").await? == "1") {
+            (false, _) => ABSENT,
+            // This makes a caller rejoin the queue or room at its next owner.
+            (true, true) => RELEASED,
+            (true, false) => NORMAL,
+        };
+        ami.send(Action::new("Hangup").with("Channel", leg).with("Cause", cause))
+            .await?;
+        Ok(())
+    };
+    for error in join_all(dead.iter().map(one)).await.into_iter().filter_map(Result::err) {
+        tracing::debug!(%node, %error, "a leg to a failed server has ended meanwhile");
+    }
+}
+
+/// Sends the party at this end of `leg` to wait, unless there is nobody to reconnect.
+async fn start_repair(
+    services: &Services,
+    ami: &Ami,
+    (node, key, party): (NodeId, &Key, Party),
+    leg: &str,
+    dead: &[String],
+) -> Result<bool> {
+    let policy = Policy::read(&services.port.local().view())?;
+    if !policy.is_on {
+        return Ok(false);
+    }
+    let begin = |party| services.state::<Repairs>().begin(key, node, party, policy.timeout);
+    if ami.variable(leg, "CHANNEL(appname)").await? == "ConfBridge" {
+        let room = ami.variable(leg, "FED_HOSTED").await?;
+        let is_member = party != Party::Outside && room.starts_with("room/");
+        let Some(ari) = services.ari.as_ref().filter(|_| is_member) else {
+            return Ok(false);
+        };
+        // A Local channel waits in the member's place, and enters the room once it is answered.
+        let (call, number) = (
+            ami.variable(leg, "FED_CALL").await?,
+            super::room_number(services, &room)?,
+        );
+        let variables = json!({ REPAIR: key, "FED_HOSTED": room, "__FED_CALL": call });
+        begin(party);
+        ari.originate_for(leg, ["Local/s@fed-reconnect/nm", "fed-hosted", &number], variables)
+            .await?;
+        return Ok(true);
+    }
+    let survivor = ami.variable(leg, "BRIDGEPEER").await?;
+    if survivor.is_empty() || survivor.contains(',') || dead.contains(&ami.beyond_locals(&survivor).await?) {
+        return Ok(false);
+    }
+    // The caller of an emergency number must be free to dial again at once.
+    if !ami.variable(&survivor, "FED_ROUND").await?.is_empty() {
+        return Ok(false);
+    }
+    begin(party);
+    let set = |name: &str, value: &str| {
+        let action = Action::new("Setvar").with("Channel", &survivor);
+        ami.send(action.with("Variable", name).with("Value", value))
+    };
+    // The leg of a remote caller carries a paid call's place in the channel limits.
+    for group in ["GROUP(fed-trunk)", "GROUP(fed-route)"] {
+        let name = ami.variable(leg, group).await?;
+        if !name.is_empty() {
+            set(group, &name).await?;
+        }
+    }
+    set(REPAIR, key).await?;
+    let redirect = Action::new("Redirect")
+        .with("Channel", &survivor)
+        .with("Context", "fed-reconnect");
+    ami.send(redirect.with("Exten", "s").with("Priority", 1)).await?;
+    Ok(true)
+}
