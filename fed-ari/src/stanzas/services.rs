@@ -91,8 +91,10 @@ pub fn add_service_stanzas(
         pjsip.text.push_str(&publisher(address));
     }
     let manager = general + &ami_user(&options.ari_password, address.ip());
-    // fed-node chooses the slots. Without `parkext`, the lot creates no extensions for its range.
-    let parking = format!("[{PARKING_LOT}]\ncontext=fed-parked\nparkpos=1-99999999\n");
+    // fed-node chooses the slots. Without `parkext`, the lot creates no extensions for its range. The tone stops the
+    // music of a retrieved call, which Asterisk fails to do while it is generating a frame.
+    let parking =
+        format!("[{PARKING_LOT}]\ncontext=fed-parked\nparkpos=1-99999999\ncourtesytone=beep\nparkedplay=callee\n");
     let added = [
         ("manager.conf", manager, "manager"),
         ("queues.conf", format!("#tryinclude {QUEUES_FILE}\n"), "app_queue.so"),

@@ -61,6 +61,7 @@ fn servers_share_the_slots_of_a_lot(t: &Roles<'_>) -> Result<()> {
 
     for (index, (retriever, mut parked)) in [(&bob, first), (&ann, second)].into_iter().enumerate() {
         let mut retrieved = retriever.connect(&slots[index])?;
+        parked.rtp().wait_prompt("beep", DEADLINE)?;
         talk((retriever, retrieved.rtp()), (&cid, parked.rtp()))?;
         lamps[index].wait_for(IDLE, DEADLINE)?;
         retrieved.hang_up()?;
