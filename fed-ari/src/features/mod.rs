@@ -17,6 +17,7 @@ mod room;
 mod schedule;
 pub(crate) mod sound;
 mod texts;
+mod transfer;
 pub(crate) mod trunk;
 pub(crate) mod voicemail;
 
@@ -43,6 +44,7 @@ pub(crate) static ALL: &[Feature] = &[
     schedule::FEATURE,
     sound::FEATURE,
     texts::FEATURE,
+    transfer::FEATURE,
     trunk::FEATURE,
     voicemail::FEATURE,
 ];
