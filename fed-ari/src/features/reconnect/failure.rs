@@ -13,7 +13,7 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use super::{
-    Policy, REPAIR, has_quorum,
+    DIALLED, Policy, REPAIR, has_quorum,
     legs::{Key, Legs, Party, key_of},
     repairs::Repairs,
 };
@@ -265,6 +265,18 @@ async fn start_repair(
             set(group, &name).await?;
         }
     }
+    // The display of an outbound call can change to the number in the provider's format.
+    let read = |name| ami.variable(&survivor, name);
+    let is_outbound = read("FED_HANDLER").await?.starts_with("fed-out") && read("DIALEDPEERNAME").await? == leg;
+    set(
+        DIALLED,
+        &if is_outbound {
+            read("FED_ARG").await?
+        } else {
+            String::new()
+        },
+    )
+    .await?;
     set(REPAIR, key).await?;
     let redirect = Action::new("Redirect")
         .with("Channel", &survivor)

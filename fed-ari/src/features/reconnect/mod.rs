@@ -49,6 +49,8 @@ const CLAIM_TIMEOUT: Duration = Duration::from_millis(500);
 const QUORUM_TIMEOUT: Duration = Duration::from_millis(500);
 /// The channel variable that holds the key of the failed leg.
 const REPAIR: &str = "FED_REPAIR";
+/// The one that holds the outside number, if the waiting party dialled it.
+const DIALLED: &str = "FED_OUTSIDE_NUMBER";
 const POLL_MS: &str = "200";
 /// The pause after a call back that did not ring, as at a phone without call waiting that still holds the dead call.
 const REDIAL_MS: &str = "2000";
@@ -241,12 +243,19 @@ async fn execute(cx: &mut Context<'_>, application: &str) -> Result<Step> {
     Ok(Step::Goto("fed-reconnect,join,1".to_owned()))
 }
 
-/// Dials the number on the waiting phone's display as that phone would, and so with its class and limits.
+/// Dials the outside party as the waiting phone would, and so with its class and limits.
 async fn call_outside(cx: &mut Context<'_>) -> Result<Option<Step>> {
-    let [number, presentation] = cx.read(["CONNECTEDLINE(num)", "CONNECTEDLINE(num-pres)"]).await?;
+    let [dialled, shown, presentation] = cx
+        .read([DIALLED, "CONNECTEDLINE(num)", "CONNECTEDLINE(num-pres)"])
+        .await?;
+    let number = if dialled.is_empty() && presentation.starts_with("allowed") {
+        shown
+    } else {
+        dialled
+    };
     let snapshot = cx.map();
     let is_number = !number.is_empty() && number.chars().all(|c| c.is_ascii_digit() || c == '+');
-    let is_allowed = Policy::read(&snapshot.view())?.calls_outside && is_number && presentation.starts_with("allowed");
+    let is_allowed = Policy::read(&snapshot.view())?.calls_outside && is_number;
     let route = Outbound::find(&snapshot.view(), &number)?.filter(|route| is_allowed && !route.emergency);
     let is_phone = match cx.device() {
         Some(device) => snapshot.view().device(&device)?.is_some(),
