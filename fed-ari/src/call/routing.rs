@@ -366,7 +366,11 @@ fn trunk_keeps_codec(router: &Router, view: &MapView<'_>) -> Result<bool, StoreE
 
 /// The music that the first remote callee's profile chooses. The caller's server plays it when that callee holds.
 fn remote_music(view: &MapView<'_>, decision: &Dialling) -> Result<Option<String>, StoreError> {
-    let first = decision.stages().first().and_then(|stage| stage.legs().first());
+    let legs = decision.stages().first().map_or(&[][..], Stage::legs);
+    // With a stale map, the device is also tried at this server, and that leg comes first.
+    let first = legs
+        .iter()
+        .find(|leg| matches!(leg, Leg::There { .. }) && leg.whom() == legs[0].whom());
     let (Some(Leg::There { device, .. }), 1..) = (first, view.record_count(Schema::of::<Music>())?) else {
         return Ok(None);
     };
@@ -406,6 +410,21 @@ mod tests {
                 options == PLAIN,
                 "{variable}"
             );
+        }
+    }
+
+    #[tokio::test]
+    async fn a_remote_callee_chooses_the_music_also_when_the_map_is_stale() {
+        let office = Office::new();
+        office.add_sound("tune");
+        office.put("music", "jazz", r#"{"sound":["tune"]}"#);
+        office.put("profile", "p", r#"{"options":{"moh_suggest":"jazz"}}"#);
+        office.put("device-options", "bob", r#"{"profile":"p"}"#);
+        for is_stale in [false, true] {
+            office.map.cut_off(fed_core::ids::NodeId(1), is_stale);
+            let mut script = Script::of("ann").with("FED_NAME", "1002");
+            request(&office, Request::Route, &mut script).await;
+            assert_eq!(script.get("CHANNEL(musicclass)"), "fed-jazz", "stale: {is_stale}");
         }
     }
 
