@@ -3,6 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use fed_tests::lab::cases::Case;
 use fed_tests::lab::{Host, Lab};
+use fed_tests::phone::Behaviour;
 use fed_tests::{eventually, write_private};
 
 use crate::office::{add, shows};
@@ -87,6 +88,8 @@ fn a_conference_survives_its_owner_and_a_partition(lab: &mut Lab) -> Result<()> 
     talk().context("after the takeover")?;
 
     restore(lab)?;
+    // The majority calls him back. Answering would put him into the room twice.
+    bob.phone.behave(Behaviour::Refuse(486));
     isolate(lab, 1)?;
     holds(&lab.hosts[..2], &name, [1, 1])?;
     restore(lab)?;
