@@ -60,7 +60,7 @@ fn every_documented_name_is_found_by_a_scrape_of_a_running_federation() {
 fn metrics_name_nobody_whatever_users_and_strangers_do() {
     let federation = Federation::start(2);
     let node = &federation.nodes[0];
-    node.add_user("zaphod", "47110").ok();
+    node.add_user("zaphod", "471108154711").ok();
     let registrar = node.token("magrathea", &["--role", "registrar", "--node", "n1"]);
     let registrar = std::fs::read_to_string(registrar).unwrap();
     let id = registrar.split('.').nth(1).unwrap();
@@ -79,16 +79,24 @@ fn metrics_name_nobody_whatever_users_and_strangers_do() {
         };
         registrar.delete_user(delete).await.unwrap_err();
     });
-    node.asks(&["route", "47110"]).ok();
+    node.asks(&["route", "471108154711"]).ok();
     // Refused by the map, in words that name her.
-    assert_ne!(node.add_user("trillian", "47110").code, 0);
+    assert_ne!(node.add_user("trillian", "471108154711").code, 0);
     let stranger = node.dir.join("stranger");
     write_private(&stranger, &format!("fed1.{id}.{}\n", "A".repeat(43)));
     assert_ne!(node.asks_as(&stranger, &["status"]).code, 0);
     for node in &federation.nodes {
         let page = scrape(node);
         assert!(page.contains("fed_client_refused_total"), "{page}");
-        for name in ["zaphod", "trillian", "47110", "192.0.2.77", "towel", "magrathea", id] {
+        for name in [
+            "zaphod",
+            "trillian",
+            "471108154711",
+            "192.0.2.77",
+            "towel",
+            "magrathea",
+            id,
+        ] {
             assert!(!page.contains(name), "{name} is in the metrics of {}", node.name);
         }
     }
