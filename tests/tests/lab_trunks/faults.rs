@@ -10,9 +10,10 @@ use fed_tests::lab::cases::Case;
 use crate::carrier::{PASSWORD, Public, contains, did, has_global, password, route};
 use crate::support::{DEADLINE, Roles, cases, kill_server, restore};
 
+/// The emergency case deletes the trunk `h1` from Asterisk, so no later one can use it.
 pub(crate) const CASES: &[Case] = cases![
-    once emergency_calls_use_the_own_site_without_a_quorum_and_without_fed_node,
     once an_outside_party_is_called_back_only_if_enabled,
+    once emergency_calls_use_the_own_site_without_a_quorum_and_without_fed_node,
     once a_registration_moves_when_its_owner_is_drained_or_killed,
 ];
 
