@@ -20,7 +20,11 @@ pub(crate) fn a_phones_forward_rings_the_target(office: &Office<'_>) -> Result<(
         ann.dial(dialled)?;
         ann.hears().and_then(|_| cat.hears())?;
         cat.wait_line(&["From:", "sip:1001@"])?;
-        cat.wait_line(&["Diversion:"])?;
+        // An own Dial follows a local phone's 302 itself. On 16 and 18 it can do so before Asterisk has read the source.
+        let is_stock = dialled == "7bob" && forwarder.name == near.name;
+        if !is_stock || near.asterisk.version().number() >= 20 {
+            cat.wait_line(&["Diversion:"])?;
+        }
     }
     ensure!(stranger.invites() == 0, "the host in the 302 was called");
     Ok(())
