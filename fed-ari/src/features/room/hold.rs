@@ -129,7 +129,9 @@ async fn switch_leg(services: &Services, node: NodeId, call_id: &str) -> Result 
     };
     let endpoint = ari.endpoint("PJSIP", &trunk(node)).await?;
     for leg in endpoint.map(|endpoint| endpoint.channel_ids).unwrap_or_default() {
-        if ari.channel_variable(&leg, CALL_ID).await?.as_deref() != Some(call_id) {
+        // Another call's leg that is ending cannot be read.
+        let found = ari.channel_variable(&leg, CALL_ID).await.ok().flatten();
+        if found.as_deref() != Some(call_id) {
             continue;
         }
         let peer = beyond_locals(services, &read(services, &leg, "BRIDGEPEER").await?).await?;
