@@ -23,9 +23,9 @@ pub(crate) const LEADS_TO_ROOM: &str = "FED_ROOM";
 const LINK: &str = "Local/_attended@transfer-";
 /// The first member of each room's bridge.
 const ANNOUNCER: &str = "CBAnn/fed-";
-/// The halves of a link enter their bridges just after they are created.
-const LINK_POLL: Duration = Duration::from_millis(50);
-const LINK_POLLS: usize = 20;
+/// Asterisk completes a transfer just after its events.
+const POLL: Duration = Duration::from_millis(50);
+const POLLS: usize = 20;
 const CALL_ID: &str = "CHANNEL(pjsip,call-id)";
 
 pub(super) fn serve(services: &Arc<Services>) {
@@ -55,6 +55,11 @@ pub(super) async fn follow_transfers(services: &Services) -> Result {
     let mut events = services.connected().await.events(&["AttendedTransfer", "Newchannel"]);
     while let Some(event) = events.recv().await {
         let signalled = match (event.event(), event.get("Channel").strip_suffix(";1")) {
+            ("AttendedTransfer", _) if event.get("DestType") == "App" => {
+                let is_first = event.get("OrigBridgeUniqueid").is_empty();
+                let replaced = event.get(if is_first { "OrigTransfererChannel" } else { "SecondTransfererChannel" });
+                took_over(services, event.get("TransfereeChannel"), replaced).await
+            }
             ("AttendedTransfer", _) => {
                 joined(
                     services,
@@ -73,7 +78,18 @@ pub(super) async fn follow_transfers(services: &Services) -> Result {
     Ok(())
 }
 
-/// Without a target, the transferee has taken over the transferrer's channel with its variables.
+/// The transferee takes over the transferrer's channel with its variables. Asterisk raises the event before that
+/// masquerade, and hangs up the replaced channel after it.
+async fn took_over(services: &Services, transferee: &str, replaced: &str) -> Result {
+    for _ in 0..POLLS {
+        if read(services, replaced, "CHANNEL(name)").await.is_err() {
+            break;
+        }
+        sleep(POLL).await;
+    }
+    joined(services, transferee, transferee).await
+}
+
 async fn joined(services: &Services, transferee: &str, target: &str) -> Result {
     let target = if target.is_empty() { transferee } else { target };
     for (near, guest) in [(target, transferee), (transferee, target)] {
@@ -87,8 +103,8 @@ async fn joined(services: &Services, transferee: &str, target: &str) -> Result {
 /// Asterisk joins a guest to a conference at this server by a pair of Local channels. It raises no transfer event if the
 /// transferrer was alone there.
 async fn linked(services: &Services, pair: &str) -> Result {
-    for _ in 0..LINK_POLLS {
-        sleep(LINK_POLL).await;
+    for _ in 0..POLLS {
+        sleep(POLL).await;
         let one = read(services, &format!("{pair};1"), "BRIDGEPEER").await?;
         let other = read(services, &format!("{pair};2"), "BRIDGEPEER").await?;
         for (members, guest) in [(&one, &other), (&other, &one)] {
