@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use fed_core::{event::Change, ids::Revision, kinds::RecordChange};
+use fed_core::{event::Change, ids::Revision, kinds::RecordChange, services::HOST_RETURNS};
 use tokio::time::timeout;
 
 use super::Services;
@@ -59,6 +59,6 @@ impl Follower {
         matches!(
             change,
             Change::SessionOpened { .. } | Change::SessionEnded { .. } | Change::NodePut { .. }
-        )
+        ) || Self::is_of(change, &[HOST_RETURNS])
     }
 }

@@ -50,6 +50,7 @@ pub(crate) fn registry() -> Vec<Schema> {
         Schema::new::<inbound::InboundRoute>(),
         Schema::new::<voicemail::VoiceMessage>(),
         Schema::new::<voicemail::VoicemailReceipts>(),
+        Schema::new::<crate::call::hosting::HostReturns>(),
         #[cfg(test)]
         Schema::new::<kinds::tests::Room>(),
     ]

@@ -9,7 +9,9 @@ use fed_core::machine::Machine;
 use fed_core::map::FederationMap;
 use fed_core::records::User;
 use fed_core::route::{Caller, Outcome, Stage};
-use fed_core::services::{Call, Live, Origin, Pattern, Service, ServiceCall, admit, change, find_loop, hosts, plan};
+use fed_core::services::{
+    Call, Live, Origin, Pattern, Service, ServiceCall, admit, change, find_loop, hosts, plan, return_to_host,
+};
 use serde_json::{Value, json};
 
 /// Ann (101), Bob (102) and Cat (103), each at a node of their own.
@@ -247,7 +249,7 @@ fn a_loop_is_found_and_ends_even_if_it_was_stored() {
 }
 
 #[test]
-fn an_owner_that_returns_takes_nothing_back() {
+fn an_owner_that_returns_takes_nothing_back_until_it_is_given() {
     let mut office = office();
     office.put("room", "r", json!({"number": ["900"], "node": "n2"}));
     let room = kinds::named("room").unwrap().reference("r").unwrap();
@@ -258,4 +260,14 @@ fn an_owner_that_returns_takes_nothing_back() {
     office.open(2);
     order.rotate_left(1);
     assert_eq!(hosts(&office.view(), &room).unwrap(), order);
+    for _ in 0..2 {
+        assert!(return_to_host(&office.view(), &room, order[1]).unwrap().is_none());
+        let command = return_to_host(&office.view(), &room, order[0]).unwrap().unwrap();
+        office.done(command.into());
+        assert_eq!(hosts(&office.view(), &room).unwrap()[0], NodeId(2));
+        assert!(return_to_host(&office.view(), &room, NodeId(2)).unwrap().is_none());
+        office.end(2);
+        office.open(2);
+        assert_eq!(hosts(&office.view(), &room).unwrap(), order);
+    }
 }

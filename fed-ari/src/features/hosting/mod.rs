@@ -1,12 +1,15 @@
 //! Keeps all callers of a queue or room at its owner.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
 
 use fed_core::{
     ids::NodeId,
     kinds::{self, Kind, Queue, Room},
     records::NodeState,
-    services::hosts,
+    services::{hosts, return_to_host},
 };
 
 use crate::{
@@ -25,8 +28,9 @@ pub(super) const FEATURE: Feature = Feature::new(&[
 ])
 .with_dialplan(&[include_str!("hosted.conf")]);
 
-/// How often a drained node looks for callers from nodes that have not applied the drain yet.
-const DRAIN_RECHECK: Duration = Duration::from_secs(2);
+/// How often a drained node looks for callers from nodes that have not applied the drain yet, and an owner checks
+/// whether it can return a queue or room.
+const RECHECK: Duration = Duration::from_secs(2);
 
 /// The cause with which a former owner releases a caller; see `hosted.conf`.
 pub(super) const RELEASED: &str = "7";
@@ -111,22 +115,24 @@ pub(super) async fn retry(cx: &mut Context<'_>) -> Result<Step> {
     Ok(Step::Goto("fed-hosted,retry,1".to_owned()))
 }
 
-/// When to call [`hand_over`] again even if the map does not change.
-pub(super) fn recheck(services: &Services) -> Result<Option<Duration>> {
-    let node = services.port.local().view().node(services.port.here())?;
-    Ok(node
-        .filter(|node| node.value.state == NodeState::Draining)
-        .map(|_| DRAIN_RECHECK))
-}
-
 /// Makes callers rejoin if their record of this kind is now elsewhere, or was `dropped` from Asterisk. This empties a
 /// drained node, and reunites the halves after a partition or a restart of fed-node.
-pub(super) async fn hand_over<K: Kind>(services: &Services, ami: &Ami, router: &Router, dropped: &[String]) -> Result {
+///
+/// Returns when to call it again even if the map does not change.
+pub(super) async fn hand_over<K: Kind>(
+    services: &Services,
+    ami: &Ami,
+    router: &Router,
+    dropped: &[String],
+) -> Result<Option<Duration>> {
     let (port, live, kind) = (&*services.port, services.live_nodes(), K::NAME);
+    let node = port.local().view().node(port.here())?;
+    let is_drained = node.is_some_and(|node| node.value.state == NodeState::Draining);
     let is_unused = port.local().view().record_count(kinds::Schema::of::<K>())? == 0 && dropped.is_empty();
     let Some(ari) = services.ari.as_ref().filter(|_| !is_unused) else {
-        return Ok(());
+        return Ok(None);
     };
+    let mut occupied = BTreeSet::new();
     for channel in ari.channels().await? {
         let place = &channel.dialplan;
         // The first contexts are those of earlier releases.
@@ -148,16 +154,17 @@ pub(super) async fn hand_over<K: Kind>(services: &Services, ami: &Ami, router: &
         let is_owner = owner(port, router, kind, id).await? == port.here();
         // A node that is stopping has ended its session, and would be gone when the caller asks for the new owner.
         let has_session = port.local().view().session_of(port.here())?.is_some();
-        if !is_dropped && (is_owner || !has_session) {
-            continue;
-        }
         // A caller who talks to a member is still in the application.
         if is_queue
             && ari
                 .channel_variable(&channel.id, "BRIDGEPEER")
-                .await?
-                .is_some_and(|peer| !peer.is_empty())
+                .await
+                .is_ok_and(|peer| peer.is_some_and(|peer| !peer.is_empty()))
         {
+            continue;
+        }
+        occupied.insert(id.to_owned());
+        if !is_dropped && (is_owner || !has_session) {
             continue;
         }
         // The caller's own server can rejoin only with its fed-node.
@@ -175,7 +182,25 @@ pub(super) async fn hand_over<K: Kind>(services: &Services, ami: &Ami, router: &
             Err(error) => tracing::debug!(channel = channel.name, %error, "failed to move a caller"),
         }
     }
-    Ok(())
+    let is_pending = return_idle::<K>(port, &occupied).await?;
+    Ok((is_drained || is_pending).then_some(RECHECK))
+}
+
+/// Gives the records that have no callers back to their configured nodes. Returns whether others must follow.
+async fn return_idle<K: Kind>(port: &dyn MapPort, occupied: &BTreeSet<String>) -> Result<bool> {
+    let (schema, mut is_pending) = (kinds::Schema::of::<K>(), false);
+    let records = port.local().view().record_bodies(schema, "", usize::MAX)?;
+    for (id, _) in records.iter().filter(|(_, record)| record.value.contains_key("node")) {
+        let Some(command) = return_to_host(&port.local().view(), &schema.reference(id)?, port.here())? else {
+            continue;
+        };
+        is_pending = true;
+        if !occupied.contains(id) {
+            let reply = port.propose(command.into()).await.map(|proposed| proposed.reply);
+            tracing::debug!(kind = K::NAME, id, ?reply, "proposed the return to the configured node");
+        }
+    }
+    Ok(is_pending)
 }
 
 #[cfg(test)]

@@ -138,12 +138,12 @@ async fn keep(services: &Services, router: &Router) -> Result {
     loop {
         let phones = overflow_phones(&services.port.local())?;
         let dropped = file.sync(services, &ami).await?;
-        hosting::hand_over::<Queue>(services, &ami, router, &dropped).await?;
+        let recheck = hosting::hand_over::<Queue>(services, &ami, router, &dropped).await?;
         let matters = |change: &Change| match change {
             Change::Bound { binding } | Change::Unbound { binding, .. } => phones.contains(&binding.device),
             _ => Follower::is_of(change, &kinds) || Follower::moves_hosts(change),
         };
-        if !follower.next(hosting::recheck(services)?, matters).await {
+        if !follower.next(recheck, matters).await {
             return Ok(());
         }
     }

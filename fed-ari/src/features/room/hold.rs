@@ -57,7 +57,11 @@ pub(super) async fn follow_transfers(services: &Services) -> Result {
         let signalled = match (event.event(), event.get("Channel").strip_suffix(";1")) {
             ("AttendedTransfer", _) if event.get("DestType") == "App" => {
                 let is_first = event.get("OrigBridgeUniqueid").is_empty();
-                let replaced = event.get(if is_first { "OrigTransfererChannel" } else { "SecondTransfererChannel" });
+                let replaced = event.get(if is_first {
+                    "OrigTransfererChannel"
+                } else {
+                    "SecondTransfererChannel"
+                });
                 took_over(services, event.get("TransfereeChannel"), replaced).await
             }
             ("AttendedTransfer", _) => {

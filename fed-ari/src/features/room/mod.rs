@@ -65,9 +65,9 @@ async fn keep(services: &Services, router: &Router) -> Result {
     let ami = services.connected().await;
     let mut follower = Follower::new(services, &ami);
     loop {
-        hosting::hand_over::<Room>(services, &ami, router, &[]).await?;
+        let recheck = hosting::hand_over::<Room>(services, &ami, router, &[]).await?;
         let matters = |change: &_| Follower::is_of(change, &[Room::NAME]) || Follower::moves_hosts(change);
-        if !follower.next(hosting::recheck(services)?, matters).await {
+        if !follower.next(recheck, matters).await {
             return Ok(());
         }
     }

@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow;
 
+use crate::call::hosting::HOST_RETURNS;
 use crate::ids::{NodeId, UserId};
 use crate::kinds::{self, Kind, Owner, RecordRef, Room, Schema, SmtpServer, VoiceMessage};
 use crate::kv::{StoreError, Table, scan_prefix};
@@ -12,7 +13,8 @@ use crate::stored::Stored;
 
 /// Whether every edge gets all records of the kind.
 pub(super) fn is_shared(schema: &Schema) -> bool {
-    schema.owner.is_none() && !schema.internal && schema.name != SmtpServer::NAME
+    let is_private = schema.internal && schema.name != HOST_RETURNS || schema.name == SmtpServer::NAME;
+    schema.owner.is_none() && !is_private
 }
 
 /// The rows of a part; none if it does not exist. `is_own` adds a user's digests and message metadata.
