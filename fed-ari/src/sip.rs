@@ -62,15 +62,16 @@ pub(crate) async fn node_answers(port: &dyn MapPort, node: NodeId, tries: usize,
 
 /// One attempt of [`node_answers`]. It fails at once if the network rejects the request.
 pub(crate) async fn probe_node(port: &dyn MapPort, node: NodeId, within: Duration) -> io::Result<bool> {
-    let record = port.local().view().node(node).ok().flatten();
-    let Some(address) = record.map(|record| record.value.sip_address) else {
-        return Ok(true);
-    };
-    let found = tokio::net::lookup_host(&address).await.ok();
-    let Some(server) = found.and_then(|mut found| found.next()) else {
+    let Some(server) = address_of(port, node).await else {
         return Ok(true);
     };
     answers(server, b"SIP/2.0 ", within + port.round_trip(node)).await
+}
+
+/// Where a node's Asterisk receives SIP.
+pub(crate) async fn address_of(port: &dyn MapPort, node: NodeId) -> Option<SocketAddr> {
+    let record = port.local().view().node(node).ok()??;
+    tokio::net::lookup_host(&record.value.sip_address).await.ok()?.next()
 }
 
 /// The address at which this host reaches a socket that is bound to `address`.

@@ -5,7 +5,7 @@ use std::{collections::HashMap, io};
 use fed_core::{
     call::Origin,
     ids::DeviceId,
-    kinds::{Music, Schema},
+    kinds::{Music, Profile, Schema},
     kv::StoreError,
     map::MapView,
 };
@@ -21,9 +21,9 @@ use super::{
 };
 use crate::{
     client::{Capabilities, Feature},
-    names::PREFIX,
+    names::{PREFIX, device_of_channel},
     port::MapSnapshot,
-    render::music_class,
+    render::{has_direct_media, music_class, wants_direct_media},
 };
 
 /// How often one call follows a phone that moves, or leaves a server that fails.
@@ -301,13 +301,19 @@ fn leg_variables(
     if is_shared != source.is_shared {
         set.push(("__FED_SHARED".to_owned(), u8::from(is_shared).to_string()));
     }
-    let holds = hold_variables(&view, decision);
+    let has_direct_media = has_direct_media(&view).unwrap_or(true);
+    let is_direct = has_direct_media
+        && device_of_channel(&source.channel)
+            .and_then(|device| profile_of(&view, &device))
+            .is_some_and(|profile| wants_direct_media(&profile));
+    let marks = device_variables(&view, decision, is_direct);
     let is_plain = decision.devices().is_empty()
         && source.channel.starts_with("PJSIP/")
         && !caller.has_headers
         && !is_shared
         && music.is_none()
-        && holds.is_empty()
+        && marks.is_empty()
+        && !has_direct_media
         && caller
             .call_id
             .chars()
@@ -320,24 +326,35 @@ fn leg_variables(
         "FED_OPTIONS".to_owned(),
         (if is_plain { PLAIN } else { PRE_DIAL }).to_owned(),
     ));
-    [set, holds].concat()
+    [set, marks].concat()
 }
 
-/// Marks the remote devices with `moh_passthrough`, for which the pre-dial handler makes the trunk signal holds. Reading
-/// the endpoint there instead would load it at a realtime server.
-fn hold_variables(view: &MapView<'_>, decision: &Dialling) -> Variables {
-    let variable = |leg: &Leg| {
-        let Leg::There { device, .. } = leg else { return None };
-        let profile = view.profile_of(&view.device_options(device).ok()?).ok()?;
-        let passes = profile.options.get("moh_passthrough")? == "yes";
-        passes.then(|| (format!("_FED_PASS_HOLD_{device}"), "yes".to_owned()))
-    };
-    decision
-        .stages()
-        .iter()
-        .flat_map(Stage::legs)
-        .filter_map(variable)
-        .collect()
+fn profile_of(view: &MapView<'_>, device: &DeviceId) -> Option<Profile> {
+    view.device(device).ok()??;
+    view.profile_of(&view.device_options(device).ok()?).ok()
+}
+
+/// Marks the remote devices with `moh_passthrough`, and those that share `direct_media` with the caller, for the pre-dial
+/// handler. Reading the endpoint there instead would load it at a realtime server.
+fn device_variables(view: &MapView<'_>, decision: &Dialling, is_caller_direct: bool) -> Variables {
+    let mut set = Vec::new();
+    for leg in decision.stages().iter().flat_map(Stage::legs) {
+        let Leg::There { device, .. } = leg else { continue };
+        let Some(profile) = profile_of(view, device) else {
+            continue;
+        };
+        if profile
+            .options
+            .get("moh_passthrough")
+            .is_some_and(|value| value == "yes")
+        {
+            set.push((format!("_FED_PASS_HOLD_{device}"), "yes".to_owned()));
+        }
+        if is_caller_direct && wants_direct_media(&profile) {
+            set.push((format!("_FED_DIRECT_{device}"), "1".to_owned()));
+        }
+    }
+    set
 }
 
 fn rings_several_users(view: &MapView<'_>, decision: &Dialling) -> bool {

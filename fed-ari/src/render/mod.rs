@@ -38,7 +38,7 @@ pub use meaning::same_meaning;
 pub(crate) use numbers::NUMBERS_LOADED;
 pub(crate) use profile::music_class;
 pub use scope::Scope;
-pub(crate) use trunk::NO_NATIVE_BRIDGE;
+pub(crate) use trunk::{NO_NATIVE_BRIDGE, has_direct_media, wants_direct_media};
 
 /// Which object: auths sort before aors, aors before endpoints, endpoints before identifies, the order in which they are to be made.
 pub type Key = (ObjectType, String);

@@ -1,6 +1,6 @@
 //! Trunks: the objects through which other nodes, and other SIP software, reach this Asterisk.
 
-use fed_core::{kv::StoreError, map::MapView, records::Node};
+use fed_core::{kinds::Profile, kv::StoreError, map::MapView, records::Node};
 
 use super::{NO_MESSAGES, Object, PEERS, TRUNK_CONTEXT, Target, identify, music_class, profile::MUSIC, trunk};
 use crate::{classic, client::ObjectType, trunk_encryption};
@@ -10,6 +10,17 @@ use crate::{classic, client::ObjectType, trunk_encryption};
 /// That bridge relays the phone's sequence numbers, while hold music and prompts get Asterisk's own. Debian's Asterisk 22
 /// drops all audio that it has to decode after the numbers step back. With the hook, a leg has one continuous stream.
 pub(crate) const NO_NATIVE_BRIDGE: &str = "FRAME_TRACE(white)=none";
+
+pub(crate) fn wants_direct_media(profile: &Profile) -> bool {
+    profile.options.get("direct_media").is_some_and(|value| value == "yes")
+}
+
+/// Whether trunks allow direct media. The dialplan then adds [`NO_NATIVE_BRIDGE`] to every leg that must not use it.
+pub(crate) fn has_direct_media(view: &MapView<'_>) -> Result<bool, StoreError> {
+    let profiles = view.records::<Profile>()?;
+    Ok(profiles.iter().any(|(_, profile)| wants_direct_media(&profile.value))
+        && trunk_encryption::port(view)?.is_none())
+}
 
 /// Endpoint, aor and identify for another node.
 pub(super) fn to_node(view: &MapView<'_>, target: &Target, node: &Node) -> Result<Vec<Object>, StoreError> {
@@ -29,7 +40,12 @@ pub(super) fn to_node(view: &MapView<'_>, target: &Target, node: &Node) -> Resul
     let codecs = view.trunk_codecs()?;
     objects.extend(inbound(target, &codecs, &id, &id, host(&node.sip_address), "yes"));
     for endpoint in objects.iter_mut().filter(|object| object.kind == ObjectType::Endpoint) {
-        endpoint.fields.push(("set_var", NO_NATIVE_BRIDGE.into()));
+        if has_direct_media(view)? {
+            endpoint.fields.retain(|(name, _)| *name != "direct_media");
+            endpoint.fields.push(("direct_media", "yes".into()));
+        } else {
+            endpoint.fields.push(("set_var", NO_NATIVE_BRIDGE.into()));
+        }
         endpoint
             .fields
             .extend(music_class(view, None)?.map(|class| (MUSIC, class)));

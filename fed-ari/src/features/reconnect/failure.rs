@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet, HashSet},
     io::ErrorKind,
+    net::SocketAddr,
     sync::Arc,
     time::Duration,
 };
@@ -124,7 +125,7 @@ async fn release_if_failed(
             return false;
         }
     }
-    let channels = legs.by_node().remove(&node).unwrap_or_default();
+    let channels = relayed(services, ami, node, legs.by_node().remove(&node).unwrap_or_default()).await;
     if has_audio(ami, &channels).await.contains(&true) {
         return false;
     }
@@ -138,7 +139,7 @@ async fn release_if_failed(
 /// A node has a new session, so its Asterisk may have restarted unnoticed. Returns whether the node has answered.
 async fn release_missing(services: &Services, ami: &Ami, legs: &Legs, node: NodeId, channels: Vec<String>) -> bool {
     let mut sent = BTreeMap::new();
-    for channel in channels {
+    for channel in relayed(services, ami, node, channels).await {
         // The INVITE of a leg that is still down may not have arrived.
         if ami
             .variable(&channel, "CHANNEL(state)")
@@ -169,6 +170,25 @@ async fn answers_sip(port: &dyn MapPort, node: NodeId) -> bool {
         Err(error) if error.kind() == ErrorKind::ConnectionRefused => false,
         _ => sip::node_answers(port, node, PROBE_ATTEMPTS - 1, PROBE_TIMEOUT).await,
     }
+}
+
+/// The legs whose audio goes to the other server. Direct media outlives it, and proves nothing about it.
+async fn relayed(services: &Services, ami: &Ami, node: NodeId, channels: Vec<String>) -> Vec<String> {
+    let check = async |channel: String| {
+        let read = async |name| ami.variable(&channel, name).await.unwrap_or_default();
+        let mut is_direct = read("FED_DIRECT").await == "1" && read("CHANNEL(state)").await == "Up";
+        if is_direct {
+            let destination = read("CHANNEL(rtp,dest)").await.parse::<SocketAddr>().ok();
+            let server = sip::address_of(&*services.port, node).await;
+            is_direct = destination.is_some_and(|to| Some(to.ip()) != server.map(|server| server.ip()));
+        }
+        (!is_direct).then_some(channel)
+    };
+    join_all(channels.into_iter().map(check))
+        .await
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 async fn has_audio(ami: &Ami, channels: &[String]) -> Vec<bool> {
