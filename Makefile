@@ -82,6 +82,12 @@ bench-provisioning: lab-prerequisites ## import, restart and REGISTER cost with 
 	$(ENV); cargo build --release --workspace --bins --locked
 	$(ENV); "$$CARGO_TARGET_DIR/release/bench_provisioning"
 
+.PHONY: bench-survival
+bench-survival: lab-prerequisites ## from a server's death until calls and phones work again; a rolling restart at 10,000 users
+	$(ENV); cargo build --release --workspace --bin fed-node --locked
+	$(ENV); FED_NODE_BINARY="$$CARGO_TARGET_DIR/release/fed-node" CI=true \
+	  cargo test --workspace --locked --test lab_survival -- --ignored
+
 .PHONY: bench-sql
 bench-sql: lab-prerequisites ## live queries, map-reduce, and calls beside runaway queries (RECORDS=)
 	$(ENV); cargo build --release --workspace --bins --locked

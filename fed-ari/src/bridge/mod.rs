@@ -42,6 +42,9 @@ use crate::{call::Router, client::AriClient, port::MapPort};
 /// How long a bridge may take to stop.
 const STOPPING: Duration = Duration::from_secs(2);
 
+/// How long a restart waits for requests in progress. The dialplan repeats those that take longer, such as a menu.
+const DRAINING: Duration = Duration::from_millis(1_250);
+
 /// A running bridge.
 pub struct Bridge {
     client: AriClient,
@@ -50,7 +53,10 @@ pub struct Bridge {
     written: watch::Receiver<Option<Revision>>,
     heard: Arc<Heard>,
     comparing: Comparing,
+    router: Arc<Router>,
     stop: CancellationToken,
+    /// Cancelled if the next process inherits the session.
+    handed_over: CancellationToken,
     task: JoinHandle<()>,
 }
 
@@ -76,10 +82,19 @@ impl Bridge {
         let (written_sender, written) = watch::channel(None);
         let (own_client, identity) = (client.clone(), config.identity.clone());
         let (reroute, triggers) = mpsc::unbounded_channel();
-        let supervisor = Supervisor::new(client, port, router, config, sender, written_sender, reroute);
+        let supervisor = Supervisor::new(
+            client,
+            port,
+            Arc::clone(&router),
+            config,
+            sender,
+            written_sender,
+            reroute,
+        );
         let (stop, heard) = (CancellationToken::new(), Arc::clone(&supervisor.registrations.heard));
         let comparing = Comparing(Arc::clone(&supervisor.registrations));
-        let task = tokio::spawn(supervisor.run(triggers, stop.clone()));
+        let handed_over = CancellationToken::new();
+        let task = tokio::spawn(supervisor.run(triggers, stop.clone(), handed_over.clone()));
         Self {
             client: own_client,
             identity,
@@ -87,7 +102,9 @@ impl Bridge {
             written,
             heard,
             comparing,
+            router,
             stop,
+            handed_over,
             task,
         }
     }
@@ -137,6 +154,25 @@ impl Bridge {
             return stored;
         }
         Ok(withdraw::withdraw_patiently(&client.without_realtime(), &identity).await? + stored?)
+    }
+
+    /// Prepares a restart: calls wait for the next process, and [`Bridge::stop`] leaves the session to it. Takes about
+    /// three seconds at most. If Asterisk cannot make calls wait, this only logs the reason.
+    pub async fn hand_over(&self) {
+        let Some(services) = self.router.services.get() else {
+            return;
+        };
+        match tokio::time::timeout(STOPPING, services.hand_over())
+            .await
+            .unwrap_or_else(|late| Err(late.into()))
+        {
+            Ok(()) => {
+                self.handed_over.cancel();
+                let _ = tokio::time::timeout(DRAINING, self.router.drained()).await;
+                services.freeze_presence();
+            }
+            Err(error) => tracing::warn!(%error, "calls cannot wait for this restart"),
+        }
     }
 
     /// Ends this node's session and lets its Asterisk go, which keeps its objects, registrations and calls. Takes two seconds at most.

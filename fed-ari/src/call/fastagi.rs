@@ -79,6 +79,7 @@ impl FastAgi {
             let place = self.places.take().await;
             let router = Arc::clone(&router);
             tokio::spawn(async move {
+                let _request = Arc::clone(&router.requests);
                 let answered = timeout(DEADLINE, answer(stream, &router, &place));
                 let answered = place.cut.run_until_cancelled(answered).await;
                 drop(place);

@@ -50,6 +50,8 @@ pub const READ_BUDGET: Duration = Duration::from_millis(50);
 /// How long a call waits for another probe of an unresponsive server.
 const ONCE_MORE: Duration = Duration::from_millis(250);
 
+const LAST_REQUESTS: Duration = Duration::from_millis(250);
+
 /// The numbers of routing decisions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RouterCounts {
@@ -87,6 +89,8 @@ pub struct Router {
     pub(super) beyond: Beyond,
     pub(super) clocks: Clocks,
     pub(super) handlers: Handlers,
+    /// Each request in progress holds a clone.
+    pub(super) requests: Arc<()>,
     /// Authenticates sessions.
     pub(crate) ari: OnceLock<AriClient>,
     pub(super) classic: OnceLock<Arc<Classic>>,
@@ -121,6 +125,7 @@ impl Router {
             beyond: Beyond::default(),
             clocks: Clocks::default(),
             handlers: Handlers::default(),
+            requests: Arc::default(),
             ari: OnceLock::new(),
             classic: OnceLock::new(),
             services: OnceLock::new(),
@@ -136,6 +141,14 @@ impl Router {
     pub(crate) async fn extensions_written(&self, revision: Revision) {
         if let Some(services) = self.services.get() {
             services.extensions_written(revision).await;
+        }
+    }
+
+    /// Waits until no request is in progress, after time for those that the dialplan has just decided to make.
+    pub(crate) async fn drained(&self) {
+        tokio::time::sleep(LAST_REQUESTS).await;
+        while Arc::strong_count(&self.requests) > 1 {
+            tokio::time::sleep(LAST_REQUESTS / 10).await;
         }
     }
 

@@ -26,6 +26,7 @@ pub async fn answer_stasis(
     channel: &client::Channel,
     args: &[String],
 ) -> Result<(), AriError> {
+    let _request = std::sync::Arc::clone(&router.requests);
     let (name, mut over_ari) = (args.first().map_or("", String::as_str), OverAri(client, channel));
     let done = match (
         name.strip_prefix("call/").and_then(Request::named),

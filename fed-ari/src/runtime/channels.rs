@@ -38,6 +38,7 @@ pub(super) async fn track(services: &Services, ami: &Ami, drivers: Drivers) -> R
     // Without res_parking the action is refused, and nothing is parked.
     let parked = ami.list(Action::new("ParkedCalls")).await.unwrap_or_default();
     channels.iter().chain(&parked).for_each(apply);
+    services.restart.listed.notify_one();
     while let Some(event) = events.recv().await {
         apply(&event);
     }

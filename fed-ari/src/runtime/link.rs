@@ -13,6 +13,7 @@ use super::{
     bridge_status::{BridgeStatus, Phase},
     busy_lamps, channels, extensions, message_lamps,
     publisher::Account,
+    restart,
 };
 use crate::{
     ami::{Action, Ami, genuine},
@@ -58,20 +59,54 @@ pub(crate) async fn connect(ari: &AriClient) -> Result<Option<Ami>, Fault> {
 }
 
 /// Keeps AMI connected while the bridge has a link, and so only while this node owns the Asterisk.
-pub(super) async fn run(services: &Arc<Services>, ari: &AriClient, written: Written) {
-    let mut link = written.clone();
-    while link.wait_for(Option::is_some).await.is_ok() {
-        let connections = repeat("AMI", || async {
+///
+/// After a restart that calls wait for, Asterisk is already provisioned, and AMI does not wait for the resync.
+pub(super) async fn run(
+    services: &Arc<Services>,
+    ari: &AriClient,
+    written: Written,
+    mut status: watch::Receiver<BridgeStatus>,
+) {
+    let connections = || {
+        repeat("AMI", || async {
             let result = serve(services, ari, &written).await;
             services.disconnect();
             result
-        });
+        })
+    };
+    if services.has_session() && status.wait_for(is_claimed).await.is_ok() {
+        services.announce_start().await;
+        if is_awaited(ari).await {
+            let resume = async {
+                if let Err(error) = services.resume().await {
+                    tracing::warn!(%error, "failed to resume the calls that wait for this node");
+                }
+            };
+            tokio::select! {
+                _ = async { tokio::join!(connections(), resume) } => {}
+                _ = status.wait_for(|status| !is_claimed(status)) => {}
+            }
+            services.disconnect();
+        }
+    }
+    services.set_resumed();
+    let mut link = written.clone();
+    while link.wait_for(Option::is_some).await.is_ok() {
         tokio::select! {
-            () = connections => {}
+            () = connections() => {}
             _ = link.wait_for(Option::is_none) => {}
         }
         services.disconnect();
     }
+}
+
+async fn is_awaited(ari: &AriClient) -> bool {
+    let Ok(Some(ami)) = connect(ari).await else {
+        return false;
+    };
+    let is_awaited = restart::is_awaited(&ami).await;
+    ami.close();
+    is_awaited
 }
 
 pub(super) fn is_claimed(status: &BridgeStatus) -> bool {
@@ -117,13 +152,17 @@ async fn serve(services: &Arc<Services>, ari: &AriClient, written: &Written) -> 
     super::native_bridging::suspend_if_needed(&ami).await?;
     services.ami.send_replace(Some(ami.clone()));
     let account = Account::new(ari, &ami);
+    let busy_lamps = async {
+        services.resumed().await;
+        repeat("busy lamps", || busy_lamps::run(services, &ami, &account)).await;
+    };
     // Lamps need PJSIP.
     tokio::select! {
         biased;
         () = ami.closed() => Ok(()),
         result = channels::track(services, &ami, ari.drivers()) => result,
         () = repeat("the short call path", || extensions::keep(services, &ami)) => Ok(()),
-        () = repeat("busy lamps", || busy_lamps::run(services, &ami, &account)), if ari.has_ari() => Ok(()),
+        () = busy_lamps, if ari.has_ari() => Ok(()),
         () = repeat("message lamps", || message_lamps::run(services, ari, &ami, &account, written.clone())),
             if ari.has_ari() => Ok(()),
     }

@@ -18,6 +18,7 @@ pub(crate) mod peers;
 mod presence;
 mod publisher;
 mod recent;
+mod restart;
 mod turns;
 
 use std::{
@@ -43,6 +44,7 @@ use self::{
     bridge_status::BridgeStatus,
     peers::{PeerTransport, Peers},
     presence::Presence,
+    restart::Restart,
     turns::Turns,
 };
 pub(crate) use self::{follower::Follower, recent::Recent};
@@ -91,6 +93,7 @@ pub struct Services {
     bridge_status: OnceLock<watch::Receiver<BridgeStatus>>,
     pub(crate) presence: Presence,
     pub(crate) turns: Turns,
+    restart: Restart,
     /// Where Asterisk finds the audio of sounds.
     pub(crate) sound_folder: Option<PathBuf>,
     /// The revision that the [`extensions`] reflect; `None` while the dialplan does not depend on them.
@@ -121,6 +124,7 @@ impl Services {
             asterisk: ari,
             data_dir,
             turns: Turns::default(),
+            restart: Restart::default(),
             extensions: watch::Sender::new(None),
             states: Mutex::default(),
         })
@@ -136,13 +140,16 @@ impl Services {
         }
         presence::serve(&self);
         turns::serve(&self);
+        restart::serve(&self);
         let running = Running(self);
         async move {
             let services = &running.0;
             let link = async {
                 if let (Some(ari), Some((written, status))) = (&services.asterisk, bridge) {
-                    tokio::join!(link::run(services, ari, written), link::run_cdr(services, ari, status));
+                    let link = link::run(services, ari, written, status.clone());
+                    tokio::join!(link, link::run_cdr(services, ari, status));
                 }
+                services.set_resumed();
             };
             tokio::join!(presence::follow_map(services), link);
         }

@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, HashMap},
     future::ready,
     sync::Arc,
-    time::{Duration, Instant},
+    time::{Duration, Instant, UNIX_EPOCH},
 };
 
 use fed_core::{
@@ -43,8 +43,10 @@ struct Sender {
 
 impl Presence {
     pub(super) fn new(here: NodeId) -> Self {
+        let mut table = Table::new(here);
+        table.continue_after(UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64);
         Self {
-            table: Mutex::new(Table::new(here)),
+            table: Mutex::new(table),
             busy_lamps: BusyLamps::default(),
             message_lamps: MessageLamps::default(),
             reservations: Mutex::default(),
@@ -129,6 +131,20 @@ pub(super) async fn follow_map(services: &Arc<Services>) {
     }
 }
 
+/// Sends a snapshot to a peer that has restarted within its session.
+pub(super) async fn resend(services: &Arc<Services>, peer: NodeId) {
+    let (sessions, presence) = (sessions(&*services.port), &services.presence);
+    let is_to_peer = |(_, theirs): &(SessionId, SessionId), _: &mut Sender| Some(theirs) == sessions.get(&peer);
+    let stopped = presence.senders.lock().extract_if(.., is_to_peer).last();
+    if let Some(((own, _), sender)) = stopped {
+        drop(sender);
+        let snapshot = presence.table.lock().update(own, None, []);
+        // The next sender repeats it, so a failure only delays it.
+        let _: Result<bool, _> = services.peers.request_json(peer, SERVICE, &snapshot, TIMEOUT).await;
+    }
+    sessions_changed(services);
+}
+
 fn sessions_changed(services: &Arc<Services>) {
     let (presence, mut peers) = (&services.presence, sessions(&*services.port));
     let own = peers.remove(&services.port.here());
@@ -155,6 +171,7 @@ fn sessions_changed(services: &Arc<Services>) {
 
 /// Keeps one peer up to date, with one request in flight.
 async fn send(services: Arc<Services>, session: SessionId, peer: NodeId, unsent: Arc<Dirty<Key>>) {
+    services.resumed().await;
     // The first snapshot is sent even if it is empty: the peer may still hold entries of this session.
     let mut base = None;
     loop {

@@ -54,6 +54,11 @@ impl Table {
         }
     }
 
+    /// Numbers the next updates after `sequence`. A restarted node that keeps its session must exceed its predecessor.
+    pub fn continue_after(&mut self, sequence: u64) {
+        self.sequence = self.sequence.max(sequence);
+    }
+
     /// This node's entries.
     #[must_use]
     pub fn own(&self) -> &BTreeMap<Key, Entry> {

@@ -73,7 +73,7 @@ pub enum Command {
     Init(InitArgs),
     /// Initialize this node as a new member of a running federation
     Join(JoinArgs),
-    /// Run the node until SIGTERM or Ctrl-C
+    /// Run the node until SIGTERM or Ctrl-C; before a restart, send SIGUSR2
     Run(RunArgs),
     /// Permanently remove a node from the federation
     Leave(LeaveArgs),

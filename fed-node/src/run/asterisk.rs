@@ -298,7 +298,8 @@ pub(super) async fn tell(
     services: Arc<Services>,
     told: watch::Sender<Told>,
 ) {
-    let mut has_services = false;
+    services.resumed().await;
+    let mut has_services = services.ari.is_some() && services.ami().is_some();
     loop {
         if let Some(version) = status.borrow_and_update().version {
             let capabilities = Capabilities::of_version(version)

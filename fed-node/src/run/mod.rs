@@ -33,7 +33,7 @@ use crate::config::Config;
 const LEFT_BEHIND: &str = "some of the federation's users are still in this Asterisk: restart it, or run this node \
     again to finish removing them";
 
-/// Serves until SIGTERM, SIGINT, or until this node has left the federation.
+/// Serves until SIGTERM, SIGINT or SIGUSR2, which announces a restart, or until this node has left the federation.
 ///
 /// # Errors
 /// When the node cannot start, or had to stop by itself.
@@ -41,14 +41,16 @@ pub async fn run(config: Config) -> Outcome {
     logging::start(&config.log);
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut restart = signal(SignalKind::user_defined2())?;
     if crate::datadir::is_edge(&config.data_dir) {
-        return edge::run(&config, [terminate, interrupt]).await;
+        return edge::run(&config, [terminate, interrupt, restart]).await;
     }
     let mut running = Running::start(config).await.map_err(|error| not_started(&error))?;
     let watched = service_manager::serving(&running);
     let ended = tokio::select! {
         _ = terminate.recv() => { tracing::info!("SIGTERM: stopping"); None }
         _ = interrupt.recv() => { tracing::info!("interrupted: stopping"); None }
+        _ = restart.recv() => { tracing::info!("SIGUSR2: stopping for a restart"); running.hand_over().await; None }
         end = running.ended() => Some(end.map_err(by_itself)),
     };
     service_manager::stop_watching(watched).await;

@@ -336,6 +336,13 @@ impl Running {
         }
     }
 
+    /// Makes calls wait for the next process, before [`Running::stop`].
+    pub(super) async fn hand_over(&self) {
+        if let Some(bridge) = &self.bridge {
+            bridge.hand_over().await;
+        }
+    }
+
     /// Stops within 5 s: clients and watches first, then the bridge (its Asterisk keeps its objects and calls), then the cluster's
     /// member, which hands leadership over.
     pub async fn stop(mut self) {

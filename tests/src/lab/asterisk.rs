@@ -280,6 +280,11 @@ impl Asterisk {
             .kill()
     }
 
+    /// The id of its latest process, unless that was killed.
+    pub fn pid(&self) -> Option<u32> {
+        self.process.as_ref().map(Daemon::pid)
+    }
+
     /// Whether its process is there.
     pub fn is_running(&mut self) -> bool {
         self.process.as_mut().is_some_and(|p| p.check().is_ok())

@@ -79,8 +79,12 @@ impl Daemon {
     /// # Errors
     /// When it had to be killed.
     pub fn stop(&mut self, patience: Duration) -> Result<Duration> {
+        self.end_by(Signal::TERM, patience)
+    }
+
+    pub(super) fn end_by(&mut self, signal: Signal, patience: Duration) -> Result<Duration> {
         let started = Instant::now();
-        self.signal(Signal::TERM)?;
+        self.signal(signal)?;
         while started.elapsed() < patience {
             if self.child.try_wait()?.is_some() {
                 return Ok(started.elapsed());
@@ -88,7 +92,7 @@ impl Daemon {
             thread::sleep(Duration::from_millis(5));
         }
         self.kill()?;
-        bail!("{} did not end within {patience:?} of SIGTERM", self.name)
+        bail!("{} did not end within {patience:?} of {signal:?}", self.name)
     }
 
     /// Freezes it (SIGSTOP).

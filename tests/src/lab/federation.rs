@@ -90,6 +90,25 @@ impl Host {
         node.wait_ready(READY)
     }
 
+    /// Stops fed-node with the signal that systemd sends for a restart.
+    ///
+    /// # Errors
+    /// If it does not stop.
+    pub fn stop_node_for_restart(&mut self) -> Result<()> {
+        let process = self.node_mut()?.process()?;
+        process.end_by(rustix::process::Signal::USR2, READY).map(drop)
+    }
+
+    /// Cuts this host's fed-node off from the others, until [`super::Namespace::accept_incoming`]. SIP and RTP still pass.
+    ///
+    /// # Errors
+    /// If nft fails.
+    pub fn isolate_node(&self) -> Result<()> {
+        let port = super::node::PEER_PORT;
+        let rules = format!("tcp dport {port} drop; tcp sport {port}");
+        self.namespace.drop_incoming(&rules)
+    }
+
     /// Starts Asterisk again after a kill and waits until it has booted.
     ///
     /// # Errors

@@ -16,7 +16,7 @@ use super::command::{Following, capture, finish};
 use super::daemon::Daemon;
 use super::namespace::Namespace;
 
-const PEER_PORT: u16 = 7401;
+pub(super) const PEER_PORT: u16 = 7401;
 const CLIENT_PORT: u16 = 7400;
 const AGI_PORT: u16 = 303;
 /// The redirect server's port.

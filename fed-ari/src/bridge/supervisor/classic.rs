@@ -10,6 +10,7 @@ use tokio::{
 };
 
 use super::follow::Supervisor;
+use crate::bridge::provision::owner::Before;
 use crate::{
     ami::{Action, Ami},
     bridge::{
@@ -68,9 +69,10 @@ impl Supervisor {
         let writer = writer.ok_or_else(|| fault(format!("the realtime database is missing; {INSTALL}")))?;
         let ami = login(&self.client, classic).await?;
         let version = check(&ami, classic).await?;
-        if !self.client.has_ari() {
-            self.owner.claim(&ami).await.map_err(fault)??;
-        }
+        let before = match self.client.has_ari() {
+            true => None,
+            false => Some(self.owner.claim(&ami).await.map_err(fault)??),
+        };
         let events = ami.events(&["PeerStatus"]);
         classic.reported.lock().clear();
         *classic.connection.lock() = Some(ami.clone());
@@ -89,9 +91,9 @@ impl Supervisor {
         );
         self.peers.send_replace(peers.sync().await.map_err(fault)?);
         let link = async {
-            match self.client.has_ari() {
-                true => self.serve_ari(retry_delay).await,
-                false => self.serve_ami(&ami, version, retry_delay).await,
+            match before {
+                None => self.serve_ari(retry_delay).await,
+                Some(before) => self.serve_ami(&ami, (version, before), retry_delay).await,
             }
         };
         Ok(tokio::select! {
@@ -102,10 +104,10 @@ impl Supervisor {
         })
     }
 
-    async fn serve_ami(&self, ami: &Ami, version: AsteriskVersion, retry_delay: &mut Duration) -> BridgeFault {
+    async fn serve_ami(&self, ami: &Ami, found: (AsteriskVersion, Before), retry_delay: &mut Duration) -> BridgeFault {
         let (mut tasks, (fatal, mut faults)) = (JoinSet::new(), mpsc::channel(4));
         self.registrations.connected(Vec::new());
-        self.linked(ami, version, retry_delay, &mut tasks, fatal);
+        self.linked(ami, found, retry_delay, &mut tasks, fatal);
         // Nothing is pushed, and no PJSIP endpoint is loaded.
         let (pushed, unusable) = (watch::Sender::new(Some(Revision(u64::MAX))), watch::Sender::default());
         let (scopes, _) = mpsc::unbounded_channel();

@@ -8,6 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use fed_core::ids::SessionId;
 use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, mpsc},
@@ -59,10 +60,11 @@ pub(crate) async fn ping(client: impl Server, heartbeat: Heartbeat, rhythm: Rhyt
     }
 }
 
-/// Keeps the session alive while Asterisk is.
+/// Keeps the session alive while Asterisk is; before the first resync, that is the `inherited` one.
 pub(crate) async fn keep_alive(
     port: Arc<dyn MapPort>,
     registrations: Arc<Registrations>,
+    mut inherited: Option<SessionId>,
     heartbeat: Heartbeat,
     rhythm: Rhythm,
 ) {
@@ -70,10 +72,9 @@ pub(crate) async fn keep_alive(
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        let Some(session) = registrations
-            .session()
-            .filter(|_| heartbeat.silent_for() < rhythm.silence)
-        else {
+        let own = registrations.session();
+        inherited = inherited.filter(|_| own.is_none());
+        let Some(session) = own.or(inherited).filter(|_| heartbeat.silent_for() < rhythm.silence) else {
             continue;
         };
         match timeout(rhythm.keep_alive * 2, port.keep_alive(session)).await {

@@ -42,7 +42,12 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Supervisor {
     /// Runs the bridge until it is stopped.
-    pub(crate) async fn run(self, triggers: mpsc::UnboundedReceiver<Trigger>, stop: CancellationToken) {
+    pub(crate) async fn run(
+        self,
+        triggers: mpsc::UnboundedReceiver<Trigger>,
+        stop: CancellationToken,
+        handed_over: CancellationToken,
+    ) {
         let reroute = calls::reroute(
             self.client.clone(),
             Arc::clone(&self.port),
@@ -60,7 +65,9 @@ impl Supervisor {
             delay = (delay * 2).min(RETRY_DELAYS.1);
             stop.run_until_cancelled(sleep(wait)).await;
         }
-        self.end_session().await;
+        if !handed_over.is_cancelled() {
+            self.end_session().await;
+        }
         match self.client.classic().map(|classic| classic.ami()) {
             Some(Ok(ami)) => drop(timeout(END_TIMEOUT, self.owner.release(&ami)).await),
             Some(Err(_)) => {}
@@ -93,7 +100,7 @@ impl Supervisor {
             events,
             fatal.clone(),
         ));
-        self.linked(&self.client, info.version, retry_delay, &mut tasks, fatal);
+        self.linked(&self.client, (info.version, before), retry_delay, &mut tasks, fatal);
         tokio::select! {
             biased;
             Some(fault) = faults.recv() => fault,
@@ -106,7 +113,7 @@ impl Supervisor {
     pub(super) fn linked(
         &self,
         server: &impl Server,
-        version: AsteriskVersion,
+        (version, before): (AsteriskVersion, Before),
         retry_delay: &mut Duration,
         tasks: &mut JoinSet<()>,
         fatal: mpsc::Sender<BridgeFault>,
@@ -123,9 +130,13 @@ impl Supervisor {
             rhythm.clone(),
             fatal.clone(),
         ));
+        // The previous process's session is still true if Asterisk has not restarted, and the resync can outlast its TTL.
+        let is_first = self.status.borrow().counts.link_losses == 0;
+        let inherited = self.port.local().view().session_of(self.port.here()).ok().flatten();
         tasks.spawn(health::keep_alive(
             Arc::clone(&self.port),
             Arc::clone(&self.registrations),
+            inherited.filter(|_| is_first && before == Before::Somebody),
             heartbeat,
             rhythm.clone(),
         ));

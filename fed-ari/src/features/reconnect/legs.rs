@@ -50,8 +50,8 @@ struct Leg {
     node: NodeId,
     key: Option<Key>,
     party: Option<Party>,
-    /// The other node's session, if it has been sent `party`.
-    reported: Option<SessionId>,
+    /// The other node's session and process, if it has been sent `party`.
+    reported: Option<(SessionId, u64)>,
 }
 
 #[derive(Default)]
@@ -290,10 +290,13 @@ async fn report(services: &Services, legs: &Legs) {
     }
     let (sessions, mut due) = (services.sessions(), BTreeMap::<_, (Vec<_>, Vec<_>)>::new());
     for (channel, leg) in &legs.table.lock().legs {
-        if let (Some(key), Some(session)) = (&leg.key, sessions.get(&leg.node))
-            && leg.reported != Some(*session)
+        let session = sessions
+            .get(&leg.node)
+            .map(|session| (*session, services.starts_of(leg.node)));
+        if let (Some(key), Some(session)) = (&leg.key, session)
+            && leg.reported != Some(session)
         {
-            let (channels, parties) = due.entry((leg.node, *session)).or_default();
+            let (channels, parties) = due.entry((leg.node, session)).or_default();
             channels.push(channel.clone());
             parties.push((key.clone(), leg.party.clone()));
         }

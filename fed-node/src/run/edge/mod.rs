@@ -44,11 +44,13 @@ use crate::service::cluster::service_requests::ClusterTransport;
 const FIRST_UPDATE: Duration = Duration::from_secs(3);
 
 /// Serves until a signal arrives or this node is removed.
-pub(super) async fn run(config: &Config, [mut terminate, mut interrupt]: [Signal; 2]) -> Outcome {
+pub(super) async fn run(config: &Config, [mut terminate, mut interrupt, mut restart]: [Signal; 3]) -> Outcome {
+    // Returns whether a restart follows.
     let mut signalled = async || {
         tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
+            _ = terminate.recv() => false,
+            _ = interrupt.recv() => false,
+            _ = restart.recv() => true,
         }
     };
     let client = node::ari_client(config).map_err(|error| not_started(&error))?;
@@ -79,14 +81,19 @@ pub(super) async fn run(config: &Config, [mut terminate, mut interrupt]: [Signal
     tasks.spawn(port.replica.clone().keep_saved());
     tasks.spawn(async { match service_manager::tidying().await {} });
     tokio::select! {
-        () = signalled() => return Ok(()),
+        _ = signalled() => return Ok(()),
         () = removed.clone() => {}
         () = has_map(&port) => {}
     }
     let started = start(config, name, client, &port, &answers, &mut tasks).await;
     let (bridge, redirect) = started.map_err(|error| not_started(&error))?;
     let outcome = tokio::select! {
-        () = signalled() => Ok(()),
+        is_restart = signalled() => {
+            if is_restart {
+                bridge.hand_over().await;
+            }
+            Ok(())
+        }
         () = removed => {
             let why = format!("node {} was removed from the federation: empty its data folder to join again", name.node);
             Err(Failure::new(Exit::Refused, why).coded(Code::NodeRemoved))
@@ -99,7 +106,7 @@ pub(super) async fn run(config: &Config, [mut terminate, mut interrupt]: [Signal
         port.replica.erase();
         tokio::select! {
             () = asterisk::withdraw(bridge) => {}
-            () = signalled() => tracing::warn!("{LEFT_BEHIND}"),
+            _ = signalled() => tracing::warn!("{LEFT_BEHIND}"),
         }
     }
     service_manager::stopping();

@@ -21,6 +21,7 @@ const SERVICES: &[&str] = &[
     "missing-legs",
     "parking",
     "reconnect",
+    "restart",
     "peer-states",
     "presence",
     "sound-read",

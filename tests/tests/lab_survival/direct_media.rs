@@ -1,0 +1,102 @@
+//! Phones whose profile has `direct_media=yes`.
+
+use anyhow::{Result, ensure};
+use fed_tests::eventually;
+use fed_tests::lab::cases::Case;
+use fed_tests::lab::{Host, Lab};
+
+use crate::conversation::{CALLEE, CALLER, Conversation, no_channels};
+use crate::office::shows;
+use crate::support::{DEADLINE, Roles, cases, kill_server, restore};
+
+pub(crate) const CASES: &[Case] = cases![once direct_media_bypasses_and_outlives_both_servers];
+
+/// The RTP packets that a server's channels have received.
+fn received(host: &Host) -> Result<Vec<String>> {
+    let listing = host.asterisk.cli("core show channels concise")?;
+    let count = |line: &str| {
+        let id = line.rsplit('!').next().unwrap_or_default();
+        let path = format!("/channels/{id}/variable?variable=CHANNEL(rtcp,rxcount)");
+        Ok(host.asterisk.ari("GET", &path)?.1)
+    };
+    listing.lines().filter(|line| line.contains('!')).map(count).collect()
+}
+
+fn bypasses(call: &Conversation, hosts: [&Host; 2]) -> Result<()> {
+    eventually(DEADLINE, || {
+        let before = hosts.map(received).into_iter().collect::<Result<Vec<_>>>()?.concat();
+        (0..3).try_for_each(|_| call.talk())?;
+        let after = hosts.map(received).into_iter().collect::<Result<Vec<_>>>()?.concat();
+        ensure!(
+            before.len() == 4 && before == after,
+            "RTP passes the servers: {before:?}, then {after:?}"
+        );
+        Ok(())
+    })
+}
+
+fn direct_media_bypasses_and_outlives_both_servers(lab: &mut Lab) -> Result<()> {
+    let t = Roles::new(lab, 0, 1);
+    t.run("profile add direct --set direct_media=yes")?;
+    for host in &lab.hosts {
+        let endpoints = host.asterisk.cli("pjsip show endpoints")?;
+        for trunk in endpoints.split_whitespace().filter(|word| {
+            word.strip_prefix("fed-node-")
+                .is_some_and(|id| id.parse::<u64>().is_ok())
+        }) {
+            shows(
+                host,
+                &format!("pjsip show endpoint {trunk}"),
+                "direct_media                       : true",
+            )?;
+        }
+    }
+    let direct = |from, to| {
+        let (ann, bob) = (
+            t.user("ann", from, "--profile direct")?,
+            t.user("bob", to, "--profile direct")?,
+        );
+        Conversation::by(&bob.number.clone(), ann, bob)
+    };
+    for (from, to) in [(t.near, t.far), (t.far, t.third)] {
+        let mut call = direct(from, to)?;
+        bypasses(&call, [from, to])?;
+        call.hold_and_resume()?;
+        bypasses(&call, [from, to])?;
+        call.hang_up(CALLEE)?;
+        no_channels(&[from, to])?;
+    }
+
+    // With only one such phone, the call keeps the frame hook, and is repaired like any other.
+    let (ann, bob) = (t.user("ann", t.near, "--profile direct")?, t.user("bob", t.far, "")?);
+    let mut relayed = Conversation::by(&bob.number.clone(), ann, bob)?;
+    for host in [t.near, t.far] {
+        shows(host, "bridge show all", "simple_bridge")?;
+    }
+    let call = direct(t.near, t.far)?;
+    eventually(DEADLINE, || {
+        let channels = t.near.asterisk.cli("core show channels concise")?;
+        let leg = channels
+            .lines()
+            .filter(|line| line.starts_with("PJSIP/fed-node-"))
+            .max();
+        let id = leg.and_then(|line| line.rsplit('!').next()).unwrap_or_default();
+        let (_, to) = t
+            .near
+            .asterisk
+            .ari("GET", &format!("/channels/{id}/variable?variable=CHANNEL(rtp,dest)"))?;
+        ensure!(to.contains(&lab.phones_ip().to_string()), "the audio goes to {to}");
+        Ok(())
+    })?;
+    kill_server(lab, 1)?;
+    relayed.called_back(CALLEE)?;
+    relayed.hang_up(CALLER)?;
+    call.talk()?;
+    restore(lab)?;
+    call.talk()?;
+    kill_server(lab, 0)?;
+    call.talk()?;
+    ensure!(call.rung() == [0, 1], "a phone was called back");
+    ensure!(call.legs[CALLER].rtp().prompts().is_empty(), "the call was interrupted");
+    Ok(())
+}
