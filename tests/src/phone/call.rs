@@ -230,13 +230,20 @@ impl Call {
     }
 
     fn offer(&mut self, sdp: String) -> Result<String> {
-        let invite = self.next_request("INVITE")?.with_body("application/sdp", sdp);
+        let mut invite = self.next_request("INVITE")?.with_body("application/sdp", sdp.clone());
         self.phone.wire.send(&invite, self.server)?;
-        let deadline = Instant::now() + Duration::from_secs(5);
+        let (mut deadline, mut has_crossed) = (Instant::now() + Duration::from_secs(5), false);
         loop {
             let (at, message) = self.next(deadline)?;
             match message.status().filter(|_| message.cseq() == invite.cseq()) {
                 Some(200) => return self.confirm(&message).map(|()| message.body),
+                Some(CROSSED) if !std::mem::replace(&mut has_crossed, true) => {
+                    self.phone.wire.send(&refusal_ack(&invite, &message), self.server)?;
+                    std::thread::sleep(AFTER_CROSSING);
+                    deadline += AFTER_CROSSING;
+                    invite = self.next_request("INVITE")?.with_body("application/sdp", sdp.clone());
+                    self.phone.wire.send(&invite, self.server)?;
+                }
                 Some(201..) => bail!("the offer was refused: {}", message.start),
                 Some(_) => {}
                 None => self.note(at, message)?,
@@ -390,17 +397,8 @@ impl Call {
         Ok(())
     }
 
-    /// The ACK of a refusal belongs to the INVITE's own transaction.
     fn acknowledge(&self, response: &Message) -> Result<()> {
-        let mut ack = Message::new(self.invite.start.replacen("INVITE", "ACK", 1));
-        for name in ["Via", "Max-Forwards", "From"] {
-            ack = ack.with(name, self.invite.header(name).unwrap_or_default());
-        }
-        ack = ack
-            .with("To", response.header("To").unwrap_or_default())
-            .with("Call-ID", self.invite.call_id())
-            .with("CSeq", format!("{} ACK", self.invite.cseq().map_or(1, |(n, _)| n)));
-        self.phone.wire.send(&ack, self.server)
+        self.phone.wire.send(&refusal_ack(&self.invite, response), self.server)
     }
 
     /// Acknowledges a 2xx response. The route set is that of the first one.
@@ -448,6 +446,22 @@ impl Drop for Call {
         }
         self.phone.forget(self.invite.call_id());
     }
+}
+
+/// The response to a re-INVITE that has crossed one of the server's, such as a display update.
+pub(super) const CROSSED: u16 = 491;
+/// RFC 3261, section 14.1, then has the phone send it once more, after a pause of about this length.
+pub(super) const AFTER_CROSSING: Duration = Duration::from_millis(2_100);
+
+/// The ACK of a refusal belongs to the INVITE's own transaction. `to` holds the final `To` header.
+pub(super) fn refusal_ack(invite: &Message, to: &Message) -> Message {
+    let mut ack = Message::new(invite.start.replacen("INVITE", "ACK", 1));
+    for name in ["Via", "Max-Forwards", "From", "Call-ID"] {
+        ack = ack.with(name, invite.header(name).unwrap_or_default());
+    }
+    let sequence = invite.header("CSeq").unwrap_or_default().replace("INVITE", "ACK");
+    ack.with("To", to.header("To").unwrap_or_default())
+        .with("CSeq", sequence)
 }
 
 /// Waits for a request of this method.

@@ -9,6 +9,7 @@ use anyhow::{Context, Result, ensure};
 use parking_lot::Mutex;
 
 use super::call::wait_for_method;
+use super::call::{AFTER_CROSSING, CROSSED, refusal_ack};
 use super::sdp::{hold_offer, media_of, sdp};
 use super::{Arrived, Behaviour, Inner, LegState, Message, Origin, Rtp, token};
 
@@ -171,6 +172,16 @@ impl Incoming {
     /// # Errors
     /// If the server does not accept the offer.
     pub fn hold(&self, is_held: bool) -> Result<()> {
+        let mut status = self.offer_hold(is_held)?;
+        if status == CROSSED {
+            std::thread::sleep(AFTER_CROSSING);
+            status = self.offer_hold(is_held)?;
+        }
+        ensure!(status == 200, "the offer got {status}");
+        Ok(())
+    }
+
+    fn offer_hold(&self, is_held: bool) -> Result<u16> {
         let sequence = self.phone.sequence.fetch_add(1, Ordering::Relaxed);
         let invite = self
             .within(
@@ -183,8 +194,11 @@ impl Incoming {
                 hold_offer(&self.phone, &self.rtp, is_held, sequence + 1)?,
             );
         let status = self.exchange(&invite)?;
-        ensure!(status == 200, "the offer got {status}");
-        self.phone.wire.reply(&self.within("ACK", sequence, &[])?, &self.origin)
+        let ack = match status {
+            200 => self.within("ACK", sequence, &[])?,
+            _ => refusal_ack(&invite, &invite),
+        };
+        self.phone.wire.reply(&ack, &self.origin).map(|()| status)
     }
 
     /// Sends a request within the dialog and returns the status of its response.
