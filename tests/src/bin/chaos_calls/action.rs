@@ -101,6 +101,45 @@ impl fmt::Display for Target {
     }
 }
 
+/// What happens to a server. It has recovered before the next step.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Fault {
+    NodeRestarts,
+    NodeCrashes,
+    /// SIP and RTP still pass.
+    NodeIsCutOff,
+    /// Its phones still reach it.
+    ServerIsCutOff,
+    AsteriskCrashes,
+    HostDies,
+}
+
+impl Fault {
+    pub(crate) const ALL: [Self; 6] = [
+        Self::NodeRestarts,
+        Self::NodeCrashes,
+        Self::NodeIsCutOff,
+        Self::ServerIsCutOff,
+        Self::AsteriskCrashes,
+        Self::HostDies,
+    ];
+
+    pub(crate) fn loses_calls(self) -> bool {
+        matches!(self, Self::AsteriskCrashes | Self::HostDies)
+    }
+
+    fn text(self) -> &'static str {
+        match self {
+            Self::NodeRestarts => "restarts its fed-node",
+            Self::NodeCrashes => "loses its fed-node",
+            Self::NodeIsCutOff => "has its fed-node cut off",
+            Self::ServerIsCutOff => "is cut off",
+            Self::AsteriskCrashes => "loses its Asterisk",
+            Self::HostDies => "dies",
+        }
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Verb {
     Call(Target),
@@ -117,6 +156,8 @@ pub(crate) enum Verb {
     Move(usize),
     /// Set on the phone, which then responds with 302.
     Forward(Option<Party>),
+    /// Happens to this server. The action's party is always Ann.
+    Suffer(usize, Fault),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -133,14 +174,26 @@ impl Action {
         verbs.extend((0..SERVERS).map(Move));
         verbs.extend(Party::ALL.map(|party| Forward(Some(party))));
         let of = |party| verbs.iter().map(move |verb| Self(party, *verb));
-        Party::ALL.into_iter().flat_map(of).collect()
+        let faults = (0..SERVERS).flat_map(|server| Fault::ALL.map(|fault| Self::fault(server, fault)));
+        Party::ALL.into_iter().flat_map(of).chain(faults).collect()
+    }
+
+    pub(crate) fn fault(server: usize, fault: Fault) -> Self {
+        Self(Party::Ann, Verb::Suffer(server, fault))
+    }
+
+    pub(crate) fn is_fault(self) -> bool {
+        matches!(self.1, Verb::Suffer(..))
     }
 }
 
 impl fmt::Display for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} ", self.0)?;
+        if !self.is_fault() {
+            write!(f, "{} ", self.0)?;
+        }
         match self.1 {
+            Verb::Suffer(server, fault) => write!(f, "server {} {}", server + 1, fault.text()),
             Verb::Call(target) => write!(f, "calls {target}"),
             Verb::Answer => f.write_str("answers"),
             Verb::Reject => f.write_str("rejects the call"),

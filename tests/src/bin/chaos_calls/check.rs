@@ -5,7 +5,6 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use fed_tests::lab::Host;
 use fed_tests::phone::{Leg, LegState, Subscription, Transport};
 
 use crate::action::{Party, Target};
@@ -18,6 +17,8 @@ use crate::play::Run;
 const DEADLINE: Duration = Duration::from_secs(8);
 /// How long it must then stay so. Longer than the window in which a phone hears tones.
 const STEADY: Duration = Duration::from_millis(300);
+/// A subscription lasts an hour.
+const RESUBSCRIBE: Duration = Duration::from_secs(45 * 60);
 const POLL: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,17 +59,25 @@ pub(crate) fn expect(holds: bool, promise: Promise, seen: impl FnOnce() -> Strin
 }
 
 /// Repeats a check until it has passed for `steady`.
-pub(crate) fn within_deadline(steady: Duration, mut check: impl FnMut() -> Result<(), Failure>) -> Result<(), Failure> {
+pub(crate) fn within_deadline(steady: Duration, check: impl FnMut() -> Result<(), Failure>) -> Result<(), Failure> {
+    within(DEADLINE, steady, check)
+}
+
+pub(crate) fn within(
+    deadline: Duration,
+    steady: Duration,
+    mut check: impl FnMut() -> Result<(), Failure>,
+) -> Result<(), Failure> {
     let (start, mut since) = (Instant::now(), None);
     loop {
         let began = Instant::now();
         match check() {
             Ok(()) if since.get_or_insert(began).elapsed() >= steady => return Ok(()),
             Ok(()) => {}
-            Err(failure) if start.elapsed() > DEADLINE => return Err(failure),
+            Err(failure) if start.elapsed() > deadline => return Err(failure),
             Err(_) => since = None,
         }
-        // Only paces the polling: DEADLINE bounds the loop, and the checks decide the result.
+        // Only paces the polling: the deadline bounds the loop, and the checks decide the result.
         sleep(POLL.max(2 * began.elapsed()));
     }
 }
@@ -76,13 +85,18 @@ pub(crate) fn within_deadline(steady: Duration, mut check: impl FnMut() -> Resul
 /// A lamp for each user and parking slot, at every server.
 pub(crate) struct Lamps {
     all: Vec<(usize, Target, Subscription)>,
-    pub(crate) since: Instant,
+    since: Instant,
+    /// The Asterisks that hold them.
+    processes: Vec<u32>,
 }
 
 impl Lamps {
     pub(crate) fn subscribe(office: &Office<'_>) -> Result<Self> {
-        let (phone, mut all) = (office.lab.phone_of(&office.id("watcher"), Transport::Udp)?, Vec::new());
-        for server in 0..office.lab.hosts.len() {
+        let (phone, mut all) = (
+            office.lab().phone_of(&office.id("watcher"), Transport::Udp)?,
+            Vec::new(),
+        );
+        for server in 0..office.servers() {
             for target in Party::USERS
                 .map(Target::Person)
                 .into_iter()
@@ -96,25 +110,47 @@ impl Lamps {
             }
         }
         let since = Instant::now();
-        Ok(Self { all, since })
+        let processes = office.processes();
+        Ok(Self { all, since, processes })
+    }
+
+    /// Subscribes again if the subscriptions are old, or an Asterisk has restarted.
+    pub(crate) fn renew(&mut self, office: &Office<'_>) -> Result<()> {
+        if self.since.elapsed() > RESUBSCRIBE || self.processes != office.processes() {
+            *self = Self::subscribe(office)?;
+        }
+        Ok(())
     }
 }
 
-impl<'a> Run<'a> {
+impl Run<'_> {
     /// Waits until the office is as the model says. A phone that rings without reason, however briefly, is a failure.
     pub(crate) fn settle(&mut self) -> Result<(), Failure> {
+        self.settle_with(DEADLINE, Self::check_lamps)
+    }
+
+    /// The same without lamps, which are not reliable while a server is away.
+    pub(crate) fn settle_calls(&mut self, deadline: Duration) -> Result<(), Failure> {
+        self.settle_with(deadline.max(DEADLINE), |_| Ok(()))
+    }
+
+    fn settle_with(&mut self, deadline: Duration, check: fn(&Self) -> Result<(), Failure>) -> Result<(), Failure> {
         let mut stray = Ok(());
-        within_deadline(STEADY, || {
+        within(deadline, STEADY, || {
             stray = stray.clone().and_then(|()| self.take_incoming());
             if stray.is_err() {
                 return Ok(());
             }
-            self.check_calls()?;
-            self.model.lines.keys().try_for_each(|id| self.check_audio(*id))?;
-            self.model.lines.keys().try_for_each(|id| self.check_display(*id))?;
-            self.check_lamps()
+            self.check_conversations()?;
+            check(self)
         })?;
         stray
+    }
+
+    pub(crate) fn check_conversations(&mut self) -> Result<(), Failure> {
+        self.check_calls()?;
+        self.model.lines.keys().try_for_each(|id| self.check_audio(*id))?;
+        self.model.lines.keys().try_for_each(|id| self.check_display(*id))
     }
 
     fn take_incoming(&mut self) -> Result<(), Failure> {
@@ -237,14 +273,14 @@ impl<'a> Run<'a> {
     }
 
     /// The channels that carry one of the office's names or caller numbers.
-    pub(crate) fn channels(&self) -> Result<Vec<(&'a Host, String)>> {
+    pub(crate) fn channels(&self) -> Result<Vec<(usize, String)>> {
         let mut marks = Party::ALL
             .map(|party| format!("!{}!", self.office.number(Target::Person(party))))
             .to_vec();
         marks.push(self.office.id(""));
         let mut found = Vec::new();
-        for host in &self.office.lab.hosts {
-            let listing = host.asterisk.cli("core show channels concise")?;
+        for host in 0..self.office.servers() {
+            let listing = self.office.host(host).asterisk.cli("core show channels concise")?;
             let ours = listing
                 .lines()
                 .filter(|line| marks.iter().any(|mark| line.contains(mark)));
@@ -264,7 +300,10 @@ impl<'a> Run<'a> {
             let left = self
                 .channels()
                 .map_err(|why| Failure::new(Promise::NothingLeft, format!("{why:#}")))?;
-            let names = Vec::from_iter(left.iter().map(|(host, channel)| format!("{channel} at {}", host.name)));
+            let names = Vec::from_iter(
+                left.iter()
+                    .map(|(host, channel)| format!("{channel} at server {}", host + 1)),
+            );
             expect(left.is_empty(), Promise::NothingLeft, || {
                 format!("after all have hung up: {names:?}")
             })?;

@@ -1,18 +1,21 @@
 //! `make chaos-calls`: plays seeded offices on real Asterisks, and checks each step from the phones' side.
 //!
 //! [`model`] and [`expect`] say what users expect, [`plan`] draws and shrinks sequences, [`play`] performs them, and
-//! [`check`] and [`records`] compare. See `docs/faults.md`.
+//! [`check`] and [`records`] compare. [`survival`] and [`faults`] add the failures of servers. See `docs/faults.md`.
 
 mod action;
 mod check;
 mod control;
 mod expect;
+mod faults;
 mod model;
 mod office;
 mod plan;
 mod play;
 mod records;
+mod survival;
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -25,13 +28,12 @@ use fed_chaos::Verdict;
 use fed_chaos::run::{Finding, VERDICT};
 use fed_chaos::verdict::HARNESS_FAILURE;
 use fed_tests::lab::{Lab, Version, available};
+use parking_lot::RwLock;
 
 use crate::check::{Failure, Lamps, Promise};
+use crate::faults::Meeting;
 use crate::office::Office;
 use crate::plan::{Plan, Scope};
-
-/// A subscription lasts an hour.
-const RESUBSCRIBE: Duration = Duration::from_secs(45 * 60);
 
 /// Plays offices on three federated Asterisks (22, 16, 22), and checks what each phone experiences.
 #[derive(Parser)]
@@ -51,6 +53,9 @@ struct Arguments {
     /// Sequences that run side by side
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=10))]
     offices: u8,
+    /// Failures of a server in each generated sequence
+    #[arg(long, default_value_t = 0, conflicts_with = "control", value_parser = clap::value_parser!(u8).range(0..=10))]
+    faults: u8,
     /// Give the phones of one sequence different codecs; see docs/limits.md on Debian's Asterisk 22
     #[arg(long)]
     mixed_codecs: bool,
@@ -76,7 +81,7 @@ fn main() -> ExitCode {
             return ExitCode::from(if error.use_stderr() { HARNESS_FAILURE } else { 0 });
         }
     };
-    let verdict = std::panic::catch_unwind(|| run(&arguments)).unwrap_or_else(|_| Err(anyhow!("panicked")));
+    let verdict = catch_unwind(|| run(&arguments)).unwrap_or_else(|_| Err(anyhow!("panicked")));
     ExitCode::from(verdict.map_or_else(
         |why| {
             eprintln!("chaos-calls: {why:#}");
@@ -97,7 +102,7 @@ fn run(arguments: &Arguments) -> Result<Verdict> {
     let mut plans =
         (files.map(|file| read(file).with_context(|| file.display().to_string()))).collect::<Result<Vec<_>>>()?;
     available()?;
-    let mut lab = match arguments.control.as_deref() {
+    let lab = match arguments.control.as_deref() {
         Some("16") => Lab::start(&[Version::V16])?,
         Some(_) => Lab::start(&[Version::V22])?,
         None => Lab::start_with_labelled_prompts(&[Version::V22, Version::V16, Version::V22])?,
@@ -107,72 +112,105 @@ fn run(arguments: &Arguments) -> Result<Verdict> {
         is_control: arguments.control.is_some(),
         has_menus: arguments.control.is_some() || office::has_menus(&lab)?,
         mixes_codecs: arguments.mixed_codecs,
+        faults: arguments.faults.into(),
     };
     for plan in plans.extract_if(.., |plan| !plan.fits(scope)) {
         println!("skipped, because these servers lack a feature: {}", plan.about);
     }
     plans.extend((0..arguments.sequences).map(|count| Plan::generate(arguments.seed.wrapping_add(count), scope)));
-    let verdict = play_all(&lab, &plans, arguments).and_then(|played| report(&played, arguments.out.as_deref()));
+    let lab = RwLock::new(lab);
+    let verdict = play_all(&lab, plans, arguments).and_then(|played| report(&played, arguments.out.as_deref()));
     if !matches!(verdict, Ok(Verdict::True)) {
-        lab.keep_logs();
+        lab.write().keep_logs();
     }
     verdict
 }
 
-fn play_all(lab: &Lab, plans: &[Plan], arguments: &Arguments) -> Result<Vec<Played>> {
+fn play_all(lab: &RwLock<Lab>, plans: Vec<Plan>, arguments: &Arguments) -> Result<Vec<Played>> {
     let offices = (0..arguments.offices)
         .map(|index| Office::new(lab, index))
         .collect::<Result<Vec<_>>>()?;
-    lab.hosts.iter().try_for_each(office::prepare)?;
+    lab.read().hosts.iter().try_for_each(office::prepare)?;
     if arguments.control.is_some() {
-        control::configure(&lab.hosts[0], &offices)?;
+        control::configure(&lab.read().hosts[0], &offices)?;
     } else {
-        lab.hosts[0].node()?.run(&["feature-codes", "add", "default"])?;
+        lab.read().hosts[0].node()?.run(&["feature-codes", "add", "default"])?;
         offices.iter().try_for_each(Office::provision)?;
     }
-    let next = AtomicUsize::new(0);
-    let work = |office: &Office<'_>| -> Result<Vec<Played>> {
-        let (mut lamps, mut played) = (Lamps::subscribe(office)?, Vec::new());
-        while let Some(plan) = plans.get(next.fetch_add(1, Ordering::Relaxed)) {
-            if lamps.since.elapsed() > RESUBSCRIBE {
-                lamps = Lamps::subscribe(office)?;
-            }
-            played.push(play_one(
-                office,
-                &lamps,
-                plan.clone(),
-                Duration::from_secs(arguments.shrink),
-            )?);
+    let mut lamps = offices.iter().map(Lamps::subscribe).collect::<Result<Vec<_>>>()?;
+    let (calm, faulty): (Vec<_>, Vec<_>) = plans.into_iter().partition(|plan| plan.faults().is_empty());
+    let (next, budget) = (AtomicUsize::new(0), Duration::from_secs(arguments.shrink));
+    let mut played = side_by_side(&offices, &mut lamps, |office, lamps| {
+        let plans = std::iter::from_fn(|| calm.get(next.fetch_add(1, Ordering::Relaxed)));
+        let played = plans.map(|plan| {
+            let played = play_one(office, lamps, &Meeting::of(1), plan.clone())?;
+            Ok(shrink(office, lamps, played, budget))
+        });
+        played.collect()
+    })?;
+    let alike = faulty.chunk_by(|one, other| one.faults() == other.faults());
+    for batch in alike.flat_map(|plans| plans.chunks(offices.len())) {
+        let meeting = Meeting::of(batch.len());
+        let results = side_by_side(&offices[..batch.len()], &mut lamps, |office, lamps| {
+            let plan = batch[usize::from(office.index)].clone();
+            let played = catch_unwind(AssertUnwindSafe(|| play_one(office, lamps, &meeting, plan)));
+            meeting.leave();
+            Ok(vec![played.map_err(|_| anyhow!("an office panicked"))??])
+        })?;
+        // Alone, because its faults would disturb the other offices.
+        for (office, result) in offices.iter().zip(results) {
+            played.push(shrink(office, &mut lamps[usize::from(office.index)], result, budget));
         }
-        Ok(played)
-    };
+    }
+    Ok(played)
+}
+
+fn side_by_side(
+    offices: &[Office<'_>],
+    lamps: &mut [Lamps],
+    work: impl Fn(&Office<'_>, &mut Lamps) -> Result<Vec<Played>> + Sync,
+) -> Result<Vec<Played>> {
     thread::scope(|scope| {
-        let workers = Vec::from_iter(offices.iter().map(|office| scope.spawn(|| work(office))));
-        let results = workers
+        let work = &work;
+        let workers = offices
+            .iter()
+            .zip(lamps)
+            .map(|(office, lamps)| scope.spawn(move || work(office, lamps)));
+        let results = Vec::from_iter(workers)
             .into_iter()
             .map(|worker| worker.join().map_err(|_| anyhow!("an office panicked"))?);
         Ok(results.collect::<Result<Vec<_>>>()?.concat())
     })
 }
 
-fn play_one(office: &Office<'_>, lamps: &Lamps, mut plan: Plan, budget: Duration) -> Result<Played> {
-    let Some((steps, mut failure)) = play::play(office, lamps, &plan)? else {
+fn play_one(office: &Office<'_>, lamps: &mut Lamps, meeting: &Meeting, mut plan: Plan) -> Result<Played> {
+    let Some((steps, failure)) = play::play(office, lamps, meeting, &plan)? else {
         println!("ok: {}", plan.about);
         return Ok((plan, None));
     };
     println!(
-        "FAILED: {}, in office {} at step {steps}: {}",
-        plan.about, office.index, failure.seen
+        "FAILED: {}, in office {} at step {steps}, {}: {}",
+        plan.about,
+        office.index,
+        plan.steps[steps - 1],
+        failure.seen
     );
     plan.steps.truncate(steps);
+    Ok((plan, Some(failure)))
+}
+
+fn shrink(office: &Office<'_>, lamps: &mut Lamps, played: Played, budget: Duration) -> Played {
+    let (plan, Some(mut failure)) = played else {
+        return played;
+    };
     let start = Instant::now();
     let plan = plan.shrink(|smaller| {
-        let played = (start.elapsed() < budget).then(|| play::play(office, lamps, smaller))?;
+        let played = (start.elapsed() < budget).then(|| play::play(office, lamps, &Meeting::of(1), smaller))?;
         let (steps, found) = played.ok()?.filter(|(_, found)| found.promise == failure.promise)?;
         failure = found;
         Some(steps)
     });
-    Ok((plan, Some(failure)))
+    (plan, Some(failure))
 }
 
 fn report(played: &[Played], out: Option<&Path>) -> Result<Verdict> {

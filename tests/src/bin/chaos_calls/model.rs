@@ -1,11 +1,11 @@
-//! What the users of an office expect. It knows nothing of servers, channels or the product.
+//! What the users of an office expect. It knows nothing of channels or the product, and of servers only where the phones are.
 //!
 //! A phone has two lines, of which at most one is not on hold. An action is impossible if a phone has no button for it
 //! in its state, or if users would accept several outcomes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::action::{Action, Party, Target, Verb};
+use crate::action::{Action, Fault, Party, Target, Verb};
 
 pub(crate) type LineId = usize;
 
@@ -33,6 +33,10 @@ pub(crate) struct Line {
     pub(crate) is_placed: bool,
     pub(crate) is_answered: bool,
     pub(crate) is_held: bool,
+    /// Where the phone was registered when the call began.
+    pub(crate) server: usize,
+    /// Whether it still has what it dialled, without a transfer.
+    pub(crate) is_as_dialled: bool,
 }
 
 /// An action in terms of one phone's lines.
@@ -47,6 +51,7 @@ pub(crate) enum Gesture {
     Press(LineId, char),
     Move(usize),
     Forward(Option<Party>),
+    Suffer(usize, Fault),
 }
 
 #[derive(Debug, Clone, Default)]
@@ -55,6 +60,8 @@ pub(crate) struct Model {
     /// The lines whose call has lasted as long as they have, and has not been joined with another call.
     pub(crate) plain: BTreeSet<LineId>,
     forwards: BTreeMap<Party, Party>,
+    /// Where each phone is registered; 0 if it is not listed.
+    pub(crate) servers: BTreeMap<Party, usize>,
     clock: usize,
 }
 
@@ -63,6 +70,17 @@ fn require(condition: bool) -> Option<()> {
 }
 
 impl Model {
+    pub(crate) fn new(servers: impl Iterator<Item = (Party, usize)>) -> Self {
+        Self {
+            servers: servers.collect(),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn server(&self, party: Party) -> usize {
+        self.servers.get(&party).copied().unwrap_or_default()
+    }
+
     /// The office after an action; `None` if the action is impossible.
     pub(crate) fn after(&self, action: Action) -> Option<(Self, Gesture)> {
         let mut next = self.clone();
@@ -150,7 +168,12 @@ impl Model {
                 self.route(active?, Target::KEYS.iter().find(|(known, _)| *known == key)?.1)?;
                 Gesture::Press(active?, key)
             }
-            Verb::Move(server) => require(is_internal && ringing.is_none()).map(|()| Gesture::Move(server))?,
+            Verb::Move(server) => {
+                require(is_internal && ringing.is_none())?;
+                self.servers.insert(party, server);
+                Gesture::Move(server)
+            }
+            Verb::Suffer(server, fault) => self.suffer(server, fault).map(|()| Gesture::Suffer(server, fault))?,
             Verb::Forward(to) => {
                 require([Party::Bob, Party::Dan].contains(&party) && to != self.forwards.remove(&party))?;
                 require(to.is_none_or(|to| to != party && to == to.user() && may_call(party, to)))?;
@@ -174,6 +197,8 @@ impl Model {
             is_placed,
             is_answered: false,
             is_held: false,
+            server: self.server(party),
+            is_as_dialled: is_placed,
         };
         self.lines.insert(self.clock, line);
         self.clock
@@ -199,10 +224,11 @@ impl Model {
             return None;
         };
         self.plain.retain(|plain| ![id, other].contains(plain));
+        self.lines.get_mut(&other)?.is_as_dialled = false;
         require(!self.lines[&other].is_held).map(|()| other)
     }
 
-    fn end(&mut self, id: LineId) {
+    pub(crate) fn end(&mut self, id: LineId) {
         let is_linked = |line: &Line| [State::Ringing(id), State::Talking(id)].contains(&line.state);
         self.lines.retain(|other, line| *other != id && !is_linked(line));
     }

@@ -8,6 +8,7 @@ use anyhow::{Result, ensure};
 use fed_tests::eventually;
 use fed_tests::lab::{Host, Lab, Namespace, password_of};
 use fed_tests::phone::{Phone, Tone, Transport, labelled_wav};
+use parking_lot::{MappedRwLockReadGuard, RwLock, RwLockReadGuard};
 
 use crate::action::{Party, SERVERS, Target};
 
@@ -19,7 +20,8 @@ pub(crate) const DID_PREFIX: &str = "1666";
 pub(crate) const SETUP: Duration = Duration::from_secs(30);
 
 pub(crate) struct Office<'a> {
-    pub(crate) lab: &'a Lab,
+    /// Written only to inject a fault, while every office waits.
+    pub(crate) lab: &'a RwLock<Lab>,
     /// 0 to 9.
     pub(crate) index: u8,
     /// The same phone for every sequence, because the servers know its address.
@@ -30,10 +32,11 @@ pub(crate) struct Office<'a> {
 }
 
 impl<'a> Office<'a> {
-    pub(crate) fn new(lab: &'a Lab, index: u8) -> Result<Self> {
+    pub(crate) fn new(shared: &'a RwLock<Lab>, index: u8) -> Result<Self> {
+        let lab = &*shared.read();
         let (network, ip): (_, IpAddr) = lab.extra_place(&format!("p{index}"), 100 + index)?;
         Ok(Self {
-            lab,
+            lab: shared,
             index,
             provider: Phone::new(&network, ip, "provider", "none", Transport::Udp)?,
             has_records: lab.hosts.len() == SERVERS && has_menus(lab)?,
@@ -41,12 +44,24 @@ impl<'a> Office<'a> {
         })
     }
 
-    pub(crate) fn is_control(&self) -> bool {
-        self.lab.hosts.len() < SERVERS
+    pub(crate) fn lab(&self) -> RwLockReadGuard<'a, Lab> {
+        self.lab.read()
     }
 
-    pub(crate) fn host(&self, server: usize) -> &'a Host {
-        &self.lab.hosts[server % self.lab.hosts.len()]
+    pub(crate) fn servers(&self) -> usize {
+        self.lab().hosts.len()
+    }
+
+    pub(crate) fn processes(&self) -> Vec<u32> {
+        Vec::from_iter(self.lab().hosts.iter().filter_map(|host| host.asterisk.pid()))
+    }
+
+    pub(crate) fn is_control(&self) -> bool {
+        self.servers() < SERVERS
+    }
+
+    pub(crate) fn host(&self, server: usize) -> MappedRwLockReadGuard<'a, Host> {
+        RwLockReadGuard::map(self.lab(), |lab| &lab.hosts[server % lab.hosts.len()])
     }
 
     pub(crate) fn sip(&self, server: usize) -> SocketAddr {
@@ -76,7 +91,8 @@ impl<'a> Office<'a> {
 
     /// Adds the office with the commands that an administrator would use.
     pub(crate) fn provision(&self) -> Result<()> {
-        let node = self.host(0).node()?;
+        let lab = self.lab();
+        let node = lab.hosts[0].node()?;
         let run = |line: String| node.run(&Vec::from_iter(line.split_whitespace())).map(drop);
         let with_password = |device: &str, line: String, name: &[&str]| {
             let words = line.split_whitespace().chain(["--password-stdin"]);
@@ -110,7 +126,7 @@ impl<'a> Office<'a> {
         add("group", "", Target::Group, format!("{ring} {}", members(&Party::GROUP)))?;
         // Of each pair, one is on Asterisk 22 and one on 16.
         for (index, name) in ["a", "b"].into_iter().enumerate() {
-            let (agent, owner) = (members(&[Party::AGENT]), &self.host(index).name);
+            let (agent, owner) = (members(&[Party::AGENT]), &lab.hosts[index].name);
             add(
                 "queue",
                 name,
@@ -124,8 +140,8 @@ impl<'a> Office<'a> {
                 format!("--node {}", self.host(2 - index).name),
             )?;
         }
-        if has_menus(self.lab)? {
-            let greeting = self.lab.folder().join("greeting.wav");
+        if has_menus(&lab)? {
+            let greeting = lab.folder().join("greeting.wav");
             fs::write(&greeting, labelled_wav("greeting"))?;
             run(format!("sound add {office} --file {}", greeting.display()))?;
             let keys = Target::KEYS.map(|(key, target)| format!("--key {key}={}", self.number(target)));
@@ -150,7 +166,7 @@ impl<'a> Office<'a> {
         run(format!(
             "inbound-route add {office} --did {DID_PREFIX}2{index}XX --to 2{index}XX"
         ))?;
-        self.lab.hosts.iter().try_for_each(|host| self.wait_provisioned(host))
+        lab.hosts.iter().try_for_each(|host| self.wait_provisioned(host))
     }
 
     fn wait_provisioned(&self, host: &Host) -> Result<()> {
@@ -164,6 +180,19 @@ impl<'a> Office<'a> {
             Ok(())
         })
     }
+}
+
+/// Waits until every server has its trunks and queues again, and can host them.
+pub(crate) fn wait_hosting(lab: &Lab) -> Result<()> {
+    eventually(SETUP, || {
+        for host in &lab.hosts {
+            let nodes = host.node()?.run(&["-o", "json", "node", "list"])?;
+            ensure!(nodes.matches("\"services\"").count() == SERVERS, "{nodes}");
+            let globals = host.asterisk.cli("dialplan show globals")?;
+            ensure!(globals.contains("00[0-9]"), "{} has no outbound routes", host.name);
+        }
+        Ok(())
+    })
 }
 
 /// Release 8137379 has none.

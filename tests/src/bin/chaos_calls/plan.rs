@@ -7,11 +7,14 @@ use fed_chaos::seeded::Seeded;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::action::{Action, Party, SERVERS, Target, Verb};
-use crate::model::Model;
+use crate::action::{Action, Fault, Party, SERVERS, Target, Verb};
+use crate::model::{Model, State};
 
 /// The provider reaches the first two servers.
 pub(crate) const GATEWAYS: usize = 2;
+
+/// Consecutive seeds that have the same faults, so that they can be played side by side.
+const SEEDS_PER_FAULT: u64 = 10;
 
 /// How a phone differs from others. Its RTP numbering always starts at random.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,6 +53,8 @@ pub(crate) struct Scope {
     pub(crate) is_control: bool,
     pub(crate) has_menus: bool,
     pub(crate) mixes_codecs: bool,
+    /// In each sequence.
+    pub(crate) faults: usize,
 }
 
 /// How often a kind of action is chosen, if any of that kind is possible.
@@ -62,6 +67,7 @@ fn weight(verb: Verb) -> u64 {
         | Verb::Resume => 5,
         Verb::Reject | Verb::Blind(Target::Park) | Verb::Call(Target::Queue(_) | Target::Room(_)) => 2,
         Verb::Call(_) | Verb::Blind(_) | Verb::Move(_) | Verb::Forward(_) => 1,
+        Verb::Suffer(..) => 0,
     }
 }
 
@@ -77,7 +83,7 @@ impl Scope {
     fn allows(self, action: Action) -> bool {
         match action {
             Action(_, Verb::Call(Target::Menu) | Verb::Blind(Target::Menu)) => self.has_menus,
-            Action(_, Verb::Move(_) | Verb::Call(Target::Pull))
+            Action(_, Verb::Move(_) | Verb::Call(Target::Pull) | Verb::Suffer(..))
             | Action(Party::Dan, Verb::Blind(Target::Person(Party::Outsider))) => !self.is_control,
             _ => true,
         }
@@ -103,9 +109,17 @@ impl Plan {
             };
             phones.insert(party, setup);
         }
-        let (mut all, mut model, mut steps) = (Action::all(), Model::default(), Vec::new());
-        all.retain(|action| scope.allows(*action));
-        for _ in 0..scope.steps {
+        let (about, steps) = (format!("seed {seed}"), Vec::new());
+        let mut plan = Self { about, steps, phones };
+        let (mut all, mut model, steps) = (Action::all(), plan.start(), &mut plan.steps);
+        all.retain(|action| scope.allows(*action) && !action.is_fault());
+        let mut shared = Seeded::new(seed / SEEDS_PER_FAULT);
+        for index in 0..scope.steps {
+            for _ in (1..=scope.faults).filter(|nth| nth * scope.steps / (scope.faults + 1) == index) {
+                let server = shared.below(SERVERS as u64) as usize;
+                let fault = Fault::ALL[shared.below(Fault::ALL.len() as u64) as usize];
+                steps.extend(lead_up_to(&mut model, server, fault));
+            }
             let possible = Vec::from_iter(all.iter().filter_map(|action| Some((*action, model.after(*action)?.0))));
             let share = |verb| {
                 let rivals = possible.iter().filter(|(other, _)| kind(other.1) == kind(verb));
@@ -118,8 +132,16 @@ impl Plan {
             steps.push(*action);
             model = next.clone();
         }
-        let about = format!("seed {seed}");
-        Self { about, steps, phones }
+        plan
+    }
+
+    /// The office before the first step.
+    pub(crate) fn start(&self) -> Model {
+        Model::new((self.phones.iter()).map(|(party, setup)| (*party, setup.server.saturating_sub(1))))
+    }
+
+    pub(crate) fn faults(&self) -> Vec<Action> {
+        Vec::from_iter(self.steps.iter().copied().filter(|action| action.is_fault()))
     }
 
     /// As TOML, after a comment on what went wrong.
@@ -154,7 +176,7 @@ impl Plan {
                 return Err(format!("the server of {party} must be 1 to {most}"));
             }
         }
-        let possible = possible(self.steps.iter().copied());
+        let possible = possible(self.start(), self.steps.iter().copied());
         match (0..self.steps.len()).find(|index| possible.get(*index) != self.steps.get(*index)) {
             Some(index) => Err(format!("step {} is impossible: {}", index + 1, self.steps[index])),
             None if self.steps.is_empty() => Err("it has no steps".to_owned()),
@@ -185,7 +207,7 @@ impl Plan {
         let without = |is_dropped: &dyn Fn(usize) -> bool| {
             let kept = self.steps.iter().enumerate().filter(|(index, _)| !is_dropped(*index));
             Self {
-                steps: possible(kept.map(|(_, action)| *action)),
+                steps: possible(self.start(), kept.map(|(_, action)| *action)),
                 ..self.clone()
             }
         };
@@ -204,9 +226,28 @@ impl Plan {
     }
 }
 
+/// Ends the calls whose fate would be uncertain, and then takes the fault.
+fn lead_up_to(model: &mut Model, server: usize, fault: Fault) -> Vec<Action> {
+    let mut steps = Vec::new();
+    while !steps.last().is_some_and(|last: &Action| last.is_fault()) {
+        let mut lines = Vec::from_iter(model.uncertain(server, fault).into_iter().map(|id| &model.lines[&id]));
+        // Ending any other call first could offer these to the agent.
+        lines.sort_by_key(|line| !matches!(line.state, State::Queued(..)));
+        let ends = lines
+            .into_iter()
+            .chain(model.lines.values())
+            .map(|line| Action(line.party, Verb::HangUp));
+        let mut candidates = std::iter::once(Action::fault(server, fault)).chain(ends);
+        let (action, next) = (candidates.find_map(|action| Some((action, model.after(action)?.0))))
+            .expect("every call has a party who can hang up");
+        steps.push(action);
+        *model = next;
+    }
+    steps
+}
+
 /// The steps without those that are impossible when their turn comes.
-fn possible(steps: impl Iterator<Item = Action>) -> Vec<Action> {
-    let mut model = Model::default();
+fn possible(mut model: Model, steps: impl Iterator<Item = Action>) -> Vec<Action> {
     let is_possible = |action: &Action| model.after(*action).map(|(next, _)| model = next).is_some();
     steps.filter(is_possible).collect()
 }
@@ -220,6 +261,7 @@ mod tests {
         is_control: false,
         has_menus: true,
         mixes_codecs: true,
+        faults: 2,
     };
 
     #[test]
@@ -229,6 +271,7 @@ mod tests {
             let plan = Plan::generate(seed, SCOPE);
             assert_eq!(plan.check(), Ok(()));
             assert_eq!(toml::from_str(&plan.text("a\nb")), Ok(plan.clone()));
+            assert_eq!(plan.faults(), Plan::generate(seed / 10 * 10, SCOPE).faults());
             used.extend(plan.steps.iter().map(|action| kind(action.1)));
         }
         for Action(_, verb) in Action::all() {
@@ -241,7 +284,7 @@ mod tests {
     #[test]
     fn a_failure_shrinks_to_the_steps_that_it_needs() {
         let fails = |plan: &Plan| Some(1 + plan.steps.iter().position(|action| action.1 == Verb::Resume)?);
-        let mut plans = (0..).map(|seed| Plan::generate(seed, SCOPE));
+        let mut plans = (0..).map(|seed| Plan::generate(seed, Scope { faults: 0, ..SCOPE }));
         let mut plan = plans.find(|plan| fails(plan) > Some(15)).expect("a plan");
         plan.steps.truncate(fails(&plan).expect("it fails"));
         let shrunk = plan.shrink(fails);

@@ -10,6 +10,7 @@ use fed_tests::phone::{Behaviour, Codec, Leg, Phone, Tone, Transport};
 
 use crate::action::{Party, Target};
 use crate::check::{Failure, Lamps, Promise};
+use crate::faults::Meeting;
 use crate::model::{Gesture, LineId, Model};
 use crate::office::{DID_PREFIX, Office, SETUP};
 use crate::plan::{Plan, Quirk};
@@ -17,14 +18,15 @@ use crate::records::Placed;
 
 pub(crate) struct Desk {
     pub(crate) phone: Phone,
-    server: usize,
+    pub(crate) server: usize,
     sends_info: bool,
 }
 
 /// A sequence in progress.
 pub(crate) struct Run<'a> {
     pub(crate) office: &'a Office<'a>,
-    pub(crate) lamps: &'a Lamps,
+    pub(crate) lamps: &'a mut Lamps,
+    pub(crate) meeting: &'a Meeting,
     pub(crate) desks: BTreeMap<Party, Desk>,
     pub(crate) legs: BTreeMap<LineId, (Party, Leg)>,
     pub(crate) placed: BTreeMap<LineId, Placed>,
@@ -32,9 +34,15 @@ pub(crate) struct Run<'a> {
 }
 
 /// Returns the first failure, with the number of steps that were played.
-pub(crate) fn play(office: &Office<'_>, lamps: &Lamps, plan: &Plan) -> Result<Option<(usize, Failure)>> {
+pub(crate) fn play(
+    office: &Office<'_>,
+    lamps: &mut Lamps,
+    meeting: &Meeting,
+    plan: &Plan,
+) -> Result<Option<(usize, Failure)>> {
+    lamps.renew(office)?;
     let second = UNIX_EPOCH.elapsed()?.as_secs();
-    let mut run = Run::new(office, lamps, plan)?;
+    let mut run = Run::new(office, lamps, meeting, plan)?;
     // Records have whole seconds, and those of the previous sequence must not count for this one. Asterisk's
     // clock for call ids lags by a timer tick.
     sleep(Duration::from_millis(second * 1_000 + 1_020).saturating_sub(UNIX_EPOCH.elapsed()?));
@@ -44,11 +52,12 @@ pub(crate) fn play(office: &Office<'_>, lamps: &Lamps, plan: &Plan) -> Result<Op
             .model
             .after(*action)
             .with_context(|| format!("impossible: {action}"))?;
-        run.model = next;
-        let performed = run.perform(action.0, gesture);
-        let checked =
-            (performed.map_err(|why| Failure::new(Promise::Calls, format!("{why:#}")))).and_then(|()| run.settle());
-        if let Err(why) = checked {
+        let before = std::mem::replace(&mut run.model, next);
+        let performed = match gesture {
+            Gesture::Suffer(server, fault) => run.suffer(server, fault, &before.find(|line| line.server == server))?,
+            _ => (run.perform(action.0, gesture)).map_err(|why| Failure::new(Promise::Calls, format!("{why:#}"))),
+        };
+        if let Err(why) = performed.and_then(|()| run.settle()) {
             failure = Some((count, why));
             break;
         }
@@ -61,14 +70,15 @@ pub(crate) fn play(office: &Office<'_>, lamps: &Lamps, plan: &Plan) -> Result<Op
 }
 
 impl<'a> Run<'a> {
-    fn new(office: &'a Office<'a>, lamps: &'a Lamps, plan: &Plan) -> Result<Self> {
+    fn new(office: &'a Office<'a>, lamps: &'a mut Lamps, meeting: &'a Meeting, plan: &Plan) -> Result<Self> {
         let mut run = Self {
             office,
             lamps,
+            meeting,
             desks: BTreeMap::new(),
             legs: BTreeMap::new(),
             placed: BTreeMap::new(),
-            model: Model::default(),
+            model: plan.start(),
         };
         for party in Party::ALL {
             let setup = plan.phones.get(&party).cloned().unwrap_or_default();
@@ -80,7 +90,7 @@ impl<'a> Run<'a> {
             };
             let phone = match party {
                 Party::Outsider => office.provider.clone(),
-                _ => office.lab.phone_of(&office.id(party), transport)?,
+                _ => office.lab().phone_of(&office.id(party), transport)?,
             };
             phone.behave(Behaviour::Ring);
             phone.enable_keypad();
@@ -107,7 +117,7 @@ impl<'a> Run<'a> {
         let desk = &self.desks[&party];
         match self.office.is_control() {
             true => eventually(SETUP, || desk.phone.register(self.office.sip(0))).map(drop),
-            false => self.office.lab.register(&desk.phone, desk.server).map(drop),
+            false => self.office.lab().register(&desk.phone, desk.server).map(drop),
         }
     }
 
@@ -158,6 +168,7 @@ impl<'a> Run<'a> {
                 desk.server = server;
                 self.register(party)?;
             }
+            Gesture::Suffer(..) => bail!("no phone causes a fault"),
             Gesture::Forward(None) => desk.phone.behave(Behaviour::Ring),
             Gesture::Forward(Some(to)) => {
                 let number = office.number(Target::Person(to)).leak();
@@ -199,7 +210,10 @@ impl<'a> Run<'a> {
             }
             let left = self.channels()?;
             for (host, channel) in &left {
-                host.asterisk.cli(&format!("channel request hangup {channel}"))?;
+                self.office
+                    .host(*host)
+                    .asterisk
+                    .cli(&format!("channel request hangup {channel}"))?;
             }
             left.is_empty().then_some(()).context("channels cannot be hung up")
         })
