@@ -251,6 +251,11 @@ fn a_loop_is_found_and_ends_even_if_it_was_stored() {
 #[test]
 fn an_owner_that_returns_takes_nothing_back_until_it_is_given() {
     let mut office = office();
+    for mut node in office.view().nodes().unwrap().into_iter().map(|node| node.value) {
+        node.capabilities.push(fed_core::services::CAPABILITY.to_owned());
+        let expect = Expect::Any;
+        office.done(Command::PutNode { node, expect });
+    }
     office.put("room", "r", json!({"number": ["900"], "node": "n2"}));
     let room = kinds::named("room").unwrap().reference("r").unwrap();
     let mut order = hosts(&office.view(), &room).unwrap();
