@@ -130,7 +130,7 @@ impl Supervisor {
             rhythm.clone(),
             fatal.clone(),
         ));
-        // The previous process's session is still true if Asterisk has not restarted, and the resync can outlast its TTL.
+        // The previous process's session is valid if Asterisk has not restarted, and the resync can outlast its TTL.
         let is_first = self.status.borrow().counts.link_losses == 0;
         let inherited = self.port.local().view().session_of(self.port.here()).ok().flatten();
         tasks.spawn(health::keep_alive(

@@ -113,7 +113,7 @@ impl Expander<'_> {
             // Nor have they media, or realtime provisioning.
             "CHANNEL" if matches!(args, "audionativeformat" | "musicclass") => String::new(),
             "AST_SORCERY" => String::new(),
-            "PJSIP_ENDPOINT" if args.ends_with(",transport") => String::new(),
+            "PJSIP_ENDPOINT" if args.ends_with(",transport") || args.ends_with(",direct_media") => String::new(),
             // Only asked for a number that the federation has refused, and there is no other dialplan.
             "DIALPLAN_EXISTS" if args.starts_with("fed-users,") => "0".to_owned(),
             "PJSIP_DIAL_CONTACTS" => self.dial_contacts(args),
