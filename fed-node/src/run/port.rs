@@ -9,6 +9,7 @@ use fed_core::audit::Actor;
 use fed_core::command::Command;
 use fed_core::event::Change;
 use fed_core::ids::{NodeId, Revision, SessionId};
+use fed_core::kinds::RecordCommand;
 use fed_core::map::{FederationMap, MapView};
 use fed_raft::{Cluster, Consistency, KeepAliveError, ProposeError, ReadError, Snapshot, Watch, WatchItem};
 
@@ -38,13 +39,13 @@ impl RaftPort {
     }
 
     /// What this node changes by itself: sealed, and in its own name, but for registrations and sessions, which are what phones and
-    /// servers do.
+    /// servers do, and for the nodes' internal records.
     fn own(&self, command: Command) -> Command {
         let observed = matches!(
             command,
             Command::Bind { .. } | Command::Unbind { .. } | Command::OpenSession { .. } | Command::EndSession { .. }
         );
-        if observed {
+        if observed || RecordCommand::of(&command).is_some_and(|record| record.schema.internal) {
             return command;
         }
         let local = self.cluster.local();

@@ -52,7 +52,7 @@ fn callers_with_the_pin_meet_from_any_server(t: &Roles<'_>) -> Result<()> {
 }
 
 /// Waits until the servers' bridges hold these numbers of participants, in ascending order.
-fn holds(hosts: &[Host], room: &str, expected: [usize; 2]) -> Result<()> {
+fn holds<const N: usize>(hosts: &[Host], room: &str, expected: [usize; N]) -> Result<()> {
     eventually(DEADLINE, || {
         let count = |host: &Host| {
             Ok(host
@@ -91,7 +91,8 @@ fn a_conference_survives_its_owner_and_a_partition(lab: &mut Lab) -> Result<()> 
     // The majority calls him back. Answering would put him into the room twice.
     bob.phone.behave(Behaviour::Refuse(486));
     isolate(lab, 1)?;
-    holds(&lab.hosts[..2], &name, [1, 1])?;
+    // The majority may return the room to its node before her call has joined it again.
+    holds(&lab.hosts, &name, [0, 1, 1])?;
     restore(lab)?;
     talk().context("after the partition")?;
     first.hang_up()?;

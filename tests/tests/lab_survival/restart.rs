@@ -165,7 +165,18 @@ fn idle_services_return_to_their_node(lab: &mut Lab) -> Result<()> {
         t.user("agent", t.third, "")?,
     );
     let (_, room) = add(&t, "room", "--node h2")?;
-    let (_, queue) = add(&t, "queue", &format!("--node h2 --member {}", agent.id))?;
+    // One for each stand-in, because the leader and a follower write differently.
+    let mut queues = Vec::new();
+    for stand_in in ["h1", "h3"] {
+        queues.push(loop {
+            let (_, queue) = add(&t, "queue", &format!("--node h2 --member {}", agent.id))?;
+            let explained = t.run(&format!("route {queue} --from {} --explain", ann.id))?;
+            ensure!(explained.contains("is hosted at h2"), "{explained}");
+            if explained.contains(&format!("h2, failing that at {stand_in}")) {
+                break queue;
+            }
+        });
+    }
     kill_server(lab, 1)?;
     for host in [0, 2] {
         lab.hosts[host].wait_peer_down(&lab.hosts[1], DEADLINE)?;
@@ -175,12 +186,14 @@ fn idle_services_return_to_their_node(lab: &mut Lab) -> Result<()> {
 
     restore(lab)?;
     let t = Roles::new(lab, 0, 1);
-    explains(&t, &ann, &queue, "is hosted at h2")?;
+    for queue in &queues {
+        explains(&t, &ann, queue, "is hosted at h2")?;
+    }
     let explained = t.run(&format!("route {room} --from {} --explain", ann.id))?;
     ensure!(!explained.contains("is hosted at h2"), "an occupied room has moved");
     second.rtp().wait_voice(&ann.phone, DEADLINE)?;
     first.hang_up()?;
     second.hang_up()?;
     explains(&t, &ann, &room, "is hosted at h2")?;
-    Conversation::by(&queue, ann, agent)?.hang_up(CALLER)
+    Conversation::by(&queues[0], ann, agent)?.hang_up(CALLER)
 }
