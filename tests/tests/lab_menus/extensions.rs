@@ -5,8 +5,7 @@ use fed_tests::lab::Lab;
 use fed_tests::lab::cases::Case;
 
 use crate::carrier::talk;
-use crate::office::{hears, refused};
-use crate::records::wait_extension;
+use crate::office::{hears, refused, wait_extension};
 use crate::support::{DEADLINE, Roles, User, append_config, cases};
 
 pub(crate) const CASES: &[Case] = cases![

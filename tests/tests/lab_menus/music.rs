@@ -5,7 +5,7 @@ use fed_tests::lab::Lab;
 use fed_tests::lab::cases::Case;
 use fed_tests::phone::Rtp;
 
-use crate::office::{add, ringing_user, shows, takes};
+use crate::office::{add, ringing_user, shows, takes, wait_extension};
 use crate::parties::hear_each_other;
 use crate::records::sound;
 use crate::support::{DEADLINE, Roles, User, cases};
@@ -107,6 +107,7 @@ fn music_plays_while_fed_node_is_down(lab: &mut Lab) -> Result<()> {
     let (music, profile) = Music::with_profile(t)?;
     let pair = |host| anyhow::Ok((t.user("ann", host, &profile)?, t.user("bob", host, &profile)?));
     let pairs = [pair(t.far)?, pair(t.third)?];
+    wait_extension(t, &pairs[1].1.number)?;
     for host in &mut lab.hosts[1..] {
         host.node_mut()?.kill()?;
     }

@@ -5,7 +5,7 @@ use std::fs;
 use anyhow::Result;
 use fed_tests::phone::labelled_wav;
 
-use crate::office::shows;
+use crate::office::wait_extension;
 use crate::support::Roles;
 
 /// Uploads a sound with these flags, and returns its name, which is also the prompt that a phone hears.
@@ -27,20 +27,6 @@ pub(crate) fn numbered(t: &Roles<'_>, kind: &str, flags: &str) -> Result<(String
     t.run(&format!("{kind} add {name} --number {number} {flags}"))?;
     wait_extension(t, &number)?;
     Ok((name, number))
-}
-
-/// Waits until every running node has added the number to its dialplan.
-pub(crate) fn wait_extension(t: &Roles<'_>, number: &str) -> Result<()> {
-    for host in &t.lab.hosts {
-        if host.node()?.was_started() {
-            shows(
-                host,
-                &format!("dialplan show {number}@fed-extensions"),
-                &format!("'{number}' =>"),
-            )?;
-        }
-    }
-    Ok(())
 }
 
 /// A menu with a greeting of its own.

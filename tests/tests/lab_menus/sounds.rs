@@ -7,9 +7,9 @@ use fed_tests::phone::Call;
 use fed_tests::{eventually, write_private};
 
 use crate::carrier::{applied, contains, refused, route, talk};
-use crate::office::{self, explains};
+use crate::office::{self, explains, wait_extension};
 use crate::parties::{dialogue, has_heard, speak};
-use crate::records::{Menu, numbered, sound_with, wait_extension};
+use crate::records::{Menu, numbered, sound_with};
 use crate::support::{DEADLINE, Roles, User, cases, isolate};
 
 pub(crate) const CASES: &[Case] = cases![

@@ -6,7 +6,7 @@ use fed_tests::lab::cases::Case;
 use fed_tests::lab::{Host, Lab};
 use fed_tests::phone::Behaviour;
 
-use crate::office::{OUTSIDE, explains, hears, prepare, refused, shows};
+use crate::office::{OUTSIDE, explains, hears, prepare, refused, shows, wait_extension};
 use crate::support::{DEADLINE, Roles, User, cases};
 
 pub(crate) const CASES: &[Case] = cases![
@@ -98,6 +98,7 @@ fn emergency_calls_pass_without_a_quorum_and_without_fed_node(lab: &mut Lab) -> 
         .into_iter()
         .map(|host| Ok(restricted(&t, host, "")?.0));
     let users = users.collect::<Result<Vec<_>>>()?;
+    wait_extension(&t, &users[2].number)?;
     for host in &mut lab.hosts[..2] {
         host.node_mut()?.kill()?;
     }

@@ -125,6 +125,20 @@ pub(crate) fn shows(host: &Host, command: &str, text: &str) -> Result<()> {
     })
 }
 
+/// Waits until every running node has added the number to its dialplan.
+pub(crate) fn wait_extension(t: &Roles<'_>, number: &str) -> Result<()> {
+    for host in &t.lab.hosts {
+        if host.node()?.was_started() {
+            shows(
+                host,
+                &format!("dialplan show {number}@fed-extensions"),
+                &format!("'{number}' =>"),
+            )?;
+        }
+    }
+    Ok(())
+}
+
 /// Waits until the near node's explanation contains `text`.
 pub(crate) fn explains(t: &Roles<'_>, caller: &User, dialled: &str, text: &str) -> Result<()> {
     eventually(DEADLINE, || {

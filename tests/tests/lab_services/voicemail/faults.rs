@@ -9,6 +9,7 @@ use fed_tests::lab::cases::Case;
 use fed_tests::lab::{Host, Lab, run};
 
 use super::{dialogue, leave, listen, speak, stored};
+use crate::office::wait_extension;
 use crate::support::{DEADLINE, Roles, User, cases, isolate, kill_server, restore};
 
 pub(crate) const DESTRUCTIVE: &[Case] = cases![
@@ -22,7 +23,9 @@ pub(crate) const DESTRUCTIVE: &[Case] = cases![
 fn parties(lab: &Lab, near: usize) -> Result<(User, User)> {
     let t = Roles::new(lab, near, 1 - near);
     let owner = t.offline_user("bob", "--mailbox 1")?;
-    Ok((t.user("ann", t.near, "")?, owner))
+    let caller = t.user("ann", t.near, "")?;
+    wait_extension(&t, &caller.number)?;
+    Ok((caller, owner))
 }
 
 fn spooled(host: &Host, owner: &User) -> Option<PathBuf> {
