@@ -6,10 +6,12 @@ use fed_tests::lab::cases::Case;
 use fed_tests::phone::{Behaviour, LegState};
 
 use crate::conversation::{CALLEE, CALLER, Conversation, PLEASE_WAIT, no_channels};
+use crate::office::{add, explains};
 use crate::support::{DEADLINE, Roles, cases, isolate, kill_server, restore};
 
 pub(crate) const CASES: &[Case] = cases![
     once calls_with_audio_or_signalling_are_left_alone,
+    once a_caller_who_reaches_a_former_owner_is_moved,
     once only_the_majority_calls_back_and_waiting_parties_are_joined_when_a_partition_heals,
 ];
 
@@ -45,6 +47,29 @@ fn calls_with_audio_or_signalling_are_left_alone(lab: &mut Lab) -> Result<()> {
         no_channels(&[&lab.hosts[0], &lab.hosts[1]])?;
     }
     Ok(())
+}
+
+/// The caller's fed-node is cut off, so it does not learn that the room has moved.
+fn a_caller_who_reaches_a_former_owner_is_moved(lab: &mut Lab) -> Result<()> {
+    let t = Roles::new(lab, 0, 1);
+    let (ann, bob) = (t.user("ann", t.near, "")?, t.user("bob", t.third, "")?);
+    let (name, room) = add(&t, "room", &format!("--node {}", t.far.name))?;
+    t.third.isolate_node()?;
+    let meet = || {
+        t.near.wait_peer_down(t.third, DEADLINE)?;
+        t.run(&format!("room set {name} --node {}", t.near.name))?;
+        explains(&Roles::new(lab, 1, 0), &ann, &room, "is hosted at h1")?;
+        let first = ann.connect(&room)?;
+        first.rtp().wait_prompt("conf-onlyperson", DEADLINE)?;
+        let second = bob.connect(&room)?;
+        first.rtp().wait_voice(&bob.phone, DEADLINE)?;
+        second.rtp().wait_voice(&ann.phone, DEADLINE)
+    };
+    let met = meet();
+    t.third.namespace.accept_incoming()?;
+    met?;
+    lab.wait_healthy(2 * DEADLINE)?;
+    no_channels(&Vec::from_iter(&lab.hosts))
 }
 
 fn only_the_majority_calls_back_and_waiting_parties_are_joined_when_a_partition_heals(lab: &mut Lab) -> Result<()> {

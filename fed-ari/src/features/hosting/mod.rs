@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeSet,
+    sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -11,6 +12,7 @@ use fed_core::{
     records::NodeState,
     services::{hosts, return_to_host},
 };
+use tokio::{sync::watch, time::sleep};
 
 use crate::{
     ami::{Action, Ami},
@@ -53,6 +55,28 @@ async fn owner(port: &dyn MapPort, router: &Router, kind: &str, id: &str) -> Res
 /// Notes on the channel which queue or room it is in, so that it can rejoin.
 pub(super) async fn remember(cx: &mut Context<'_>, kind: &str, id: &str) -> Result {
     cx.set("FED_HOSTED", &format!("{kind}/{id}")).await
+}
+
+/// Changes when a caller is here although another node is the owner.
+#[derive(Default)]
+struct Strays(watch::Sender<()>);
+
+pub(super) fn strays(services: &Services) -> watch::Receiver<()> {
+    services.state::<Strays>().0.subscribe()
+}
+
+/// As [`remember`], at the owner. The caller's server may have had an older map, and [`hand_over`] sees a caller only
+/// once it is in the application, so the ownership is checked again a little later.
+pub(super) async fn receive<K: Kind>(cx: &mut Context<'_>, id: &str) -> Result {
+    let (services, record) = (Arc::clone(cx.services), kinds::Schema::of::<K>().reference(id)?);
+    tokio::spawn(async move {
+        sleep(RECHECK).await;
+        let hosts = hosts(&services.port.local().view(), &record).unwrap_or_default();
+        if hosts.first() != Some(&services.port.here()) {
+            services.state::<Strays>().0.send_replace(());
+        }
+    });
+    remember(cx, K::NAME, id).await
 }
 
 /// Sends the caller to the owner of the record in the argument. `target` gets the join time and the priority.

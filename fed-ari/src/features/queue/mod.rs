@@ -82,7 +82,7 @@ fn is_deserted(snapshot: &MapSnapshot, id: &str, queue: &Queue) -> Result<bool> 
 
 async fn wait(cx: &mut Context<'_>) -> Result<Step> {
     let [id, joined, priority, timeout] = cx.arguments();
-    hosting::remember(cx, Queue::NAME, &id).await?;
+    hosting::receive::<Queue>(cx, &id).await?;
     cx.set("FED_JOINED", &joined).await?;
     cx.set("QUEUE_PRIO", &priority).await?;
     cx.answer().await?;
@@ -135,6 +135,7 @@ async fn keep(services: &Services, router: &Router) -> Result {
     let ami = services.connected().await;
     let (mut follower, mut file) = (Follower::new(services, &ami), file::QueueFile::open(&ami).await?);
     let kinds = [Queue::NAME, UserOptions::NAME, Music::NAME];
+    let mut strays = hosting::strays(services);
     loop {
         let phones = overflow_phones(&services.port.local())?;
         let dropped = file.sync(services, &ami).await?;
@@ -143,8 +144,9 @@ async fn keep(services: &Services, router: &Router) -> Result {
             Change::Bound { binding } | Change::Unbound { binding, .. } => phones.contains(&binding.device),
             _ => Follower::is_of(change, &kinds) || Follower::moves_hosts(change),
         };
-        if !follower.next(recheck, matters).await {
-            return Ok(());
+        tokio::select! {
+            continues = follower.next(recheck, matters) => if !continues { return Ok(()) },
+            _ = strays.changed() => {}
         }
     }
 }

@@ -52,7 +52,7 @@ async fn join(cx: &mut Context<'_>) -> Result<Step> {
 
 async fn confer(cx: &mut Context<'_>) -> Result<Step> {
     let [id, max_members] = cx.arguments();
-    hosting::remember(cx, Room::NAME, &id).await?;
+    hosting::receive::<Room>(cx, &id).await?;
     cx.answer().await?;
     cx.set("CONFBRIDGE(bridge,max_members)", &max_members).await?;
     Ok(Step::Execute(
@@ -64,11 +64,13 @@ async fn confer(cx: &mut Context<'_>) -> Result<Step> {
 async fn keep(services: &Services, router: &Router) -> Result {
     let ami = services.connected().await;
     let mut follower = Follower::new(services, &ami);
+    let mut strays = hosting::strays(services);
     loop {
         let recheck = hosting::hand_over::<Room>(services, &ami, router, &[]).await?;
         let matters = |change: &_| Follower::is_of(change, &[Room::NAME]) || Follower::moves_hosts(change);
-        if !follower.next(recheck, matters).await {
-            return Ok(());
+        tokio::select! {
+            continues = follower.next(recheck, matters) => if !continues { return Ok(()) },
+            _ = strays.changed() => {}
         }
     }
 }
