@@ -1,6 +1,6 @@
 //! Phones whose profile has `direct_media=yes`.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use fed_tests::eventually;
 use fed_tests::lab::cases::Case;
 use fed_tests::lab::{Host, Lab};
@@ -11,18 +11,25 @@ use crate::support::{DEADLINE, Roles, cases, kill_server, restore};
 
 pub(crate) const CASES: &[Case] = cases![once direct_media_bypasses_and_outlives_both_servers];
 
-/// The RTP packets that a server's channels have received.
-fn received(host: &Host) -> Result<Vec<String>> {
+/// Reads a variable of the channels whose names start with `prefix`.
+fn variables(host: &Host, prefix: &str, name: &str) -> Result<Vec<String>> {
     let listing = host.asterisk.cli("core show channels concise")?;
-    let count = |line: &str| {
+    let read = |line: &str| {
         let id = line.rsplit('!').next().unwrap_or_default();
-        let path = format!("/channels/{id}/variable?variable=CHANNEL(rtcp,rxcount)");
-        Ok(host.asterisk.ari("GET", &path)?.1)
+        Ok(host
+            .asterisk
+            .ari("GET", &format!("/channels/{id}/variable?variable={name}"))?
+            .1)
     };
-    listing.lines().filter(|line| line.contains('!')).map(count).collect()
+    listing
+        .lines()
+        .filter(|line| line.starts_with(prefix))
+        .map(read)
+        .collect()
 }
 
 fn bypasses(call: &Conversation, hosts: [&Host; 2]) -> Result<()> {
+    let received = |host| variables(host, "PJSIP/", "CHANNEL(rtcp,rxcount)");
     eventually(DEADLINE, || {
         let before = hosts.map(received).into_iter().collect::<Result<Vec<_>>>()?.concat();
         (0..3).try_for_each(|_| call.talk())?;
@@ -75,22 +82,25 @@ fn direct_media_bypasses_and_outlives_both_servers(lab: &mut Lab) -> Result<()> 
     }
     let call = direct(t.near, t.far)?;
     eventually(DEADLINE, || {
-        let channels = t.near.asterisk.cli("core show channels concise")?;
-        let leg = channels
-            .lines()
-            .filter(|line| line.starts_with("PJSIP/fed-node-"))
-            .max();
-        let id = leg.and_then(|line| line.rsplit('!').next()).unwrap_or_default();
-        let (_, to) = t
-            .near
-            .asterisk
-            .ari("GET", &format!("/channels/{id}/variable?variable=CHANNEL(rtp,dest)"))?;
-        ensure!(to.contains(&lab.phones_ip().to_string()), "the audio goes to {to}");
-        Ok(())
+        let legs = [(CALLER, t.near), (CALLEE, t.far)];
+        legs.into_iter().try_for_each(|(side, host)| {
+            let channel = format!("PJSIP/{}-", call.users[side].id);
+            let told = variables(host, &channel, "CHANNEL(rtp,direct)")?.concat();
+            ensure!(told.contains(&lab.phones_ip().to_string()), "{channel} sends to {told}");
+            Ok(())
+        })
     })?;
+    // The servers' re-INVITEs collide, so the caller of this one may still send to the other server.
+    let mut young = direct(t.near, t.far)?;
+    young.talk()?;
     kill_server(lab, 1)?;
     relayed.called_back(CALLEE)?;
     relayed.hang_up(CALLER)?;
+    if young.rung() != [0, 1] {
+        young.called_back(CALLEE)?;
+    }
+    young.talk().context("a call whose direct media was being set up")?;
+    drop(young);
     call.talk()?;
     restore(lab)?;
     call.talk()?;

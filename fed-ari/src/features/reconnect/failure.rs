@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet, HashSet},
     io::ErrorKind,
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     sync::Arc,
     time::Duration,
 };
@@ -37,7 +37,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 const AUDIO_WINDOW: Duration = Duration::from_millis(200);
 /// Q.850 causes.
 const NORMAL: &str = "16";
-const ABSENT: &str = "20";
+pub(super) const ABSENT: &str = "20";
 
 /// Tells a node which of its legs do not exist at this server.
 pub(super) fn serve(services: &Arc<Services>) {
@@ -172,39 +172,36 @@ async fn answers_sip(port: &dyn MapPort, node: NodeId) -> bool {
     }
 }
 
-/// The legs whose audio goes to the other server. Direct media outlives it, and proves nothing about it.
+/// Where the phone at this end of a leg has been told to send its audio, unless that is this server.
+///
+/// The leg's own destination does not tell: after re-INVITE glare between the servers, it is up to 4 s ahead.
+async fn direct_destination(ami: &Ami, leg: &str) -> Option<IpAddr> {
+    let read = async |channel, name| ami.variable(channel, name).await.ok();
+    read(leg, "FED_DIRECT").await.filter(|flag| flag == "1")?;
+    let phone = read(leg, "BRIDGEPEER").await.filter(|phone| !phone.is_empty())?;
+    let destination = read(&phone, "CHANNEL(rtp,direct)").await?.parse::<SocketAddr>();
+    Some(destination.ok()?.ip())
+}
+
+/// The legs whose audio goes to the other server. Direct media between the phones outlives it.
 async fn relayed(services: &Services, ami: &Ami, node: NodeId, channels: Vec<String>) -> Vec<String> {
-    let check = async |channel: String| {
-        let read = async |name| ami.variable(&channel, name).await.unwrap_or_default();
-        let mut is_direct = read("FED_DIRECT").await == "1" && read("CHANNEL(state)").await == "Up";
-        if is_direct {
-            let destination = read("CHANNEL(rtp,dest)").await.parse::<SocketAddr>().ok();
-            let server = sip::address_of(&*services.port, node).await;
-            is_direct = destination.is_some_and(|to| Some(to.ip()) != server.map(|server| server.ip()));
-        }
-        (!is_direct).then_some(channel)
-    };
-    join_all(channels.into_iter().map(check))
-        .await
-        .into_iter()
-        .flatten()
+    let server = sip::address_of(&*services.port, node).await.map(|server| server.ip());
+    let destinations = join_all(channels.iter().map(|leg| direct_destination(ami, leg))).await;
+    let legs = channels.into_iter().zip(destinations);
+    legs.filter_map(|(leg, to)| (to.is_none() || to == server).then_some(leg))
         .collect()
 }
 
+/// Whether the other server sends RTP on each leg. While direct media is set up, it can come from the far phone instead.
 async fn has_audio(ami: &Ami, channels: &[String]) -> Vec<bool> {
-    let counts = || {
-        join_all(
-            channels
-                .iter()
-                .map(|channel| ami.variable(channel, "CHANNEL(rtcp,rxcount)")),
-        )
+    let check = async |leg: &String| {
+        let count = || ami.variable(leg, "CHANNEL(rtcp,rxcount)");
+        let before = count().await;
+        sleep(AUDIO_WINDOW).await;
+        matches!((before, count().await), (Ok(before), Ok(after)) if before != after)
+            && direct_destination(ami, leg).await.is_none()
     };
-    let before = counts().await;
-    sleep(AUDIO_WINDOW).await;
-    let pairs = before.into_iter().zip(counts().await);
-    pairs
-        .map(|pair| matches!(pair, (Ok(before), Ok(after)) if before != after))
-        .collect()
+    join_all(channels.iter().map(check)).await
 }
 
 async fn release(services: &Services, ami: &Ami, legs: &Legs, node: NodeId, dead: &[String]) {
