@@ -5,7 +5,7 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use fed_tests::lab::Lab;
 use fed_tests::lab::cases::Case;
-use fed_tests::phone::{Leg, Transport};
+use fed_tests::phone::{Behaviour, Leg, Transport};
 use serde_json::json;
 
 use crate::conversation::{CALLEE, CALLER, Conversation, PLEASE_WAIT, SORRY, no_channels};
@@ -16,6 +16,7 @@ use crate::support::{DEADLINE, Roles, cases, kill_server, restore};
 pub(crate) const CASES: &[Case] = cases![
     once calls_that_passed_through_go_on_without_ringing,
     once lost_phones_are_called_back,
+    once calls_go_on_after_a_call_back,
     once nothing_stays_behind,
     once calls_lost_in_an_unnoticed_restart_are_called_back,
     once without_reconnection_calls_end,
@@ -55,12 +56,20 @@ fn calls_that_passed_through_go_on_without_ringing(lab: &mut Lab) -> Result<()> 
 }
 
 fn has_one_reconnected_record(lab: &Lab, call: &Conversation) -> Result<()> {
+    has_one_record(lab, call, true)
+}
+
+fn has_one_record(lab: &Lab, call: &Conversation, is_reconnected: bool) -> Result<()> {
     let [ann, bob] = call.users.each_ref().map(|user| &user.id);
     let statement = format!(
         "SELECT disposition, reconnected FROM cdr_calls WHERE call_id IN \
          (SELECT call_id FROM cdr WHERE caller_device IN ('{ann}', '{bob}') OR callee_device IN ('{ann}', '{bob}'))"
     );
-    expect(&Roles::new(lab, 0, 1), &statement, json!([["ANSWERED", 1]]))
+    expect(
+        &Roles::new(lab, 0, 1),
+        &statement,
+        json!([["ANSWERED", u8::from(is_reconnected)]]),
+    )
 }
 
 fn lost_phones_are_called_back(lab: &mut Lab) -> Result<()> {
@@ -133,6 +142,45 @@ fn lost_phones_are_called_back(lab: &mut Lab) -> Result<()> {
     calls
         .iter()
         .try_for_each(|(call, _)| has_one_reconnected_record(lab, call))
+}
+
+fn calls_go_on_after_a_call_back(lab: &mut Lab) -> Result<()> {
+    let t = Roles::new(lab, 0, 1);
+    record_calls(&t)?;
+    let (agent, mut colleague) = (t.user("agent", t.third, "")?, t.offline_user("colleague", "")?);
+    let members = format!("--member {} --member {}", agent.id, colleague.id);
+    let (_, queue) = add(&t, "queue", &format!("{members} --node {}", t.near.name))?;
+    let mut queued = Conversation::by(&queue, t.user("ann", t.far, "")?, agent)?;
+    t.register(&mut colleague, t.near)?;
+    let absent = t.offline_user("absent", "")?;
+    let mut recalled = Conversation::between(&t, t.near, t.third)?;
+    let mut rejected = Conversation::between(&t, t.far, t.third)?;
+    rejected.talk()?;
+    for call in [&queued, &rejected] {
+        call.users[CALLEE].phone.behave(Behaviour::Ring);
+    }
+
+    kill_server(lab, 2)?;
+    for call in [&queued, &rejected] {
+        call.users[CALLEE].incoming()?.refuse(603)?;
+    }
+    queued.legs[CALLEE] = Leg::Received(Box::new(colleague.incoming().context("the next agent")?));
+    queued.users[CALLEE] = colleague;
+    queued.talk()?;
+    queued.hang_up(CALLER)?;
+
+    recalled.called_back(CALLEE)?;
+    recalled.legs[CALLEE].transfer(&format!("sip:{}@{}", absent.number, lab.hosts[0].ip))?;
+    let again = recalled.users[CALLEE].incoming();
+    recalled.legs[CALLEE] = Leg::Received(Box::new(again.context("the recall of a failed transfer")?));
+    recalled.talk()?;
+    recalled.hang_up(CALLEE)?;
+
+    rejected.hears(CALLER, SORRY)?;
+    rejected.ends(CALLER)?;
+    no_channels(&[&lab.hosts[0], &lab.hosts[1]])?;
+    restore(lab)?;
+    has_one_record(lab, &rejected, false)
 }
 
 fn nothing_stays_behind(lab: &mut Lab) -> Result<()> {

@@ -45,6 +45,8 @@ pub(super) async fn dial_string(cx: &mut Context<'_>, device: &DeviceId, failed:
             && matches!(sip::answers(address, b"SIP/2.0 ", PROBE_TIMEOUT).await, Ok(true))
         {
             legs.extend(checked(&format!("PJSIP/{device}/{}", last.contact)));
+            // For `fed-recall`, because the phone may park or transfer the call before it registers again.
+            cx.set(&format!("FED_CONTACT_{device}"), &legs.concat()).await?;
         }
     }
     Ok(legs.join("&"))

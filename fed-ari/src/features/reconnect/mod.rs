@@ -27,6 +27,7 @@ use self::{
 };
 use super::room::LEADS_TO_ROOM;
 use crate::{
+    ami::Action,
     call::{Context, Ending, Feature, Result, Router, Step, entry},
     runtime::{Services, link},
 };
@@ -230,7 +231,20 @@ async fn wait(cx: &mut Context<'_>) -> Result<Step> {
     if cx.read(["FED_HOSTED"]).await?[0].starts_with("queue/") {
         return Ok(Step::enter("fed-hosted/s", ""));
     }
-    Ok(Step::End(if is_heard { Ending::UNAVAILABLE } else { Ending::NORMAL }))
+    let is_told = is_heard && requeue_caller(cx.services, &channel).await.is_err();
+    Ok(Step::End(if is_told { Ending::UNAVAILABLE } else { Ending::NORMAL }))
+}
+
+/// At a queue's owner, the channel that waits is the Local channel that rang the agent. Fails for any other channel.
+async fn requeue_caller(services: &Services, waiting: &str) -> Result {
+    let ami = services.ami().ok_or("AMI is not connected")?;
+    let caller = ami.beyond_locals(waiting).await?;
+    if caller.is_empty() || !ami.variable(&caller, "FED_HOSTED").await?.starts_with("queue/") {
+        return Err("the party did not call a queue".into());
+    }
+    let redirect = Action::new("Redirect").with("Channel", &caller);
+    let redirect = redirect.with("Context", "fed-hosted").with("Exten", "s");
+    Ok(ami.send(redirect.with("Priority", 1)).await.map(drop)?)
 }
 
 /// Runs an application that joins the parties. [`dialled`] follows if it fails.
@@ -281,8 +295,9 @@ async fn call_outside(cx: &mut Context<'_>) -> Result<Option<Step>> {
 /// A call back, or the leg to the other waiting party, was not answered.
 async fn dialled(cx: &mut Context<'_>) -> Result<Step> {
     cx.stop_timer().await?;
-    let [key, rang] = cx.read([REPAIR, "RINGTIME"]).await?;
-    if rang.is_empty() {
+    let [key, rang, cause] = cx.read([REPAIR, "RINGTIME", "HANGUPCAUSE"]).await?;
+    // The server at which the phone rang may have failed too.
+    if rang.is_empty() || cause == failure::ABSENT {
         cx.command("WAIT FOR DIGIT", &[REDIAL_MS]).await?;
     } else {
         // The other party has rejected the call, or let it ring.
@@ -359,9 +374,11 @@ mod tests {
             assert!(script.get("FED_APP").starts_with("Dial(PJSIP/cat/sip:cat@192.0.2.9,"));
         }
         assert_eq!(script.heard, ["one-moment-please"]);
-        let step = office
-            .call(&mut script.with("RINGTIME", "2"), "fed-reconnect/dialled", "")
-            .await;
+        let mut script = script.with("RINGTIME", "2");
+        let mut released = script.clone().with("HANGUPCAUSE", failure::ABSENT);
+        let step = office.call(&mut released, "fed-reconnect/dialled", "").await;
+        assert_eq!(step, Step::Goto("fed-reconnect,join,1".to_owned()));
+        let step = office.call(&mut script, "fed-reconnect/dialled", "").await;
         assert_eq!(step, Step::End(Ending::UNAVAILABLE));
     }
 }

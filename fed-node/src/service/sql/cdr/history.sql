@@ -13,6 +13,6 @@ SELECT call_started, call_id,
     max(ended),
     coalesce(max(ended) - min(answered), 0),
     count(*),
-    max(context IS 'fed-reconnect' AND disposition = 'ANSWERED')
+    max(context IS 'fed-reconnect' AND extension IS 'join' AND disposition = 'ANSWERED')
 FROM cdr
 GROUP BY call_started, call_id
