@@ -53,7 +53,6 @@ lint: lint-prerequisites ## the linters and type checkers for Rust, shell, JavaS
 	scripts/lint-python
 	$(ENV); cargo fmt --all --check
 	$(ENV); cargo clippy --workspace --all-targets --test 'lab_*' --features fed-node/otel --locked -- -D warnings
-	$(SIM_ENV); cargo check -p fed-chaos --features simulation --locked
 	$(ENV); RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked
 
 doc: prerequisites ## the crates' documentation
@@ -162,16 +161,21 @@ chaos-calls: lab-prerequisites ## offices on real Asterisks against a model of w
 	  $(if $(OUT),--out $(OUT)) $(FLAGS) $(or $(PLANS),chaos/plans/calls/*.toml)
 
 # The simulation is a build of its own: nothing real under the nodes, and tokio's order of things decided by the seed.
+# SIM_OPT=0 builds faster and runs slower.
 SIM_ENV := $(ENV); export CARGO_TARGET_DIR="$$CARGO_TARGET_DIR/simulation" RUSTFLAGS="--cfg tokio_unstable" \
-  CARGO_PROFILE_DEV_OPT_LEVEL=1 CARGO_PROFILE_DEV_DEBUG=0
+  CARGO_PROFILE_DEV_OPT_LEVEL=$(or $(SIM_OPT),1) CARGO_PROFILE_DEV_DEBUG=0
 SEEDS ?= 100
+FIRST_SEED = $(or $(SEED),1)
 
-sim: prerequisites ## SEEDS=100 clusters simulated under faults, each from its seed; the simulated store passes the suite
+.PHONY: sim-seeds
+sim-seeds: prerequisites ## SEEDS=100 clusters simulated under faults, each from its seed, starting at SEED=1
 	$(SIM_ENV); cargo build -p fed-chaos --features simulation --bins --locked
+	$(SIM_ENV); "$$CARGO_TARGET_DIR/debug/chaos" sim --seeds $(FIRST_SEED)..$$(( $(FIRST_SEED) + $(SEEDS) ))
+
+sim: sim-seeds ## `sim-seeds`, and the tests of the simulation itself
 	$(SIM_ENV); cargo test -p fed-chaos --features simulation --lib --locked -- simulation::
 	$(SIM_ENV); cargo test -p fed-chaos --features simulation --test simulation --locked
 	$(SIM_ENV) CARGO_PROFILE_DEV_OPT_LEVEL=0; cargo test -p fed-raft --no-default-features --features simulation,testing --lib --locked -- suite simulated simulation::
-	$(SIM_ENV); "$$CARGO_TARGET_DIR/debug/chaos" sim --seeds 1..$$(( $(SEEDS) + 1 ))
 
 # The bugs that a disk must show are planted in a real fed-node too.
 exam: chaos-prerequisites ## the simulation and real disks find the bugs planted for them: a table

@@ -49,7 +49,7 @@ pub fn main_with_stress(start: fn() -> Result<Lab>, ordinary: &[Case], stress: &
         return ExitCode::SUCCESS;
     }
     for case in chosen(ignored, &words) {
-        println!("test {} ... ignored, make stress", case.name);
+        println!("test {} ... ignored, needs the whole machine", case.name);
     }
     if wanted.is_empty() {
         // No failure: a word may be meant for another file of the same `cargo test`.
