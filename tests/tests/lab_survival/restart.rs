@@ -9,9 +9,11 @@ use fed_tests::eventually;
 use fed_tests::lab::Lab;
 use fed_tests::lab::cases::Case;
 use fed_tests::phone::labelled_wav;
+use serde_json::json;
 
 use crate::conversation::{CALLEE, CALLER, Conversation, no_channels};
 use crate::office::{add, explains};
+use crate::records::{expect, record_calls};
 use crate::support::{DEADLINE, Roles, User, cases, kill_server, restore};
 
 pub(crate) const CASES: &[Case] = cases![
@@ -64,6 +66,7 @@ fn sessions(lab: &Lab) -> Result<Vec<String>> {
 
 fn a_rolling_restart_fails_no_call(lab: &mut Lab) -> Result<()> {
     let t = Roles::new(lab, 0, 1);
+    record_calls(&t)?;
     let astray = t.user("astray", t.near, "")?;
     let forward = format!("--forward-offline {}", astray.number);
     let mut lines = Vec::new();
@@ -132,6 +135,9 @@ fn a_rolling_restart_fails_no_call(lab: &mut Lab) -> Result<()> {
     );
     ensure!(astray.phone.invites() == 0, "a call took the offline forward");
     ensure!(sessions(lab)? == before, "a session ended");
+    let callers = Vec::from_iter(lines.iter().map(|(_, caller, _)| format!("'{}'", caller.number))).join(", ");
+    let records = format!("SELECT count(*) FROM cdr_calls WHERE caller_number IN ({callers})");
+    expect(&Roles::new(lab, 0, 1), &records, json!([[times.len()]]))?;
     for lamp in &lamps {
         ensure!(
             lamp.wait_for("terminated", Duration::ZERO).is_err(),

@@ -25,7 +25,10 @@ impl Model {
             (Fault::NodeRestarts, state) => state != State::Menu,
             (Fault::NodeCrashes | Fault::NodeIsCutOff, state) => !matches!(state, State::Menu | State::Queued(..)),
             (_, State::Talking(other)) => is_lost(id) && is_lost(other) || is_simple(id) && is_simple(other),
-            (_, State::Ringing(caller)) => is_lost(caller),
+            // If the trunk's server dies too, nobody can cancel the call at the provider.
+            (_, State::Ringing(caller)) => is_lost(caller) && line.party != Party::Outsider,
+            // If a transfer at another server has brought it there, that server calls the phone back.
+            (_, State::Queued(..) | State::Menu | State::Mailbox) => is_lost(id) && line.is_as_dialled,
             (_, State::Room(_)) => fault.loses_calls() && line.server != server && line.is_as_dialled && is_simple(id),
             _ => is_lost(id),
         }
