@@ -44,6 +44,8 @@ const STOPPING: Duration = Duration::from_secs(2);
 
 /// How long a restart waits for requests in progress. The dialplan repeats those that take longer, such as a menu.
 const DRAINING: Duration = Duration::from_millis(1_250);
+/// Time to store the events of calls that arrived just before a restart was announced.
+const LAST_EVENTS: Duration = Duration::from_millis(100);
 
 /// A running bridge.
 pub struct Bridge {
@@ -168,7 +170,8 @@ impl Bridge {
         {
             Ok(()) => {
                 self.handed_over.cancel();
-                let _ = tokio::time::timeout(DRAINING, self.router.drained()).await;
+                let drained = tokio::time::timeout(DRAINING, self.router.drained());
+                let _ = tokio::join!(drained, tokio::time::sleep(LAST_EVENTS));
                 services.freeze_presence();
             }
             Err(error) => tracing::warn!(%error, "calls cannot wait for this restart"),
