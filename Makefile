@@ -161,9 +161,8 @@ chaos-calls: lab-prerequisites ## offices on real Asterisks against a model of w
 	  $(if $(OUT),--out $(OUT)) $(FLAGS) $(or $(PLANS),chaos/plans/calls/*.toml)
 
 # The simulation is a build of its own: nothing real under the nodes, and tokio's order of things decided by the seed.
-# SIM_OPT=0 builds faster and runs slower.
 SIM_ENV := $(ENV); export CARGO_TARGET_DIR="$$CARGO_TARGET_DIR/simulation" RUSTFLAGS="--cfg tokio_unstable" \
-  CARGO_PROFILE_DEV_OPT_LEVEL=$(or $(SIM_OPT),1) CARGO_PROFILE_DEV_DEBUG=0
+  CARGO_PROFILE_DEV_OPT_LEVEL=1 CARGO_PROFILE_DEV_DEBUG=0
 SEEDS ?= 100
 FIRST_SEED = $(or $(SEED),1)
 
