@@ -3,7 +3,6 @@
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use fed_ari::sim::{SimAsterisk, SimConfig, SimVersion};
@@ -33,6 +32,7 @@ pub(super) struct DevNode {
     redirect: u16,
     agi: u16,
     metrics: u16,
+    _reservation: TcpListener,
     child: Option<Child>,
 }
 
@@ -40,8 +40,7 @@ impl DevNode {
     pub(super) async fn new(root: &Path, name: String, version: SimVersion) -> Outcome<Self> {
         let dir = root.join(&name);
         std::fs::create_dir_all(&dir)?;
-        let (peer, client, redirect, agi) = (free_port()?, free_port()?, free_port()?, free_port()?);
-        let metrics = free_port()?;
+        let (reservation, [peer, client, redirect, agi, metrics]) = reserve_ports()?;
         let config = SimConfig {
             password: PASSWORD.to_owned(),
             dialplan: dialplan(agi)?,
@@ -58,6 +57,7 @@ impl DevNode {
             redirect,
             agi,
             metrics,
+            _reservation: reservation,
             child: None,
         })
     }
@@ -177,23 +177,23 @@ fn dialplan(agi: u16) -> Outcome<String> {
         .map_or_else(String::new, |stanza| stanza.text))
 }
 
-/// A port that was free for TCP and UDP a moment ago. None of those that the kernel gives to outgoing connections (32768 and up, where
-/// nobody changed it): one of them could have it while the node that it is for is down.
-fn free_port() -> Outcome<u16> {
-    const FIRST: u32 = 11_000;
-    const COUNT: u32 = 20_000;
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    // Another federation on this machine begins elsewhere.
-    let begin = std::process::id().wrapping_mul(7_919);
-    loop {
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        if number >= COUNT {
-            return Err(Failure::failed("no port is free on loopback"));
-        }
-        let port = (FIRST + begin.wrapping_add(number) % COUNT) as u16;
-        let address = (Ipv4Addr::LOCALHOST, port);
-        if TcpListener::bind(address).is_ok() && UdpSocket::bind(address).is_ok() {
-            return Ok(port);
-        }
+/// Free ports for one node. The listener on the port before them keeps other `dev` federations off them while the node is
+/// down. They lie below the ports that the kernel gives to outgoing connections, and above those of the test harnesses.
+fn reserve_ports() -> Outcome<(TcpListener, [u16; 5])> {
+    let listen = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok();
+    let is_free = |port: &u16| listen(*port).is_some() && UdpSocket::bind((Ipv4Addr::LOCALHOST, *port)).is_ok();
+    let reserved = (31_000..32_760).step_by(6).find_map(|first| {
+        let (reservation, ports) = (listen(first)?, [1, 2, 3, 4, 5].map(|offset| first + offset));
+        ports.iter().all(is_free).then_some((reservation, ports))
+    });
+    reserved.ok_or_else(|| Failure::failed("no ports between 31000 and 32760 are free on loopback"))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn ports_stay_reserved_while_nothing_listens_on_them() {
+        let [(_first, these), (_second, those)] = [(); 2].map(|()| super::reserve_ports().expect("free ports"));
+        assert!(these.iter().all(|port| !those.contains(port)), "{these:?} {those:?}");
     }
 }
