@@ -33,6 +33,10 @@ impl StoredOptions {
         }
     }
 
+    pub(crate) fn merged(parts: Vec<Self>) -> Self {
+        Self(parts.into_iter().flat_map(|part| part.0).collect())
+    }
+
     pub(crate) fn get(&self, device: &str) -> DeviceOptions {
         self.edited(device, None, None)
     }

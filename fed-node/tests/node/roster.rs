@@ -114,6 +114,66 @@ fn ten_thousand_and_a_hundred_thousand_rows() {
 }
 
 #[test]
+#[ignore = "a benchmark: make bench-import"]
+fn ten_thousand_more_users_do_not_slow_a_short_import() {
+    let [few, many] = [1_000, 100_000].map(|users| {
+        let federation = Federation::start(1);
+        let node = &federation.nodes[0];
+        let file = node.dir.join("users.csv");
+        let import = |text: &str| {
+            write_private(&file, text);
+            let started = Instant::now();
+            node.asks(&["user", "import", file.to_str().unwrap()]).ok();
+            started.elapsed()
+        };
+        import(&csv(users));
+        let ten = |round| (0..10).map(move |n| format!("new{round}{n},9{round}{n},password-{n}\n"));
+        let mut times =
+            [1, 2, 3, 4, 5].map(|round| import(&format!("user,numbers,password\n{}", String::from_iter(ten(round)))));
+        times.sort();
+        times[2]
+    });
+    println!(
+        "ten users beside 1,000: {few:.0?}; beside 100,000: {many:.0?}; ratio {:.1} (goal: 2)",
+        many.div_duration_f64(few)
+    );
+}
+
+#[test]
+fn a_short_file_is_checked_against_a_large_map() {
+    let federation = Federation::start(1);
+    let node = &federation.nodes[0];
+    let file = node.dir.join("users.csv");
+    let import = |text: &str| {
+        write_private(&file, text);
+        node.asks(&["-o", "json", "user", "import", file.to_str().unwrap()])
+    };
+    import(&csv(250)).ok();
+    node.asks(&["profile", "add", "desk"]).ok();
+    import("user,device,password,profile\nu0002,u0002,password-2,desk\n").ok();
+
+    for (row, holder) in [
+        ("new,,10007,new,secret-1", "u0007"),
+        ("new,,,u0008,secret-1", "u0008"),
+        ("10009,,,new,secret-1", "u0009"),
+        ("new,,,U0010,secret-1", "u0010"),
+    ] {
+        let said = import(&format!("{}{row}\n", csv(1)));
+        let is_named = said.err.contains(holder) && said.err.contains("nothing was changed");
+        assert!(said.code != 0 && is_named, "{row}: {said:?}");
+    }
+
+    let file = csv(3).replace("User 1", "Renamed") + "new,,,new,secret-1\n";
+    let done = import(&file).ok().json();
+    assert_eq!(
+        ["added", "changed", "unchanged"].map(|count| done[count].as_u64()),
+        [2, 1, 5].map(Some)
+    );
+    let exported = node.asks(&["user", "export"]).ok().out;
+    assert_eq!((exported.matches(",desk,").count(), exported.lines().count()), (1, 252));
+}
+
+#[test]
 fn on_a_terminal_a_bar_shows_how_far_the_import_is() {
     const CHANGES: u64 = 2_000;
     let federation = Federation::start(1);

@@ -14,13 +14,10 @@ use super::plan::{Plan, Present};
 use super::report::{Imported, failure, save_errors, wrong_lines};
 use super::source::{Format, Origin, Source};
 use super::write::{wait, write_all, write_profiles};
-use super::{adopt, cutover};
+use super::{adopt, cutover, lookup};
 use crate::base::{Exit, Failure, Outcome};
-use crate::cli::device_options::StoredOptions;
 use crate::cli::sheet::input;
-use crate::cli::{
-    Client, ImportArgs, Intent, all_devices, all_nodes, all_users, changed, dialplan, print, realm, records,
-};
+use crate::cli::{Client, ImportArgs, Intent, all_nodes, changed, dialplan, print, realm, records};
 use crate::config::refuse_open_file;
 use crate::service::records::diff;
 use crate::{install, talk};
@@ -75,9 +72,8 @@ pub(crate) async fn import_with(
     let stored = all_profiles(client).await?;
     let profiles = adopt::name_profiles(&mut source, &stored);
     let present = Present {
-        options: StoredOptions::all(client).await?,
         profiles: Some(stored.keys().chain(profiles.keys()).cloned().collect()),
-        ..Present::new(all_users(client).await?, all_devices(client, "", true).await?)
+        ..lookup::present(client, &source, &realm).await?
     };
 
     let (mut roster, mut options, mut errors) = check_against(&mut source, &realm, &nodes, &present);

@@ -10,6 +10,7 @@ mod check;
 mod cutover;
 mod export;
 mod import;
+mod lookup;
 mod numbers;
 mod plan;
 mod report;
