@@ -2,6 +2,7 @@
 
 mod asterisk;
 mod bootstrap;
+mod consensus;
 mod edge;
 mod error;
 mod leave;

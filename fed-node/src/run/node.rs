@@ -23,7 +23,7 @@ use super::listeners::{agi_failed, bind_agi, own_address, redirect_reached, star
 use super::observer::Observer;
 use super::peer_states::PeerStates;
 use super::record::{self, Told};
-use super::{RaftPort, bootstrap, migration, services, session};
+use super::{RaftPort, bootstrap, consensus, migration, services, session};
 use crate::backup::{Schedule, Scheduled, Source};
 use crate::base::codes::Code;
 use crate::config::Config;
@@ -94,7 +94,7 @@ impl Running {
         let mut raft = datadir::raft_config(&config);
         raft.security = security::security(&config)?;
         let protection = raft.security.clone();
-        let cluster = Cluster::start(raft, FederationMap).await?;
+        let cluster = consensus::start(raft).await?;
         let started = Self::around(&config, client, realm, cluster.clone(), vault, &protection).await;
         if started.is_err() {
             cluster.shutdown().await;
