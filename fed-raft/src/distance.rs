@@ -51,6 +51,15 @@ impl Link {
         self.samples.iter().min().copied()
     }
 
+    /// The part of the round trip that load does not explain. Distance is steady, while waiting for a CPU varies by
+    /// about as much as it takes.
+    fn steady_round_trip(&self) -> Option<Duration> {
+        let mut samples = Vec::from(self.samples.clone());
+        samples.sort_unstable();
+        let least = *samples.first()?;
+        Some(least.saturating_sub(2 * (samples[samples.len() / 2] - least)))
+    }
+
     fn is_up(&self) -> bool {
         self.unanswered
             .is_none_or(|since| since.elapsed() < PROBE_TIMEOUT - PROBE_INTERVAL)
@@ -120,12 +129,21 @@ impl Distances {
 
     /// The round trip to the nearest majority of voters that reply.
     pub(crate) fn majority(&self) -> Option<Duration> {
+        self.majority_by(Link::round_trip)
+    }
+
+    /// The same without the delay that load explains, which would follow the leadership to another node.
+    pub(crate) fn steady_majority(&self) -> Option<Duration> {
+        self.majority_by(Link::steady_round_trip)
+    }
+
+    fn majority_by(&self, estimate: fn(&Link) -> Option<Duration>) -> Option<Duration> {
         let table = self.table.lock();
         let round_trip = |id: &u64| {
             if *id == self.here {
                 return Some(Duration::ZERO);
             }
-            table.links.get(id).filter(|link| link.is_up())?.round_trip()
+            estimate(table.links.get(id).filter(|link| link.is_up())?)
         };
         let mut times: Vec<Duration> = table.voters.iter().filter_map(round_trip).collect();
         times.sort_unstable();
@@ -291,6 +309,22 @@ mod tests {
             distances.record(2, 300 * MS, None);
         }
         assert_eq!(distances.margin(2), 900 * MS);
+    }
+
+    #[test]
+    fn a_delay_that_varies_is_not_distance() {
+        for (samples, steady) in [
+            ([160, 162, 300, 161, 165, 160, 170, 163], 154),
+            ([45, 90, 140, 60, 75, 210, 110, 52], 0),
+        ] {
+            let distances = Distances::new(1);
+            distances.table.lock().voters = [1, 2].into();
+            samples
+                .into_iter()
+                .for_each(|millis| distances.record(2, millis * MS, None));
+            assert_eq!(distances.majority(), Some(samples[0] * MS));
+            assert_eq!(distances.steady_majority(), Some(steady * MS));
+        }
     }
 
     #[test]

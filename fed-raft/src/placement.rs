@@ -108,7 +108,10 @@ impl<M: Machine> Node<M> {
         let members = self.members();
         let voters = members.iter().filter(|m| m.role == Role::Voter && self.is_ready(m));
         let offers = voters.filter_map(|m| Some((self.distances.offer(m.id.0)?, m.id.0)));
-        let next = lasting(since, self.distances.majority().and_then(|own| closer(own, offers)));
+        let next = lasting(
+            since,
+            self.distances.steady_majority().and_then(|own| closer(own, offers)),
+        );
         let Some(next) = members.iter().find(|m| Some(m.id.0) == next) else {
             return;
         };
