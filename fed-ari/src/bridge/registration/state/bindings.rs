@@ -109,6 +109,11 @@ impl DeviceBindings {
             .collect()
     }
 
+    /// Whether another node has a binding, live or not.
+    pub(super) fn is_bound_elsewhere(&self) -> bool {
+        !self.remote.is_empty()
+    }
+
     /// Whether a live binding at another node was created after `basis`.
     pub(super) fn has_rival_since(&self, basis: Revision) -> bool {
         self.remote.iter().any(|(b, live)| *live && b.created > basis)

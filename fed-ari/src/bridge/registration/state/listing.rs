@@ -53,6 +53,8 @@ pub(super) fn reconcile(step: &mut Step<'_>, listing: &Listing) {
             State::Suspect { since } if listing.started < since + SOON => step.check(When::Soon),
             State::Suspect { .. } if fits => bind(step, uri, contact, listing, true),
             State::Suspect { .. } => step.enqueue(uri, Stage::Evict),
+            // Its deletion has failed. A bind would displace its successor while that node is without a session.
+            State::Stale if !known && map.is_bound_elsewhere() => step.enqueue(uri, Stage::Evict),
             _ if fits && (surplus == 0 || known) && !just_unbound => {
                 let had_event = matches!(state, State::Deferred { .. } | State::Bound | State::Stale);
                 bind(step, uri, contact, listing, had_event || listing.full);

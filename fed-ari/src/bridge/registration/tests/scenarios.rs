@@ -70,6 +70,12 @@ const RACES: &[Case] = &[
         "read a",
         "1b",
     ),
+    (
+        "a contact whose deletion failed does not return when its successor's session lapses",
+        "+a settle wait:11000 1 +b events run 0 replicate job fail 1 reconnect 0 replicate | check run",
+        "sync a, read a, expire a, delete a",
+        "1b",
+    ),
 ];
 
 const INVARIANTS: &[Case] = &[
