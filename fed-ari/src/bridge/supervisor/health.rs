@@ -25,8 +25,8 @@ use crate::{
     port::MapPort,
 };
 
-/// Signs of life that must fail in a row: on a busy machine a single one may take its time.
-const PINGS_IN_SILENCE: u32 = 3;
+/// A ping gets at least this part of the silence, because this process may have stalled for the rest.
+const LEAST_PART: u32 = 3;
 
 /// When Asterisk last answered.
 #[derive(Clone)]
@@ -46,10 +46,10 @@ impl Heartbeat {
 pub(crate) async fn ping(client: impl Server, heartbeat: Heartbeat, rhythm: Rhythm, fatal: mpsc::Sender<BridgeFault>) {
     loop {
         tokio::time::sleep(rhythm.ping).await;
-        if matches!(
-            timeout(rhythm.silence / PINGS_IN_SILENCE, client.ping()).await,
-            Ok(Ok(()))
-        ) {
+        // An Asterisk that answers slowly still serves its phones.
+        let left = rhythm.silence.saturating_sub(heartbeat.silent_for());
+        let answer = timeout(left.max(rhythm.silence / LEAST_PART), client.ping()).await;
+        if matches!(answer, Ok(Ok(()))) {
             *heartbeat.0.lock() = Instant::now();
         } else if heartbeat.silent_for() >= rhythm.silence {
             let seconds = heartbeat.silent_for().as_secs();
@@ -110,5 +110,44 @@ pub(crate) async fn renew_ownership(
             // The next turn sees whether it is there again.
             Err(_) => {}
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use async_trait::async_trait;
+
+    use super::*;
+
+    /// Answers after this long.
+    #[derive(Clone)]
+    struct Slow(Duration);
+
+    #[async_trait]
+    impl Server for Slow {
+        type Error = ();
+
+        async fn ping(&self) -> Result<(), ()> {
+            tokio::time::sleep(self.0).await;
+            Ok(())
+        }
+
+        async fn get_global(&self, _: &str) -> Result<String, ()> {
+            Err(())
+        }
+
+        async fn set_global(&self, _: &str, _: &str) -> Result<(), ()> {
+            Err(())
+        }
+    }
+
+    #[tokio::test]
+    async fn an_asterisk_that_answers_slowly_is_not_given_up() {
+        let is_given_up = async |answers_after, watched_for| {
+            let ((fatal, _faults), server) = (mpsc::channel(1), Slow(Duration::from_secs(answers_after)));
+            let pinging = ping(server, Heartbeat::now(), Rhythm::default(), fatal);
+            timeout(Duration::from_secs(watched_for), pinging).await.is_ok()
+        };
+        assert_eq!(tokio::join!(is_given_up(1, 4), is_given_up(60, 30)), (false, true));
     }
 }
