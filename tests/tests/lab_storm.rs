@@ -39,9 +39,9 @@ static SIZE: LazyLock<usize> = LazyLock::new(|| {
     asked.map_or(USERS, |users| users.parse().expect("STORM_USERS is a number"))
 });
 
-/// Registrations of each user in the three waves.
+/// Registrations of each user in the three waves. Leaving the killed node's host takes two.
 fn rounds() -> [usize; 3] {
-    if *SIZE > USERS { [2, 1, 1] } else { ROUNDS }
+    if *SIZE > USERS { [2, 1, 2] } else { ROUNDS }
 }
 
 fn patience() -> Duration {
