@@ -323,7 +323,15 @@ async fn after_a_change_that_could_not_be_recorded_only_its_own_device_is_compar
         a.register(other, &format!("sip:{other}@127.0.0.1:6001"));
     }
     for other in &others {
-        placed(&map, other, 1, &format!("sip:{other}@127.0.0.1:6001")).await;
+        // The user agent is a second proposal, which the cut would interrupt.
+        until("the registration is complete", || {
+            let bindings = map.snapshot().view().bindings_of(&other.parse().expect("an id"));
+            bindings
+                .expect("readable")
+                .iter()
+                .any(|bound| bound.value.user_agent.is_some())
+        })
+        .await;
     }
     map.cut_off(NodeId(1), true);
     a.register("alice", AT_A);

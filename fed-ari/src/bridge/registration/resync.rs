@@ -146,9 +146,14 @@ async fn check(
             .queue()
             .devices
             .get(device)
-            .is_some_and(DeviceState::has_deferred)
+            .is_some_and(DeviceState::has_contacts)
         {
-            rivals.extend(registrations.bindings(device).rivals());
+            let map = registrations.bindings(device);
+            let needs_ages = |state: &DeviceState| state.needs_ages(&map);
+            if registrations.queue().devices.get(device).is_some_and(needs_ages) {
+                rivals.extend(map.rivals());
+            }
+            consume_budget().await;
         }
     }
     let ages = Arc::new(peers::ages(port, rivals).await);

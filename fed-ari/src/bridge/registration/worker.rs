@@ -70,6 +70,9 @@ pub(crate) struct Registrations {
     /// Notified when a check is queued.
     pub(super) wake: Notify,
     reroute: mpsc::UnboundedSender<Trigger>,
+    /// Held by the job that continues next. Thousands can finish at once, and as runnable tasks they would delay
+    /// keep-alives and calls by seconds.
+    turn: tokio::sync::Mutex<()>,
 }
 
 impl Registrations {
@@ -87,6 +90,7 @@ impl Registrations {
             node: Mutex::default(),
             wake: Notify::new(),
             reroute,
+            turn: tokio::sync::Mutex::default(),
         })
     }
 
@@ -270,7 +274,10 @@ impl Registrations {
             let mut next = Some(job);
             while let Some(Job { uri, action, since }) = next {
                 let run = SEEN_AT.scope(SystemTime::now() - since.elapsed(), this.perform(&device, &uri, action));
-                let outcome = match AssertUnwindSafe(run).catch_unwind().await {
+                let result = AssertUnwindSafe(run).catch_unwind().await;
+                let _turn = this.turn.lock().await;
+                tokio::task::yield_now().await;
+                let outcome = match result {
                     Ok(Ok(outcome)) => outcome,
                     Ok(Err(error)) => {
                         tracing::warn!(%device, contact = %uri, %error, "contact request failed; checking the device");

@@ -147,10 +147,17 @@ impl DeviceState {
         !self.contacts.is_empty()
     }
 
-    pub(crate) fn has_deferred(&self) -> bool {
+    pub(super) fn has_deferred(&self) -> bool {
         self.contacts
             .iter()
             .any(|contact| matches!(contact.state, State::Deferred { .. }))
+    }
+
+    /// Whether a check has to order one of the contacts against the registrations at other nodes.
+    pub(crate) fn needs_ages(&self, map: &DeviceBindings) -> bool {
+        let is_displaced =
+            |contact: &ContactState| contact.state == State::Bound && map.binding(&contact.uri).is_none();
+        self.has_deferred() || self.contacts.iter().any(is_displaced)
     }
 
     pub(crate) fn registered(&self, uri: &ContactUri) -> Option<Instant> {

@@ -51,7 +51,7 @@ pub(crate) struct Listing {
     /// Whether it is part of a full resync.
     pub(crate) full: bool,
     pub(crate) watermark: Option<Revision>,
-    /// Ages of the rivals of deferred registrations.
+    /// Ages of the rivals of deferred and displaced registrations.
     pub(crate) ages: Arc<Ages>,
 }
 

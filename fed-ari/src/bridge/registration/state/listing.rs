@@ -104,6 +104,10 @@ fn basis(step: &mut Step<'_>, uri: &ContactUri, listing: &Listing) -> Option<Rev
             Ordering::Less => None,
             Ordering::Equal => Some(basis),
         },
+        // An older contact has taken the binding while this node had no session.
+        State::Bound if map.binding(uri).is_none() && map.order(contact.registered, &listing.ages).is_gt() => {
+            return Some(map.revision);
+        }
         // A contact that was bound here may be older than the watermark.
         _ => listing.watermark.filter(|_| map.binding(uri).is_none()),
     };

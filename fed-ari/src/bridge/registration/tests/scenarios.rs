@@ -76,6 +76,12 @@ const RACES: &[Case] = &[
         "sync a, read a, expire a, delete a",
         "1b",
     ),
+    (
+        "a registration that an older one displaced while neither node had a session is bound again",
+        "1 +b settle wait:11000 reconnect 0 +a events run wait:11000 reconnect 1 replicate check run 0 replicate | check run",
+        "bind a",
+        "0a",
+    ),
 ];
 
 const INVARIANTS: &[Case] = &[
