@@ -29,8 +29,9 @@ const GONE: Duration = Duration::from_secs(4);
 /// No promise of the product: how long a busy machine may take, and longer for each of many users.
 const PATIENCE: Duration = Duration::from_secs(60);
 const PATIENCE_A_USER: Duration = Duration::from_millis(25);
-/// What a fed-node may take more of memory, in KiB.
+/// How much the memory of a fed-node may grow with [`USERS`], and with each further user, in KiB.
 const GROWTH_KIB: u64 = 96 * 1024;
+const GROWTH_KIB_A_USER: u64 = 24;
 /// `queue_requests` of fed-raft's configuration: what may wait at a node to be proposed.
 const QUEUE: u64 = 16_384;
 
@@ -102,7 +103,7 @@ fn storm(lab: &mut Lab) -> Result<()> {
             host.name, seen.memory_kib, seen.queue_requests, seen.answers
         );
         ensure!(
-            seen.memory_kib < before + GROWTH_KIB,
+            seen.memory_kib < before + GROWTH_KIB + GROWTH_KIB_A_USER * SIZE.saturating_sub(USERS) as u64,
             "{}: {before} KiB became {} KiB",
             host.name,
             seen.memory_kib
