@@ -5,6 +5,9 @@ use fed_core::ids::{DeviceId, NodeId};
 /// Context from which devices call, unless the setting `dialplan_context` says otherwise.
 pub const DEVICES_CONTEXT: &str = "fed-users";
 
+/// The context whose pattern gives every name a hint.
+pub(crate) const HINTS_CONTEXT: &str = "fed-hints";
+
 /// The context for text messages from devices.
 pub(crate) const MESSAGES_CONTEXT: &str = "fed-messages";
 
@@ -34,6 +37,9 @@ pub(crate) const PROBE: &str = "fed-probe";
 
 /// The `contact_user` by which the redirect server recognizes an endpoint that expects a dial string, not an address.
 pub(crate) const FORWARDING_CONTACT: &str = "fed-device";
+
+/// The global variable that a dialplan sets to `yes` if it reads the states of devices that have no hint.
+pub const ALL_DEVICE_STATES: &str = "FED_ALL_DEVICE_STATES";
 
 pub(crate) const AMI_USER: &str = "fed-node";
 pub(crate) const PARKING_LOT: &str = "fed";

@@ -7,6 +7,7 @@ use futures::future::join_all;
 use crate::{bridge::Bridge, call::Router, features};
 pub use crate::{
     features::{outbound::Gateway, sound::SoundStore, trunk::TrunkHealth, voicemail::VoicemailStore},
+    names::ALL_DEVICE_STATES,
     runtime::{
         Services,
         link::check,

@@ -2,6 +2,9 @@
 //!
 //! Each node owns the entries of its Asterisk and sends its peers a snapshot, then deltas. A peer's entries count only
 //! while the session in which they were sent is open.
+//!
+//! An update also names the devices that its sender follows. A device's calls go only to those nodes, unless they count
+//! towards a [limit](has_call_limit), which every node must know to route a call.
 
 mod lamp;
 mod table;
@@ -10,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{DeviceId, NodeId};
 
+pub use crate::features::class::has_call_limit;
 pub use crate::features::parking::Slot;
 pub use crate::features::pickup::{directed_pickup, group_pickup, pull};
 pub use lamp::Lamp;

@@ -133,16 +133,23 @@ struct Page {
 
 impl Page {
     fn read(page: &str) -> Result<Self> {
-        let value = |name: &str| -> Result<u64> {
-            let line = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-            Ok(line.with_context(|| format!("no {name}"))?.trim().parse()?)
-        };
+        let value = |name| value(page, name);
         Ok(Self {
             term: value("fed_raft_term")?,
             leads: value("fed_raft_is_leader")? == 1,
             queue_requests: value("fed_raft_queue_requests")?,
         })
     }
+}
+
+fn value(page: &str, name: &str) -> Result<u64> {
+    let line = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+    Ok(line.with_context(|| format!("no {name}"))?.trim().parse()?)
+}
+
+/// The current value of a metric without labels, at the node in this namespace.
+pub fn metric(namespace: &Namespace, name: &str) -> Result<u64> {
+    value(&http_request(namespace, METRICS_PORT, "GET", "/metrics", None)?.1, name)
 }
 
 #[cfg(test)]

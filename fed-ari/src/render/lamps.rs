@@ -3,12 +3,10 @@
 use fed_core::{kv::StoreError, map::MapView, records::User, services::has_mailbox};
 
 use super::{DEVICES_CONTEXT, Object};
-use crate::client::ObjectType;
+use crate::{client::ObjectType, names::HINTS_CONTEXT};
 
 /// Appended to a user id, it names the mailbox whose counts fed-node publishes.
 pub(crate) const LAMP_SUFFIX: &str = "@fed";
-
-const HINTS_CONTEXT: &str = "fed-hints";
 
 /// The mailboxes that a user's message lamp adds up.
 #[derive(PartialEq, Eq)]

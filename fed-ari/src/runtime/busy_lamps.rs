@@ -1,13 +1,15 @@
-//! Publishes device states: `Fed:<name>` for each watched name, and `PJSIP/<device>` for calls at other nodes.
+//! Publishes the device states that something in this Asterisk reads, and follows the calls behind them.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
+    fmt,
+    sync::atomic::{AtomicBool, Ordering},
     time::{Duration, UNIX_EPOCH},
 };
 
 use fed_core::{
     event::Change,
-    ids::DeviceId,
+    ids::{DeviceId, Number},
     kinds::{FeatureCodes, Kind, ParkingLot, RecordChange, Schedule},
     kv::StoreError,
     map::MapView,
@@ -17,25 +19,83 @@ use fed_core::{
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use super::{Fault, Services, dirty::Dirty, hints, local_time, publisher::Account};
+use super::{Fault, Services, dirty::Dirty, local_time, presence::Presence, publisher::Account, readers};
 use crate::ami::{Action, Ami};
-
-pub(super) const PREFIX: &str = "Fed:";
 
 /// Every other state outranks this one, so publishing it withdraws ours.
 const NO_STATE: &str = "UNKNOWN";
 
+/// A device state in Asterisk.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum Name {
+    /// `Fed:<name>`: the whole state of a number, user, device, parking slot or night switch.
+    Fed(String),
+    /// `PJSIP/<device>`: the device's calls at other nodes, which Asterisk merges with its own.
+    Endpoint(DeviceId),
+}
+
+impl Name {
+    pub(super) fn parse(device: &str) -> Option<Self> {
+        if let Some(name) = device.strip_prefix("Fed:") {
+            return Some(Self::Fed(Number::new(name).ok()?.into()));
+        }
+        let (driver, id) = device.split_once('/')?;
+        let id = DeviceId::new(id).ok().filter(|_| driver.eq_ignore_ascii_case("PJSIP"));
+        id.map(Self::Endpoint)
+    }
+
+    /// Whether the map has what it names.
+    pub(super) fn exists(&self, view: &MapView<'_>) -> Result<bool, StoreError> {
+        Ok(match self {
+            Self::Fed(name) => {
+                resolve(view, name)?.is_some()
+                    || Slot::named(view, name)?.is_some()
+                    || Schedule::lamp(view, name, local_time)?.is_some()
+            }
+            Self::Endpoint(id) => view.device(id)?.is_some(),
+        })
+    }
+
+    /// The devices whose calls it shows.
+    fn devices(&self, view: &MapView<'_>) -> Result<Vec<DeviceId>, StoreError> {
+        match self {
+            Self::Fed(name) => Lamp::devices_of(view, name),
+            // Endpoints that are not in the map may share a name across servers without being the same phone.
+            Self::Endpoint(id) => Ok(Vec::from_iter(self.exists(view)?.then(|| id.clone()))),
+        }
+    }
+}
+
+impl fmt::Display for Name {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Fed(name) => write!(out, "Fed:{name}"),
+            Self::Endpoint(id) => write!(out, "PJSIP/{id}"),
+        }
+    }
+}
+
+/// Why a name is watched.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Reader {
+    /// A service of fed-node, for as long as the process runs.
+    Service,
+    Hint,
+    Queue,
+}
+
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Stale {
     Device(DeviceId),
-    Name(String),
+    Name(Name),
     AllNames,
 }
 
 struct Watch {
     since: Instant,
-    /// Whether a service needs the name, with or without a hint.
-    is_pinned: bool,
+    readers: BTreeSet<Reader>,
+    /// The devices for which it counts as a reader in the presence table.
+    devices: Vec<DeviceId>,
     /// Whether its state depends on the time of day.
     is_timed: bool,
 }
@@ -43,54 +103,53 @@ struct Watch {
 /// The watched names, and what has to be recomputed.
 #[derive(Default)]
 pub(super) struct BusyLamps {
-    watched: Mutex<BTreeMap<String, Watch>>,
+    watched: Mutex<BTreeMap<Name, Watch>>,
     stale: Dirty<Stale>,
+    may_select: AtomicBool,
+}
+
+impl Presence {
+    /// Replaces the names of one reader, and returns those that are no longer watched.
+    pub(super) fn set_watched(&self, reader: Reader, names: &BTreeSet<Name>) -> Vec<Name> {
+        let lamps = &self.busy_lamps;
+        names.iter().for_each(|name| lamps.watch(reader, name));
+        let is_unread = |name: &Name, watch: &mut Watch| {
+            !names.contains(name) && watch.readers.remove(&reader) && watch.readers.is_empty()
+        };
+        let forgotten: Vec<_> = lamps.watched.lock().extract_if(.., is_unread).collect();
+        let release = |(name, watch): (Name, Watch)| {
+            self.replace_reader(&watch.devices, &[]);
+            lamps.name_changed(name.clone());
+            name
+        };
+        forgotten.into_iter().map(release).collect()
+    }
 }
 
 impl BusyLamps {
-    /// Watches a name for good.
-    pub(super) fn watch(&self, name: &str) {
-        self.add(name, true);
+    pub(super) fn allow_selection(&self) {
+        self.may_select.store(true, Ordering::Relaxed);
     }
 
-    /// Watches a name while it has a hint.
-    pub(super) fn subscribe(&self, name: &str) {
-        self.add(name, false);
-    }
-
-    /// Replaces the names that have a hint, and returns those that are no longer watched.
-    pub(super) fn set_subscribed(&self, names: &BTreeSet<String>) -> Vec<String> {
-        for name in names {
-            self.subscribe(name);
-        }
+    pub(super) fn watch(&self, reader: Reader, name: &Name) {
         let mut watched = self.watched.lock();
-        let forgotten = watched.extract_if(.., |name, watch| !watch.is_pinned && !names.contains(name));
-        forgotten.map(|(name, _)| name).collect()
+        let watch = watched.entry(name.clone()).or_insert_with(|| {
+            self.name_changed(name.clone());
+            Watch {
+                since: Instant::now(),
+                readers: BTreeSet::new(),
+                devices: Vec::new(),
+                is_timed: false,
+            }
+        });
+        watch.readers.insert(reader);
     }
 
-    pub(super) fn since(&self, name: &str) -> Option<Instant> {
+    pub(super) fn since(&self, name: &Name) -> Option<Instant> {
         self.watched.lock().get(name).map(|watch| watch.since)
     }
 
-    fn add(&self, name: &str, is_pinned: bool) {
-        let mut watched = self.watched.lock();
-        if let Some(watch) = watched.get_mut(name) {
-            watch.is_pinned |= is_pinned;
-            return;
-        }
-        let since = Instant::now();
-        watched.insert(
-            name.to_owned(),
-            Watch {
-                since,
-                is_pinned,
-                is_timed: false,
-            },
-        );
-        self.name_changed(name.to_owned());
-    }
-
-    pub(super) fn name_changed(&self, name: String) {
+    pub(super) fn name_changed(&self, name: Name) {
         self.stale.mark(Stale::Name(name));
     }
 
@@ -120,21 +179,23 @@ impl BusyLamps {
     }
 }
 
-/// Whether a name is that of a number, user, device, parking slot or night switch.
-pub(super) fn exists(view: &MapView<'_>, name: &str) -> Result<bool, StoreError> {
-    Ok(resolve(view, name)?.is_some()
-        || Slot::named(view, name)?.is_some()
-        || Schedule::lamp(view, name, local_time)?.is_some())
-}
-
-/// Runs until the connection ends.
+/// Runs until the connection ends, or the dialplan changes whether it reads every device.
 pub(super) async fn run(services: &Services, ami: &Ami, account: &Account<'_>) -> Result<(), Fault> {
-    tokio::try_join!(
-        hints::follow(services, ami),
-        publish(services, ami, account),
-        follow_clock(services)
-    )
-    .map(drop)
+    /// Without this task nothing keeps the readers current, so the node follows every device.
+    struct Selection<'a>(&'a Presence);
+    impl Drop for Selection<'_> {
+        fn drop(&mut self) {
+            self.0.set_selective(false);
+        }
+    }
+    let _selection = Selection(&services.presence);
+    let readers = readers::Readers::list(services, ami).await?;
+    let is_selective = !readers.reads_all && services.presence.busy_lamps.may_select.load(Ordering::Relaxed);
+    tokio::select! {
+        result = readers.follow(services, ami) => result,
+        result = publish(services, ami, account, is_selective) => result,
+        result = follow_clock(services) => result,
+    }
 }
 
 /// Recomputes the night switches at the start of each minute.
@@ -149,19 +210,16 @@ async fn follow_clock(services: &Services) -> Result<(), Fault> {
 }
 
 /// Publishes every state, then the changes.
-async fn publish(services: &Services, ami: &Ami, account: &Account<'_>) -> Result<(), Fault> {
+async fn publish(services: &Services, ami: &Ami, account: &Account<'_>, is_selective: bool) -> Result<(), Fault> {
     let lamps = &services.presence.busy_lamps;
     let mut publisher = account.publisher().await?;
     // A busy state may be left over from an earlier connection.
     let mut published = HashMap::new();
     for listed in ami.list(Action::new("DeviceStateList")).await? {
-        if let Some(Ok(device)) = listed.get("Device").strip_prefix("PJSIP/").map(DeviceId::new)
-            && ["INUSE", "RINGING", "RINGINUSE", "ONHOLD", "BUSY"].contains(&listed.get("State"))
-        {
-            published.insert(listed.get("Device").to_owned(), "");
-            lamps.device_changed(device);
-        } else if listed.get("Device").starts_with(PREFIX) {
-            published.insert(listed.get("Device").to_owned(), "");
+        let is_busy = ["INUSE", "RINGING", "RINGINUSE", "ONHOLD", "BUSY"].contains(&listed.get("State"));
+        if let Some(name) = Name::parse(listed.get("Device")).filter(|name| is_busy || matches!(name, Name::Fed(_))) {
+            lamps.name_changed(name.clone());
+            published.insert(name, "");
         }
     }
     for device in services.presence.table.lock().active_devices() {
@@ -169,73 +227,79 @@ async fn publish(services: &Services, ami: &Ami, account: &Account<'_>) -> Resul
     }
     lamps.refresh_all();
     loop {
-        let (names, remote) = affected(services, lamps.stale.take().await)?;
         let mut states = Vec::new();
-        for name in names {
+        for name in affected(services, lamps.stale.take().await)? {
             // Channels are tracked in the same task.
             tokio::task::coop::consume_budget().await;
-            let device = format!("{PREFIX}{name}");
-            let state = state_of(services, &name, published.contains_key(&device))?;
-            states.extend(state.map(|state| (device, state)));
+            let state = state_of(services, &name, published.contains_key(&name), is_selective)?;
+            states.extend(state.map(|state| (name, state)));
         }
-        for (device, state) in states.into_iter().chain(remote) {
-            if published.get(&device).copied().unwrap_or(NO_STATE) != state {
-                publisher.device_state(&device, state).await?;
-                published.insert(device, state);
+        // Not before the first round has counted every reader, or peers would withdraw calls that are still read.
+        services.presence.set_selective(is_selective);
+        for (name, state) in states {
+            if published.get(&name).copied().unwrap_or(NO_STATE) != state {
+                publisher.device_state(&name.to_string(), state).await?;
+                published.insert(name, state);
             }
         }
     }
 }
 
-/// The state of a name, if it is watched and Asterisk needs one.
-fn state_of(services: &Services, name: &str, was_published: bool) -> Result<Option<&'static str>, StoreError> {
-    if !services.presence.busy_lamps.watched.lock().contains_key(name) {
-        return Ok(None);
+/// The state that Asterisk needs for a name, if any. Also brings the devices that the name reads up to date.
+fn state_of(
+    services: &Services,
+    name: &Name,
+    was_published: bool,
+    is_selective: bool,
+) -> Result<Option<&'static str>, StoreError> {
+    let presence = &services.presence;
+    let mut watched = presence.busy_lamps.watched.lock();
+    let mut watch = watched.get_mut(name);
+    if let (Name::Fed(name), Some(_)) = (name, &watch) {
+        services.port.follow(name);
     }
-    services.port.follow(name);
     let snapshot = services.port.local();
-    // Asterisk shows a name without a state as unavailable, and would cache a published one forever.
-    if !was_published && !exists(&snapshot.view(), name)? {
-        return Ok(None);
+    let view = snapshot.view();
+    if let Some(watch) = &mut watch {
+        let devices = name.devices(&view)?;
+        presence.replace_reader(&std::mem::replace(&mut watch.devices, devices), &watch.devices);
     }
-    if let Some(lamp) = Schedule::lamp(&snapshot.view(), name, local_time)? {
-        let mut watched = services.presence.busy_lamps.watched.lock();
-        watched.entry(name.to_owned()).and_modify(|watch| watch.is_timed = true);
-        return Ok(Some(lamp.as_str()));
-    }
-    let lamp = Lamp::of_name(&snapshot.view(), &services.presence.table.lock(), name)?;
+    let lamp = match (name, watch) {
+        (Name::Endpoint(_), None) if is_selective => return Ok(Some(NO_STATE)),
+        (Name::Endpoint(id), _) => {
+            let mut calls = presence.table.lock().calls(&name.devices(&view)?);
+            calls.retain(|call| call.node != services.port.here());
+            return Ok(Some(Lamp::of_device(&view, id, &calls)?.map_or(NO_STATE, Lamp::as_str)));
+        }
+        // Asterisk shows a name without a state as unavailable, and would cache a published one forever.
+        (Name::Fed(text), Some(watch)) if was_published || name.exists(&view)? => {
+            let timed = Schedule::lamp(&view, text, local_time)?;
+            watch.is_timed |= timed.is_some();
+            timed.map_or_else(|| Lamp::of_name(&view, &presence.table.lock(), text), Ok)?
+        }
+        (Name::Fed(_), _) => return Ok(None),
+    };
     Ok(Some(lamp.as_str()))
 }
 
-/// An Asterisk device and its state.
-type State = (String, &'static str);
-
-/// The names whose state may have changed, and the current states of the affected `PJSIP/` devices.
-fn affected(services: &Services, stale: BTreeSet<Stale>) -> Result<(BTreeSet<String>, Vec<State>), StoreError> {
+/// The names whose state may have changed.
+fn affected(services: &Services, stale: BTreeSet<Stale>) -> Result<BTreeSet<Name>, StoreError> {
     let snapshot = services.port.local();
-    let (view, presence) = (snapshot.view(), &services.presence);
-    let (mut names, mut remote) = (BTreeSet::new(), Vec::new());
+    let (view, mut names) = (snapshot.view(), BTreeSet::new());
     for item in stale {
         match item {
             Stale::Name(name) => names.extend([name]),
-            Stale::AllNames => names.extend(presence.busy_lamps.watched.lock().keys().cloned()),
+            Stale::AllNames => names.extend(services.presence.busy_lamps.watched.lock().keys().cloned()),
             Stale::Device(id) => {
-                let mut calls = Vec::new();
-                // Endpoints that are not in the map may share a name across servers without being the same phone.
                 if let Some(device) = view.device(&id)?
                     && let Some(user) = view.user(&device.value.user)?
                 {
-                    names.extend([id.to_string(), user.value.id.into()]);
-                    names.extend(user.value.numbers.into_iter().map(String::from));
-                    calls = services.calls_of_device(&id);
+                    let numbers = user.value.numbers.into_iter().map(String::from);
+                    names.extend(numbers.chain([id.to_string(), user.value.id.into()]).map(Name::Fed));
                 }
-                calls.retain(|call| call.node != services.port.here());
-                remote.push((
-                    format!("PJSIP/{id}"),
-                    Lamp::of_device(&view, &id, &calls)?.map_or(NO_STATE, Lamp::as_str),
-                ));
+                names.insert(Name::Endpoint(id));
             }
         }
     }
-    Ok((names, remote))
+    Ok(names)
 }

@@ -6,7 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use fed_core::presence::{CallState, Entry, Key, Subject};
 
-use super::{Fault, Services};
+use super::{Fault, Services, presence};
 use crate::{
     ami::{Action, Ami, Packet},
     classic::Drivers,
@@ -30,6 +30,9 @@ pub(super) async fn track(services: &Services, ami: &Ami, drivers: Drivers) -> R
     let apply = |event: &Packet| {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         if let Some((key, entry)) = entry_of(event, now.as_millis() as u64, drivers) {
+            if let (Subject::Device(device), Some(_)) = (&key.0, entry) {
+                presence::follow_limit(services, device);
+            }
             services.presence.set(key, entry);
         }
     };

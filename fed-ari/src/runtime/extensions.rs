@@ -33,7 +33,7 @@ const LOOKUP: &str = "fed-lookup";
 
 /// An extension that no call can reach. It is missing after a reload, which raises no AMI event.
 const SENTINEL: &str = "~loaded";
-const CHECK_EVERY: Duration = Duration::from_secs(2);
+pub(super) const CHECK_EVERY: Duration = Duration::from_secs(2);
 
 /// Asterisk searches a context linearly, which takes about 1 ms for this many.
 const MOST: usize = 25_000;
@@ -206,7 +206,7 @@ async fn follow(services: &Services, ami: &Ami) -> Result<Ended, Fault> {
         .map(|item| item.get("Extension").to_owned())
         .collect();
     present.retain(|name| !["", SENTINEL].contains(&name.as_str()));
-    add(ami, SENTINEL).await?;
+    add_sentinel(ami, CONTEXT).await?;
     let mut stale: BTreeSet<String> = present.iter().chain(wanted.counts.keys()).cloned().collect();
     let (mut revision, mut has_switches, mut checks) = (revision, true, interval(CHECK_EVERY));
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -215,7 +215,7 @@ async fn follow(services: &Services, ami: &Ami) -> Result<Ended, Fault> {
         while let Some(name) = stale.pop_last() {
             if wanted.counts.contains_key(&name) {
                 if !present.contains(&name) {
-                    add(ami, &name).await?;
+                    add(ami, CONTEXT, &name).await?;
                     present.insert(name);
                 }
             } else if present.remove(&name) {
@@ -242,7 +242,7 @@ async fn follow(services: &Services, ami: &Ami) -> Result<Ended, Fault> {
                 if std::mem::take(&mut has_switches) && exists(ami, LOOKUP).await? {
                     ami.command(&format!("dialplan remove context {LOOKUP}")).await?;
                 }
-                if !exists(ami, &format!("{CONTEXT},{SENTINEL},1")).await? {
+                if was_reloaded(ami, CONTEXT).await? {
                     return Ok(Ended::Lost);
                 }
             }
@@ -254,10 +254,19 @@ async fn exists(ami: &Ami, place: &str) -> Result<bool, AmiError> {
     Ok(ami.variable("", &format!("DIALPLAN_EXISTS({place})")).await? == "1")
 }
 
+pub(super) async fn add_sentinel(ami: &Ami, context: &str) -> Result<(), AmiError> {
+    add(ami, context, SENTINEL).await
+}
+
+/// Whether the dialplan was reloaded since [`add_sentinel`].
+pub(super) async fn was_reloaded(ami: &Ami, context: &str) -> Result<bool, AmiError> {
+    Ok(!exists(ami, &format!("{context},{SENTINEL},1")).await?)
+}
+
 /// The call continues in `fed-call`, and stays in the context in which it was dialled.
-async fn add(ami: &Ami, name: &str) -> Result<(), AmiError> {
+async fn add(ami: &Ami, context: &str, name: &str) -> Result<(), AmiError> {
     let add = Action::new("DialplanExtensionAdd")
-        .with("Context", CONTEXT)
+        .with("Context", context)
         .with("Extension", name);
     let add = add
         .with("Priority", 1)

@@ -10,13 +10,14 @@ pub(crate) mod config_file;
 mod dirty;
 pub(crate) mod extensions;
 mod follower;
-mod hints;
 pub(crate) mod link;
 mod message_lamps;
 mod native_bridging;
 pub(crate) mod peers;
+mod poll;
 mod presence;
 mod publisher;
+mod readers;
 mod recent;
 mod restart;
 mod turns;
@@ -47,7 +48,7 @@ use self::{
     restart::Restart,
     turns::Turns,
 };
-pub(crate) use self::{follower::Follower, recent::Recent};
+pub(crate) use self::{follower::Follower, poll::Calls, recent::Recent};
 use crate::{ami::Ami, client::AriClient, port::MapPort};
 
 /// Why a handler or a background task failed. It is only logged.
@@ -139,6 +140,7 @@ impl Services {
             self.bridge_status.get_or_init(|| status.clone());
         }
         presence::serve(&self);
+        poll::serve(&self);
         turns::serve(&self);
         restart::serve(&self);
         let running = Running(self);
@@ -210,6 +212,12 @@ impl Services {
         presence::sessions(&*self.port)
     }
 
+    /// Makes peers send only the calls that a lamp, hint, queue or limit here needs, or that are [watched](Self::watch).
+    /// [`Services::calls_of_device`] and [`Services::calls_of_user`] then lack the other calls at other nodes.
+    pub fn follow_selectively(&self) {
+        self.presence.busy_lamps.allow_selection();
+    }
+
     /// The calls of a device at all nodes.
     pub fn calls_of_device(&self, device: &DeviceId) -> Vec<Call> {
         self.presence.table.lock().calls(std::slice::from_ref(device))
@@ -223,7 +231,8 @@ impl Services {
 
     /// Keeps the device state `Fed:<name>` of a number, user or device up to date in this node's Asterisk.
     pub fn watch(&self, name: &str) {
-        self.presence.busy_lamps.watch(name);
+        let name = busy_lamps::Name::Fed(name.to_owned());
+        self.presence.busy_lamps.watch(busy_lamps::Reader::Service, &name);
     }
 
     /// Sets the counts for the message lamps of a user's phones at this node.

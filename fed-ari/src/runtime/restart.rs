@@ -166,6 +166,10 @@ impl Services {
         self.restart.is_resumed.send_replace(true);
     }
 
+    pub(super) fn is_resumed(&self) -> bool {
+        *self.restart.is_resumed.borrow()
+    }
+
     /// Waits until this process knows as much about its Asterisk as a predecessor whose session it has inherited.
     /// Anything that it published earlier would withdraw what is still true.
     pub async fn resumed(&self) {

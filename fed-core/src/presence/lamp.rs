@@ -92,6 +92,18 @@ impl Lamp {
         Ok(Self::Unavailable)
     }
 
+    /// The devices whose calls [`Lamp::of_name`] reads.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails.
+    pub fn devices_of(view: &MapView<'_>, name: &str) -> Result<Vec<DeviceId>, StoreError> {
+        match resolve(view, name)? {
+            Some(Dialled::User(user)) => view.device_ids_of(&user),
+            Some(Dialled::Device(device)) => Ok(vec![device]),
+            None => Ok(Vec::new()),
+        }
+    }
+
     /// Asterisk's name for the device state.
     #[must_use]
     pub fn as_str(self) -> &'static str {

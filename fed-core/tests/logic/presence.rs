@@ -5,7 +5,9 @@ use fed_core::command::Expect;
 use fed_core::ids::{NodeId, SessionId};
 use fed_core::kinds;
 use fed_core::presence::CallState::{self, Calling, Held, Ringing, Up};
-use fed_core::presence::{Entry, Key, Lamp, Slot, Subject, Table, Update, directed_pickup, group_pickup, pull};
+use fed_core::presence::{
+    Entry, Key, Lamp, Slot, Subject, Table, Update, directed_pickup, group_pickup, has_call_limit, pull,
+};
 use fed_core::services::{Undeliverable, route_text};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
@@ -96,6 +98,93 @@ proptest! {
             here.merge(PEER, replayed.get(&sent).clone());
             prop_assert!(!accepted || (0..4).all(|number| here.parked_at(number) == peer.parked_at(number)));
         }
+    }
+}
+
+/// Exchanges snapshots, and returns the devices whose calls `here` then knows.
+fn exchange(here: &mut Table, peer: &mut Table) -> Vec<String> {
+    let wire = |update: Update| serde_json::from_str(&serde_json::to_string(&update).unwrap()).unwrap();
+    peer.merge(NodeId(3), wire(here.update_for(PEER, SESSION, None, [], [])))
+        .unwrap();
+    here.merge(PEER, wire(peer.update_for(NodeId(3), SESSION, None, [], [])))
+        .unwrap();
+    here.active_devices().map(ToString::to_string).collect()
+}
+
+#[test]
+fn a_node_is_sent_the_calls_that_it_reads_or_that_count_towards_a_limit() {
+    let (mut here, mut peer) = (Table::new(NodeId(3)), with_calls(&[("ann", Up), ("bob", Ringing)]));
+    here.set_sessions([(PEER, SESSION)].into());
+    peer.set(slot(7), Some(Entry::Parked));
+    assert_eq!(exchange(&mut here, &mut peer), ["ann", "bob"], "as an earlier release");
+    here.set_selective(true);
+    assert_eq!(exchange(&mut here, &mut peer), [""; 0]);
+    assert_eq!(here.parked_at(7), Some(PEER));
+
+    let ann = device_id("ann");
+    assert_eq!(
+        [true, true, false].map(|reads| here.set_reader(&ann, reads)),
+        [true, false, false]
+    );
+    assert_eq!(exchange(&mut here, &mut peer), ["ann"]);
+    assert_eq!(peer.set_broadcast(&device_id("bob"), true).len(), 1);
+    assert!(here.set_reader(&ann, false));
+    assert_eq!(exchange(&mut here, &mut peer), ["bob"]);
+}
+
+#[test]
+fn a_delta_changes_the_interest_and_withdraws_what_is_no_longer_read() {
+    let (mut here, mut peer) = (Table::new(NodeId(3)), with_calls(&[("ann", Up)]));
+    here.set_selective(true);
+    let (ann, mut update) = (device_id("ann"), here.update(SESSION, None, []));
+    peer.merge(NodeId(3), update.clone()).unwrap();
+    for reads in [true, false] {
+        here.set_reader(&ann, reads);
+        update = here.update_for(PEER, SESSION, Some(update.sequence()), [], [ann.clone()]);
+        assert!(update.changes_interest());
+        peer.merge(NodeId(3), update.clone()).unwrap();
+        let keys = Vec::from_iter(peer.own().keys().cloned());
+        let sent = serde_json::to_string(&peer.update_for(NodeId(3), SESSION, Some(0), keys, [])).unwrap();
+        assert_eq!(
+            (peer.sent_to(NodeId(3)).len(), sent.contains("Up")),
+            (reads.into(), reads)
+        );
+    }
+}
+
+#[test]
+fn a_report_replaces_the_copy_of_that_node_only() {
+    let mut here = with_calls(&[("own", Up)]);
+    here.set_sessions([(PEER, SESSION), (NodeId(3), SESSION)].into());
+    for (node, device) in [(PEER, "stale"), (NodeId(3), "older")] {
+        here.merge(node, with_calls(&[(device, Up)]).update(SESSION, None, []))
+            .unwrap();
+    }
+    let report = with_calls(&[("fresh", Up)]).own().clone().into_iter().collect();
+    let table = here.with_reports([(PEER, report)].into());
+    assert!(
+        table
+            .active_devices()
+            .map(|id| id.as_str())
+            .eq(["own", "fresh", "older"])
+    );
+}
+
+#[test]
+fn calls_are_limited_by_call_waiting_or_a_class() {
+    let mut federation = office(&[
+        ("user-options", "ann", r#"{"call_waiting":false}"#),
+        ("class", "one", r#"{"max_calls":1}"#),
+    ]);
+    let mut bob = federation.view().user(&user_id("bob")).unwrap().unwrap().value;
+    bob.service_class = Some("one".to_owned());
+    federation.put_user(bob);
+    for (device, expected) in [("mobile", true), ("bob", true), ("cid", false), ("nobody", false)] {
+        assert_eq!(
+            has_call_limit(&federation.view(), &device_id(device)),
+            Ok(expected),
+            "{device}"
+        );
     }
 }
 

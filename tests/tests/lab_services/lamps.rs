@@ -70,6 +70,12 @@ fn a_phone_is_busy_everywhere_at_its_device_state_busy_at(t: &Roles<'_>) -> Resu
         t.user("ann", t.third, "")?,
         t.user("bob", t.far, &format!("--profile {profile}"))?,
     );
+    let hint = format!(
+        "dialplan add extension {},hint,PJSIP/{} into customer",
+        t.number(),
+        bob.id
+    );
+    t.near.asterisk.cli(&hint)?;
     let becomes = |state: &str| {
         let command = format!("dialplan eval function DEVICE_STATE(PJSIP/{})", bob.id);
         expect_output(t.near, &command, &format!("Result: {state}"))

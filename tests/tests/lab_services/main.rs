@@ -7,6 +7,7 @@ mod console;
 mod fax;
 mod groups;
 mod http;
+mod interest;
 mod lamps;
 mod office;
 mod parking;
@@ -27,6 +28,7 @@ use fed_tests::lab::{Lab, Provisioning, Version};
 
 const CASES: &[&[Case]] = &[
     phone::CASES,
+    interest::CASES,
     audio::CASES,
     fax::CASES,
     http::CASES,

@@ -5,7 +5,10 @@ use fed_core::{
     presence::{directed_pickup, group_pickup, pull},
 };
 
-use crate::call::{Context, Ending, Feature, Result, Step, Then, entry};
+use crate::{
+    call::{Context, Ending, Feature, Result, Step, Then, entry},
+    runtime::Calls,
+};
 
 pub(super) const FEATURE: Feature = Feature::new(&[
     entry!("fed-pickup/group", find),
@@ -19,8 +22,13 @@ pub(super) const FEATURE: Feature = Feature::new(&[
 const NOTHING: Ending = Ending::say("beeperr");
 
 async fn find(cx: &mut Context<'_>) -> Result<Step> {
+    let calls = match (cx.handler.as_str(), &cx.user) {
+        ("fed-pull/s", Some(user)) => Calls::Of(cx.map().view().device_ids_of(user)?),
+        _ => Calls::Ringing,
+    };
+    let table = cx.services.poll(&calls).await;
     let (snapshot, device) = (cx.map(), cx.device());
-    let (view, table) = (snapshot.view(), cx.services.presence.table.lock());
+    let view = snapshot.view();
     let (context, call) = match (cx.handler.as_str(), &cx.user, UserId::new(cx.argument.as_str())) {
         ("fed-pickup/group", Some(user), _) => ("fed-pickup", group_pickup(&view, &table, user, device.as_ref())?),
         ("fed-pickup/directed", _, Ok(ringing)) => ("fed-pickup", directed_pickup(&view, &table, &ringing)?),

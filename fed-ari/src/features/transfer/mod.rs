@@ -11,7 +11,7 @@ use super::room::{self, LEADS_TO_ROOM};
 use crate::{
     ami::Action,
     call::{Context, Ending, Feature, Result, Step, Then, entry},
-    runtime::Services,
+    runtime::{Calls, Services},
 };
 
 pub(super) const FEATURE: Feature = Feature::new(&[entry!("fed-transfer/s", complete)])
@@ -78,7 +78,11 @@ async fn complete(cx: &mut Context<'_>) -> Result<Step> {
         return Ok(Step::End(Ending::UNKNOWN));
     };
     let call_id = replaces.split(';').next().unwrap_or_default();
-    let mut calls = cx.services.calls_of_device(&device);
+    let mut calls = cx
+        .services
+        .poll(&Calls::Of(vec![device.clone()]))
+        .await
+        .calls(&[device]);
     calls.retain(|call| call.node != cx.services.port.here());
     for call in calls {
         let request = (&call.channel, call_id);

@@ -8,7 +8,8 @@ use super::codes::Code;
 use crate::call::actor::user_of;
 use crate::call::pattern::Patterns;
 use crate::call::{Call, Entry, Origin, Reach};
-use crate::ids::Number;
+use crate::ids::{DeviceId, Number};
+use crate::kinds::UserOptions;
 use crate::kv::StoreError;
 use crate::map::MapView;
 use crate::records::User;
@@ -100,6 +101,19 @@ pub fn class_of(view: &MapView<'_>, user: &User) -> Result<Option<Class>, StoreE
         return Ok(None);
     };
     Ok(view.record::<Class>(name)?.map(|class| class.value))
+}
+
+/// Whether routing depends on the calls of a device: its user has call waiting off, or a class with `max_calls`.
+///
+/// # Errors
+/// [`StoreError`] when the store fails.
+pub fn has_call_limit(view: &MapView<'_>, device: &DeviceId) -> Result<bool, StoreError> {
+    let user = view.device(device)?.map(|device| view.user(&device.value.user));
+    let Some(user) = user.transpose()?.flatten().map(|user| user.value) else {
+        return Ok(false);
+    };
+    Ok(!view.record_or_default::<UserOptions>(user.id.as_str())?.call_waiting
+        || class_of(view, &user)?.is_some_and(|class| class.max_calls > 0))
 }
 
 /// Whether the user may use the feature.

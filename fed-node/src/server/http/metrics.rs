@@ -61,6 +61,7 @@ impl Sources {
             routing_metrics(self.router.counts()),
             self.agi.metrics(),
             self.services.trunk_metrics(),
+            self.services.presence_metrics(),
             self.backups.metrics(),
             self.voicemail.metrics(),
             self.certificate.as_ref().map(Validity::metrics).unwrap_or_default(),

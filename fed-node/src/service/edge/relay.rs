@@ -24,6 +24,7 @@ const SERVICES: &[&str] = &[
     "restart",
     "peer-states",
     "presence",
+    "presence-poll",
     "sound-read",
     "text",
 ];

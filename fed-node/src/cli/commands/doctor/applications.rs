@@ -16,6 +16,6 @@ pub(super) fn check(config: &Config) -> Finding {
     }
     warn(
         format!("these stay separate at each server: {}", used.join("; ")),
-        format!("use {}; then remove those steps", remedies.join(", ")),
+        format!("use {}", remedies.join(", ")),
     )
 }
