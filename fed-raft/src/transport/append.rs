@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use fed_proto::peer as proto;
@@ -22,25 +23,43 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 type Answer = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
+/// A request without an answer.
+#[derive(Clone, Copy)]
+struct Sent {
+    vote: Vote,
+    /// What the node had confirmed under that vote.
+    confirmed: Option<u64>,
+    has_entries: bool,
+    /// [`Channels::read_rounds`] when it was sent.
+    read_rounds: u64,
+}
+
 /// What is sent and not answered, and since when nothing came.
 #[derive(Default)]
 struct Pending {
-    /// For each request, the leader's vote and what the node had confirmed under it when the request was sent.
-    sent: VecDeque<(Vote, Option<u64>)>,
+    sent: VecDeque<Sent>,
     since: Option<Instant>,
 }
 
 impl Pending {
-    fn sent(&mut self, vote: Vote, confirmed: Option<u64>) {
-        self.sent.push_back((vote, confirmed));
+    fn sent(&mut self, request: Sent) {
+        self.sent.push_back(request);
         self.since.get_or_insert_with(Instant::now);
     }
 
     /// The answers come in the order of the requests.
-    fn answered(&mut self) -> Option<(Vote, Option<u64>)> {
+    fn answered(&mut self) -> Option<Sent> {
         let answered = self.sent.pop_front();
         self.since = (!self.sent.is_empty()).then(Instant::now);
         answered
+    }
+
+    /// Whether openraft would take the acknowledgement of `asked` as confirming a read that began after it was sent.
+    ///
+    /// It matches acknowledgements by log id, so one also counts for the empty requests that follow, with their later
+    /// sending time. A deposed leader would then serve a stale read.
+    fn would_confirm_a_later_read(&self, asked: &Sent, read_rounds: u64) -> bool {
+        asked.read_rounds < read_rounds && self.sent.front().is_some_and(|next| !next.has_entries)
     }
 
     fn is_overdue(&self) -> bool {
@@ -68,8 +87,13 @@ where
     let pending = Arc::new(Mutex::new(Pending::default()));
     let (sent, known) = (pending.clone(), channels.clone());
     let requests = input.map(move |request| {
-        let confirmed = known.confirmed.index(node, &request.vote);
-        sent.lock().sent(request.vote, confirmed);
+        let record = Sent {
+            vote: request.vote,
+            confirmed: known.confirmed.index(node, &request.vote),
+            has_entries: !request.entries.is_empty(),
+            read_rounds: known.read_rounds.load(Ordering::SeqCst),
+        };
+        sent.lock().sent(record);
         wire::to_append(request)
     });
     let call = client.append(channels.request(node, requests));
@@ -110,7 +134,7 @@ impl Follower {
                 continue;
             };
             let asked = self.pending.lock().answered();
-            return match reply {
+            let answer = match reply {
                 Ok(Some(reply)) => Some(match wire::from_append_reply(reply) {
                     Ok(result) => self.believe(asked, result),
                     Err(error) => Err(NetworkError::from_string(error).into()),
@@ -118,12 +142,18 @@ impl Follower {
                 Ok(None) => None,
                 Err(status) => Some(Err(NetworkError::from_string(status.message()).into())),
             };
+            let read_rounds = self.channels.read_rounds.load(Ordering::SeqCst);
+            let is_early = |asked| self.pending.lock().would_confirm_a_later_read(&asked, read_rounds);
+            // The answer to the next request acknowledges the same entries.
+            if !(matches!(answer, Some(Ok(Ok(_)))) && asked.is_some_and(is_early)) {
+                return answer;
+            }
         }
     }
 
     /// Hands a result on, unless it says that the node has lost what it had confirmed before it was asked.
-    fn believe(&self, asked: Option<(Vote, Option<u64>)>, result: StreamAppendResult<TypeConfig>) -> Answer {
-        let Some((vote, confirmed)) = asked else {
+    fn believe(&self, asked: Option<Sent>, result: StreamAppendResult<TypeConfig>) -> Answer {
+        let Some(Sent { vote, confirmed, .. }) = asked else {
             return Ok(result);
         };
         match &result {
@@ -156,6 +186,34 @@ mod tests {
     use crate::identity::{ClusterId, Identity};
     use crate::transport::channels::Lane;
     use fed_core::ids::NodeId;
+
+    #[test]
+    fn an_acknowledgement_from_before_a_read_waits_for_the_empty_request_behind_it() {
+        let request = |has_entries, read_rounds| Sent {
+            vote: Vote::new(3, 1),
+            confirmed: None,
+            has_entries,
+            read_rounds,
+        };
+        for (next, read_rounds, waits) in [
+            (Some(false), 8, true),
+            (Some(false), 7, false),
+            (Some(true), 8, false),
+            (None, 8, false),
+        ] {
+            let mut pending = Pending::default();
+            pending.sent(request(true, 7));
+            pending
+                .sent
+                .extend(next.map(|has_entries| request(has_entries, read_rounds)));
+            let asked = pending.answered().expect("sent");
+            assert_eq!(
+                pending.would_confirm_a_later_read(&asked, read_rounds),
+                waits,
+                "{next:?} {read_rounds}"
+            );
+        }
+    }
 
     /// openraft pauses inside the stream of requests after an error; a call that returned before taking one would turn in circles.
     #[tokio::test]

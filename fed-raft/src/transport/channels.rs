@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::{Duration, SystemTime};
 
 use fed_core::ids::NodeId;
@@ -66,6 +67,8 @@ pub(crate) struct Channels {
     security: Security,
     pub(super) metrics: Arc<Metrics>,
     pub(crate) confirmed: Confirmed,
+    /// How often this node has begun to confirm its leadership.
+    pub(crate) read_rounds: AtomicU64,
     /// Ordered, so that a simulation closes connections in the same order each time.
     open: Mutex<BTreeMap<(u64, Lane), Open>>,
     /// Where each member is now. openraft keeps the address with which it began to replicate.
@@ -79,6 +82,7 @@ impl Channels {
             security,
             metrics,
             confirmed: Confirmed::default(),
+            read_rounds: AtomicU64::new(0),
             open: Mutex::default(),
             book: Mutex::new(HashMap::new()),
         }
