@@ -44,6 +44,8 @@ pub(super) struct Model {
     nodes: BTreeMap<u64, Node>,
     /// What some node knows to be committed.
     committed: BTreeMap<u64, Note>,
+    /// For each of those, the term and leader of the entry whose commitment first covered it.
+    committed_by: BTreeMap<u64, (u64, u64)>,
     /// What each leader's entry at an index holds, and which entry was before it.
     written: BTreeMap<Place, (u64, Option<Place>)>,
     /// The hash of the state after an index.
@@ -263,8 +265,11 @@ impl Model {
         let missing = self
             .committed
             .range(node.purged.max(node.snapshot) + 1..)
-            // A slow candidate can win after its successor has begun. It owes only what earlier leaders wrote.
-            .filter(|(_, note)| (note.place.term, note.place.leader) <= (term, id))
+            // A slow candidate can win after its successor has begun. It owes only what earlier leaders committed.
+            .filter(|(index, note)| {
+                let own = (note.place.term, note.place.leader);
+                *self.committed_by.get(index).unwrap_or(&own) <= (term, id)
+            })
             .find(|(index, note)| node.log.get(index) != Some(note));
         let incomplete = missing.map(|(index, note)| {
             format!(
@@ -339,7 +344,11 @@ impl Model {
             .take_while(|(at, _)| **at <= index)
             .map(|(_, note)| note.clone())
             .collect();
+        let by = news.last().map(|note| (note.place.term, note.place.leader));
         for note in news {
+            self.committed_by
+                .entry(note.place.index)
+                .or_insert(by.unwrap_or_default());
             self.commit(id, &note);
         }
     }

@@ -197,6 +197,17 @@ fn a_leader_that_wins_late_does_not_owe_its_successors_entries() {
 }
 
 #[test]
+fn a_leader_that_wins_late_does_not_owe_an_older_entry_that_its_successor_committed() {
+    let mut all = vec![(2, ballot(2, 3, false)), (3, ballot(2, 3, false))];
+    for id in [1, 2] {
+        all.push((id, appended(&[note(1, 2), note(3, 3)])));
+        all.push((id, Happened::Synced(3)));
+    }
+    all.extend([(1, Happened::Committed(place(3, 3))), (3, ballot(2, 3, true))]);
+    assert_eq!(broken(&all), Vec::<String>::new());
+}
+
+#[test]
 fn votes_and_commits_only_grow() {
     breaks("votes only grow", &[(2, ballot(3, 3, false)), (2, ballot(2, 2, false))]);
     let two = note(1, 2);
