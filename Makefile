@@ -77,6 +77,11 @@ bench-calls: lab-prerequisites ## time and CPU per call, and REGISTER rate, besi
 	$(ENV); cargo build --release --workspace --bins --locked
 	$(ENV); "$$CARGO_TARGET_DIR/release/bench_calls"
 
+.PHONY: bench-rate
+bench-rate: lab-prerequisites ## highest call rate, calls with audio and overload, beside plain Asterisk (ROWS=, SERVERS=, SECONDS=, RATE=, SOAK=)
+	$(ENV); cargo build --release --workspace --bins --locked
+	$(ENV); "$$CARGO_TARGET_DIR/release/bench_rate"
+
 bench-provisioning: lab-prerequisites ## import, restart and REGISTER cost with push and realtime (PUSH=, REALTIME=, PHONES=)
 	$(ENV); cargo build --release --workspace --bins --locked
 	$(ENV); "$$CARGO_TARGET_DIR/release/bench_provisioning"

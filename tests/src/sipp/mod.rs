@@ -2,6 +2,8 @@
 //!
 //! The scenarios are templates; words in `@..@` are filled in for each run.
 
+pub mod load;
+
 use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -28,14 +30,25 @@ impl SippPhone {
     /// # Errors
     /// When SIPp fails to register; the text holds the end of what it said.
     pub fn answering(lab: &Lab, device: &str, server: SocketAddr, port: u16, transport: Transport) -> Result<Self> {
+        // SIPp counts each qualify (OPTIONS) that it answers as a call.
+        Self::answering_with(lab, device, server, (port, transport), &["-m", "10"])
+    }
+
+    /// `limits` override those of a single call.
+    fn answering_with(
+        lab: &Lab,
+        device: &str,
+        server: SocketAddr,
+        (port, transport): (u16, Transport),
+        limits: &[&str],
+    ) -> Result<Self> {
         let register = scenario(lab, &format!("{device}-register"), include_str!("register.xml"), &[])?;
         run(sipp(lab, &register, device, server, port, transport).args(["-s", device]))?;
         let answer = scenario(lab, &format!("{device}-answer"), include_str!("answer.xml"), &[])?;
         let mut command = sipp(lab, &answer, device, server, port, transport);
         let media = (port + 1_000).to_string();
         command.args(["-rtp_echo", "-mp", &media]);
-        // SIPp counts each qualify (OPTIONS) that it answers as a call.
-        command.args(["-aa", "-m", "10"]);
+        command.arg("-aa").args(limits);
         let mut process = Daemon::start("sipp", &mut command, &lab.folder().join(format!("{device}-sipp.log")))?;
         // A call that comes before SIPp listens ends with 503.
         eventually(LISTENS_WITHIN, || {
