@@ -44,6 +44,7 @@ pub(crate) fn check(office: &Office<'_>, highest: f64, step: Duration) -> Result
             let run = scope.spawn(|| office.offer(servers, calls(EXCESS * highest, 2 * step)));
             let (until, mut slowest) = (Instant::now() + 2 * step, Duration::ZERO);
             while Instant::now() < until {
+                // Paces the emergency calls.
                 thread::sleep(EMERGENCY_EVERY);
                 slowest = slowest.max(emergency()?);
             }
@@ -66,6 +67,7 @@ pub(crate) fn check(office: &Office<'_>, highest: f64, step: Duration) -> Result
         slowest.as_millis()
     );
     ensure!(term()? == before, "the overload caused an election");
+    // The time allowed for recovery, which the next load checks.
     thread::sleep(RECOVERY);
     let after = office.offer(servers, calls(highest / 2.0, step))?;
     let failed = after.calls - after.completed;

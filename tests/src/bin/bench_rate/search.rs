@@ -55,6 +55,7 @@ pub(crate) fn most_calls(office: &Office<'_>) -> Result<()> {
             let run = scope.spawn(|| office.offer(office.callers.len(), load));
             // Every call is up from the end of the ramp until the first one ends.
             thread::sleep(time);
+            // The measuring window.
             (audio_during(&probe, || thread::sleep(LISTEN)).0, join(run))
         });
         let failed = outcome.map(|outcome| outcome.calls - outcome.completed)?;

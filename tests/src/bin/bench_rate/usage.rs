@@ -32,6 +32,7 @@ fn cpu(office: &Office<'_>, during: impl FnOnce() -> Result<()>) -> Result<(Vec<
 /// Only the first server calls, so all but the second take no part.
 pub(crate) fn per_call(office: &Office<'_>, step: Duration) -> Result<()> {
     let (idle, _) = cpu(office, || {
+        // The window in which idle CPU time is measured.
         thread::sleep(step);
         Ok(())
     })?;
@@ -61,6 +62,7 @@ pub(crate) fn soak(office: &Office<'_>, rate: f64, time: Duration) -> Result<()>
     let outcome = thread::scope(|scope| {
         let run = scope.spawn(|| office.offer(office.callers.len(), calls(rate, time)));
         for sample in 1..=SAMPLES {
+            // The sampling interval.
             thread::sleep(time / SAMPLES);
             let mut columns = Vec::new();
             for pid in &office.processes[0] {
