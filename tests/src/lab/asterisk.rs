@@ -251,6 +251,18 @@ impl Asterisk {
         )
     }
 
+    /// The names of the loaded endpoints. `pjsip show endpoints` would crash Asterisk if one is deleted meanwhile.
+    ///
+    /// # Errors
+    /// When the HTTP server does not answer.
+    pub fn endpoints(&self) -> Result<Vec<String>> {
+        let endpoints: Vec<serde_json::Value> = serde_json::from_str(&self.ari("GET", "/endpoints")?.1)?;
+        let pjsip = endpoints.iter().filter(|endpoint| endpoint["technology"] == "PJSIP");
+        Ok(pjsip
+            .filter_map(|endpoint| Some(endpoint["resource"].as_str()?.to_owned()))
+            .collect())
+    }
+
     /// The contacts registered here, as `device contact-uri`, from the registrar's own table.
     ///
     /// # Errors

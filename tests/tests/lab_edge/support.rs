@@ -53,7 +53,7 @@ pub(crate) fn wait_lease(host: &Host, held: bool) -> Result<()> {
 }
 
 pub(crate) fn has_endpoint(host: &Host, user: &User) -> Result<bool> {
-    Ok(host.asterisk.cli("pjsip list endpoints")?.contains(user.phone.id()))
+    Ok(host.asterisk.endpoints()?.iter().any(|name| name == user.phone.id()))
 }
 
 /// Waits until the host has no contact of the user.

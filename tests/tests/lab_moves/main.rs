@@ -281,7 +281,7 @@ fn name_in_a_file(lab: &mut Lab) -> Result<()> {
         ensure!(!says_so(lab)?, "it is still said");
         Ok(())
     })?;
-    let endpoints = lab.hosts[at].asterisk.cli("pjsip show endpoints")?;
+    let endpoints = lab.hosts[at].asterisk.endpoints()?.join(" ");
     ensure!(endpoints.contains("static-h1"), "the trunk is gone");
     Ok(())
 }

@@ -46,8 +46,8 @@ fn direct_media_bypasses_and_outlives_both_servers(lab: &mut Lab) -> Result<()> 
     let t = Roles::new(lab, 0, 1);
     t.run("profile add direct --set direct_media=yes")?;
     for host in &lab.hosts {
-        let endpoints = host.asterisk.cli("pjsip show endpoints")?;
-        for trunk in endpoints.split_whitespace().filter(|word| {
+        let endpoints = host.asterisk.endpoints()?;
+        for trunk in endpoints.iter().filter(|word| {
             word.strip_prefix("fed-node-")
                 .is_some_and(|id| id.parse::<u64>().is_ok())
         }) {

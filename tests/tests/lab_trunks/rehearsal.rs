@@ -40,8 +40,10 @@ fn a_rehearsal_runs_no_trunk_and_a_real_restore_registers_again(lab: &mut Lab) -
         node.wait_ready(DEADLINE)
     };
     let trunks_in_asterisk = |lab: &Lab| -> Result<String> {
-        let listings = ["pjsip show registrations", "pjsip show endpoints", "iax2 show peers"];
-        listings.iter().map(|line| lab.hosts[0].asterisk.cli(line)).collect()
+        let asterisk = &lab.hosts[0].asterisk;
+        Ok(asterisk.cli("pjsip show registrations")?
+            + &asterisk.cli("iax2 show peers")?
+            + &asterisk.endpoints()?.join(" "))
     };
     contains(&trunks_in_asterisk(lab)?, "fed-line-restored")?;
 
