@@ -174,8 +174,9 @@ async fn a_phone_that_comes_back_while_its_contact_is_ended_stays_or_is_told_of(
             let mut told = Vec::new();
             let renewed = |told: &[String]| told.iter().filter(|word| word.starts_with("NonQualified")).count();
             let is_told = |told: &[String]| match told.iter().rposition(|word| word.starts_with("Removed")) {
-                // Anew after it was gone, or found renewed.
-                Some(gone) if there => renewed(&told[gone..]) > 0,
+                // Asterisk drops a contact's status before it reports the removal. A read of the new contact in between
+                // reports that contact first.
+                Some(_) if there => renewed(told) > 1,
                 None if there => ended == Ended::Renewed && renewed(told) > 1,
                 // One word is of what was written to end it; one more before it is gone says that the phone was there.
                 Some(gone) => renewed(&told[..gone]) > 1,
