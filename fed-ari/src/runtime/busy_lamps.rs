@@ -25,6 +25,9 @@ use crate::ami::{Action, Ami};
 /// Every other state outranks this one, so publishing it withdraws ours.
 const NO_STATE: &str = "UNKNOWN";
 
+/// How many names of a large change are published before the lamps of calls get their turn again.
+const BULK_ROUND: usize = 16;
+
 /// A device state in Asterisk.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Name {
@@ -226,16 +229,23 @@ async fn publish(services: &Services, ami: &Ami, account: &Account<'_>, is_selec
         lamps.device_changed(device.clone());
     }
     lamps.refresh_all();
+    let mut backlog = BTreeSet::new();
     loop {
+        let stale = match backlog.is_empty() {
+            true => lamps.stale.take().await,
+            false => lamps.stale.take_now(),
+        };
         let mut states = Vec::new();
-        for name in affected(services, lamps.stale.take().await)? {
+        for name in next_round(services, stale, &mut backlog)? {
             // Channels are tracked in the same task.
             tokio::task::coop::consume_budget().await;
             let state = state_of(services, &name, published.contains_key(&name), is_selective)?;
             states.extend(state.map(|state| (name, state)));
         }
-        // Not before the first round has counted every reader, or peers would withdraw calls that are still read.
-        services.presence.set_selective(is_selective);
+        // Not before every reader is counted, or peers would withdraw calls that are still read.
+        if backlog.is_empty() {
+            services.presence.set_selective(is_selective);
+        }
         for (name, state) in states {
             if published.get(&name).copied().unwrap_or(NO_STATE) != state {
                 publisher.device_state(&name.to_string(), state).await?;
@@ -282,14 +292,18 @@ fn state_of(
     Ok(Some(lamp.as_str()))
 }
 
-/// The names whose state may have changed.
-fn affected(services: &Services, stale: BTreeSet<Stale>) -> Result<BTreeSet<Name>, StoreError> {
+/// The names to recompute now: those of changed devices, and a few from `backlog`, which gets all other stale names.
+fn next_round(
+    services: &Services,
+    stale: BTreeSet<Stale>,
+    backlog: &mut BTreeSet<Name>,
+) -> Result<BTreeSet<Name>, StoreError> {
     let snapshot = services.port.local();
     let (view, mut names) = (snapshot.view(), BTreeSet::new());
     for item in stale {
         match item {
-            Stale::Name(name) => names.extend([name]),
-            Stale::AllNames => names.extend(services.presence.busy_lamps.watched.lock().keys().cloned()),
+            Stale::Name(name) => backlog.extend([name]),
+            Stale::AllNames => backlog.extend(services.presence.busy_lamps.watched.lock().keys().cloned()),
             Stale::Device(id) => {
                 if let Some(device) = view.device(&id)?
                     && let Some(user) = view.user(&device.value.user)?
@@ -301,5 +315,28 @@ fn affected(services: &Services, stale: BTreeSet<Stale>) -> Result<BTreeSet<Name
             }
         }
     }
+    names.extend(std::iter::from_fn(|| backlog.pop_first()).take(BULK_ROUND));
     Ok(names)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::call::testing::Office;
+
+    #[test]
+    fn the_lamp_of_a_call_does_not_wait_for_five_hundred_new_ones() {
+        let (office, mut backlog) = (Office::new(), BTreeSet::new());
+        let mut round = |stale| next_round(&office.services, stale, &mut backlog).expect("readable");
+        let mut done = round((0..500).map(|n| Stale::Name(Name::Fed(format!("0{n}")))).collect());
+        assert_eq!(done.len(), BULK_ROUND);
+        let second = round([Stale::Device(DeviceId::new("bob").expect("an id"))].into());
+        assert!(second.contains(&Name::Fed("1002".to_owned())) && second.len() < 2 * BULK_ROUND);
+        done.extend(
+            second
+                .into_iter()
+                .chain((0..500 / BULK_ROUND).flat_map(|_| round(BTreeSet::new()))),
+        );
+        assert!((0..500).all(|n| done.contains(&Name::Fed(format!("0{n}")))));
+    }
 }
