@@ -37,7 +37,14 @@ pub(super) async fn device(client: &Client, command: DeviceCommand, intent: Inte
         }
         DeviceCommand::List { user } => {
             let devices = all_devices(client, user.as_deref().unwrap_or_default(), false).await?;
-            let options = StoredOptions::all(client).await?;
+            let options = match user {
+                Some(_) => {
+                    let ids = devices.iter().filter_map(|record| record.device.as_ref());
+                    let each = ids.map(|device| StoredOptions::of(client, &device.id));
+                    StoredOptions::merged(futures::future::try_join_all(each).await?)
+                }
+                None => StoredOptions::all(client).await?,
+            };
             let views = devices
                 .into_iter()
                 .map(|record| DeviceView::from(record).with_options(&options));
