@@ -253,7 +253,8 @@ pub(crate) async fn run<M: Machine>(node: Arc<Node<M>>) {
         }
         let own = members.iter().position(|member| member.id == node.id());
         let votes = own.is_some_and(|own| members[own].role != Role::Learner);
-        let turn = own.and_then(|own| in_turn(own, members.len(), round));
+        // Counted from each node's start, the turns of nodes that joined one by one could fall on the same member.
+        let turn = own.and_then(|own| in_turn(own, members.len(), round - changed_in));
         let (leader, cut_off) = (node.leader(), node.is_cut_off());
         for (index, member) in members.iter().enumerate().filter(|(index, _)| Some(*index) != own) {
             let (id, is_voter) = (member.id.0, member.role != Role::Learner);
