@@ -67,11 +67,12 @@ demo: lab-prerequisites ## three real Asterisks, calls, a move, a lamp, a queue,
 	$(ENV); WAIT=$${WAIT:-1} "$$CARGO_TARGET_DIR/debug/demo"
 
 # ROWS=writes,reads SECONDS=3 ROUNDS=1 shorten it; TLS=1 measures with certificates; OUT=file.json also writes the figures; DIR= is a folder on the disk to measure.
-bench: prerequisites ## three fed-nodes against three etcds under the same load, as a table (TLS=1, TLS=cost: beside ours without it, ROWS=, SECONDS=, ROUNDS=, OUT=, DIR=)
+bench: prerequisites ## three fed-nodes against three etcds under the same load, as a table (TLS=1, TLS=cost: beside ours without it, OLD=: beside another fed-node, ROWS=, SECONDS=, ROUNDS=, OUT=, DIR=)
 	@scripts/prerequisites bench
 	$(ENV); cargo build --release --workspace --bins --features fed-chaos/embedded --locked
 	$(ENV); "$$CARGO_TARGET_DIR/release/chaos" bench --etcd "$$(scripts/etcd)" $(if $(filter cost,$(TLS)),--cost-of-tls,$(if $(TLS),--tls)) $(if $(ROWS),--rows $(ROWS)) \
-	  $(if $(SECONDS),--seconds $(SECONDS)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(OUT),--out $(OUT)) $(if $(DIR),--dir $(DIR))
+	  $(if $(SECONDS),--seconds $(SECONDS)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(OUT),--out $(OUT)) $(if $(DIR),--dir $(DIR)) \
+	  $(if $(OLD),--baseline $(OLD))
 
 bench-calls: lab-prerequisites ## time and CPU per call, and REGISTER rate, beside plain Asterisk (ROWS=calls,cpu,others, CALLS=, SECONDS=, TLS=cost)
 	$(ENV); cargo build --release --workspace --bins --locked
@@ -113,7 +114,7 @@ bench-drain: lab-prerequisites ## drain a server with 1,000 phones under calls (
 	$(ENV); cargo build --release --workspace --bins --locked
 	$(ENV); "$$CARGO_TARGET_DIR/release/bench_placement" drain
 
-bench-nodes: prerequisites ## idle work per node among 5, 20 and 50 processes (NODES=5,20; MEMBERS=4: the rest are edges)
+bench-nodes: prerequisites ## idle work and cost of a call per node among 5, 20 and 50 processes (NODES=5,20; MEMBERS=4: the rest are edges)
 	$(ENV); cargo build --release --workspace --bins --locked
 	$(ENV); FED_NODE_BINARY="$$CARGO_TARGET_DIR/release/fed-node" FED_BENCH_NODES=$(NODES) FED_BENCH_MEMBERS=$(MEMBERS) \
 	  cargo test --workspace --locked --test node -- idle::idle_work --ignored --nocapture

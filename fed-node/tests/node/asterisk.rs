@@ -10,7 +10,7 @@ use tokio::runtime::Runtime;
 
 /// Simulated Asterisks and the runtime they live on.
 pub(crate) struct Asterisks {
-    runtime: Runtime,
+    pub(crate) runtime: Runtime,
     pub(crate) all: Vec<SimAsterisk>,
 }
 

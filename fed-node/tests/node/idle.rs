@@ -7,13 +7,14 @@ use std::time::{Duration, Instant};
 use fed_ari::sim::SimVersion;
 
 use crate::asterisk::Asterisks;
+use crate::call_cost;
 use crate::support::{Federation, Node, scrape, until};
 
 /// Longer than the connections from the start stay open.
 const SETTLING: Duration = Duration::from_secs(22);
 const WINDOW: Duration = Duration::from_secs(12);
 
-fn cpu_ms(node: &Node) -> f64 {
+pub(crate) fn cpu_ms(node: &Node) -> f64 {
     let stat = fs::read_to_string(format!("/proc/{}/stat", node.pid())).unwrap();
     let ticks = stat.rsplit_once(") ").unwrap().1.split(' ').skip(11).take(2);
     10.0 * ticks.map(|ticks| ticks.parse::<f64>().unwrap()).sum::<f64>()
@@ -49,8 +50,8 @@ fn connections(node: &Node, all: &[Node]) -> usize {
     .count()
 }
 
-/// Prints a row per role. Returns the most connections at a node that does not lead.
-fn measure(nodes: &[Node]) -> usize {
+/// Prints a row per role. Returns the most connections at a node that does not lead, and its name.
+fn measure(nodes: &[Node]) -> (usize, String) {
     let healthy = || {
         let status = nodes[0].json_if_ok(&["status"])?;
         let up = status["members"]
@@ -115,7 +116,7 @@ fn measure(nodes: &[Node]) -> usize {
     let most = groups[1..]
         .iter()
         .flat_map(|(_, group)| group)
-        .map(|node| connections(node, nodes))
+        .map(|node| (connections(node, nodes), node.name.clone()))
         .max();
     let after = until("every node is still up", healthy);
     if after["term"] != status["term"] {
@@ -151,7 +152,8 @@ fn idle_work_by_number_of_nodes() {
             federation.nodes.push(node);
         }
         // Twelve between the voters, and about five each way for the probes in rotation.
-        let most = measure(&federation.nodes);
-        assert!(most <= 35, "a follower has {most} connections among {size} nodes");
+        let (most, name) = measure(&federation.nodes);
+        call_cost::measure(&federation.nodes, &asterisks);
+        assert!(most <= 35, "follower {name} has {most} connections among {size} nodes");
     }
 }

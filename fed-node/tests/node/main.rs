@@ -10,6 +10,7 @@ mod audit;
 mod backup;
 mod backup_safety;
 mod book;
+mod call_cost;
 mod canary;
 mod capabilities;
 mod certificates;

@@ -72,6 +72,9 @@ pub(crate) struct Bench {
     /// What certificates and tokens cost: ours with them beside ours without, instead of etcd.
     #[arg(long, conflicts_with = "tls")]
     cost_of_tls: bool,
+    /// Another fed-node, such as an earlier release, to measure instead of etcd.
+    #[arg(long, value_name = "PROGRAM", conflicts_with = "cost_of_tls")]
+    baseline: Option<PathBuf>,
     /// Seconds of each measurement, after one second that is not counted.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=600))]
     seconds: u64,
@@ -108,7 +111,11 @@ impl Bench {
             measured: Duration::from_secs(self.seconds),
             rounds: self.rounds,
             plaintext: !self.tls && !self.cost_of_tls,
-            beside: if self.cost_of_tls { "without TLS" } else { "etcd" },
+            beside: match (&self.baseline, self.cost_of_tls) {
+                (Some(_), _) => "baseline",
+                (None, true) => "without TLS",
+                (None, false) => "etcd",
+            },
         };
         let mut report = Report::beside(plan.beside);
         let done = runtime.block_on(async {
@@ -138,7 +145,7 @@ impl Bench {
             Some(program) => program.clone(),
             None => std::env::current_exe()?.with_file_name("fed-node"),
         };
-        let etcd = Some(self.etcd.clone()).filter(|program| program.as_os_str() != "none");
+        let etcd = Some(self.etcd.clone()).filter(|program| program.as_os_str() != "none" && self.baseline.is_none());
         let (root, etcd) = (folder.path(), etcd.as_deref());
         if self.rows.contains(&Row::Empty) {
             steady::empty_calls(plan, report).await?;
@@ -174,9 +181,8 @@ impl Bench {
         }
         eprintln!("starting three nodes of each side in {}", root.display());
         let fed = Federation::start(fed_node, &subfolder(root, "three")?, 3, plan.plaintext).await?;
-        if self.cost_of_tls {
-            let theirs = Federation::start(fed_node, &subfolder(root, "three-without-tls")?, 3, true).await?;
-            let theirs = Some(theirs);
+        if let Some(program) = self.baseline.as_deref().or(self.cost_of_tls.then_some(fed_node)) {
+            let theirs = Some(Federation::start(program, &subfolder(root, "three-beside")?, 3, !self.tls).await?);
             return self.on_both(Sides { fed, theirs }, root, plan, report).await;
         }
         let certificates = self.tls.then(|| fed.nodes[0].data_dir().join("security"));
