@@ -46,7 +46,7 @@ impl Leg {
     }
 
     /// The other node that it leads to.
-    const fn node(&self) -> Option<NodeId> {
+    pub(super) const fn node(&self) -> Option<NodeId> {
         match self {
             Self::Registered(_) | Self::Outside { .. } => None,
             Self::There { node, .. } => Some(*node),

@@ -4,6 +4,7 @@
 //! variables. [`routing`] answers the requests of calls to numbers with all their stages. [`handler`] runs a feature's
 //! handler, which returns the next [`Step`]. Asterisk's own applications then connect the call, so it outlives fed-node.
 
+mod admission;
 mod beyond;
 mod channel;
 mod clocks;

@@ -11,7 +11,7 @@ use fed_core::{
 };
 
 use super::{
-    Ask, Ending, Question, Router, Source, Turn, Variables,
+    Ask, Ending, Question, Router, Source, Turn, Variables, admission,
     channel::{Channel, read},
     contacts,
     dialling::{Dialling, Leg, Stage},
@@ -96,6 +96,9 @@ pub(super) async fn answer(
         "REDIRECTING(to-num)",
         "FED_SHARED",
         "CHANNEL(musicclass)",
+        "CHANNEL(state)",
+        "DIALSTATUS",
+        "QUEUESTATUS",
     ];
     let first = if request == Request::Trunk {
         Question::Trunk
@@ -119,6 +122,9 @@ pub(super) async fn answer(
         target,
         shared,
         music,
+        state,
+        dial_status,
+        queue_status,
     ] = values;
     let mut source = Source::new(
         channel.name(),
@@ -128,6 +134,15 @@ pub(super) async fn answer(
     source.is_shared = shared == "1";
     // Only a capability or ticket contains this character.
     let is_from_trunk = request == Request::Trunk || dialled.contains('~');
+    let is_first = matches!(request, Request::Route | Request::Trunk);
+    if let Some(services) = router.services.get().filter(|_| is_first) {
+        services.overload.call_arrived();
+    }
+    source.is_new = is_first
+        && !is_from_trunk
+        && [state, dial_status, queue_status] == ["Ring", "", ""]
+        && matches!(source.origin, Origin::Dialled | Origin::Inbound)
+        && !channel.name().starts_with("Local/");
     let caller = Caller {
         call_id: if call.is_empty() {
             format!("{}-{linked}", router.port.here())
@@ -190,7 +205,6 @@ pub(super) async fn answer(
         ask.rang = Turn::read(&rang);
         set.push(("FED_RANG".to_owned(), rang));
     }
-    let is_first = matches!(request, Request::Route | Request::Trunk);
     if is_first || !is_from_trunk {
         let decided = decide(channel, &ask).await?;
         // Without a new plan, the dialplan follows the previous one.
@@ -208,7 +222,12 @@ pub(super) async fn decide(
     snapshot: MapSnapshot,
     complete: impl Fn(&mut Dialling, &mut Contacts) -> Variables,
 ) -> io::Result<Variables> {
-    let (mut decision, noting) = router.answer(ask, source, snapshot).await;
+    let (mut decision, noting) = router.answer(ask, source, snapshot.clone()).await;
+    if let Some(services) = router.services.get().filter(|_| source.is_new)
+        && !admission::admits(services, &snapshot.view(), ask, &decision)
+    {
+        return Ok(refusal(Ending::FAILED.cause));
+    }
     let (mut devices, mut retry) = (decision.devices(), in_vain(ask));
     let (mut found, ()) = tokio::join!(registered(router, channel, &devices), noting.done());
     loop {

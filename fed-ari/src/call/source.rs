@@ -31,6 +31,8 @@ pub(crate) struct Source {
     pub(super) services: bool,
     /// Whether the call was last sent to several users, or by a queue.
     pub(super) is_shared: bool,
+    /// Whether a phone or provider has only just placed the call. Overload control refuses no other.
+    pub(super) is_new: bool,
 }
 
 impl Source {
@@ -48,6 +50,7 @@ impl Source {
             device,
             services: true,
             is_shared: false,
+            is_new: false,
         }
     }
 

@@ -217,6 +217,14 @@ impl Office {
         );
     }
 
+    pub(crate) fn setting(&self, key: &str, value: &str) {
+        self.apply(Command::PutSetting {
+            key: key.into(),
+            value: value.to_owned().into(),
+            expect: Expect::Any,
+        });
+    }
+
     pub(crate) fn edit_user(&self, id: &str, edit: impl FnOnce(&mut User)) {
         let mut user = self.user(id);
         edit(&mut user);

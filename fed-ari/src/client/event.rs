@@ -9,6 +9,9 @@ use serde::Deserialize;
 
 use super::{Channel, harmless};
 
+/// The name of the user event that measures the delay of events. It is read as [`AriEvent::Other`] of this type.
+pub(crate) const PROBE_EVENT: &str = "fed-probe";
+
 /// One event. Every event is a hint to look again: they come at most once and are never replayed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AriEvent {
@@ -147,6 +150,9 @@ impl AriEvent {
                 channel: channel(text)?,
                 cause: read::<wire::Ended>(text).unwrap_or_default().cause,
             },
+            "ChannelUserevent" if read::<wire::User>(text)?.eventname == PROBE_EVENT => Self::Other {
+                type_: PROBE_EVENT.to_owned(),
+            },
             _ => return None,
         })
     }
@@ -208,6 +214,11 @@ mod wire {
     pub(super) struct Endpoint {
         pub technology: String,
         pub resource: String,
+    }
+
+    #[derive(Deserialize)]
+    pub(super) struct User {
+        pub eventname: String,
     }
 
     #[derive(Deserialize)]

@@ -113,6 +113,14 @@ impl AriClient {
         .await
     }
 
+    /// Appends a [`PROBE_EVENT`](super::PROBE_EVENT) to the application's event queue.
+    pub(crate) async fn send_probe_event(&self) -> Result<(), AriError> {
+        let path = format!("events/user/{}", super::PROBE_EVENT);
+        let call = Call::new(Method::POST, path, "a user event".to_owned());
+        self.perform(call.query("application", &self.config().app).beside_others())
+            .await
+    }
+
     /// Has events of this source sent to the configured application, for as long as its socket is open. `false` where Asterisk does not know
     /// the source: a technology is known from its first endpoint on, and as long as Asterisk runs. Asterisk logs a warning then.
     ///

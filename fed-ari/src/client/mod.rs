@@ -36,6 +36,7 @@ pub use contacts::{Contact, Ended, Listing, contact_id};
 pub(crate) use contacts::{harmless, has_run_out};
 pub use endpoints::{Endpoint, EndpointState};
 pub use error::AriError;
+pub(crate) use event::PROBE_EVENT;
 pub use event::{AriEvent, ContactStatus};
 pub(crate) use http::encode;
 pub use link::{EventStream, Link};

@@ -11,7 +11,7 @@ use tokio::{
 use super::{
     Fault, Services,
     bridge_status::{BridgeStatus, Phase},
-    busy_lamps, channels, extensions, message_lamps,
+    busy_lamps, channels, extensions, message_lamps, overload,
     publisher::Account,
     restart,
 };
@@ -156,13 +156,14 @@ async fn serve(services: &Arc<Services>, ari: &AriClient, written: &Written) -> 
         services.resumed().await;
         repeat("busy lamps", || busy_lamps::run(services, &ami, &account)).await;
     };
-    // Lamps need PJSIP.
+    // Lamps and overload control need PJSIP.
     tokio::select! {
         biased;
         () = ami.closed() => Ok(()),
         result = channels::track(services, &ami, ari.drivers()) => result,
         () = repeat("the short call path", || extensions::keep(services, &ami)) => Ok(()),
         () = busy_lamps, if ari.has_ari() => Ok(()),
+        () = repeat("overload control", || overload::run(services, ari, &account)), if ari.has_ari() => Ok(()),
         () = repeat("message lamps", || message_lamps::run(services, ari, &ami, &account, written.clone())),
             if ari.has_ari() => Ok(()),
     }

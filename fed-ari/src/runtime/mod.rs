@@ -13,6 +13,7 @@ mod follower;
 pub(crate) mod link;
 mod message_lamps;
 mod native_bridging;
+mod overload;
 pub(crate) mod peers;
 mod poll;
 mod presence;
@@ -43,6 +44,7 @@ use tokio::sync::watch;
 
 use self::{
     bridge_status::BridgeStatus,
+    overload::Overload,
     peers::{PeerTransport, Peers},
     presence::Presence,
     restart::Restart,
@@ -94,6 +96,7 @@ pub struct Services {
     bridge_status: OnceLock<watch::Receiver<BridgeStatus>>,
     pub(crate) presence: Presence,
     pub(crate) turns: Turns,
+    pub(crate) overload: Overload,
     restart: Restart,
     /// Where Asterisk finds the audio of sounds.
     pub(crate) sound_folder: Option<PathBuf>,
@@ -125,6 +128,7 @@ impl Services {
             asterisk: ari,
             data_dir,
             turns: Turns::default(),
+            overload: Overload::default(),
             restart: Restart::default(),
             extensions: watch::Sender::new(None),
             states: Mutex::default(),
@@ -142,6 +146,7 @@ impl Services {
         presence::serve(&self);
         poll::serve(&self);
         turns::serve(&self);
+        overload::serve(&self);
         restart::serve(&self);
         let running = Running(self);
         async move {

@@ -80,7 +80,7 @@ impl Presence {
     }
 
     /// Sets or removes one of this node's entries.
-    pub(super) fn set(&self, key: Key, entry: Option<Entry>) {
+    pub(crate) fn set(&self, key: Key, entry: Option<Entry>) {
         let mut table = self.table.lock();
         if !table.set(key.clone(), entry) {
             return;

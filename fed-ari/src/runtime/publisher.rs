@@ -105,6 +105,11 @@ impl Publisher {
         self.publish("asterisk-mwi", &body).await
     }
 
+    /// Waits for any response to a request that changes nothing. On a publisher of its own, that is a challenge.
+    pub(super) async fn probe(&self) -> Result<(), Fault> {
+        self.transact("fed-probe", "").await.map(drop)
+    }
+
     async fn publish(&mut self, event: &str, body: &Value) -> Result<(), Fault> {
         if self.authorization.1.elapsed() > NONCE_LIFETIME {
             self.authorization.0.clear();

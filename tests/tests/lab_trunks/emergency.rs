@@ -30,7 +30,7 @@ const PROGRESS: Duration = Duration::from_secs(4);
 const SILENCE: Duration = Duration::from_secs(2);
 
 /// Adds a route over these trunks for a new emergency number, and returns the number.
-fn route(t: &Roles<'_>, trunks: &[&str]) -> Result<String> {
+pub(crate) fn route(t: &Roles<'_>, trunks: &[&str]) -> Result<String> {
     static NUMBERS: std::sync::Mutex<String> = std::sync::Mutex::new(String::new());
     let number = format!("9{}", t.number());
     {

@@ -7,6 +7,7 @@ mod fraud;
 mod inbound;
 mod options;
 mod outbound;
+mod overload;
 mod providers;
 #[path = "../lab_services/records.rs"]
 mod records;
@@ -25,6 +26,7 @@ fn main() -> std::process::ExitCode {
         fraud::CASES,
         text::CASES,
         emergency::CASES,
+        overload::CASES,
         emergency::DESTRUCTIVE,
         faults::CASES,
         // It replaces the lab's federation.

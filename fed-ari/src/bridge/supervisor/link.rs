@@ -23,13 +23,19 @@ use crate::{
     call::{Router, answer_stasis},
     client::{
         AriClient, AriEvent, AsteriskInfo, AsteriskVersion, Capabilities, ENDPOINT_EVENT, EventStream, Feature, Link,
+        PROBE_EVENT,
     },
 };
 
 const SOURCES: [&str; 1] = ["endpoint:PJSIP"];
 
 /// The event filter. Without it, Asterisk also sends every dialplan step of every call.
-const EVENTS: [&str; 3] = ["ApplicationReplaced", "ContactStatusChange", "StasisStart"];
+const EVENTS: [&str; 4] = [
+    "ApplicationReplaced",
+    "ChannelUserevent",
+    "ContactStatusChange",
+    "StasisStart",
+];
 
 /// Delay after a fault that an operator has to fix.
 const OPERATOR_DELAY: Duration = Duration::from_secs(3);
@@ -236,6 +242,12 @@ async fn dispatch(
                 aor, uri, status, told, ..
             }) if unqualified.is_relevant(&aor, &uri, status) => {
                 registrations.contact_changed(&aor, &uri, status, told);
+            }
+            Link::Event(AriEvent::Other { type_ }) if type_ == PROBE_EVENT => {
+                router
+                    .services
+                    .get()
+                    .inspect(|services| services.overload.event_returned());
             }
             Link::Connected { .. } | Link::Event(_) => {}
         }

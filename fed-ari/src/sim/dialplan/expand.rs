@@ -105,6 +105,7 @@ impl Expander<'_> {
             "CALLERID" if args.starts_with("num") => self.channel.caller.clone(),
             "CHANNEL" if args == "name" => self.channel.name.clone(),
             "CHANNEL" if args == "linkedid" => self.channel.linked.clone(),
+            "CHANNEL" if args == "state" => if self.channel.is_answered() { "Up" } else { "Ring" }.to_owned(),
             "TIMEOUT" if args == "absolute" => seconds_left(self.channel.limit()),
             // Simulated calls carry no extra headers.
             "PJSIP_HEADER" | "REDIRECTING" => String::new(),

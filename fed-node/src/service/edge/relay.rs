@@ -19,6 +19,7 @@ use crate::service::{ANSWER_WITHIN, NodeView};
 const SERVICES: &[&str] = &[
     "group-turn",
     "missing-legs",
+    "overload",
     "parking",
     "reconnect",
     "restart",
