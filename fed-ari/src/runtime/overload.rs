@@ -176,7 +176,9 @@ impl Services {
         state.refusals.fetch_add(1, Relaxed);
         if !state.logged.holds(&node) {
             state.logged.note(node);
-            tracing::warn!(%node, "Asterisk is overloaded; refusing new calls with 503");
+            let record = self.port.local().view().node(node).ok().flatten();
+            let name = record.map_or_else(|| node.to_string(), |record| record.value.name);
+            tracing::warn!("the Asterisk of {name} is overloaded; refusing new calls that need it with 503");
         }
         false
     }
