@@ -53,7 +53,10 @@ impl SippPhone {
         // A call that comes before SIPp listens ends with 503.
         eventually(LISTENS_WITHIN, || {
             process.check()?;
-            ensure!(is_open(lab, port, transport)?, "SIPp does not listen on port {port}");
+            ensure!(
+                is_listening(lab, port, transport)?,
+                "SIPp does not listen on port {port}"
+            );
             Ok(())
         })?;
         Ok(Self { process })
@@ -89,17 +92,21 @@ pub fn place_call(
     run(&mut sipp(lab, &call, device, server, port, transport))
 }
 
-/// Whether somebody among the phones has the port open (Linux: proc(5), `/proc/net/udp` and `/proc/net/tcp`).
-fn is_open(lab: &Lab, port: u16, transport: Transport) -> Result<bool> {
-    let table = if transport == Transport::Tcp { "tcp" } else { "udp" };
+/// Whether one of the phones listens on the port (proc(5): `/proc/net/udp` and `/proc/net/tcp`).
+///
+/// The state matters: the SIPp that registered leaves a TCP socket on the same port in `TIME_WAIT`.
+fn is_listening(lab: &Lab, port: u16, transport: Transport) -> Result<bool> {
+    let (table, state) = match transport {
+        Transport::Tcp => ("tcp", "0A"),
+        _ => ("udp", "07"),
+    };
     let sockets = lab
         .phones()
         .enter(move || fs::read_to_string(format!("/proc/thread-self/net/{table}")))??;
     let local = format!(":{port:04X}");
     Ok(sockets.lines().any(|line| {
-        line.split_ascii_whitespace()
-            .nth(1)
-            .is_some_and(|address| address.ends_with(&local))
+        let columns: Vec<_> = line.split_ascii_whitespace().collect();
+        matches!(columns[..], [_, address, _, found, ..] if address.ends_with(&local) && found == state)
     }))
 }
 
