@@ -10,7 +10,7 @@ To: <sip:[service]@[remote_ip]>
 Call-ID: [call_id]
 CSeq: 1 REGISTER
 Contact: <sip:[service]@[local_ip]:[local_port];transport=[transport]>
-Expires: 600
+Expires: 7200
 Content-Length: 0
 
 ]]></send>
@@ -24,7 +24,7 @@ To: <sip:[service]@[remote_ip]>
 Call-ID: [call_id]
 CSeq: 2 REGISTER
 Contact: <sip:[service]@[local_ip]:[local_port];transport=[transport]>
-Expires: 600
+Expires: 7200
 [authentication]
 Content-Length: 0
 

@@ -6,7 +6,7 @@
 //! | `SERVERS` | the sizes of the federation; by default `2,4,8` |
 //! | `SECONDS` | the length of each step of a search; by default 10 |
 //! | `RATE` | the highest rate of all servers together, instead of searching for it |
-//! | `SOAK` | the length of `soak` in seconds; by default 3,600 |
+//! | `SOAK` | the length of `soak` in seconds; by default 3,600, and at most 5,400 |
 
 mod office;
 mod overload;
@@ -22,6 +22,8 @@ use fed_tests::lab::available;
 use office::Office;
 
 const ROWS: [&str; 5] = ["rate", "cpu", "audio", "overload", "soak"];
+/// SIPp registers once, for two hours, and the other rows come first.
+const LONGEST_SOAK: Duration = Duration::from_secs(5_400);
 
 fn main() -> Result<()> {
     available().context("the benchmark needs real Asterisks")?;
@@ -35,6 +37,7 @@ fn main() -> Result<()> {
     }
     let wants = |row: &str| rows.iter().any(|wanted| wanted == row);
     let (step, soak) = (seconds("SECONDS", "10")?, seconds("SOAK", "3600")?);
+    ensure!(soak <= LONGEST_SOAK, "SOAK: at most {} seconds", LONGEST_SOAK.as_secs());
     let given: Vec<f64> = list("RATE", "")?;
     for servers in list::<usize>("SERVERS", "2,4,8")? {
         ensure!((2..=9).contains(&servers), "SERVERS: {servers} is not between 2 and 9");

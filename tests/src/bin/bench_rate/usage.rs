@@ -82,10 +82,14 @@ pub(crate) fn soak(office: &Office<'_>, rate: f64, time: Duration) -> Result<()>
         }
         join(run)
     })?;
+    let failed = outcome.calls - outcome.completed;
     println!(
-        "    {} of {} calls failed",
-        outcome.calls - outcome.completed,
-        outcome.calls
+        "    {failed} of {} calls failed, {} with 503",
+        outcome.calls, outcome.refused
+    );
+    ensure!(
+        failed * 100 < outcome.calls,
+        "too many calls failed for these figures to count"
     );
     Ok(())
 }
