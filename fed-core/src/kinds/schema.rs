@@ -134,6 +134,13 @@ impl Schema {
         if deleted { &self.deleted_event } else { &self.put_event }
     }
 
+    /// The numbers that a record with this body holds, and that no user or device can have.
+    #[must_use]
+    pub fn numbers(&self, body: &Body) -> Vec<String> {
+        let links = self.links(&to_json(body)).unwrap_or_default();
+        links.numbers.into_iter().map(String::from).collect()
+    }
+
     /// `None` if `json` is not a record of this kind.
     pub(crate) fn links(&self, json: &str) -> Option<Links> {
         (self.links)(json)

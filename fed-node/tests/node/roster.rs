@@ -151,12 +151,16 @@ fn a_short_file_is_checked_against_a_large_map() {
     import(&csv(250)).ok();
     node.asks(&["profile", "add", "desk"]).ok();
     import("user,device,password,profile\nu0002,u0002,password-2,desk\n").ok();
+    node.asks(&["group", "add", "sales", "--number", "2004", "--member", "u0001"])
+        .ok();
 
     for (row, holder) in [
         ("new,,10007,new,secret-1", "u0007"),
         ("new,,,u0008,secret-1", "u0008"),
         ("10009,,,new,secret-1", "u0009"),
         ("new,,,U0010,secret-1", "u0010"),
+        ("new,,2004,new,secret-1", "group sales"),
+        ("new,,,2004,secret-1", "group sales"),
     ] {
         let said = import(&format!("{}{row}\n", csv(1)));
         let is_named = said.err.contains(holder) && said.err.contains("nothing was changed");

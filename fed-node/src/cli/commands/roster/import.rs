@@ -73,6 +73,7 @@ pub(crate) async fn import_with(
     let profiles = adopt::name_profiles(&mut source, &stored);
     let present = Present {
         profiles: Some(stored.keys().chain(profiles.keys()).cloned().collect()),
+        services: lookup::service_numbers(client).await?,
         ..lookup::present(client, &source, &realm).await?
     };
 

@@ -1,7 +1,8 @@
 //! Reads what an import must know of the map. A short file costs the same in a federation of any size.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
+use fed_core::kinds::{self, FeatureCodes, Kind, ParkingLot, Schema};
 use fed_proto::client as pb;
 use futures::{StreamExt, TryStreamExt, stream};
 use pb::change::What;
@@ -11,7 +12,7 @@ use super::plan::Present;
 use super::source::Source;
 use crate::base::{Exit, Outcome};
 use crate::cli::device_options::StoredOptions;
-use crate::cli::{Api, Client, all_devices, all_users};
+use crate::cli::{Api, Client, all_devices, all_users, records};
 
 /// With more rows in the file or fewer users in the map, listing is cheaper than several requests for each row.
 const ROWS: usize = 50;
@@ -36,6 +37,26 @@ pub(super) async fn present(client: &Client, source: &Source, realm: &str) -> Ou
         options: StoredOptions::all(client).await?,
         ..Present::new(all_users(client).await?, all_devices(client, "", true).await?)
     })
+}
+
+/// See [`Present::services`].
+pub(super) async fn service_numbers(client: &Client) -> Outcome<HashMap<String, String>> {
+    let has_numbers = |schema: &&Schema| {
+        schema.field("number").is_some() || [ParkingLot::NAME, FeatureCodes::NAME].contains(&schema.name)
+    };
+    let mut numbers = HashMap::new();
+    for schema in kinds::all().iter().filter(has_numbers) {
+        for record in records::list(client, schema, false).await? {
+            let holder = format!("{} {}", schema.name, record.id);
+            numbers.extend(
+                schema
+                    .numbers(&record.body)
+                    .into_iter()
+                    .map(|number| (number, holder.clone())),
+            );
+        }
+    }
+    Ok(numbers)
 }
 
 async fn has_many_users(client: &Client) -> Outcome<bool> {

@@ -1,6 +1,6 @@
 //! Computes the changes of an import, or every conflict with the map. Pure.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use fed_core::kinds::DeviceOptions;
 use fed_proto::client as pb;
@@ -51,6 +51,8 @@ pub(super) struct Present {
     pub(super) options: StoredOptions,
     /// `None`: not known, so not checked.
     pub(super) profiles: Option<HashSet<String>>,
+    /// The record, such as `group sales`, that holds each number of a service.
+    pub(super) services: HashMap<String, String>,
 }
 
 impl Present {
@@ -108,6 +110,7 @@ impl Plan {
         fill_in(&mut roster, present);
         let mut taken = taken(&roster, present);
         taken.extend(kept_by_the_dialplan(&roster, present));
+        taken.extend(held_by_services(&roster, present));
         taken.extend(spelt_otherwise(&roster, present));
         if !taken.is_empty() {
             return Err(taken);
@@ -287,7 +290,27 @@ fn taken(roster: &Roster, present: &Present) -> Vec<Taken> {
             owner.filter(|owner| !inside.contains_key(owner)),
         );
     }
+    taken.dedup();
     taken
+}
+
+fn held_by_services(roster: &Roster, present: &Present) -> Vec<Taken> {
+    let users = roster.users.iter();
+    let names = users.flat_map(|user| user.numbers.iter().chain([&user.id]).map(move |name| (&user.id, name)));
+    let names: BTreeSet<_> = names
+        .chain(roster.devices.iter().map(|device| (&device.user, &device.id)))
+        .collect();
+    let taken = names.into_iter().filter_map(|(user, name)| {
+        let why = format!(
+            "user {user}: {name} is in use by {}: choose another",
+            present.services.get(name)?
+        );
+        Some(Taken {
+            user: user.clone(),
+            why,
+        })
+    });
+    taken.collect()
 }
 
 /// Names of the file that nobody gets any more, where nobody has them.
