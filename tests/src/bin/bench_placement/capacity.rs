@@ -22,6 +22,8 @@ const MIXED: f64 = 1.5;
 const LONG: f64 = 3.0;
 /// Calls in each round: every pair of 1, 2 or 4 servers equally often.
 const CALLS: usize = 16;
+/// As many, when only the first server calls: what the others spend on each is far below the noise of their idle work.
+const LONE_CALLS: usize = 100;
 const ROUND: Duration = Duration::from_secs(5);
 
 /// The work of one round.
@@ -32,12 +34,15 @@ struct Work {
     call_seconds: Option<f64>,
     /// How many servers after the caller's the callee is; `None` takes each distance in turn.
     distance: Option<usize>,
+    /// Whether only the first server calls.
+    is_lone: bool,
 }
 
 const MIX: Work = Work {
     registers: 60,
     call_seconds: Some(MIXED),
     distance: None,
+    is_lone: false,
 };
 
 fn calls(seconds: f64, distance: usize) -> Work {
@@ -45,6 +50,7 @@ fn calls(seconds: f64, distance: usize) -> Work {
         registers: 0,
         call_seconds: Some(seconds),
         distance: Some(distance),
+        is_lone: false,
     }
 }
 
@@ -77,7 +83,7 @@ struct Bench<'a> {
 pub(crate) fn run() -> Result<()> {
     let (mut costs, alone) = with_servers(1, |bench| {
         let idle = bench.measure(Work::default())?.total();
-        let base = bench.register_all()?;
+        let base = bench.register_all()?.total();
         let registers = bench.measure(Work {
             registers: 150,
             ..Work::default()
@@ -97,14 +103,22 @@ pub(crate) fn run() -> Result<()> {
         Ok((costs, bench.measure(MIX)?))
     })?;
     with_servers(3, |bench| {
-        let base = bench.register_all()?;
+        let resting = bench.register_all()?;
+        let base = resting.total();
         let qualify = costs["qualify"] * f64::from(PHONES) / f64::from(QUALIFY);
         let media = SHORT * costs["media"];
-        let two_peers = bench.per_call(calls(SHORT, 0), base)? - media - costs["local_call"];
+        let lone = bench.measure(Work {
+            is_lone: true,
+            ..calls(SHORT, 0)
+        })?;
+        let others = |sample: &Sample| sample.total() - sample.cpu_ms[0];
+        let two_peers = ((others(&lone) - others(&resting)) / lone.calls).max(0.0);
+        let local_call = bench.per_call(calls(SHORT, 0), base)? - media - two_peers;
         let trunk_call = bench.per_call(calls(SHORT, 1), base)? - 2.0 * media - two_peers;
         let peer = (base - qualify - 3.0 * costs["idle"]) / 2.0;
         costs.extend([
             ("peer", peer),
+            ("local_call", local_call.midpoint(costs["local_call"])),
             ("call_per_peer", two_peers / 2.0),
             ("trunk_call", trunk_call),
         ]);
@@ -197,11 +211,11 @@ impl Bench<'_> {
             .map(drop)
     }
 
-    /// Returns the CPU time per second of all servers, with the phones registered and idle.
-    fn register_all(&self) -> Result<f64> {
+    /// Returns a sample with the phones registered and idle.
+    fn register_all(&self) -> Result<Sample> {
         (0..self.users.len()).try_for_each(|user| eventually(DEADLINE, || self.register(user)))?;
         eventually(DEADLINE, || self.lab.hosts[0].node()?.run(&["drift"]))?;
-        Ok(self.measure(Work::default())?.total())
+        self.measure(Work::default())
     }
 
     fn per_call(&self, work: Work, base: f64) -> Result<f64> {
@@ -218,7 +232,8 @@ impl Bench<'_> {
     fn measure(&self, work: Work) -> Result<Sample> {
         let (started, before, servers) = (Instant::now(), self.cpu(), self.callers.len());
         let registers = work.registers * self.rounds as usize;
-        let calls = work.call_seconds.map_or(0, |_| CALLS * self.rounds as usize);
+        let per_round = if work.is_lone { LONE_CALLS } else { CALLS };
+        let calls = work.call_seconds.map_or(0, |_| per_round * self.rounds as usize);
         thread::scope(|scope| {
             let refresh = move || {
                 paced(work.registers, ROUND)
@@ -226,8 +241,8 @@ impl Bench<'_> {
                     .try_for_each(|turn| self.register(turn))
             };
             let mut threads = vec![scope.spawn(refresh)];
-            for turn in paced(CALLS, ROUND).take(calls) {
-                let from = turn % servers;
+            for turn in paced(per_round, ROUND).take(calls) {
+                let from = if work.is_lone { 0 } else { turn % servers };
                 let to = (from + work.distance.unwrap_or(turn / servers)) % servers;
                 let callee = &self.users[(1 + turn % (self.users.len() / servers - 1)) * servers + to];
                 let mut call = self.callers[from].call(self.lab.hosts[from].sip(), callee)?;
