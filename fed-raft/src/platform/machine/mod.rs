@@ -1,6 +1,7 @@
 //! The machine itself.
 
 pub(crate) mod chance;
+mod exit;
 pub(crate) mod fs;
 mod names;
 pub(crate) mod net;

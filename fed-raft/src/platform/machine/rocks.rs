@@ -12,6 +12,7 @@ use rocksdb::{
 };
 use self_cell::self_cell;
 
+use super::exit::{self, Permit};
 use super::synced::{self, Synced};
 use super::torn;
 use crate::platform::{Changes, Database, DatabaseError, ENTRIES, Kind, META, Reads, Row, Space, TABLES, Visit};
@@ -32,6 +33,14 @@ pub(crate) struct Rocks {
     db: DB,
     /// Of the log, of which nothing that was synced may be missing at the next start.
     synced: Option<Mutex<Synced>>,
+    /// Declared after `db`, so that it is released when that is closed.
+    closing: Option<Permit>,
+}
+
+impl Drop for Rocks {
+    fn drop(&mut self) {
+        self.closing = Some(Permit::acquire());
+    }
 }
 
 self_cell!(
@@ -144,7 +153,11 @@ impl Database for Rocks {
 
     fn peek(folder: &Path, kind: Kind) -> Result<Self> {
         let db = DB::open_cf_descriptors_read_only(&options(kind), folder, columns(kind), false).map_err(failed)?;
-        Ok(Self { db, synced: None })
+        Ok(Self {
+            db,
+            synced: None,
+            closing: None,
+        })
     }
 
     fn last(&self, space: Space) -> Result<Option<Row>> {
@@ -223,9 +236,15 @@ impl Database for Rocks {
 }
 
 fn open(folder: &Path, kind: Kind, options: &Options) -> Result<Rocks> {
+    let _opening = Permit::acquire();
     let db = DB::open_cf_descriptors(options, folder, columns(kind)).map_err(failed)?;
+    exit::register_handler();
     let synced = (kind == Kind::Log).then(|| Mutex::new(Synced::new(folder)));
-    Ok(Rocks { db, synced })
+    Ok(Rocks {
+        db,
+        synced,
+        closing: None,
+    })
 }
 
 fn columns(kind: Kind) -> Vec<ColumnFamilyDescriptor> {
