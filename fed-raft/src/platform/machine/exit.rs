@@ -64,7 +64,7 @@ pub(super) fn register_handler() {
     });
 }
 
-#[cfg(test)]
+#[cfg(all(test, target_os = "linux"))]
 mod tests {
     use std::process::Command;
     use std::thread;
@@ -76,17 +76,22 @@ mod tests {
     const FOLDER: &str = "FED_RAFT_EXIT_TEST_FOLDER";
     static OPEN: Mutex<Option<Rocks>> = Mutex::new(None);
 
-    /// Registered first, so it runs after RocksDB's destructors.
+    /// Runs after RocksDB's destructors, which a handler registered in `main` does not.
+    #[used]
+    #[unsafe(link_section = ".fini_array")]
+    static LAST: extern "C" fn() = close_in_the_background;
+
     extern "C" fn close_in_the_background() {
-        thread::spawn(|| drop(OPEN.lock().expect("not poisoned").take()));
-        // The close either aborts the process within this time or never starts.
-        thread::sleep(Duration::from_millis(500));
+        if let Some(database) = OPEN.lock().expect("not poisoned").take() {
+            thread::spawn(|| drop(database));
+            // The close either aborts the process within this time or never starts.
+            thread::sleep(Duration::from_millis(500));
+        }
     }
 
     #[test]
     fn a_database_closed_during_exit_does_not_change_the_exit_code() {
         if let Some(folder) = std::env::var_os(FOLDER) {
-            atexit(close_in_the_background);
             *OPEN.lock().expect("not poisoned") = Some(Rocks::create(folder.as_ref(), Kind::State).expect("opens"));
             std::process::exit(7);
         }
