@@ -14,6 +14,9 @@ pub(crate) fn configure(etc: &Path) -> Result<()> {
     let modules = "res_crypto res_timing_timerfd chan_iax2 pbx_config app_echo res_clioriginate codec_ulaw".split(' ');
     let modules: String = modules.map(|module| format!("load={module}.so\n")).collect();
     fs::write(etc.join("modules.conf"), format!("[modules]\nautoload=no\n{modules}"))?;
+    // The packaged file enables encryption, which no reload turns off. Encrypted calls between two Asterisks sometimes
+    // lose their audio (Asterisk issue 457).
+    fs::write(etc.join("iax.conf"), "[general]\n")?;
     let dialplan = "[phone]\nexten => _[0-9s]!,1,Answer()\n same => n,Echo()\n";
     Ok(fs::write(etc.join("extensions.conf"), dialplan)?)
 }
