@@ -8,6 +8,7 @@ pub mod machine;
 pub mod phone;
 pub mod sampler;
 pub mod sipp;
+pub mod smtp;
 pub mod storm;
 pub mod traffic;
 

@@ -1,6 +1,7 @@
 //! Decides whether a new call is refused because a server that it needs is overloaded.
 
 use fed_core::{
+    call::Destination,
     ids::NodeId,
     map::MapView,
     presence::CallState,
@@ -22,7 +23,8 @@ pub(super) fn admits(services: &Services, view: &MapView<'_>, ask: &Ask, decisio
     let is_emergency = emergency_numbers(view).map_or(true, |numbers| numbers.find(&ask.dialled).is_some());
     let calls = ask.device.iter().flat_map(|device| services.calls_of_device(device));
     let is_consultation = calls.into_iter().any(|call| call.state == CallState::Held);
-    is_emergency || is_consultation || takes_a_call(decision) || services.admits(node)
+    let is_call_back = matches!(Destination::parse(&ask.dialled), Destination::Phone(_));
+    is_emergency || is_call_back || is_consultation || takes_a_call(decision) || services.admits(node)
 }
 
 /// Whether it connects a call that exists already.

@@ -28,22 +28,36 @@ impl AriClient {
         self.fetch(call).await.map(Some)
     }
 
-    /// Dials `dial` as part of the call of the channel `originator`, and continues at `context,s,1` when it answers.
+    /// Dials `dial`, and continues at `context,s,1` when it answers.
+    pub(crate) async fn originate_into(
+        &self,
+        target: [&str; 3],
+        variables: serde_json::Value,
+    ) -> Result<Channel, AriError> {
+        // Without a format, the next leg is offered its endpoint's first codec, and Asterisk transcodes.
+        self.fetch(origination(target, variables).query("formats", "ulaw"))
+            .await
+    }
+
+    /// The same as part of the call of the channel `originator`.
     pub(crate) async fn originate_for(
         &self,
         originator: &str,
-        [dial, context, caller_id]: [&str; 3],
+        target: [&str; 3],
         variables: serde_json::Value,
     ) -> Result<Channel, AriError> {
-        let call = Call::new(Method::POST, "channels".to_owned(), format!("a call to {dial}"))
-            .query("endpoint", dial)
-            .query("context", context)
-            .query("extension", "s")
-            .query("priority", "1")
-            .query("originator", originator)
-            .query("callerId", caller_id)
-            .query("timeout", "-1")
-            .body(serde_json::json!({ "variables": variables }));
-        self.fetch(call).await
+        self.fetch(origination(target, variables).query("originator", originator))
+            .await
     }
+}
+
+fn origination([dial, context, caller_id]: [&str; 3], variables: serde_json::Value) -> Call<'_> {
+    Call::new(Method::POST, "channels".to_owned(), format!("a call to {dial}"))
+        .query("endpoint", dial)
+        .query("context", context)
+        .query("extension", "s")
+        .query("priority", "1")
+        .query("callerId", caller_id)
+        .query("timeout", "-1")
+        .body(serde_json::json!({ "variables": variables }))
 }

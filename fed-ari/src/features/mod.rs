@@ -15,6 +15,7 @@ mod queue;
 mod reconnect;
 mod room;
 mod schedule;
+pub(crate) mod site;
 pub(crate) mod sound;
 mod texts;
 mod transfer;
@@ -42,6 +43,7 @@ pub(crate) static ALL: &[Feature] = &[
     reconnect::FEATURE,
     room::FEATURE,
     schedule::FEATURE,
+    site::FEATURE,
     sound::FEATURE,
     texts::FEATURE,
     transfer::FEATURE,

@@ -4,14 +4,16 @@ use fed_core::records::User;
 
 use crate::limits::CALLER_NAME;
 
-/// `"Name" <number>`, with the name as typed, truncated on a character boundary to what Asterisk stores.
 pub(super) fn caller_id(user: &User) -> String {
-    // Validation refuses these already. Nothing else can end a quoted string or a header.
-    let name = user
-        .display_name
-        .replace(|c: char| c.is_control() || "\"\\<>".contains(c), " ");
-    let name = name.trim_start();
     let number = user.numbers.first().map_or(user.id.as_str(), |n| n.as_str());
+    quoted(&user.display_name, number)
+}
+
+/// `"Name" <number>`, with the name as typed, truncated on a character boundary to what Asterisk stores.
+pub(crate) fn quoted(name: &str, number: &str) -> String {
+    // Nothing else can end a quoted string or a header.
+    let name = name.replace(|c: char| c.is_control() || "\"\\<>".contains(c), " ");
+    let name = name.trim_start();
     match name[..name.floor_char_boundary(CALLER_NAME)].trim_end() {
         "" => format!("<{number}>"),
         name => format!("\"{name}\" <{number}>"),

@@ -4,7 +4,7 @@
 
 pub(crate) mod annotation;
 mod attribute;
-mod caller_id;
+pub(crate) mod caller_id;
 mod class;
 mod device;
 pub(crate) mod lamps;

@@ -1,6 +1,7 @@
 //! The global variables by which the dialplan knows the federation's numbers, with or without fed-node.
 
 use fed_core::{
+    features::site::{Location, short_numbers},
     ids::{DeviceId, Number, UserId},
     kinds::FeatureCodes,
     kv::StoreError,
@@ -30,7 +31,8 @@ impl Global {
     }
 }
 
-/// The devices behind each number and name of a user, and the prefixes of the numbers.
+/// The devices behind each number and name of a user, the prefixes and short forms of the numbers, and the
+/// locations of the devices.
 ///
 /// A user id that is also the id of its only device needs no variable: the dialplan finds the device.
 pub(super) fn globals(view: &MapView<'_>, user: &User) -> Result<Vec<(String, Global)>, StoreError> {
@@ -48,6 +50,18 @@ pub(super) fn globals(view: &MapView<'_>, user: &User) -> Result<Vec<(String, Gl
     };
     let mut globals: Vec<_> = names.map(|name| (devices_variable(name), owned.clone())).collect();
     globals.extend(numbers.clone().chain([id]).flat_map(prefix_variables));
+    for number in numbers.clone() {
+        globals.extend(short_variables(view, number)?);
+    }
+    for device in &ids {
+        if let Some(Location { site, callback, .. }) = Location::of(view, device)? {
+            let location = Global {
+                devices: format!("{site}~{}", callback.unwrap_or_default()),
+                ..owned.clone()
+            };
+            globals.push((format!("FED_LOCATION_{device}"), location));
+        }
+    }
     if has_mailbox(view, user)? {
         let mailbox = Global {
             devices: id.to_owned(),
@@ -68,6 +82,7 @@ pub(super) fn of_records(view: &MapView<'_>) -> Result<Vec<(String, Global)>, St
     for number in view.record_numbers()? {
         globals.push((devices_variable(number.as_str()), shared(NO_DEVICES)));
         globals.extend(prefix_variables(number.as_str()));
+        globals.extend(short_variables(view, number.as_str())?);
     }
     let sets = view.records::<FeatureCodes>()?;
     if !sets.is_empty() {
@@ -82,6 +97,12 @@ fn shared(value: &str) -> Global {
         user: UserId::new(SHARED).expect("the constant is a valid id"),
         devices: value.to_owned(),
     }
+}
+
+/// Several sites can have the same short number.
+fn short_variables(view: &MapView<'_>, number: &str) -> Result<Vec<(String, Global)>, StoreError> {
+    let variables = |short| prefix_variables(short).chain([(format!("FED_SHORT_{short}"), shared(NO_DEVICES))]);
+    Ok(short_numbers(view, number)?.into_iter().flat_map(variables).collect())
 }
 
 fn prefix_variables(number: &str) -> impl Iterator<Item = (String, Global)> {

@@ -2,6 +2,7 @@
 
 use fed_core::{
     event::Change,
+    features::site::{Location, Site},
     ids::{DeviceId, NodeId, UserId},
     kinds::{Class, DeviceOptions, FeatureCodes, Iax2Secret, Kind, Mailbox, Music, Profile, RecordChange},
     records::setting,
@@ -58,11 +59,13 @@ impl Scope {
     pub fn of_change(change: &Change) -> Option<Self> {
         if let Some(RecordChange { record, schema, .. }) = RecordChange::of(change) {
             return match record.kind {
-                Profile::NAME | Class::NAME | FeatureCodes::NAME | Music::NAME => Some(Self::All),
+                Profile::NAME | Class::NAME | FeatureCodes::NAME | Music::NAME | Site::NAME => Some(Self::All),
                 // Its numbers may have changed.
                 _ if schema.takes_calls() => Some(Self::All),
                 Mailbox::NAME => UserId::new(record.id).ok().map(Self::User),
-                DeviceOptions::NAME | Iax2Secret::NAME => DeviceId::new(record.id).ok().map(Self::Device),
+                DeviceOptions::NAME | Iax2Secret::NAME | Location::NAME => {
+                    DeviceId::new(record.id).ok().map(Self::Device)
+                }
                 _ => None,
             };
         }

@@ -11,6 +11,7 @@ use std::{
 
 use fed_core::{
     event::Change,
+    features::site::short_numbers,
     ids::{DeviceId, Revision, UserId},
     kinds::{FeatureCodes, Kind, OutboundRoute, RecordChange},
     kv::StoreError,
@@ -22,6 +23,7 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 use super::{Fault, Services, config_file::unless_refused};
 use crate::{
     ami::{Action, Ami, AmiError},
+    features::site,
     limits::AMI_VALUE,
     port::MapEvent,
 };
@@ -67,15 +69,20 @@ impl Holder {
     }
 
     fn extensions(&self, view: &MapView<'_>) -> Result<Vec<String>, StoreError> {
-        let mut names = Vec::new();
+        let (mut names, mut numbers) = (Vec::new(), Vec::new());
         match self {
             Self::User(id) => {
                 if let Some(user) = view.user(id)? {
-                    names.extend(user.value.numbers.into_iter().map(String::from).chain([id.to_string()]));
+                    numbers = user.value.numbers;
+                    names.push(id.to_string());
                 }
             }
             Self::Device(id) => names.extend(view.device(id)?.map(|_| id.to_string())),
-            Self::Records => names.extend(view.record_numbers()?.into_iter().map(String::from)),
+            Self::Records => numbers = view.record_numbers()?,
+        }
+        for number in numbers {
+            names.extend(short_numbers(view, number.as_str())?.into_iter().map(str::to_owned));
+            names.push(number.into());
         }
         // Asterisk ignores dashes in extensions.
         names.iter_mut().for_each(|name| name.retain(|c| c != '-'));
@@ -230,6 +237,10 @@ async fn follow(services: &Services, ami: &Ami) -> Result<Ended, Fault> {
             event = watch.next() => {
                 let MapEvent::Changes { revision: next, changes } = event else { return Ok(Ended::Lost) };
                 let snapshot = services.port.local();
+                if changes.iter().any(|change| site::changes_short_numbers(&snapshot.view(), change)) {
+                    wanted = Wanted::read(services).await?.0;
+                    stale.extend(present.iter().chain(wanted.counts.keys()).cloned());
+                }
                 for holder in changes.iter().filter_map(Holder::of) {
                     stale.extend(wanted.update(&snapshot.view(), holder)?);
                 }

@@ -36,6 +36,10 @@ pub enum Destination {
     Announcement(String),
     /// `KIND:ID`, such as `queue:support`.
     Record(RecordRef),
+    /// `phone:DEVICE`, despite forwards and do-not-disturb. No record stores it.
+    Phone(String),
+    /// `phones:USER`: the same for all devices of a user.
+    Phones(String),
 }
 
 impl Destination {
@@ -47,6 +51,8 @@ impl Destination {
             Some(("mailbox", user)) => Self::Mailbox(user.to_owned()),
             Some(("forward", number)) => Self::Forward(number.to_owned()),
             Some(("announcement", sound)) => Self::Announcement(sound.to_owned()),
+            Some(("phone", device)) => Self::Phone(device.to_owned()),
+            Some(("phones", user)) => Self::Phones(user.to_owned()),
             Some((kind, id)) if let Some(schema) = Self::kinds().find(|name| *name == kind) => {
                 Self::Record(RecordRef::new(schema, id))
             }
@@ -72,6 +78,8 @@ impl Destination {
             Self::Closed => CLOSED.to_owned(),
             Self::Announcement(sound) => format!("announcement:{sound}"),
             Self::Record(record) => format!("{}:{}", record.kind, record.id),
+            Self::Phone(device) => format!("phone:{device}"),
+            Self::Phones(user) => format!("phones:{user}"),
         }
     }
 
@@ -141,6 +149,8 @@ impl Destination {
         let (exists, remedy) = match self {
             // The administrator's dialplan may know the number.
             Self::Closed | Self::Number(_) => return Ok(None),
+            // The planner finds nobody registered.
+            Self::Phone(_) | Self::Phones(_) => return Ok(None),
             Self::Internal(name) => {
                 let holder = view.record_of_number(&Number::stored(name.clone()))?;
                 let is_open = holder.is_some_and(|to| Self::kinds().any(|kind| kind == to.kind));
@@ -169,6 +179,8 @@ impl fmt::Display for Destination {
             Self::Closed => f.write_str("an announcement"),
             Self::Announcement(sound) => write!(f, "the announcement {sound}"),
             Self::Record(record) => record.fmt(f),
+            Self::Phone(device) => write!(f, "the device {device}"),
+            Self::Phones(user) => write!(f, "the devices of {user}"),
         }
     }
 }

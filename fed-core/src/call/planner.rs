@@ -5,8 +5,8 @@ use super::service::{Service, ServiceCall};
 use super::{Action, Call, Destination, Origin, Plan, Step};
 use crate::features::class::{Feature, permits};
 use crate::features::codes::Code;
-use crate::features::outbound;
-use crate::ids::{NodeId, Number, UserId};
+use crate::features::{outbound, site};
+use crate::ids::{DeviceId, NodeId, Number, UserId};
 use crate::kinds::{self, Owner, RecordRef};
 use crate::kv::StoreError;
 use crate::map::MapView;
@@ -135,7 +135,13 @@ impl Planner<'_> {
         }
         match origin {
             Origin::Inbound | Origin::Overflow => self.send(&Destination::parse(dialled), None, None),
-            _ => self.dial(dialled, None),
+            _ => match site::expand(self.view, self.call)? {
+                Some(full) => {
+                    self.explain(format!("{dialled} is short for {full} at the caller's site"));
+                    self.dial(&full, None)
+                }
+                None => self.dial(dialled, None),
+            },
         }
     }
 
@@ -155,6 +161,8 @@ impl Planner<'_> {
             Destination::Announcement(sound) => Ok(self.enter(Service::Announcement, sound, follows)),
             Destination::Closed => Ok(self.enter(Service::Closed, "", follows)),
             Destination::Record(record) => self.record(record, &record.id, follows),
+            Destination::Phone(device) => self.device(&DeviceId::stored(device.clone()), follows),
+            Destination::Phones(user) => self.all_devices(&UserId::stored(user.clone()), follows),
         }
     }
 

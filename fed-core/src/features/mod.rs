@@ -15,6 +15,7 @@ pub(crate) mod queue;
 pub(crate) mod reconnect;
 pub(crate) mod room;
 pub(crate) mod schedule;
+pub mod site;
 pub(crate) mod sound;
 pub(crate) mod texts;
 pub(crate) mod trunk;
@@ -48,6 +49,8 @@ pub(crate) fn registry() -> Vec<Schema> {
         Schema::new::<trunk::Trunk>(),
         Schema::new::<outbound::OutboundRoute>(),
         Schema::new::<inbound::InboundRoute>(),
+        Schema::new::<site::Site>(),
+        Schema::new::<site::Location>(),
         Schema::new::<voicemail::VoiceMessage>(),
         Schema::new::<voicemail::VoicemailReceipts>(),
         Schema::new::<crate::call::hosting::HostReturns>(),

@@ -136,7 +136,7 @@ impl Projection {
             None => {}
         }
         let record = match Destination::parse(name) {
-            Destination::Mailbox(user) => return Ok(vec![user]),
+            Destination::Mailbox(name) | Destination::Phone(name) | Destination::Phones(name) => return Ok(vec![name]),
             to => to.target(view)?,
         };
         let links = record

@@ -24,6 +24,7 @@ mod presence;
 mod routing;
 mod sealing;
 mod services;
+mod sites;
 mod store;
 mod tokens;
 mod trunks;

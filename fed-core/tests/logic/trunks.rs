@@ -14,7 +14,7 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 /// Stores a record, with all the checks of the API.
-fn put(map: &mut Federation, kind: &str, id: &str, body: Value) -> Result<(), String> {
+pub(crate) fn put(map: &mut Federation, kind: &str, id: &str, body: Value) -> Result<(), String> {
     let command = named(kind)
         .unwrap()
         .put(id, &body.to_string(), Expect::Any)
@@ -37,7 +37,7 @@ fn put_node(map: &mut Federation, node: Node) {
 }
 
 /// Three nodes; the trunks `a` at the first, `b` at the second, and `all`, which registers.
-fn office() -> Federation {
+pub(crate) fn office() -> Federation {
     let mut map = Federation::of(3);
     map.provision("alice", &["1001"]);
     put(&mut map, "provider", "p", json!({"host": "192.0.2.1"})).unwrap();
@@ -68,7 +68,7 @@ fn attempts(map: &Federation, here: u64, dialled: &str, seed: u64) -> Vec<String
         .collect()
 }
 
-fn explain(map: &Federation, actor: Option<&str>, origin: Origin, dialled: &str) -> String {
+pub(crate) fn explain(map: &Federation, actor: Option<&str>, origin: Origin, dialled: &str) -> String {
     let caller = Caller::default();
     let mut call = Call::new(NodeId(1), &caller, dialled);
     (call.actor, call.origin) = (actor.map(device_id), origin);

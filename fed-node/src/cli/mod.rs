@@ -20,6 +20,7 @@ mod ready;
 mod records;
 mod reference;
 mod sheet;
+mod sites;
 mod views;
 
 pub use crate::compat::in_cli::*;

@@ -1,10 +1,11 @@
 //! What commands print: JSON with stable names, tables in the same order. No digest is in any of it.
 
+use fed_core::features::site::Sites;
 use fed_proto::client as pb;
 use serde::Serialize;
 
 use super::device_options::StoredOptions;
-use super::output::{Show, fields, table};
+use super::output::{Show, dynamic_table, fields, table};
 
 /// A user.
 #[derive(Debug, Clone, Serialize)]
@@ -179,6 +180,8 @@ pub(crate) struct BindingView {
     live: bool,
     user_agent: String,
     path: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    site: Option<String>,
     revision: u64,
 }
 
@@ -192,6 +195,7 @@ impl From<pb::Binding> for BindingView {
             live: binding.live,
             user_agent: binding.user_agent,
             path: binding.path,
+            site: None,
             revision: binding.revision,
         }
     }
@@ -217,20 +221,36 @@ fn places(devices: &[DeviceView]) -> String {
     if devices.iter().all(|device| device.bindings.is_empty()) {
         return "not registered".to_owned();
     }
-    table(
-        ["DEVICE", "NODE", "CONTACT", "STATE", "USER AGENT"],
-        devices.iter().flat_map(|device| &device.bindings).map(|binding| {
-            let state = if binding.live { "reachable" } else { "node down" };
-            let texts = [
-                &binding.device,
-                &binding.place(),
-                &binding.contact,
-                state,
-                &binding.user_agent,
-            ];
-            texts.map(|text: &str| text.to_owned())
-        }),
+    let bindings = || devices.iter().flat_map(|device| &device.bindings);
+    let columns = 5 + usize::from(bindings().any(|binding| binding.site.is_some()));
+    let cells = |texts: [&str; 6]| texts[..columns].iter().map(|text| (*text).to_owned()).collect();
+    let rows = bindings().map(|binding| {
+        let state = if binding.live { "reachable" } else { "node down" };
+        let site = binding.site.as_deref().unwrap_or_default();
+        cells([
+            &binding.device,
+            &binding.place(),
+            &binding.contact,
+            state,
+            &binding.user_agent,
+            site,
+        ])
+    });
+    dynamic_table(
+        cells(["DEVICE", "NODE", "CONTACT", "STATE", "USER AGENT", "SITE"]),
+        rows.collect(),
     )
+}
+
+impl DeviceView {
+    /// Fills in the site of each binding. `own` is the device's.
+    pub(crate) fn locate(&mut self, sites: &Sites, own: Option<&str>) {
+        for binding in &mut self.bindings {
+            binding.site = sites
+                .find(own, &binding.contact, &binding.node_name)
+                .map(|(id, _)| id.to_owned());
+        }
+    }
 }
 
 /// A user with its devices: `user show` and `where`.

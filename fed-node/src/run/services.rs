@@ -26,6 +26,7 @@ pub(super) fn new(
 /// Starts their background tasks.
 pub(super) fn start(services: &Arc<Services>, bridge: Option<&Bridge>, tasks: &mut JoinSet<()>) {
     crate::service::calls::serve(services);
+    crate::service::mail::serve(services);
     services.follow_selectively();
     tasks.spawn(services.clone().run(bridge));
 }

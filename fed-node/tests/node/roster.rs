@@ -178,6 +178,33 @@ fn a_short_file_is_checked_against_a_large_map() {
 }
 
 #[test]
+fn two_systems_with_the_same_extensions_are_imported_under_their_sites_prefixes() {
+    let federation = Federation::start(1);
+    let node = &federation.nodes[0];
+    let file = node.dir.join("users.csv");
+    let text = "user,numbers,password,forward_busy\n100,100 +4930100,secret-1,101\nbob,101,secret-2,5550100\n";
+    let import = |site: &str, text: &str| {
+        write_private(&file, text);
+        node.asks(&["user", "import", file.to_str().unwrap(), "--site", site])
+    };
+    node.asks(&["site", "add", "west"]).ok();
+    for (site, why) in [("nowhere", "does not exist"), ("west", "has no prefix")] {
+        let said = import(site, text);
+        assert!(said.code != 0 && said.err.contains(why), "{said:?}");
+    }
+    node.asks(&["site", "set", "west", "--prefix", "81"]).ok();
+    node.asks(&["site", "add", "east", "--prefix", "82"]).ok();
+    assert!(import("west", text).ok().err.contains("devices renamed"));
+    import("east", "user,numbers,password\n100,100,secret-3\n").ok();
+
+    let [first, bob, second] = ["81100", "bob", "82100"].map(|id| node.json(&["user", "show", id]));
+    assert_eq!(first["numbers"], serde_json::json!(["81100", "+4930100"]));
+    assert_eq!([&first["forward_busy"], &bob["forward_busy"]], ["81101", "5550100"]);
+    assert_eq!([&bob["numbers"][0], &second["numbers"][0]], ["81101", "82100"]);
+    assert_eq!(node.json(&["device", "show", "82100"])["auth_name"], "100");
+}
+
+#[test]
 fn on_a_terminal_a_bar_shows_how_far_the_import_is() {
     const CHANGES: u64 = 2_000;
     let federation = Federation::start(1);

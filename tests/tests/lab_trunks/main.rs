@@ -12,6 +12,7 @@ mod providers;
 #[path = "../lab_services/records.rs"]
 mod records;
 mod rehearsal;
+mod sites;
 #[allow(dead_code, reason = "lab_services uses all of it")]
 #[path = "../lab_services/support.rs"]
 mod support;
@@ -29,6 +30,7 @@ fn main() -> std::process::ExitCode {
         overload::CASES,
         emergency::DESTRUCTIVE,
         faults::CASES,
+        sites::CASES,
         // It replaces the lab's federation.
         rehearsal::CASES,
     ]

@@ -6,10 +6,13 @@ use fed_core::{
     trunks::Inbound,
 };
 
-use super::trunk::{Counted, Line, admit};
+use super::{
+    site,
+    trunk::{Counted, Line, admit},
+};
 use crate::{
     call::{Context, Ending, Feature, Result, Step, entry},
-    runtime::local_time,
+    runtime::{Services, local_time},
 };
 
 pub(super) const FEATURE: Feature =
@@ -40,9 +43,14 @@ async fn receive(cx: &mut Context<'_>) -> Result<Step> {
         // The provider gets the number back as it sent it, if the call is forwarded from this server.
         cx.set("__FED_RECEIVED", &caller).await?;
     }
-    let decided = destination(&cx.map().view(), &line, &did, &to)?;
+    let decided = destination(cx.services, &cx.map().view(), &line, &did, &to)?;
+    // A dispatcher's call back is counted, but not limited.
+    let limit = match decided {
+        Ok((Destination::Phone(_), _)) => 0,
+        _ => line.trunk.max_channels,
+    };
     Ok(match decided {
-        Ok((to, matched)) if admit(cx, Counted::Trunk, &line.id, line.trunk.max_channels).await? => {
+        Ok((to, matched)) if admit(cx, Counted::Trunk, &line.id, limit).await? => {
             if matched != did {
                 cx.set("CALLERID(dnid)", &matched).await?;
             }
@@ -59,6 +67,7 @@ async fn receive(cx: &mut Context<'_>) -> Result<Step> {
 /// The destination and its DID, from the user parts of the request URI and of `To` or the trunk's `did_header`. `Err`
 /// holds the reason for refusing the call.
 fn destination(
+    services: &Services,
     view: &MapView<'_>,
     line: &Line,
     requested: &str,
@@ -78,6 +87,9 @@ fn destination(
         now
     };
     for did in numbers {
+        if let Some(device) = site::called_back(services, view, did)? {
+            return Ok(Ok((Destination::Phone(device.into()), did.to_owned())));
+        }
         if let Some(Inbound { id, to, .. }) = Inbound::find(view, did, clock)? {
             return Ok(match to.fault(view)? {
                 None => Ok((to, did.to_owned())),

@@ -16,6 +16,7 @@ use fed_core::{
 pub use proxy::Gateway;
 pub(super) use variables::withdraw;
 
+use super::site::{self, Place};
 use crate::{
     call::{Context, Ending, Feature, Result, Step, Then, entry},
     runtime::link,
@@ -67,13 +68,21 @@ async fn place(cx: &mut Context<'_>) -> Result<Step> {
     };
     let seed = BuildHasherDefault::<DefaultHasher>::default().hash_one(cx.unique_id());
     let servers = Servers::read(&snapshot.view(), here)?;
+    let place = match outbound.emergency || outbound.route.prefer_site {
+        true => Place::of(&snapshot.view(), cx.device().as_ref(), here)?,
+        false => None,
+    };
+    if let Some(place) = place.as_ref().filter(|_| outbound.emergency && tried == 0) {
+        site::report(cx.services, place.emergency(&cx.argument));
+    }
+    let outbound = outbound.at(place.as_ref().map(|place| &place.site));
     let attempts = outbound.forwarded_attempts(&snapshot.view(), &servers, &caller, &origin, seed)?;
     let then = Then::ask(if cx.handler == TRUSTED { TRUSTED } else { CHECKED }, Ending::FAILED);
     for (index, attempt) in attempts.iter().enumerate().skip(tried) {
         if !cx.router.still_silent([attempt.node].into_iter()).await.is_empty() {
             continue;
         }
-        let argument = line_argument(&outbound, attempt);
+        let argument = line_argument(&outbound, attempt, place.as_ref());
         cx.set("FED_ATTEMPT", &(index + 1).to_string()).await?;
         let silent = cx.router.silent();
         if attempts[index..]
@@ -170,9 +179,11 @@ fn drop_repeat<T>(attempts: &mut Vec<T>, trunk: impl Fn(&T) -> &str) -> bool {
 }
 
 /// `trunk~route~number~caller ID`, without a route in an emergency. A number for `Diversion` may follow.
-fn line_argument(outbound: &Outbound, attempt: &Attempt) -> String {
+fn line_argument(outbound: &Outbound, attempt: &Attempt, place: Option<&Place>) -> String {
     let route = if outbound.emergency { "" } else { &outbound.id };
-    let caller_id = attempt.caller_id.as_deref().unwrap_or_default();
+    let caller_id = attempt
+        .presents(place.and_then(Place::own_callback))
+        .unwrap_or_default();
     let diversion = String::from_iter(attempt.diverted_by.iter().map(|by| format!("~{by}")));
     format!("{}~{route}~{}~{caller_id}{diversion}", attempt.trunk, attempt.number)
 }

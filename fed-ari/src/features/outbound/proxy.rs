@@ -20,6 +20,7 @@ use fed_core::{
 use super::{drop_repeat, line_argument};
 use crate::{
     call::{READ_BUDGET, Router},
+    features::site::{self, Place},
     port::{MapPort, fresh_or_stale},
 };
 
@@ -59,11 +60,16 @@ impl Gateway {
         let Some((number, outbound, caller)) = decide(&snapshot.view(), port.here(), device, dialled)? else {
             return Ok(None);
         };
+        let place = Place::of(&snapshot.view(), Some(device), port.here())?;
+        if let Some((services, place)) = router.services.get().zip(place.as_ref()).filter(|_| outbound.emergency) {
+            site::report(services, place.emergency(&number));
+        }
         if outbound.emergency
-            && let Some(relays) = Self::for_emergencies(port, router).await?.remove(&number)
+            && let Some(relays) = Self::for_place(port, router, place.as_ref()).await?.remove(&number)
         {
             return Ok(Some(relays));
         }
+        let outbound = outbound.at(place.as_ref().map(|place| &place.site));
         let (servers, seed) = (
             Servers::read(&snapshot.view(), port.here())?,
             RandomState::new().hash_one(0),
@@ -73,7 +79,7 @@ impl Gateway {
             Vec::new(),
         );
         for (earlier, attempt) in (0..).zip(attempts) {
-            let target = format!("fed-line/{}/", line_argument(&outbound, &attempt));
+            let target = format!("fed-line/{}/", line_argument(&outbound, &attempt, place.as_ref()));
             match router.service_leg(attempt.node, &target, earlier * ATTEMPT_S).await {
                 Ok(dial) => gateways.extend(Self::new(&dial, format!("X-Fed-Service: {target}"))),
                 Err(error) => tracing::warn!(trunk = attempt.trunk, %error, "trunk skipped"),
@@ -90,16 +96,28 @@ impl Gateway {
         port: &dyn MapPort,
         router: &Router,
     ) -> Result<BTreeMap<String, Vec<Self>>, StoreError> {
+        let place = Place::of(&port.local().view(), None, port.here())?;
+        Self::for_place(port, router, place.as_ref()).await
+    }
+
+    async fn for_place(
+        port: &dyn MapPort,
+        router: &Router,
+        place: Option<&Place>,
+    ) -> Result<BTreeMap<String, Vec<Self>>, StoreError> {
+        let suffix = |place: &Place| format!("/{}/{}", place.id, place.own_callback().unwrap_or_default());
+        let suffix = place.map(suffix).unwrap_or_default();
         let (snapshot, mut all) = (port.local(), BTreeMap::new());
         let servers = Servers::read(&snapshot.view(), port.here())?;
         let routes = emergency_routes(&snapshot.view())?;
         for (number, outbound) in routes {
+            let outbound = outbound.at(place.map(|place| &place.site));
             let (mut attempts, mut gateways) = (outbound.attempts(&snapshot.view(), &servers, "", 0)?, Vec::new());
             while attempts.len() > EMERGENCY_ATTEMPTS && drop_repeat(&mut attempts, |attempt| &attempt.trunk) {}
             // At first each gateway gives up early on a provider that makes no progress. Then each may take its time.
             let quick = attempts.iter().filter(|_| attempts.len() > 1).zip(repeat("quick"));
             for (attempt, haste) in quick.chain(attempts.iter().zip(repeat(""))) {
-                let header = format!("X-Fed-Relay: emergency/{}/{number}/{haste}", attempt.trunk);
+                let header = format!("X-Fed-Relay: emergency/{}/{number}/{haste}{suffix}", attempt.trunk);
                 let dial = router.relay_leg(attempt.node).await?;
                 gateways.extend(dial.and_then(|dial| Self::new(&dial, header)));
             }

@@ -6,6 +6,7 @@ use std::{
 };
 
 use fed_core::{
+    features::site::Sites,
     ids::NodeId,
     kinds::{Schema, Trunk},
     kv::StoreError,
@@ -19,7 +20,10 @@ use crate::{
     ami::{Action, Ami, AmiError},
     call::Router,
     classic::ROUTES,
-    features::trunk::{Line, RECHECK, matters, read},
+    features::{
+        site,
+        trunk::{Line, RECHECK, matters, read},
+    },
     limits::split_list,
     port::MapPort,
     runtime::{Fault, Follower, Services},
@@ -41,57 +45,95 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(400);
 
 type Values = BTreeMap<String, String>;
 
+fn list(items: &[String]) -> String {
+    split_list(&items.join("&"), LONGEST).0.to_owned()
+}
+
 async fn render(port: &dyn MapPort, router: &Router) -> Result<Values, StoreError> {
-    let (snapshot, mut values) = (port.local(), Values::new());
-    if snapshot.view().record_count(Schema::of::<Trunk>())? == 0 {
-        return Ok(values);
+    let snapshot = port.local();
+    let sites = Sites::read(&snapshot.view())?;
+    let mut values = site::variables(&snapshot.view(), &sites, port.here())?;
+    if snapshot.view().record_count(Schema::of::<Trunk>())? > 0 {
+        let servers = Servers::read(&snapshot.view(), port.here())?;
+        let mut relays = Vec::new();
+        for node in servers.others().into_iter().take(RELAYS) {
+            relays.extend(router.relay_leg(node.id).await?);
+        }
+        values.insert("FED_RELAYS".to_owned(), list(&relays));
+        values.insert("FED_RELAY_KEY".to_owned(), router.relay_key()?);
+        let regex = outbound_regex(&snapshot.view(), LONGEST)?;
+        if !regex.is_empty() {
+            values.insert("FED_OUTBOUND".to_owned(), format!("|{regex}"));
+        }
+        let wait = snapshot.view().setting(EMERGENCY_PROGRESS_TIMEOUT)?;
+        let wait = wait
+            .as_ref()
+            .map_or(DEFAULT_EMERGENCY_PROGRESS_TIMEOUT, |set| set.value.as_str());
+        values.insert("FED_EMERGENCY_WAIT".to_owned(), wait.to_owned());
+        values.extend(emergency_legs(port, router, &servers, &sites).await?);
     }
-    let list = |items: Vec<String>| split_list(&items.join("&"), LONGEST).0.to_owned();
-    let servers = Servers::read(&snapshot.view(), port.here())?;
-    let mut relays = Vec::new();
-    for node in servers.others().into_iter().take(RELAYS) {
-        relays.extend(router.relay_leg(node.id).await?);
-    }
-    values.insert("FED_RELAYS".to_owned(), list(relays));
-    values.insert("FED_RELAY_KEY".to_owned(), router.relay_key()?);
-    let regex = outbound_regex(&snapshot.view(), LONGEST)?;
-    if !regex.is_empty() {
-        values.insert("FED_OUTBOUND".to_owned(), format!("|{regex}"));
-    }
-    let wait = snapshot.view().setting(EMERGENCY_PROGRESS_TIMEOUT)?;
-    let wait = wait
-        .as_ref()
-        .map_or(DEFAULT_EMERGENCY_PROGRESS_TIMEOUT, |set| set.value.as_str());
-    values.insert("FED_EMERGENCY_WAIT".to_owned(), wait.to_owned());
-    let mut routes = Vec::new();
+    values.extend(name_lists(&values));
+    Ok(values)
+}
+
+/// The legs of each emergency number, for callers without a site and for those of each site.
+async fn emergency_legs(
+    port: &dyn MapPort,
+    router: &Router,
+    servers: &Servers,
+    sites: &Sites,
+) -> Result<Values, StoreError> {
+    let (snapshot, mut routes) = (port.local(), Vec::new());
     for (dialled, outbound) in emergency_routes(&snapshot.view())? {
-        let attempts = outbound.attempts(&snapshot.view(), &servers, "", 0)?;
-        routes.push((dialled, outbound.number, attempts));
+        let of_sites = sites.iter().map(|(id, site)| (format!("~{id}"), Some(site)));
+        for (suffix, site) in of_sites.chain([(String::new(), None)]) {
+            let attempts = outbound.clone().at(site).attempts(&snapshot.view(), servers, "", 0)?;
+            routes.push((format!("FED_SOS_{dialled}{suffix}"), outbound.number.clone(), attempts));
+        }
     }
-    let nodes = routes
-        .iter()
-        .flat_map(|(.., attempts)| attempts)
-        .map(|attempt| attempt.node);
-    let dead = dead(port, nodes.collect()).await;
-    for (dialled, number, mut attempts) in routes {
+    let attempts = routes.iter().flat_map(|(.., attempts)| attempts);
+    let (nodes, mut relays) = (BTreeSet::from_iter(attempts.map(|of| of.node)), BTreeMap::new());
+    for node in nodes.iter().filter(|node| **node != port.here()) {
+        relays.insert(*node, router.relay_leg(*node).await?);
+    }
+    let (dead, mut values) = (dead(port, nodes).await, Values::new());
+    for (name, number, mut attempts) in routes {
         attempts.sort_by_key(|attempt| dead.contains(&attempt.node));
         let mut legs = Vec::new();
         for attempt in attempts {
             let both = |line: Line| format!("{}|{}", line.dial_string(&number), line.forced_dial_string(&number));
-            let (kind, leg) = match attempt.node == port.here() {
-                true => ("local", Line::find(port, &attempt.trunk)?.map(both)),
-                false => ("relay", router.relay_leg(attempt.node).await?),
+            let (kind, leg) = match relays.get(&attempt.node) {
+                None => ("local", Line::find(port, &attempt.trunk)?.map(both)),
+                Some(leg) => ("relay", leg.clone()),
             };
+            let mark = if attempt.takes_callback { "~" } else { "" };
             let caller_id = attempt.caller_id.unwrap_or_default();
-            legs.extend(leg.map(|leg| format!("{kind}|{}|{caller_id}|{leg}", attempt.trunk)));
+            legs.extend(leg.map(|leg| format!("{kind}|{}|{mark}{caller_id}|{leg}", attempt.trunk)));
         }
         while legs.join("&").len() > LONGEST && drop_repeat(&mut legs, |leg| leg.split('|').nth(1).unwrap_or_default())
         {
         }
-        values.insert(format!("FED_SOS_{dialled}"), list(legs));
+        values.insert(name, list(&legs));
     }
-    values.insert(NAMES.to_owned(), list(values.keys().cloned().collect()));
     Ok(values)
+}
+
+/// [`NAMES`], and as many further lists as the names need. Each list begins with the name of the next.
+fn name_lists(values: &Values) -> Values {
+    let (all, mut lists) = (Vec::from_iter(values.keys().cloned()).join("&"), Values::new());
+    let (mut name, mut rest) = (NAMES.to_owned(), all.as_str());
+    while !rest.is_empty() {
+        let next = format!("{NAMES}_{}", lists.len() + 1);
+        let names;
+        (names, rest) = split_list(rest, LONGEST - next.len() - 1);
+        let link = if rest.is_empty() {
+            String::new()
+        } else {
+            format!("{next}&")
+        };
+        lists.insert(std::mem::replace(&mut name, next), link + names);
+    }
+    lists
 }
 
 /// The nodes whose server is down. One without a session may have lost only its fed-node, and then still relays.
@@ -131,12 +173,19 @@ impl Variables {
             return Ok(());
         }
         // A reload with `clearglobalvars` removes them all.
-        let names = read(ami, NAMES).await?;
+        let mut names = read(ami, NAMES).await?;
         let written = self.0.take().filter(|_| !names.is_empty()).unwrap_or_default();
+        for next in (1..).map(|count| format!("{NAMES}_{count}")) {
+            if !written.is_empty() || !names.split('&').any(|name| name == next) {
+                break;
+            }
+            names = format!("{names}&{}", read(ami, &next).await?);
+        }
         let mut changes = Values::new();
         if !names.is_empty() {
             let old = names
                 .split('&')
+                .filter(|name| !name.is_empty())
                 .chain([NAMES])
                 .chain(written.keys().map(String::as_str));
             changes.extend(old.map(|name| (name.to_owned(), String::new())));
@@ -178,4 +227,24 @@ pub(super) async fn keep(services: &Services, router: &Router) -> Result<(), Fau
 
 pub(crate) async fn withdraw(ami: &Ami) -> Result<(), Fault> {
     Ok(Variables::default().sync(ami, BTreeMap::new()).await?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_variable_is_listed_however_many_there_are() {
+        let values = Values::from_iter((0..500).map(|n| (format!("FED_NET_{n}"), String::new())));
+        let (lists, mut listed, mut due) = (name_lists(&values), Vec::new(), vec![NAMES]);
+        while let Some(name) = due.pop() {
+            match lists.get(name) {
+                Some(list) => due.extend(list.split('&')),
+                None => listed.push(name),
+            }
+        }
+        listed.sort_unstable();
+        assert!(values.keys().eq(listed));
+        assert!(lists.values().all(|list| list.len() <= LONGEST));
+    }
 }

@@ -7,6 +7,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use data_encoding::BASE64;
 use fed_core::{
     ids::{DeviceId, Number},
+    records::Binding,
     services::route_text,
 };
 use futures::future::join_all;
@@ -90,7 +91,11 @@ async fn relay(services: &Services, message: &Received) -> Result<(), Fault> {
         .ok_or("the text is empty, too long or not UTF-8")?;
     let snapshot = fresh_for(&*services.port, message.to.as_str(), READ_BUDGET).await;
     let (from, bindings) = route_text(&snapshot.view(), &message.sender, message.to.as_str())?;
-    let from = Number::new(from)?;
+    send(services, &Number::new(from)?, bindings, body).await
+}
+
+/// Succeeds if any of the registrations' servers has sent the text.
+pub(super) async fn send(services: &Services, from: &Number, bindings: Vec<Binding>, body: &str) -> Result<(), Fault> {
     let targets: BTreeSet<_> = bindings
         .into_iter()
         .map(|binding| (binding.node, binding.device))
@@ -100,7 +105,7 @@ async fn relay(services: &Services, message: &Received) -> Result<(), Fault> {
         let delivery = Delivery {
             device,
             from: from.clone(),
-            body: body.clone(),
+            body: body.to_owned(),
         };
         requests.push(async move { services.peers.request_json(node, SERVICE, &delivery, TIMEOUT).await });
     }

@@ -16,6 +16,7 @@ use std::{
 
 use fed_core::{
     event::Change,
+    features::site::Site,
     kinds::{Kind, OutboundRoute, Provider, Trunk},
     services::{EMERGENCY_NUMBERS, EMERGENCY_PROGRESS_TIMEOUT},
 };
@@ -102,7 +103,7 @@ pub(super) fn matters(change: &Change) -> bool {
     let is_setting = matches!(change, Change::SettingPut { key } | Change::SettingDeleted { key }
         if [EMERGENCY_NUMBERS, EMERGENCY_PROGRESS_TIMEOUT].contains(&key.as_str()));
     is_setting
-        || Follower::is_of(change, &[Provider::NAME, Trunk::NAME, OutboundRoute::NAME])
+        || Follower::is_of(change, &[Provider::NAME, Trunk::NAME, OutboundRoute::NAME, Site::NAME])
         || Follower::moves_hosts(change)
 }
 

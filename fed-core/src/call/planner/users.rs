@@ -10,6 +10,9 @@ use crate::kv::StoreError;
 use crate::records::{Forwards, RingStrategy, User};
 use crate::route::{Cause, Place, StageCondition, Target, places_of};
 
+/// Seconds for which [`Destination::Phones`](crate::call::Destination::Phones) rings.
+const ALERT_RING_S: u16 = 60;
+
 impl Planner<'_> {
     pub(crate) fn existing_user(&self, id: &UserId) -> Result<User, StoreError> {
         let user = self.view.user(id)?.map(|user| user.value);
@@ -155,6 +158,17 @@ impl Planner<'_> {
             .ok_or_else(|| StoreError::Inconsistent(format!("device {id} is registered but has no user")))?;
         self.ring(targets, timeout_s, follows)?;
         Ok(Ok(()))
+    }
+
+    pub(super) fn all_devices(&mut self, id: &UserId, follows: Follows) -> Decided {
+        let mut targets = Vec::new();
+        for device in self.view.device_ids_of(id)? {
+            targets.extend(self.targets(&device)?);
+        }
+        if targets.is_empty() {
+            return Ok(Err(Cause::Offline));
+        }
+        self.ring(targets, ALERT_RING_S, follows).map(|_| Ok(()))
     }
 
     /// Adds a step and returns its index.

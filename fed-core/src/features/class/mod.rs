@@ -149,7 +149,8 @@ pub fn admit(view: &MapView<'_>, call: &Call<'_>) -> Result<Option<Verdict>, Sto
         .live
         .filter(|_| call.origin == Origin::Dialled)
         .map_or(0, |live| live.calls(&user.id));
-    check(view, &user, call.dialled, call.origin, calls)
+    let full = super::site::expand(view, call)?;
+    check(view, &user, full.as_deref().unwrap_or(call.dialled), call.origin, calls)
 }
 
 /// `Err` holds the reason for which the user's class bars this forward.

@@ -3,7 +3,7 @@
 mod plan;
 mod record;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -12,6 +12,7 @@ pub use record::OutboundRoute;
 
 use super::class::emergency_numbers;
 use super::codes::Code;
+use super::site::{Site, Sites};
 use super::trunk::{Index, Servers, Shape, caller_id_key, fill, rewrite};
 use crate::ids::{NodeId, Number};
 use crate::kinds::{InboundRoute, Trunk, rules};
@@ -38,7 +39,7 @@ const SHORTEST_OUTSIDE: usize = 7;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Outbound {
-    /// The route's id.
+    /// The route's id; empty for an emergency number that only the sites route.
     pub id: String,
     /// The route.
     pub route: OutboundRoute,
@@ -48,6 +49,8 @@ pub struct Outbound {
     pub number: String,
     /// Whether the dialled number is an emergency number.
     pub emergency: bool,
+    /// The caller's, if it is known.
+    site: Option<Site>,
 }
 
 /// One way to place a call.
@@ -64,6 +67,16 @@ pub struct Attempt {
     pub number: String,
     /// The number for the `Diversion` header of a forwarded outside call.
     pub diverted_by: Option<String>,
+    /// Whether the phone's own callback number, if it has one, replaces the caller ID.
+    pub takes_callback: bool,
+}
+
+impl Attempt {
+    /// The caller ID for a phone with this callback number of its own.
+    #[must_use]
+    pub fn presents<'a>(&'a self, callback: Option<&'a str>) -> Option<&'a str> {
+        callback.filter(|_| self.takes_callback).or(self.caller_id.as_deref())
+    }
 }
 
 impl Outbound {
@@ -74,7 +87,7 @@ impl Outbound {
     pub fn find(view: &MapView<'_>, dialled: &str) -> Result<Option<Self>, StoreError> {
         let dialled = dialled.replace(['-', '.'], "");
         let Some((shape, id)) = Index::Outbound.find(view, &dialled)? else {
-            return Ok(None);
+            return Self::of_sites(view, dialled);
         };
         let route: OutboundRoute = view.record_or_default(&id)?;
         let prepend = route.prepend.as_deref().unwrap_or_default();
@@ -95,7 +108,50 @@ impl Outbound {
             pattern: shape.text(),
             number,
             emergency,
+            site: None,
         }))
+    }
+
+    /// An emergency number without a route of its own uses the sites' trunks.
+    fn of_sites(view: &MapView<'_>, number: String) -> Result<Option<Self>, StoreError> {
+        let trunk = trunks_of_sites(view)?;
+        if trunk.is_empty() {
+            return Ok(None);
+        }
+        Ok(emergency_numbers(view)?.find(&number).map(|pattern| Self {
+            id: String::new(),
+            route: OutboundRoute {
+                trunk,
+                ..OutboundRoute::default()
+            },
+            pattern: pattern.to_owned(),
+            number: number.clone(),
+            emergency: true,
+            site: None,
+        }))
+    }
+
+    /// The same for a caller at this site.
+    #[must_use]
+    pub fn at(self, site: Option<&Site>) -> Self {
+        Self {
+            site: site.cloned(),
+            ..self
+        }
+    }
+
+    /// The site's emergency trunks, if they apply.
+    fn own_trunks(&self) -> &[String] {
+        let site = self.site.as_ref().filter(|_| self.emergency);
+        site.map_or(&[], |site| &site.emergency_trunk)
+    }
+
+    /// Each trunk that the call may use, as (position, id, weight).
+    fn shares(&self) -> impl Iterator<Item = (usize, &str, u16)> {
+        let own = self.own_trunks();
+        let others = self.route.shares().filter(|(_, id, _)| own.iter().all(|own| own != id));
+        let own = own.iter().enumerate().map(|(position, id)| (position, id.as_str(), 1));
+        own.chain(others)
     }
 
     /// What to try, in order, for the user with the id or number `caller`. `seed` decides among weighted trunks.
@@ -130,21 +186,36 @@ impl Outbound {
             && !is_internal(view, origin)?;
         let presented = self.caller_id(view, caller)?;
         let mut ranked = Vec::new();
-        for (position, id, weight) in self.route.shares() {
+        for (position, id, weight) in self.shares() {
             let Some(trunk) = view.sealed_record::<Trunk>(id)? else {
                 continue;
             };
             let main = trunk.value.caller_id.clone();
+            let is_own = match (&self.site, self.emergency) {
+                (Some(site), false) => self.route.prefer_site && site.owns(id, &trunk.value),
+                _ => self.own_trunks().iter().any(|own| own == id),
+            };
+            // Without a trunk of the site, the nearest comes first.
+            let by_distance = self.emergency && !is_own;
+            let remoteness = if by_distance {
+                servers.remoteness(&trunk.value)
+            } else {
+                0
+            };
             // Emergency services locate the caller by the trunk's number.
-            let (site, caller_id) = match self.emergency {
-                true => (servers.remoteness(&trunk.value), main.or(presented.clone())),
-                false => (0, presented.clone().or(main)),
+            let caller_id = match self.emergency {
+                true => main.or(presented.clone()),
+                false => presented.clone().or(main),
             };
             let shown = |number: &str| rewrite::apply(&trunk.value.rewrite_caller_id, number);
             let (caller_id, diverted_by) = match caller_id.as_deref().map(shown) {
                 Some(own) if is_outside && trunk.value.diversion => (Some(shown(origin)), Some(own)),
                 own => (own, None),
             };
+            // Another site's provider may refuse a number that is not its own.
+            let located = self.site.as_ref();
+            let located = located.filter(|site| self.emergency && (is_own || site.emergency_trunk.is_empty()));
+            let caller_id = located.and_then(|site| site.callback.clone()).or(caller_id);
             let number = match self.emergency {
                 true => self.number.clone(),
                 false => rewrite::apply(&trunk.value.rewrite_number, &self.number),
@@ -162,12 +233,14 @@ impl Outbound {
                     caller_id: caller_id.clone(),
                     number: number.clone(),
                     diverted_by: diverted_by.clone(),
+                    takes_callback: located.is_some(),
                 };
-                let is_relayed = self.emergency && node.id != servers.here;
+                let is_relayed = by_distance && node.id != servers.here;
                 ranked.push((
                     (
                         round >= NODES_PER_TRUNK,
-                        site,
+                        !is_own,
+                        remoteness,
                         round,
                         is_relayed,
                         position,
@@ -222,6 +295,13 @@ impl Outbound {
 fn draw(id: &str, weight: u16, seed: u64) -> u64 {
     let uniform = xxh3_64_with_seed(id.as_bytes(), seed) as f64 / u64::MAX as f64;
     (-uniform.ln() / f64::from(weight) * 1e12) as u64
+}
+
+/// The first emergency trunk of each site, as many as a route can have.
+pub(crate) fn trunks_of_sites(view: &MapView<'_>) -> Result<Vec<String>, StoreError> {
+    let sites = Sites::read(view)?;
+    let first = BTreeSet::from_iter(sites.iter().filter_map(|(_, site)| site.emergency_trunk.first()));
+    Ok(first.into_iter().take(record::MOST_TRUNKS).cloned().collect())
 }
 
 /// Whether the federation itself takes calls to this number, before any outbound route.

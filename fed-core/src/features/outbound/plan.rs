@@ -4,6 +4,7 @@ use super::Outbound;
 use crate::call::actor::authorize;
 use crate::call::service::Service;
 use crate::call::{Action, Decided, Follows, Origin, Planner};
+use crate::features::site::{Location, Sites};
 use crate::features::trunk::Servers;
 use crate::ids::Number;
 use crate::kinds::Trunk;
@@ -29,6 +30,12 @@ pub(crate) fn dial(planner: &mut Planner<'_>, dialled: &str, follows: Follows) -
         return Ok(Err(Cause::UnknownUser));
     };
     let user = authorize(planner.view, planner.call)?;
+    let sites = Sites::read(planner.view)?;
+    let site = sites.of_caller(planner.view, planner.call.actor.as_ref(), planner.call.here)?;
+    if let Some((id, _)) = site.filter(|_| outbound.emergency || outbound.route.prefer_site) {
+        planner.explain(format!("the caller is at site {id}"));
+    }
+    let outbound = outbound.at(site.map(|(_, site)| site));
     let has_trunk = explain_trunks(planner, &outbound, user.as_ref().map_or("", |user| user.as_str()))?;
     Ok(match user {
         Err(reason) if !outbound.emergency => planner.bar(reason, follows),
@@ -76,9 +83,10 @@ fn explain_trunks(planner: &mut Planner<'_>, outbound: &Outbound, caller: &str) 
         route,
         ..
     } = outbound;
-    planner.explain(format!(
-        "outbound-route {id} matches by the pattern {pattern} and sends {number}"
-    ));
+    planner.explain(match id.is_empty() {
+        true => format!("no outbound route matches the emergency number {number}: the sites' trunks carry it"),
+        false => format!("outbound-route {id} matches by the pattern {pattern} and sends {number}"),
+    });
     if outbound.emergency {
         planner.explain("emergency call: this site's trunks come first, and no limit applies".to_owned());
     }
@@ -97,7 +105,7 @@ fn explain_trunks(planner: &mut Planner<'_>, outbound: &Outbound, caller: &str) 
         caller,
         0,
     )?;
-    for (_, trunk, _) in route.shares() {
+    for (_, trunk, _) in outbound.shares() {
         if attempts.iter().all(|attempt| attempt.trunk != trunk) {
             let why = match planner.view.sealed_record::<Trunk>(trunk)? {
                 Some(trunk) if trunk.value.disabled => "it is disabled",
@@ -106,11 +114,11 @@ fn explain_trunks(planner: &mut Planner<'_>, outbound: &Outbound, caller: &str) 
             planner.explain(format!("trunk {trunk} is skipped: {why}"));
         }
     }
+    let location = planner.call.actor.as_ref().map(|id| Location::of(planner.view, id));
+    let callback = location.transpose()?.flatten().and_then(|location| location.callback);
     for (count, attempt) in (1..).zip(&attempts) {
-        let (node, caller_id) = (
-            planner.node_name(attempt.node)?,
-            attempt.caller_id.as_deref().unwrap_or("unchanged"),
-        );
+        let node = planner.node_name(attempt.node)?;
+        let caller_id = attempt.presents(callback.as_deref()).unwrap_or("unchanged");
         let rewritten = (attempt.number != *number).then(|| format!(", as {}", attempt.number));
         planner.explain(format!(
             "attempt {count}: trunk {} at {node}, caller ID {caller_id}{}",

@@ -4,10 +4,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::call::{Check, Objection};
 use crate::features::trunk::Index;
-use crate::kinds::FieldType::{Integer, List, Text};
+use crate::kinds::FieldType::{Boolean, Integer, List, Text};
 use crate::kinds::{Access, Field, InvalidField, Kind, Provider, RecordRef, Trunk, rules};
 
-const MOST_TRUNKS: usize = 8;
+pub(super) const MOST_TRUNKS: usize = 8;
 
 /// The trunks for the numbers that match its patterns.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +26,8 @@ pub struct OutboundRoute {
     pub caller_id: Option<String>,
     /// Simultaneous calls in the whole federation; 0 is unlimited.
     pub max_channels: u64,
+    /// Whether the trunks of the caller's site come first.
+    pub prefer_site: bool,
 }
 
 impl OutboundRoute {
@@ -66,10 +68,16 @@ impl Kind for OutboundRoute {
             7,
             "Simultaneous calls in the federation (default 0: unlimited)",
         ),
+        Field::new(
+            "prefer_site",
+            Boolean,
+            crate::features::site::LEVEL,
+            "Try the trunks of the caller's site first",
+        ),
     ];
     const EXAMPLE: &'static str = concat!(
-        r#"{"caller_id":"+120255501XX","max_channels":5,"pattern":["9NXXNXXXXXX"],"prepend":"+1","strip":1,"#,
-        r#""trunk":["example"]}"#
+        r#"{"caller_id":"+120255501XX","max_channels":5,"pattern":["9NXXNXXXXXX"],"prefer_site":true,"#,
+        r#""prepend":"+1","strip":1,"trunk":["example"]}"#
     );
 
     fn validate(&self) -> Result<(), InvalidField> {

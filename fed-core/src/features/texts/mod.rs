@@ -1,7 +1,7 @@
 //! Where a text message goes.
 
 use super::class::{Feature, permits};
-use crate::ids::DeviceId;
+use crate::ids::{DeviceId, NodeId};
 use crate::kv::StoreError;
 use crate::map::MapView;
 use crate::records::Binding;
@@ -39,7 +39,9 @@ pub fn route_text(
     if !permits(view, &user, Feature::Message)? {
         return Err(Undeliverable::Forbidden);
     }
-    let devices = match resolve(view, dialled)?.ok_or(Undeliverable::Unknown)? {
+    // No node is preferred among the sender's registrations.
+    let full = super::site::expand_for(view, sender, NodeId::default(), dialled)?;
+    let devices = match resolve(view, full.as_deref().unwrap_or(dialled))?.ok_or(Undeliverable::Unknown)? {
         Dialled::User(user) => view.device_ids_of(&user)?,
         Dialled::Device(device) => vec![device],
     };

@@ -63,8 +63,12 @@ fn strands_emergency(view: &MapView<'_>, record: &RecordRef) -> Objection {
                 .is_none_or(|trunk| !trunk.value.disabled);
         }
         if is_involved && !has_trunk {
+            let holder = match id.is_empty() {
+                true => "a site".to_owned(),
+                false => format!("outbound-route {id}"),
+            };
             return Ok(Some(format!(
-                "the emergency number {number} would have no trunk: outbound-route {id} needs one that is not disabled"
+                "the emergency number {number} would have no trunk: {holder} needs one that is not disabled"
             )));
         }
     }

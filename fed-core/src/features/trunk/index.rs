@@ -3,6 +3,8 @@
 //! Each pattern is a [key](crate::kinds::Kind::keys) `LABEL PREFIX|REST`: its literal prefix, and the rest in a
 //! canonical form, so that two spellings of one pattern collide. The format is frozen.
 
+use crate::features::class::emergency_numbers;
+use crate::features::outbound::trunks_of_sites;
 use crate::kv::StoreError;
 use crate::map::MapView;
 use crate::services::{Pattern, Patterns};
@@ -202,16 +204,33 @@ pub fn outbound_patterns(view: &MapView<'_>, limit: usize) -> Result<Vec<String>
 
 fn exact_patterns(view: &MapView<'_>, limit: usize) -> Result<Option<Vec<String>>, StoreError> {
     let some = Index::Outbound.scan(view, "", limit)?;
-    let patterns: Vec<String> = some.iter().map(|(shape, _)| shape.text()).collect();
+    let mut patterns: Vec<String> = some.iter().map(|(shape, _)| shape.text()).collect();
+    patterns.extend(routed_by_sites(view)?.iter().map(Shape::text));
     Ok((patterns.is_empty() || Patterns::of(&patterns).regex().len() < limit).then_some(patterns))
+}
+
+/// The emergency numbers, if a site has a trunk for them.
+fn routed_by_sites(view: &MapView<'_>) -> Result<Vec<Shape>, StoreError> {
+    Ok(match trunks_of_sites(view)?.is_empty() {
+        true => Vec::new(),
+        false => emergency_numbers(view)?.iter().map(Shape::of).collect(),
+    })
 }
 
 /// The keys with which a routed number can begin.
 fn first_keys(view: &MapView<'_>) -> Result<String, StoreError> {
-    let without_prefix = Index::Outbound.scan(view, "|", usize::MAX)?;
+    let mut shapes = routed_by_sites(view)?;
+    shapes.extend(
+        Index::Outbound
+            .scan(view, "|", usize::MAX)?
+            .into_iter()
+            .map(|(shape, _)| shape),
+    );
     let mut first = String::new();
     for key in "0123456789+*#".chars() {
-        if without_prefix.iter().any(|(shape, _)| shape.sets[0].contains(key))
+        if shapes
+            .iter()
+            .any(|shape| shape.sets.first().is_some_and(|set| set.contains(key)))
             || !Index::Outbound.scan(view, &key.to_string(), 1)?.is_empty()
         {
             first.push(key);

@@ -6,7 +6,7 @@ mod smtp;
 
 pub use message::{Greeting, VoiceMessage, VoicemailReceipts};
 pub use record::Mailbox;
-pub(crate) use record::is_host;
+pub(crate) use record::{is_address, is_host};
 pub use smtp::SmtpServer;
 
 use super::codes::{Code, user_after};

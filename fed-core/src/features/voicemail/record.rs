@@ -95,7 +95,7 @@ pub(super) fn require(valid: bool, field: &str, rule: &str) -> Result<(), Invali
 
 pub(super) const ADDRESS_RULE: &str = "use one e-mail address, such as alice@example.com";
 
-pub(super) fn is_address(text: &str) -> bool {
+pub(crate) fn is_address(text: &str) -> bool {
     text.split_once('@')
         .is_some_and(|(local, host)| local.len() <= 64 && is_dotted(local, b"-_+'=&") && is_host(host))
 }

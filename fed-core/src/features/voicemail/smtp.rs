@@ -58,7 +58,7 @@ fn is_credential(text: &str) -> bool {
 
 impl Kind for SmtpServer {
     const NAME: &'static str = "smtp";
-    const HELP: &'static str = "Mail servers for voicemail";
+    const HELP: &'static str = "Mail servers for voicemail and alerts";
     /// Changing the host would send the password there.
     const ACCESS: Access = Access {
         read: Role::Reader,

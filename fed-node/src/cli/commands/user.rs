@@ -13,7 +13,7 @@ use crate::cli::client::{Api, Client};
 use crate::cli::nodes::{id_of_node, name_of_node};
 use crate::cli::output::print;
 use crate::cli::views::{UserDetail, UserView, Users, WhereView};
-use crate::cli::{pages, records};
+use crate::cli::{pages, records, sites};
 use crate::service::records::{convert, reserved};
 use crate::talk;
 
@@ -285,7 +285,12 @@ async fn remove(client: &Client, id: String, intent: Intent) -> Outcome {
 }
 
 pub(super) async fn whereabouts(client: &Client, who: &str, output: Output) -> Outcome {
-    print(output, &WhereView::from(place_of(client, who).await?))
+    let (mut view, all) = (WhereView::from(place_of(client, who).await?), sites::all(client).await?);
+    for device in view.devices.iter_mut().filter(|_| !all.is_empty()) {
+        let location = sites::location(client, device.id()).await?;
+        device.locate(&all, location.as_ref().map(|location| location.site.as_str()));
+    }
+    print(output, &view)
 }
 
 async fn place_of(client: &Client, who: &str) -> Outcome<pb::WhereReply> {

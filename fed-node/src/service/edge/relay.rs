@@ -17,6 +17,8 @@ use crate::service::{ANSWER_WITHIN, NodeView};
 
 /// The services that an edge may use at other nodes. Members also hand each other keys, voicemail and call records.
 const SERVICES: &[&str] = &[
+    "emergency-alert",
+    "emergency-calls",
     "group-turn",
     "missing-legs",
     "overload",

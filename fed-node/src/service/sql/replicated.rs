@@ -2,6 +2,7 @@
 
 use std::fmt::Debug;
 
+use fed_core::features::site::Sites;
 use fed_core::ids::{DeviceId, NodeId, Number, UserId};
 use fed_core::kinds::{self, Body, Field, FieldType, Schema};
 use fed_core::kv::StoreError;
@@ -56,6 +57,7 @@ const BINDINGS: &[Column] = &[
     Column::text("user_agent", "User-Agent header"),
     Column::text("path", "Path header"),
     REVISION,
+    Column::text("site", "The phone's site, if it has one"),
 ];
 
 const NODES: &[Column] = &[
@@ -149,10 +151,11 @@ impl Replicated {
                 }
             }
             Self::Bindings => {
+                let sites = Sites::read(view)?;
                 for Record { value: device, .. } in devices(view, key, after)? {
                     ids.push(device.id.to_string());
                     for record in view.bindings_of(&device.id)? {
-                        rows.push(binding(view, &device.user, record)?);
+                        rows.push(binding(view, &sites, &device.user, record)?);
                     }
                 }
             }
@@ -227,8 +230,9 @@ fn device(record: Record<Device>) -> Row {
     ]
 }
 
-fn binding(view: &MapView<'_>, user: &UserId, record: Record<Binding>) -> Read<Row> {
+fn binding(view: &MapView<'_>, sites: &Sites, user: &UserId, record: Record<Binding>) -> Read<Row> {
     let binding = record.value;
+    let site = sites.of_binding(view, &binding)?.map(|(id, _)| id);
     Ok(row![
         binding.device.as_str(),
         binding.contact.as_str(),
@@ -238,6 +242,7 @@ fn binding(view: &MapView<'_>, user: &UserId, record: Record<Binding>) -> Read<R
         binding.user_agent,
         binding.path,
         record.modified.0,
+        site,
     ])
 }
 

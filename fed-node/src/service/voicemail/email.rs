@@ -4,20 +4,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fed_core::kinds::{Mailbox, Schema, SmtpServer, VoiceMessage};
+use lettre::Message;
 use lettre::message::header::ContentType;
-use lettre::message::{Attachment, MultiPart, SinglePart};
-use lettre::transport::smtp::authentication::Credentials;
-use lettre::transport::smtp::extension::ClientId;
-use lettre::{Message, SmtpTransport, Transport};
-use tokio::sync::oneshot;
+use lettre::message::{Attachment, MessageBuilder, MultiPart, SinglePart};
 use tokio::time::{Instant, timeout};
 
 use super::{Result, Voicemail};
 use crate::base::time;
+use crate::service::mail;
 
 const RETRY: Duration = Duration::from_secs(60);
 const LONGEST_RETRY: Duration = Duration::from_secs(3_600);
-const SMTP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// For each message that failed: when, and how long to wait before the next attempt.
 type Failures = std::collections::HashMap<String, (Instant, Duration)>;
@@ -80,25 +77,17 @@ impl Voicemail {
         let mailbox = self.services.port.local().view().record::<Mailbox>(&message.user)?;
         if let Some(to) = mailbox.and_then(|mailbox| mailbox.value.email) {
             let audio = self.audio(id, message).await?;
-            let mut result: Result = Err("there is no mail server".into());
-            for server in servers {
-                let mail = compose(server.from.as_ref().unwrap_or(&to), &to, id, message, audio.clone())?;
-                let (server, (done, outcome)) = (server.clone(), oneshot::channel());
-                // Not `spawn_blocking`: a silent server would delay the node's shutdown.
-                std::thread::Builder::new().spawn(move || drop(done.send(submit(&server, &mail))))?;
-                result = outcome.await?;
-                if result.is_ok() {
-                    break;
-                }
-            }
-            result?;
+            mail::send(servers, &to, |mail, domain| {
+                compose(mail, domain, id, message, audio.clone())
+            })
+            .await?;
         }
         self.update(id, |message| message.email_due = false).await
     }
 }
 
 /// The Message-ID is constant, so that mail systems can drop a duplicate.
-fn compose(from: &str, to: &str, id: &str, message: &VoiceMessage, audio: Vec<u8>) -> Result<Message> {
+fn compose(mail: MessageBuilder, domain: &str, id: &str, message: &VoiceMessage, audio: Vec<u8>) -> Result<Message> {
     let caller = if message.caller.is_empty() {
         "an unknown caller"
     } else {
@@ -111,37 +100,12 @@ fn compose(from: &str, to: &str, id: &str, message: &VoiceMessage, audio: Vec<u8
         message.seconds()
     );
     let attachment = Attachment::new("voicemail.wav".to_owned()).body(audio, ContentType::parse("audio/wav")?);
-    let from: lettre::message::Mailbox = from.parse()?;
-    Ok(Message::builder()
-        .message_id(Some(format!("<{id}@{}>", from.email.domain())))
-        .from(from)
-        .to(to.parse()?)
+    Ok(mail
+        .message_id(Some(format!("<{id}@{domain}>")))
         .subject(format!("Voicemail from {caller}"))
         .multipart(
             MultiPart::mixed()
                 .singlepart(SinglePart::plain(text))
                 .singlepart(attachment),
         )?)
-}
-
-/// Blocks.
-fn submit(server: &SmtpServer, mail: &Message) -> Result {
-    let mut transport = match server.tls.as_str() {
-        "none" => SmtpTransport::builder_dangerous(&server.host),
-        "implicit" => SmtpTransport::relay(&server.host)?,
-        _ => SmtpTransport::starttls_relay(&server.host)?,
-    };
-    if let Some(port) = server.port {
-        transport = transport.port(port.try_into()?);
-    }
-    if let (Some(username), Some(password)) = (&server.username, &server.password) {
-        transport = transport.credentials(Credentials::new(username.clone(), password.clone()));
-    }
-    // Some relays refuse the default, `[127.0.0.1]`.
-    if let Some(sender) = mail.envelope().from() {
-        transport = transport.hello_name(ClientId::Domain(sender.domain().to_owned()));
-    }
-    let sent = transport.timeout(Some(SMTP_TIMEOUT)).build().send(mail);
-    sent.map(drop)
-        .map_err(|error| format!("{}: {error}", server.host).into())
 }

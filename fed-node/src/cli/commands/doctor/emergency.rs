@@ -10,8 +10,8 @@ use futures::future::try_join_all;
 use tokio::time::timeout;
 
 use super::{Facts, Finding, Row, ok, skipped, warn};
-use crate::cli::Access;
 use crate::cli::client::Client;
+use crate::cli::{Access, sites};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const MOST_NUMBERS: usize = 30;
@@ -23,7 +23,7 @@ enum Fate {
     Internal,
 }
 
-/// `None` without outbound routes: the administrator's own dialplan then has the lines.
+/// `None` without outbound routes and sites with trunks: the administrator's own dialplan then has the lines.
 pub(super) async fn row(facts: &Facts, access: &Access) -> Option<Row> {
     let mut settings = facts.node.as_ref().ok()?.settings.iter();
     let own = settings.find(|known| known.key == EMERGENCY_NUMBERS && known.set);
@@ -36,7 +36,8 @@ pub(super) async fn row(facts: &Facts, access: &Access) -> Option<Row> {
     };
     let routes = timeout(TIMEOUT, client.records.clone().list_records(request)).await;
     if routes.ok()?.ok()?.into_inner().records.is_empty() {
-        return None;
+        let sites = timeout(TIMEOUT, sites::all(&client)).await.ok()?.ok()?;
+        sites.iter().find(|(_, site)| !site.emergency_trunk.is_empty())?;
     }
     let numbers = numbers(own.map_or(DEFAULT_EMERGENCY_NUMBERS, |known| &known.value));
     let fates = try_join_all(numbers.into_iter().map(|number| fate(&client, number)));

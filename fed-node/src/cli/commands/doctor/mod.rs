@@ -12,6 +12,7 @@ mod probe;
 mod provisioning;
 mod report;
 mod services;
+mod sites;
 mod sounds;
 mod standby;
 mod voicemail;
@@ -111,9 +112,11 @@ pub async fn examine(config: Option<&Path>, flags: &ConfigFlags, access: &Access
     let facts = probe::gather(config, flags, access).await;
     let mut report = Report::of(&facts);
     let (rows, emergency) = (services::rows(&facts).await, emergency::row(&facts, access).await);
+    let is_routed = emergency.as_ref().is_some_and(|row| row.grade == Grade::Ok);
     for row in rows
         .into_iter()
         .chain(emergency)
+        .chain(sites::rows(&facts, access, is_routed).await)
         .chain(sounds::row(&facts, access).await)
         .chain(voicemail::row(&facts, access).await)
     {

@@ -14,10 +14,10 @@ use super::plan::{Plan, Present};
 use super::report::{Imported, failure, save_errors, wrong_lines};
 use super::source::{Format, Origin, Source};
 use super::write::{wait, write_all, write_profiles};
-use super::{adopt, cutover, lookup};
+use super::{adopt, cutover, lookup, prefix};
 use crate::base::{Exit, Failure, Outcome};
 use crate::cli::sheet::input;
-use crate::cli::{Client, ImportArgs, Intent, all_nodes, changed, dialplan, print, realm, records};
+use crate::cli::{Client, ImportArgs, Intent, all_nodes, changed, dialplan, print, realm, records, sites};
 use crate::config::refuse_open_file;
 use crate::service::records::diff;
 use crate::{install, talk};
@@ -34,6 +34,9 @@ pub(crate) struct ImportFlags {
     /// Let another system's file change existing users
     #[arg(long)]
     update: bool,
+    /// Put this site's prefix before the file's extensions
+    #[arg(long, value_name = "SITE")]
+    site: Option<String>,
     /// With --dry-run, list every field and old section instead of a summary
     #[arg(long)]
     details: bool,
@@ -63,6 +66,14 @@ pub(crate) async fn import_with(
 ) -> Outcome {
     let started = Instant::now();
     let mut source = load(&args.file, flags, asterisk)?;
+    if let Some(id) = &flags.site {
+        let remedy = || {
+            Failure::usage(format!(
+                "site {id} has no prefix: fed-node site set {id} --prefix DIGITS"
+            ))
+        };
+        prefix::apply(&mut source, &sites::get(client, id).await?.prefix.ok_or_else(remedy)?);
+    }
     let nodes: Vec<pb::Node> = all_nodes(client)
         .await?
         .into_iter()

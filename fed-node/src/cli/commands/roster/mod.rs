@@ -13,6 +13,7 @@ mod import;
 mod lookup;
 mod numbers;
 mod plan;
+mod prefix;
 mod report;
 mod row;
 mod source;

@@ -1,0 +1,204 @@
+//! Tells a site's recipients of an emergency call.
+
+use std::{sync::Arc, time::Duration};
+
+use fed_core::{
+    features::site::{Location, Recipient, Site},
+    ids::{Number, UserId},
+    kv::StoreError,
+    map::MapView,
+};
+use futures::future::join_all;
+use jiff::{Timestamp, tz::TimeZone};
+use serde_json::json;
+
+use super::{callback, emergency::Emergency};
+use crate::{
+    features::texts,
+    render::caller_id,
+    runtime::{Fault, Services},
+};
+
+const SERVICE: &str = "emergency-alert";
+
+/// The node program serves this for its own node, with the recipient, the subject and the text.
+const MAIL: &str = "mail";
+
+/// Longer than a mail server may take.
+const TIMEOUT: Duration = Duration::from_secs(40);
+
+/// How many other nodes are asked if this one cannot deliver an alert: an edge node has no mail server, for example.
+const DEPUTIES: usize = 2;
+
+/// What an alert says.
+struct Alert {
+    /// The user who has called, if it was one.
+    user: Option<UserId>,
+    number: String,
+    /// For a phone's display and a mail's subject.
+    title: String,
+    text: String,
+}
+
+impl Alert {
+    fn new(view: &MapView<'_>, call: &Emergency, site: &Site) -> Result<Self, StoreError> {
+        let device = call.device.as_ref().map(|id| view.device(id)).transpose()?.flatten();
+        let device = device.map(|device| device.value);
+        let user = device.as_ref().map(|device| view.user(&device.user));
+        let user = user.transpose()?.flatten().map(|user| user.value);
+        let location = device.as_ref().map(|device| Location::of(view, &device.id));
+        let detail = location.transpose()?.flatten().and_then(|location| location.detail);
+        let (name, number) = match &user {
+            Some(user) => (
+                Some(user.display_name.as_str())
+                    .filter(|name| !name.is_empty())
+                    .unwrap_or(user.id.as_str()),
+                user.numbers.first().map_or(user.id.as_str(), Number::as_str),
+            ),
+            None => ("an unknown caller", call.caller.as_str()),
+        };
+        let known = |name| Some((TimeZone::get(name).ok()?, name));
+        let (zone, zone_name) = site
+            .time_zone
+            .as_deref()
+            .and_then(known)
+            .unwrap_or((TimeZone::UTC, "UTC"));
+        let time = Timestamp::from_second(call.at).map(|at| zone.to_datetime(at).to_string().replace('T', " "));
+        let lines = [
+            ("Caller", Some(format!("{name} {number}"))),
+            ("Site", Some(call.site.clone())),
+            ("Address", site.address.clone()),
+            ("Location", detail.clone()),
+            ("Device", device.map(|device| device.id.into())),
+            ("Callback number", callback::number_of(view, call)?),
+            ("Time", time.ok().map(|time| format!("{time} {zone_name}"))),
+        ];
+        let mut text = format!("Emergency call to {}\n", call.dialled);
+        for (label, value) in lines {
+            text.extend(value.map(|value| format!("{label}: {}\n", value.trim())));
+        }
+        let place = [Some(call.site.clone()), detail].into_iter().flatten();
+        Ok(Self {
+            number: number.to_owned(),
+            title: format!("SOS {} {}: {name}", call.dialled, Vec::from_iter(place).join(", ")),
+            text,
+            user: user.map(|user| user.id),
+        })
+    }
+}
+
+/// Alerts all recipients at once.
+pub(super) async fn raise(services: Arc<Services>, call: Emergency) {
+    let (snapshot, here) = (services.port.local(), services.port.here());
+    let site = snapshot.view().record::<Site>(&call.site).ok().flatten();
+    let is_member =
+        |node: &_| matches!(snapshot.view().node(*node), Ok(Some(of)) if !fed_core::edge::is_edge(&of.value));
+    let deputies = services.live_nodes().into_iter().filter(|node| *node != here);
+    let nodes = Vec::from_iter([here].into_iter().chain(deputies.filter(is_member).take(DEPUTIES)));
+    let (services, call, nodes) = (&services, &call, &nodes);
+    let alert = |to: String| async move {
+        let mut errors = Vec::new();
+        for node in nodes {
+            match services.peers.request_json(*node, SERVICE, &(call, &to), TIMEOUT).await {
+                Ok(()) => return,
+                Err(error) => errors.push(error.to_string()),
+            }
+        }
+        tracing::error!(
+            site = call.site,
+            to,
+            ?errors,
+            "failed to deliver the alert of an emergency call"
+        );
+    };
+    join_all(site.into_iter().flat_map(|site| site.value.alert).map(alert)).await;
+}
+
+pub(super) fn serve(services: &Arc<Services>) {
+    let shared = Arc::clone(services);
+    services
+        .peers
+        .serve_json(SERVICE, move |_, (call, to): (Emergency, String)| {
+            let services = Arc::clone(&shared);
+            async move { deliver(&services, &call, &to).await.map_err(|fault| fault.to_string()) }
+        });
+}
+
+/// The recipient must be one of the site's, so that an edge node cannot have a member write to anybody else.
+async fn deliver(services: &Services, call: &Emergency, to: &str) -> Result<(), Fault> {
+    let dialled = Number::new(&call.dialled)?;
+    let mut snapshot = services.port.local();
+    let site = snapshot.view().record::<Site>(&call.site)?.map(|site| site.value);
+    let site = site.filter(|site| site.alert.iter().any(|known| known == to));
+    let alert = Alert::new(&snapshot.view(), call, &site.ok_or("the site has no such recipient")?)?;
+    match Recipient::parse(to) {
+        Some(Recipient::Mail(address)) => {
+            let mail = (address, &alert.title, &alert.text);
+            Ok(services
+                .peers
+                .request_json(services.port.here(), MAIL, &mail, TIMEOUT)
+                .await?)
+        }
+        Some(Recipient::Text(user)) => {
+            // Only an edge node has to fetch the user.
+            snapshot = services.port.lookup(user).await.unwrap_or(snapshot);
+            let mut bindings = Vec::new();
+            for device in snapshot.view().device_ids_of(&UserId::new(user)?)? {
+                bindings.extend(snapshot.view().bindings_of(&device)?.into_iter().map(|of| of.value));
+            }
+            let from = Number::new(&alert.number).unwrap_or(dialled);
+            texts::send(services, &from, bindings, &alert.text).await
+        }
+        // It would disturb the emergency call itself.
+        Some(Recipient::Call(user)) if alert.user.as_ref().is_some_and(|caller| caller.as_str() == user) => Ok(()),
+        Some(Recipient::Call(user)) => {
+            let ari = services.ari.as_ref().ok_or("this node has no Asterisk with ARI")?;
+            let number = Number::new(&alert.number).unwrap_or(dialled.clone());
+            let variables = json!({
+                "FED_ALERTED": user,
+                "FED_ORIGIN": "inbound",
+                "FED_DIALLED": dialled.as_str(),
+                "FED_CALLER": number.as_str(),
+            });
+            let caller_id = caller_id::quoted(&alert.title, number.as_str());
+            let target = ["Local/ring@fed-alert/n", "fed-alert", &caller_id];
+            Ok(ari.originate_into(target, variables).await.map(drop)?)
+        }
+        _ => Err("this node does not know the kind of recipient".into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fed_core::ids::DeviceId;
+
+    use super::*;
+    use crate::call::testing::Office;
+
+    #[tokio::test]
+    async fn an_alert_names_the_caller_and_the_place_and_goes_only_to_the_sites_recipients() {
+        let office = Office::new();
+        let site = r#"{"address":"Weg 1","callback":"+49301","time_zone":"Europe/Berlin","alert":["mail:a@b.c"]}"#;
+        office.put("site", "berlin", site);
+        office.put("location", "ann", r#"{"site":"berlin","detail":"Floor 2"}"#);
+        let (sent, mut mails) = tokio::sync::mpsc::unbounded_channel();
+        office.services.peers.serve_json(MAIL, move |_, mail: [String; 3]| {
+            std::future::ready(sent.send(mail).map_err(|error| error.to_string()))
+        });
+        let call = Emergency {
+            at: 1_800_000_000,
+            dialled: "112".to_owned(),
+            site: "berlin".to_owned(),
+            device: DeviceId::new("ann").ok(),
+            caller: "666".to_owned(),
+        };
+        assert!(deliver(&office.services, &call, "mail:x@b.c").await.is_err());
+        deliver(&office.services, &call, "mail:a@b.c").await.expect("sends");
+        let text = "Emergency call to 112\nCaller: ann 1001\nSite: berlin\nAddress: Weg 1\nLocation: Floor 2\n\
+            Device: ann\nCallback number: +49301\nTime: 2027-01-15 09:00:00 Europe/Berlin\n";
+        assert_eq!(
+            mails.recv().await.expect("a mail"),
+            ["a@b.c", "SOS 112 berlin, Floor 2: ann", text]
+        );
+    }
+}

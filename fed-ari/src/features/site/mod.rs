@@ -1,0 +1,111 @@
+//! Sites: the variables by which the dialplan locates a phone, and what follows an emergency call.
+
+mod alert;
+mod callback;
+mod emergency;
+
+use std::collections::BTreeMap;
+
+use fed_core::{
+    event::Change,
+    features::site::{Location, Site, Sites},
+    ids::{DeviceId, NodeId},
+    kinds::{Kind, Schema},
+    kv::StoreError,
+    map::MapView,
+    services::EMERGENCY_NUMBERS,
+};
+
+use self::emergency::Emergency;
+pub(super) use self::{callback::called_back, emergency::report};
+use crate::{
+    call::Feature,
+    runtime::{Follower, link},
+};
+
+pub(super) const FEATURE: Feature =
+    Feature::new(&[])
+        .with_dialplan(&[include_str!("site.conf")])
+        .with_task(|services, _| {
+            alert::serve(&services);
+            callback::serve(&services);
+            Box::pin(async move {
+                tokio::join!(
+                    link::repeat("emergency alerts", || emergency::follow(&services)),
+                    callback::announce(&services)
+                );
+            })
+        });
+
+/// Where a caller is, according to the map.
+pub(super) struct Place {
+    pub(super) id: String,
+    pub(super) site: Site,
+    device: Option<DeviceId>,
+    location: Option<Location>,
+}
+
+impl Place {
+    pub(super) fn of(view: &MapView<'_>, device: Option<&DeviceId>, here: NodeId) -> Result<Option<Self>, StoreError> {
+        let sites = Sites::read(view)?;
+        let Some((id, site)) = sites.of_caller(view, device, here)? else {
+            return Ok(None);
+        };
+        Ok(Some(Self {
+            id: id.to_owned(),
+            site: site.clone(),
+            device: device.cloned(),
+            location: device.map(|id| Location::of(view, id)).transpose()?.flatten(),
+        }))
+    }
+
+    pub(super) fn own_callback(&self) -> Option<&str> {
+        self.location.as_ref()?.callback.as_deref()
+    }
+
+    /// A call from here to an emergency number, now.
+    pub(super) fn emergency(&self, dialled: &str) -> Emergency {
+        Emergency {
+            at: emergency::now(),
+            dialled: dialled.to_owned(),
+            site: self.id.clone(),
+            device: self.device.clone(),
+            caller: String::new(),
+        }
+    }
+}
+
+/// The global variables that `fed-site` reads. Those of single devices are rendered with their users.
+pub(super) fn variables(
+    view: &MapView<'_>,
+    sites: &Sites,
+    here: NodeId,
+) -> Result<BTreeMap<String, String>, StoreError> {
+    let mut values = BTreeMap::new();
+    if let Some((id, _)) = sites.of_caller(view, None, here)? {
+        values.insert("FED_SERVER_SITE".to_owned(), id.to_owned());
+    }
+    for (digits, id) in sites.address_table() {
+        values.insert(format!("FED_NET_{digits}"), id.to_owned());
+    }
+    for (id, site) in sites.iter() {
+        values.insert("FED_SITES".to_owned(), "1".to_owned());
+        values.extend(
+            site.prefix
+                .clone()
+                .map(|prefix| (format!("FED_SITE_PREFIX_{id}"), prefix)),
+        );
+    }
+    Ok(values)
+}
+
+fn exist(view: &MapView<'_>) -> bool {
+    view.record_count(Schema::of::<Site>()) != Ok(0)
+}
+
+/// Whether a change can add or remove short numbers, or the emergency numbers that the sites route.
+pub(crate) fn changes_short_numbers(view: &MapView<'_>, change: &Change) -> bool {
+    let is_setting = matches!(change, Change::SettingPut { key } | Change::SettingDeleted { key }
+        if key == EMERGENCY_NUMBERS);
+    Follower::is_of(change, &[Site::NAME]) || is_setting && exist(view)
+}
