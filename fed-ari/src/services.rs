@@ -13,6 +13,7 @@ pub use crate::{
         link::check,
         local_time,
         peers::{PeerError, PeerTransport, Peers},
+        time_zone,
     },
 };
 

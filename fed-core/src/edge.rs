@@ -63,7 +63,7 @@ pub fn permits(view: &MapView<'_>, edge: NodeId, command: &Command) -> Result<bo
 
 /// Whether a device of the user has a binding at the node, live or not.
 pub(crate) fn is_bound_at(view: &MapView<'_>, user: &UserId, node: NodeId) -> Result<bool, StoreError> {
-    for device in view.device_ids_of(user)? {
+    for device in view.phones_of(user)? {
         if view
             .bindings_of(&device)?
             .iter()

@@ -20,6 +20,7 @@ use crate::records::Role;
 
 mod assignment;
 mod command;
+pub(crate) mod deadline;
 mod device_options;
 mod domain;
 pub(crate) mod field;
@@ -94,6 +95,12 @@ pub trait Kind: Serialize + DeserializeOwned + Default + 'static {
     const INTERNAL: bool = false;
     /// How a call enters one of its records.
     const ENTRY: Option<Entry> = None;
+
+    /// The id that `text` stands for, if the kind's ids have several spellings.
+    #[must_use]
+    fn canonical_id(_text: &str) -> Option<String> {
+        None
+    }
 
     /// Checks a record before it is proposed. Never called during apply, so rules may change between versions.
     /// Secret fields may be sealed here: their rule is given to [`Field::secret`].

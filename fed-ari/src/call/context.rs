@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use fed_core::{
     command::{Command, Reply},
+    features::site::expand_for,
     ids::{DeviceId, UserId},
     kinds::Kind,
     map::MapView,
@@ -230,6 +231,15 @@ impl Context<'_> {
     /// Reads digits up to `#` or a pause. Unlike `Read`, this does not write them into Asterisk's verbose log.
     pub(crate) async fn read_digits(&mut self, prompt: &str) -> Result<String> {
         self.command("GET DATA", &[prompt, "8000", "40"]).await
+    }
+
+    /// Reads a number, which may be a short one of the caller's site.
+    pub(crate) async fn read_number(&mut self, prompt: &str) -> Result<String> {
+        let (digits, here) = (self.read_digits(prompt).await?, self.services.port.here());
+        let full = self
+            .device()
+            .map(|device| expand_for(&self.map().view(), &device, here, &digits));
+        Ok(full.transpose()?.flatten().unwrap_or(digits))
     }
 
     /// Asks for the PIN of the record in the argument. Wrong guesses are limited across calls.

@@ -385,7 +385,7 @@ fn rings_several_users(view: &MapView<'_>, decision: &Dialling) -> bool {
             Leg::Registered(device) | Leg::There { device, .. } => Some(device),
             Leg::Outside { .. } => None,
         });
-    let mut users = devices.filter_map(|device| Some(view.device(device).ok()??.value.user));
+    let mut users = devices.filter_map(|device| view.user_at_id(device).ok()?);
     users.next().is_some_and(|first| users.any(|user| user != first))
 }
 

@@ -2,14 +2,17 @@
 //!
 //! `docs/adding-a-feature.md` describes how to add one.
 
+mod ban;
 mod class;
 mod codes;
+mod desk;
 mod hosting;
 mod inbound;
 mod menu;
 mod music;
 pub(crate) mod outbound;
 mod parking;
+mod phone;
 mod pickup;
 mod queue;
 mod reconnect;
@@ -30,14 +33,17 @@ use crate::{
 
 pub(crate) static ALL: &[Feature] = &[
     crate::call::BASE,
+    ban::FEATURE,
     class::FEATURE,
     codes::FEATURE,
+    desk::FEATURE,
     hosting::FEATURE,
     inbound::FEATURE,
     menu::FEATURE,
     music::FEATURE,
     outbound::FEATURE,
     parking::FEATURE,
+    phone::FEATURE,
     pickup::FEATURE,
     queue::FEATURE,
     reconnect::FEATURE,
@@ -59,6 +65,7 @@ pub(crate) async fn withdraw(ari: &AriClient) {
             trunk::withdraw_iax(&ami).await?;
             outbound::withdraw(&ami).await?;
             extensions::withdraw(&ami).await?;
+            ban::withdraw(ari).await?;
         }
         Ok::<_, Fault>(())
     };

@@ -75,8 +75,10 @@ pub(super) fn of_user(
     user: &User,
     desired: &mut Desired,
 ) -> Result<(), StoreError> {
-    for device in view.devices_of(&user.id)? {
-        desired.add(objects(view, target, settings, user, &device.value)?);
+    for id in view.phones_of(&user.id)? {
+        if let Some(device) = view.device(&id)? {
+            desired.add(objects(view, target, settings, user, &device.value)?);
+        }
     }
     desired.globals.extend(globals(view, user)?);
     Ok(())

@@ -177,10 +177,17 @@ pub(crate) fn render_part(
         Scope::Device(id) => {
             let settings = device::Settings::read(view)?;
             if let Some(found) = view.device(id)?
-                && let Some(user) = view.user(&found.value.user)?
+                && let Some(user) = view.user(&view.user_at(&found.value)?)?
             {
                 desired.add(device::objects(view, target, &settings, &user.value, &found.value)?);
                 desired.globals.extend(numbers::globals(view, &user.value)?);
+                // A desk's owner has lost it to the user who is logged in.
+                if let Some(owner) = view
+                    .user(&found.value.user)?
+                    .filter(|owner| owner.value.id != user.value.id)
+                {
+                    desired.globals.extend(numbers::globals(view, &owner.value)?);
+                }
             }
         }
         Scope::Node(id) => {

@@ -36,7 +36,7 @@ impl Global {
 ///
 /// A user id that is also the id of its only device needs no variable: the dialplan finds the device.
 pub(super) fn globals(view: &MapView<'_>, user: &User) -> Result<Vec<(String, Global)>, StoreError> {
-    let ids = view.device_ids_of(&user.id)?;
+    let ids = view.phones_of(&user.id)?;
     let devices = match ids.is_empty() {
         true => NO_DEVICES.to_owned(),
         false => ids.iter().map(DeviceId::as_str).collect::<Vec<_>>().join("&"),

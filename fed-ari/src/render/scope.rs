@@ -2,7 +2,10 @@
 
 use fed_core::{
     event::Change,
-    features::site::{Location, Site},
+    features::{
+        desk::DeskLogin,
+        site::{Location, Site},
+    },
     ids::{DeviceId, NodeId, UserId},
     kinds::{Class, DeviceOptions, FeatureCodes, Iax2Secret, Kind, Mailbox, Music, Profile, RecordChange},
     records::setting,
@@ -63,7 +66,7 @@ impl Scope {
                 // Its numbers may have changed.
                 _ if schema.takes_calls() => Some(Self::All),
                 Mailbox::NAME => UserId::new(record.id).ok().map(Self::User),
-                DeviceOptions::NAME | Iax2Secret::NAME | Location::NAME => {
+                DeviceOptions::NAME | Iax2Secret::NAME | Location::NAME | DeskLogin::NAME => {
                     DeviceId::new(record.id).ok().map(Self::Device)
                 }
                 _ => None,

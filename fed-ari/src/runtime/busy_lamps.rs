@@ -9,6 +9,7 @@ use std::{
 
 use fed_core::{
     event::Change,
+    features::desk::DeskLogin,
     ids::{DeviceId, Number},
     kinds::{FeatureCodes, Kind, ParkingLot, RecordChange, Schedule},
     kv::StoreError,
@@ -172,7 +173,7 @@ impl BusyLamps {
             Change::UserPut { .. } | Change::UserDeleted { .. } => self.refresh_all(),
             Change::DevicePut { .. } | Change::DeviceDeleted { .. } => self.refresh_all(),
             _ if RecordChange::of(change).is_some_and(|change| {
-                [ParkingLot::NAME, Schedule::NAME, FeatureCodes::NAME].contains(&change.record.kind)
+                [ParkingLot::NAME, Schedule::NAME, FeatureCodes::NAME, DeskLogin::NAME].contains(&change.record.kind)
             }) =>
             {
                 self.refresh_all()
@@ -305,8 +306,8 @@ fn next_round(
             Stale::Name(name) => backlog.extend([name]),
             Stale::AllNames => backlog.extend(services.presence.busy_lamps.watched.lock().keys().cloned()),
             Stale::Device(id) => {
-                if let Some(device) = view.device(&id)?
-                    && let Some(user) = view.user(&device.value.user)?
+                if let Some(user) = view.user_at_id(&id)?
+                    && let Some(user) = view.user(&user)?
                 {
                     let numbers = user.value.numbers.into_iter().map(String::from);
                     names.extend(numbers.chain([id.to_string(), user.value.id.into()]).map(Name::Fed));

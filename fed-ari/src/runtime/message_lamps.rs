@@ -9,10 +9,12 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 
 use fed_core::{
     event::Change,
+    features::desk::DeskLogin,
     ids::{DeviceId, UserId},
     kinds::RecordChange,
     kv::StoreError,
     presence::{Entry, Subject},
+    records::{Binding, Record},
 };
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -63,9 +65,11 @@ impl MessageLamps {
     }
 
     pub(super) fn map_changed(&self, change: &Change) {
+        if let Some(device) = DeskLogin::reassigned_by(change) {
+            self.stale.mark(Stale::Device(device));
+        }
         match change {
             Change::UserPut { id } | Change::UserDeleted { id } => self.stale.mark(Stale::User(id.clone())),
-            Change::DevicePut { id } => self.stale.mark(Stale::Device(id.clone())),
             _ => {
                 if let Some(RecordChange { record, .. }) = RecordChange::of(change)
                     && record.kind == "voicemail"
@@ -128,7 +132,7 @@ pub(super) async fn run(
         };
         // Asterisk has no subscription to update for a new lamp, unless a phone is registered already.
         let (mut rewired, mut subscribed) = (Vec::new(), stale.contains(&Stale::All));
-        let mut elsewhere = Vec::new();
+        let (mut elsewhere, mut showed) = (Vec::new(), Vec::new());
         for user in worker.affected(&stale).await? {
             // A batch may hold every user, and the other tasks of the connection must not wait for it.
             tokio::task::consume_budget().await;
@@ -137,7 +141,9 @@ pub(super) async fn run(
                 continue;
             }
             let existed = worker.lamps.contains_key(&user);
+            let before = worker.lamps.get(&user).map(|lamp| lamp.devices.clone());
             if worker.read_lamp(ami, &user).await? {
+                showed.extend(before.into_iter().flatten());
                 rewired.push(user.clone());
                 subscribed |= existed;
             }
@@ -162,6 +168,9 @@ pub(super) async fn run(
             let _complete = ari.lock_listing().await;
             ari.reload_module("res_pjsip_mwi.so").await?;
         }
+        for device in showed {
+            worker.clear_if_unused(ami, &device).await?;
+        }
     }
 }
 
@@ -172,7 +181,7 @@ impl Worker<'_> {
         for item in stale {
             match item {
                 Stale::User(user) => users.extend([user.clone()]),
-                Stale::Device(device) => users.extend(snapshot.view().device(device)?.map(|device| device.value.user)),
+                Stale::Device(device) => users.extend(snapshot.view().user_at_id(device)?),
                 Stale::Mailbox(mailbox) => mailboxes.extend([Some(mailbox)]),
                 Stale::All => {
                     users.extend(self.lamps.keys().cloned());
@@ -181,6 +190,12 @@ impl Worker<'_> {
                     users.extend(all.into_iter().map(|user| user.value.id));
                 }
             }
+        }
+        if stale.iter().any(|item| matches!(item, Stale::Device(_))) {
+            // Those who had the device until now.
+            let is_stale = |device: &DeviceId| stale.contains(&Stale::Device(device.clone()));
+            let former = self.lamps.iter().filter(|(_, lamp)| lamp.devices.iter().any(is_stale));
+            users.extend(former.map(|(user, _)| user.clone()));
         }
         if !mailboxes.is_empty() {
             let showing = self
@@ -197,7 +212,7 @@ impl Worker<'_> {
         let Some(loaded) = self.loaded.as_ref().filter(|_| !self.lamps.contains_key(user)) else {
             return Ok(true);
         };
-        let devices = self.services.port.local().view().device_ids_of(user)?;
+        let devices = self.services.port.local().view().phones_of(user)?;
         Ok(devices.iter().any(|device| loaded.contains(device.as_str())))
     }
 
@@ -217,8 +232,8 @@ impl Worker<'_> {
         let (true, Ok(id)) = (is_new, DeviceId::new(endpoint)) else {
             return Ok(());
         };
-        let device = self.services.port.local().view().device(&id)?;
-        if let Some(user) = device.map(|device| device.value.user)
+        let user = self.services.port.local().view().user_at_id(&id)?;
+        if let Some(user) = user
             && !self.lamps.contains_key(&user)
         {
             self.read_lamp(ami, &user).await?;
@@ -234,7 +249,7 @@ impl Worker<'_> {
         let Some(mailboxes) = Mailboxes::of(&view, &user.value)? else {
             return Ok(None);
         };
-        let devices = view.device_ids_of(id)?;
+        let devices = view.phones_of(id)?;
         Ok(Some(Lamp { mailboxes, devices }))
     }
 
@@ -279,6 +294,33 @@ impl Worker<'_> {
             self.publisher
                 .mailbox_state(&format!("{user}{LAMP_SUFFIX}"), counts)
                 .await?;
+        }
+        Ok(())
+    }
+
+    /// Asterisk sends nothing to a phone whose user has no mailbox, so the lamp of its previous user would stay lit.
+    async fn clear_if_unused(&self, ami: &Ami, device: &DeviceId) -> Result<(), Fault> {
+        let snapshot = self.services.port.local();
+        let is_here = |of: &Record<Binding>| of.value.node == self.services.port.here();
+        let user = snapshot.view().user_at_id(device)?;
+        if user.is_some_and(|user| !self.lamps.contains_key(&user))
+            && snapshot.view().bindings_of(device)?.iter().any(is_here)
+        {
+            let summary = [
+                "Event=message-summary",
+                "Content-Type=application/simple-message-summary",
+                "Content=Messages-Waiting: no",
+                "Content=",
+            ];
+            let notify = Action::new("PJSIPNotify").with("Endpoint", device);
+            // It needs res_pjsip_notify, without which the other lamps must still work.
+            let _ = ami
+                .send(
+                    summary
+                        .iter()
+                        .fold(notify, |notify, line| notify.with("Variable", line)),
+                )
+                .await;
         }
         Ok(())
     }

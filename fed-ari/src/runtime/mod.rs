@@ -8,6 +8,7 @@ mod busy_lamps;
 mod channels;
 pub(crate) mod config_file;
 mod dirty;
+pub(crate) mod expiry;
 pub(crate) mod extensions;
 mod follower;
 pub(crate) mod link;
@@ -56,14 +57,22 @@ use crate::{ami::Ami, client::AriClient, port::MapPort};
 /// Why a handler or a background task failed. It is only logged.
 pub(crate) type Fault = Box<dyn std::error::Error + Send + Sync>;
 
-/// The time in an IANA time zone; `None` if this host's database lacks it.
-pub fn local_time(zone: &str) -> Option<LocalTime> {
+/// An IANA time zone.
+///
+/// # Errors
+/// If this host's database lacks it.
+pub fn time_zone(zone: &str) -> Result<TimeZone, jiff::Error> {
     // Debian 13 and Ubuntu 24.04 keep the files of old names in `tzdata-legacy`, but `tzdata` still lists those names.
     let renamed = || {
         let source = std::fs::read_to_string("/usr/share/zoneinfo/tzdata.zi").ok()?;
         TimeZone::get(link_target(&source, zone)?).ok()
     };
-    let now = TimeZone::get(zone).ok().or_else(renamed)?.to_datetime(Timestamp::now());
+    TimeZone::get(zone).or_else(|error| renamed().ok_or(error))
+}
+
+/// The time in an IANA time zone; `None` if this host's database lacks it.
+pub fn local_time(zone: &str) -> Option<LocalTime> {
+    let now = time_zone(zone).ok()?.to_datetime(Timestamp::now());
     Some(LocalTime::new(
         (now.year() as u16, now.month() as u16, now.day() as u16),
         now.weekday().to_monday_zero_offset() as u8,
@@ -212,6 +221,14 @@ impl Services {
         presence::sessions(&*self.port).into_keys().collect()
     }
 
+    /// Those of them that are not edge nodes. The first does what one member does for all.
+    pub fn members(&self) -> Vec<NodeId> {
+        let snapshot = self.port.local();
+        let is_member =
+            |node: &_| matches!(snapshot.view().node(*node), Ok(Some(of)) if !fed_core::edge::is_edge(&of.value));
+        self.live_nodes().into_iter().filter(is_member).collect()
+    }
+
     /// The open sessions in the local replica.
     pub(crate) fn sessions(&self) -> BTreeMap<NodeId, SessionId> {
         presence::sessions(&*self.port)
@@ -230,7 +247,7 @@ impl Services {
 
     /// The calls of a user's devices at all nodes.
     pub fn calls_of_user(&self, user: &UserId) -> Vec<Call> {
-        let devices = self.port.local().view().device_ids_of(user).unwrap_or_default();
+        let devices = self.port.local().view().phones_of(user).unwrap_or_default();
         self.presence.table.lock().calls(&devices)
     }
 

@@ -12,6 +12,7 @@ use std::{
 
 use fed_core::{
     event::Change,
+    features::desk::DeskLogin,
     ids::{DeviceId, NodeId, SessionId},
     kinds::{Class, Kind, UserOptions},
     presence::{Entry, Key, Subject, Table, Update, has_call_limit},
@@ -209,7 +210,7 @@ fn follow_limits(services: &Services) {
 
 fn may_change_limits(change: &Change) -> bool {
     matches!(change, Change::UserPut { .. } | Change::DevicePut { .. })
-        || Follower::is_of(change, &[Class::NAME, UserOptions::NAME])
+        || Follower::is_of(change, &[Class::NAME, UserOptions::NAME, DeskLogin::NAME])
 }
 
 pub(super) fn sessions(port: &dyn MapPort) -> BTreeMap<NodeId, SessionId> {

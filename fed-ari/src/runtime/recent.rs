@@ -42,6 +42,12 @@ impl<K: Eq + Hash, V: Clone> Recent<K, V> {
         entries.insert(key, (Instant::now(), value));
     }
 
+    /// The number of entries that have not expired.
+    pub(crate) fn len(&self) -> usize {
+        let entries = self.entries.lock();
+        entries.values().filter(|(at, _)| at.elapsed() < self.lifetime).count()
+    }
+
     pub(crate) fn get<Q: Eq + Hash + ?Sized>(&self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,

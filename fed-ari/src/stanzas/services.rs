@@ -48,6 +48,7 @@ pub const SERVICE_MODULES: &[&str] = &[
     "res_pjsip_messaging.so",
     "res_pjsip_mwi.so",
     "res_pjsip_mwi_body_generator.so",
+    "res_pjsip_notify.so",
     "res_pjsip_outbound_authenticator_digest.so",
     "res_pjsip_outbound_registration.so",
     "res_pjsip_pidf_body_generator.so",
@@ -172,7 +173,7 @@ pub(super) fn ami_account(user: &str, password: &str, host: IpAddr) -> String {
 fn ami_user(password: &str, host: IpAddr) -> String {
     let account = ami_account(AMI_USER, password, host);
     format!(
-        "{account}read=call,agent,user,cdr\n\
+        "{account}read=call,agent,user,cdr,security\n\
          write=system,call,agent,config,command,reporting\neventfilter=^Event: ({EVENTS})\n"
     )
 }

@@ -51,10 +51,10 @@ impl<'a> Diversions<'a> {
 }
 
 pub(crate) fn user_of(view: &MapView<'_>, device: Option<&DeviceId>) -> Result<Option<User>, StoreError> {
-    let Some(device) = device.map(|id| view.device(id)).transpose()?.flatten() else {
+    let Some(id) = device.map(|id| view.user_at_id(id)).transpose()?.flatten() else {
         return Ok(None);
     };
-    Ok(view.user(&device.value.user)?.map(|user| user.value))
+    Ok(view.user(&id)?.map(|user| user.value))
 }
 
 /// The user who may place this call through a trunk, or the reason for refusing it.

@@ -69,6 +69,8 @@ services! {
     Announcement = "fed-feature/announce", "play an announcement";
     NightSwitch = "fed-feature/night-switch", "toggle the night switch";
     Record = "fed-feature/enter", "enter";
+    DeskLogin = "fed-feature/desk-login", "log in at this phone";
+    DeskLogout = "fed-feature/desk-logout", "log out of this phone";
 }
 
 /// A service with its arguments.

@@ -2,14 +2,17 @@
 //!
 //! `docs/adding-a-feature.md` describes how to add one.
 
+pub mod ban;
 pub(crate) mod class;
 pub(crate) mod codes;
+pub mod desk;
 pub(crate) mod group;
 pub(crate) mod inbound;
 pub mod menu;
 pub(crate) mod music;
 pub(crate) mod outbound;
 pub(crate) mod parking;
+pub mod phone;
 pub(crate) mod pickup;
 pub(crate) mod queue;
 pub(crate) mod reconnect;
@@ -51,6 +54,11 @@ pub(crate) fn registry() -> Vec<Schema> {
         Schema::new::<inbound::InboundRoute>(),
         Schema::new::<site::Site>(),
         Schema::new::<site::Location>(),
+        Schema::new::<phone::Provisioning>(),
+        Schema::new::<phone::Phone>(),
+        Schema::new::<desk::DeskLogin>(),
+        Schema::new::<ban::BanPolicy>(),
+        Schema::new::<ban::Ban>(),
         Schema::new::<voicemail::VoiceMessage>(),
         Schema::new::<voicemail::VoicemailReceipts>(),
         Schema::new::<crate::call::hosting::HostReturns>(),

@@ -107,7 +107,7 @@ impl Schema {
         let record = self.reference(id)?;
         let body = self.normalize(json).map_err(|why| record.invalid(why))?;
         self.check_secrets(&body).map_err(|why| record.invalid(why))?;
-        Ok(self.command(id, Some(to_json(&body)), expect))
+        Ok(self.command(&record.id, Some(to_json(&body)), expect))
     }
 
     /// [`RecordCommand::delete`] for this kind.
@@ -115,8 +115,7 @@ impl Schema {
     /// # Errors
     /// [`Refusal::Invalid`] if no record can have that id.
     pub fn delete(&'static self, id: &str, expect: Expect) -> Result<RecordCommand, Refusal> {
-        self.reference(id)?;
-        Ok(self.command(id, None, expect))
+        Ok(self.command(&self.reference(id)?.id, None, expect))
     }
 
     pub(crate) fn command(&'static self, id: &str, json: Option<String>, expect: Expect) -> RecordCommand {

@@ -23,6 +23,7 @@ pub struct Field {
     /// What it means, in one line.
     pub help: &'static str,
     pub(super) secret: Option<SecretRule>,
+    pub(super) is_deadline: bool,
 }
 
 impl Field {
@@ -35,6 +36,15 @@ impl Field {
             level,
             help,
             secret: None,
+            is_deadline: false,
+        }
+    }
+
+    /// A text field with the time at which something ends.
+    pub(crate) const fn deadline(name: &'static str, level: u32, help: &'static str) -> Self {
+        Self {
+            is_deadline: true,
+            ..Self::new(name, FieldType::Text, level, help)
         }
     }
 

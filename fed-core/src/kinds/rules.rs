@@ -1,7 +1,10 @@
 //! Validation rules that the service kinds share.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::ops::RangeInclusive;
+
+use ipnet::IpNet;
 
 use super::field::printable;
 use super::{Access, ID_RULE, InvalidField, is_id};
@@ -104,4 +107,31 @@ pub(crate) fn external_number(text: &str) -> Result<(), String> {
 pub(crate) fn pin(pin: &str) -> Result<(), &'static str> {
     let valid = (4..=12).contains(&pin.len()) && pin.bytes().all(|c| c.is_ascii_digit());
     valid.then_some(()).ok_or("use 4 to 12 digits")
+}
+
+fn parse_network(text: &str) -> Option<IpNet> {
+    text.parse()
+        .ok()
+        .or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from))
+}
+
+pub(crate) fn network(text: &str) -> Result<(), String> {
+    let network = parse_network(text).map(drop);
+    network.ok_or_else(|| "use an address, or a network such as 10.1.0.0/16".to_owned())
+}
+
+/// Whether one of the [`network`]s has an address in common with `other`.
+pub(crate) fn overlaps(networks: &[String], other: IpNet) -> bool {
+    let mut networks = networks.iter().filter_map(|text| parse_network(text));
+    networks.any(|network| network.contains(&other) || other.contains(&network))
+}
+
+/// The daily caps of a class or a trunk.
+pub(crate) fn caps(calls: u64, minutes: u64, alert: &[String]) -> Checked {
+    range("daily_calls", calls, 0..=10_000_000)?;
+    range("daily_minutes", minutes, 0..=10_000_000)?;
+    list("cap_alert", alert, 10, |text| {
+        let valid = crate::features::voicemail::is_address(text);
+        valid.then_some(()).ok_or_else(|| "use an e-mail address".to_owned())
+    })
 }

@@ -34,6 +34,7 @@ pub struct Schema {
     pub(crate) node_writable: bool,
     pub(crate) entry: Option<Entry>,
     pub(crate) objection: fn(&str, &Check<'_>) -> Objection,
+    canonical_id: fn(&str) -> Option<String>,
     put_event: String,
     deleted_event: String,
     validate: fn(&str) -> Result<(), InvalidField>,
@@ -66,6 +67,7 @@ impl Schema {
             entry: K::ENTRY,
             objection: |json, check| serde_json::from_str(json).map_or(Ok(None), |record: K| record.objection(check)),
             defaults: serde_json::from_str(&to_json(&K::default())).expect("a kind is a struct"),
+            canonical_id: K::canonical_id,
             put_event: format!("{stem}_put"),
             deleted_event: format!("{stem}_deleted"),
             validate: |json| {
@@ -117,13 +119,13 @@ impl Schema {
         self.fields.iter().find(|field| field.name == name)
     }
 
-    /// A reference to the record with this id.
+    /// A reference to the record with this id, in its canonical spelling.
     ///
     /// # Errors
     /// [`Refusal::Invalid`] if no record can have that id.
     pub fn reference(&self, id: &str) -> Result<RecordRef, Refusal> {
-        let record = RecordRef::new(self.name, id);
-        if is_id(id) {
+        let record = RecordRef::new(self.name, (self.canonical_id)(id).as_deref().unwrap_or(id));
+        if is_id(&record.id) {
             Ok(record)
         } else {
             Err(record.invalid(InvalidField::new("id", ID_RULE)))

@@ -13,6 +13,7 @@ use crate::call::Destination;
 use crate::call::loops::forwards;
 use crate::event::{Change, UnboundWhy};
 use crate::features::codes::Code;
+use crate::features::desk::DeskLogin;
 use crate::ids::{DeviceId, NodeId, Revision, UserId};
 use crate::kinds::{self, Kind, Owner, PickupGroup, RecordChange, VoiceMessage};
 use crate::kv::{StoreError, Table};
@@ -111,6 +112,17 @@ impl Projection {
                 Some(Dialled::User(id)) => {
                     let to = view.user(&id)?.map(|user| forwards(user.value.forwards));
                     names.extend(to.iter().flatten().map(Destination::text));
+                    // A desk is part of its owner, and acts for its guest.
+                    names.extend(
+                        view.desk_of(&id)?
+                            .map(|desk| view.device(&desk))
+                            .transpose()?
+                            .flatten()
+                            .map(|desk| desk.value.user.to_string()),
+                    );
+                    for device in view.device_ids_of(&id)? {
+                        names.extend(view.guest_at(&device)?.map(String::from));
+                    }
                     if self.users.insert(id.clone()) {
                         self.stale.insert(Part::User(id));
                     }
@@ -158,7 +170,10 @@ impl Projection {
             self.mark_holder(&record.key());
             match schema.owner {
                 Some(Owner::User) => self.mark(UserId::stored(record.id)),
-                Some(Owner::Device) => self.mark_holder(&record.id),
+                Some(Owner::Device) => {
+                    self.mark_holder(&record.id);
+                    self.devices.extend(DeskLogin::reassigned_by(&change));
+                }
                 None if record.kind == VoiceMessage::NAME => self.messages.extend([record.id]),
                 None if extract::is_shared(schema) => self.stale.extend([Part::Record(record.key()), Part::Settings]),
                 None => {}
@@ -214,6 +229,7 @@ impl Projection {
                 self.adopt(view, &id)?;
             }
             if let Some(device) = view.device(&id)? {
+                self.mark(view.user_at(&device.value)?);
                 self.mark(device.value.user);
             }
         }

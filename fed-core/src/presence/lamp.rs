@@ -65,7 +65,7 @@ impl Lamp {
     /// [`StoreError`] when the store fails.
     pub fn of_name(view: &MapView<'_>, table: &Table, name: &str) -> Result<Self, StoreError> {
         let (devices, user) = match resolve(view, name)? {
-            Some(Dialled::User(user)) => (view.device_ids_of(&user)?, view.user(&user)?),
+            Some(Dialled::User(user)) => (view.phones_of(&user)?, view.user(&user)?),
             Some(Dialled::Device(device)) => (vec![device], None),
             None => {
                 return Ok(match Slot::named(view, name)? {
@@ -98,7 +98,7 @@ impl Lamp {
     /// [`StoreError`] when the store fails.
     pub fn devices_of(view: &MapView<'_>, name: &str) -> Result<Vec<DeviceId>, StoreError> {
         match resolve(view, name)? {
-            Some(Dialled::User(user)) => view.device_ids_of(&user),
+            Some(Dialled::User(user)) => view.phones_of(&user),
             Some(Dialled::Device(device)) => Ok(vec![device]),
             None => Ok(Vec::new()),
         }

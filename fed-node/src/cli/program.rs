@@ -3,13 +3,15 @@
 use std::path::PathBuf;
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, CommandFactory, FromArgMatches, Subcommand};
+use fed_core::features::phone::Phone;
 use fed_core::kinds::{Kind, Mailbox, Sound};
 
 use super::commands::capacity;
 use super::commands::migration::{self, DrainCommand, MoveCommand};
 use super::commands::roster::{self, ExportFlags, ImportFlags};
 use super::commands::{
-    applications, asterisk_config, backup, connect, dispatch, health, record, sound, sql, version, voicemail, web,
+    applications, asterisk_config, backup, connect, dispatch, health, phone, record, sound, sql, version, voicemail,
+    web,
 };
 use super::{Access, Cli, Client, Intent, Output, help};
 use crate::base::{Exit, Failure, Outcome};
@@ -29,6 +31,7 @@ pub fn command() -> Command {
                 .map(applications::augment),
         )
         .mut_subcommand(Mailbox::NAME, voicemail::MessageCommand::augment_subcommands)
+        .mut_subcommand(Phone::NAME, phone::augment)
         .mut_subcommand(Sound::NAME, sound::augment)
         .subcommand(web::command())
         .subcommand(sql::command())
@@ -111,6 +114,9 @@ pub async fn execute(matches: &ArgMatches) -> Outcome {
     let intent = Intent { output, dry_run, yes };
     if let Some(command) = voicemail::parse(matches) {
         return voicemail::run(&client(matches).await?, command, intent).await;
+    }
+    if let Some(command) = phone::parse(matches) {
+        return phone::run(&client(matches).await?, command, intent).await;
     }
     if let Some(command) = sound::parse(matches) {
         return sound::run(&client(matches).await?, command, intent).await;

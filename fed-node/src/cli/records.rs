@@ -1,7 +1,7 @@
 //! Client calls for records of any kind.
 
 use fed_core::command::Expect;
-use fed_core::kinds::{Body, Schema};
+use fed_core::kinds::{Body, Kind, Schema};
 use fed_proto::client as pb;
 use serde::Serialize;
 use tonic::{Code, Response, Status};
@@ -20,6 +20,10 @@ pub(crate) struct Fetched {
 }
 
 impl Fetched {
+    pub(crate) fn typed<K: Kind>(self) -> Outcome<K> {
+        serde_json::from_value(self.body.into_iter().collect()).map_err(Failure::failed)
+    }
+
     fn parse(record: pb::Record) -> Outcome<Self> {
         Ok(Self {
             body: serde_json::from_str(&record.body).map_err(Failure::failed)?,
@@ -31,12 +35,16 @@ impl Fetched {
 
 /// A node that lacks the `Records` service has no records: the federation is below their feature level.
 pub(crate) async fn get(client: &Client, schema: &Schema, id: &str) -> Outcome<Fetched> {
+    get_with(client, schema, id, false).await
+}
+
+pub(crate) async fn get_with(client: &Client, schema: &Schema, id: &str, with_secrets: bool) -> Outcome<Fetched> {
     let call = |_, consistency| async move {
         let request = pb::GetRecordRequest {
             kind: schema.name.to_owned(),
             id: id.to_owned(),
             consistency,
-            with_secrets: false,
+            with_secrets,
         };
         match client.records.clone().get_record(request).await {
             Err(status) if status.code() == Code::Unimplemented => Err(Status::not_found(UNSUPPORTED)),

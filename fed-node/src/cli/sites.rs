@@ -1,15 +1,11 @@
 //! The sites, as commands read them.
 
 use fed_core::features::site::{Location, Site, Sites};
-use fed_core::kinds::{Kind, Schema};
+use fed_core::kinds::Schema;
 
 use super::client::Client;
 use super::records::{self, Fetched};
-use crate::base::{Exit, Failure, Outcome};
-
-fn typed<K: Kind>(record: Fetched) -> Outcome<K> {
-    serde_json::from_value(record.body.into_iter().collect()).map_err(Failure::failed)
-}
+use crate::base::{Exit, Outcome};
 
 /// None at a node of a release that lacks the kind.
 pub(crate) async fn all(client: &Client) -> Outcome<Sites> {
@@ -17,17 +13,17 @@ pub(crate) async fn all(client: &Client) -> Outcome<Sites> {
         Err(failure) if matches!(failure.exit, Exit::NotFound | Exit::Usage) => Vec::new(),
         listed => listed?,
     };
-    let site = |record: Fetched| Ok((record.id.clone(), typed(record)?));
+    let site = |record: Fetched| Ok((record.id.clone(), record.typed()?));
     listed.into_iter().map(site).collect()
 }
 
 pub(crate) async fn get(client: &Client, id: &str) -> Outcome<Site> {
-    typed(records::get(client, Schema::of::<Site>(), id).await?)
+    records::get(client, Schema::of::<Site>(), id).await?.typed()
 }
 
 pub(crate) async fn location(client: &Client, device: &str) -> Outcome<Option<Location>> {
     match records::get(client, Schema::of::<Location>(), device).await {
         Err(failure) if failure.exit == Exit::NotFound => Ok(None),
-        record => typed(record?).map(Some),
+        record => record?.typed().map(Some),
     }
 }

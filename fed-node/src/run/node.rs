@@ -181,6 +181,7 @@ impl Running {
         let member = cluster.clone();
         let name_servers = move || member.members().iter().map(|member| member.id).collect();
         tasks.spawn(crate::server::dns::run(port.clone(), own_address, name_servers));
+        tasks.spawn(crate::server::phones::run(services.clone()));
 
         let diary = Arc::new(EventLog::default());
         let observer = Observer {

@@ -5,5 +5,6 @@ pub(crate) mod dns;
 pub(crate) mod grpc;
 pub(crate) mod http;
 pub(crate) mod listener;
+pub(crate) mod phones;
 mod quota;
 pub mod sip;

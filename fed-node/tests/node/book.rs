@@ -418,8 +418,16 @@ fn the_commands_of_the_capacity_pages_work() {
     assert!(run_page("migration.md") >= 1);
 }
 
+#[test]
+fn the_commands_of_the_phone_and_ban_pages_work() {
+    assert!(run_page("phones.md") >= 1);
+    assert!(run_page("bans.md") >= 1);
+}
+
 /// The pages that are run.
 const RUN: &[&str] = &[
+    "phones.md",
+    "bans.md",
     "capacity.md",
     "migration.md",
     "services.md",

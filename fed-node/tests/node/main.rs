@@ -37,6 +37,7 @@ mod migrate;
 mod monitoring;
 mod operations;
 mod paused;
+mod phones;
 mod pipeline;
 mod records;
 mod recover;

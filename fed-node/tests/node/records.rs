@@ -61,7 +61,12 @@ fn every_kind_has_api_roles_audit_watch_export_and_backup() {
     });
     let mut exports = Vec::new();
     for schema in kinds::all() {
-        let (kind, id) = (schema.name.to_owned(), "example".to_owned());
+        let id = match schema.name {
+            "phone" => "001565aabbcc",
+            "ban" => "192.0.2.1",
+            _ => "example",
+        };
+        let (kind, id) = (schema.name.to_owned(), id.to_owned());
         let before = node.json(&["status"])["revision"].clone();
         let mut redacted: Body = serde_json::from_str(schema.example).unwrap();
         schema.redact(&mut redacted);
@@ -112,12 +117,8 @@ fn every_kind_has_api_roles_audit_watch_export_and_backup() {
         let event = format!("{}_put", kind.replace('-', "_"));
         let watched = run(node, &format!("-o json watch --after {before} --count 1")).ok().out;
         assert!(watched.contains(&event) && !watched.contains("record/"), "{watched}");
-        prints(
-            node,
-            &format!("audit list --since {before}"),
-            &format!("{event} example"),
-        );
-        prints(node, &format!("{kind} list"), "example");
+        prints(node, &format!("audit list --since {before}"), &format!("{event} {id}"));
+        prints(node, &format!("{kind} list"), &id);
         let plain = run(node, &format!("{kind} export")).ok().out;
         let flag = if schema.has_secrets() { " --with-secrets" } else { "" };
         let command = format!("{kind} export{flag}");

@@ -3,7 +3,7 @@
 use md5::{Digest, Md5};
 
 /// The answer to a challenge, ready for an `Authorization` or `Proxy-Authorization` header; `None` when the challenge
-/// is not one this phone can meet (no realm or nonce, or not MD5).
+/// is not one this phone can meet (no realm or nonce, or not MD5). The password `ha1:HEX` is a digest.
 pub(crate) fn authorise(challenge: &str, method: &str, uri: &str, user: &str, password: &str) -> Option<String> {
     let fields = challenge.trim().strip_prefix("Digest")?;
     let realm = field(fields, "realm")?;
@@ -11,7 +11,10 @@ pub(crate) fn authorise(challenge: &str, method: &str, uri: &str, user: &str, pa
     if field(fields, "algorithm").is_some_and(|a| !a.eq_ignore_ascii_case("MD5")) {
         return None;
     }
-    let ha1 = hex(&format!("{user}:{realm}:{password}"));
+    let ha1 = match password.strip_prefix("ha1:") {
+        Some(digest) => digest.to_owned(),
+        None => hex(&format!("{user}:{realm}:{password}")),
+    };
     let ha2 = hex(&format!("{method}:{uri}"));
     let mut answer =
         format!(r#"Digest username="{user}", realm="{realm}", nonce="{nonce}", uri="{uri}", algorithm=MD5"#);

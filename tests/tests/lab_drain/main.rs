@@ -1,9 +1,10 @@
-//! DNS, drains, moves and capacity, on h1 (Asterisk 22), h2 (16) and h3 (22).
+//! DNS, drains, moves, capacity and phone provisioning, on h1 (Asterisk 22), h2 (16) and h3 (22).
 
 mod capacity;
 mod dns;
 mod handover;
 mod phones;
+mod provisioning;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -26,6 +27,9 @@ fn main() -> ExitCode {
         phones::phones_that_do_not_follow_are_listed,
         phones::records_that_name_a_removed_node_are_reported_and_moved,
         handover::a_drain_hands_over_a_queue_and_a_room,
+        provisioning::only_a_token_or_an_enrolment_gets_a_file_also_without_a_quorum,
+        provisioning::each_desk_phone_registers_with_what_it_fetches_and_is_told_of_changes,
+        provisioning::linphone_configures_itself_calls_and_follows_a_move,
         // Last, because it kills a server.
         phones::baresip_follows_a_drain_a_move_and_the_death_of_its_server,
     ];

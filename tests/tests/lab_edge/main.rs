@@ -30,6 +30,7 @@ const CASES: &[Case] = cases![
     services::lamps_pickup_and_texts_work_between_edges,
     services::an_outbound_call_uses_a_members_trunk_and_is_parked_and_recorded,
     services::emergency_calls_need_no_fed_node,
+    services::a_desk_at_an_edge_acts_for_its_guest,
     services::voicemail_is_left_and_heard_at_a_member,
     a_cut_off_edge_serves_its_users_through_restarts_and_catches_up,
     edges_follow_a_new_leader_and_a_removed_one_withdraws,

@@ -167,3 +167,25 @@ pub(crate) fn emergency_calls_need_no_fed_node(lab: &mut Lab) -> Result<()> {
     EDGES.iter().try_for_each(|edge| lab.hosts[*edge].node_mut()?.start())?;
     without_leader.and(without_any)
 }
+
+pub(crate) fn a_desk_at_an_edge_acts_for_its_guest(lab: &mut Lab) -> Result<()> {
+    let (ann, desk) = (User::at(lab, "ann", EDGES[0])?, User::at(lab, "desk", EDGES[1])?);
+    let guest = User::offline(lab, "guest", &[])?;
+    // The first edge holds the guest before the login.
+    ann.call(lab, &guest.number)?.wait_refusal(DEADLINE)?;
+    run(
+        lab,
+        &format!("desk-login add {} --user {}", desk.phone.id(), guest.phone.id()),
+    )?;
+    ann.reaches(lab, &guest.number, &desk)?;
+    let mut call = desk.connect(lab, &ann.number)?;
+    let invite = ann.phone.incoming(DEADLINE)?.invite.clone();
+    ensure!(
+        invite.header("From").is_some_and(|from| from.contains(&guest.number)),
+        "{invite:?}"
+    );
+    call.hang_up()?;
+    run(lab, &format!("desk-login remove {} --yes", desk.phone.id()))?;
+    ann.reaches(lab, &desk.number, &desk)?;
+    ann.call(lab, &guest.number)?.wait_refusal(DEADLINE).map(drop)
+}

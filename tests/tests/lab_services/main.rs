@@ -4,6 +4,7 @@ mod audio;
 mod classes;
 mod codes;
 mod console;
+mod desks;
 mod fax;
 mod groups;
 mod http;
@@ -35,6 +36,7 @@ const CASES: &[&[Case]] = &[
     classes::CASES,
     codes::CASES,
     console::CASES,
+    desks::CASES,
     groups::CASES,
     queues::CASES,
     rooms::CASES,
@@ -48,6 +50,7 @@ const CASES: &[&[Case]] = &[
     audio::DESTRUCTIVE,
     classes::DESTRUCTIVE,
     console::DESTRUCTIVE,
+    desks::DESTRUCTIVE,
     queues::DESTRUCTIVE,
     rooms::DESTRUCTIVE,
     lamps::DESTRUCTIVE,

@@ -1,5 +1,7 @@
 //! Trunks and routes, with a plain Asterisk as the SIP provider and the IAX2 peer.
 
+mod bans;
+mod caps;
 mod carrier;
 mod emergency;
 mod faults;
@@ -31,6 +33,8 @@ fn main() -> std::process::ExitCode {
         emergency::DESTRUCTIVE,
         faults::CASES,
         sites::CASES,
+        caps::CASES,
+        bans::CASES,
         // It replaces the lab's federation.
         rehearsal::CASES,
     ]

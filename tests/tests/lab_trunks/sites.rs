@@ -132,6 +132,10 @@ fn emergency_calls(lab: &mut Lab, [near, far]: [usize; 2], company: &Company) ->
     let report = String::from_utf8(t.near.node()?.try_run(&["doctor"])?.stdout)?;
     contains(&report, "phones without one")?;
 
+    // A guest from the far site does not move the desk.
+    let guest = t.offline_user("guest", "")?;
+    t.run(&format!("location add {} --site far", guest.id))?;
+    t.run(&format!("desk-login add {} --user {}", cat.id, guest.id))?;
     let all_call = |when: &str| {
         for (user, provider, shown) in [
             (&ann, &company.near, "+15550401"),

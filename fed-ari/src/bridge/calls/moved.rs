@@ -165,10 +165,9 @@ pub(super) fn sent_here(port: &dyn MapPort, device: &DeviceId, exten: &str) -> b
     }
     let snapshot = port.local();
     let view = snapshot.view();
-    let Ok(Some(record)) = view.device(device) else {
+    let Ok(Some(user)) = view.user_at_id(device) else {
         return false;
     };
-    let user = record.value.user;
     let number = Number::new(exten)
         .ok()
         .and_then(|number| view.number(&number).ok().flatten());

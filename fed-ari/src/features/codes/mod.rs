@@ -18,7 +18,7 @@ async fn set(cx: &mut Context<'_>) -> Result<Step> {
     };
     let mut stored = store(cx, &cx.argument).await?;
     if matches!(stored, Err(ChangeError::NeedsNumber)) {
-        let number = cx.read_digits("vm-enter-num-to-call").await?;
+        let number = cx.read_number("vm-enter-num-to-call").await?;
         stored = store(cx, &number).await?;
     }
     Ok(Step::End(Ending::say(match (stored, service) {

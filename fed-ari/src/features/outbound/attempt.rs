@@ -17,7 +17,7 @@ fn refused(trunk: &str) -> String {
 }
 
 pub(super) async fn seize(cx: &mut Context<'_>) -> Result<Step> {
-    let [trunk, route, number, caller_id, diverted_by] = cx.arguments();
+    let [trunk, route, number, caller_id, diverted_by, user] = cx.arguments();
     let Some(line) = Line::find(&*cx.services.port, &trunk)? else {
         return Ok(Step::End(Ending::FAILED));
     };
@@ -29,6 +29,9 @@ pub(super) async fn seize(cx: &mut Context<'_>) -> Result<Step> {
     let trunk_limit = if route.is_empty() { 0 } else { line.trunk.max_channels };
     if !admit(cx, Counted::Trunk, &trunk, trunk_limit).await? || !admit(cx, Counted::Route, &route, route_limit).await?
     {
+        return Ok(Step::End(Ending::FAILED));
+    }
+    if !route.is_empty() && !super::cap::admit(cx, &trunk, &user).await? {
         return Ok(Step::End(Ending::FAILED));
     }
     let identity = [("CALLERID(name)", ""), ("CALLERID(num)", &caller_id)];
@@ -73,11 +76,15 @@ pub(super) async fn ended(cx: &mut Context<'_>) -> Result<Step> {
     if !rang.is_empty() && ending.is_none_or(|ending| ending == Ending::FAILED) {
         return Ok(Step::End(NO_ANSWER));
     }
+    let [trunk, _, _, _, _, user] = cx.arguments();
     if ending.is_none() {
-        let [trunk] = cx.arguments();
         cx.set(&refused(&trunk), "1").await?;
     }
-    Ok(Step::End(ending.unwrap_or(Ending::FAILED)))
+    let ending = ending.unwrap_or(Ending::FAILED);
+    if ending == Ending::FAILED && status != "ANSWER" {
+        super::cap::refund(cx.services, &user).await?;
+    }
+    Ok(Step::End(ending))
 }
 
 /// `None` if the provider refuses this account's calls.

@@ -1,6 +1,7 @@
 //! Calls to external numbers: who may place them, and one trunk and server after another.
 
 mod attempt;
+mod cap;
 mod progress;
 mod proxy;
 mod variables;
@@ -9,6 +10,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use fed_core::{
     call::{Call, Origin},
+    ids::UserId,
     route::Caller,
     trunks::{Attempt, Outbound, Servers, authorize},
 };
@@ -31,7 +33,13 @@ pub(super) const FEATURE: Feature = Feature::new(&[
 .with_dialplan(&[include_str!("outbound.conf"), include_str!("emergency.conf")])
 // A task of its own, so that a slow DNS lookup for one provider never delays the emergency routes.
 .with_task(|services, router| {
-    Box::pin(async move { link::repeat("outbound routes", || variables::keep(&services, &router)).await })
+    cap::serve(&services);
+    Box::pin(async move {
+        tokio::join!(
+            link::repeat("outbound routes", || variables::keep(&services, &router)),
+            link::repeat("daily caps", || cap::meter(&services))
+        );
+    })
 });
 
 /// For a call that a device dialled, forwarded or transferred.
@@ -66,6 +74,12 @@ async fn place(cx: &mut Context<'_>) -> Result<Step> {
         Ok(caller) => caller,
         Err(why) => return refuse(cx, Ending::BARRED, &why),
     };
+    let capped = cap::capped_user(&snapshot.view(), &caller)?.filter(|_| !outbound.emergency);
+    if let Some(user) = &capped
+        && cap::is_spent(cx.services, user).await?
+    {
+        return refuse(cx, Ending::BARRED, "the user has reached a daily cap");
+    }
     let seed = BuildHasherDefault::<DefaultHasher>::default().hash_one(cx.unique_id());
     let servers = Servers::read(&snapshot.view(), here)?;
     let place = match outbound.emergency || outbound.route.prefer_site {
@@ -82,7 +96,7 @@ async fn place(cx: &mut Context<'_>) -> Result<Step> {
         if !cx.router.still_silent([attempt.node].into_iter()).await.is_empty() {
             continue;
         }
-        let argument = line_argument(&outbound, attempt, place.as_ref());
+        let argument = line_argument(&outbound, attempt, place.as_ref(), capped.as_ref());
         cx.set("FED_ATTEMPT", &(index + 1).to_string()).await?;
         let silent = cx.router.silent();
         if attempts[index..]
@@ -178,14 +192,19 @@ fn drop_repeat<T>(attempts: &mut Vec<T>, trunk: impl Fn(&T) -> &str) -> bool {
     last.map(|index| attempts.remove(index)).is_some()
 }
 
-/// `trunk~route~number~caller ID`, without a route in an emergency. A number for `Diversion` may follow.
-fn line_argument(outbound: &Outbound, attempt: &Attempt, place: Option<&Place>) -> String {
+/// `trunk~route~number~caller ID`, without a route in an emergency. A number for `Diversion` may follow,
+/// and then the user to whose daily cap the call counts.
+fn line_argument(outbound: &Outbound, attempt: &Attempt, place: Option<&Place>, capped: Option<&UserId>) -> String {
     let route = if outbound.emergency { "" } else { &outbound.id };
     let caller_id = attempt
         .presents(place.and_then(Place::own_callback))
         .unwrap_or_default();
-    let diversion = String::from_iter(attempt.diverted_by.iter().map(|by| format!("~{by}")));
-    format!("{}~{route}~{}~{caller_id}{diversion}", attempt.trunk, attempt.number)
+    let more = match (&attempt.diverted_by, capped) {
+        (by, Some(user)) => format!("~{}~{user}", by.as_deref().unwrap_or_default()),
+        (Some(by), None) => format!("~{by}"),
+        (None, None) => String::new(),
+    };
+    format!("{}~{route}~{}~{caller_id}{more}", attempt.trunk, attempt.number)
 }
 
 #[cfg(test)]

@@ -78,8 +78,12 @@ impl Gateway {
             outbound.attempts(&snapshot.view(), &servers, &caller, seed)?,
             Vec::new(),
         );
+        let capped = super::cap::capped_user(&snapshot.view(), &caller)?;
         for (earlier, attempt) in (0..).zip(attempts) {
-            let target = format!("fed-line/{}/", line_argument(&outbound, &attempt, place.as_ref()));
+            let target = format!(
+                "fed-line/{}/",
+                line_argument(&outbound, &attempt, place.as_ref(), capped.as_ref())
+            );
             match router.service_leg(attempt.node, &target, earlier * ATTEMPT_S).await {
                 Ok(dial) => gateways.extend(Self::new(&dial, format!("X-Fed-Service: {target}"))),
                 Err(error) => tracing::warn!(trunk = attempt.trunk, %error, "trunk skipped"),

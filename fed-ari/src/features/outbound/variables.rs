@@ -115,7 +115,20 @@ async fn emergency_legs(
         }
         values.insert(name, list(&legs));
     }
+    // The dialplan recognizes an emergency number by the list for callers without a site, so that must not be empty.
+    for (name, legs) in values.clone().iter().filter(|(_, legs)| !legs.is_empty()) {
+        let plain = name.split_once('~').and_then(|(plain, _)| values.get_mut(plain));
+        if let Some(plain) = plain.filter(|plain| plain.is_empty()) {
+            *plain = list(&Vec::from_iter(legs.split('&').map(without_callback)));
+        }
+    }
     Ok(values)
+}
+
+/// A site's leg for other callers, who must not present its callback number.
+fn without_callback(leg: &str) -> String {
+    let field = |(index, field)| if index == 2 { "" } else { field };
+    Vec::from_iter(leg.split('|').enumerate().map(field)).join("|")
 }
 
 /// [`NAMES`], and as many further lists as the names need. Each list begins with the name of the next.

@@ -23,7 +23,7 @@ const NOTHING: Ending = Ending::say("beeperr");
 
 async fn find(cx: &mut Context<'_>) -> Result<Step> {
     let calls = match (cx.handler.as_str(), &cx.user) {
-        ("fed-pull/s", Some(user)) => Calls::Of(cx.map().view().device_ids_of(user)?),
+        ("fed-pull/s", Some(user)) => Calls::Of(cx.map().view().phones_of(user)?),
         _ => Calls::Ringing,
     };
     let table = cx.services.poll(&calls).await;

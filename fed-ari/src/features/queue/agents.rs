@@ -52,7 +52,7 @@ pub(super) async fn offer(cx: &mut Context<'_>) -> Result<Step> {
 fn claim(services: &Arc<Services>, user: UserId, wrap_up: u64) -> bool {
     services.watch(user.as_str());
     let claims = services.state::<Claims>();
-    let devices = services.port.local().view().device_ids_of(&user).unwrap_or_default();
+    let devices = services.port.local().view().phones_of(&user).unwrap_or_default();
     if !services.presence.table.lock().calls(&devices).is_empty() || !claims.0.lock().insert(user.clone()) {
         return false;
     }

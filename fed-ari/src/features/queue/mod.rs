@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use fed_core::{
     call::{Destination, Origin},
     event::Change,
+    features::desk::DeskLogin,
     ids::{DeviceId, UserId},
     kinds::{Kind, Music, Queue, Schema, UserOptions},
     services::logged_in,
@@ -71,7 +72,7 @@ fn is_deserted(snapshot: &MapSnapshot, id: &str, queue: &Queue) -> Result<bool> 
         if snapshot.stale || view.user(&user)?.is_none() {
             return Ok(false);
         }
-        for device in view.device_ids_of(&user)? {
+        for device in view.phones_of(&user)? {
             if !view.bindings_of(&device)?.is_empty() {
                 return Ok(false);
             }
@@ -122,7 +123,7 @@ fn overflow_phones(snapshot: &MapSnapshot) -> Result<BTreeSet<DeviceId>> {
     let (view, mut phones) = (snapshot.view(), BTreeSet::new());
     for (_, queue) in view.records::<Queue>()? {
         for member in queue.value.member.iter().filter(|_| overflows(&queue.value)) {
-            phones.extend(view.device_ids_of(&UserId::new(member)?)?);
+            phones.extend(view.phones_of(&UserId::new(member)?)?);
         }
     }
     Ok(phones)
@@ -142,7 +143,11 @@ async fn keep(services: &Services, router: &Router) -> Result {
         let recheck = hosting::hand_over::<Queue>(services, &ami, router, &dropped).await?;
         let matters = |change: &Change| match change {
             Change::Bound { binding } | Change::Unbound { binding, .. } => phones.contains(&binding.device),
-            _ => Follower::is_of(change, &kinds) || Follower::moves_hosts(change),
+            _ => {
+                Follower::is_of(change, &kinds)
+                    || Follower::is_of(change, &[DeskLogin::NAME])
+                    || Follower::moves_hosts(change)
+            }
         };
         tokio::select! {
             continues = follower.next(recheck, matters) => if !continues { return Ok(()) },

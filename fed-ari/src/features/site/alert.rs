@@ -7,6 +7,8 @@ use fed_core::{
     ids::{Number, UserId},
     kv::StoreError,
     map::MapView,
+    records::Binding,
+    services::CAPABILITY,
 };
 use futures::future::join_all;
 use jiff::{Timestamp, tz::TimeZone};
@@ -44,7 +46,7 @@ impl Alert {
     fn new(view: &MapView<'_>, call: &Emergency, site: &Site) -> Result<Self, StoreError> {
         let device = call.device.as_ref().map(|id| view.device(id)).transpose()?.flatten();
         let device = device.map(|device| device.value);
-        let user = device.as_ref().map(|device| view.user(&device.user));
+        let user = device.as_ref().map(|device| view.user(&view.user_at(device)?));
         let user = user.transpose()?.flatten().map(|user| user.value);
         let location = device.as_ref().map(|device| Location::of(view, &device.id));
         let detail = location.transpose()?.flatten().and_then(|location| location.detail);
@@ -57,7 +59,7 @@ impl Alert {
             ),
             None => ("an unknown caller", call.caller.as_str()),
         };
-        let known = |name| Some((TimeZone::get(name).ok()?, name));
+        let known = |name| Some((crate::runtime::time_zone(name).ok()?, name));
         let (zone, zone_name) = site
             .time_zone
             .as_deref()
@@ -91,10 +93,10 @@ impl Alert {
 pub(super) async fn raise(services: Arc<Services>, call: Emergency) {
     let (snapshot, here) = (services.port.local(), services.port.here());
     let site = snapshot.view().record::<Site>(&call.site).ok().flatten();
-    let is_member =
-        |node: &_| matches!(snapshot.view().node(*node), Ok(Some(of)) if !fed_core::edge::is_edge(&of.value));
-    let deputies = services.live_nodes().into_iter().filter(|node| *node != here);
-    let nodes = Vec::from_iter([here].into_iter().chain(deputies.filter(is_member).take(DEPUTIES)));
+    let mut deputies = Vec::from_iter(services.members().into_iter().filter(|node| *node != here));
+    let has_ari = |node: &_| matches!(snapshot.view().node(*node), Ok(Some(of)) if of.value.capabilities.iter().any(|name| name == CAPABILITY));
+    deputies.sort_by_key(|node| !has_ari(node));
+    let nodes = Vec::from_iter([here].into_iter().chain(deputies.into_iter().take(DEPUTIES)));
     let (services, call, nodes) = (&services, &call, &nodes);
     let alert = |to: String| async move {
         let mut errors = Vec::new();
@@ -118,16 +120,21 @@ pub(super) fn serve(services: &Arc<Services>) {
     let shared = Arc::clone(services);
     services
         .peers
-        .serve_json(SERVICE, move |_, (call, to): (Emergency, String)| {
+        .serve_json(SERVICE, move |from, (call, to): (Emergency, String)| {
             let services = Arc::clone(&shared);
-            async move { deliver(&services, &call, &to).await.map_err(|fault| fault.to_string()) }
+            async move {
+                if from != services.port.here() && call.is_credible(&services.port.local().view(), from) != Ok(true) {
+                    return Err("the caller is not at that node".to_owned());
+                }
+                deliver(&services, &call, &to).await.map_err(|fault| fault.to_string())
+            }
         });
 }
 
 /// The recipient must be one of the site's, so that an edge node cannot have a member write to anybody else.
 async fn deliver(services: &Services, call: &Emergency, to: &str) -> Result<(), Fault> {
     let dialled = Number::new(&call.dialled)?;
-    let mut snapshot = services.port.local();
+    let snapshot = services.port.local();
     let site = snapshot.view().record::<Site>(&call.site)?.map(|site| site.value);
     let site = site.filter(|site| site.alert.iter().any(|known| known == to));
     let alert = Alert::new(&snapshot.view(), call, &site.ok_or("the site has no such recipient")?)?;
@@ -140,18 +147,14 @@ async fn deliver(services: &Services, call: &Emergency, to: &str) -> Result<(), 
                 .await?)
         }
         Some(Recipient::Text(user)) => {
-            // Only an edge node has to fetch the user.
-            snapshot = services.port.lookup(user).await.unwrap_or(snapshot);
-            let mut bindings = Vec::new();
-            for device in snapshot.view().device_ids_of(&UserId::new(user)?)? {
-                bindings.extend(snapshot.view().bindings_of(&device)?.into_iter().map(|of| of.value));
-            }
+            let bindings = registrations(services, user).await?;
             let from = Number::new(&alert.number).unwrap_or(dialled);
             texts::send(services, &from, bindings, &alert.text).await
         }
         // It would disturb the emergency call itself.
         Some(Recipient::Call(user)) if alert.user.as_ref().is_some_and(|caller| caller.as_str() == user) => Ok(()),
         Some(Recipient::Call(user)) => {
+            registrations(services, user).await?;
             let ari = services.ari.as_ref().ok_or("this node has no Asterisk with ARI")?;
             let number = Number::new(&alert.number).unwrap_or(dialled.clone());
             let variables = json!({
@@ -166,6 +169,23 @@ async fn deliver(services: &Services, call: &Emergency, to: &str) -> Result<(), 
         }
         _ => Err("this node does not know the kind of recipient".into()),
     }
+}
+
+/// At least one.
+async fn registrations(services: &Services, user: &str) -> Result<Vec<Binding>, Fault> {
+    // Only an edge node has to fetch the user.
+    let snapshot = services
+        .port
+        .lookup(user)
+        .await
+        .unwrap_or_else(|| services.port.local());
+    let mut bindings = Vec::new();
+    for device in snapshot.view().phones_of(&UserId::new(user)?)? {
+        bindings.extend(snapshot.view().bindings_of(&device)?.into_iter().map(|of| of.value));
+    }
+    Ok(Some(bindings)
+        .filter(|all| !all.is_empty())
+        .ok_or("the recipient is offline")?)
 }
 
 #[cfg(test)]

@@ -49,12 +49,15 @@ pub(super) fn number_of(view: &MapView<'_>, call: &Emergency) -> Result<Option<S
 }
 
 fn remember(services: &Services, call: &Emergency, is_own: bool) {
-    let (state, number) = (
-        services.state::<State>(),
-        number_of(&services.port.local().view(), call),
+    let (state, snapshot) = (services.state::<State>(), services.port.local());
+    // A caller that cannot be called back must not displace one that can.
+    let is_device = matches!(
+        call.device.as_ref().map(|id| snapshot.view().device(id)),
+        Some(Ok(Some(_)))
     );
     let mut calls = state.calls.lock();
-    if let Ok(Some(number)) = number
+    if let Ok(Some(number)) = number_of(&snapshot.view(), call)
+        && is_device
         && is_current(call)
         && calls.get(&number).is_none_or(|(last, _)| last.at <= call.at)
     {
@@ -70,8 +73,12 @@ pub(super) fn expect(services: &Services, call: &Emergency) {
 
 pub(super) fn serve(services: &Arc<Services>) {
     let shared = Arc::clone(services);
-    services.peers.serve_json(SERVICE, move |_, calls: Vec<Emergency>| {
-        calls.iter().for_each(|call| remember(&shared, call, false));
+    services.peers.serve_json(SERVICE, move |from, calls: Vec<Emergency>| {
+        let snapshot = shared.port.local();
+        let credible = calls
+            .iter()
+            .filter(|call| call.is_credible(&snapshot.view(), from) == Ok(true));
+        credible.for_each(|call| remember(&shared, call, false));
         ready(Ok(()))
     });
 }
@@ -164,6 +171,6 @@ mod tests {
         ];
         assert_eq!(dids.map(rings), ["bob", "bob", "cat", "", "", "", ""]);
         call("gone", 0);
-        assert_eq!(rings("+4930123456"), "");
+        assert_eq!(rings("+4930123456"), "bob");
     }
 }

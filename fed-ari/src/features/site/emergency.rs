@@ -2,7 +2,12 @@
 
 use std::{sync::Arc, time::Duration};
 
-use fed_core::ids::DeviceId;
+use fed_core::{
+    features::site::Sites,
+    ids::{DeviceId, NodeId},
+    kv::StoreError,
+    map::MapView,
+};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
@@ -50,6 +55,30 @@ impl Emergency {
             device: DeviceId::new(device).ok(),
             caller: caller.to_owned(),
         })
+    }
+
+    /// Whether the node `from` may report it. An edge node may do so only for its own site, or for one of its phones.
+    pub(super) fn is_credible(&self, view: &MapView<'_>, from: NodeId) -> Result<bool, StoreError> {
+        let is_number =
+            |text: &str| text.len() <= 25 && text.bytes().all(|c| c.is_ascii_digit() || b"+*#".contains(&c));
+        if !is_number(&self.caller) || !is_number(&self.dialled) {
+            return Ok(false);
+        }
+        if view
+            .node(from)?
+            .is_some_and(|node| !fed_core::edge::is_edge(&node.value))
+        {
+            return Ok(true);
+        }
+        let device = self.device.as_ref().map(|id| view.device(id)).transpose()?.flatten();
+        let device = device.map(|device| device.value.id);
+        let bindings = device.as_ref().map(|id| view.bindings_of(id)).transpose()?;
+        let is_there = bindings.is_none_or(|bindings| bindings.iter().any(|binding| binding.value.node == from));
+        let sites = Sites::read(view)?;
+        Ok(is_there
+            && sites
+                .of_caller(view, device.as_ref(), from)?
+                .is_some_and(|(id, _)| id == self.site))
     }
 }
 

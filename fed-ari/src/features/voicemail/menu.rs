@@ -23,6 +23,35 @@ const ATTEMPTS: usize = 3;
 /// How long a change waits to learn that there is a quorum.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Asks for the PIN of a user's mailbox, and ends the call without it. Only an own device may do without a PIN.
+pub(crate) async fn require_pin(cx: &mut Context<'_>, user: &UserId, own_device: bool) -> Result {
+    let options = mailbox(&snapshot(cx).await.view(), user)?;
+    let pin = match options.map(|mailbox| mailbox.pin) {
+        // An edge node does not get the PIN.
+        Some(Some(pin)) if pin != fed_core::kinds::REDACTED => pin,
+        Some(None) if own_device => return Ok(()),
+        _ => return cx.announce("feature-not-avail-line").await.and(Err(Ended.into())),
+    };
+    for _ in 0..ATTEMPTS {
+        let guess = cx.read_digits("vm-password").await?;
+        if guess.is_empty() {
+            continue;
+        }
+        let lockout = cx.services.state::<Mutex<Lockout>>();
+        let verdict = lockout.lock().check(user, own_device, &pin, &guess, Instant::now());
+        if verdict == Verdict::Correct {
+            return Ok(());
+        }
+        tracing::warn!(%user, channel = cx.channel_name(), ?verdict, "refused a voicemail PIN");
+        if verdict == Verdict::Locked {
+            cx.announce(TRY_LATER).await?;
+            break;
+        }
+        cx.announce("vm-incorrect").await?;
+    }
+    Err(Ended.into())
+}
+
 /// The argument is the mailbox's user.
 pub(super) async fn open(cx: &mut Context<'_>) -> Result<Step> {
     let user = UserId::new(cx.argument.as_str())?;
@@ -86,32 +115,7 @@ impl Menu<'_, '_> {
     /// Ends the call unless the caller may open the mailbox.
     async fn log_in(&mut self) -> Result {
         let own_device = self.cx.user.as_ref() == Some(&self.user);
-        let options = mailbox(&snapshot(self.cx).await.view(), &self.user)?;
-        let pin = match options.map(|mailbox| mailbox.pin) {
-            Some(Some(pin)) => pin,
-            Some(None) if own_device => return Ok(()),
-            _ => return self.cx.announce("feature-not-avail-line").await.and(Err(Ended.into())),
-        };
-        for _ in 0..ATTEMPTS {
-            let guess = self.cx.read_digits("vm-password").await?;
-            if guess.is_empty() {
-                continue;
-            }
-            let lockout = self.cx.services.state::<Mutex<Lockout>>();
-            let verdict = lockout
-                .lock()
-                .check(&self.user, own_device, &pin, &guess, Instant::now());
-            if verdict == Verdict::Correct {
-                return Ok(());
-            }
-            tracing::warn!(user = %self.user, channel = self.cx.channel_name(), ?verdict, "refused a voicemail PIN");
-            if verdict == Verdict::Locked {
-                self.cx.announce(TRY_LATER).await?;
-                break;
-            }
-            self.cx.announce("vm-incorrect").await?;
-        }
-        Err(Ended.into())
+        require_pin(self.cx, &self.user, own_device).await
     }
 
     async fn say_counts(&mut self, new: usize, old: usize) -> Result {

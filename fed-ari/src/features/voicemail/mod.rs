@@ -18,6 +18,7 @@ use fed_core::{
     services::has_mailbox,
 };
 
+pub(super) use self::menu::require_pin;
 use crate::{
     call::{Context, Feature, Result, Step, entry},
     port::{MapSnapshot, fresh_or_stale},

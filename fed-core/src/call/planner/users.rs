@@ -83,7 +83,7 @@ impl Planner<'_> {
 
     /// Whether the map knows of a live registration of the user.
     fn is_registered(&self, user: &UserId) -> Result<bool, StoreError> {
-        for device in self.view.device_ids_of(user)? {
+        for device in self.view.phones_of(user)? {
             if !self.view.live_bindings_of(&device)?.is_empty() {
                 return Ok(true);
             }
@@ -93,13 +93,20 @@ impl Planner<'_> {
 
     fn forward(&mut self, user: &User, what: &str, to: &Number, follows: Follows) -> Decided {
         self.explain(format!("user {} forwards {what} to {to}", user.id));
-        self.divert(to, user.numbers.first().cloned(), user.ring_timeout_s, follows)
+        let by = match user.numbers.first() {
+            Some(number) => Some(number.clone()),
+            // A daily cap must know whose forward it is.
+            None => crate::features::class::class_of(self.view, user)?
+                .filter(|class| class.daily_calls > 0 || class.daily_minutes > 0)
+                .and_then(|_| Number::new(user.id.as_str()).ok()),
+        };
+        self.divert(to, by, user.ring_timeout_s, follows)
     }
 
     /// Returns the last step; `None` if no device can be reached.
     fn ring_devices(&mut self, user: &User, follows: Follows) -> Result<Option<usize>, StoreError> {
         let mut devices = Vec::new();
-        for device in self.view.device_ids_of(&user.id)? {
+        for device in self.view.phones_of(&user.id)? {
             let targets = self.targets(&device)?;
             if !targets.is_empty() {
                 devices.push((device, targets));
@@ -151,10 +158,8 @@ impl Planner<'_> {
         if targets.is_empty() {
             return Ok(Err(Cause::Offline));
         }
-        let device = self.view.device(id)?;
-        let user = device.map_or(Ok(None), |device| self.view.user(&device.value.user))?;
-        let timeout_s = user
-            .map(|user| user.value.ring_timeout_s)
+        let timeout_s = crate::call::actor::user_of(self.view, Some(id))?
+            .map(|user| user.ring_timeout_s)
             .ok_or_else(|| StoreError::Inconsistent(format!("device {id} is registered but has no user")))?;
         self.ring(targets, timeout_s, follows)?;
         Ok(Ok(()))
@@ -162,7 +167,7 @@ impl Planner<'_> {
 
     pub(super) fn all_devices(&mut self, id: &UserId, follows: Follows) -> Decided {
         let mut targets = Vec::new();
-        for device in self.view.device_ids_of(id)? {
+        for device in self.view.phones_of(id)? {
             targets.extend(self.targets(&device)?);
         }
         if targets.is_empty() {
@@ -261,7 +266,7 @@ impl Planner<'_> {
             return Ok(Err(cause));
         }
         let mut targets = Vec::new();
-        for device in self.view.device_ids_of(id)? {
+        for device in self.view.phones_of(id)? {
             if self.call.caller.device.as_ref() == Some(&device) {
                 self.explain(format!("device {device} is skipped: it is the caller"));
             } else {

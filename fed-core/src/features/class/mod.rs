@@ -52,10 +52,12 @@ pub enum Feature {
     Voicemail,
     /// The night switch code.
     NightSwitch,
+    /// Logging in at a desk, and having others log in at the user's own.
+    HotDesk,
 }
 
 /// In the order of the variants.
-const FEATURES: [&str; 12] = [
+const FEATURES: [&str; 13] = [
     "call-waiting",
     "dnd",
     "forward",
@@ -68,6 +70,7 @@ const FEATURES: [&str; 12] = [
     "transfer",
     "voicemail",
     "night-switch",
+    "hot-desk",
 ];
 
 impl Feature {
@@ -108,8 +111,7 @@ pub fn class_of(view: &MapView<'_>, user: &User) -> Result<Option<Class>, StoreE
 /// # Errors
 /// [`StoreError`] when the store fails.
 pub fn has_call_limit(view: &MapView<'_>, device: &DeviceId) -> Result<bool, StoreError> {
-    let user = view.device(device)?.map(|device| view.user(&device.value.user));
-    let Some(user) = user.transpose()?.flatten().map(|user| user.value) else {
+    let Some(user) = user_of(view, Some(device))? else {
         return Ok(false);
     };
     Ok(!view.record_or_default::<UserOptions>(user.id.as_str())?.call_waiting

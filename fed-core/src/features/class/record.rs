@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::features::site::LEVEL;
 use crate::kinds::{Access, Field, FieldType, InvalidField, Kind, Profile, rules};
 use crate::services::{Feature, Pattern, Patterns};
 
@@ -20,6 +21,14 @@ pub struct Class {
     pub feature: Vec<String>,
     /// Simultaneous calls per user in the whole federation; 0 is unlimited.
     pub max_calls: u64,
+    /// Outside calls per user and day; 0 is unlimited.
+    pub daily_calls: u64,
+    /// Their minutes; 0 is unlimited.
+    pub daily_minutes: u64,
+    /// The e-mail addresses that are told when a user reaches one of these.
+    pub cap_alert: Vec<String>,
+    /// The hours after which a login at a desk ends.
+    pub desk_hours: u64,
 }
 
 impl Default for Class {
@@ -29,6 +38,10 @@ impl Default for Class {
             deny: Vec::new(),
             feature: vec![ALL_FEATURES.to_owned()],
             max_calls: 0,
+            daily_calls: 0,
+            daily_minutes: 0,
+            cap_alert: Vec::new(),
+            desk_hours: 12,
         }
     }
 }
@@ -70,8 +83,8 @@ impl Kind for Class {
             "feature",
             FieldType::List,
             6,
-            "Allowed feature: all (default), call-waiting, dnd, forward, message, night-switch, park, pickup, pull, \
-             queue, room, transfer, voicemail",
+            "Allowed feature: all (default), call-waiting, dnd, forward, hot-desk, message, night-switch, park, \
+             pickup, pull, queue, room, transfer, voicemail",
         ),
         Field::new(
             "max_calls",
@@ -79,8 +92,35 @@ impl Kind for Class {
             6,
             "Simultaneous calls per user (default 0: unlimited)",
         ),
+        Field::new(
+            "daily_calls",
+            FieldType::Integer,
+            LEVEL,
+            "Outside calls per user and day (default 0: unlimited)",
+        ),
+        Field::new(
+            "daily_minutes",
+            FieldType::Integer,
+            LEVEL,
+            "Minutes of outside calls per user and day (default 0: unlimited)",
+        ),
+        Field::new(
+            "cap_alert",
+            FieldType::List,
+            LEVEL,
+            "E-mail address to alert when a daily cap is reached",
+        ),
+        Field::new(
+            "desk_hours",
+            FieldType::Integer,
+            LEVEL,
+            "Hours after which a login at a desk ends (default 12)",
+        ),
     ];
-    const EXAMPLE: &'static str = r#"{"allow":["1XXX"],"deny":["19XX"],"feature":["dnd"],"max_calls":2}"#;
+    const EXAMPLE: &'static str = concat!(
+        r#"{"allow":["1XXX"],"cap_alert":["ops@example.com"],"daily_calls":200,"daily_minutes":600,"#,
+        r#""deny":["19XX"],"desk_hours":9,"feature":["dnd"],"max_calls":2}"#
+    );
 
     fn validate(&self) -> Result<(), InvalidField> {
         for (field, patterns) in [("allow", &self.allow), ("deny", &self.deny)] {
@@ -95,14 +135,14 @@ impl Kind for Class {
         rules::list("feature", &self.feature, known.len(), |name| {
             rules::one_of(name, &known)
         })?;
+        rules::caps(self.daily_calls, self.daily_minutes, &self.cap_alert)?;
+        rules::range("desk_hours", self.desk_hours, 1..=720)?;
         rules::range("max_calls", self.max_calls, 0..=1000)
     }
 
     fn level(&self) -> u32 {
-        if self.feature.iter().any(|name| name == Feature::NightSwitch.name()) {
-            8
-        } else {
-            0
-        }
+        let later = [(Feature::HotDesk, LEVEL), (Feature::NightSwitch, 8)].into_iter();
+        let mut named = later.filter(|(feature, _)| self.feature.iter().any(|name| name == feature.name()));
+        named.next().map_or(0, |(_, level)| level)
     }
 }

@@ -81,6 +81,8 @@ impl Code {
             level: 8, feature: None, plan: voicemail::leave_message,
             ..prefix("voicemail-direct", "*98", Service::MailboxUnavailable, Feature::Voicemail)
         },
+        Self { level: 10, ..prefix("desk-login", "*88", Service::DeskLogin, Feature::HotDesk) },
+        Self { level: 10, feature: None, ..alone("desk-logout", "*89", Service::DeskLogout, Feature::HotDesk) },
     ];
 
     /// The code that `dialled` begins with, and the number after it. The number of a user or record is no code.

@@ -297,10 +297,12 @@ fn draw(id: &str, weight: u16, seed: u64) -> u64 {
     (-uniform.ln() / f64::from(weight) * 1e12) as u64
 }
 
-/// The first emergency trunk of each site, as many as a route can have.
+/// The first enabled emergency trunk of each site, as many as a route can have.
 pub(crate) fn trunks_of_sites(view: &MapView<'_>) -> Result<Vec<String>, StoreError> {
     let sites = Sites::read(view)?;
-    let first = BTreeSet::from_iter(sites.iter().filter_map(|(_, site)| site.emergency_trunk.first()));
+    let is_enabled = |id: &&String| matches!(view.sealed_record::<Trunk>(id), Ok(Some(trunk)) if !trunk.value.disabled);
+    let first = sites.iter().map(|(_, site)| &site.emergency_trunk);
+    let first = BTreeSet::from_iter(first.filter_map(|trunks| trunks.iter().find(is_enabled).or(trunks.first())));
     Ok(first.into_iter().take(record::MOST_TRUNKS).cloned().collect())
 }
 

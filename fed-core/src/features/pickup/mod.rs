@@ -16,7 +16,7 @@ use crate::presence::{Call, CallState, Table};
 /// # Errors
 /// [`StoreError`] when the store fails.
 pub fn directed_pickup(view: &MapView<'_>, table: &Table, ringing: &UserId) -> Result<Option<Call>, StoreError> {
-    Ok(ringing_calls(table, &view.device_ids_of(ringing)?).into_iter().next())
+    Ok(ringing_calls(table, &view.phones_of(ringing)?).into_iter().next())
 }
 
 /// The call that has rung longest in the user's pickup groups, or in the groups that the profile of `device` picks up.
@@ -41,8 +41,8 @@ pub fn group_pickup(
     let picks = picks.transpose()?.unwrap_or_default();
     let others: BTreeSet<&DeviceId> = table.active_devices().filter(|other| Some(*other) != device).collect();
     for call in ringing_calls(table, &others.into_iter().cloned().collect::<Vec<_>>()) {
-        if let Some(ringing) = view.device(&call.device)?
-            && (colleagues.contains(ringing.value.user.as_str())
+        if let Some(ringing) = view.user_at_id(&call.device)?
+            && (colleagues.contains(ringing.as_str())
                 || !picks.is_disjoint(&profile_groups(view, &call.device, "call_group")?))
         {
             return Ok(Some(call));
@@ -61,7 +61,7 @@ pub fn pull(
     user: &UserId,
     device: Option<&DeviceId>,
 ) -> Result<Option<Call>, StoreError> {
-    let mut calls = table.calls(&view.device_ids_of(user)?);
+    let mut calls = table.calls(&view.phones_of(user)?);
     calls.retain(|call| Some(&call.device) != device && matches!(call.state, CallState::Up | CallState::Held));
     Ok(calls
         .into_iter()

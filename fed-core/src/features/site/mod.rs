@@ -10,9 +10,10 @@ use std::net::{IpAddr, SocketAddr};
 use ipnet::IpNet;
 
 pub use location::Location;
+pub(crate) use record::description;
 pub use record::{Recipient, Site};
-pub use short::short_numbers;
-pub(crate) use short::{expand, expand_for};
+pub(crate) use short::expand;
+pub use short::{expand_for, short_numbers};
 
 use crate::ids::{DeviceId, NodeId};
 use crate::kinds::Schema;
@@ -20,7 +21,7 @@ use crate::kv::StoreError;
 use crate::map::MapView;
 use crate::records::Binding;
 
-/// The feature level that introduced sites.
+/// The feature level that introduced sites, phones, hot desking, bans and daily caps.
 pub(crate) const LEVEL: u32 = 10;
 
 /// All sites, by id.
@@ -60,19 +61,21 @@ impl Sites {
     /// A phone's site: its `own`, else that of the narrowest network with its `contact`, else that of its `server`.
     #[must_use]
     pub fn find(&self, own: Option<&str>, contact: &str, server: &str) -> Option<(&str, &Site)> {
-        let by_network = || {
-            let address = address_of(contact)?;
-            let matching = self.networks().filter(|(network, ..)| network.contains(&address));
-            let (_, id, site) = matching.max_by_key(|(network, ..)| network.prefix_len())?;
-            Some((id, site))
-        };
         self.iter()
             .find(|(id, _)| Some(*id) == own)
-            .or_else(by_network)
+            .or_else(|| self.at(address_of(contact)?))
             .or_else(|| {
                 self.iter()
                     .find(|(_, site)| site.node.iter().any(|name| name == server))
             })
+    }
+
+    /// The site with the narrowest network that contains the address.
+    #[must_use]
+    pub fn at(&self, address: IpAddr) -> Option<(&str, &Site)> {
+        let matching = self.networks().filter(|(network, ..)| network.contains(&address));
+        let (_, id, site) = matching.max_by_key(|(network, ..)| network.prefix_len())?;
+        Some((id, site))
     }
 
     /// The site of a registered phone.
@@ -154,7 +157,8 @@ fn hex(address: IpAddr) -> String {
 }
 
 /// The host of a contact, which Asterisk has rewritten to the source of the REGISTER. `None` for a name.
-fn address_of(contact: &str) -> Option<IpAddr> {
+#[must_use]
+pub fn address_of(contact: &str) -> Option<IpAddr> {
     let (_scheme, rest) = contact.split(';').next()?.split_once(':')?;
     let host = rest.rsplit('@').next()?;
     let with_port = host.parse::<SocketAddr>().map(|address| address.ip());

@@ -92,7 +92,7 @@ fn network(text: &str) -> Result<(), String> {
 }
 
 /// The rule for text that alerts show.
-pub(super) fn description(text: &str) -> Result<(), String> {
+pub(crate) fn description(text: &str) -> Result<(), String> {
     let valid = !text.trim().is_empty() && text.len() <= 200 && !text.contains(char::is_control);
     valid
         .then_some(())
@@ -112,7 +112,7 @@ impl Kind for Site {
         Field::new("callback", Text, LEVEL, "Number that its emergency calls present"),
         Field::new("alert", List, LEVEL, "Who is alerted of an emergency call: call:USER, text:USER or mail:ADDRESS"),
         Field::new("prefix", Text, LEVEL, "Digits that its phones may omit from the start of a number"),
-        Field::new("time_zone", Text, LEVEL, "Time zone of the times in alerts, such as Europe/Berlin"),
+        Field::new("time_zone", Text, LEVEL, "Time zone of its phones and alerts, such as Europe/Berlin"),
     ];
     const EXAMPLE: &'static str = concat!(
         r#"{"address":"1 Main Street","alert":["call:example"],"callback":"+12025550111","#,

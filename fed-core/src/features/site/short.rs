@@ -42,7 +42,11 @@ pub(crate) fn expand(view: &MapView<'_>, call: &Call<'_>) -> Result<Option<Strin
     }
 }
 
-pub(crate) fn expand_for(
+/// The full form of what a device has dialled, if that is a short number.
+///
+/// # Errors
+/// [`StoreError`] when the store fails.
+pub fn expand_for(
     view: &MapView<'_>,
     device: &DeviceId,
     here: NodeId,

@@ -34,15 +34,14 @@ pub fn route_text(
     sender: &DeviceId,
     dialled: &str,
 ) -> Result<(String, Vec<Binding>), Undeliverable> {
-    let device = view.device(sender)?.ok_or(Undeliverable::Forbidden)?.value;
-    let user = view.user(&device.user)?.ok_or(Undeliverable::Forbidden)?.value;
+    let user = crate::call::actor::user_of(view, Some(sender))?.ok_or(Undeliverable::Forbidden)?;
     if !permits(view, &user, Feature::Message)? {
         return Err(Undeliverable::Forbidden);
     }
     // No node is preferred among the sender's registrations.
     let full = super::site::expand_for(view, sender, NodeId::default(), dialled)?;
     let devices = match resolve(view, full.as_deref().unwrap_or(dialled))?.ok_or(Undeliverable::Unknown)? {
-        Dialled::User(user) => view.device_ids_of(&user)?,
+        Dialled::User(user) => view.phones_of(&user)?,
         Dialled::Device(device) => vec![device],
     };
     let mut bindings = Vec::new();

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::rewrite;
 use crate::call::{Check, Objection};
+use crate::features::site::LEVEL;
 use crate::kinds::FieldType::{Boolean, Integer, List, Map, Text};
 use crate::kinds::{Access, Field, InvalidField, Kind, Profile, Provider, RecordRef, rules};
 
@@ -58,6 +59,12 @@ pub struct Trunk {
     pub inbound_hook: Option<String>,
     /// The same on each outbound leg, except in an emergency.
     pub outbound_hook: Option<String>,
+    /// Outside calls per day, in the whole federation; 0 is unlimited.
+    pub daily_calls: u64,
+    /// Their minutes; 0 is unlimited.
+    pub daily_minutes: u64,
+    /// The e-mail addresses that are told when it reaches one of these.
+    pub cap_alert: Vec<String>,
 }
 
 impl Default for Trunk {
@@ -83,6 +90,9 @@ impl Default for Trunk {
             overlap: false,
             inbound_hook: None,
             outbound_hook: None,
+            daily_calls: 0,
+            daily_minutes: 0,
+            cap_alert: Vec::new(),
         }
     }
 }
@@ -252,9 +262,28 @@ impl Kind for Trunk {
             9,
             "Your dialplan context to run on each outbound leg",
         ),
+        Field::new(
+            "daily_calls",
+            Integer,
+            LEVEL,
+            "Outside calls per day (default 0: unlimited)",
+        ),
+        Field::new(
+            "daily_minutes",
+            Integer,
+            LEVEL,
+            "Minutes of outside calls per day (default 0: unlimited)",
+        ),
+        Field::new(
+            "cap_alert",
+            List,
+            LEVEL,
+            "E-mail address to alert when a daily cap is reached",
+        ),
     ];
     const EXAMPLE: &'static str = concat!(
-        r#"{"auth_name":"login","caller_id":"+12025550100","did_header":"To","disabled":true,"diversion":true,"#,
+        r#"{"auth_name":"login","caller_id":"+12025550100","cap_alert":["ops@example.com"],"daily_calls":2000,"#,
+        r#""daily_minutes":6000,"did_header":"To","disabled":true,"diversion":true,"#,
         r#""expiry":300,"inbound_hook":"in","max_channels":10,"node":["n1"],"options":{"dtmf_mode":"info"},"#,
         r#""outbound_hook":"out","overlap":true,"password":"secret","provider":"example","register":true,"#,
         r#""rewrite_caller_id":["+1="],"rewrite_inbound":["+1=91"],"rewrite_number":["+=011"],"#,
@@ -300,6 +329,7 @@ impl Kind for Trunk {
         rules::optional("did_header", &self.did_header, token)?;
         rules::optional("inbound_hook", &self.inbound_hook, hook)?;
         rules::optional("outbound_hook", &self.outbound_hook, hook)?;
+        rules::caps(self.daily_calls, self.daily_minutes, &self.cap_alert)?;
         rules::range("max_channels", self.max_channels, 0..=100_000)
     }
 

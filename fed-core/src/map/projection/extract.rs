@@ -3,6 +3,7 @@
 use std::ops::ControlFlow;
 
 use crate::call::hosting::HOST_RETURNS;
+use crate::features::phone::{Phone, Provisioning};
 use crate::ids::{NodeId, UserId};
 use crate::kinds::{self, Kind, Owner, RecordRef, Room, Schema, SmtpServer, VoiceMessage};
 use crate::kv::{StoreError, Table, scan_prefix};
@@ -13,7 +14,8 @@ use crate::stored::Stored;
 
 /// Whether every edge gets all records of the kind.
 pub(super) fn is_shared(schema: &Schema) -> bool {
-    let is_private = schema.internal && schema.name != HOST_RETURNS || schema.name == SmtpServer::NAME;
+    let is_private = schema.internal && schema.name != HOST_RETURNS
+        || [SmtpServer::NAME, Phone::NAME, Provisioning::NAME].contains(&schema.name);
     schema.owner.is_none() && !is_private
 }
 

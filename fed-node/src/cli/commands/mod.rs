@@ -20,6 +20,7 @@ mod invitation;
 mod logs;
 pub(super) mod migration;
 mod node;
+pub(super) mod phone;
 mod plan;
 pub(super) mod record;
 pub mod recover;

@@ -19,6 +19,7 @@ use crate::service::{ANSWER_WITHIN, NodeView};
 const SERVICES: &[&str] = &[
     "emergency-alert",
     "emergency-calls",
+    "failed-authentications",
     "group-turn",
     "missing-legs",
     "overload",

@@ -9,7 +9,7 @@ use fed_proto::client as pb;
 use fed_raft::Proposed;
 
 use super::lookup::missing;
-use super::{auth_name, dry_run, initial, reserved, services, trunk_encryption, write};
+use super::{auth_name, dry_run, initial, phones, reserved, services, trunk_encryption, write};
 use crate::security::{self, SameDigest};
 use crate::service::auth::caller::Caller;
 use crate::service::auth::rules;
@@ -51,10 +51,12 @@ impl ApiService {
     /// Changes the map in the caller's name.
     pub(crate) async fn propose(&self, caller: &Caller, command: Command) -> Result<pb::WriteReply, ServiceError> {
         let sealed = self.sealed(caller, vec![command], Mode::Atomic).await?;
-        let command = sealed
-            .into_iter()
-            .next()
-            .ok_or_else(|| ServiceError::internal("a change was lost"))??;
+        let mut commands = sealed.into_iter().collect::<Result<Vec<_>, _>>()?;
+        let command = if commands.len() == 1 {
+            commands.remove(0)
+        } else {
+            Command::Batch(commands)
+        };
         let proposed = self.propose_one(caller, command).await?;
         write::reply(&proposed.reply, proposed.revision.0)
     }
@@ -95,6 +97,7 @@ impl ApiService {
         if mode == Mode::DryRun && !caller.role.holds(rules::CREDENTIALS) {
             commands.iter_mut().for_each(with_another_digest);
         }
+        let count = commands.len();
         let sealed = self.sealed(caller, commands, mode).await?.into_iter();
         if mode == Mode::DryRun {
             let (snapshot, _) = self.snapshot(pb::Consistency::Linearizable as i32).await?;
@@ -107,7 +110,6 @@ impl ApiService {
         }
         if mode == Mode::Atomic {
             let commands = sealed.collect::<Result<Vec<_>, _>>()?;
-            let count = commands.len();
             let proposed = self.propose_one(caller, write::together(commands)).await?;
             if let Reply::Refused(refusal) = &proposed.reply {
                 return Err(refused_together(refusal));
@@ -185,6 +187,7 @@ impl ApiService {
         let mut checker = services::Checker::new(&snapshot, snapshot.revision(), &commands);
         let level = self.0.cluster.feature_level();
         let is_long = commands.len() > USUAL;
+        let mut implied = Vec::new();
         let sealed = commands.into_iter().map(|mut command| {
             initial::check(&command, &view, level)?;
             reserved::check(&command, &view)?;
@@ -192,6 +195,7 @@ impl ApiService {
             together.check(&command)?;
             keep_digest(&mut command, &view)?;
             default_realm(&mut command, &view)?;
+            implied.extend(phones::complete(&mut command, &view)?);
             self.complete_record(&mut command, &view)?;
             checker.check(&command)?;
             // A dry run uploads nothing.
@@ -201,12 +205,20 @@ impl ApiService {
             if cannot_seal && security::carries_secret(&command) {
                 return Err(ServiceError::failed_precondition(NO_KEY));
             }
-            stated.check(self.0.vault.seal(command, &view, same), &view)
+            let command = self.0.vault.seal(command, &view, same);
+            phones::check_digest(&command, &view)?;
+            stated.check(command, &view)
         });
-        if is_long {
-            return Ok(self.0.asked.blocking.run(|| sealed.collect()).await);
-        }
-        Ok(sealed.collect())
+        let mut sealed: Vec<_> = match is_long {
+            true => self.0.asked.blocking.run(|| sealed.collect()).await,
+            false => sealed.collect(),
+        };
+        sealed.extend(
+            implied
+                .into_iter()
+                .map(|command| Ok(self.0.vault.seal(command, &view, same))),
+        );
+        Ok(sealed)
     }
 
     /// Has one command done in the caller's name, whatever the map says to it.

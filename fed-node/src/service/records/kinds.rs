@@ -41,11 +41,11 @@ impl ApiService {
     pub(crate) async fn get_record(&self, caller: &Caller, request: pb::GetRecordRequest) -> ServiceResult<pb::Record> {
         let run = async {
             let schema = self.readable(caller, &request.kind, request.with_secrets)?;
-            schema.reference(&request.id).map_err(|why| refused(&why))?;
+            let id = schema.reference(&request.id).map_err(|why| refused(&why))?.id;
             let record = self.read(request.consistency, request.with_secrets, |reader| {
-                let stored = reader.view.record_body(schema, &request.id)?;
+                let stored = reader.view.record_body(schema, &id)?;
                 stored
-                    .map(|stored| record_out(reader, schema, request.id.clone(), stored))
+                    .map(|stored| record_out(reader, schema, id.clone(), stored))
                     .transpose()
             });
             found(schema.name, &request.id, record.await?)
@@ -140,6 +140,7 @@ impl ApiService {
         if stored.is_none() {
             put.complete_new(current);
         }
+        put.resolve_deadlines(std::time::SystemTime::now());
         put.keep_secrets(stored.as_ref()).map_err(|why| refused(&why))?;
         *command = put.into();
         Ok(())

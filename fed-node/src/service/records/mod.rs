@@ -15,6 +15,7 @@ mod kinds;
 pub(crate) mod lookup;
 pub(crate) mod merge;
 mod methods;
+pub(crate) mod phones;
 pub(crate) mod pipeline;
 pub(crate) mod read;
 mod registrar;

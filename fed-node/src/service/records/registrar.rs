@@ -137,7 +137,10 @@ fn verify(view: &MapView<'_>, request: &pb::CheckDigestRequest) -> Result<Option
     };
     let expected = response(&view.ha1(&device.value)?, request);
     let valid = bool::from(expected.as_bytes().ct_eq(request.response.as_bytes()));
-    let user = view.user(&device.value.user)?.filter(|_| valid).map(|user| user.value);
+    let user = view
+        .user(&view.user_at(&device.value)?)?
+        .filter(|_| valid)
+        .map(|user| user.value);
     Ok(user.map(|user| pb::CheckDigestReply {
         valid,
         number: user.numbers.first().map_or(user.id.as_str(), Number::as_str).to_owned(),

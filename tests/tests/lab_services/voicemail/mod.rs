@@ -40,7 +40,7 @@ fn dialogue(call: &Call, steps: &[(&str, &str)]) -> Result<()> {
 }
 
 /// Waits for the beep, and then until the phone has sent that many packets of 20 ms.
-fn speak(call: &Call, packets: u64) -> Result<()> {
+pub(crate) fn speak(call: &Call, packets: u64) -> Result<()> {
     call.rtp().wait_prompt("beep", DEADLINE)?;
     let enough = call.rtp().sent() + packets;
     eventually(DEADLINE, || {

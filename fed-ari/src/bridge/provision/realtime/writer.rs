@@ -209,7 +209,9 @@ impl Task {
             match scope {
                 Scope::User(id) => users.extend([id.to_string()]),
                 Scope::Device(id) => {
-                    users.extend(snapshot.view().device(id)?.map(|device| device.value.user.to_string()));
+                    if let Some(device) = snapshot.view().device(id)?.map(|device| device.value) {
+                        users.extend([snapshot.view().user_at(&device)?, device.user].map(String::from));
+                    }
                     devices.push(id.to_string());
                 }
                 _ => {}

@@ -4,7 +4,8 @@ use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 
 use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command, value_parser};
-use fed_core::kinds::{self, Body, Field, FieldType, Schema};
+use fed_core::features::{ban::Ban, phone::Phone};
+use fed_core::kinds::{self, Body, Field, FieldType, Kind, Schema};
 use serde_json::Value;
 
 use crate::base::{Failure, Outcome};
@@ -60,6 +61,8 @@ pub(crate) fn command(schema: &Schema) -> Command {
     let kind = schema.name;
     let (id_name, id_help) = match schema.owner {
         Some(owner) => (owner.name().to_uppercase(), format!("Id of the {}", owner.name())),
+        None if kind == Phone::NAME => ("MAC".to_owned(), "MAC address of the phone".to_owned()),
+        None if kind == Ban::NAME => ("ADDRESS".to_owned(), "IP address".to_owned()),
         None => ("NAME".to_owned(), format!("Name of the {kind}")),
     };
     let id = Arg::new("id").value_name(id_name.clone()).help(id_help).required(true);
@@ -115,7 +118,12 @@ pub(crate) fn command(schema: &Schema) -> Command {
 
 /// Arguments for the example in a verb's help, with the kind's first field as in [`Schema::example`].
 fn example_arguments(schema: &Schema, verb: &str) -> String {
-    let id = if schema.owner.is_some() { "alice" } else { "office" };
+    let id = match schema.name {
+        Phone::NAME => "00:15:65:aa:bb:cc",
+        Ban::NAME => "203.0.113.7",
+        _ if schema.owner.is_some() => "alice",
+        _ => "office",
+    };
     let body: Body = serde_json::from_str(schema.example).unwrap_or_default();
     let flags = schema.fields.iter().take(1).flat_map(|field| {
         field.entries(&body).into_iter().map(|(key, value)| match field.ty {

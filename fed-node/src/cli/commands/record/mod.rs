@@ -129,7 +129,9 @@ async fn import(
         .map(|record| (record.id, (record.body, Some(record.revision))))
         .collect();
     let puts = rows.into_iter().map(|row| {
-        let (mut body, revision) = stored.remove(&row.id).unwrap_or_default();
+        let (mut body, revision) = stored
+            .remove(&schema.reference(&row.id).map_or(String::new(), |record| record.id))
+            .unwrap_or_default();
         body.extend(row.body);
         records::put(schema, &row.id, &body, revision)
             .map_err(|why| invalid(format!("line {}: {}", row.line, why.message)))

@@ -135,7 +135,8 @@ pub(super) fn check_against(
         checker.line = line;
         checker.about.clone_from(&row.user);
         let profile = profiles.then_some(row.profile.as_str());
-        let auth_name = auth_names.then_some(row.auth_name.as_str());
+        // `--site` gives single rows one.
+        let auth_name = (auth_names || !row.auth_name.is_empty()).then_some(row.auth_name.as_str());
         checker.row(&row, present.options.edited(&row.device, profile, auth_name), present);
     }
     let mut roster = checker.roster;

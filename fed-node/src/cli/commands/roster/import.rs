@@ -1,11 +1,12 @@
 //! `user import`: checks a whole file, then writes what differs from the map.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::Path;
 use std::time::Instant;
 
 use encoding_rs::Encoding;
 use fed_core::kinds::{Body, Profile, Schema};
+use fed_core::services::{EMERGENCY_NUMBERS, Patterns};
 use fed_proto::client as pb;
 
 use super::check::{LineError, Roster, check_against};
@@ -66,13 +67,16 @@ pub(crate) async fn import_with(
 ) -> Outcome {
     let started = Instant::now();
     let mut source = load(&args.file, flags, asterisk)?;
+    let mut renamed = HashMap::new();
     if let Some(id) = &flags.site {
         let remedy = || {
             Failure::usage(format!(
                 "site {id} has no prefix: fed-node site set {id} --prefix DIGITS"
             ))
         };
-        prefix::apply(&mut source, &sites::get(client, id).await?.prefix.ok_or_else(remedy)?);
+        let digits = sites::get(client, id).await?.prefix.ok_or_else(remedy)?;
+        let emergency = crate::cli::commands::user::value_of(client, EMERGENCY_NUMBERS).await?;
+        renamed = prefix::apply(&mut source, &digits, &Patterns::of(emergency.split(',')));
     }
     let nodes: Vec<pb::Node> = all_nodes(client)
         .await?
@@ -114,6 +118,14 @@ pub(crate) async fn import_with(
     let schema = Schema::of::<Profile>();
     let puts = profiles.iter().map(|(id, body)| records::put(schema, id, body, None));
     let puts = puts.collect::<Outcome<Vec<_>>>()?;
+    // Asterisk's files have a renamed device under its old name.
+    let old_names = roster.devices.iter().filter_map(|device| {
+        Some(pb::Device {
+            id: renamed.remove(&device.id)?,
+            ..pb::Device::default()
+        })
+    });
+    let replaced = Vec::from_iter(roster.devices.iter().cloned().chain(old_names));
     let mut done = Imported {
         users: roster.users.len(),
         devices: roster.devices.len(),
@@ -128,8 +140,8 @@ pub(crate) async fn import_with(
         notes,
         details: flags.details,
         disable: match source.config.take() {
-            Some(file) => cutover::in_file(&file, &roster.devices),
-            None => asterisk.map_or_else(Vec::new, |folder| cutover::in_folder(folder, &roster.devices)),
+            Some(file) => cutover::in_file(&file, &replaced),
+            None => asterisk.map_or_else(Vec::new, |folder| cutover::in_folder(folder, &replaced)),
         },
     };
 

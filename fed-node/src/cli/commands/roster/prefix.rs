@@ -1,6 +1,8 @@
 //! `user import --site`: makes a system's extensions unique in the federation. Pure.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
+
+use fed_core::services::Patterns;
 
 use super::source::Source;
 use crate::cli::sheet::is_digits;
@@ -13,10 +15,16 @@ fn is_extension(text: &str) -> bool {
 }
 
 /// Puts `prefix` before the extensions, the ids that are extensions, and the forwards to one of the file's extensions.
-pub(super) fn apply(source: &mut Source, prefix: &str) {
+/// Returns the old ids of the renamed devices, by their new ones.
+pub(super) fn apply(source: &mut Source, prefix: &str, emergency: &Patterns) -> HashMap<String, String> {
+    let mut renamed = HashMap::new();
     let rows = source.entries.iter().map(|entry| &entry.row);
     let names = rows.flat_map(|row| row.numbers.split_whitespace().chain([row.user.as_str()]));
     let extensions: HashSet<String> = names.filter(|name| is_extension(name)).map(str::to_owned).collect();
+    for number in extensions.iter().filter(|number| emergency.find(number).is_some()) {
+        let note = "warning: dialling these makes an emergency call; their users are reached only with the prefix";
+        source.notes.add(note, number);
+    }
     let full = |text: &str| format!("{}{text}", if is_extension(text) { prefix } else { "" });
     let has = |column: &str| source.columns.contains(column);
     let is_named_after_user = !has("device") && (has("password") || has("md5_ha1"));
@@ -25,11 +33,11 @@ pub(super) fn apply(source: &mut Source, prefix: &str) {
         let device = if is_named_after_user { &row.user } else { &row.device };
         if is_extension(device) {
             source.notes.add(note, &full(device));
+            renamed.insert(full(device), device.clone());
             // An imported digest was computed from the old name.
             if row.auth_name.is_empty() {
                 row.auth_name = device.clone();
             }
-            source.columns.insert("auth_name".to_owned());
         }
         (row.user, row.device) = (full(&row.user), full(&row.device));
         row.numbers = Vec::from_iter(row.numbers.split_whitespace().map(full)).join(" ");
@@ -44,4 +52,5 @@ pub(super) fn apply(source: &mut Source, prefix: &str) {
             }
         }
     }
+    renamed
 }

@@ -1,0 +1,80 @@
+//! Passes the failed authentications at this server to the member that counts them.
+
+use std::{collections::HashMap, net::IpAddr, time::Duration};
+
+use fed_core::features::ban::Ban;
+use parking_lot::Mutex;
+use tokio::{sync::Notify, time::sleep};
+
+use super::{MOST_REPORTED, SERVICE, block::Blocked, tally::Failures};
+use crate::{
+    ami::{Action, Packet},
+    client::AriClient,
+    runtime::{Fault, Services, link},
+};
+
+const EVENT: &str = "ChallengeResponseFailed";
+const BETWEEN_REPORTS: Duration = Duration::from_millis(200);
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The sender, as a ban covers it, and what the event counts for. `RemoteAddress` is like `IPV4/UDP/192.0.2.1/5060`.
+fn failure(event: &Packet) -> Option<(IpAddr, Failures)> {
+    let [_, transport, address, _] = Vec::from_iter(event.get("RemoteAddress").split('/'))[..] else {
+        return None;
+    };
+    let is_proven = transport != "UDP";
+    let failures = Failures {
+        all: 1,
+        proven: is_proven.into(),
+    };
+    // The other drivers do not obey bans.
+    (event.get("Service") == "PJSIP").then_some((Ban::network(address.parse().ok()?).addr(), failures))
+}
+
+/// Uses an AMI connection of its own, which a flood may overrun without harm to calls.
+pub(super) async fn run(services: &Services, ari: &AriClient) -> Result<(), Fault> {
+    let main = services.connected().await;
+    let ami = link::connect(ari).await?.ok_or("Asterisk lacks the service stanzas")?;
+    let mut events = ami.events(&[EVENT]);
+    let filter = Action::new("Filter").with("Operation", "Add");
+    ami.send(filter.with("Filter", format!("^Event: {EVENT}"))).await?;
+    ami.send(Action::new("Events").with("EventMask", "security")).await?;
+    let (unreported, arrived) = (Mutex::new(HashMap::<IpAddr, Failures>::new()), Notify::new());
+    let blocked = services.state::<Blocked>();
+    let collect = async {
+        while let Some(event) = events.recv().await {
+            let mut unreported = unreported.lock();
+            if let Some((address, failures)) = failure(&event)
+                && !blocked.0.lock().contains(&address)
+                && (unreported.len() < MOST_REPORTED || failures.proven > 0 && unreported.len() < 2 * MOST_REPORTED)
+            {
+                unreported.entry(address).or_default().add(failures);
+                arrived.notify_one();
+            }
+        }
+    };
+    let report = async {
+        loop {
+            arrived.notified().await;
+            let mut batch = Vec::from_iter(unreported.lock().drain());
+            batch.sort_unstable_by_key(|(_, failures)| std::cmp::Reverse((failures.proven, failures.all)));
+            if let Some(counter) = services.members().first()
+                && let Err(error) = services
+                    .peers
+                    .request_json::<_, ()>(*counter, SERVICE, &batch, TIMEOUT)
+                    .await
+            {
+                tracing::debug!(%error, "failed to report failed authentications");
+            }
+            // Limits the reports during a flood.
+            sleep(BETWEEN_REPORTS).await;
+        }
+    };
+    tokio::select! {
+        () = collect => {}
+        () = report => {}
+        () = main.closed() => {}
+    }
+    ami.close();
+    Ok(())
+}

@@ -1,0 +1,48 @@
+//! Deletes the records whose time is up. The state machine has no clock, so one member does it.
+
+use std::time::{Duration, SystemTime};
+
+use fed_core::{
+    command::Expect,
+    kinds::{Kind, RecordCommand},
+};
+use tokio::time::timeout;
+
+use super::{Fault, Follower, Services};
+use crate::port::MapEvent;
+
+/// Bounds the effect of a clock that is set.
+const RECHECK: Duration = Duration::from_secs(60);
+
+/// Runs until the watch ends or a deletion fails.
+pub(crate) async fn run<K: Kind>(services: &Services, end: fn(&K) -> Option<SystemTime>) -> Result<(), Fault> {
+    let port = &*services.port;
+    let mut watch = port.watch(port.applied());
+    loop {
+        let (now, mut wait, mut due) = (SystemTime::now(), RECHECK, Vec::new());
+        if services.members().first() == Some(&port.here()) {
+            for (id, record) in port.local().view().records::<K>()? {
+                match end(&record.value).map(|end| end.duration_since(now)) {
+                    Some(Ok(left)) => wait = wait.min(left),
+                    Some(Err(_)) => due.push(RecordCommand::delete::<K>(&id, Expect::Revision(record.modified)).into()),
+                    None => {}
+                }
+            }
+        }
+        for command in due {
+            port.propose(command).await?;
+        }
+        let changed = async {
+            while let MapEvent::Changes { changes, .. } = watch.next().await {
+                let matters = |change| Follower::is_of(change, &[K::NAME]) || Follower::moves_hosts(change);
+                if changes.iter().any(matters) {
+                    return true;
+                }
+            }
+            false
+        };
+        if timeout(wait, changed).await == Ok(false) {
+            return Ok(());
+        }
+    }
+}

@@ -1,0 +1,213 @@
+//! Tells phones to fetch their files again when those have changed.
+//!
+//! A member does so for the phones that are registered at it, and the first member also for those at edge nodes.
+
+use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::hash::{BuildHasher, RandomState};
+use std::time::Duration;
+
+use fed_ari::port::{MapEvent, MapSnapshot};
+use fed_ari::services::Services;
+use fed_core::event::Change;
+use fed_core::features::desk::DeskLogin;
+use fed_core::features::phone::{Phone, Provisioning};
+use fed_core::features::site::{Location, Site, address_of};
+use fed_core::ids::{DeviceId, NodeId, UserId};
+use fed_core::kinds::{Domain, FeatureCodes, Kind, RecordChange};
+use fed_core::map::MapView;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::sleep;
+
+use super::account::{self, Account};
+use super::{Fault, template};
+
+const SERVICE: &str = "phone-resync";
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Changes within this time cause one fetch.
+const SETTLE: Duration = Duration::from_millis(500);
+
+/// Spreads the fetches after a change that concerns all phones.
+const BETWEEN_PHONES: Duration = Duration::from_millis(50);
+
+const RETRY: Duration = Duration::from_secs(1);
+const ATTEMPTS: u32 = 15;
+
+/// What may have changed since the last pass.
+#[derive(Default)]
+struct Stale {
+    all: bool,
+    devices: BTreeSet<DeviceId>,
+    users: BTreeSet<UserId>,
+    phones: BTreeSet<String>,
+}
+
+impl Stale {
+    /// A renamed user's lamp label and phonebook entry at other phones wait for their daily fetch.
+    fn note(&mut self, change: Change) {
+        self.devices.extend(DeskLogin::reassigned_by(&change));
+        match (RecordChange::of(&change).map(|change| change.record), change) {
+            (Some(record), _) => match record.kind {
+                Provisioning::NAME | Domain::NAME | Site::NAME | FeatureCodes::NAME => self.all = true,
+                Phone::NAME => self.phones.extend([record.id]),
+                Location::NAME => self.devices.extend(DeviceId::new(record.id)),
+                _ => {}
+            },
+            (_, Change::UserPut { id }) => self.users.extend([id]),
+            (_, Change::Bound { binding }) => self.devices.extend([binding.device]),
+            _ => {}
+        }
+    }
+
+    fn devices(mut self, view: &MapView<'_>) -> Result<BTreeSet<DeviceId>, Fault> {
+        let mut phones = if self.all { view.records::<Phone>()? } else { Vec::new() };
+        for mac in self.phones {
+            phones.extend(view.record::<Phone>(&mac)?.map(|phone| (mac, phone)));
+        }
+        self.devices.extend(
+            phones
+                .into_iter()
+                .flat_map(|(_, phone)| DeviceId::new(phone.value.device)),
+        );
+        for user in self.users {
+            self.devices.extend(view.phones_of(&user)?);
+        }
+        Ok(self.devices)
+    }
+}
+
+/// A hash of each phone's settings, and the device as which it was last known to register.
+#[derive(Default)]
+struct Known {
+    hasher: RandomState,
+    phones: HashMap<String, (u64, DeviceId)>,
+}
+
+type Notice = (NodeId, DeviceId, &'static str);
+
+impl Known {
+    /// The phones to tell. One that is offline keeps its hash, and is told when it registers.
+    fn compare(&mut self, snapshot: &MapSnapshot, stale: Stale, nodes: &[NodeId]) -> Result<Vec<Notice>, Fault> {
+        let (view, mut notices) = (snapshot.view(), Vec::new());
+        let Some(service) = account::service(&view)? else {
+            self.phones.clear();
+            return Ok(notices);
+        };
+        for mac in &stale.phones {
+            if view.record::<Phone>(mac)?.is_none() {
+                self.phones.remove(mac);
+            }
+        }
+        for device in stale.devices(&view)? {
+            let Some(mac) = Phone::of_device(&view, &device)? else {
+                continue;
+            };
+            let Some(phone) = view.record::<Phone>(&mac)? else {
+                continue;
+            };
+            // A phone that has been given another device is still registered as the old one.
+            let (hash, registered) = self.phones.get(&mac).cloned().unzip();
+            let old = view.live_bindings_of(registered.as_ref().unwrap_or(&device))?.pop();
+            let binding = old
+                .or(view.live_bindings_of(&device)?.pop())
+                .map(|binding| binding.value);
+            if binding.is_none() && hash.is_some() {
+                continue;
+            }
+            let address = binding
+                .as_ref()
+                .and_then(|binding| address_of(binding.contact.as_str()));
+            let Ok(account) = Account::read(&view, &service, (&mac, phone.value), address) else {
+                continue;
+            };
+            let new = self.hasher.hash_one(&account);
+            if let Some(binding) =
+                binding.filter(|binding| hash.is_some_and(|old| old != new) && nodes.contains(&binding.node))
+            {
+                notices
+                    .extend(template::resync_event(&account.vendor).map(|event| (binding.node, binding.device, event)));
+            }
+            self.phones.insert(mac, (new, device));
+        }
+        Ok(notices)
+    }
+}
+
+pub(super) async fn run(services: &Services) {
+    let (port, stale, arrived) = (&*services.port, Mutex::new(Stale::default()), Notify::new());
+    let follow = async {
+        loop {
+            let mut watch = port.watch(port.applied());
+            stale.lock().all = true;
+            loop {
+                arrived.notify_one();
+                match watch.next().await {
+                    MapEvent::Changes { changes, .. } => {
+                        changes.into_iter().for_each(|change| stale.lock().note(change))
+                    }
+                    MapEvent::Compacted => break,
+                    MapEvent::Stopped => return,
+                }
+            }
+        }
+    };
+    let (waiting, queued) = (Mutex::new(VecDeque::<(Notice, u32)>::new()), Notify::new());
+    let compare = async {
+        let mut known = Known::default();
+        loop {
+            arrived.notified().await;
+            sleep(SETTLE).await;
+            let (stale, snapshot, nodes) = (std::mem::take(&mut *stale.lock()), port.local(), own_nodes(services));
+            let concerns_all = stale.all;
+            let pass = tokio::task::spawn_blocking(move || (known.compare(&snapshot, stale, &nodes), known));
+            let Ok((notices, after)) = pass.await else { return };
+            known = after;
+            let notices = notices.inspect_err(|error| tracing::error!(%error, "failed to read the phones"));
+            let (notices, mut waiting) = (BTreeSet::from_iter(notices.unwrap_or_default()), waiting.lock());
+            waiting.retain(|(notice, _)| !notices.contains(notice));
+            for notice in notices {
+                // A new password must not wait behind all other phones.
+                match concerns_all {
+                    true => waiting.push_back((notice, 1)),
+                    false => waiting.push_front((notice, 1)),
+                }
+            }
+            queued.notify_one();
+        }
+    };
+    let notify = async {
+        loop {
+            let next = waiting.lock().pop_front();
+            let Some(((node, device, event), attempt)) = next else {
+                queued.notified().await;
+                continue;
+            };
+            let sent = services
+                .peers
+                .request_json::<_, ()>(node, SERVICE, &(&device, event), TIMEOUT)
+                .await;
+            // Paces the fetches, and the attempts while AMI reconnects.
+            sleep(if sent.is_ok() { BETWEEN_PHONES } else { RETRY }).await;
+            match sent {
+                Ok(()) => {}
+                Err(_) if attempt < ATTEMPTS => waiting.lock().push_back(((node, device, event), attempt + 1)),
+                Err(error) => {
+                    tracing::warn!(%device, %error, "failed to tell a phone of a change; it needs res_pjsip_notify.so")
+                }
+            }
+        }
+    };
+    tokio::select! {
+        () = compare => {}
+        () = follow => {}
+        () = notify => {}
+    }
+}
+
+/// The nodes whose phones this one tells.
+fn own_nodes(services: &Services) -> Vec<NodeId> {
+    let (here, members) = (services.port.here(), services.members());
+    let edges = services.live_nodes().into_iter().filter(|node| !members.contains(node));
+    edges.filter(|_| members.first() == Some(&here)).chain([here]).collect()
+}
