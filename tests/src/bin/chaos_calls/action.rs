@@ -17,7 +17,7 @@ pub(crate) enum Party {
     Cat,
     /// Has a mailbox, and may not call outside.
     Dan,
-    /// Ann's second phone.
+    /// Ann's second phone: a desk at which Ann is logged in, if the servers have hot desking.
     Mobile,
     /// Behind the provider.
     Outsider,
@@ -32,6 +32,11 @@ impl Party {
     /// Whose name and number it has.
     pub(crate) fn user(self) -> Self {
         if self == Self::Mobile { Self::Ann } else { self }
+    }
+
+    /// Whether the phone is at the site whose prefix the numbers have.
+    pub(crate) fn is_at_main_site(self) -> bool {
+        matches!(self, Self::Ann | Self::Bob | Self::Dan)
     }
 
     pub(crate) fn display_name(self) -> &'static str {
@@ -67,6 +72,8 @@ pub(crate) enum Target {
     Pickup(Party),
     /// Takes over the call of the user's other phone.
     Pull,
+    /// Reaches the outsider, with the callback number of the phone's site.
+    Emergency,
 }
 
 impl Target {
@@ -81,6 +88,7 @@ impl Target {
             Self::Menu,
             Self::Park,
             Self::Pull,
+            Self::Emergency,
         ])
     }
 }
@@ -97,6 +105,7 @@ impl fmt::Display for Target {
             Self::Park => f.write_str("the parking code"),
             Self::Pickup(party) => write!(f, "the pickup code for {party}"),
             Self::Pull => f.write_str("the pull code"),
+            Self::Emergency => f.write_str("the emergency number"),
         }
     }
 }
@@ -156,6 +165,8 @@ pub(crate) enum Verb {
     Move(usize),
     /// Set on the phone, which then responds with 302.
     Forward(Option<Party>),
+    /// Ann logs in at the desk, or out.
+    Login(bool),
     /// Happens to this server. The action's party is always Ann.
     Suffer(usize, Fault),
 }
@@ -172,6 +183,7 @@ impl Action {
         verbs.extend(Target::all().flat_map(|target| [Call(target), Blind(target)]));
         verbs.extend(Target::KEYS.map(|(key, _)| Press(key)));
         verbs.extend((0..SERVERS).map(Move));
+        verbs.extend([true, false].map(Verb::Login));
         verbs.extend(Party::ALL.map(|party| Forward(Some(party))));
         let of = |party| verbs.iter().map(move |verb| Self(party, *verb));
         let faults = (0..SERVERS).flat_map(|server| Fault::ALL.map(|fault| Self::fault(server, fault)));
@@ -205,6 +217,8 @@ impl fmt::Display for Action {
             Verb::Press(key) => write!(f, "presses {key}"),
             Verb::Move(server) => write!(f, "registers at server {}", server + 1),
             Verb::Forward(Some(to)) => write!(f, "sets the phone to forward to {to}"),
+            Verb::Login(true) => f.write_str("logs in"),
+            Verb::Login(false) => f.write_str("logs out"),
             Verb::Forward(None) => f.write_str("stops forwarding"),
         }
     }

@@ -9,7 +9,7 @@ use fed_tests::phone::{Leg, LegState, Subscription, Transport};
 
 use crate::action::{Party, Target};
 use crate::expect::Lamp;
-use crate::model::LineId;
+use crate::model::{LineId, State};
 use crate::office::{MUSIC, Office};
 use crate::play::Run;
 
@@ -231,13 +231,22 @@ impl Run<'_> {
     }
 
     fn check_display(&self, id: LineId) -> Result<(), Failure> {
-        let (Some(other), (party, leg)) = (self.model.display(id), &self.legs[&id]) else {
+        let (line, (party, leg)) = (&self.model.lines[&id], &self.legs[&id]);
+        if let (true, State::Ringing(caller)) = (line.is_emergency, line.state) {
+            let (shown, callback) = (leg.display(), self.office.callback(self.model.lines[&caller].party));
+            let holds = shown.as_ref().is_some_and(|shown| shown.number == callback);
+            return expect(holds, Promise::Displays, || {
+                format!("the dispatcher sees {shown:?}, not {callback}")
+            });
+        }
+        let Some(other) = self.model.display(id) else {
             return Ok(());
         };
-        let (number, name) = (
-            self.office.number(Target::Person(other.party)),
-            other.party.display_name(),
-        );
+        let target = match other.party {
+            Party::Outsider if other.is_emergency => Target::Emergency,
+            party => Target::Person(party),
+        };
+        let (number, name) = (self.office.number(target), other.party.display_name());
         // A provider names only callers.
         let has_name = other.party != Party::Outsider || other.is_placed;
         let shown = leg.display();

@@ -111,6 +111,7 @@ fn run(arguments: &Arguments) -> Result<Verdict> {
         steps: arguments.steps.into(),
         is_control: arguments.control.is_some(),
         has_menus: arguments.control.is_some() || office::has_menus(&lab)?,
+        has_sites: arguments.control.is_none() && office::has_sites(&lab)?,
         mixes_codecs: arguments.mixed_codecs,
         faults: arguments.faults.into(),
     };

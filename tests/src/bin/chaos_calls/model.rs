@@ -37,6 +37,8 @@ pub(crate) struct Line {
     pub(crate) server: usize,
     /// Whether it still has what it dialled, without a transfer.
     pub(crate) is_as_dialled: bool,
+    /// Whether it is one end of an emergency call.
+    pub(crate) is_emergency: bool,
 }
 
 /// An action in terms of one phone's lines.
@@ -51,6 +53,7 @@ pub(crate) enum Gesture {
     Press(LineId, char),
     Move(usize),
     Forward(Option<Party>),
+    Login(bool),
     Suffer(usize, Fault),
 }
 
@@ -62,6 +65,8 @@ pub(crate) struct Model {
     forwards: BTreeMap<Party, Party>,
     /// Where each phone is registered; 0 if it is not listed.
     pub(crate) servers: BTreeMap<Party, usize>,
+    /// Whether Ann has logged out of the desk.
+    is_desk_free: bool,
     clock: usize,
 }
 
@@ -111,7 +116,7 @@ impl Model {
         let is_internal = party != Party::Outsider;
         Some(match verb {
             Verb::Call(target) => {
-                require(active.is_none() && self.is_free(party))?;
+                require(active.is_none() && self.is_free(party) && self.is_in_use(party))?;
                 let id = self.add(party, State::Menu, true);
                 if matches!(
                     target,
@@ -173,6 +178,12 @@ impl Model {
                 self.servers.insert(party, server);
                 Gesture::Move(server)
             }
+            Verb::Login(is_in) => {
+                require(party == Party::Mobile && is_in == self.is_desk_free)?;
+                require(self.find(|line| line.party == party).is_empty())?;
+                self.is_desk_free = !is_in;
+                Gesture::Login(is_in)
+            }
             Verb::Suffer(server, fault) => self.suffer(server, fault).map(|()| Gesture::Suffer(server, fault))?,
             Verb::Forward(to) => {
                 require([Party::Bob, Party::Dan].contains(&party) && to != self.forwards.remove(&party))?;
@@ -181,6 +192,10 @@ impl Model {
                 Gesture::Forward(to)
             }
         })
+    }
+
+    fn is_in_use(&self, phone: Party) -> bool {
+        phone != Party::Mobile || !self.is_desk_free
     }
 
     /// Whether it has a free line, and no call that waits for an answer.
@@ -199,6 +214,7 @@ impl Model {
             is_held: false,
             server: self.server(party),
             is_as_dialled: is_placed,
+            is_emergency: false,
         };
         self.lines.insert(self.clock, line);
         self.clock
@@ -245,6 +261,8 @@ impl Model {
     }
 
     fn reject(&mut self, id: LineId) -> Option<()> {
+        // Other trunks would be tried.
+        require(!self.lines[&id].is_emergency)?;
         let State::Ringing(caller) = self.lines.remove(&id)?.state else {
             return None;
         };
@@ -261,7 +279,9 @@ impl Model {
         let party = self.lines[&id].party;
         match target {
             Target::Person(callee) if !may_call(party, callee) => self.end(id),
-            Target::Slot(_) | Target::Pickup(_) | Target::Pull if party == Party::Outsider => return None,
+            Target::Slot(_) | Target::Pickup(_) | Target::Pull | Target::Emergency if party == Party::Outsider => {
+                return None;
+            }
             Target::Slot(slot) => self.connect(id, self.only(|line| line.state == State::Parked(slot))?)?,
             Target::Pickup(user) => {
                 let ringing = self.find(|line| line.party.user() == user && matches!(line.state, State::Ringing(_)));
@@ -272,6 +292,12 @@ impl Model {
                         .all(|id| self.lines[id].state == self.lines[&first].state),
                 )?;
                 self.take(first, id)?;
+            }
+            Target::Emergency => {
+                self.route(id, Target::Person(Party::Outsider))?;
+                for end in [id, self.only(|line| line.state == State::Ringing(id))?] {
+                    self.lines.get_mut(&end)?.is_emergency = true;
+                }
             }
             Target::Pull => {
                 let old = self.only(|line| line.party.user() == party.user() && line.party != party)?;
@@ -338,7 +364,10 @@ impl Model {
                     .all(|user| user != self.lines[&id].party.user()),
             )?;
             let user = self.forward_chain(*user).find(|user| !self.is_forwarding(*user))?;
-            for phone in Party::ALL.into_iter().filter(|phone| phone.user() == user) {
+            let phones = Party::ALL
+                .into_iter()
+                .filter(|phone| phone.user() == user && self.is_in_use(*phone));
+            for phone in Vec::from_iter(phones) {
                 require(self.is_free(phone))?;
                 self.add(phone, State::Ringing(id), false);
             }

@@ -28,6 +28,8 @@ pub(crate) struct Office<'a> {
     pub(crate) provider: Phone,
     /// Whether its servers have the table `cdr_calls`.
     pub(crate) has_records: bool,
+    /// Whether they have sites and hot desking.
+    pub(crate) has_sites: bool,
     _provider_network: Namespace,
 }
 
@@ -40,6 +42,7 @@ impl<'a> Office<'a> {
             index,
             provider: Phone::new(&network, ip, "provider", "none", Transport::Udp)?,
             has_records: lab.hosts.len() == SERVERS && has_menus(lab)?,
+            has_sites: lab.hosts.len() == SERVERS && has_sites(lab)?,
             _provider_network: network,
         })
     }
@@ -86,6 +89,32 @@ impl<'a> Office<'a> {
             Target::Park => "*70".to_owned(),
             Target::Pickup(user) => format!("**{}", self.number(Target::Person(user))),
             Target::Pull => "*11".to_owned(),
+            Target::Emergency => "112".to_owned(),
+        }
+    }
+
+    /// The number without the prefix of the main site.
+    pub(crate) fn short_number(&self, target: Target) -> String {
+        match target {
+            Target::Pickup(user) => format!("**{}", self.short_number(Target::Person(user))),
+            Target::Person(Party::Outsider) | Target::Park | Target::Pull | Target::Emergency => self.number(target),
+            _ => self.number(target)[2..].to_owned(),
+        }
+    }
+
+    /// The number that a phone presents in an emergency.
+    pub(crate) fn callback(&self, phone: Party) -> String {
+        format!("+1777{}{}", self.index, u8::from(phone.is_at_main_site()))
+    }
+
+    /// Logs Ann in at the desk, or out, unless that is so already.
+    pub(crate) fn log_in(&self, is_in: bool) -> Result<()> {
+        let (host, desk, ann) = (self.host(0), self.id(Party::Mobile), self.id(Party::Ann));
+        let node = host.node()?;
+        match (is_in, node.try_run(&["desk-login", "show", &desk])?.status.success()) {
+            (true, false) => node.run(&["desk-login", "add", &desk, "--user", &ann]).map(drop),
+            (false, true) => node.run(&["desk-login", "remove", &desk, "--yes"]).map(drop),
+            _ => Ok(()),
         }
     }
 
@@ -107,12 +136,9 @@ impl<'a> Office<'a> {
             with_password(&id, line, &["--name", user.display_name()])?;
         }
         let (mobile, watcher) = (self.id(Party::Mobile), self.id("watcher"));
-        with_password(
-            &mobile,
-            format!("device add {mobile} --user {}", self.id(Party::Ann)),
-            &[],
-        )?;
         with_password(&watcher, format!("user add {watcher}"), &[])?;
+        let owner = if self.has_sites { watcher } else { self.id(Party::Ann) };
+        with_password(&mobile, format!("device add {mobile} --user {owner}"), &[])?;
         run(format!("voicemail add {} --max-messages 500", self.id(Party::Dan)))?;
         let members =
             |users: &[Party]| String::from_iter(users.iter().map(|user| format!(" --member {}", self.id(user))));
@@ -166,6 +192,22 @@ impl<'a> Office<'a> {
         run(format!(
             "inbound-route add {office} --did {DID_PREFIX}2{index}XX --to 2{index}XX"
         ))?;
+        if self.has_sites {
+            let site = |phone| {
+                self.id(if Party::is_at_main_site(phone) {
+                    "main"
+                } else {
+                    "branch"
+                })
+            };
+            for (phone, prefix) in [(Party::Ann, 2), (Party::Cat, 3)] {
+                let flags = format!("--emergency-trunk {office} --callback {}", self.callback(phone));
+                run(format!("site add {} --prefix {prefix}{index} {flags}", site(phone)))?;
+            }
+            for phone in Party::USERS.into_iter().chain([Party::Mobile]) {
+                run(format!("location add {} --site {}", self.id(phone), site(phone)))?;
+            }
+        }
         lab.hosts.iter().try_for_each(|host| self.wait_provisioned(host))
     }
 
@@ -198,6 +240,11 @@ pub(crate) fn wait_hosting(lab: &Lab) -> Result<()> {
 /// Release 8137379 has none.
 pub(crate) fn has_menus(lab: &Lab) -> Result<bool> {
     Ok(lab.hosts[0].node()?.try_run(&["menu", "list"])?.status.success())
+}
+
+/// Nor has it these.
+pub(crate) fn has_sites(lab: &Lab) -> Result<bool> {
+    Ok(lab.hosts[0].node()?.try_run(&["site", "list"])?.status.success())
 }
 
 /// Makes a tone the default hold music, and turns call records on. The file is a WAV, as uploaded sounds are; G.711

@@ -24,6 +24,8 @@ pub(crate) enum Quirk {
     Tcp,
     Nat,
     KeysByInfo,
+    /// Omits its site's prefix.
+    ShortNumbers,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
@@ -52,6 +54,7 @@ pub(crate) struct Scope {
     /// Only what one hand-configured Asterisk has.
     pub(crate) is_control: bool,
     pub(crate) has_menus: bool,
+    pub(crate) has_sites: bool,
     pub(crate) mixes_codecs: bool,
     /// In each sequence.
     pub(crate) faults: usize,
@@ -66,7 +69,7 @@ fn weight(verb: Verb) -> u64 {
         | Verb::Blind(Target::Person(_) | Target::Group)
         | Verb::Resume => 5,
         Verb::Reject | Verb::Blind(Target::Park) | Verb::Call(Target::Queue(_) | Target::Room(_)) => 2,
-        Verb::Call(_) | Verb::Blind(_) | Verb::Move(_) | Verb::Forward(_) => 1,
+        Verb::Call(_) | Verb::Blind(_) | Verb::Move(_) | Verb::Forward(_) | Verb::Login(_) => 1,
         Verb::Suffer(..) => 0,
     }
 }
@@ -83,6 +86,9 @@ impl Scope {
     fn allows(self, action: Action) -> bool {
         match action {
             Action(_, Verb::Call(Target::Menu) | Verb::Blind(Target::Menu)) => self.has_menus,
+            // The model does not know which emergency calls survive a fault.
+            Action(_, Verb::Call(Target::Emergency)) => self.has_sites && self.faults == 0,
+            Action(_, Verb::Login(_)) => self.has_sites,
             Action(_, Verb::Move(_) | Verb::Call(Target::Pull) | Verb::Suffer(..))
             | Action(Party::Dan, Verb::Blind(Target::Person(Party::Outsider))) => !self.is_control,
             _ => true,
@@ -102,6 +108,10 @@ impl Plan {
                 (Quirk::Tcp, random.chance(25) && is_phone),
                 (Quirk::Nat, random.chance(25) && is_phone),
                 (Quirk::KeysByInfo, random.chance(30)),
+                (
+                    Quirk::ShortNumbers,
+                    random.chance(40) && scope.has_sites && party.is_at_main_site(),
+                ),
             ];
             let setup = Setup {
                 server: 1 + random.below(if is_phone { SERVERS } else { GATEWAYS } as u64) as usize,
@@ -217,7 +227,10 @@ impl Plan {
         plans.extend((0..count).map(|dropped| without(&|index| index == dropped)));
         plans.retain(|plan| plan.steps.last() == self.steps.last());
         plans.sort_by_key(|plan| plan.steps.len());
-        for quirks in [&[Quirk::Tcp, Quirk::Nat, Quirk::KeysByInfo][..], &[Quirk::Alaw]] {
+        for quirks in [
+            &[Quirk::Tcp, Quirk::Nat, Quirk::KeysByInfo, Quirk::ShortNumbers][..],
+            &[Quirk::Alaw],
+        ] {
             let mut plan = self.clone();
             (plan.phones.values_mut()).for_each(|setup| setup.quirks.retain(|quirk| !quirks.contains(quirk)));
             plans.push(plan);
@@ -260,6 +273,7 @@ mod tests {
         steps: 30,
         is_control: false,
         has_menus: true,
+        has_sites: true,
         mixes_codecs: true,
         faults: 2,
     };
@@ -273,10 +287,15 @@ mod tests {
             assert_eq!(toml::from_str(&plan.text("a\nb")), Ok(plan.clone()));
             assert_eq!(plan.faults(), Plan::generate(seed / 10 * 10, SCOPE).faults());
             used.extend(plan.steps.iter().map(|action| kind(action.1)));
+            let calm = Plan::generate(seed, Scope { faults: 0, ..SCOPE });
+            used.extend(calm.steps.iter().map(|action| kind(action.1)));
         }
         for Action(_, verb) in Action::all() {
-            use Target::{Park, Pickup, Pull, Slot};
-            let is_never_possible = matches!(verb, Verb::Call(Park) | Verb::Blind(Slot(_) | Pickup(_) | Pull));
+            use Target::{Emergency, Park, Pickup, Pull, Slot};
+            let is_never_possible = matches!(
+                verb,
+                Verb::Call(Park) | Verb::Blind(Slot(_) | Pickup(_) | Pull | Emergency)
+            );
             assert_eq!(used.contains(&kind(verb)), !is_never_possible, "{verb:?}");
         }
     }

@@ -20,6 +20,7 @@ pub(crate) struct Desk {
     pub(crate) phone: Phone,
     pub(crate) server: usize,
     sends_info: bool,
+    dials_short: bool,
 }
 
 /// A sequence in progress.
@@ -80,6 +81,9 @@ impl<'a> Run<'a> {
             placed: BTreeMap::new(),
             model: plan.start(),
         };
+        if office.has_sites {
+            office.log_in(true)?;
+        }
         for party in Party::ALL {
             let setup = plan.phones.get(&party).cloned().unwrap_or_default();
             let has = |quirk| setup.quirks.contains(&quirk);
@@ -104,6 +108,7 @@ impl<'a> Run<'a> {
                 phone,
                 server,
                 sends_info,
+                dials_short: has(Quirk::ShortNumbers) && party.is_at_main_site(),
             };
             run.desks.insert(party, desk);
             if party != Party::Outsider {
@@ -128,6 +133,11 @@ impl<'a> Run<'a> {
     fn perform(&mut self, party: Party, gesture: Gesture) -> Result<()> {
         let (office, desk) = (self.office, self.desks.get_mut(&party).context("no such phone")?);
         let server = office.sip(desk.server);
+        let keys = if desk.dials_short {
+            Office::short_number
+        } else {
+            Office::number
+        };
         match gesture {
             Gesture::Dial(id, target) => {
                 let (name, own) = (party.display_name(), office.number(Target::Person(party)));
@@ -137,7 +147,7 @@ impl<'a> Run<'a> {
                         DID_PREFIX.to_owned() + &office.number(target),
                         &[("From", from.as_str())][..],
                     ),
-                    _ => (office.number(target), &[][..]),
+                    _ => (keys(office, target), &[][..]),
                 };
                 self.placed.insert(id, Placed::now(party, &number));
                 let call = desk.phone.call_with(server, &number, headers)?;
@@ -154,7 +164,7 @@ impl<'a> Run<'a> {
             Gesture::Hold(id, is_held) => self.leg(id)?.hold(is_held)?,
             Gesture::Blind(id, target) => {
                 self.leg(id)?
-                    .transfer(&format!("sip:{}@{}", office.number(target), server.ip()))?;
+                    .transfer(&format!("sip:{}@{}", keys(office, target), server.ip()))?;
                 self.remove(id);
             }
             Gesture::Attended { held, active } => {
@@ -168,10 +178,11 @@ impl<'a> Run<'a> {
                 desk.server = server;
                 self.register(party)?;
             }
+            Gesture::Login(is_in) => office.log_in(is_in)?,
             Gesture::Suffer(..) => bail!("no phone causes a fault"),
             Gesture::Forward(None) => desk.phone.behave(Behaviour::Ring),
             Gesture::Forward(Some(to)) => {
-                let number = office.number(Target::Person(to)).leak();
+                let number = keys(office, Target::Person(to)).leak();
                 desk.phone.behave(Behaviour::Redirect(number, server));
             }
         }
