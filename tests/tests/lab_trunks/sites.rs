@@ -263,6 +263,8 @@ fn short_numbers(lab: &mut Lab, [near, far]: [usize; 2], company: &Company) -> R
     // A blind transfer follows the transferrer's site.
     let mut call = bob.connect(&ann.number)?;
     let transferred = ann.incoming()?;
+    // Asterisk refuses a transfer until it has bridged the call.
+    transferred.rtp().wait_voice(&bob.phone, DEADLINE)?;
     transferred.transfer(&format!("sip:{short}@{}", ann.server))?;
     let target = reception.incoming()?;
     target.rtp().wait_voice(&bob.phone, DEADLINE)?;

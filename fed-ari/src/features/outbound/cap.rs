@@ -20,7 +20,10 @@ use fed_core::{
 };
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
-use tokio::{sync::Mutex, time::interval};
+use tokio::{
+    sync::Mutex,
+    time::{interval, timeout},
+};
 
 use crate::{
     ami::{Action, Ami},
@@ -192,6 +195,11 @@ fn today() -> u64 {
     SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() / DAY_S
 }
 
+/// The connection that opens before Asterisk is provisioned, because outside calls work from then on.
+async fn early_ami(services: &Services) -> Option<Ami> {
+    timeout(TIMEOUT / 2, services.connected_for_cdr()).await.ok()
+}
+
 async fn read(ami: &Ami, account: &Account) -> Result<Usage, Fault> {
     // Asterisk refuses the function DB to AMI.
     let reply = ami
@@ -213,8 +221,9 @@ async fn add(services: &Services, ami: &Ami, account: &Account, calls: i64, seco
 pub(super) fn serve(services: &Arc<Services>) {
     let shared = Arc::clone(services);
     services.peers.serve_json(SERVICE, move |_, account: Account| {
-        let ami = shared.ami();
+        let services = Arc::clone(&shared);
         async move {
+            let ami = early_ami(&services).await;
             let usage = read(&ami.ok_or("AMI is not connected")?, &account).await;
             usage.map_err(|fault| fault.to_string())
         }
@@ -246,7 +255,9 @@ pub(super) async fn admit(cx: &mut Context<'_>, trunk: &str, user: &str) -> Resu
     }
     cx.set(&format!("GROUP({METERED})"), &format!("{METERED}~{trunk}~{user}"))
         .await?;
-    let Some(ami) = services.ami() else { return Ok(true) };
+    let Some(ami) = early_ami(services).await else {
+        return Ok(true);
+    };
     let mut is_exceeded = false;
     for cap in &caps {
         add(services, &ami, &cap.account, 1, 0).await?;
@@ -260,10 +271,12 @@ pub(super) async fn admit(cx: &mut Context<'_>, trunk: &str, user: &str) -> Resu
 
 /// Takes back a user's call that a trunk has failed, because the next trunk counts it again.
 pub(super) async fn refund(services: &Services, user: &str) -> Result<(), Fault> {
-    match (UserId::new(user), services.ami()) {
-        (Ok(user), Some(ami)) => add(services, &ami, &Account::User(user), -1, 0).await,
-        _ => Ok(()),
+    if let Ok(user) = UserId::new(user)
+        && let Some(ami) = early_ami(services).await
+    {
+        add(services, &ami, &Account::User(user), -1, 0).await?;
     }
+    Ok(())
 }
 
 fn caps_minutes(view: &MapView<'_>) -> Result<bool, StoreError> {
@@ -279,7 +292,7 @@ fn caps_minutes(view: &MapView<'_>) -> Result<bool, StoreError> {
 
 /// Adds the time of the answered calls at this server, and ends those whose minutes are used up.
 pub(super) async fn meter(services: &Arc<Services>) -> Result<(), Fault> {
-    let (ami, mut ticks) = (services.connected().await, interval(TICK));
+    let (ami, mut ticks) = (services.connected_for_cdr().await, interval(TICK));
     while !ami.is_closed() {
         ticks.tick().await;
         if !caps_minutes(&services.port.local().view())? {

@@ -157,6 +157,7 @@ pub(super) async fn run(services: &Services) {
         let mut known = Known::default();
         loop {
             arrived.notified().await;
+            // Lets related changes arrive.
             sleep(SETTLE).await;
             let (stale, snapshot, nodes) = (std::mem::take(&mut *stale.lock()), port.local(), own_nodes(services));
             let concerns_all = stale.all;

@@ -225,6 +225,7 @@ impl Plan {
         plans.extend(Party::ALL.map(|party| without(&|index| self.steps[index].0 == party)));
         plans.extend((1..count).map(|start| without(&|index| index < start)));
         plans.extend((0..count).map(|dropped| without(&|index| index == dropped)));
+        plans.extend((1..count).map(|second| without(&|index| index + 1 == second || index == second)));
         plans.retain(|plan| plan.steps.last() == self.steps.last());
         plans.sort_by_key(|plan| plan.steps.len());
         for quirks in [
