@@ -16,7 +16,7 @@ pub(crate) fn linphone_configures_itself_calls_and_follows_a_move(lab: &mut Lab)
 }
 
 fn linphone(lab: &mut Lab) -> Result<()> {
-    let callee = user(lab, "lea", 2)?;
+    let callee = user(lab, "lars", 2)?;
     callee.send_tone(Tone(2));
     run(lab, "profile add brief --set aor.minimum_expiration=5")?;
     lab.add_user(0, "lin", &["--profile", "brief", "--name", "Lin & Müller"])?;
@@ -67,7 +67,7 @@ fn linphone(lab: &mut Lab) -> Result<()> {
         run(lab, &format!("user move lin --to h{} --deadline 30s", host + 1))?;
         eventually(DEADLINE, || lab.hosts[2].expect_located("lin", &lab.hosts[host]))?;
         fs::write(home.join("heard.wav"), "")?;
-        writeln!(commands, "call lea")?;
+        writeln!(commands, "call lars")?;
         let call = callee.incoming(DEADLINE).with_context(|| format!("from host {host}"))?;
         let from = call.invite.header("From").unwrap_or_default();
         ensure!(from.contains("Müller"), "{from}");
@@ -85,13 +85,13 @@ fn linphone(lab: &mut Lab) -> Result<()> {
                 .tones()
                 .contains(&Tone(1))
                 .then_some(())
-                .context("lea hears nothing")
+                .context("lars hears nothing")
         })?;
         writeln!(commands, "terminate")?;
         call.wait_hang_up(DEADLINE)?;
     }
     run(lab, "phone remove 020000000001 --yes")?;
-    for name in ["lin", "lea"] {
+    for name in ["lin", "lars"] {
         run(lab, &format!("user remove {name} --yes"))?;
     }
     Ok(())
