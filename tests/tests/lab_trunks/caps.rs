@@ -20,7 +20,7 @@ pub(crate) const CASES: &[Case] = cases![
 fn today() -> Result<u64> {
     let left = 86_400 - SystemTime::UNIX_EPOCH.elapsed()?.as_secs() % 86_400;
     if left < 120 {
-        // Lets the day end.
+        // Waits for a time of day, not for the product: a count that resets in mid-case would be right.
         std::thread::sleep(std::time::Duration::from_secs(left + 1));
     }
     Ok(SystemTime::UNIX_EPOCH.elapsed()?.as_secs() / 86_400)

@@ -177,7 +177,7 @@ impl Server {
         }
         let request = request.ok_or(StatusCode::NOT_FOUND)?;
         let (mac, is_first) = (request.mac.clone(), !request.has_token());
-        // The phone may have been told of a change by a node that is ahead of this one.
+        // A node that is ahead of this one may have notified the phone of a change.
         let snapshot = fresh_or_stale(&*self.port, READ_BUDGET).await;
         let rendered = tokio::task::spawn_blocking(move || request.answer(&snapshot, SystemTime::now())).await;
         let file = rendered.map_err(Fault::from).flatten().map_err(|error| {
