@@ -6,7 +6,15 @@ use futures::future::join_all;
 
 use crate::{bridge::Bridge, call::Router, features};
 pub use crate::{
-    features::{outbound::Gateway, sound::SoundStore, trunk::TrunkHealth, voicemail::VoicemailStore},
+    features::{
+        outbound::Gateway,
+        quality::{MeasuredLeg, Quality},
+        queue::QueueEvent,
+        recording::Recording,
+        sound::SoundStore,
+        trunk::TrunkHealth,
+        voicemail::VoicemailStore,
+    },
     names::ALL_DEVICE_STATES,
     runtime::{
         Services,

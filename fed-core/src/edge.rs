@@ -4,6 +4,7 @@
 //! [`PartialMap`]. That has the tables of the full map, so the same code reads both.
 
 use crate::command::{Command, Expect};
+use crate::features::blocklist::UserBlocklist;
 use crate::ids::{NodeId, UserId};
 use crate::kinds::{Kind, RecordCommand, Schedule, UserOptions};
 use crate::kv::StoreError;
@@ -53,7 +54,9 @@ pub fn permits(view: &MapView<'_>, edge: NodeId, command: &Command) -> Result<bo
         Command::PutNode { node, expect } => return Ok(is_edge(node) && matches!(expect, Expect::Revision(_))),
         Command::PutUser { user, .. } => user.id.clone(),
         _ => match RecordCommand::of(command) {
-            Some(RecordCommand { record, .. }) if record.kind == UserOptions::NAME => UserId::stored(record.id),
+            Some(RecordCommand { record, .. }) if [UserOptions::NAME, UserBlocklist::NAME].contains(&record.kind) => {
+                UserId::stored(record.id)
+            }
             Some(put) => return Schedule::only_switches(view, &put),
             None => return Ok(false),
         },

@@ -13,7 +13,7 @@ use std::sync::LazyLock;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::call::{Check, Destination, Entry, Objection};
+use crate::call::{Check, Destination, Entry, Objection, Warnings};
 use crate::command::{Object, Refusal};
 use crate::ids::{Number, UserId};
 use crate::records::Role;
@@ -136,6 +136,14 @@ pub trait Kind: Serialize + DeserializeOwned + Default + 'static {
     /// If the store fails.
     fn objection(&self, _check: &Check<'_>) -> Objection {
         Ok(None)
+    }
+
+    /// Why the record cannot work as the map is now. Unlike an objection, a later change of something else can fix it.
+    ///
+    /// # Errors
+    /// If the store fails.
+    fn warnings(&self, _check: &Check<'_>) -> Warnings {
+        Ok(Vec::new())
     }
 
     /// The feature level that its values need beyond that of its fields.

@@ -11,6 +11,7 @@ pub use crate::features::class::{
     Feature, Verdict, admit, class_of, emergency_numbers, permits,
 };
 pub use crate::features::codes::{ChangeError, change};
+pub use crate::features::queue::agent::untoggled;
 pub use crate::features::queue::logged_in;
 pub use crate::features::reconnect::{DEFAULT_RECONNECT, DEFAULT_RECONNECT_TIMEOUT, RECONNECT, RECONNECT_TIMEOUT};
 pub use crate::features::texts::{Undeliverable, route_text};

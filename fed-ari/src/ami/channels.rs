@@ -5,18 +5,20 @@ use super::{Ami, AmiError};
 /// Local channels in a row at one server.
 const MOST_LOCALS: usize = 8;
 
+/// The other half of a Local channel.
+pub(crate) fn other_half(channel: &str) -> Option<String> {
+    let (pair, half) = channel.rsplit_once(';').filter(|_| channel.starts_with("Local/"))?;
+    Some(format!("{pair};{}", if half == "1" { 2 } else { 1 }))
+}
+
 impl Ami {
     /// The channel that carries the audio of `channel` to and from its party. Empty if there is none, and a list with
     /// commas if there are several.
     pub(crate) async fn beyond_locals(&self, channel: &str) -> Result<String, AmiError> {
         let mut channel = channel.to_owned();
         for _ in 0..MOST_LOCALS {
-            let other_half = match channel.rsplit_once(';').filter(|_| channel.starts_with("Local/")) {
-                Some((pair, "1")) => format!("{pair};2"),
-                Some((pair, _)) => format!("{pair};1"),
-                None => break,
-            };
-            channel = self.variable(&other_half, "BRIDGEPEER").await?;
+            let Some(half) = other_half(&channel) else { break };
+            channel = self.variable(&half, "BRIDGEPEER").await?;
         }
         Ok(channel)
     }

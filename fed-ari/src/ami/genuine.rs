@@ -39,6 +39,7 @@ pub(super) fn event(mut packet: Packet) -> Option<Packet> {
         "ParkedCall" | "UnParkedCall" | "ParkedCallGiveUp" | "ParkedCallTimeOut" => {
             is_intact(&packet, "call", "Parkee", &["Parkinglot", "ParkingSpace"])
         }
+        "DTMFEnd" => is_intact(&packet, "dtmf", "", &["Digit", "Direction"]),
         "UserEvent" => is_intact(&packet, "user", "", &["UserEvent"]),
         "MessageWaiting" => begins_with(&packet, "call", "", MAILBOX) || is_intact(&packet, "call", "", MAILBOX),
         "Cdr" => {
@@ -64,7 +65,7 @@ pub(super) fn is_checked(name: &str) -> bool {
 pub(crate) fn filters() -> [String; 2] {
     [("....", CHANNEL_STATE), ("MessageWaiting", MAILBOX)].map(|(event, headers)| {
         let headers = headers.join(": .*..");
-        format!("![[:cntrl:]]{{4}}.*Event: .*{event}.*..Privilege: .*(call|user),all.*..{headers}: ")
+        format!("![[:cntrl:]]{{4}}.*Event: .*{event}.*..Privilege: .*(call|user|dtmf),all.*..{headers}: ")
     })
 }
 

@@ -25,6 +25,7 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
+pub(crate) use channels::other_half;
 pub use packet::{Action, Packet};
 
 use crate::digest::{md5_hex, random_hex};

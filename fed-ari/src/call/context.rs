@@ -4,14 +4,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fed_core::{
-    command::{Command, Reply},
     features::site::expand_for,
     ids::{DeviceId, UserId},
     kinds::Kind,
-    map::MapView,
 };
 use parking_lot::Mutex;
-use tokio::time::timeout;
 
 use super::{
     Router, Source,
@@ -31,21 +28,15 @@ const KEY_TIMEOUT: Duration = Duration::from_secs(6);
 /// How often a PIN prompt is played in one call.
 const PIN_ATTEMPTS: usize = 3;
 
-/// Without a quorum the read fails first, so nothing is proposed that could take effect later.
-const READ_TIMEOUT: Duration = Duration::from_secs(2);
-const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Attempts when a concurrent change wins the compare-and-set.
-const WRITE_ATTEMPTS: usize = 3;
-
 /// The caller has hung up, or has left a menu.
 #[derive(Debug, thiserror::Error)]
 #[error("the call has ended")]
 pub(crate) struct Ended;
 
-/// A PIN, with the prompts that ask for it and reject it.
+/// PINs, with the prompts that ask for one and reject it.
 pub(crate) struct Pin {
-    pub(crate) value: String,
+    /// An empty one admits a caller who enters none.
+    pub(crate) valid: Vec<String>,
     pub(crate) prompts: [&'static str; 2],
 }
 
@@ -103,29 +94,6 @@ impl Context<'_> {
             }
         }
         Ok(())
-    }
-
-    /// Proposes the compare-and-set command that `change` derives from the current map, and returns its other result.
-    /// The outer error means that the change could not be stored.
-    pub(crate) async fn commit<T, E>(
-        &self,
-        change: impl Fn(&MapView<'_>) -> std::result::Result<(Command, T), E>,
-    ) -> Result<std::result::Result<T, E>> {
-        let port = &self.services.port;
-        for _ in 0..WRITE_ATTEMPTS {
-            let snapshot = port.linearizable(READ_TIMEOUT).await?;
-            let (command, result) = match change(&snapshot.view()) {
-                Ok(changed) => changed,
-                Err(why) => return Ok(Err(why)),
-            };
-            if !matches!(
-                timeout(WRITE_TIMEOUT, port.propose(command)).await??.reply,
-                Reply::Refused(_)
-            ) {
-                return Ok(Ok(result));
-            }
-        }
-        Err("the change was refused, or conflicts with others".into())
     }
 
     pub(crate) fn channel_name(&self) -> &str {
@@ -242,14 +210,14 @@ impl Context<'_> {
         Ok(full.transpose()?.flatten().unwrap_or(digits))
     }
 
-    /// Asks for the PIN of the record in the argument. Wrong guesses are limited across calls.
-    pub(crate) async fn has_pin(
+    /// Asks for a PIN of the record in the argument, and returns it if it is valid. Wrong guesses are limited across calls.
+    pub(crate) async fn read_pin(
         &mut self,
         Pin {
-            value,
+            valid,
             prompts: [ask, wrong],
         }: Pin,
-    ) -> Result<bool> {
+    ) -> Result<Option<String>> {
         // The name of any endpoint looks like a device id, also a trunk's.
         let device = match self.device() {
             Some(id) => self.map().view().device(&id)?.map(|_| id),
@@ -257,11 +225,13 @@ impl Context<'_> {
         };
         let guesser = Guesser {
             record: format!("{ask} {}", self.argument),
-            pin: value,
+            pins: valid,
             device,
         };
         for _ in 0..PIN_ATTEMPTS {
-            let verdict = match self.read_digits(ask).await?.as_str() {
+            let guess = self.read_digits(ask).await?;
+            let verdict = match guess.as_str() {
+                "" if guesser.pins.contains(&guess) => Verdict::Correct,
                 // Silence is no guess.
                 "" => Verdict::Wrong,
                 guess => self
@@ -271,16 +241,16 @@ impl Context<'_> {
                     .check(&guesser, guess, Instant::now()),
             };
             match verdict {
-                Verdict::Correct => return Ok(true),
+                Verdict::Correct => return Ok(Some(guess)),
                 Verdict::Wrong => self.announce(wrong).await?,
                 Verdict::Locked => {
                     tracing::warn!(id = self.argument, channel = self.channel.name(), "too many wrong PINs");
-                    return self.announce("please-try-call-later").await.map(|()| false);
+                    return self.announce("please-try-call-later").await.map(|()| None);
                 }
             }
         }
         tracing::info!(id = self.argument, channel = self.channel.name(), "wrong PIN");
-        Ok(false)
+        Ok(None)
     }
 }
 

@@ -133,6 +133,7 @@ fn route(
     let mut call = Call::new(here, &caller, &ask.dialled);
     (call.origin, call.actor, call.services) = (source.origin, source.actor(ask), source.services);
     (call.live, call.mailboxes) = (live, !(source.is_shared && source.origin == Origin::Forwarded));
+    (call.withheld, call.is_new) = (source.is_withheld, source.is_new);
     // Without a session, the map has no live binding at this node.
     call.isolated = moment.stale || view.session_of(here)?.is_none();
     let Plan {
@@ -177,6 +178,16 @@ fn route(
                     };
                     legs.push(crossing(&key, node, &destination(view, &sip_address)?, &claims));
                 }
+                legs.extend(step.mobile.map(|mobile| {
+                    let Outside { number, context, by } = mobile.outside;
+                    let dial = format!("Local/{}~{}@fed-mobile/n", mobile.user, mobile.delay_s);
+                    Leg::Outside {
+                        number,
+                        context,
+                        by,
+                        dial,
+                    }
+                }));
                 Does::Ring(legs)
             }
             other => {
@@ -192,6 +203,7 @@ fn route(
             timeout_s: step.timeout_s,
             after: step.after,
             on: step.on,
+            name_prefix: step.name_prefix,
         });
     }
     Ok(match stages.is_empty() {

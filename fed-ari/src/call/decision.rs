@@ -79,6 +79,7 @@ impl From<Dialling> for Decision {
                          timeout_s,
                          after,
                          on,
+                         ..
                      }| {
             let legs = match does {
                 Does::Ring(legs) => legs,
@@ -125,6 +126,7 @@ impl From<&Decision> for Dialling {
             };
             dialling::Stage {
                 does: service.map_or(Does::Ring(legs), Does::Enter),
+                name_prefix: None,
                 timeout_s,
                 after,
                 on,

@@ -68,6 +68,7 @@ pub(super) struct Stage {
     /// The index of the stage that this one follows.
     pub(super) after: usize,
     pub(super) on: StageCondition,
+    pub(super) name_prefix: Option<String>,
 }
 
 impl Stage {

@@ -23,7 +23,7 @@ pub(super) enum Verdict {
 pub(super) struct Guesser {
     pub(super) record: String,
     /// Setting another PIN unlocks it.
-    pub(super) pin: String,
+    pub(super) pins: Vec<String>,
     /// `None` for all outside callers, who can choose their caller ID.
     pub(super) device: Option<DeviceId>,
 }
@@ -41,7 +41,7 @@ impl Guesses {
         if forgiven > now + INTERVAL * (BURST - 1) {
             return Verdict::Locked;
         }
-        if guess == guesser.pin {
+        if guesser.pins.iter().any(|pin| pin == guess) {
             return Verdict::Correct;
         }
         self.0.insert(guesser.clone(), forgiven + INTERVAL);
@@ -57,8 +57,8 @@ mod tests {
     fn wrong_guesses_lock_out_only_their_source_until_time_passes_or_the_pin_changes() {
         let (mut guesses, start) = (Guesses::default(), Instant::now());
         let mut check = |device: &str, pin: &str, guess, intervals: u32| {
-            let (record, pin, device) = ("board".to_owned(), pin.to_owned(), DeviceId::new(device).ok());
-            guesses.check(&Guesser { record, pin, device }, guess, start + INTERVAL * intervals)
+            let (record, pins, device) = ("board".to_owned(), vec![pin.to_owned()], DeviceId::new(device).ok());
+            guesses.check(&Guesser { record, pins, device }, guess, start + INTERVAL * intervals)
         };
         for _ in 0..BURST {
             assert_eq!(check("", "1234", "1234", 0), Verdict::Correct);

@@ -68,7 +68,7 @@ impl Router {
     }
 
     /// The dial string, which is empty for this node, and the target.
-    pub(super) async fn leg_to(
+    pub(crate) async fn leg_to(
         &self,
         node: NodeId,
         context: &str,

@@ -2,39 +2,28 @@
 
 use std::{collections::HashMap, io};
 
-use fed_core::{
-    call::Origin,
-    ids::DeviceId,
-    kinds::{Music, Profile, Schema},
-    kv::StoreError,
-    map::MapView,
-};
+use fed_core::{call::Origin, ids::DeviceId};
 
 use super::{
     Ask, Ending, Question, Router, Source, Turn, Variables, admission,
     channel::{Channel, read},
     contacts,
-    dialling::{Dialling, Leg, Stage},
+    dialling::Dialling,
     in_vain,
+    legs::{Caller, LABEL, isolate_members, leg_variables},
     router::NORMAL_UNSPECIFIED,
     variables::{dials, questions, refusal, render},
 };
-use crate::{
-    client::{Capabilities, Feature},
-    names::{PREFIX, device_of_channel},
-    port::MapSnapshot,
-    render::{has_direct_media, music_class, wants_direct_media},
-};
+use crate::port::MapSnapshot;
 
 /// How often one call follows a phone that moves, or leaves a server that fails.
 const REROUTES: usize = 2;
 
-/// The options of `Dial` with and without the pre-dial handler, which costs the call about a millisecond.
-const PRE_DIAL: &str = "ib(fed-leg^s^1)";
-const PLAIN: &str = "i";
+/// What providers send in place of a number.
+const NO_NUMBER: [&str; 6] = ["", "anonymous", "private", "restricted", "unavailable", "unknown"];
 
 /// The dial string of each device that is registered at this Asterisk.
-type Contacts = HashMap<DeviceId, String>;
+pub(super) type Contacts = HashMap<DeviceId, String>;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Request {
@@ -60,17 +49,6 @@ impl Request {
             .find(|(known, _)| *known == name)
             .map(|(_, request)| request)
     }
-}
-
-/// What decides how the legs of a call are dialled.
-struct Caller {
-    /// The id that the call keeps across servers.
-    call_id: String,
-    /// Whether the legs need headers beyond the call id.
-    has_headers: bool,
-    /// Whether this is one leg of a call to several users.
-    stays_shared: bool,
-    music: String,
 }
 
 /// `asked` is called once the whole request has arrived.
@@ -99,6 +77,8 @@ pub(super) async fn answer(
         "CHANNEL(state)",
         "DIALSTATUS",
         "QUEUESTATUS",
+        "CALLERID(num-pres)",
+        LABEL,
     ];
     let first = if request == Request::Trunk {
         Question::Trunk
@@ -125,6 +105,8 @@ pub(super) async fn answer(
         state,
         dial_status,
         queue_status,
+        presentation,
+        label,
     ] = values;
     let mut source = Source::new(
         channel.name(),
@@ -132,6 +114,8 @@ pub(super) async fn answer(
         router.drivers(),
     );
     source.is_shared = shared == "1";
+    source.is_withheld =
+        presentation.starts_with("prohib") || NO_NUMBER.contains(&number.to_ascii_lowercase().as_str());
     // Only a capability or ticket contains this character.
     let is_from_trunk = request == Request::Trunk || dialled.contains('~');
     let is_first = matches!(request, Request::Route | Request::Trunk);
@@ -152,6 +136,7 @@ pub(super) async fn answer(
         has_headers: !(headers.is_empty() && forwards.is_empty() && target.is_empty()),
         stays_shared: source.is_shared && (is_from_trunk || source.origin == Origin::Forwarded),
         music,
+        label,
     };
     let mut ask = Ask {
         question: first,
@@ -284,136 +269,6 @@ fn returns_to_forwarder(source: &Source, set: &Variables) -> bool {
     forwarder.is_some_and(|forwarder| rung.any(|device| device == forwarder.as_str()))
 }
 
-/// Gives each local phone a `Dial` of its own if several users ring together, because a 302 restarts the `Dial`.
-fn isolate_members(view: &MapView<'_>, decision: &Dialling, contacts: &mut Contacts) -> Variables {
-    if decision.stages().iter().all(|stage| stage.legs().len() < 2) || !rings_several_users(view, decision) {
-        return Vec::new();
-    }
-    let isolate = |(device, dial): (&DeviceId, &mut String)| {
-        let own = std::mem::replace(dial, format!("Local/{device}@fed-member"));
-        (format!("_FED_MEMBER_{device}"), own)
-    };
-    contacts
-        .iter_mut()
-        .filter(|(_, dial)| !dial.is_empty())
-        .map(isolate)
-        .collect()
-}
-
-/// Chooses the options of `Dial`, and the hold music. Without the pre-dial handler, the call id travels in the URI.
-fn leg_variables(
-    router: &Router,
-    snapshot: &MapSnapshot,
-    source: &Source,
-    caller: &Caller,
-    decision: &mut Dialling,
-) -> Variables {
-    let view = snapshot.view();
-    let music = remote_music(&view, decision).unwrap_or_default();
-    let mut set = vec![("FED_STAGE".to_owned(), "1".to_owned())];
-    // A class that the administrator's dialplan has chosen stays.
-    let is_ours = ["", "default"].contains(&caller.music.as_str()) || caller.music.starts_with(PREFIX);
-    if is_ours && music.as_deref() != Some(caller.music.as_str()).filter(|class| class.starts_with(PREFIX)) {
-        set.push(("CHANNEL(musicclass)".to_owned(), music.clone().unwrap_or_default()));
-    }
-    let is_shared = caller.stays_shared || source.origin == Origin::Queue || rings_several_users(&view, decision);
-    if is_shared != source.is_shared {
-        set.push(("__FED_SHARED".to_owned(), u8::from(is_shared).to_string()));
-    }
-    let has_direct_media = has_direct_media(&view).unwrap_or(true);
-    let is_direct = has_direct_media
-        && device_of_channel(&source.channel)
-            .and_then(|device| profile_of(&view, &device))
-            .is_some_and(|profile| wants_direct_media(&profile));
-    let marks = device_variables(&view, decision, is_direct);
-    let is_plain = decision.devices().is_empty()
-        && source.channel.starts_with("PJSIP/")
-        && !caller.has_headers
-        && !is_shared
-        && music.is_none()
-        && marks.is_empty()
-        && !has_direct_media
-        && caller
-            .call_id
-            .chars()
-            .all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
-        && trunk_keeps_codec(router, &view).unwrap_or(false);
-    for (_, dial) in decision.remote_legs().into_iter().filter(|_| is_plain) {
-        dial.push_str(&format!("?X-Fed-Call={}", caller.call_id));
-    }
-    set.push((
-        "FED_OPTIONS".to_owned(),
-        (if is_plain { PLAIN } else { PRE_DIAL }).to_owned(),
-    ));
-    [set, marks].concat()
-}
-
-fn profile_of(view: &MapView<'_>, device: &DeviceId) -> Option<Profile> {
-    view.device(device).ok()??;
-    view.profile_of(&view.device_options(device).ok()?).ok()
-}
-
-/// Marks the remote devices with `moh_passthrough`, and those that share `direct_media` with the caller, for the pre-dial
-/// handler. Reading the endpoint there instead would load it at a realtime server.
-fn device_variables(view: &MapView<'_>, decision: &Dialling, is_caller_direct: bool) -> Variables {
-    let mut set = Vec::new();
-    for leg in decision.stages().iter().flat_map(Stage::legs) {
-        let Leg::There { device, .. } = leg else { continue };
-        let Some(profile) = profile_of(view, device) else {
-            continue;
-        };
-        if profile
-            .options
-            .get("moh_passthrough")
-            .is_some_and(|value| value == "yes")
-        {
-            set.push((format!("_FED_PASS_HOLD_{device}"), "yes".to_owned()));
-        }
-        if is_caller_direct && wants_direct_media(&profile) {
-            set.push((format!("_FED_DIRECT_{device}"), "1".to_owned()));
-        }
-    }
-    set
-}
-
-fn rings_several_users(view: &MapView<'_>, decision: &Dialling) -> bool {
-    let devices = decision
-        .stages()
-        .iter()
-        .flat_map(Stage::legs)
-        .filter_map(|leg| match leg {
-            Leg::Registered(device) | Leg::There { device, .. } => Some(device),
-            Leg::Outside { .. } => None,
-        });
-    let mut users = devices.filter_map(|device| view.user_at_id(device).ok()?);
-    users.next().is_some_and(|first| users.any(|user| user != first))
-}
-
-/// Whether a trunk leg offers only the caller's codec without the pre-dial handler.
-///
-/// Older versions offer all trunk codecs. A Local channel at the other server would then take Opus, and the call would
-/// fail there unless that Asterisk can transcode it.
-fn trunk_keeps_codec(router: &Router, view: &MapView<'_>) -> Result<bool, StoreError> {
-    let version = view
-        .node(router.port.here())?
-        .and_then(|node| node.value.asterisk_version?.parse().ok());
-    Ok(version.is_some_and(|version| Capabilities::of_version(version).has(Feature::CallOfferPreference)))
-}
-
-/// The music that the first remote callee's profile chooses. The caller's server plays it when that callee holds.
-fn remote_music(view: &MapView<'_>, decision: &Dialling) -> Result<Option<String>, StoreError> {
-    let legs = decision.stages().first().map_or(&[][..], Stage::legs);
-    // With a stale map, the device is also tried at this server, and that leg comes first.
-    let first = legs
-        .iter()
-        .find(|leg| matches!(leg, Leg::There { .. }) && leg.whom() == legs[0].whom());
-    let (Some(Leg::There { device, .. }), 1..) = (first, view.record_count(Schema::of::<Music>())?) else {
-        return Ok(None);
-    };
-    let profile = view.profile_of(&view.device_options(device)?)?;
-    Music::choice(&profile).map_or(Ok(None), |choice| music_class(view, Some(choice)))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -421,54 +276,6 @@ mod tests {
 
     async fn request(office: &Office, request: Request, script: &mut Script) {
         answer(&office.router, request, script, || ()).await.expect("answers");
-    }
-
-    #[tokio::test]
-    async fn only_a_plain_remote_call_goes_without_the_pre_dial_handler() {
-        let office = Office::new();
-        for (variable, value, options) in [
-            ("FED_NAME", "1002", PLAIN),
-            ("FED_NAME", "1003", PRE_DIAL),
-            ("FED_LEG_HEADERS", "X-A=1", PRE_DIAL),
-            ("FED_FORWARDS", "1", PRE_DIAL),
-            ("REDIRECTING(to-num)", "1002", PRE_DIAL),
-            ("CHANNEL(linkedid)", "a&b", PRE_DIAL),
-        ] {
-            let mut script = Script::of("ann").with("FED_NAME", "1002").with(variable, value);
-            request(&office, Request::Route, &mut script).await;
-            assert_eq!(
-                (script.get("FED_ACTION"), script.get("FED_OPTIONS")),
-                ("dial", options),
-                "{variable}"
-            );
-            assert_eq!(
-                script.get("FED_DIAL_1").ends_with("?X-Fed-Call=1-7.1"),
-                options == PLAIN,
-                "{variable}"
-            );
-        }
-    }
-
-    #[tokio::test]
-    async fn a_remote_callee_chooses_the_music_also_when_the_map_is_stale() {
-        let office = Office::new();
-        office.add_sound("tune");
-        office.put("music", "jazz", r#"{"sound":["tune"]}"#);
-        office.put("profile", "p", r#"{"options":{"moh_suggest":"jazz"}}"#);
-        office.put("device-options", "bob", r#"{"profile":"p"}"#);
-        for is_stale in [false, true] {
-            office.map.cut_off(fed_core::ids::NodeId(1), is_stale);
-            let mut script = Script::of("ann").with("FED_NAME", "1002");
-            request(&office, Request::Route, &mut script).await;
-            assert_eq!(script.get("CHANNEL(musicclass)"), "fed-jazz", "stale: {is_stale}");
-        }
-    }
-
-    #[test]
-    fn asterisk_16_needs_the_pre_dial_handler_to_offer_one_codec() {
-        let office = Office::new();
-        let router = Router::new(std::sync::Arc::new(office.map.port(fed_core::ids::NodeId(2))));
-        assert!(!trunk_keeps_codec(&router, &router.port.local().view()).expect("readable"));
     }
 
     #[tokio::test]

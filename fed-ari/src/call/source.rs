@@ -33,6 +33,7 @@ pub(crate) struct Source {
     pub(super) is_shared: bool,
     /// Whether a phone or provider has only just placed the call. Overload control refuses no other.
     pub(super) is_new: bool,
+    pub(super) is_withheld: bool,
 }
 
 impl Source {
@@ -51,6 +52,7 @@ impl Source {
             services: true,
             is_shared: false,
             is_new: false,
+            is_withheld: false,
         }
     }
 

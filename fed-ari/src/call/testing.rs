@@ -22,6 +22,7 @@ use super::{
     Context, Result, Router, Step,
     channel::{AgiReply, Channel},
     context::Timer,
+    routing::{self, Request},
 };
 use crate::{
     port::memory::MemoryMap,
@@ -108,7 +109,10 @@ impl Channel for Script {
     }
 
     async fn finish(&mut self, variables: super::Variables) -> io::Result<()> {
-        self.variables.extend(variables);
+        let named = variables
+            .into_iter()
+            .map(|(name, value)| (name.trim_start_matches('_').to_owned(), value));
+        self.variables.extend(named);
         Ok(())
     }
 }
@@ -252,6 +256,15 @@ impl Office {
     pub(crate) fn add_trunk(&self) {
         self.put("provider", "p", r#"{"host":"192.0.2.50"}"#);
         self.put("trunk", "t", r#"{"provider":"p","node":["n1"]}"#);
+    }
+
+    /// Routes a call, and returns its channel afterwards.
+    pub(crate) async fn route(&self, script: Script, dialled: &str) -> Script {
+        let mut script = script.with("FED_NAME", dialled);
+        routing::answer(&self.router, Request::Route, &mut script, || ())
+            .await
+            .expect("answers");
+        script
     }
 
     /// Runs handlers as for `FED_SERVICE=<handler>/<argument>/<user>`, up to the first step that leaves this process.

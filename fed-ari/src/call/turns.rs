@@ -29,7 +29,14 @@ impl Turn {
     fn rang_in(&self, stage: &Step) -> bool {
         let rang = |whom: &str| self.whom.iter().any(|rang| rang == whom);
         match &stage.action {
-            Action::Ring(targets) => targets.iter().any(|target| rang(target.device.as_str())),
+            Action::Ring(targets) => {
+                let mobile = stage.mobile.iter().map(|mobile| mobile.outside.number.as_str());
+                targets
+                    .iter()
+                    .map(|target| target.device.as_str())
+                    .chain(mobile)
+                    .any(rang)
+            }
             Action::DialOut(outside) => rang(outside.number.as_str()),
             _ => false,
         }

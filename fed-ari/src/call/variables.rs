@@ -9,6 +9,7 @@ use super::dialling::{Dialling, Does, Leg, Stage, service_text};
 use crate::{
     client::harmless,
     limits::{COMMAND_VALUE, DEVICES_PER_QUERY, VARIABLE, split_list},
+    names::OUTSIDE_CONTEXT,
 };
 
 /// Stands between the answers to one combined question; no contact that is dialled holds it.
@@ -209,8 +210,10 @@ fn dial_string(legs: &[&str]) -> String {
 /// The context that dials the first external number, and the number that diverts the call there.
 fn outside(stages: &[Stage]) -> Option<(&str, &str)> {
     stages.iter().flat_map(Stage::legs).find_map(|leg| match leg {
-        Leg::Outside { context, by, .. } => Some((context.as_str(), by.as_ref().map_or("", Number::as_str))),
-        Leg::Registered(_) | Leg::There { .. } => None,
+        Leg::Outside { context, by, dial, .. } if dial.ends_with(OUTSIDE_CONTEXT) => {
+            Some((context.as_str(), by.as_ref().map_or("", Number::as_str)))
+        }
+        _ => None,
     })
 }
 
@@ -276,6 +279,7 @@ mod tests {
             timeout_s: 30,
             after,
             on,
+            name_prefix: None,
         }
     }
 

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::{Method, RequestBuilder, StatusCode};
 use serde::de::DeserializeOwned;
-use tokio::time::timeout;
+use tokio::{fs::File, io::AsyncWriteExt, time::timeout};
 
 use super::{AriClient, AriError, accounts::Stranger};
 
@@ -17,6 +17,8 @@ const BODY_SHOWN: usize = 300;
 
 /// An answer that takes longer is worth a word.
 const SLOW: Duration = Duration::from_secs(1);
+
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// One path segment or query value, encoded.
 pub(crate) fn encode(text: &str) -> String {
@@ -148,6 +150,30 @@ impl AriClient {
             return Ok(body);
         }
         Err(self.refusal(status, &body, object))
+    }
+
+    /// Writes the body of the response to a file, however long it is.
+    pub(super) async fn download(
+        &self,
+        call: Call<'_>,
+        file: &mut File,
+    ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        let broken = |error| self.broken(&error, &call.object, DOWNLOAD_TIMEOUT);
+        let request = self.request(&call, &self.password()).timeout(DOWNLOAD_TIMEOUT);
+        let mut response = request.send().await.map_err(broken)?;
+        if !response.status().is_success() {
+            return Err(self
+                .refusal(
+                    response.status(),
+                    &response.bytes().await.map_err(broken)?,
+                    call.object.clone(),
+                )
+                .into());
+        }
+        while let Some(chunk) = response.chunk().await.map_err(broken)? {
+            file.write_all(&chunk).await?;
+        }
+        Ok(file.flush().await?)
     }
 
     fn broken(&self, error: &reqwest::Error, object: &str, after: Duration) -> AriError {

@@ -35,6 +35,17 @@ impl AriClient {
             .await
     }
 
+    /// Appends a recording to a file.
+    pub(crate) async fn copy_recording(
+        &self,
+        name: &str,
+        file: &mut tokio::fs::File,
+    ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        let path = format!("recordings/stored/{}/file", encode(name));
+        self.download(Call::new(Method::GET, path, format!("recording {name}")), file)
+            .await
+    }
+
     /// Deletes a recording.
     ///
     /// # Errors

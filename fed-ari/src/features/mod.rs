@@ -3,19 +3,24 @@
 //! `docs/adding-a-feature.md` describes how to add one.
 
 mod ban;
+mod blocklist;
 mod class;
 mod codes;
 mod desk;
 mod hosting;
 mod inbound;
 mod menu;
+mod mobile;
 mod music;
 pub(crate) mod outbound;
+mod page;
 mod parking;
 mod phone;
 mod pickup;
-mod queue;
+pub(crate) mod quality;
+pub(crate) mod queue;
 mod reconnect;
+pub(crate) mod recording;
 mod room;
 mod schedule;
 pub(crate) mod site;
@@ -34,19 +39,24 @@ use crate::{
 pub(crate) static ALL: &[Feature] = &[
     crate::call::BASE,
     ban::FEATURE,
+    blocklist::FEATURE,
     class::FEATURE,
     codes::FEATURE,
     desk::FEATURE,
     hosting::FEATURE,
     inbound::FEATURE,
     menu::FEATURE,
+    mobile::FEATURE,
     music::FEATURE,
     outbound::FEATURE,
+    page::FEATURE,
     parking::FEATURE,
     phone::FEATURE,
     pickup::FEATURE,
+    quality::FEATURE,
     queue::FEATURE,
     reconnect::FEATURE,
+    recording::FEATURE,
     room::FEATURE,
     schedule::FEATURE,
     site::FEATURE,

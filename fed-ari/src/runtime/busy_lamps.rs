@@ -11,7 +11,7 @@ use fed_core::{
     event::Change,
     features::desk::DeskLogin,
     ids::{DeviceId, Number},
-    kinds::{FeatureCodes, Kind, ParkingLot, RecordChange, Schedule},
+    kinds::{FeatureCodes, Group, Kind, ParkingLot, Queue, RecordChange, Schedule, UserOptions, VoiceMessage},
     kv::StoreError,
     map::MapView,
     presence::{Lamp, Slot},
@@ -32,7 +32,7 @@ const BULK_ROUND: usize = 16;
 /// A device state in Asterisk.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Name {
-    /// `Fed:<name>`: the whole state of a number, user, device, parking slot or night switch.
+    /// `Fed:<name>`: the whole state of a number, user, device, parking slot or feature code.
     Fed(String),
     /// `PJSIP/<device>`: the device's calls at other nodes, which Asterisk merges with its own.
     Endpoint(DeviceId),
@@ -54,7 +54,7 @@ impl Name {
             Self::Fed(name) => {
                 resolve(view, name)?.is_some()
                     || Slot::named(view, name)?.is_some()
-                    || Schedule::lamp(view, name, local_time)?.is_some()
+                    || Lamp::of_code(view, name, local_time)?.is_some()
             }
             Self::Endpoint(id) => view.device(id)?.is_some(),
         })
@@ -100,8 +100,8 @@ struct Watch {
     readers: BTreeSet<Reader>,
     /// The devices for which it counts as a reader in the presence table.
     devices: Vec<DeviceId>,
-    /// Whether its state depends on the time of day.
-    is_timed: bool,
+    /// Whether it is a feature code, whose state depends on records or on the time of day.
+    is_code: bool,
 }
 
 /// The watched names, and what has to be recomputed.
@@ -143,7 +143,7 @@ impl BusyLamps {
                 since: Instant::now(),
                 readers: BTreeSet::new(),
                 devices: Vec::new(),
-                is_timed: false,
+                is_code: false,
             }
         });
         watch.readers.insert(reader);
@@ -165,6 +165,12 @@ impl BusyLamps {
         self.stale.mark(Stale::AllNames);
     }
 
+    fn refresh_codes(&self) {
+        let watched = self.watched.lock();
+        let codes = watched.iter().filter(|(_, watch)| watch.is_code);
+        codes.for_each(|(name, _)| self.name_changed(name.clone()));
+    }
+
     pub(super) fn map_changed(&self, change: &Change) {
         match change {
             _ if self.watched.lock().is_empty() => {}
@@ -172,13 +178,18 @@ impl BusyLamps {
             // The event does not say which names led to the user before.
             Change::UserPut { .. } | Change::UserDeleted { .. } => self.refresh_all(),
             Change::DevicePut { .. } | Change::DeviceDeleted { .. } => self.refresh_all(),
-            _ if RecordChange::of(change).is_some_and(|change| {
-                [ParkingLot::NAME, Schedule::NAME, FeatureCodes::NAME, DeskLogin::NAME].contains(&change.record.kind)
-            }) =>
-            {
-                self.refresh_all()
-            }
-            _ => {}
+            _ => match RecordChange::of(change).map(|change| change.record.kind) {
+                Some(
+                    ParkingLot::NAME
+                    | Schedule::NAME
+                    | FeatureCodes::NAME
+                    | DeskLogin::NAME
+                    | Queue::NAME
+                    | Group::NAME,
+                ) => self.refresh_all(),
+                Some(UserOptions::NAME | VoiceMessage::NAME) => self.refresh_codes(),
+                _ => {}
+            },
         }
     }
 }
@@ -207,9 +218,7 @@ async fn follow_clock(services: &Services) -> Result<(), Fault> {
     let lamps = &services.presence.busy_lamps;
     loop {
         sleep(Duration::from_secs(60 - UNIX_EPOCH.elapsed()?.as_secs() % 60)).await;
-        let watched = lamps.watched.lock();
-        let timed = watched.iter().filter(|(_, watch)| watch.is_timed);
-        timed.for_each(|(name, _)| lamps.name_changed(name.clone()));
+        lamps.refresh_codes();
     }
 }
 
@@ -284,9 +293,9 @@ fn state_of(
         }
         // Asterisk shows a name without a state as unavailable, and would cache a published one forever.
         (Name::Fed(text), Some(watch)) if was_published || name.exists(&view)? => {
-            let timed = Schedule::lamp(&view, text, local_time)?;
-            watch.is_timed |= timed.is_some();
-            timed.map_or_else(|| Lamp::of_name(&view, &presence.table.lock(), text), Ok)?
+            let of_code = Lamp::of_code(&view, text, local_time)?;
+            watch.is_code |= of_code.is_some();
+            of_code.map_or_else(|| Lamp::of_name(&view, &presence.table.lock(), text), Ok)?
         }
         (Name::Fed(_), _) => return Ok(None),
     };

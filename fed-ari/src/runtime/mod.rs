@@ -6,6 +6,7 @@ mod arbiter;
 pub(crate) mod bridge_status;
 mod busy_lamps;
 mod channels;
+mod commit;
 pub(crate) mod config_file;
 mod dirty;
 pub(crate) mod expiry;

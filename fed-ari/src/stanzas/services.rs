@@ -22,15 +22,19 @@ pub const SERVICE_FILES: &[&str] = &[
 
 /// Modules without which calls work, but a service does not.
 pub const SERVICE_MODULES: &[&str] = &[
+    "app_chanspy.so",
     "app_confbridge.so",
     "app_directed_pickup.so",
+    "app_mixmonitor.so",
     "app_originate.so",
+    "app_page.so",
     "app_playback.so",
     "app_queue.so",
     "app_read.so",
     "app_record.so",
     "bridge_holding.so",
     "cdr_manager.so",
+    "format_pcm.so",
     "format_wav.so",
     "func_base64.so",
     "func_cdr.so",
@@ -57,7 +61,7 @@ pub const SERVICE_MODULES: &[&str] = &[
 
 /// The AMI events that fed-node receives, by the start of their names.
 const EVENTS: &str = "Newchannel|Newstate|Hold|Unhold|Hangup|ParkedCall|UnParkedCall|ExtensionStatus|MessageWaiting|\
-                      UserEvent|Cdr|AttendedTransfer|BridgeEnter|BridgeLeave";
+                      UserEvent|Cdr|AttendedTransfer|BridgeEnter|BridgeLeave|DTMFEnd";
 
 const AMI_PORT: u16 = 5038;
 
@@ -173,7 +177,7 @@ pub(super) fn ami_account(user: &str, password: &str, host: IpAddr) -> String {
 fn ami_user(password: &str, host: IpAddr) -> String {
     let account = ami_account(AMI_USER, password, host);
     format!(
-        "{account}read=call,agent,user,cdr,security\n\
+        "{account}read=call,agent,user,cdr,security,dtmf\n\
          write=system,call,agent,config,command,reporting\neventfilter=^Event: ({EVENTS})\n"
     )
 }

@@ -2,8 +2,8 @@
 //! caller ID.
 
 use super::{Call, Origin};
-use crate::features::class::admit;
-use crate::ids::{DeviceId, UserId};
+use crate::features::class::{admit, class_of};
+use crate::ids::{DeviceId, Number, UserId};
 use crate::kv::StoreError;
 use crate::map::MapView;
 use crate::records::User;
@@ -77,6 +77,17 @@ pub fn authorize(view: &MapView<'_>, call: &Call<'_>) -> Result<Result<UserId, S
     )?
     .filter(|verdict| !verdict.allowed);
     Ok(barred.map_or(Ok(user.id), |verdict| Err(verdict.reason)))
+}
+
+/// The number in whose name a user's forward or mobile is dialled.
+pub(crate) fn diverter(view: &MapView<'_>, user: &User) -> Result<Option<Number>, StoreError> {
+    Ok(match user.numbers.first() {
+        Some(number) => Some(number.clone()),
+        // A daily cap must know whose forward it is.
+        None => class_of(view, user)?
+            .filter(|class| class.daily_calls > 0 || class.daily_minutes > 0)
+            .and_then(|_| Number::new(user.id.as_str()).ok()),
+    })
 }
 
 #[cfg(test)]

@@ -6,9 +6,10 @@ use super::pattern::{Pattern, Patterns};
 use super::{Clock, Destination, Entry, Reach, destination};
 use crate::command::{Command, Reply};
 use crate::features::class::{EMERGENCY_NUMBERS, EMERGENCY_PROGRESS_TIMEOUT, emergency_numbers};
-use crate::features::outbound::Outbound;
+use crate::features::mobile::Mobile;
+use crate::features::outbound::{Outbound, forward_context, is_internal};
 use crate::ids::{Number, Revision};
-use crate::kinds::{self, Class, Kind, Music, Owner, RecordCommand, RecordRef};
+use crate::kinds::{self, Class, Kind, Music, Owner, RecordCommand, RecordRef, Schema};
 use crate::kv::{Overlay, ReadStore, StoreError};
 use crate::machine::Machine;
 use crate::map::{FederationMap, MapView};
@@ -23,6 +24,9 @@ const PAGE: usize = 1_000;
 
 /// Why a write is refused, with the remedy; `None` if it is not.
 pub type Objection = Result<Option<String>, StoreError>;
+
+/// Why a stored record cannot work, each with the remedy.
+pub type Warnings = Result<Vec<String>, StoreError>;
 
 /// What [`Kind::objection`] judges a record by.
 pub struct Check<'a> {
@@ -49,6 +53,44 @@ impl Check<'_> {
     }
 }
 
+impl Schema {
+    /// Why a stored record cannot work: its dead ends, and the [warnings](Kind::warnings) of its kind.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails.
+    pub fn warnings(&self, view: &MapView<'_>, id: &str, clock: Clock) -> Warnings {
+        let Some(stored) = view.record_body(self, id)? else {
+            return Ok(Vec::new());
+        };
+        let (json, record) = (
+            serde_json::Value::from_iter(stored.value).to_string(),
+            &RecordRef::new(self.name, id),
+        );
+        let mut warnings = (self.warn)(
+            &json,
+            &Check {
+                view,
+                before: view,
+                record,
+                clock,
+            },
+        )?;
+        for to in view.links(record)?.destinations {
+            warnings.extend(match &to {
+                Destination::Number(number)
+                    if !is_internal(view, number)? && forward_context(view, number)?.is_none() =>
+                {
+                    Some(format!(
+                        "{number} is unknown, no outbound route matches it, and outside_context is not set"
+                    ))
+                }
+                _ => to.fault(view)?,
+            });
+        }
+        Ok(warnings)
+    }
+}
+
 /// Checks the commands of one request, each against the map as the earlier ones leave it.
 pub struct Checker<'s> {
     overlay: Overlay<'s>,
@@ -66,7 +108,7 @@ impl<'s> Checker<'s> {
     pub fn new(store: &'s dyn ReadStore, revision: Revision, commands: &[Command], clock: Clock) -> Self {
         let (view, revision) = (MapView::new(store), revision.next());
         let records = commands.iter().filter_map(RecordCommand::of);
-        let records: Vec<_> = records.filter(|command| command.schema.owner.is_none()).collect();
+        let records: Vec<_> = records.filter(is_tried).collect();
         let mut relays = kinds::all().iter().filter(|schema| is_relay(schema.entry));
         let may_loop = commands.iter().any(|command| loop_start(command).is_some())
             && relays.any(|schema| view.record_count(schema) != Ok(0));
@@ -126,7 +168,7 @@ impl<'s> Checker<'s> {
         if why.is_some() || !self.tries {
             return Ok(why);
         }
-        let (start, put) = (loop_start(command), record.filter(|put| put.schema.owner.is_none()));
+        let (start, put) = (loop_start(command), record.filter(is_tried));
         if start.is_some() || put.is_some() {
             let mut trial = Overlay::new(&self.overlay);
             let reply = FederationMap.apply(self.revision, command.clone(), &mut trial, &mut Vec::new())?;
@@ -168,6 +210,11 @@ impl<'s> Checker<'s> {
         let added = put.links().destinations.into_iter().filter(|to| !known.contains(to));
         added.filter_map(|to| to.fault(view).transpose()).next().transpose()
     }
+}
+
+/// Other companions have no objections, and large imports of users write many.
+fn is_tried(command: &RecordCommand) -> bool {
+    command.schema.owner.is_none() || command.schema.name == Mobile::NAME
 }
 
 fn is_relay(entry: Option<Entry>) -> bool {

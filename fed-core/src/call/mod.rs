@@ -16,7 +16,7 @@ pub(crate) mod service;
 pub(crate) mod stages;
 
 pub use actor::Diversions;
-pub use check::{Check, Checker, Objection, RESERVED_NAMES};
+pub use check::{Check, Checker, Objection, RESERVED_NAMES, Warnings};
 pub use destination::Destination;
 pub use hours::{Clock, LocalTime};
 pub use plan::{Action, Plan, Step};
@@ -48,6 +48,12 @@ pub struct Call<'a> {
     pub mailboxes: bool,
     /// The state that is not in the map, if it is known.
     pub live: Option<&'a dyn Live>,
+    /// Whether the caller shows no number.
+    pub withheld: bool,
+    /// Whether the call is entering the federation, so that the blocklists apply.
+    pub is_new: bool,
+    /// Whether the plan is only shown. It then also explains what routing does not decide.
+    pub is_dry_run: bool,
 }
 
 impl<'a> Call<'a> {
@@ -64,6 +70,9 @@ impl<'a> Call<'a> {
             services: true,
             mailboxes: true,
             live: None,
+            withheld: false,
+            is_new: true,
+            is_dry_run: false,
         }
     }
 

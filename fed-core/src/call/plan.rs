@@ -1,6 +1,7 @@
 //! What a call does, step by step.
 
 use super::service::ServiceCall;
+use crate::features::mobile::MobileLeg;
 use crate::route::{Cause, Outside, StageCondition, Target};
 
 /// What to do with a call, and why.
@@ -30,6 +31,10 @@ pub struct Step {
     pub after: usize,
     /// How that step must have ended.
     pub on: StageCondition,
+    /// A mobile that rings together with the devices, of which there may then be none.
+    pub mobile: Option<MobileLeg>,
+    /// What the phones show before the caller's name.
+    pub name_prefix: Option<String>,
 }
 
 impl Step {
@@ -41,6 +46,8 @@ impl Step {
             timeout_s,
             after,
             on,
+            mobile: None,
+            name_prefix: None,
         }
     }
 }

@@ -5,7 +5,7 @@ use super::service::{Service, ServiceCall};
 use super::{Action, Call, Destination, Origin, Plan, Step};
 use crate::features::class::{Feature, permits};
 use crate::features::codes::Code;
-use crate::features::{outbound, site};
+use crate::features::{blocklist, outbound, recording, site};
 use crate::ids::{DeviceId, NodeId, Number, UserId};
 use crate::kinds::{self, Owner, RecordRef};
 use crate::kv::StoreError;
@@ -84,6 +84,7 @@ impl Plan {
             call,
             has_mailbox: !call.mailboxes,
             guesses: 0,
+            name_prefix: None,
             steps: Vec::new(),
             chain: Vec::new(),
             explanation: Vec::new(),
@@ -113,6 +114,8 @@ pub(crate) struct Planner<'p> {
     pub(crate) steps: Vec<Step>,
     /// The users and records that led here, first to last.
     pub(crate) chain: Vec<RecordRef>,
+    /// That of the first group in the chain.
+    pub(crate) name_prefix: Option<String>,
     /// Targets that are here only if Asterisk says so.
     guesses: usize,
     explanation: Vec<String>,
@@ -132,6 +135,14 @@ impl Planner<'_> {
                 caller.hops
             ));
             return Ok(Err(Cause::TooManyHops));
+        }
+        if self.call.is_dry_run
+            && let Some(user) = user_of(self.view, caller.device.as_ref())?
+        {
+            recording::explain(self, Owner::User.name(), user.id.as_str())?;
+        }
+        if let Some(blocked) = blocklist::screen(self)? {
+            return blocked;
         }
         match origin {
             Origin::Inbound | Origin::Overflow => self.send(&Destination::parse(dialled), None, None),
@@ -226,6 +237,7 @@ impl Planner<'_> {
             self.explain(format!("more than {MOST_FORWARDS} consecutive forwards"));
             return Ok(Err(Cause::Loop));
         }
+        recording::explain(self, place.kind, &place.id)?;
         self.chain.push(place);
         let decided = route(self);
         self.chain.pop();
@@ -305,7 +317,11 @@ impl Planner<'_> {
             (_, StageCondition::NoAnswer) => format!("when stage {} does not answer", after + 1),
         };
         self.explain(format!("stage {}, {when}: {description}", index + 1));
-        self.steps.push(Step::new(action, timeout_s, after, on));
+        let name_prefix = self.name_prefix.clone().filter(|_| matches!(action, Action::Ring(_)));
+        self.steps.push(Step {
+            name_prefix,
+            ..Step::new(action, timeout_s, after, on)
+        });
         index
     }
 

@@ -71,6 +71,15 @@ services! {
     Record = "fed-feature/enter", "enter";
     DeskLogin = "fed-feature/desk-login", "log in at this phone";
     DeskLogout = "fed-feature/desk-logout", "log out of this phone";
+    QueueToggle = "fed-feature/queue-toggle", "log in to queues or out of them";
+    PauseToggle = "fed-feature/pause-toggle", "pause or resume queue calls";
+    Block = "fed-feature/block", "block a caller";
+    Unblock = "fed-feature/unblock", "unblock a caller";
+    Blocked = "fed-feature/blocked", "refuse a blocked caller";
+    StartRecording = "fed-feature/record", "start or resume recording the other call";
+    PauseRecording = "fed-feature/record-pause", "pause recording the other call";
+    Page = "fed-page/one-way", "page";
+    Intercom = "fed-page/two-way", "open an intercom call";
 }
 
 /// A service with its arguments.
@@ -100,7 +109,7 @@ impl fmt::Display for ServiceCall {
         match self.argument.as_str() {
             "" => f.write_str(self.service.text()),
             record if self.service == Service::Record => write!(f, "enter {}", record.replace('~', " ")),
-            argument => write!(f, "{} ({argument})", self.service.text()),
+            argument => write!(f, "{} ({})", self.service.text(), argument.replace('~', " ")),
         }
     }
 }

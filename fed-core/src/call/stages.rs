@@ -69,9 +69,12 @@ impl From<Step> for Stage {
             timeout_s,
             after,
             on,
+            mobile,
+            ..
         }: Step,
     ) -> Self {
         let (targets, outside) = match action {
+            Action::Ring(targets) if targets.is_empty() => (targets, mobile.map(|mobile| mobile.outside)),
             Action::Ring(targets) => (targets, None),
             Action::Enter(call) => (Vec::new(), Some(call.into())),
             Action::DialOut(outside) => (Vec::new(), Some(outside)),

@@ -3,19 +3,23 @@
 //! `docs/adding-a-feature.md` describes how to add one.
 
 pub mod ban;
+pub mod blocklist;
 pub(crate) mod class;
 pub(crate) mod codes;
 pub mod desk;
 pub(crate) mod group;
 pub(crate) mod inbound;
 pub mod menu;
+pub mod mobile;
 pub(crate) mod music;
 pub(crate) mod outbound;
+pub mod page;
 pub(crate) mod parking;
 pub mod phone;
 pub(crate) mod pickup;
 pub(crate) mod queue;
 pub(crate) mod reconnect;
+pub mod recording;
 pub(crate) mod room;
 pub(crate) mod schedule;
 pub mod site;
@@ -25,6 +29,9 @@ pub(crate) mod trunk;
 pub(crate) mod voicemail;
 
 use crate::kinds::{self, Schema};
+
+/// The feature level that introduced paging, mobiles, blocklists and recording.
+pub(crate) const LEVEL: u32 = 11;
 
 /// Every record kind, in the order of the help.
 pub(crate) fn registry() -> Vec<Schema> {
@@ -37,6 +44,7 @@ pub(crate) fn registry() -> Vec<Schema> {
         Schema::new::<group::Group>(),
         Schema::new::<parking::ParkingLot>(),
         Schema::new::<pickup::PickupGroup>(),
+        Schema::new::<page::PageGroup>(),
         Schema::new::<sound::Sound>(),
         Schema::new::<music::Music>(),
         Schema::new::<queue::Queue>(),
@@ -44,6 +52,10 @@ pub(crate) fn registry() -> Vec<Schema> {
         Schema::new::<menu::Menu>(),
         Schema::new::<schedule::Schedule>(),
         Schema::new::<codes::UserOptions>(),
+        Schema::new::<mobile::Mobile>(),
+        Schema::new::<blocklist::Blocklist>(),
+        Schema::new::<blocklist::UserBlocklist>(),
+        Schema::new::<recording::RecordingPolicy>(),
         Schema::new::<kinds::Assignment>(),
         Schema::new::<kinds::Domain>(),
         Schema::new::<voicemail::Mailbox>(),

@@ -135,3 +135,20 @@ pub(crate) fn caps(calls: u64, minutes: u64, alert: &[String]) -> Checked {
         valid.then_some(()).ok_or_else(|| "use an e-mail address".to_owned())
     })
 }
+
+/// Text that phones show before a caller's name.
+pub(crate) fn name_prefix(text: &str) -> Result<(), String> {
+    let is_plain = |c: char| !c.is_control() && !"\"\\<>".contains(c);
+    let valid = (1..=20).contains(&text.trim().chars().count()) && text.len() <= 40 && text.chars().all(is_plain);
+    valid
+        .then_some(())
+        .ok_or_else(|| "use 1 to 20 characters, without quotes, backslashes, < and >".to_owned())
+}
+
+/// The texts whose condition holds.
+pub(crate) fn warnings<'t>(all: impl IntoIterator<Item = (bool, &'t str)>) -> Vec<String> {
+    all.into_iter()
+        .filter(|(holds, _)| *holds)
+        .map(|(_, text)| text.to_owned())
+        .collect()
+}

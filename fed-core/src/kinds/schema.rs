@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::field::suggestion;
 use super::{Access, Body, Field, ID_RULE, InvalidField, Kind, Owner, RecordRef, is_id};
-use crate::call::{Check, Destination, Entry, Objection};
+use crate::call::{Check, Destination, Entry, Objection, Warnings};
 use crate::command::Refusal;
 use crate::ids::Number;
 
@@ -34,6 +34,7 @@ pub struct Schema {
     pub(crate) node_writable: bool,
     pub(crate) entry: Option<Entry>,
     pub(crate) objection: fn(&str, &Check<'_>) -> Objection,
+    pub(crate) warn: fn(&str, &Check<'_>) -> Warnings,
     canonical_id: fn(&str) -> Option<String>,
     put_event: String,
     deleted_event: String,
@@ -66,6 +67,7 @@ impl Schema {
             node_writable: K::NODE_WRITABLE,
             entry: K::ENTRY,
             objection: |json, check| serde_json::from_str(json).map_or(Ok(None), |record: K| record.objection(check)),
+            warn: |json, check| serde_json::from_str(json).map_or(Ok(Vec::new()), |record: K| record.warnings(check)),
             defaults: serde_json::from_str(&to_json(&K::default())).expect("a kind is a struct"),
             canonical_id: K::canonical_id,
             put_event: format!("{stem}_put"),

@@ -11,11 +11,14 @@ use fed_proto::client::console_client::ConsoleClient;
 use fed_proto::client::federation_client::FederationClient;
 use fed_proto::client::operations_client::OperationsClient;
 use fed_proto::client::placement_client::PlacementClient;
+use fed_proto::client::recordings_client::RecordingsClient;
 use fed_proto::client::records_client::RecordsClient;
+use fed_proto::client::rooms_client::RoomsClient;
 use fed_proto::client::sounds_client::SoundsClient;
 use fed_proto::client::sql_client::SqlClient;
 use fed_proto::client::storage_client::StorageClient;
 use fed_proto::client::voicemail_client::VoicemailClient;
+use fed_proto::client::warnings_client::WarningsClient;
 use fed_raft::security::{Connector, NotBelieved};
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
@@ -40,6 +43,9 @@ pub struct Client {
     pub(crate) placement: PlacementClient<InterceptedService<Channel, Bearer>>,
     /// The calls for records of any kind.
     pub records: RecordsClient<InterceptedService<Channel, Bearer>>,
+    pub(crate) recordings: RecordingsClient<InterceptedService<Channel, Bearer>>,
+    pub(crate) rooms: RoomsClient<InterceptedService<Channel, Bearer>>,
+    pub(crate) warnings: WarningsClient<InterceptedService<Channel, Bearer>>,
     pub(crate) sounds: SoundsClient<InterceptedService<Channel, Bearer>>,
     pub(crate) sql: SqlClient<InterceptedService<Channel, Bearer>>,
     pub(crate) storage: StorageClient<InterceptedService<Channel, Bearer>>,
@@ -108,13 +114,17 @@ impl Client {
         let sql = SqlClient::with_interceptor(channel.clone(), bearer.clone());
         let storage = StorageClient::with_interceptor(channel.clone(), bearer.clone());
         let voicemail = VoicemailClient::with_interceptor(channel.clone(), bearer.clone());
-        let api = FederationClient::with_interceptor(channel, bearer).max_decoding_message_size(LARGEST_ANSWER);
+        let api = FederationClient::with_interceptor(channel.clone(), bearer.clone())
+            .max_decoding_message_size(LARGEST_ANSWER);
         Ok(Self {
             api,
             console,
             operations,
             placement: placement.max_decoding_message_size(LARGEST_ANSWER),
             records,
+            recordings: RecordingsClient::with_interceptor(channel.clone(), bearer.clone()),
+            rooms: RoomsClient::with_interceptor(channel.clone(), bearer.clone()),
+            warnings: WarningsClient::with_interceptor(channel, bearer),
             sounds: sounds.max_decoding_message_size(LARGEST_ANSWER),
             sql,
             storage,

@@ -128,6 +128,21 @@ pub(crate) fn fields(fields: &[(&str, String)]) -> String {
         .join("\n")
 }
 
+/// Data for `-o json`, and its text for people.
+#[derive(Serialize)]
+#[serde(transparent)]
+pub(crate) struct Rendered<T> {
+    #[serde(skip)]
+    pub(crate) text: String,
+    pub(crate) data: T,
+}
+
+impl<T: Serialize> Show for Rendered<T> {
+    fn text(&self) -> String {
+        self.text.clone()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -4,14 +4,14 @@ use std::path::PathBuf;
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, CommandFactory, FromArgMatches, Subcommand};
 use fed_core::features::phone::Phone;
-use fed_core::kinds::{Kind, Mailbox, Sound};
+use fed_core::kinds::{Kind, Mailbox, Room, Sound};
 
 use super::commands::capacity;
 use super::commands::migration::{self, DrainCommand, MoveCommand};
 use super::commands::roster::{self, ExportFlags, ImportFlags};
 use super::commands::{
-    applications, asterisk_config, backup, connect, dispatch, health, phone, record, sound, sql, version, voicemail,
-    web,
+    applications, asterisk_config, backup, connect, dispatch, health, phone, record, recording, room, sound, sql,
+    version, voicemail, web,
 };
 use super::{Access, Cli, Client, Intent, Output, help};
 use crate::base::{Exit, Failure, Outcome};
@@ -33,6 +33,8 @@ pub fn command() -> Command {
         .mut_subcommand(Mailbox::NAME, voicemail::MessageCommand::augment_subcommands)
         .mut_subcommand(Phone::NAME, phone::augment)
         .mut_subcommand(Sound::NAME, sound::augment)
+        .mut_subcommand(Room::NAME, room::RoomCommand::augment_subcommands)
+        .subcommand(recording::command())
         .subcommand(web::command())
         .subcommand(sql::command())
         .subcommand(Command::new("version").about("Print the version of this program"))
@@ -114,6 +116,12 @@ pub async fn execute(matches: &ArgMatches) -> Outcome {
     let intent = Intent { output, dry_run, yes };
     if let Some(command) = voicemail::parse(matches) {
         return voicemail::run(&client(matches).await?, command, intent).await;
+    }
+    if let Some(command) = room::parse(matches) {
+        return room::run(&client(matches).await?, command, intent).await;
+    }
+    if let Some(command) = recording::parse(matches) {
+        return recording::run(&client(matches).await?, command, intent).await;
     }
     if let Some(command) = phone::parse(matches) {
         return phone::run(&client(matches).await?, command, intent).await;

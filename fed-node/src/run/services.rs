@@ -27,6 +27,7 @@ pub(super) fn new(
 pub(super) fn start(services: &Arc<Services>, bridge: Option<&Bridge>, tasks: &mut JoinSet<()>) {
     crate::service::calls::serve(services);
     crate::service::mail::serve(services);
+    crate::service::rooms::serve(services);
     services.follow_selectively();
     tasks.spawn(services.clone().run(bridge));
 }

@@ -406,6 +406,8 @@ fn the_commands_of_the_profiles_page_work() {
 #[test]
 fn the_commands_of_the_service_pages_work() {
     assert!(run_page("services.md") >= 8);
+    assert!(run_page("queues.md") >= 2);
+    assert!(run_page("recording.md") >= 1);
     assert!(run_page("voicemail.md") >= 2);
     assert!(run_page("sounds.md") >= 1);
     assert!(run_page("menus.md") >= 2);
@@ -431,6 +433,8 @@ const RUN: &[&str] = &[
     "capacity.md",
     "migration.md",
     "services.md",
+    "queues.md",
+    "recording.md",
     "voicemail.md",
     "sounds.md",
     "menus.md",

@@ -40,6 +40,7 @@ pub(super) fn admit(
             timeout_s: TRUNK_TIMEOUT_S,
             after: 0,
             on: StageCondition::NoAnswer,
+            name_prefix: None,
         });
     }
     Ok(Dialling::Dial {
@@ -67,6 +68,7 @@ pub(super) fn follow(
             timeout_s: TRUNK_TIMEOUT_S,
             after: 0,
             on: StageCondition::Always,
+            name_prefix: None,
         },
         Onward::Refused(cause, why) => return Ok(refuse(cause, why)),
     };
@@ -82,6 +84,7 @@ fn registered_stage(device: &DeviceId) -> Stage {
         timeout_s: TRUNK_TIMEOUT_S,
         after: 0,
         on: StageCondition::Always,
+        name_prefix: None,
     }
 }
 

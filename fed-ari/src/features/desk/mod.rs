@@ -45,7 +45,8 @@ async fn log_in(cx: &mut Context<'_>) -> Result<Step> {
     if owner(&cx.map().view(), &desk)?.as_ref() == Some(&user.id) {
         return end_login(cx, &desk).await.map(|()| LOGGED_IN);
     }
-    cx.commit(|view| DeskLogin::log_in(view, &user, &desk, SystemTime::now()).map(|command| (command, ())))
+    cx.services
+        .commit(|view| DeskLogin::log_in(view, &user, &desk, SystemTime::now()).map(|command| (command, ())))
         .await??;
     Ok(LOGGED_IN)
 }
@@ -59,7 +60,7 @@ async fn log_out(cx: &mut Context<'_>) -> Result<Step> {
 
 async fn end_login(cx: &Context<'_>, desk: &DeviceId) -> Result {
     // `Err(None)`: nobody is logged in.
-    let ended = cx.commit(|view| {
+    let ended = cx.services.commit(|view| {
         let login = view.record::<DeskLogin>(desk.as_str()).map_err(Some)?.ok_or(None)?;
         let delete = RecordCommand::delete::<DeskLogin>(desk.as_str(), Expect::Revision(login.modified));
         Ok::<_, Option<StoreError>>((delete.into(), ()))

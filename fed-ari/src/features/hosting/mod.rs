@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeSet,
     sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{Duration, UNIX_EPOCH},
 };
 
 use fed_core::{
@@ -39,6 +39,17 @@ pub(super) const RELEASED: &str = "7";
 
 /// Join times are tenths of a second modulo this, so that a priority fits Asterisk's `int`.
 const TIME_RANGE: u32 = 2_000_000_000;
+
+fn now() -> u32 {
+    (UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() / 100 % u128::from(TIME_RANGE)) as u32
+}
+
+/// The seconds since a join time.
+pub(super) fn waited(joined: &str) -> u64 {
+    joined
+        .parse()
+        .map_or(0, |joined| u64::from(now().saturating_sub(joined)) / 10)
+}
 
 /// The first host that answers SIP. A node that reaches none hosts its own callers.
 async fn owner(port: &dyn MapPort, router: &Router, kind: &str, id: &str) -> Result<NodeId> {
@@ -86,12 +97,7 @@ pub(super) async fn send_to_owner(
     target: impl FnOnce(u32, u32) -> String,
 ) -> Result<Step> {
     let earlier: Option<u32> = cx.read(["FED_JOINED"]).await?.concat().parse().ok();
-    let now = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default()
-        .as_millis()
-        / 100;
-    let joined = earlier.unwrap_or((now % u128::from(TIME_RANGE)) as u32);
+    let joined = earlier.unwrap_or_else(now);
     // Callers who rejoin keep their order and precede new ones, whose order depends on no clock.
     let argument = target(joined, earlier.map_or(0, |joined| TIME_RANGE.saturating_sub(joined)));
     let node = owner(&*cx.services.port, cx.router, kind, &cx.argument).await?;

@@ -9,10 +9,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use fed_core::presence::Slot;
+use fed_core::{ids::Number, kinds::ParkingLot, presence::Slot};
 
 use crate::{
-    call::{Context, Ending, Feature, Result, Step, Then, entry},
+    call::{Context, Ending, Feature, Result, Step, Then, entry, label},
     names::PARKING_LOT,
     runtime::Services,
 };
@@ -51,6 +51,23 @@ async fn park(cx: &mut Context<'_>) -> Result<Step> {
     };
     cx.set("FED_PARK_TIME", &slot.return_after.to_string()).await?;
     cx.set("PARKINGEXTEN", &slot.number.to_string()).await?;
+    let holder = cx
+        .map()
+        .view()
+        .record_of_number(&Number::new(slot.number.to_string())?)?;
+    let lot = holder
+        .map(|lot| cx.map().view().record::<ParkingLot>(&lot.id))
+        .transpose()?
+        .flatten();
+    let ParkingLot {
+        return_to, name_prefix, ..
+    } = lot.map(|lot| lot.value).unwrap_or_default();
+    cx.set("_FED_PARK_TO", &return_to.unwrap_or_default()).await?;
+    cx.set(
+        "FED_PARK_LABEL",
+        &label(&name_prefix.unwrap_or(format!("Parked {}:", slot.number))),
+    )
+    .await?;
     // `Park` announces the slot unless the transfer was blind.
     let application = format!("Park({PARKING_LOT},t({})c(fed-park,return,1))", slot.return_after);
     Ok(Step::Execute(application, Then::end(FULL)))

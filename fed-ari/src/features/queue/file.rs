@@ -68,7 +68,7 @@ impl QueueFile {
             }
             // Logging out pauses the member too: a reload would reset every member's wrap-up time and statistics.
             let present = logged_in(&snapshot.view(), id, queue)?;
-            let is_staffed = !super::overflows(queue) || !super::is_deserted(&snapshot, id, queue)?;
+            let is_staffed = !queue.overflows() || !super::is_deserted(&snapshot, id, queue)?;
             if std::mem::replace(&mut written.is_staffed, is_staffed) && !is_staffed {
                 dropped.push(id.clone());
             }
@@ -106,13 +106,27 @@ fn section(queue: &Queue) -> Section {
         ("ringinuse", "no".to_owned()),
         // With `ringall`, a later caller could otherwise ring every member before the first caller does.
         ("autofill", (strategy != "ringall").to_string()),
+        ("membergosub", "fed-queue-answered".to_owned()),
     ];
-    section.extend(
-        queue
-            .member
-            .iter()
-            .map(|user| ("member", format!("{},0,{user},Fed:{user}", interface(user)))),
-    );
+    if queue.announce_position > 0 {
+        let seconds = queue.announce_position.to_string();
+        section.extend([
+            ("announce-position", "yes".to_owned()),
+            ("announce-frequency", seconds.clone()),
+            ("min-announce-frequency", seconds),
+        ]);
+    }
+    let keys = queue
+        .exit_key
+        .iter()
+        .map(|key| key.replace('*', "star").replace('#', "hash"));
+    section.extend(keys.map(|key| ("context", format!("fed-queue-key-{key}"))));
+    section.extend(queue.member.iter().map(|user| {
+        (
+            "member",
+            format!("{},{},{user},Fed:{user}", interface(user), queue.priority_of(user) - 1),
+        )
+    }));
     section
 }
 

@@ -2,6 +2,7 @@
 
 mod agents;
 mod file;
+mod log;
 
 use std::collections::BTreeSet;
 
@@ -14,9 +15,11 @@ use fed_core::{
     services::logged_in,
 };
 
+pub(super) use self::log::QUEUED;
+pub use self::log::QueueEvent;
 use super::hosting;
 use crate::{
-    call::{Context, Ending, Feature, Result, Router, Step, Then, entry},
+    call::{Context, Ending, Feature, LABEL, Result, Router, Step, Then, entry, label},
     names::PREFIX,
     port::MapSnapshot,
     runtime::{Follower, Services, link},
@@ -26,10 +29,15 @@ pub(super) const FEATURE: Feature = Feature::new(&[
     entry!("fed-queue/s", enter),
     entry!("fed-queue/join", join),
     entry!("fed-queue/here", wait).unprivileged(),
+    entry!("fed-queue/greeted", queue_up).unprivileged(),
     entry!("fed-queue/offer", agents::offer),
     entry!("fed-queue/left", left).unprivileged(),
 ])
-.with_dialplan(&[include_str!("agent.conf")])
+.with_dialplan(&[
+    include_str!("agent.conf"),
+    include_str!("exit.conf"),
+    include_str!("log.conf"),
+])
 .with_task(|services, router| {
     agents::serve(&services);
     Box::pin(async move { link::repeat("queues", || keep(&services, &router)).await })
@@ -52,15 +60,11 @@ async fn join(cx: &mut Context<'_>) -> Result<Step> {
     let number = queue
         .number
         .first()
-        .filter(|_| overflows(&queue))
+        .filter(|_| queue.overflows())
         .cloned()
         .unwrap_or_default();
     let target = |joined, priority| format!("{id}~{joined}~{priority}~{timeout}~{number}");
     hosting::send_to_owner(cx, (Queue::NAME, "fed-queue"), target).await
-}
-
-fn overflows(queue: &Queue) -> bool {
-    queue.overflow.is_some() || queue.mailbox.is_some()
 }
 
 /// Whether every member is known to be logged out or without a registered phone.
@@ -81,37 +85,77 @@ fn is_deserted(snapshot: &MapSnapshot, id: &str, queue: &Queue) -> Result<bool> 
     Ok(true)
 }
 
+/// The caller's server may know the queue before this one does.
+fn queue_or_default(cx: &Context<'_>, id: &str) -> Result<Queue> {
+    Ok(cx
+        .map()
+        .view()
+        .record::<Queue>(id)?
+        .map(|queue| queue.value)
+        .unwrap_or_default())
+}
+
 async fn wait(cx: &mut Context<'_>) -> Result<Step> {
-    let [id, joined, priority, timeout] = cx.arguments();
-    hosting::receive::<Queue>(cx, &id).await?;
+    let [id, joined, priority] = cx.arguments();
     cx.set("FED_JOINED", &joined).await?;
     cx.set("QUEUE_PRIO", &priority).await?;
     cx.answer().await?;
-    // The caller's server may know the queue before this one does.
-    let queue = cx.map().view().record::<Queue>(&id)?.map(|queue| queue.value);
-    let queue = queue.unwrap_or_default();
-    if overflows(&queue) && is_deserted(&cx.map(), &id, &queue)? {
+    let (queue, is_new) = (queue_or_default(cx, &id)?, priority == "0");
+    log::begin(cx, &id, if is_new { 0 } else { hosting::waited(&joined) }).await?;
+    let overflows = queue.overflows() && is_deserted(&cx.map(), &id, &queue)?;
+    match queue
+        .greeting
+        .filter(|_| is_new && !overflows)
+        .map(|id| cx.sound(&id))
+        .transpose()?
+        .flatten()
+    {
+        Some(file) => Ok(Step::Execute(
+            format!("Playback({file})"),
+            Then::ask("fed-queue/greeted", Ending::UNAVAILABLE),
+        )),
+        None => queue_up(cx).await,
+    }
+}
+
+async fn queue_up(cx: &mut Context<'_>) -> Result<Step> {
+    let [id, _, _, timeout] = cx.arguments();
+    hosting::receive::<Queue>(cx, &id).await?;
+    let queue = queue_or_default(cx, &id)?;
+    if queue.overflows() && is_deserted(&cx.map(), &id, &queue)? {
         cx.set("QUEUESTATUS", "JOINEMPTY").await?;
         return Ok(Step::enter("fed-queue/left", id));
     }
     cx.set("_FED_WRAP_UP", &queue.wrap_up.to_string()).await?;
+    let mut options = "";
+    if let Some(prefix) = &queue.name_prefix {
+        cx.set(&format!("_{LABEL}"), &label(prefix)).await?;
+        options = "b(fed-leg^label^1)";
+    }
     cx.argument = id;
-    let application = format!("Queue({PREFIX}{},,,,{timeout})", cx.argument);
+    let application = format!("Queue({PREFIX}{},{options},,,{timeout})", cx.argument);
     Ok(Step::Execute(
         application,
         Then::ask("fed-queue/left", Ending::UNAVAILABLE),
     ))
 }
 
-/// The queue is full or deserted, or the caller has waited too long.
+/// The queue is full or deserted, or the caller has waited too long or pressed the exit key.
 async fn left(cx: &mut Context<'_>) -> Result<Step> {
+    let [status] = cx.read(["QUEUESTATUS"]).await?;
     // A queue that was just added may not be loaded yet.
-    if cx.read(["QUEUESTATUS"]).await? == ["UNKNOWN"] {
+    if status == "UNKNOWN" {
+        log::end(cx, None).await?;
         return hosting::retry(cx).await;
     }
+    log::end(cx, Some(&status)).await?;
     cx.set("QUEUE_PRIO", "0").await?;
     cx.set("BLINDTRANSFER", "").await?;
-    if !overflows(&cx.record()?) {
+    let queue: Queue = cx.record()?;
+    if let Some(to) = queue.exit_to.as_ref().filter(|_| status == "KEY") {
+        return cx.follow_choice(Destination::parse(to)).await;
+    }
+    if !queue.overflows() {
         return Ok(Step::End(Ending::UNAVAILABLE));
     }
     let queue = Destination::Record(Schema::of::<Queue>().reference(&cx.argument)?);
@@ -122,7 +166,7 @@ async fn left(cx: &mut Context<'_>) -> Result<Step> {
 fn overflow_phones(snapshot: &MapSnapshot) -> Result<BTreeSet<DeviceId>> {
     let (view, mut phones) = (snapshot.view(), BTreeSet::new());
     for (_, queue) in view.records::<Queue>()? {
-        for member in queue.value.member.iter().filter(|_| overflows(&queue.value)) {
+        for member in queue.value.member.iter().filter(|_| queue.value.overflows()) {
             phones.extend(view.phones_of(&UserId::new(member)?)?);
         }
     }
@@ -187,5 +231,36 @@ mod tests {
             office.call(&mut circling, "fed-queue/left", "q").await,
             Step::End(Ending::UNAVAILABLE)
         );
+    }
+
+    #[tokio::test]
+    async fn a_new_caller_is_greeted_once_and_the_exit_key_has_its_own_destination() {
+        let (office, mut script) = (Office::new(), Script::of("ann"));
+        let greeting = office.add_sound("hi");
+        let options = r#""greeting":"hi","exit_key":"0","exit_to":"1003","name_prefix":"Q:","node":"n1""#;
+        office.put(
+            "queue",
+            "q",
+            &format!(r#"{{"number":["600"],"member":["bob"],{options}}}"#),
+        );
+        let runs =
+            |step: Step, expected: &str| assert!(matches!(&step, Step::Execute(run, _) if run == expected), "{step:?}");
+        runs(
+            office.call(&mut script, "fed-queue/s", "q").await,
+            &format!("Playback({greeting})"),
+        );
+        for handler in ["fed-queue/greeted", "fed-hosted/s"] {
+            runs(
+                office.call(&mut script, handler, "q").await,
+                "Queue(fed-q,b(fed-leg^label^1),,,)",
+            );
+        }
+        let (key, mut script) = (
+            format!("DB(fed-queue-calls/{}~KEY)", script.get(QUEUED)),
+            script.with("QUEUESTATUS", "KEY"),
+        );
+        let step = office.call(&mut script, "fed-queue/left", "q").await;
+        assert_eq!(step, Step::Route(Destination::parse("1003"), Origin::Inbound));
+        assert_eq!((script.get(QUEUED), script.get(&key).is_empty()), ("", false));
     }
 }

@@ -9,6 +9,7 @@ use super::hosting;
 use crate::{
     call::{Context, Ending, Feature, Pin, Result, Router, Step, Then, entry},
     names::PREFIX,
+    render::music_class,
     runtime::{Follower, Services, link},
 };
 
@@ -27,34 +28,71 @@ pub(super) const FEATURE: Feature = Feature::new(&[
     })
 });
 
+/// Keeps the role of a caller who rejoins.
+const MODERATOR: &str = "FED_MODERATOR";
+
 async fn enter(cx: &mut Context<'_>) -> Result<Step> {
     cx.answer().await?;
     signal(cx).await?;
-    if let Some(value) = cx.record::<Room>()?.pin
-        && !cx
-            .has_pin(Pin {
-                value,
+    let (Room { pin, moderator_pin, .. }, mut is_moderator) = (cx.record()?, false);
+    if pin.is_some() || moderator_pin.is_some() {
+        let valid = [pin.unwrap_or_default()]
+            .into_iter()
+            .chain(moderator_pin.clone())
+            .collect();
+        let Some(entered) = cx
+            .read_pin(Pin {
+                valid,
                 prompts: ["conf-getpin", "conf-invalidpin"],
             })
             .await?
-    {
-        return Ok(Step::End(Ending::BARRED));
+        else {
+            return Ok(Step::End(Ending::BARRED));
+        };
+        is_moderator = moderator_pin == Some(entered);
     }
+    cx.set(MODERATOR, if is_moderator { "m" } else { "" }).await?;
     hosting::remember(cx, Room::NAME, &cx.argument.clone()).await?;
     Ok(Step::enter("fed-hosted/s", ""))
 }
 
-/// The target is `id~max_members`.
+/// The target is `id~max_members`, and `~m` for a moderator or `~w` for a participant who waits for one.
 async fn join(cx: &mut Context<'_>) -> Result<Step> {
-    let target = format!("{}~{}", cx.argument, cx.record::<Room>()?.max_members);
+    let ([moderator], room) = (cx.read([MODERATOR]).await?, cx.record::<Room>()?);
+    let role = match moderator.is_empty() {
+        false => "~m",
+        true if room.wait_for_moderator => "~w",
+        true => "",
+    };
+    let target = format!("{}~{}{role}", cx.argument, room.max_members);
     hosting::send_to_owner(cx, (Room::NAME, "fed-room"), |_, _| target).await
 }
 
 async fn confer(cx: &mut Context<'_>) -> Result<Step> {
-    let [id, max_members] = cx.arguments();
+    let [id, max_members, role] = cx.arguments();
     hosting::receive::<Room>(cx, &id).await?;
     cx.answer().await?;
     cx.set("CONFBRIDGE(bridge,max_members)", &max_members).await?;
+    cx.set(MODERATOR, if role == "m" { "m" } else { "" }).await?;
+    // The options stay on a channel that rejoins here, so each role sets all of them.
+    for (option, of_role) in [
+        ("admin", "m"),
+        ("marked", "m"),
+        ("wait_marked", "w"),
+        ("music_on_hold_when_empty", "w"),
+    ] {
+        if !role.is_empty() {
+            cx.set(
+                &format!("CONFBRIDGE(user,{option})"),
+                if role == of_role { "yes" } else { "no" },
+            )
+            .await?;
+        }
+    }
+    let music = music_class(&cx.map().view(), None)?;
+    if let Some(class) = music.filter(|_| role == "w") {
+        cx.set("CONFBRIDGE(user,music_on_hold_class)", &class).await?;
+    }
     Ok(Step::Execute(
         format!("ConfBridge({PREFIX}{id})"),
         Then::end(Ending::NORMAL),
@@ -95,5 +133,23 @@ mod tests {
             .call(&mut Script::of("cat").pressing("1#2#3#4711#"), "fed-room/s", "r")
             .await;
         assert_eq!(step, Step::End(Ending::BARRED));
+    }
+
+    #[tokio::test]
+    async fn the_moderator_pin_marks_a_caller_for_whom_the_others_wait() {
+        let office = Office::new();
+        office.put(
+            "room",
+            "r",
+            r#"{"number":["500"],"moderator_pin":"8150","wait_for_moderator":true,"node":"n1"}"#,
+        );
+        for (keys, roles) in [("1#8150#", ["yes", "no"]), ("#", ["no", "yes"])] {
+            let mut script = Script::of("ann").with(MODERATOR, "m").pressing(keys);
+            office.call(&mut script, "fed-room/s", "r").await;
+            assert_eq!(
+                ["marked", "wait_marked"].map(|option| script.get(&format!("CONFBRIDGE(user,{option})"))),
+                roles
+            );
+        }
     }
 }

@@ -11,7 +11,7 @@ pub(super) const FEATURE: Feature = Feature::new(&[entry!("fed-feature/night-swi
 
 async fn toggle(cx: &mut Context<'_>) -> Result<Step> {
     cx.answer().await?;
-    let stored = cx.commit(|view| {
+    let stored = cx.services.commit(|view| {
         let (put, is_open) = Schedule::toggle(view, &cx.argument, local_time)?.ok_or(None::<StoreError>)?;
         Ok((put.into(), is_open))
     });

@@ -51,12 +51,13 @@ async fn record(cx: &mut Context<'_>) -> Result<Step> {
     };
     let value = cx.record::<Sound>()?.pin.ok_or("the sound has no PIN")?;
     cx.answer().await?;
-    if !cx
-        .has_pin(Pin {
-            value,
+    if cx
+        .read_pin(Pin {
+            valid: vec![value],
             prompts: ["vm-password", "vm-incorrect"],
         })
         .await?
+        .is_none()
     {
         return Ok(Step::End(Ending::say("vm-goodbye")));
     }
@@ -76,7 +77,7 @@ async fn save(cx: &mut Context<'_>, store: &dyn SoundStore, ari: &AriClient, nam
         return Ok(false);
     }
     let audio = store.store(ari.recording(name).await?.into()).await?;
-    let stored = cx.commit(|view| {
+    let stored = cx.services.commit(|view| {
         let put = Sound::replace_audio(view, &cx.argument, &audio)?.ok_or("the sound was removed")?;
         Ok::<_, Fault>((put.into(), ()))
     });

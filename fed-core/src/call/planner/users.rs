@@ -2,8 +2,11 @@
 
 use super::{Decided, Follows, Planner};
 use crate::call::Action;
+use crate::call::actor::diverter;
+use crate::call::service::Service;
 use crate::features::class::{class_of, may_forward};
 use crate::features::voicemail::{has_mailbox, with_mailbox};
+use crate::features::{blocklist, mobile};
 use crate::ids::{DeviceId, Number, UserId};
 use crate::kinds::UserOptions;
 use crate::kv::StoreError;
@@ -20,6 +23,14 @@ impl Planner<'_> {
     }
 
     pub(super) fn user(&mut self, id: &UserId, follows: Follows) -> Decided {
+        if blocklist::blocks(self, id)? {
+            // A call that was meant for another user may still reach that user's mailbox.
+            return Ok(if self.chain.len() > 1 {
+                Err(Cause::Busy)
+            } else {
+                self.enter(Service::Blocked, "", follows)
+            });
+        }
         let user = self.existing_user(id)?;
         let mailbox = (self.call.services && has_mailbox(self.view, &user)?).then(|| id.clone());
         with_mailbox(self, mailbox, follows, |planner| {
@@ -53,22 +64,23 @@ impl Planner<'_> {
             };
         }
         let guesses = self.guesses;
-        let Some(last) = self.ring_devices(user, follows)? else {
+        let rang = self.ring_devices(user, follows)?;
+        let Some(last) = self.ring_mobile(user, rang, follows)? else {
             return match &forwards.offline {
                 Some(to) => self.forward(user, "calls when offline", to, follows),
                 None => Ok(Err(Cause::Offline)),
             };
         };
         // Whether the user is offline shows only when the call is put through.
-        let may_be_offline = self.guesses > guesses && !self.is_registered(id)?;
+        let may_be_offline = rang.is_none() || self.guesses > guesses && !self.is_registered(id)?;
         let offline = forwards.offline.as_ref().filter(|_| may_be_offline);
+        let no_answer = forwards
+            .no_answer
+            .as_ref()
+            .filter(|_| rang.is_some() || offline.is_none());
         for (to, what, on) in [
             (forwards.busy.as_ref(), "calls when busy", StageCondition::Busy),
-            (
-                forwards.no_answer.as_ref(),
-                "unanswered calls",
-                StageCondition::NoAnswer,
-            ),
+            (no_answer, "unanswered calls", StageCondition::NoAnswer),
             (offline, "calls when offline", StageCondition::NoAnswer),
         ] {
             // The user rings even if a forward leads nowhere.
@@ -93,14 +105,7 @@ impl Planner<'_> {
 
     fn forward(&mut self, user: &User, what: &str, to: &Number, follows: Follows) -> Decided {
         self.explain(format!("user {} forwards {what} to {to}", user.id));
-        let by = match user.numbers.first() {
-            Some(number) => Some(number.clone()),
-            // A daily cap must know whose forward it is.
-            None => crate::features::class::class_of(self.view, user)?
-                .filter(|class| class.daily_calls > 0 || class.daily_minutes > 0)
-                .and_then(|_| Number::new(user.id.as_str()).ok()),
-        };
-        self.divert(to, by, user.ring_timeout_s, follows)
+        self.divert(to, diverter(self.view, user)?, user.ring_timeout_s, follows)
     }
 
     /// Returns the last step; `None` if no device can be reached.
@@ -131,6 +136,31 @@ impl Planner<'_> {
             follows = Some((last, StageCondition::Always));
         }
         Ok(Some(last))
+    }
+
+    /// Adds the user's mobile to the step that rang, or after the devices that rang in turn. Returns the last step.
+    fn ring_mobile(&mut self, user: &User, rang: Option<usize>, follows: Follows) -> Result<Option<usize>, StoreError> {
+        let Some(mut leg) = mobile::leg(self, user)? else {
+            return Ok(rang);
+        };
+        let (number, timeout_s) = (&leg.outside.number, user.ring_timeout_s);
+        let step = match rang.filter(|_| user.ring == RingStrategy::All) {
+            Some(step) => {
+                self.explain(format!(
+                    "the mobile {number} rings too, after {} s, and must accept",
+                    leg.delay_s
+                ));
+                step
+            }
+            None => {
+                leg.delay_s = 0;
+                let description = format!("ring the mobile {number} for {timeout_s} s, which must accept");
+                let follows = rang.map(|last| (last, StageCondition::Always)).or(follows);
+                self.add(Action::Ring(Vec::new()), &description, timeout_s, follows)
+            }
+        };
+        self.steps[step].mobile = Some(leg);
+        Ok(Some(step))
     }
 
     /// The targets of a user's devices, stage by stage.
@@ -262,7 +292,10 @@ impl Planner<'_> {
     /// Where a member of a group or queue rings. Forwards and the mailbox would take the call from the others.
     pub(crate) fn member(&mut self, id: &UserId) -> Result<Result<Vec<Target>, Cause>, StoreError> {
         let user = self.existing_user(id)?;
-        if let Some(cause) = self.busy(&user)? {
+        if let Some(cause) = self
+            .busy(&user)?
+            .or(blocklist::blocks(self, id)?.then_some(Cause::Busy))
+        {
             return Ok(Err(cause));
         }
         let mut targets = Vec::new();

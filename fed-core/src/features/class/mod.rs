@@ -54,10 +54,16 @@ pub enum Feature {
     NightSwitch,
     /// Logging in at a desk, and having others log in at the user's own.
     HotDesk,
+    /// Paging and intercom.
+    Page,
+    /// The blocklist codes.
+    Block,
+    /// The codes that start and pause a recording.
+    Record,
 }
 
 /// In the order of the variants.
-const FEATURES: [&str; 13] = [
+const FEATURES: [&str; 16] = [
     "call-waiting",
     "dnd",
     "forward",
@@ -71,6 +77,9 @@ const FEATURES: [&str; 13] = [
     "voicemail",
     "night-switch",
     "hot-desk",
+    "page",
+    "block",
+    "record",
 ];
 
 impl Feature {
@@ -214,7 +223,7 @@ fn apply(
         return Ok((false, format!("lacks the feature {}", missing.name())));
     }
     // Pulling a call or changing a setting adds no conversation.
-    if matches!(invoked, None | Some(Feature::Pickup | Feature::Park)) && class.is_at_limit(calls) {
+    if matches!(invoked, None | Some(Feature::Pickup | Feature::Park | Feature::Page)) && class.is_at_limit(calls) {
         return Ok((
             false,
             format!(

@@ -83,8 +83,8 @@ impl Kind for Class {
             "feature",
             FieldType::List,
             6,
-            "Allowed feature: all (default), call-waiting, dnd, forward, hot-desk, message, night-switch, park, \
-             pickup, pull, queue, room, transfer, voicemail",
+            "Allowed feature: all (default), block, call-waiting, dnd, forward, hot-desk, message, night-switch, \
+             page, park, pickup, pull, queue, record, room, transfer, voicemail",
         ),
         Field::new(
             "max_calls",
@@ -141,7 +141,10 @@ impl Kind for Class {
     }
 
     fn level(&self) -> u32 {
-        let later = [(Feature::HotDesk, LEVEL), (Feature::NightSwitch, 8)].into_iter();
+        let newest = [Feature::Page, Feature::Block, Feature::Record].map(|feature| (feature, crate::features::LEVEL));
+        let later = newest
+            .into_iter()
+            .chain([(Feature::HotDesk, LEVEL), (Feature::NightSwitch, 8)]);
         let mut named = later.filter(|(feature, _)| self.feature.iter().any(|name| name == feature.name()));
         named.next().map_or(0, |(_, level)| level)
     }

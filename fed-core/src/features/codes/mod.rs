@@ -1,15 +1,17 @@
 //! Feature codes, and the settings that users change with them.
 
+mod lamp;
 mod record;
 mod settings;
 mod user_options;
 
 pub use record::FeatureCodes;
+pub(crate) use settings::edit;
 pub use settings::{ChangeError, change};
 pub use user_options::UserOptions;
 
 use super::class::Feature;
-use super::{schedule, voicemail};
+use super::{LEVEL, page, schedule, voicemail};
 use crate::call::actor::user_of;
 use crate::call::service::Service;
 use crate::call::{Decided, Follows, Origin, Planner};
@@ -83,6 +85,15 @@ impl Code {
         },
         Self { level: 10, ..prefix("desk-login", "*88", Service::DeskLogin, Feature::HotDesk) },
         Self { level: 10, feature: None, ..alone("desk-logout", "*89", Service::DeskLogout, Feature::HotDesk) },
+        Self { level: LEVEL, ..prefix("queue-toggle", "*43", Service::QueueToggle, Feature::Queue) },
+        Self { level: LEVEL, ..prefix("pause-toggle", "*44", Service::PauseToggle, Feature::Queue) },
+        Self { level: LEVEL, ..prefix("block", "*30", Service::Block, Feature::Block) },
+        Self { level: LEVEL, ..prefix("unblock", "*31", Service::Unblock, Feature::Block) },
+        Self { level: LEVEL, ..alone("record", "*32", Service::StartRecording, Feature::Record) },
+        Self { level: LEVEL, ..alone("record-pause", "*33", Service::PauseRecording, Feature::Record) },
+        // The class's patterns apply to the number that follows, and the plan checks the feature.
+        Self { level: LEVEL, feature: None, plan: page::code, ..prefix("intercom", "*80", Service::Intercom, Feature::Page) },
+        Self { level: LEVEL, feature: None, plan: page::code, ..prefix("page", "*81", Service::Page, Feature::Page) },
     ];
 
     /// The code that `dialled` begins with, and the number after it. The number of a user or record is no code.
@@ -129,7 +140,9 @@ pub(crate) fn plan(planner: &mut Planner<'_>, code: &Code, number: &str, follows
     }
     let target = match code.service {
         Service::Voicemail if !names_mailbox => user.map(|user| user.id),
-        Service::Voicemail | Service::DirectedPickup => user_after(planner, number)?,
+        Service::Voicemail => voicemail::owner(planner.view, number)?
+            .map_or_else(|| user_after(planner, number), |user| Ok(Some(user)))?,
+        Service::DirectedPickup => user_after(planner, number)?,
         _ => return planner.invoke(code.service, code.feature, number, follows),
     };
     match target {
@@ -140,12 +153,18 @@ pub(crate) fn plan(planner: &mut Planner<'_>, code: &Code, number: &str, follows
 
 /// The user whose number or name follows a code.
 pub(crate) fn user_after(planner: &mut Planner<'_>, number: &str) -> Result<Option<UserId>, StoreError> {
-    match resolve(planner.view, number)? {
-        Some(Dialled::User(id)) => Ok(Some(id)),
-        Some(Dialled::Device(id)) => Ok(user_of(planner.view, Some(&id))?.map(|user| user.id)),
-        None => {
-            planner.explain("the code is not followed by the number of a user".to_owned());
-            Ok(None)
-        }
+    let user = user_named(planner.view, number)?;
+    if user.is_none() {
+        planner.explain("the code is not followed by the number of a user".to_owned());
     }
+    Ok(user)
+}
+
+/// The user who has this number, name or device.
+pub(crate) fn user_named(view: &MapView<'_>, number: &str) -> Result<Option<UserId>, StoreError> {
+    Ok(match resolve(view, number)? {
+        Some(Dialled::User(id)) => Some(id),
+        Some(Dialled::Device(id)) => user_of(view, Some(&id))?.map(|user| user.id),
+        None => None,
+    })
 }

@@ -87,7 +87,7 @@ impl Kind for FeatureCodes {
                 format!("{keys} is already the code of {other}")
             } else if let Some(prefix) = prefix {
                 format!("{keys} could be read as the code {prefix} followed by a number")
-            } else if action == "pickup-directed" && !is_prefix(keys) {
+            } else if ["pickup-directed", "intercom", "page"].contains(&action.as_str()) && !is_prefix(keys) {
                 "a number follows this code, so it must begin with * or #".to_owned()
             } else {
                 continue;

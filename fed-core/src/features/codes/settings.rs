@@ -5,8 +5,9 @@ use crate::call::loops::find_loop;
 use crate::call::service::Service;
 use crate::command::{Command, Expect};
 use crate::features::class::{may_forward, permits};
+use crate::features::{blocklist, queue};
 use crate::ids::{NodeId, Number, UserId};
-use crate::kinds::{Owner, Queue, RecordCommand, UserOptions};
+use crate::kinds::{Kind, Owner, RecordCommand, UserOptions};
 use crate::kv::{Overlay, StoreError};
 use crate::machine::Machine;
 use crate::map::{FederationMap, MapView};
@@ -62,7 +63,7 @@ pub fn change(view: &MapView<'_>, user: &UserId, service: Service, number: &str)
         Service::ForwardNoAnswerOff => changed.forwards.no_answer = None,
         Service::ForwardOfflineOn => changed.forwards.offline = to()?,
         Service::ForwardOfflineOff => changed.forwards.offline = None,
-        _ => return change_options(view, user.as_str(), service, number),
+        _ => return change_companion(view, user.as_str(), service, number).map(Into::into),
     }
     let command = Command::PutUser {
         user: changed,
@@ -109,44 +110,36 @@ fn refuse_loops(view: &MapView<'_>, stored: &Record<User>, command: &Command) ->
     }
 }
 
-fn change_options(view: &MapView<'_>, user: &str, service: Service, number: &str) -> Result<Command, ChangeError> {
-    let stored = view.record::<UserOptions>(user)?;
+/// The compare-and-set command that changes a user's companion record, which need not exist yet.
+pub(crate) fn edit<K: Kind>(
+    view: &MapView<'_>,
+    user: &str,
+    edit: impl FnOnce(&mut K) -> Result<(), ChangeError>,
+) -> Result<RecordCommand, ChangeError> {
+    let stored = view.record::<K>(user)?;
     let expect = stored
         .as_ref()
         .map_or(Expect::Absent, |stored| Expect::Revision(stored.modified));
-    let mut options = stored.map(|stored| stored.value).unwrap_or_default();
-    match service {
-        Service::CallWaitingOn | Service::CallWaitingOff => options.call_waiting = service == Service::CallWaitingOn,
-        Service::QueuePause | Service::QueueResume => {
-            queues_of(view, user, "")?;
-            options.paused = service == Service::QueuePause;
-        }
-        Service::QueueLogin | Service::QueueLogout => {
-            let (all, named) = (queues_of(view, user, "")?, queues_of(view, user, number)?);
-            options
-                .logged_out
-                .retain(|queue| all.contains(queue) && !named.contains(queue));
-            match service {
-                Service::QueueLogin => options.paused = false,
-                _ => options.logged_out.extend(named),
-            }
-        }
-        _ => return Err(Refused("it is not a setting".to_owned())),
-    }
-    RecordCommand::put(user, &options, expect)
-        .map(Into::into)
-        .map_err(|why| Refused(why.to_string()))
+    let mut record = stored.map(|stored| stored.value).unwrap_or_default();
+    edit(&mut record)?;
+    RecordCommand::put(user, &record, expect).map_err(|why| Refused(why.to_string()))
 }
 
-/// The user's queue with this number, or all of the user's queues; at least one.
-fn queues_of(view: &MapView<'_>, user: &str, number: &str) -> Result<Vec<String>, ChangeError> {
-    let mut queues = view.records::<Queue>()?;
-    queues.retain(|(_, queue)| {
-        queue.value.member.iter().any(|member| member == user)
-            && (number.is_empty() || queue.value.number.iter().any(|own| own == number))
-    });
-    if queues.is_empty() {
-        return Err(Refused(format!("user {user} is not a member of such a queue")));
+fn change_companion(
+    view: &MapView<'_>,
+    user: &str,
+    service: Service,
+    number: &str,
+) -> Result<RecordCommand, ChangeError> {
+    match service {
+        Service::CallWaitingOn | Service::CallWaitingOff => edit(view, user, |options: &mut UserOptions| {
+            options.call_waiting = service == Service::CallWaitingOn;
+            Ok(())
+        }),
+        Service::QueuePause | Service::QueueResume | Service::QueueLogin | Service::QueueLogout => {
+            queue::agent::change(view, user, service, number)
+        }
+        Service::Block | Service::Unblock => blocklist::change(view, user, service == Service::Block, number),
+        _ => Err(Refused("it is not a setting".to_owned())),
     }
-    Ok(queues.into_iter().map(|(id, _)| id).collect())
 }

@@ -6,11 +6,12 @@ use std::collections::BTreeSet;
 
 pub use record::Group;
 
+use super::recording;
 use super::voicemail::{mailbox_of, with_mailbox};
 use crate::call::planner::LONGEST_RING_S;
 use crate::call::{Decided, Follows, Planner};
 use crate::ids::UserId;
-use crate::kinds::RecordRef;
+use crate::kinds::{Owner, RecordRef};
 use crate::kv::StoreError;
 use crate::map::MapView;
 use crate::route::{Cause, StageCondition};
@@ -19,9 +20,12 @@ fn plan(planner: &mut Planner<'_>, record: &RecordRef, _: &str, follows: Follows
     let group: Group = planner.view.record_or_default(&record.id)?;
     planner.explain(format!("{record} has the strategy {}", group.strategy));
     let (mut available, mut cause) = (Vec::new(), Cause::Offline);
-    for member in members(planner.view, &group)? {
+    for member in members(planner.view, &group.member)? {
         match planner.member(&member)? {
-            Ok(targets) => available.push(targets),
+            Ok(targets) => {
+                recording::explain(planner, Owner::User.name(), member.as_str())?;
+                available.push(targets);
+            }
             Err(Cause::Offline) => {}
             Err(_) => cause = Cause::Busy,
         }
@@ -37,19 +41,26 @@ fn plan(planner: &mut Planner<'_>, record: &RecordRef, _: &str, follows: Follows
     }
     let timeout_s = u16::try_from(group.ring_timeout).unwrap_or(LONGEST_RING_S);
     let mailbox = mailbox_of(planner, group.mailbox.as_deref())?;
-    with_mailbox(planner, mailbox, follows, |planner| {
+    let outer = planner.name_prefix.clone();
+    if let Some(prefix) = group.name_prefix.as_ref().filter(|_| outer.is_none()) {
+        planner.explain(format!("phones show {prefix:?} before the caller's name"));
+        planner.name_prefix = Some(prefix.clone());
+    }
+    let decided = with_mailbox(planner, mailbox, follows, |planner| {
         let mut next = follows;
         for targets in available {
             next = Some((planner.ring(targets, timeout_s, next)?, StageCondition::Always));
         }
         let overflowed = planner.overflow(record, &group.number, group.overflow.as_deref(), next)?;
         Ok((overflowed || next != follows).then_some(()).ok_or(cause))
-    })
+    });
+    planner.name_prefix = outer;
+    decided
 }
 
-/// The users of a group and of its nested groups, in order, each once.
-fn members(view: &MapView<'_>, group: &Group) -> Result<Vec<UserId>, StoreError> {
-    let mut open: Vec<String> = group.member.iter().rev().cloned().collect();
+/// The users whom member entries name, also through nested groups, in order, each once.
+pub(crate) fn members(view: &MapView<'_>, entries: &[String]) -> Result<Vec<UserId>, StoreError> {
+    let mut open: Vec<String> = entries.iter().rev().cloned().collect();
     let (mut seen, mut users) = (BTreeSet::new(), Vec::new());
     while let Some(member) = open.pop() {
         match Group::nested(&member) {

@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::call::{Check, Destination, Entry, Objection, Reach};
+use crate::call::{Check, Destination, Entry, Objection, Reach, Warnings};
+use crate::features::{LEVEL, voicemail};
 use crate::ids::Number;
 use crate::kinds::{Access, Field, FieldType, InvalidField, Kind, Owner, RecordRef, rules};
 
@@ -23,6 +24,8 @@ pub struct Group {
     pub overflow: Option<String>,
     /// The user whose mailbox takes calls that remain unanswered.
     pub mailbox: Option<String>,
+    /// What the members' phones show before the caller's name.
+    pub name_prefix: Option<String>,
 }
 
 impl Default for Group {
@@ -34,6 +37,7 @@ impl Default for Group {
             ring_timeout: 20,
             overflow: None,
             mailbox: None,
+            name_prefix: None,
         }
     }
 }
@@ -45,6 +49,18 @@ impl Group {
     /// The group that a member entry names, if it names one.
     pub(crate) fn nested(member: &str) -> Option<&str> {
         member.strip_prefix("group:")
+    }
+
+    pub(crate) fn check_member(member: &str) -> Result<(), String> {
+        rules::id(Self::nested(member).unwrap_or(member))
+    }
+
+    /// The user or group that a member entry names.
+    pub(crate) fn reference(member: &str) -> RecordRef {
+        Self::nested(member).map_or_else(
+            || Owner::User.reference(member),
+            |group| RecordRef::new(Self::NAME, group),
+        )
     }
 }
 
@@ -84,8 +100,14 @@ impl Kind for Group {
             6,
             "User whose mailbox takes calls that remain unanswered",
         ),
+        Field::new(
+            "name_prefix",
+            FieldType::Text,
+            LEVEL,
+            "Text that phones show before the caller's name",
+        ),
     ];
-    const EXAMPLE: &'static str = r#"{"mailbox":"example","member":["example"],"number":["500"],"overflow":"example","ring_timeout":10,"strategy":"in-order"}"#;
+    const EXAMPLE: &'static str = r#"{"mailbox":"example","member":["example"],"name_prefix":"Sales:","number":["500"],"overflow":"example","ring_timeout":10,"strategy":"in-order"}"#;
     const ENTRY: Option<Entry> = Some(Entry {
         reach: Reach::Relay,
         feature: None,
@@ -94,9 +116,8 @@ impl Kind for Group {
 
     fn validate(&self) -> Result<(), InvalidField> {
         rules::list("number", &self.number, 100, rules::number)?;
-        rules::list("member", &self.member, 100, |member| {
-            rules::id(Self::nested(member).unwrap_or(member))
-        })?;
+        rules::list("member", &self.member, 100, Self::check_member)?;
+        rules::optional("name_prefix", &self.name_prefix, rules::name_prefix)?;
         rules::one_of(&self.strategy, &[Self::ALL, "in-order", Self::ROUND_ROBIN])
             .map_err(|why| InvalidField::new("strategy", why))?;
         rules::range("ring_timeout", self.ring_timeout, 1..=300)?;
@@ -105,11 +126,11 @@ impl Kind for Group {
     }
 
     fn references(&self) -> Vec<RecordRef> {
-        let reference = |member: &String| match Self::nested(member) {
-            Some(group) => RecordRef::new(Self::NAME, group),
-            None => Owner::User.reference(member),
-        };
-        self.member.iter().chain(&self.mailbox).map(reference).collect()
+        self.member
+            .iter()
+            .chain(&self.mailbox)
+            .map(|member| Self::reference(member))
+            .collect()
     }
 
     fn numbers(&self) -> Vec<Number> {
@@ -122,6 +143,15 @@ impl Kind for Group {
 
     fn level(&self) -> u32 {
         Destination::overflow_level(self.overflow.as_deref())
+    }
+
+    fn warnings(&self, check: &Check<'_>) -> Warnings {
+        let mut warnings = rules::warnings([(
+            super::members(check.view, &self.member)?.is_empty(),
+            "it has no members",
+        )]);
+        warnings.extend(voicemail::missing(check.view, self.mailbox.as_ref())?);
+        Ok(warnings)
     }
 
     fn objection(&self, check: &Check<'_>) -> Objection {

@@ -50,6 +50,12 @@ impl Inbound {
     /// # Errors
     /// [`StoreError`] when the store fails.
     pub fn explain(view: &MapView<'_>, call: &Call<'_>) -> Result<Plan, StoreError> {
+        let withheld = call.withheld || call.caller.number.as_deref() == Some("anonymous");
+        let call = &Call {
+            is_dry_run: true,
+            withheld,
+            ..call.clone()
+        };
         let Some(Self { id, open, to }) = Self::find(view, call.dialled, |zone| call.local_time(zone))? else {
             return Plan::of(view, call);
         };

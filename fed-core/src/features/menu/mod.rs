@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::sound::Sound;
-use crate::call::{Check, Destination, Entry, Objection, Reach};
+use crate::call::{Check, Destination, Entry, Objection, Reach, Warnings};
 use crate::edge::is_edge;
 use crate::ids::{NodeId, Number};
 use crate::kinds::FieldType::{Boolean, Integer, List, Text};
@@ -158,6 +158,14 @@ impl Kind for Menu {
             .chain(self.fallback.as_deref())
             .map(Destination::parse)
             .collect()
+    }
+
+    fn warnings(&self, _: &Check<'_>) -> Warnings {
+        let leads_nowhere = self.key.is_empty() && !self.direct_dial && self.fallback.is_none();
+        Ok(rules::warnings([(
+            leads_nowhere,
+            "it leads nowhere: give it a key, direct dial or a fallback",
+        )]))
     }
 
     fn objection(&self, check: &Check<'_>) -> Objection {

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-pub(crate) use plan::{dial, forward};
+pub(crate) use plan::{dial, forward, forward_context};
 pub use record::OutboundRoute;
 
 use super::class::emergency_numbers;

@@ -7,8 +7,9 @@ use crate::call::{Action, Decided, Follows, Origin, Planner};
 use crate::features::site::{Location, Sites};
 use crate::features::trunk::Servers;
 use crate::ids::Number;
-use crate::kinds::Trunk;
+use crate::kinds::{Kind, Trunk};
 use crate::kv::StoreError;
+use crate::map::MapView;
 use crate::route::{Cause, Outside};
 
 /// The dialplan context that dials by the outbound routes, without checking the caller.
@@ -45,6 +46,11 @@ pub(crate) fn dial(planner: &mut Planner<'_>, dialled: &str, follows: Follows) -
         }
         _ => Err(Cause::Unavailable),
     })
+}
+
+/// The dialplan context that dials the external target of a forward, if there is one.
+pub(crate) fn forward_context(view: &MapView<'_>, number: &str) -> Result<Option<String>, StoreError> {
+    Outbound::find(view, number)?.map_or_else(|| view.outside_context(), |_| Ok(Some(CONTEXT.to_owned())))
 }
 
 /// A configured forward: by the outbound routes, or else in the administrator's `outside_context`.
@@ -106,6 +112,7 @@ fn explain_trunks(planner: &mut Planner<'_>, outbound: &Outbound, caller: &str) 
         0,
     )?;
     for (_, trunk, _) in outbound.shares() {
+        crate::features::recording::explain(planner, Trunk::NAME, trunk)?;
         if attempts.iter().all(|attempt| attempt.trunk != trunk) {
             let why = match planner.view.sealed_record::<Trunk>(trunk)? {
                 Some(trunk) if trunk.value.disabled => "it is disabled",

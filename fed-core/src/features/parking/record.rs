@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::call::service::Service;
-use crate::call::{Entry, Reach};
+use crate::call::{Destination, Entry, Reach};
+use crate::features::LEVEL;
 use crate::features::class::Feature;
 use crate::ids::Number;
 use crate::kinds::{Access, Field, FieldType, InvalidField, Kind, Owner, RecordRef, rules};
@@ -24,6 +25,10 @@ pub struct ParkingLot {
     pub return_after: u32,
     /// The users whose park code leads here. A lot without members serves the users who are in no lot.
     pub member: Vec<String>,
+    /// The [`Destination`] that a returning call tries before its parker.
+    pub return_to: Option<String>,
+    /// What phones show before the name of a returning caller, instead of the slot.
+    pub name_prefix: Option<String>,
 }
 
 impl Default for ParkingLot {
@@ -33,6 +38,8 @@ impl Default for ParkingLot {
             last: 0,
             return_after: 120,
             member: Vec::new(),
+            return_to: None,
+            name_prefix: None,
         }
     }
 }
@@ -64,12 +71,29 @@ impl Kind for ParkingLot {
             6,
             "User whose park code leads here (default: users in no other lot)",
         ),
+        Field::new(
+            "return_to",
+            FieldType::Text,
+            LEVEL,
+            "Destination of calls that return (default: the parker)",
+        ),
+        Field::new(
+            "name_prefix",
+            FieldType::Text,
+            LEVEL,
+            "Text that phones show before the name of a returning caller (default: Parked and the slot)",
+        ),
     ];
-    const EXAMPLE: &'static str = r#"{"first":7101,"last":7102,"member":["example"],"return_after":60}"#;
+    const EXAMPLE: &'static str = r#"{"first":7101,"last":7102,"member":["example"],"name_prefix":"Back:","return_after":60,"return_to":"example"}"#;
     const ENTRY: Option<Entry> = Some(Entry {
         reach: Reach::Internal,
         feature: Some(Feature::Park),
-        plan: |planner, _, slot, follows| planner.invoke(Service::Unpark, Some(Feature::Park), slot, follows),
+        plan: |planner, record, slot, follows| {
+            let lot: Self = planner.view.record_or_default(&record.id)?;
+            let to = lot.return_to.as_deref().unwrap_or("its parker");
+            planner.explain(format!("a parked call returns to {to} after {} s", lot.return_after));
+            planner.invoke(Service::Unpark, Some(Feature::Park), slot, follows)
+        },
     });
 
     fn validate(&self) -> Result<(), InvalidField> {
@@ -81,11 +105,17 @@ impl Kind for ParkingLot {
             first..=HIGHEST_SLOT.min(first + u64::from(MAX_SLOTS) - 1),
         )?;
         rules::range("return_after", self.return_after.into(), 1..=3_600)?;
+        rules::optional("return_to", &self.return_to, Destination::check)?;
+        rules::optional("name_prefix", &self.name_prefix, rules::name_prefix)?;
         rules::list("member", &self.member, 200, rules::id)
     }
 
     fn references(&self) -> Vec<RecordRef> {
         self.member.iter().map(|id| Owner::User.reference(id)).collect()
+    }
+
+    fn destinations(&self) -> Vec<Destination> {
+        self.return_to.iter().map(|to| Destination::parse(to)).collect()
     }
 
     fn numbers(&self) -> Vec<Number> {

@@ -1,12 +1,13 @@
 //! Call queues.
 
+pub(crate) mod agent;
 mod record;
 
 pub use record::Queue;
 
 use super::voicemail::{mailbox_of, with_mailbox};
 use crate::call::service::Service;
-use crate::call::{Decided, Follows, Origin, Planner};
+use crate::call::{Decided, Destination, Follows, Origin, Planner};
 use crate::kinds::{RecordRef, UserOptions};
 use crate::kv::StoreError;
 use crate::map::MapView;
@@ -23,6 +24,7 @@ fn plan(planner: &mut Planner<'_>, record: &RecordRef, _: &str, follows: Follows
     let is_unserved = planner.call.origin == Origin::Overflow && planner.chain.len() == 1;
     if present > 0 && !is_unserved {
         planner.explain_host(record)?;
+        explain_options(planner, &queue);
         return Ok(planner.enter(Service::Queue, &record.id, follows));
     }
     let mailbox = mailbox_of(planner, queue.mailbox.as_deref())?;
@@ -30,6 +32,31 @@ fn plan(planner: &mut Planner<'_>, record: &RecordRef, _: &str, follows: Follows
         let overflowed = planner.overflow(record, &queue.number, queue.overflow.as_deref(), follows)?;
         Ok(overflowed.then_some(()).ok_or(Cause::Offline))
     })
+}
+
+fn explain_options(planner: &mut Planner<'_>, queue: &Queue) {
+    let exit = queue
+        .exit_to
+        .as_deref()
+        .map_or("the overflow".to_owned(), |to| Destination::parse(to).to_string());
+    let seconds = queue.announce_position;
+    let lines = [
+        queue
+            .greeting
+            .as_ref()
+            .map(|sound| format!("callers first hear the sound {sound}")),
+        (seconds > 0).then(|| format!("callers hear their position every {seconds} s")),
+        queue
+            .exit_key
+            .as_ref()
+            .map(|key| format!("the key {key} leads to {exit}")),
+        (!queue.priority.is_empty()).then(|| format!("members with a priority: {}", queue.priority.join(", "))),
+        queue
+            .name_prefix
+            .as_ref()
+            .map(|prefix| format!("phones show {prefix:?} before the caller's name")),
+    ];
+    lines.into_iter().flatten().for_each(|line| planner.explain(line));
 }
 
 /// The members who are logged in to the queue `id`, each with whether they are paused.

@@ -2,9 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::call::{Check, Destination, Entry, Objection, Reach};
+use crate::call::{Check, Destination, Entry, Objection, Reach, Warnings};
+use crate::features::{LEVEL, voicemail};
 use crate::ids::Number;
-use crate::kinds::{Access, Field, FieldType, InvalidField, Kind, Music, Owner, RecordRef, rules};
+use crate::kinds::{Access, Field, FieldType, InvalidField, Kind, Music, Owner, RecordRef, Sound, rules};
 
 /// Callers who wait in one order for the next free member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +34,20 @@ pub struct Queue {
     pub node: Option<String>,
     /// The [`Music`] for waiting callers.
     pub music: Option<String>,
+    /// The [`Sound`] that callers hear before they wait.
+    pub greeting: Option<String>,
+    /// Seconds between announcements of a caller's position; 0 is never.
+    pub announce_position: u64,
+    /// The key with which a caller leaves.
+    pub exit_key: Option<String>,
+    /// Where that key leads, instead of the overflow.
+    pub exit_to: Option<String>,
+    /// `USER=N`: a member rings only if all with a lower number are unavailable. The default is 1.
+    pub priority: Vec<String>,
+    /// The consecutive missed calls after which a member is paused; 0 is never.
+    pub auto_pause: u64,
+    /// What the members' phones show before the caller's name.
+    pub name_prefix: Option<String>,
 }
 
 impl Default for Queue {
@@ -49,8 +64,36 @@ impl Default for Queue {
             mailbox: None,
             node: None,
             music: None,
+            greeting: None,
+            announce_position: 0,
+            exit_key: None,
+            exit_to: None,
+            priority: Vec::new(),
+            auto_pause: 0,
+            name_prefix: None,
         }
     }
+}
+
+impl Queue {
+    /// Whether calls that it does not serve go elsewhere.
+    #[must_use]
+    pub fn overflows(&self) -> bool {
+        self.overflow.is_some() || self.mailbox.is_some()
+    }
+
+    /// A member's priority, from 1.
+    #[must_use]
+    pub fn priority_of(&self, member: &str) -> u8 {
+        let mut all = self.priority.iter().filter_map(|text| priority(text));
+        all.find(|(user, _)| *user == member)
+            .map_or(1, |(_, priority)| priority.max(1))
+    }
+}
+
+fn priority(text: &str) -> Option<(&str, u8)> {
+    let (user, number) = text.split_once('=')?;
+    Some((user, number.parse().ok()?))
 }
 
 impl Kind for Queue {
@@ -109,8 +152,55 @@ impl Kind for Queue {
             "Name of the node that hosts it until that node fails",
         ),
         Field::new("music", FieldType::Text, 8, "Hold music for waiting callers"),
+        Field::new(
+            "greeting",
+            FieldType::Text,
+            LEVEL,
+            "Sound that callers hear before they wait",
+        ),
+        Field::new(
+            "announce_position",
+            FieldType::Integer,
+            LEVEL,
+            "Seconds between announcements of a caller's position (default 0: never)",
+        ),
+        Field::new(
+            "exit_key",
+            FieldType::Text,
+            LEVEL,
+            "Key with which a caller leaves the queue",
+        ),
+        Field::new(
+            "exit_to",
+            FieldType::Text,
+            LEVEL,
+            "Destination of that key (default: the overflow or mailbox)",
+        ),
+        Field::new(
+            "priority",
+            FieldType::List,
+            LEVEL,
+            "USER=N: rings only if all members with a lower N are unavailable (default 1)",
+        ),
+        Field::new(
+            "auto_pause",
+            FieldType::Integer,
+            LEVEL,
+            "Consecutive missed calls after which a member is paused (default 0: never)",
+        ),
+        Field::new(
+            "name_prefix",
+            FieldType::Text,
+            LEVEL,
+            "Text that phones show before the caller's name",
+        ),
     ];
-    const EXAMPLE: &'static str = r#"{"mailbox":"example","max_callers":9,"max_wait":60,"member":["example"],"music":"example","node":"n1","number":["600"],"overflow":"example","ring_timeout":10,"strategy":"in-order","wrap_up":5}"#;
+    const EXAMPLE: &'static str = concat!(
+        r#"{"announce_position":30,"auto_pause":3,"exit_key":"0","exit_to":"mailbox:example","greeting":"example","#,
+        r#""mailbox":"example","max_callers":9,"max_wait":60,"member":["example"],"music":"example","#,
+        r#""name_prefix":"Support:","node":"n1","number":["600"],"overflow":"example","priority":["example=2"],"#,
+        r#""ring_timeout":10,"strategy":"in-order","wrap_up":5}"#
+    );
     const ENTRY: Option<Entry> = Some(Entry {
         reach: Reach::Relay,
         feature: None,
@@ -129,6 +219,37 @@ impl Kind for Queue {
         rules::optional("overflow", &self.overflow, Destination::check)?;
         rules::optional("mailbox", &self.mailbox, rules::id)?;
         rules::optional("music", &self.music, rules::id)?;
+        rules::optional("greeting", &self.greeting, rules::id)?;
+        if self.announce_position > 0 {
+            rules::range("announce_position", self.announce_position, 5..=600)?;
+        }
+        rules::optional("exit_key", &self.exit_key, |key| {
+            match key.len() == 1 && "0123456789*#".contains(key) {
+                false => Err("use one of 0-9, * and #".to_owned()),
+                true if self.exit_to.is_none() && !self.overflows() => {
+                    Err("it needs exit_to, an overflow or a mailbox".to_owned())
+                }
+                true => Ok(()),
+            }
+        })?;
+        rules::optional("exit_to", &self.exit_to, Destination::check)?;
+        rules::list("priority", &self.priority, 200, |text| match priority(text) {
+            Some((user, _))
+                if self
+                    .priority
+                    .iter()
+                    .filter_map(|text| priority(text))
+                    .filter(|(other, _)| *other == user)
+                    .count()
+                    > 1 =>
+            {
+                Err("that member has another priority too".to_owned())
+            }
+            Some((user, 1..=9)) if self.member.iter().any(|member| member == user) => Ok(()),
+            _ => Err("write USER=N, with a member and a number from 1 to 9".to_owned()),
+        })?;
+        rules::range("auto_pause", self.auto_pause, 0..=100)?;
+        rules::optional("name_prefix", &self.name_prefix, rules::name_prefix)?;
         rules::optional("node", &self.node, rules::node_name)
     }
 
@@ -138,6 +259,7 @@ impl Kind for Queue {
             .chain(&self.mailbox)
             .map(|id| Owner::User.reference(id))
             .chain(self.music.iter().map(|id| RecordRef::new(Music::NAME, id)))
+            .chain(self.greeting.iter().map(|id| RecordRef::new(Sound::NAME, id)))
             .collect()
     }
 
@@ -146,7 +268,10 @@ impl Kind for Queue {
     }
 
     fn destinations(&self) -> Vec<Destination> {
-        self.overflow.iter().map(|to| Destination::of_overflow(to)).collect()
+        let overflow = self.overflow.iter().map(|to| Destination::of_overflow(to));
+        overflow
+            .chain(self.exit_to.iter().map(|to| Destination::parse(to)))
+            .collect()
     }
 
     fn level(&self) -> u32 {
@@ -154,6 +279,24 @@ impl Kind for Queue {
     }
 
     fn objection(&self, check: &Check<'_>) -> Objection {
-        check.hosted(self.node.as_deref())
+        let fault = self
+            .greeting
+            .as_ref()
+            .map(|sound| Sound::fault(check.view, sound))
+            .transpose()?
+            .flatten();
+        fault.map_or_else(|| check.hosted(self.node.as_deref()), |fault| Ok(Some(fault)))
+    }
+
+    fn warnings(&self, check: &Check<'_>) -> Warnings {
+        let mut warnings = rules::warnings([
+            (self.member.is_empty(), "it has no members"),
+            (
+                self.exit_to.is_some() && self.exit_key.is_none(),
+                "exit_to is unused without an exit_key",
+            ),
+        ]);
+        warnings.extend(voicemail::missing(check.view, self.mailbox.as_ref())?);
+        Ok(warnings)
     }
 }

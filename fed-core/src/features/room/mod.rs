@@ -2,9 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::LEVEL;
 use super::class::Feature;
 use crate::call::service::Service;
-use crate::call::{Check, Entry, Objection, Reach};
+use crate::call::{Check, Entry, Objection, Reach, Warnings};
 use crate::ids::Number;
 use crate::kinds::{Access, Field, FieldType, InvalidField, Kind, rules};
 
@@ -21,6 +22,10 @@ pub struct Room {
     pub max_members: u64,
     /// The name of the node that hosts it first.
     pub node: Option<String>,
+    /// The PIN that makes a caller a moderator.
+    pub moderator_pin: Option<String>,
+    /// Whether the others wait while no moderator is there.
+    pub wait_for_moderator: bool,
 }
 
 impl Kind for Room {
@@ -42,13 +47,32 @@ impl Kind for Room {
             6,
             "Name of the node that hosts it until that node fails",
         ),
+        Field::secret(
+            "moderator_pin",
+            LEVEL,
+            "PIN of 4 to 12 digits for moderators",
+            rules::pin,
+        ),
+        Field::new(
+            "wait_for_moderator",
+            FieldType::Boolean,
+            LEVEL,
+            "Participants hear music while no moderator is there",
+        ),
     ];
-    const EXAMPLE: &'static str = r#"{"max_members":10,"node":"n1","number":["900"],"pin":"4711"}"#;
+    const EXAMPLE: &'static str = r#"{"max_members":10,"moderator_pin":"8150","node":"n1","number":["900"],"pin":"4711","wait_for_moderator":true}"#;
     const ENTRY: Option<Entry> = Some(Entry {
         reach: Reach::Terminal,
         feature: Some(Feature::Room),
         plan: |planner, record, _, follows| {
             planner.explain_host(record)?;
+            if planner
+                .view
+                .sealed_record::<Self>(&record.id)?
+                .is_some_and(|room| room.value.wait_for_moderator)
+            {
+                planner.explain("participants wait for a moderator".to_owned());
+            }
             planner.invoke(Service::Room, Some(Feature::Room), &record.id, follows)
         },
     });
@@ -56,6 +80,9 @@ impl Kind for Room {
     fn validate(&self) -> Result<(), InvalidField> {
         rules::required_numbers(&self.number)?;
         rules::range("max_members", self.max_members, 0..=1000)?;
+        if self.wait_for_moderator && self.moderator_pin.is_none() {
+            return Err(InvalidField::new("wait_for_moderator", "it needs a moderator PIN"));
+        }
         rules::optional("node", &self.node, rules::node_name)
     }
 
@@ -65,5 +92,15 @@ impl Kind for Room {
 
     fn objection(&self, check: &Check<'_>) -> Objection {
         check.hosted(self.node.as_deref())
+    }
+
+    fn warnings(&self, check: &Check<'_>) -> Warnings {
+        // Without the key, the PINs cannot be compared.
+        let opened = check.view.record::<Self>(&check.record.id).ok().flatten();
+        let is_same = opened.is_some_and(|room| room.value.pin.is_some() && room.value.pin == room.value.moderator_pin);
+        Ok(rules::warnings([(
+            is_same,
+            "its two PINs are the same, so every participant is a moderator",
+        )]))
     }
 }

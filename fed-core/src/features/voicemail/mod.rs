@@ -9,11 +9,11 @@ pub use record::Mailbox;
 pub(crate) use record::{is_address, is_host};
 pub use smtp::SmtpServer;
 
-use super::codes::{Code, user_after};
+use super::codes::{Code, user_after, user_named};
 use crate::call::service::Service;
 use crate::call::{Action, Decided, Follows, Planner};
-use crate::ids::UserId;
-use crate::kinds::Schema;
+use crate::ids::{Number, UserId};
+use crate::kinds::{Group, Kind, Queue, RecordRef, Schema};
 use crate::kv::StoreError;
 use crate::map::MapView;
 use crate::records::User;
@@ -38,6 +38,28 @@ pub(crate) fn mailbox_of(planner: &mut Planner<'_>, id: Option<&str>) -> Result<
         planner.explain(format!("user {id} has no mailbox"));
     }
     Ok(exists.then_some(user.id))
+}
+
+/// The user with this number, or the one whose mailbox takes the calls of the group or queue with this number.
+pub(crate) fn owner(view: &MapView<'_>, number: &str) -> Result<Option<UserId>, StoreError> {
+    let mailbox = match view.record_of_number(&Number::stored(number.to_owned()))? {
+        Some(RecordRef { kind: Group::NAME, id }) => view.record_or_default::<Group>(&id)?.mailbox,
+        Some(RecordRef { kind: Queue::NAME, id }) => view.record_or_default::<Queue>(&id)?.mailbox,
+        _ => return user_named(view, number),
+    };
+    Ok(mailbox.map(UserId::stored))
+}
+
+/// The warning for a group or queue whose mailbox does not exist.
+pub(crate) fn missing(view: &MapView<'_>, id: Option<&String>) -> Result<Option<String>, StoreError> {
+    let user = id
+        .map(|id| view.user(&UserId::stored(id.clone())))
+        .transpose()?
+        .flatten();
+    let Some(user) = user.map(|user| user.value) else {
+        return Ok(None);
+    };
+    Ok((!has_mailbox(view, &user)?).then(|| format!("user {} has no mailbox: see `fed-node voicemail add`", user.id)))
 }
 
 /// The code that leads straight to a mailbox. It acts in nobody's name, so it may be transferred and forwarded to.

@@ -26,7 +26,7 @@ pub enum NodeCommand {
 pub struct RouteArgs {
     /// Number, alias, user id or device id that is dialled
     pub number: String,
-    /// Calling device
+    /// Calling device, or an outside caller's number with +
     #[arg(long, value_name = "DEVICE", default_value = "")]
     pub from: String,
     /// Explain each routing step

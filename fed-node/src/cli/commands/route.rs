@@ -54,10 +54,14 @@ struct CauseView {
 }
 
 pub(super) async fn route(client: &Client, args: RouteArgs, output: Output) -> Outcome {
+    let (caller_device, caller_number) = match args.from.starts_with('+') {
+        true => (String::new(), args.from),
+        false => (args.from, String::new()),
+    };
     let request = pb::RouteRequest {
         dialled: args.number.clone(),
-        caller_device: args.from,
-        caller_number: String::new(),
+        caller_device,
+        caller_number,
     };
     let reply = client.api.clone().route(request).await;
     let reply = reply.map_err(Failure::of_read)?.into_inner();

@@ -7,7 +7,7 @@ use fed_proto::client as pb;
 use serde_json::{Value, json};
 
 use crate::base::{Exit, Failure, Outcome, time};
-use crate::cli::output::{dynamic_table, emit, print_line};
+use crate::cli::output::{Rendered, dynamic_table, emit, print, print_line};
 use crate::cli::{Client, Output, sheet};
 
 const EXAMPLES: &str = r#"Example:
@@ -82,17 +82,10 @@ pub(crate) async fn run(client: &Client, args: SqlArgs, output: Output) -> Outco
         timeout_ms: args.timeout,
         ..Default::default()
     };
-    let call = |_, consistency| async move {
-        let request = pb::SqlRequest {
-            consistency,
-            ..request.clone()
-        };
-        client.sql.clone().query(request).await
-    };
-    let reply = client.read(call).await?;
-    let rows: Vec<Vec<Value>> = serde_json::from_str(&reply.rows).map_err(Failure::failed)?;
+    let result = Rows::request(client, request).await?;
+    let Rows { reply, rows } = &result;
     match (args.format, output) {
-        (Some(Format::Csv), _) => emit(&csv(&reply.columns, &rows).map_err(Failure::failed)?)?,
+        (Some(Format::Csv), _) => emit(&csv(&reply.columns, rows).map_err(Failure::failed)?)?,
         (Some(Format::Json), _) | (None, Output::Json) => {
             let missing = reply
                 .missing
@@ -101,15 +94,70 @@ pub(crate) async fn run(client: &Client, args: SqlArgs, output: Output) -> Outco
             let (columns, missing) = (&reply.columns, Value::from_iter(missing));
             print_line(&json!({"columns": columns, "rows": rows, "truncated": reply.truncated, "missing": missing}))?;
         }
-        _ => {
-            let head = reply.columns.iter().map(|name| printable(name)).collect();
-            emit(&dynamic_table(
-                head,
-                rows.iter().map(|row| cells(row, printable)).collect(),
-            ))?;
-        }
+        _ => emit(&result.table())?,
     }
-    completeness(&reply, rows.len())
+    result.completeness()
+}
+
+/// The result of a statement.
+pub(crate) struct Rows {
+    reply: pb::SqlReply,
+    rows: Vec<Vec<Value>>,
+}
+
+impl Rows {
+    async fn request(client: &Client, request: &pb::SqlRequest) -> Outcome<Self> {
+        let call = |_, consistency| async move {
+            let request = pb::SqlRequest {
+                consistency,
+                ..request.clone()
+            };
+            client.sql.clone().query(request).await
+        };
+        let reply = client.read(call).await?;
+        let rows = serde_json::from_str(&reply.rows).map_err(Failure::failed)?;
+        Ok(Self { reply, rows })
+    }
+
+    /// Runs a statement of another command.
+    pub(crate) async fn query(client: &Client, sql: &str, parameters: &[&str]) -> Outcome<Self> {
+        let (sql, parameters) = (sql.to_owned(), json!(parameters).to_string());
+        Self::request(
+            client,
+            &pb::SqlRequest {
+                sql,
+                parameters,
+                ..Default::default()
+            },
+        )
+        .await
+    }
+
+    pub(crate) fn table(&self) -> String {
+        let head = self.reply.columns.iter().map(|name| printable(name)).collect();
+        dynamic_table(head, self.rows.iter().map(|row| cells(row, printable)).collect())
+    }
+
+    pub(crate) fn objects(&self) -> Vec<Value> {
+        let object = |row: &Vec<Value>| self.reply.columns.iter().cloned().zip(row.iter().cloned()).collect();
+        self.rows.iter().map(object).collect()
+    }
+
+    /// Prints it as a table or as objects, and fails if it is incomplete.
+    pub(crate) fn print(&self, output: Output) -> Outcome {
+        print(
+            output,
+            &Rendered {
+                text: self.table(),
+                data: self.objects(),
+            },
+        )?;
+        self.completeness()
+    }
+
+    pub(crate) fn completeness(&self) -> Outcome {
+        completeness(&self.reply, self.rows.len())
+    }
 }
 
 fn completeness(reply: &pb::SqlReply, rows: usize) -> Outcome {

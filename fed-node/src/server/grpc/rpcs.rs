@@ -7,12 +7,15 @@ use fed_proto::client::edge_server::Edge;
 use fed_proto::client::federation_server::Federation;
 use fed_proto::client::operations_server::Operations;
 use fed_proto::client::placement_server::Placement;
+use fed_proto::client::recordings_server::Recordings;
 use fed_proto::client::records_server::Records;
 use fed_proto::client::registrar_server::Registrar;
+use fed_proto::client::rooms_server::Rooms;
 use fed_proto::client::sounds_server::Sounds;
 use fed_proto::client::sql_server::Sql;
 use fed_proto::client::storage_server::Storage;
 use fed_proto::client::voicemail_server::Voicemail;
+use fed_proto::client::warnings_server::Warnings;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -147,4 +150,20 @@ rpcs! {
     Voicemail {}
     list_messages(pb::ListMessagesRequest) -> pb::ListMessagesReply;
     get_audio(pb::GetAudioRequest) -> pb::GetAudioReply;
+}
+
+rpcs! {
+    Rooms {}
+    control_room(pb::ControlRoomRequest) -> pb::ControlRoomReply;
+}
+
+rpcs! {
+    Recordings {}
+    get_recording(pb::GetRecordingRequest) -> pb::GetRecordingReply;
+    delete_recording(pb::DeleteRecordingRequest) -> pb::DeleteRecordingReply;
+}
+
+rpcs! {
+    Warnings {}
+    list_warnings(pb::ListWarningsRequest) -> pb::ListWarningsReply;
 }

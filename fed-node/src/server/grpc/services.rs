@@ -36,6 +36,9 @@ pub(crate) fn services(api: &ApiService) -> Routes {
         .add_service(guard(api, pb::sql_server::SqlServer::new(api.clone())))
         .add_service(guard(api, pb::storage_server::StorageServer::new(api.clone())))
         .add_service(guard(api, pb::voicemail_server::VoicemailServer::new(api.clone())))
+        .add_service(guard(api, pb::rooms_server::RoomsServer::new(api.clone())))
+        .add_service(guard(api, pb::recordings_server::RecordingsServer::new(api.clone())))
+        .add_service(guard(api, pb::warnings_server::WarningsServer::new(api.clone())))
         .prepare()
 }
 

@@ -20,7 +20,12 @@ pub const RULES: &[(&str, &[(&str, Role)])] = &[
     ),
     ("Operations", OPERATIONS),
     ("Placement", PLACEMENT),
+    (
+        "Recordings",
+        &[("GetRecording", Role::Admin), ("DeleteRecording", Role::Admin)],
+    ),
     ("Records", RECORDS),
+    ("Rooms", &[("ControlRoom", Role::Operator)]),
     // A table may require more.
     ("Sql", &[("Query", Role::Reader)]),
     ("Registrar", REGISTRAR),
@@ -30,6 +35,7 @@ pub const RULES: &[(&str, &[(&str, Role)])] = &[
     ),
     ("Storage", &[("GetVoicemailCopies", Role::Reader)]),
     ("Voicemail", VOICEMAIL),
+    ("Warnings", &[("ListWarnings", Role::Reader)]),
 ];
 
 /// The page of metrics, which is no call of a service and has a port of its own.
@@ -113,6 +119,9 @@ const VOICEMAIL: &[(&str, Role)] = &[("ListMessages", Role::Operator), ("GetAudi
 /// The calls that change something, or hand everything out: refusing one of them is noted in the audit log.
 const CHANGES: &[&str] = &[
     "GetAudio",
+    "GetRecording",
+    "DeleteRecording",
+    "ControlRoom",
     "UploadSound",
     "PutRecord",
     "DeleteRecord",

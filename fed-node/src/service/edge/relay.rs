@@ -25,6 +25,7 @@ const SERVICES: &[&str] = &[
     "overload",
     "parking",
     "reconnect",
+    "recording",
     "restart",
     "peer-states",
     "presence",

@@ -146,7 +146,7 @@ impl ApiService {
         Ok(())
     }
 
-    fn readable(&self, caller: &Caller, kind: &str, with_secrets: bool) -> ServiceResult<&'static Schema> {
+    pub(super) fn readable(&self, caller: &Caller, kind: &str, with_secrets: bool) -> ServiceResult<&'static Schema> {
         let schema = schema(kind)?;
         caller.needs(schema.access.read, &format!("reading {kind} records"))?;
         self.may_see(caller, with_secrets && schema.has_secrets())?;

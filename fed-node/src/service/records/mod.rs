@@ -24,5 +24,6 @@ pub(crate) mod route;
 mod services;
 pub mod settings;
 mod trunk_encryption;
+mod warnings;
 pub(crate) mod watch;
 pub(crate) mod write;

@@ -23,7 +23,7 @@ impl ApiService {
             Some(write::parse("device", &asked.caller_device)?)
         };
         let number = Some(asked.caller_number).filter(|number| !number.is_empty());
-        let caller = Caller {
+        let mut caller = Caller {
             device,
             number,
             hops: 0,
@@ -36,9 +36,15 @@ impl ApiService {
             Err(_) => self.snapshot(pb::Consistency::Local as i32).await?,
         };
         let (view, here) = (MapView::new(&snapshot), self.0.cluster.id());
-        if let Some(caller) = &caller.device {
-            let known = view.device(caller).map_err(|error| damaged(&error))?;
-            found("device", caller.as_str(), known)?;
+        if let Some(device) = &caller.device {
+            let known = view.device(device).map_err(|error| damaged(&error))?;
+            let user = view
+                .user_at(&found("device", device.as_str(), known)?.value)
+                .and_then(|user| view.user(&user));
+            let number = user
+                .map_err(|error| damaged(&error))?
+                .and_then(|user| user.value.numbers.into_iter().next());
+            caller.number = caller.number.or(number.map(String::from));
         }
         let live = self.0.router.live("");
         let mut call = Call::new(here, &caller, &asked.dialled);

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::protocol::{Fault, Row};
 use super::replicated::Replicated;
-use super::{cdr, live, replicated};
+use super::{cdr, features, live, replicated};
 use crate::service::auth::caller::denied;
 
 /// A row from values of different types.
@@ -174,7 +174,7 @@ pub(super) static TABLES: LazyLock<Vec<Table>> = LazyLock::new(|| {
         CALL_COLUMNS,
         Source::View(include_str!("calls.sql")),
     )];
-    tables.extend(live::TABLES.iter().map(|live| {
+    tables.extend(live::TABLES.iter().chain(features::TABLES).map(|live| {
         let columns = [&[NODE], live.columns].concat();
         Table {
             role: live.role,
@@ -182,7 +182,7 @@ pub(super) static TABLES: LazyLock<Vec<Table>> = LazyLock::new(|| {
             ..Table::new(live.name, live.help, &columns, Source::Live(live.rows))
         }
     }));
-    tables.extend([cdr::table(), cdr::history()]);
+    tables.extend(cdr::tables().chain([cdr::history()]));
     tables.extend(replicated::tables());
     let (of_tables, of_columns) = (
         Source::Catalog(Table::describe),

@@ -32,9 +32,16 @@ pub(super) fn is_between_nodes(channel: &str) -> bool {
 /// The far half of a Local channel, whose record repeats that of the near half.
 pub(super) fn is_inner(channel: &str) -> bool {
     channel.ends_with(";2")
-        && ["@fed-line-", "@fed-agent-", "@fed-member-", "@fed-forwarded-"]
-            .iter()
-            .any(|context| channel.contains(context))
+        && [
+            "@fed-line-",
+            "@fed-agent-",
+            "@fed-member-",
+            "@fed-forwarded-",
+            "@fed-mobile-",
+            "@fed-paged-",
+        ]
+        .iter()
+        .any(|context| channel.contains(context))
 }
 
 /// The federation's device on that channel.

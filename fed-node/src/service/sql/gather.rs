@@ -44,7 +44,8 @@ async fn run_here(sql: &Sql, member: Option<ApiService>, body: &[u8]) -> Result<
     let Request { statement, timeout_ms } = serde_json::from_slice(body).map_err(Fault::unavailable)?;
     let store = cdr::path(&sql.services.data_dir);
     // Statements that cannot refer to the store work even if it is damaged.
-    let needs_store = statement.role.holds(cdr::ROLE) && statement.sql.to_ascii_lowercase().contains("cdr");
+    let text = statement.sql.to_ascii_lowercase();
+    let needs_store = statement.role.holds(cdr::ROLE) && cdr::tables().any(|table| text.contains(&table.name));
     let scope = Scope::Node {
         name: sql.name.clone(),
         cdr: (needs_store && store.exists()).then(|| store.into()),

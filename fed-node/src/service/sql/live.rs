@@ -112,10 +112,15 @@ const TRUNK_HEALTH: LiveTable = LiveTable {
 };
 
 /// How Asterisk refuses a listing if the module is not loaded, or there is nothing to list.
-const EMPTY: [&str; 2] = ["Invalid/unknown command", "No Contacts found"];
+const EMPTY: [&str; 4] = [
+    "Invalid/unknown command",
+    "No Contacts found",
+    "No active conferences",
+    "No Conference by that name",
+];
 
 /// The events named `event` in the reply to `action`.
-async fn list(services: &Services, action: Action, event: &str) -> Result<Vec<Packet>, String> {
+pub(crate) async fn list(services: &Services, action: Action, event: &str) -> Result<Vec<Packet>, String> {
     let ami = services
         .ami()
         .ok_or("no AMI connection to its Asterisk; run `fed-node doctor` there")?;
@@ -159,7 +164,7 @@ async fn statuses(services: &Services) -> Result<HashMap<String, (Packet, String
 }
 
 /// Whether Asterisk has no AMI connection, as in `fed-node dev`, but ARI shows that it has no calls to list.
-async fn is_idle_without_ami(services: &Services) -> bool {
+pub(super) async fn is_idle_without_ami(services: &Services) -> bool {
     match (services.ami(), &services.ari) {
         (None, Some(ari)) => ari.channels().await.is_ok_and(|channels| channels.is_empty()),
         _ => false,

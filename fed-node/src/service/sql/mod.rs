@@ -7,6 +7,7 @@ mod catalog;
 mod cdr;
 mod channel;
 mod driver;
+mod features;
 mod gather;
 mod live;
 mod methods;
@@ -23,6 +24,7 @@ use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 
 pub(crate) use catalog::{Column, LiveTable};
+pub(super) use live::list as list_over_ami;
 
 use self::pool::Pool;
 use super::NodeView;
@@ -43,6 +45,8 @@ pub(crate) struct Sql {
 
 impl Sql {
     pub(crate) fn new(services: &Arc<Services>, config: &Config) -> Arc<Self> {
+        // Recordings stop before call records, and those before the Raft log.
+        services.keep_free_of_recordings(config.disk.min_free_mb.saturating_mul(4));
         Arc::new(Self {
             services: services.clone(),
             name: config.node.name.clone(),

@@ -2,13 +2,13 @@
 
 mod args;
 mod file;
+mod live;
 
 use std::collections::HashMap;
 use std::path::Path;
 
 use fed_core::kinds::{Body, Field, FieldType, Schema};
 use fed_proto::client as pb;
-use serde::Serialize;
 
 use args::{RecordArgs, Verb};
 pub(crate) use args::{command, parse};
@@ -17,7 +17,7 @@ use super::{applications, sound};
 use crate::base::{Failure, Outcome};
 use crate::cli::change::{Intent, change_with_records};
 use crate::cli::client::Client;
-use crate::cli::output::{Show, dynamic_table, fields, print};
+use crate::cli::output::{Rendered, dynamic_table, fields, print};
 use crate::cli::records::{self, Fetched};
 use crate::cli::sheet::input;
 use crate::config::refuse_open_file;
@@ -26,6 +26,11 @@ use crate::talk;
 pub(crate) async fn record(client: &Client, args: RecordArgs, intent: Intent) -> Outcome {
     let RecordArgs { schema, verb } = args;
     let kind = schema.name;
+    let saved = match &verb {
+        Verb::Add(id, _) | Verb::Set(id, _) => Some(id.clone()),
+        Verb::Import(..) => Some(String::new()),
+        _ => None,
+    };
     let (writes, done) = match verb {
         Verb::Add(id, edits) => {
             let mut body = schema.defaults.clone();
@@ -75,13 +80,13 @@ pub(crate) async fn record(client: &Client, args: RecordArgs, intent: Intent) ->
         }
         Verb::Show(id) => {
             let data = records::get(client, schema, &id).await?;
-            return print(
-                intent.output,
-                &Rendered {
-                    text: detail(schema, &data),
-                    data,
-                },
+            let (text, data) = (
+                detail(schema, &data),
+                serde_json::to_value(&data).map_err(Failure::failed)?,
             );
+            let mut shown = Rendered { text, data };
+            live::add_to(&mut shown, client, schema, &id).await;
+            return print(intent.output, &shown);
         }
         Verb::List => {
             let data = records::list(client, schema, false).await?;
@@ -103,7 +108,11 @@ pub(crate) async fn record(client: &Client, args: RecordArgs, intent: Intent) ->
             return print(intent.output, &Rendered { text, data });
         }
     };
-    change_with_records(client, intent, Vec::new(), writes, done).await
+    change_with_records(client, intent, Vec::new(), writes, done).await?;
+    if let Some(id) = saved.filter(|_| !intent.dry_run) {
+        live::warn(client, schema, &id).await;
+    }
+    Ok(())
 }
 
 fn unusable(path: &Path, why: &str) -> Failure {
@@ -137,21 +146,6 @@ async fn import(
             .map_err(|why| invalid(format!("line {}: {}", row.line, why.message)))
     });
     puts.collect()
-}
-
-/// Data for `-o json`, and its text for people.
-#[derive(Serialize)]
-#[serde(transparent)]
-struct Rendered<T> {
-    #[serde(skip)]
-    text: String,
-    data: T,
-}
-
-impl<T: Serialize> Show for Rendered<T> {
-    fn text(&self) -> String {
-        self.text.clone()
-    }
 }
 
 fn detail(schema: &Schema, record: &Fetched) -> String {

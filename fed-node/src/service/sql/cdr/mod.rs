@@ -1,5 +1,6 @@
 //! Call records: received from Asterisk over AMI, and kept at this node until they expire.
 
+mod details;
 mod store;
 
 use std::path::{Path, PathBuf};
@@ -105,19 +106,18 @@ pub(super) fn history() -> Table {
     }
 }
 
-pub(super) fn table() -> Table {
-    let table = Table::new(
-        "cdr",
-        "Call records, one for each leg that a server dialled",
-        COLUMNS,
-        Source::CallRecords,
-    );
+/// The tables of the store.
+pub(super) fn tables() -> impl Iterator<Item = Table> {
+    let records = ("cdr", "Call records, one for each leg that a server dialled", COLUMNS);
     // With `started` in the key, a scan in key order uses its index.
-    Table {
-        role: ROLE,
-        key: 3,
-        ..table
-    }
+    [records]
+        .into_iter()
+        .chain(details::TABLES)
+        .map(|(name, help, columns)| Table {
+            role: ROLE,
+            key: 3,
+            ..Table::new(name, help, columns, Source::CallRecords)
+        })
 }
 
 pub(super) fn path(data_dir: &Path) -> PathBuf {
@@ -137,6 +137,7 @@ pub(super) async fn run(services: &Services, min_free_mb: u64) {
         receive(services, queue, &received),
         write(&store, backlog),
         collect(services, &store, &received),
+        collect_legs(services, &store),
         prune(services, &store)
     );
 }
@@ -193,7 +194,17 @@ async fn collect(services: &Services, store: &LazyStore, received: &Notify) {
             let entries = events.iter().filter_map(|event| record(here, &snapshot.view(), event));
             store.append(Arc::new(entries.collect()))
         };
-        if let Err(error) = ami.collect_call_records(append).await {
+        let here = services.port.here();
+        let append_queued = |events: Vec<_>| {
+            store.append(Arc::new(
+                events
+                    .into_iter()
+                    .map(|event| details::queue_call(here, event))
+                    .collect(),
+            ))
+        };
+        let saved = ami.collect_call_records(append).await;
+        if let Err(error) = saved.and(ami.collect_queue_events(append_queued).await) {
             tracing::debug!(%error, "failed to collect the call records that Asterisk has saved");
         }
         tokio::select! {
@@ -201,6 +212,18 @@ async fn collect(services: &Services, store: &LazyStore, received: &Notify) {
             () = received.notified() => sleep(COLLECT_AFTER).await,
             () = ami.closed() => sleep(Duration::from_millis(100)).await,
             () = sleep(PRUNE_EVERY) => {}
+        }
+    }
+}
+
+async fn collect_legs(services: &Services, store: &LazyStore) {
+    loop {
+        // Batches the work.
+        sleep(COLLECT_AFTER).await;
+        let entry = |leg: &_| details::leg(services.port.here(), &services.port.local().view(), leg);
+        let legs = Arc::new(Vec::from_iter(services.take_measured_legs().iter().map(entry)));
+        while !legs.is_empty() && !store.append(legs.clone()).await {
+            sleep(RETRY).await;
         }
     }
 }

@@ -24,6 +24,13 @@ pub(super) enum Entry {
         is_repeat: bool,
         details: Row,
     },
+    /// A row of another table, which begins with the same columns. The ids are as in a record.
+    Detail {
+        insert: &'static str,
+        ids: [String; 2],
+        started: u64,
+        details: Row,
+    },
 }
 
 pub(super) struct Store(Connection);
@@ -40,7 +47,8 @@ impl Store {
                 .truncate(true)
                 .mode(0o600)
                 .open(&staged)?;
-            Connection::open(&staged)?.execute_batch(include_str!("schema.sql"))?;
+            Connection::open(&staged)?
+                .execute_batch(concat!(include_str!("schema.sql"), include_str!("details.sql")))?;
             std::fs::rename(staged, path)?;
         }
         let db = Connection::open(path)?;
@@ -51,6 +59,7 @@ impl Store {
         // Readers never block the writer, and commits do not compete with the Raft log for fsync.
         db.query_row("PRAGMA journal_mode = WAL", [], |_| Ok(()))?;
         db.execute_batch("PRAGMA synchronous = NORMAL")?;
+        db.execute_batch(include_str!("details.sql"))?;
         Ok(Self(db))
     }
 
@@ -66,6 +75,19 @@ impl Store {
                     db.prepare_cached("UPDATE cdr SET call_id = ?2, is_origin = 0 WHERE call_id = ?1")?
                         .execute((local_id, call_id))?;
                 }
+                Entry::Detail {
+                    insert,
+                    ids: [own_id, linked_id],
+                    started,
+                    details,
+                } => {
+                    let leading = row![
+                        *started,
+                        brought_id(&db, own_id, linked_id)?.as_deref().unwrap_or(linked_id)
+                    ];
+                    db.prepare_cached(insert)?
+                        .execute(params_from_iter(leading.iter().chain(details).map(to_sql)))?;
+                }
                 Entry::Record {
                     own_id,
                     linked_id,
@@ -73,12 +95,7 @@ impl Store {
                     is_repeat,
                     details,
                 } => {
-                    let brought: Option<String> = db
-                        .prepare_cached(
-                            "SELECT call_id FROM arrivals WHERE local_id IN (?1, ?2) ORDER BY local_id = ?2",
-                        )?
-                        .query_row((own_id, linked_id), |row| row.get(0))
-                        .optional()?;
+                    let brought = brought_id(&db, own_id, linked_id)?;
                     let leading = row![
                         *started,
                         brought.as_deref().unwrap_or(linked_id),
@@ -102,8 +119,20 @@ impl Store {
     pub(super) fn prune(&mut self, days: u32) -> StoreResult<bool> {
         self.0
             .execute("DELETE FROM arrivals WHERE arrived < unixepoch('now', '-7 days')", [])?;
-        let delete =
-            "DELETE FROM cdr WHERE id IN (SELECT id FROM cdr WHERE started < unixepoch() - ? * 86400 LIMIT 2000)";
-        Ok(self.0.execute(delete, (days,))? > 0)
+        let mut deleted = 0;
+        for table in super::tables().map(|table| table.name) {
+            let old = format!("SELECT id FROM {table} WHERE started < unixepoch() - ? * 86400 LIMIT 2000");
+            deleted += self
+                .0
+                .execute(&format!("DELETE FROM {table} WHERE id IN ({old})"), (days,))?;
+        }
+        Ok(deleted > 0)
     }
+}
+
+/// The id with which a call came from another server.
+fn brought_id(db: &Connection, own_id: &str, linked_id: &str) -> rusqlite::Result<Option<String>> {
+    db.prepare_cached("SELECT call_id FROM arrivals WHERE local_id IN (?1, ?2) ORDER BY local_id = ?2")?
+        .query_row((own_id, linked_id), |row| row.get(0))
+        .optional()
 }

@@ -65,9 +65,10 @@ fn connect(job: &Job, fetcher: &Arc<Mutex<Fetcher>>) -> Result<Connection, Fault
                     .iter()
                     .filter_map(|column| Some(format!(", {}", column.derived?)));
                 format!(
-                    "SELECT '{}', *{} FROM main.cdr",
+                    "SELECT '{}', *{} FROM main.{}",
                     node.replace('\'', "''"),
-                    String::from_iter(derived)
+                    String::from_iter(derived),
+                    table.name
                 )
             }
             _ => {

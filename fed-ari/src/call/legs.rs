@@ -1,0 +1,260 @@
+//! How the legs of a decided call are dialled: the options of `Dial`, and the variables for the pre-dial handler.
+
+use fed_core::{
+    call::Origin,
+    ids::DeviceId,
+    kinds::{Music, Profile, Schema},
+    kv::StoreError,
+    map::MapView,
+};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+
+use super::{
+    Router, Source, Variables,
+    dialling::{Dialling, Leg, Stage},
+    routing::Contacts,
+};
+use crate::{
+    client::{Capabilities, Feature},
+    names::{PREFIX, device_of_channel},
+    port::MapSnapshot,
+    render::{has_direct_media, music_class, wants_direct_media},
+};
+
+/// The options of `Dial` with and without the pre-dial handler, which costs the call about a millisecond.
+const PRE_DIAL: &str = "ib(fed-leg^s^1)";
+const PLAIN: &str = "i";
+
+/// The variable with what the phones show before the caller's name; see `fed-leg`.
+pub(crate) const LABEL: &str = "FED_LABEL";
+
+/// The value of [`LABEL`] for a name prefix.
+pub(crate) fn label(prefix: &str) -> String {
+    format!("{}%20", utf8_percent_encode(prefix.trim(), NON_ALPHANUMERIC))
+}
+
+/// What decides how the legs of a call are dialled.
+pub(super) struct Caller {
+    /// The id that the call keeps across servers.
+    pub(super) call_id: String,
+    /// Whether the legs need headers beyond the call id.
+    pub(super) has_headers: bool,
+    /// Whether this is one leg of a call to several users.
+    pub(super) stays_shared: bool,
+    pub(super) music: String,
+    /// The value of [`LABEL`] that an earlier stage has left.
+    pub(super) label: String,
+}
+
+/// Gives each local phone a `Dial` of its own if several users ring together, because a 302 restarts the `Dial`.
+pub(super) fn isolate_members(view: &MapView<'_>, decision: &Dialling, contacts: &mut Contacts) -> Variables {
+    if decision.stages().iter().all(|stage| stage.legs().len() < 2) || !rings_several_users(view, decision) {
+        return Vec::new();
+    }
+    let isolate = |(device, dial): (&DeviceId, &mut String)| {
+        let own = std::mem::replace(dial, format!("Local/{device}@fed-member"));
+        (format!("_FED_MEMBER_{device}"), own)
+    };
+    contacts
+        .iter_mut()
+        .filter(|(_, dial)| !dial.is_empty())
+        .map(isolate)
+        .collect()
+}
+
+/// Chooses the options of `Dial`, and the hold music. Without the pre-dial handler, the call id travels in the URI.
+pub(super) fn leg_variables(
+    router: &Router,
+    snapshot: &MapSnapshot,
+    source: &Source,
+    caller: &Caller,
+    decision: &mut Dialling,
+) -> Variables {
+    let view = snapshot.view();
+    let music = remote_music(&view, decision).unwrap_or_default();
+    let mut set = vec![("FED_STAGE".to_owned(), "1".to_owned())];
+    // A class that the administrator's dialplan has chosen stays.
+    let is_ours = ["", "default"].contains(&caller.music.as_str()) || caller.music.starts_with(PREFIX);
+    if is_ours && music.as_deref() != Some(caller.music.as_str()).filter(|class| class.starts_with(PREFIX)) {
+        set.push(("CHANNEL(musicclass)".to_owned(), music.clone().unwrap_or_default()));
+    }
+    let is_shared = caller.stays_shared || source.origin == Origin::Queue || rings_several_users(&view, decision);
+    if is_shared != source.is_shared {
+        set.push(("__FED_SHARED".to_owned(), u8::from(is_shared).to_string()));
+    }
+    let label = decision
+        .stages()
+        .first()
+        .and_then(|stage| stage.name_prefix.as_deref())
+        .map(label)
+        .unwrap_or_default();
+    if label != caller.label {
+        set.push((format!("_{LABEL}"), label.clone()));
+    }
+    let has_direct_media = has_direct_media(&view).unwrap_or(true);
+    let is_direct = has_direct_media
+        && device_of_channel(&source.channel)
+            .and_then(|device| profile_of(&view, &device))
+            .is_some_and(|profile| wants_direct_media(&profile));
+    let marks = device_variables(&view, decision, is_direct);
+    let is_plain = decision.devices().is_empty()
+        && source.channel.starts_with("PJSIP/")
+        && !caller.has_headers
+        && !is_shared
+        && label.is_empty()
+        && music.is_none()
+        && marks.is_empty()
+        && !has_direct_media
+        && caller
+            .call_id
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
+        && trunk_keeps_codec(router, &view).unwrap_or(false);
+    for (_, dial) in decision.remote_legs().into_iter().filter(|_| is_plain) {
+        dial.push_str(&format!("?X-Fed-Call={}", caller.call_id));
+    }
+    set.push((
+        "FED_OPTIONS".to_owned(),
+        (if is_plain { PLAIN } else { PRE_DIAL }).to_owned(),
+    ));
+    [set, marks].concat()
+}
+
+fn profile_of(view: &MapView<'_>, device: &DeviceId) -> Option<Profile> {
+    view.device(device).ok()??;
+    view.profile_of(&view.device_options(device).ok()?).ok()
+}
+
+/// Marks the remote devices with `moh_passthrough`, and those that share `direct_media` with the caller, for the pre-dial
+/// handler. Reading the endpoint there instead would load it at a realtime server.
+fn device_variables(view: &MapView<'_>, decision: &Dialling, is_caller_direct: bool) -> Variables {
+    let mut set = Vec::new();
+    for leg in decision.stages().iter().flat_map(Stage::legs) {
+        let Leg::There { device, .. } = leg else { continue };
+        let Some(profile) = profile_of(view, device) else {
+            continue;
+        };
+        if profile
+            .options
+            .get("moh_passthrough")
+            .is_some_and(|value| value == "yes")
+        {
+            set.push((format!("_FED_PASS_HOLD_{device}"), "yes".to_owned()));
+        }
+        if is_caller_direct && wants_direct_media(&profile) {
+            set.push((format!("_FED_DIRECT_{device}"), "1".to_owned()));
+        }
+    }
+    set
+}
+
+fn rings_several_users(view: &MapView<'_>, decision: &Dialling) -> bool {
+    let devices = decision
+        .stages()
+        .iter()
+        .flat_map(Stage::legs)
+        .filter_map(|leg| match leg {
+            Leg::Registered(device) | Leg::There { device, .. } => Some(device),
+            Leg::Outside { .. } => None,
+        });
+    let mut users = devices.filter_map(|device| view.user_at_id(device).ok()?);
+    users.next().is_some_and(|first| users.any(|user| user != first))
+}
+
+/// Whether a trunk leg offers only the caller's codec without the pre-dial handler.
+///
+/// Older versions offer all trunk codecs. A Local channel at the other server would then take Opus, and the call would
+/// fail there unless that Asterisk can transcode it.
+fn trunk_keeps_codec(router: &Router, view: &MapView<'_>) -> Result<bool, StoreError> {
+    let version = view
+        .node(router.port.here())?
+        .and_then(|node| node.value.asterisk_version?.parse().ok());
+    Ok(version.is_some_and(|version| Capabilities::of_version(version).has(Feature::CallOfferPreference)))
+}
+
+/// The music that the first remote callee's profile chooses. The caller's server plays it when that callee holds.
+fn remote_music(view: &MapView<'_>, decision: &Dialling) -> Result<Option<String>, StoreError> {
+    let legs = decision.stages().first().map_or(&[][..], Stage::legs);
+    // With a stale map, the device is also tried at this server, and that leg comes first.
+    let first = legs
+        .iter()
+        .find(|leg| matches!(leg, Leg::There { .. }) && leg.whom() == legs[0].whom());
+    let (Some(Leg::There { device, .. }), 1..) = (first, view.record_count(Schema::of::<Music>())?) else {
+        return Ok(None);
+    };
+    let profile = view.profile_of(&view.device_options(device)?)?;
+    Music::choice(&profile).map_or(Ok(None), |choice| music_class(view, Some(choice)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::call::testing::{Office, Script};
+
+    #[tokio::test]
+    async fn only_a_plain_remote_call_goes_without_the_pre_dial_handler() {
+        let office = Office::new();
+        for (variable, value, options) in [
+            ("FED_NAME", "1002", PLAIN),
+            ("FED_NAME", "1003", PRE_DIAL),
+            ("FED_LEG_HEADERS", "X-A=1", PRE_DIAL),
+            ("FED_FORWARDS", "1", PRE_DIAL),
+            ("REDIRECTING(to-num)", "1002", PRE_DIAL),
+            ("CHANNEL(linkedid)", "a&b", PRE_DIAL),
+        ] {
+            let script = office
+                .route(
+                    Script::of("ann").with(variable, value),
+                    if variable == "FED_NAME" { value } else { "1002" },
+                )
+                .await;
+            assert_eq!(
+                (script.get("FED_ACTION"), script.get("FED_OPTIONS")),
+                ("dial", options),
+                "{variable}"
+            );
+            assert_eq!(
+                script.get("FED_DIAL_1").ends_with("?X-Fed-Call=1-7.1"),
+                options == PLAIN,
+                "{variable}"
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn a_remote_callee_chooses_the_music_also_when_the_map_is_stale() {
+        let office = Office::new();
+        office.add_sound("tune");
+        office.put("music", "jazz", r#"{"sound":["tune"]}"#);
+        office.put("profile", "p", r#"{"options":{"moh_suggest":"jazz"}}"#);
+        office.put("device-options", "bob", r#"{"profile":"p"}"#);
+        for is_stale in [false, true] {
+            office.map.cut_off(fed_core::ids::NodeId(1), is_stale);
+            let script = office.route(Script::of("ann"), "1002").await;
+            assert_eq!(script.get("CHANNEL(musicclass)"), "fed-jazz", "stale: {is_stale}");
+        }
+    }
+
+    #[test]
+    fn asterisk_16_needs_the_pre_dial_handler_to_offer_one_codec() {
+        let office = Office::new();
+        let router = Router::new(std::sync::Arc::new(office.map.port(fed_core::ids::NodeId(2))));
+        assert!(!trunk_keeps_codec(&router, &router.port.local().view()).expect("readable"));
+    }
+
+    #[tokio::test]
+    async fn the_name_prefix_of_a_group_ends_with_the_next_call() {
+        let office = Office::new();
+        office.put(
+            "group",
+            "g",
+            r#"{"number":["500"],"member":["bob"],"name_prefix":"Ä, ${x}:"}"#,
+        );
+        let script = office.route(Script::of("ann"), "500").await;
+        assert_eq!(
+            (script.get(LABEL), script.get("FED_OPTIONS")),
+            ("%C3%84%2C%20%24%7Bx%7D%3A%20", PRE_DIAL)
+        );
+        assert_eq!(office.route(script, "1002").await.get(LABEL), "");
+    }
+}

@@ -1,0 +1,253 @@
+//! Records calls. Routing takes no part: a server starts to record when a channel that a policy names enters a bridge.
+//! It then follows the call across the servers, and only the oldest recording on the way continues.
+
+mod call;
+mod keys;
+mod name;
+mod recorder;
+mod store;
+
+use std::{sync::Arc, time::Duration};
+
+use fed_core::{
+    features::recording::RecordingPolicy,
+    ids::UserId,
+    kinds::{Kind, Owner, Queue, Schema, Trunk},
+};
+use tokio::{
+    sync::Notify,
+    task::JoinSet,
+    time::{interval, sleep, timeout},
+};
+
+pub use self::name::Recording;
+use self::{
+    call::{Act, walk},
+    recorder::Recorder,
+};
+use super::{page::BROADCAST, queue::QUEUED};
+use crate::{
+    ami::{Ami, Packet},
+    call::{Feature, Result, Router, entry},
+    runtime::{Services, link},
+};
+
+pub(super) const FEATURE: Feature = Feature::new(&[
+    entry!("fed-feature/record", keys::dialled),
+    entry!("fed-feature/record-pause", keys::dialled),
+])
+.with_dialplan(&[include_str!("recording.conf")])
+.with_task(|services, router| {
+    call::serve(&services);
+    store::serve(&services);
+    Box::pin(async move {
+        let closed = Notify::new();
+        tokio::join!(
+            link::repeat("recording", || follow_calls(&services, &router, &closed)),
+            link::repeat("collecting recordings", || collect(&services, &closed)),
+            link::repeat("deleting recordings", || expire(&services))
+        );
+    })
+});
+
+/// Asterisk sets `BRIDGEPEER` just after its events, and the caller's server bridges a call after the callee's.
+const POLL: Duration = Duration::from_millis(50);
+const POLLS: usize = 10;
+const EXPIRE_EVERY: Duration = Duration::from_secs(600);
+
+fn has_policy(services: &Services) -> bool {
+    services
+        .port
+        .local()
+        .view()
+        .record_count(Schema::of::<RecordingPolicy>())
+        != Ok(0)
+}
+
+async fn follow_calls(services: &Arc<Services>, router: &Router, closed: &Notify) -> Result {
+    let (ami, recorder) = (services.connected().await, services.state::<Recorder>());
+    let mut events = ami.events(&["BridgeEnter", "AttendedTransfer", "Hangup", "DTMFEnd"]);
+    recorder.adopt(&ami, store::folder(services).exists()).await?;
+    closed.notify_one();
+    let (mut keypads, mut tasks, mut ticks) = (
+        keys::Keypads::default(),
+        JoinSet::new(),
+        interval(Duration::from_secs(1)),
+    );
+    loop {
+        let event = tokio::select! {
+            event = events.recv() => event,
+            Some(_) = tasks.join_next() => continue,
+            _ = ticks.tick() => {
+                if recorder.tidy(services, &ami).await {
+                    closed.notify_one();
+                }
+                continue;
+            }
+        };
+        let Some(event) = event else { return Ok(()) };
+        let (channel, shared, ami) = (event.get("Channel").to_owned(), Arc::clone(services), ami.clone());
+        let user = || {
+            let device = router.drivers().device_of_channel(&channel)?;
+            services.port.local().view().user_at_id(&device).ok()?
+        };
+        match event.event() {
+            "Hangup" => {
+                keypads.forget(&channel);
+                if let Some(heir) = recorder.hung_up(&ami, &channel).await {
+                    tasks.spawn(async move { drop(keep_oldest(&shared, &ami, &heir).await) });
+                }
+            }
+            "BridgeEnter" if recorder.entered(&channel, event.get("BridgeUniqueid")).await | has_policy(services) => {
+                tasks.spawn(bridged(shared, ami, user(), event));
+            }
+            "AttendedTransfer" if has_policy(services) => {
+                tasks.spawn(async move {
+                    sleep(POLL).await;
+                    keep_oldest(&shared, &ami, event.get("TransfereeChannel")).await;
+                });
+            }
+            "DTMFEnd" if event.get("Direction") == "Received" && has_policy(services) => {
+                if let Some(user) = user()
+                    && let Some(act) = keypads.press(&services.port.local().view(), &channel, event.get("Digit"))?
+                {
+                    tasks.spawn(pressed(shared, channel, user, act));
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+async fn pressed(services: Arc<Services>, channel: String, user: UserId, act: Act) {
+    match keys::request(&services, &channel, &user, &act).await {
+        Ok(true) => {
+            play(
+                &services,
+                &channel,
+                if act == Act::Pause { "beep&beep" } else { "beep" },
+                "w",
+            )
+            .await
+        }
+        // The keys may be meant for a menu at the other end.
+        Ok(false) => {}
+        Err(error) => tracing::warn!(channel, %error, "failed to start or pause a recording"),
+    }
+}
+
+async fn bridged(services: Arc<Services>, ami: Ami, user: Option<UserId>, event: Packet) {
+    let (channel, bridge, recorder) = (
+        event.get("Channel"),
+        event.get("BridgeUniqueid"),
+        services.state::<Recorder>(),
+    );
+    let recorded = async {
+        let Some((kind, id)) = subject(&ami, channel, user)
+            .await
+            .filter(|_| event.get("BridgeType") != "parking")
+        else {
+            return Ok(());
+        };
+        let policy = RecordingPolicy::recording(&services.port.local().view(), kind, &id)?;
+        if let Some(policy) = policy
+            && ami.variable(channel, BROADCAST).await.is_ok_and(|set| set.is_empty())
+        {
+            begin(&services, &ami, channel, [kind, &id], &policy).await?;
+        }
+        Result::Ok(())
+    };
+    if let Err(error) = recorded.await {
+        tracing::warn!(channel, %error, "a call is not recorded");
+    }
+    sleep(POLL).await;
+    recorder.entered(channel, bridge).await;
+    recorder.read_heirs(&ami, bridge).await;
+}
+
+/// The user, queue or trunk that a channel belongs to.
+async fn subject(ami: &Ami, channel: &str, user: Option<UserId>) -> Option<(&'static str, String)> {
+    let (endpoint, _) = channel.split_once('/')?.1.rsplit_once('-')?;
+    if endpoint.ends_with("@fed-agent") && channel.ends_with(";2") {
+        let queued = ami.variable(channel, QUEUED).await.ok()?;
+        return Some((Queue::NAME, queued.split_once('~')?.0.to_owned()));
+    }
+    let trunk = endpoint
+        .strip_prefix("fed-line-")
+        .or(endpoint.strip_prefix("fed-unprobed-"));
+    trunk
+        .map(|id| (Trunk::NAME, id.to_owned()))
+        .or(user.map(|user| (Owner::User.name(), user.into())))
+}
+
+/// Records a channel unless its call is recorded already, and plays the announcement. Returns whether it now is.
+async fn begin(
+    services: &Services,
+    ami: &Ami,
+    channel: &str,
+    subject: [&str; 2],
+    policy: &(String, RecordingPolicy),
+) -> Result<bool> {
+    let recorder = services.state::<Recorder>();
+    let Some(id) = recorder.start(services, ami, channel, subject, policy).await? else {
+        return Ok(true);
+    };
+    if keep_oldest(services, ami, channel)
+        .await
+        .is_none_or(|oldest| oldest == id)
+        && recorder.confirm(&id).await
+        && let Some(sound) = &policy.1.announcement
+    {
+        let file = services.sound_file(&services.port.local().view(), sound)?;
+        // The parties must know, even if this server lacks the audio.
+        play(services, channel, file.as_deref().unwrap_or("conf-now-recording"), "B").await;
+    }
+    Ok(true)
+}
+
+/// Ends all recordings of a channel's call but the oldest, whose id it returns.
+async fn keep_oldest(services: &Services, ami: &Ami, channel: &str) -> Option<String> {
+    let mut found = walk(services, channel, &Act::List).await;
+    for _ in 0..POLLS {
+        if !found.is_open || found.ids.len() > 1 {
+            break;
+        }
+        sleep(POLL).await;
+        found = walk(services, channel, &Act::List).await;
+    }
+    services.state::<Recorder>().read_heirs(ami, "").await;
+    let oldest = found.ids.pop_first()?;
+    if !found.ids.is_empty() {
+        walk(services, channel, &Act::KeepOnly(oldest.clone())).await;
+    }
+    Some(oldest)
+}
+
+/// `mode` is an option of `ChanSpy`.
+async fn play(services: &Services, channel: &str, sound: &str, mode: &str) {
+    let variables = serde_json::json!({ "__FED_SPIED": channel, "__FED_SPY": mode, "FED_SOUND": sound });
+    if let Some(ari) = &services.ari
+        && let Err(error) = ari
+            .originate_into(["Local/spy@fed-recording/n", "fed-recording", ""], variables)
+            .await
+    {
+        tracing::warn!(channel, %error, "failed to announce a recording; see `fed-node doctor`");
+    }
+}
+
+async fn collect(services: &Services, closed: &Notify) -> Result {
+    loop {
+        // Listing a spool that was never used makes Asterisk log an error.
+        if let Some(ari) = services.ari.as_ref().filter(|_| store::folder(services).exists()) {
+            store::collect(services, ari).await?;
+        }
+        let _ = timeout(EXPIRE_EVERY, closed.notified()).await;
+    }
+}
+
+async fn expire(services: &Services) -> Result {
+    loop {
+        store::expire(services).await?;
+        sleep(EXPIRE_EVERY).await;
+    }
+}

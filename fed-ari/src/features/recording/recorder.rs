@@ -1,0 +1,303 @@
+//! The recordings in progress at this server. Each has a `MixMonitor` on one channel, and a new segment file after each
+//! pause or move to another channel.
+
+use std::{
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    time::{Duration, UNIX_EPOCH},
+};
+
+use fed_core::features::recording::RecordingPolicy;
+use tokio::{sync::Mutex, time::Instant};
+
+use super::{
+    call::{Act, is_party},
+    name::{Recording, plain},
+    store::{self, SPOOL},
+};
+use crate::{
+    ami::{Action, Ami},
+    call::Result,
+    runtime::Services,
+};
+
+/// `name/segment/paused`, from which a restarted fed-node continues.
+const STATE: &str = "FED_RECORDING";
+const MONITOR: &str = "FED_MONITOR";
+const LONGEST: Duration = Duration::from_secs(4 * 3_600);
+/// `MixMonitor` closes its file a moment after the hangup.
+const CLOSING: Duration = Duration::from_secs(1);
+
+struct Active {
+    recording: Recording,
+    /// Empty once the recording has ended.
+    channel: String,
+    /// The channel's last party, with which the recording continues if the call outlasts the channel.
+    heir: String,
+    bridge: String,
+    segment: u32,
+    is_paused: bool,
+    /// Whether it is known to be the call's only recording. Otherwise it may be a duplicate, which is discarded.
+    is_confirmed: bool,
+    ended: Option<Instant>,
+}
+
+#[derive(Default)]
+pub(super) struct Recorder {
+    /// `None` until those of an earlier connection are known.
+    active: Mutex<Option<Vec<Active>>>,
+    last_ms: AtomicU64,
+}
+
+impl Active {
+    fn new(recording: Recording, channel: &str) -> Self {
+        let (channel, heir, bridge) = (channel.to_owned(), String::new(), String::new());
+        Self {
+            recording,
+            channel,
+            heir,
+            bridge,
+            segment: 0,
+            is_paused: false,
+            is_confirmed: false,
+            ended: None,
+        }
+    }
+
+    async fn save(&self, ami: &Ami) -> Result {
+        let state = format!("{}/{}/{}", self.recording, self.segment, self.is_paused);
+        let set = Action::new("Setvar")
+            .with("Channel", &self.channel)
+            .with("Variable", STATE);
+        Ok(ami
+            .send(set.with("Value", if self.ended.is_some() { "" } else { &state }))
+            .await
+            .map(drop)?)
+    }
+
+    async fn next_segment(&mut self, ami: &Ami) -> Result {
+        self.segment += 1;
+        self.save(ami).await?;
+        if !self.is_paused {
+            let spool = ami.variable("", "ASTSPOOLDIR").await?;
+            let file = format!("{spool}/recording/{SPOOL}{}~{}.ulaw", self.recording, self.segment);
+            let start = Action::new("MixMonitor")
+                .with("Channel", &self.channel)
+                .with("File", file);
+            ami.send(start.with("Options", format!("i({MONITOR})"))).await?;
+        }
+        Ok(())
+    }
+
+    async fn pause(&mut self, ami: &Ami) -> Result {
+        if !self.is_paused {
+            // Without the id, the administrator's own MixMonitor could be stopped.
+            let id = ami.variable(&self.channel, MONITOR).await?;
+            ami.send(
+                Action::new("StopMixMonitor")
+                    .with("Channel", &self.channel)
+                    .with("MixMonitorID", id),
+            )
+            .await?;
+            self.is_paused = true;
+        }
+        self.save(ami).await
+    }
+
+    async fn stop(&mut self, ami: &Ami) {
+        self.ended = Some(Instant::now());
+        // The channel may have hung up.
+        let _ = self.pause(ami).await;
+        self.channel.clear();
+    }
+
+    async fn read_heir(&mut self, ami: &Ami) {
+        let peer = ami.variable(&self.channel, "BRIDGEPEER").await.unwrap_or_default();
+        if is_party(&peer) {
+            self.heir = peer;
+        }
+    }
+}
+
+impl Recorder {
+    /// Finds the recordings that run in Asterisk.
+    pub(super) async fn adopt(&self, ami: &Ami, is_in_use: bool) -> Result {
+        let (mut active, mut found) = (self.active.lock().await, Vec::new());
+        *active = None;
+        let statuses = match is_in_use {
+            true => ami.list(Action::new("Status").with("Variables", STATE)).await?,
+            false => Vec::new(),
+        };
+        for status in statuses
+            .iter()
+            .filter(|status| status.all("Variable").any(|state| state.contains('/')))
+        {
+            // A caller's text can pose as a header of the list.
+            let state = ami.variable(status.get("Channel"), STATE).await.unwrap_or_default();
+            if let [name, segment, paused] = Vec::from_iter(state.split('/'))[..]
+                && let Some((recording, segment)) = Recording::parse(name).zip(segment.parse().ok())
+            {
+                let (bridge, is_paused) = (status.get("BridgeID").to_owned(), paused == "true");
+                let mut one = Active {
+                    segment,
+                    bridge,
+                    is_paused,
+                    is_confirmed: true,
+                    ..Active::new(recording, status.get("Channel"))
+                };
+                one.read_heir(ami).await;
+                found.push(one);
+            }
+        }
+        *active = Some(found);
+        Ok(())
+    }
+
+    /// Records a channel, and returns the recording's id. `None` if the channel has a recording already.
+    pub(super) async fn start(
+        &self,
+        services: &Services,
+        ami: &Ami,
+        channel: &str,
+        [kind, subject]: [&str; 2],
+        (policy, rules): &(String, RecordingPolicy),
+    ) -> Result<Option<String>> {
+        let mut guard = self.active.lock().await;
+        let active = guard.as_mut().ok_or("the recordings in progress are not known yet")?;
+        if active.iter().any(|one| one.channel == channel) {
+            return Ok(None);
+        }
+        store::prepare(services, ami).await?;
+        let (read, node) = (async |name| ami.variable(channel, name).await, services.port.here());
+        let call_id = match read("FED_CALL").await? {
+            id if id.is_empty() => format!("{node}-{}", read("CHANNEL(linkedid)").await?),
+            id => id,
+        };
+        let started_ms = (UNIX_EPOCH.elapsed()?.as_millis() as u64).max(self.last_ms.load(Relaxed) + 1);
+        self.last_ms.store(started_ms, Relaxed);
+        // A file name holds 255 bytes.
+        let recording = Recording {
+            started_ms,
+            node,
+            call_id: plain(&call_id, 70),
+            policy: policy.clone(),
+            days: rules.retention_days,
+            kind: kind.to_owned(),
+            subject: plain(subject, 40),
+            number: plain(&read("CALLERID(num)").await?, 20),
+            other_number: plain(&read("CONNECTEDLINE(num)").await?, 20),
+        };
+        let (id, mut one) = (recording.id(), Active::new(recording, channel));
+        one.next_segment(ami).await?;
+        active.push(one);
+        Ok(Some(id))
+    }
+
+    /// Marks a recording as its call's only one. Returns false if it has ended meanwhile.
+    pub(super) async fn confirm(&self, id: &str) -> bool {
+        let mut active = self.active.lock().await;
+        let one = active.iter_mut().flatten().find(|one| one.recording.id() == id);
+        one.is_some_and(|one| {
+            one.is_confirmed = true;
+            one.ended.is_none()
+        })
+    }
+
+    /// Acts on the channel's recordings, and returns the ids of those that continue.
+    pub(super) async fn act(&self, services: &Services, ami: &Ami, channel: &str, act: &Act) -> Vec<String> {
+        let (mut active, mut ids) = (self.active.lock().await, Vec::new());
+        for one in active
+            .iter_mut()
+            .flatten()
+            .filter(|one| one.ended.is_none() && one.channel == channel)
+        {
+            let done = match act {
+                Act::Pause => one.pause(ami).await,
+                Act::Resume if std::mem::take(&mut one.is_paused) => one.next_segment(ami).await,
+                Act::KeepOnly(id) if *id != one.recording.id() => {
+                    one.stop(ami).await;
+                    if !one.is_confirmed {
+                        store::discard(services, &one.recording);
+                    }
+                    continue;
+                }
+                _ => Ok(()),
+            };
+            match done {
+                Ok(()) => ids.push(one.recording.id()),
+                Err(error) => tracing::warn!(channel, %error, "failed to pause or resume a recording"),
+            }
+        }
+        ids
+    }
+
+    /// Notes that a channel has entered a bridge. Returns whether that may have changed the party of a recorded channel.
+    pub(super) async fn entered(&self, channel: &str, bridge: &str) -> bool {
+        let mut active = self.active.lock().await;
+        let own = active.iter_mut().flatten().filter(|one| one.channel == channel);
+        own.for_each(|one| bridge.clone_into(&mut one.bridge));
+        active.iter().flatten().any(|one| one.bridge == bridge)
+    }
+
+    /// Reads the parties of the recorded channels in a bridge, and of those whose bridge is not known.
+    pub(super) async fn read_heirs(&self, ami: &Ami, bridge: &str) {
+        let mut active = self.active.lock().await;
+        for one in active
+            .iter_mut()
+            .flatten()
+            .filter(|one| one.ended.is_none() && (one.bridge == bridge || one.bridge.is_empty()))
+        {
+            one.read_heir(ami).await;
+        }
+    }
+
+    /// Moves the recordings of a channel that has hung up to its party, if that still exists. Returns that channel.
+    pub(super) async fn hung_up(&self, ami: &Ami, channel: &str) -> Option<String> {
+        let (mut active, mut moved) = (self.active.lock().await, None);
+        let all = active.as_mut()?;
+        let index = all
+            .iter()
+            .position(|one| one.ended.is_none() && one.channel == channel)?;
+        let is_taken = all.iter().any(|other| other.channel == all[index].heir);
+        let one = &mut all[index];
+        (one.channel, one.bridge) = (std::mem::take(&mut one.heir), String::new());
+        if !one.channel.is_empty() && !is_taken && one.next_segment(ami).await.is_ok() {
+            moved = Some(one.channel.clone());
+        } else {
+            one.ended = Some(Instant::now());
+            one.channel.clear();
+        }
+        moved
+    }
+
+    /// Stops the recordings that are too long or have no space, and forgets the closed ones. Returns whether there were any.
+    pub(super) async fn tidy(&self, services: &Services, ami: &Ami) -> bool {
+        let mut active = self.active.lock().await;
+        let Some(all) = active.as_mut().filter(|all| !all.is_empty()) else {
+            return false;
+        };
+        let space = store::prepare(services, ami).await.map_err(|why| why.to_string());
+        let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+        for one in all.iter_mut().filter(|one| one.ended.is_none()) {
+            let is_long = now.saturating_sub(Duration::from_millis(one.recording.started_ms)) > LONGEST;
+            if let Some(why) = space
+                .clone()
+                .err()
+                .or(is_long.then(|| "it has lasted four hours".to_owned()))
+            {
+                tracing::warn!(id = one.recording.id(), why, "recording stopped; the call continues");
+                one.stop(ami).await;
+            }
+        }
+        let before = all.len();
+        all.retain(|one| one.ended.is_none_or(|ended| ended.elapsed() < CLOSING));
+        all.len() < before
+    }
+
+    /// Whether Asterisk has closed all files of a recording.
+    pub(super) async fn is_closed(&self, recording: &Recording) -> bool {
+        let active = self.active.lock().await;
+        active
+            .as_ref()
+            .is_some_and(|all| all.iter().all(|one| one.recording != *recording))
+    }
+}

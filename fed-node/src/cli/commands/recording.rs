@@ -1,0 +1,132 @@
+//! `recording list|save|erase`.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::PathBuf;
+
+use clap::{ArgMatches, Command, FromArgMatches, Subcommand};
+use fed_proto::client as pb;
+use serde_json::json;
+
+use super::sql::Rows;
+use crate::base::{Exit, Failure, Outcome};
+use crate::cli::change::{Intent, tell};
+use crate::cli::client::Client;
+use crate::cli::output::{Rendered, print};
+
+const NAME: &str = "recording";
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum RecordingCommand {
+    /// List the latest 100 recordings; the SQL table `recordings` has all
+    #[command(after_help = "Example:\n  fed-node recording list 1001")]
+    List {
+        /// Only those of this number, user, queue, trunk or call id
+        of: Option<String>,
+    },
+    /// Save a recording as a WAV file
+    #[command(after_help = "Example:\n  fed-node recording save 1798450000123-2 call.wav")]
+    Save {
+        /// Id of the recording
+        id: String,
+        /// File to create
+        file: PathBuf,
+    },
+    /// Delete a recording
+    #[command(after_help = "Example:\n  fed-node recording erase 1798450000123-2")]
+    Erase {
+        /// Id of the recording
+        id: String,
+    },
+}
+
+pub(crate) fn command() -> Command {
+    RecordingCommand::augment_subcommands(Command::new(NAME))
+        .about("Recordings of calls")
+        .subcommand_required(true)
+        .arg_required_else_help(true)
+}
+
+/// `None` for any other command.
+pub(crate) fn parse(matches: &ArgMatches) -> Option<RecordingCommand> {
+    RecordingCommand::from_arg_matches(matches.subcommand_matches(NAME)?).ok()
+}
+
+pub(crate) async fn run(client: &Client, command: RecordingCommand, intent: Intent) -> Outcome {
+    let (text, data) = match command {
+        RecordingCommand::List { of } => {
+            let sql = "SELECT id, datetime(started, 'unixepoch') AS started_utc, seconds, kind, subject, number, other_number, node \
+                       FROM recordings WHERE ?1 IN ('', subject, number, other_number, call_id) ORDER BY id DESC LIMIT 100";
+            return Rows::query(client, sql, &[&of.unwrap_or_default()])
+                .await?
+                .print(intent.output);
+        }
+        RecordingCommand::Save { id, file } if intent.dry_run => {
+            return preview(client, intent, &id, format!("file {}", file.display()), "made").await;
+        }
+        RecordingCommand::Erase { id } if intent.dry_run => {
+            return preview(client, intent, &id, format!("recording {id}"), "deleted").await;
+        }
+        RecordingCommand::Save { id, file } => {
+            crate::backup::file::Writing::may_begin(&file)?;
+            let created = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&file);
+            let out = created.map_err(|error| Failure::failed(format!("{}: {error}", file.display())))?;
+            let bytes = download(client, id, out)
+                .await
+                .inspect_err(|_| drop(fs::remove_file(&file)))?;
+            let file = file.display().to_string();
+            (
+                format!("{file}: saved {bytes} bytes"),
+                json!({ "file": file, "bytes": bytes }),
+            )
+        }
+        RecordingCommand::Erase { id } => {
+            intent.confirm(&format!("Delete the recording {id}?"))?;
+            client
+                .recordings
+                .clone()
+                .delete_recording(pb::DeleteRecordingRequest { id: id.clone() })
+                .await?;
+            (format!("recording {id} deleted"), json!({ "id": id }))
+        }
+    };
+    print(intent.output, &Rendered { text, data })
+}
+
+async fn preview(client: &Client, intent: Intent, id: &str, object: String, kind: &str) -> Outcome {
+    if Rows::query(client, "SELECT id FROM recordings WHERE id = ?", &[id])
+        .await?
+        .objects()
+        .is_empty()
+    {
+        return Err(Failure::new(Exit::NotFound, format!("recording {id:?} does not exist")));
+    }
+    tell(
+        intent.output,
+        vec![pb::WouldChange {
+            object,
+            kind: kind.to_owned(),
+            fields: Vec::new(),
+        }],
+    )
+}
+
+async fn download(client: &Client, id: String, mut out: File) -> Outcome<u64> {
+    let mut offset = 0;
+    loop {
+        let request = pb::GetRecordingRequest { id: id.clone(), offset };
+        let part = client
+            .recordings
+            .clone()
+            .get_recording(request)
+            .await
+            .map_err(Failure::of_read)?
+            .into_inner();
+        out.write_all(&part.wav)?;
+        offset += part.wav.len() as u64;
+        if part.next == 0 {
+            return Ok(offset);
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! The tables that are stored beside the call records: the calls of queues, and the audio quality of legs.
+
+use fed_ari::services::{MeasuredLeg, QueueEvent};
+use fed_core::ids::NodeId;
+use fed_core::map::MapView;
+
+use super::store::Entry;
+use crate::service::sql::Column;
+use crate::service::sql::catalog::{NODE, row};
+use crate::service::sql::channel::{self, present};
+
+const STARTED: Column = Column::integer("started", "Seconds since 1970; indexed");
+const ID: Column = Column::integer("id", "Increases with each row at a server");
+const CALL_ID: Column = Column::text("call_id", "As in cdr");
+
+/// Each table's name, help and columns, in the order of `details.sql`.
+pub(super) const TABLES: [(&str, &str, &[Column]); 2] = [
+    (
+        "queue_calls",
+        "One row for each call that has waited in a queue, at the server that hosted it",
+        &[
+            NODE,
+            STARTED,
+            ID,
+            CALL_ID,
+            Column::text("channel_id", "Unique id of the waiting channel"),
+            Column::text("queue", "Id of the queue"),
+            Column::text("caller_number", "Caller ID number"),
+            Column::text("outcome", "answered, abandoned, timeout, full, no members or exit key"),
+            Column::text("agent", "The user who answered"),
+            Column::integer("wait", "Seconds until the outcome, with the greeting"),
+            Column::integer(
+                "talk",
+                "Seconds from the answer to the end of the call, also after a transfer",
+            ),
+        ],
+    ),
+    (
+        "cdr_legs",
+        "The audio quality of each PJSIP leg that lasted six seconds",
+        &[
+            NODE,
+            STARTED,
+            ID,
+            CALL_ID,
+            Column::text("channel", "Its name, as channel or callee_channel in cdr"),
+            Column::text("device", "The federation's device on it"),
+            Column::text("peer", "The server at its other end, if it is a leg between servers"),
+            Column::integer("received", "RTP packets that the server received"),
+            Column::integer("lost", "Packets that it missed"),
+            Column::integer("sent", "Packets that it sent"),
+            Column::integer("sent_lost", "Those that the other end reported missing"),
+            Column::integer("jitter_ms", "The highest jitter of the received audio"),
+            Column::integer("rtt_ms", "The highest round trip, if the other end sends RTCP"),
+        ],
+    ),
+];
+
+/// The events of one wait arrive in any order, and a hangup also follows an answer.
+const QUEUE_CALL: &str = "INSERT INTO queue_calls VALUES (?, NULL, ?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO UPDATE SET \
+    outcome = excluded.outcome, agent = excluded.agent, wait = excluded.wait, talk = coalesce(excluded.talk, talk) \
+    WHERE excluded.outcome = 'answered' OR outcome = 'abandoned'";
+
+pub(super) fn queue_call(here: NodeId, event: QueueEvent) -> Entry {
+    Entry::Detail {
+        insert: QUEUE_CALL,
+        ids: [&event.channel_id, &event.linked_id].map(|id| channel::call_id(here, id)),
+        started: event.started,
+        details: row![
+            event.channel_id,
+            event.queue,
+            present(&event.caller),
+            event.outcome,
+            event.member,
+            event.wait,
+            event.talk
+        ],
+    }
+}
+
+pub(super) fn leg(here: NodeId, view: &MapView<'_>, leg: &MeasuredLeg) -> Entry {
+    let (quality, millis) = (leg.quality, |seconds: f64| (seconds * 1_000.0).ceil() as u64);
+    Entry::Detail {
+        insert: "INSERT INTO cdr_legs VALUES (?, NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+        ids: [&leg.channel_id, &leg.linked_id].map(|id| channel::call_id(here, id)),
+        started: leg.started,
+        details: row![
+            leg.channel.as_str(),
+            channel::device(view, &leg.channel),
+            leg.peer.and_then(|node| Some(view.node(node).ok()??.value.name)),
+            quality.received,
+            quality.lost,
+            quality.sent,
+            quality.sent_lost,
+            millis(quality.jitter_s),
+            Some(millis(quality.rtt_s)).filter(|rtt| *rtt > 0),
+        ],
+    }
+}

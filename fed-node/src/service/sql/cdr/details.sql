@@ -1,0 +1,30 @@
+-- Added to format 1, whose first readers ignore these tables. They are created whenever the store is opened.
+CREATE TABLE IF NOT EXISTS queue_calls (
+    started INTEGER NOT NULL,
+    id INTEGER PRIMARY KEY AUTOINCREMENT,
+    call_id TEXT NOT NULL,
+    channel_id TEXT NOT NULL,
+    queue TEXT NOT NULL,
+    caller_number TEXT,
+    outcome TEXT NOT NULL,
+    agent TEXT,
+    wait INTEGER,
+    talk INTEGER,
+    UNIQUE (started, channel_id, queue)
+);
+CREATE TABLE IF NOT EXISTS cdr_legs (
+    started INTEGER NOT NULL,
+    id INTEGER PRIMARY KEY AUTOINCREMENT,
+    call_id TEXT NOT NULL,
+    channel TEXT,
+    device TEXT,
+    peer TEXT,
+    received INTEGER,
+    lost INTEGER,
+    sent INTEGER,
+    sent_lost INTEGER,
+    jitter_ms INTEGER,
+    rtt_ms INTEGER
+);
+CREATE INDEX IF NOT EXISTS cdr_legs_started ON cdr_legs (started);
+CREATE INDEX IF NOT EXISTS cdr_legs_call_id ON cdr_legs (call_id);
