@@ -31,7 +31,18 @@ impl Tone {
 
     /// A WAV file with ten seconds of it.
     pub fn wav(self) -> Vec<u8> {
-        prompt::wav(self.levels().cycle().take(500 * SAMPLES))
+        self.wav_of(10)
+    }
+
+    /// A WAV file with this many seconds of it.
+    pub fn wav_of(self, seconds: usize) -> Vec<u8> {
+        prompt::wav(self.levels().cycle().take(seconds * 50 * SAMPLES))
+    }
+
+    /// The tones in 20 ms of mu-law.
+    pub fn in_ulaw(frame: &[u8]) -> BTreeSet<Self> {
+        let levels: Vec<i32> = frame.iter().filter_map(|sample| Codec::Ulaw.level(*sample)).collect();
+        (0..HERTZ.len()).map(Self).filter(|tone| tone.is_in(&levels)).collect()
     }
 
     /// 20 ms in a G.711 codec.

@@ -1,22 +1,30 @@
-//! Sounds, hold music, menus, schedules and the short call path, with Asterisk 16 and 22 in both roles.
+//! The features that an office sets up, from sounds and menus to recordings, and the short call path, with
+//! Asterisk 16 and 22 in both roles.
 
+mod blocklists;
 #[allow(dead_code, reason = "lab_trunks uses all of it")]
 #[path = "../lab_trunks/carrier.rs"]
 mod carrier;
 mod extensions;
 mod mailboxes;
 mod menus;
+mod mobiles;
 mod music;
 #[allow(dead_code, reason = "lab_services uses all of it")]
 #[path = "../lab_services/office.rs"]
 mod office;
+mod paging;
 mod parties;
+mod queues;
+mod recordings;
 mod records;
+mod rooms;
 mod schedules;
 mod sounds;
 #[allow(dead_code, reason = "lab_services uses all of it")]
 #[path = "../lab_services/support.rs"]
 mod support;
+mod tables;
 
 use std::process::ExitCode;
 
@@ -32,8 +40,15 @@ const CASES: &[&[Case]] = &[
     music::CASES,
     mailboxes::CASES,
     extensions::CASES,
+    queues::CASES,
+    rooms::CASES,
+    paging::CASES,
+    mobiles::CASES,
+    blocklists::CASES,
+    recordings::CASES,
     support::cases![once no_call_is_left_behind],
     // The cases that kill or isolate a server run last.
+    recordings::DESTRUCTIVE,
     music::DESTRUCTIVE,
     extensions::DESTRUCTIVE,
     sounds::DESTRUCTIVE,
@@ -46,5 +61,9 @@ fn main() -> ExitCode {
 fn start() -> Result<Lab> {
     let mut lab = carrier::start()?;
     lab.set_provisioning(2, Provisioning::Realtime)?;
+    for host in &lab.hosts {
+        std::fs::write(host.asterisk.etc().join("cdr.conf"), "[general]\nenable=yes\n")?;
+        host.asterisk.cli("module reload cdr")?;
+    }
     Ok(lab)
 }

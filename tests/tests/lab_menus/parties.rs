@@ -24,11 +24,26 @@ pub(crate) fn dialogue(call: &Call, steps: &[(&str, &str)]) -> Result<()> {
 
 /// Waits until the phone has sent another 1.5 s of its voice.
 pub(crate) fn speak(call: &Call) -> Result<()> {
-    let enough = call.rtp().sent() + 75;
+    speak_for(call.rtp(), 75)
+}
+
+/// Waits until the phone has sent this many more packets of 20 ms.
+pub(crate) fn speak_for(rtp: &Rtp, packets: u64) -> Result<()> {
+    let enough = rtp.sent() + packets;
     eventually(DEADLINE, || {
-        (call.rtp().sent() >= enough)
-            .then_some(())
-            .context("the phone is silent")
+        (rtp.sent() >= enough).then_some(()).context("the phone is silent")
+    })
+}
+
+/// Waits until the phone hears exactly these tones, and does so again 0.3 s later.
+pub(crate) fn hears_only(rtp: &Rtp, tones: &[usize]) -> Result<()> {
+    let check = || {
+        let heard = Vec::from_iter(rtp.tones().iter().map(|tone| tone.0));
+        ensure!(heard == tones, "heard the tones {heard:?} instead of {tones:?}");
+        Ok(())
+    };
+    eventually(DEADLINE, || {
+        check().and_then(|()| speak_for(rtp, 15)).and_then(|()| check())
     })
 }
 

@@ -28,6 +28,11 @@ impl Party {
     pub(crate) const USERS: [Self; 4] = [Self::Ann, Self::Bob, Self::Cat, Self::Dan];
     pub(crate) const GROUP: [Self; 2] = [Self::Bob, Self::Cat];
     pub(crate) const AGENT: Self = Self::Cat;
+    pub(crate) const PAGED: [Self; 3] = [Self::Bob, Self::Cat, Self::Dan];
+    /// Who can block whom.
+    pub(crate) const BLOCKS: (Self, Self) = (Self::Dan, Self::Bob);
+    /// Those whose calls are recorded, as are those of the trunk and of the first queue.
+    pub(crate) const RECORDED: [Self; 2] = [Self::Ann, Self::Bob];
 
     /// Whose name and number it has.
     pub(crate) fn user(self) -> Self {
@@ -74,22 +79,33 @@ pub(crate) enum Target {
     Pull,
     /// Reaches the outsider, with the callback number of the phone's site.
     Emergency,
+    /// The page group, whose phones answer by themselves.
+    Page,
+    Intercom(Party),
 }
 
 impl Target {
     /// Where the menu's keys lead.
     pub(crate) const KEYS: [(char, Self); 2] = [('1', Self::Person(Party::Bob)), ('2', Self::Queue(0))];
 
+    /// Where the exit key of the queues leads.
+    pub(crate) const EXIT: (char, Self) = ('0', Self::Person(Party::Dan));
+    /// What the second queue shows before a caller's name.
+    pub(crate) const NAME_PREFIX: &'static str = "Q2: ";
+
     fn all() -> impl Iterator<Item = Self> {
         let people = Party::USERS.into_iter().chain([Party::Outsider]).map(Self::Person);
         let pairs = [Self::Queue, Self::Room, Self::Slot].map(|kind| [kind(0), kind(1)]);
-        (people.chain(pairs.concat()).chain(Party::USERS.map(Self::Pickup))).chain([
-            Self::Group,
-            Self::Menu,
-            Self::Park,
-            Self::Pull,
-            Self::Emergency,
-        ])
+        (people.chain(pairs.concat()).chain(Party::USERS.map(Self::Pickup)))
+            .chain(Party::USERS.map(Self::Intercom))
+            .chain([
+                Self::Group,
+                Self::Menu,
+                Self::Park,
+                Self::Pull,
+                Self::Emergency,
+                Self::Page,
+            ])
     }
 }
 
@@ -106,6 +122,8 @@ impl fmt::Display for Target {
             Self::Pickup(party) => write!(f, "the pickup code for {party}"),
             Self::Pull => f.write_str("the pull code"),
             Self::Emergency => f.write_str("the emergency number"),
+            Self::Page => f.write_str("the page group"),
+            Self::Intercom(party) => write!(f, "the intercom code for {party}"),
         }
     }
 }
@@ -167,6 +185,14 @@ pub(crate) enum Verb {
     Forward(Option<Party>),
     /// Ann logs in at the desk, or out.
     Login(bool),
+    /// Dan blocks Bob, or stops.
+    Block(bool),
+    /// Cat's mobile, which is the outsider's phone, rings too, or no longer.
+    Mobile(bool),
+    /// Presses the code that resumes or pauses a recording.
+    Record(bool),
+    /// An administrator removes the party from a room.
+    Removed,
     /// Happens to this server. The action's party is always Ann.
     Suffer(usize, Fault),
 }
@@ -183,7 +209,12 @@ impl Action {
         verbs.extend(Target::all().flat_map(|target| [Call(target), Blind(target)]));
         verbs.extend(Target::KEYS.map(|(key, _)| Press(key)));
         verbs.extend((0..SERVERS).map(Move));
-        verbs.extend([true, false].map(Verb::Login));
+        verbs.extend(
+            [Verb::Login, Verb::Block, Verb::Mobile, Verb::Record]
+                .map(|verb| [true, false].map(verb))
+                .concat(),
+        );
+        verbs.extend([Press(Target::EXIT.0), Verb::Removed]);
         verbs.extend(Party::ALL.map(|party| Forward(Some(party))));
         let of = |party| verbs.iter().map(move |verb| Self(party, *verb));
         let faults = (0..SERVERS).flat_map(|server| Fault::ALL.map(|fault| Self::fault(server, fault)));
@@ -217,6 +248,13 @@ impl fmt::Display for Action {
             Verb::Press(key) => write!(f, "presses {key}"),
             Verb::Move(server) => write!(f, "registers at server {}", server + 1),
             Verb::Forward(Some(to)) => write!(f, "sets the phone to forward to {to}"),
+            Verb::Block(true) => write!(f, "blocks {}", Party::BLOCKS.1),
+            Verb::Block(false) => write!(f, "unblocks {}", Party::BLOCKS.1),
+            Verb::Mobile(true) => f.write_str("gets a mobile"),
+            Verb::Mobile(false) => f.write_str("gives up the mobile"),
+            Verb::Record(true) => f.write_str("resumes the recording"),
+            Verb::Record(false) => f.write_str("pauses the recording"),
+            Verb::Removed => f.write_str("is removed from the room"),
             Verb::Login(true) => f.write_str("logs in"),
             Verb::Login(false) => f.write_str("logs out"),
             Verb::Forward(None) => f.write_str("stops forwarding"),

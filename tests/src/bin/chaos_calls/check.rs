@@ -156,6 +156,10 @@ impl Run<'_> {
     fn take_incoming(&mut self) -> Result<(), Failure> {
         for (party, desk) in &self.desks {
             while let Ok(call) = desk.phone.incoming(Duration::ZERO) {
+                if call.invite.header("Answer-Mode") == Some("Auto") {
+                    call.answer()
+                        .map_err(|why| Failure::new(Promise::Calls, format!("{why:#}")))?;
+                }
                 let mut leg = Leg::Received(call.into());
                 if self.model.is_forwarding(*party) {
                     continue;
@@ -242,15 +246,23 @@ impl Run<'_> {
         let Some(other) = self.model.display(id) else {
             return Ok(());
         };
-        let target = match other.party {
+        let party_shown = if other.is_mobile { Party::AGENT } else { other.party };
+        let target = match party_shown {
             Party::Outsider if other.is_emergency => Target::Emergency,
             party => Target::Person(party),
         };
-        let (number, name) = (self.office.number(target), other.party.display_name());
+        let (number, name) = (self.office.number(target), party_shown.display_name());
         // A provider names only callers.
-        let has_name = other.party != Party::Outsider || other.is_placed;
+        let has_name = party_shown != Party::Outsider || other.is_placed;
         let shown = leg.display();
-        let holds = (shown.as_ref()).is_some_and(|shown| shown.number == number && (!has_name || shown.name == name));
+        // A name keeps its prefix until the display is updated.
+        let needs_prefix = self.office.has_features && matches!(other.state, State::Queued(1, _));
+        let is_named = |shown: &str| match shown.strip_prefix(Target::NAME_PREFIX) {
+            Some(rest) => rest == name,
+            None => shown == name && !needs_prefix,
+        };
+        let holds =
+            (shown.as_ref()).is_some_and(|shown| shown.number == number && (!has_name || is_named(&shown.name)));
         let seen = || format!("{party} sees {shown:?}, but should see {}", other.party);
         expect(holds, Promise::Displays, seen)
     }

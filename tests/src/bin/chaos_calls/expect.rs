@@ -31,7 +31,8 @@ impl Model {
             State::Talking(other) => (vec![other], Some(false)),
             State::Queued(..) | State::Parked(_) => (Vec::new(), Some(true)),
             State::Room(_) => (self.find(|of| of.state == line.state && !of.is_held), Some(false)),
-            State::Menu | State::Mailbox => (Vec::new(), Some(false)),
+            State::Menu | State::Mailbox | State::Paging => (Vec::new(), Some(false)),
+            State::Paged(pager) => (vec![pager], Some(false)),
         };
         let others = voices.iter().filter(|other| **other != id);
         Some(Audio {
@@ -44,7 +45,7 @@ impl Model {
     pub(crate) fn display(&self, id: LineId) -> Option<&Line> {
         match self.lines[&id].state {
             _ if self.lines[&id].party == Party::Outsider => None,
-            State::Ringing(other) | State::Talking(other) => Some(&self.lines[&other]),
+            State::Ringing(other) | State::Talking(other) | State::Paged(other) => Some(&self.lines[&other]),
             _ => None,
         }
     }
@@ -115,6 +116,13 @@ mod tests {
             ),
             ("dan calls queue 1, cat hangs up, cat answers", "dan:cat cat:dan"),
             ("dan calls outsider", "cat:bob bob:cat"),
+            ("ann calls the page group", "cat:bob bob:cat ann: dan:ann"),
+            ("dan calls the intercom code for bob", "cat:bob bob:cat"),
+            ("cat hangs up, dan blocks bob, bob calls dan", ""),
+            (
+                "cat hangs up, cat gets a mobile, dan calls cat, outsider answers",
+                "dan:outsider outsider:dan",
+            ),
         ] {
             assert_eq!(heard(&format!("{talk}, {steps}")), expected, "{steps}");
         }

@@ -8,6 +8,7 @@ mod check;
 mod control;
 mod expect;
 mod faults;
+mod features;
 mod model;
 mod office;
 mod plan;
@@ -112,6 +113,7 @@ fn run(arguments: &Arguments) -> Result<Verdict> {
         is_control: arguments.control.is_some(),
         has_menus: arguments.control.is_some() || office::has_menus(&lab)?,
         has_sites: arguments.control.is_none() && office::has_sites(&lab)?,
+        has_features: arguments.control.is_none() && office::has_features(&lab)?,
         mixes_codecs: arguments.mixed_codecs,
         faults: arguments.faults.into(),
     };

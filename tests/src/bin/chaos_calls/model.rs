@@ -24,6 +24,9 @@ pub(crate) enum State {
     Parked(usize),
     Menu,
     Mailbox,
+    Paging,
+    /// Hears the pager on that line.
+    Paged(LineId),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,6 +42,8 @@ pub(crate) struct Line {
     pub(crate) is_as_dialled: bool,
     /// Whether it is one end of an emergency call.
     pub(crate) is_emergency: bool,
+    /// Whether it is the agent's mobile.
+    pub(crate) is_mobile: bool,
 }
 
 /// An action in terms of one phone's lines.
@@ -46,14 +51,23 @@ pub(crate) struct Line {
 pub(crate) enum Gesture {
     Dial(LineId, Target),
     Answer(LineId),
+    /// Answers the mobile, and presses its key.
+    Accept(LineId),
     End(LineId),
     Hold(LineId, bool),
     Blind(LineId, Target),
-    Attended { held: LineId, active: LineId },
+    Attended {
+        held: LineId,
+        active: LineId,
+    },
     Press(LineId, char),
     Move(usize),
     Forward(Option<Party>),
     Login(bool),
+    Block(bool),
+    Mobile(bool),
+    Record(LineId, bool),
+    Remove(usize),
     Suffer(usize, Fault),
 }
 
@@ -67,10 +81,12 @@ pub(crate) struct Model {
     pub(crate) servers: BTreeMap<Party, usize>,
     /// Whether Ann has logged out of the desk.
     is_desk_free: bool,
+    pub(crate) is_blocking: bool,
+    pub(crate) has_mobile: bool,
     clock: usize,
 }
 
-fn require(condition: bool) -> Option<()> {
+pub(crate) fn require(condition: bool) -> Option<()> {
     condition.then_some(())
 }
 
@@ -130,7 +146,11 @@ impl Model {
             Verb::Answer => {
                 require(active.is_none())?;
                 self.take(ringing?, ringing?)?;
-                Gesture::Answer(ringing?)
+                if self.lines[&ringing?].is_mobile {
+                    Gesture::Accept(ringing?)
+                } else {
+                    Gesture::Answer(ringing?)
+                }
             }
             Verb::Reject => self.reject(ringing?).map(|()| ringing.map(Gesture::End))??,
             Verb::HangUp => {
@@ -168,6 +188,35 @@ impl Model {
                 }
                 Gesture::Attended { held, active }
             }
+            Verb::Press(key) if key == Target::EXIT.0 => {
+                require(matches!(self.lines[&active?].state, State::Queued(..)))?;
+                self.leave_queue(active?)?;
+                Gesture::Press(active?, key)
+            }
+            Verb::Block(is_on) => {
+                require(party == Party::BLOCKS.0 && is_on != std::mem::replace(&mut self.is_blocking, is_on))?;
+                Gesture::Block(is_on)
+            }
+            Verb::Mobile(is_on) => {
+                require(party == Party::AGENT && is_on != std::mem::replace(&mut self.has_mobile, is_on))?;
+                Gesture::Mobile(is_on)
+            }
+            Verb::Record(is_on) => {
+                require(is_internal && matches!(self.lines[&active?].state, State::Talking(_)))?;
+                Gesture::Record(active?, is_on)
+            }
+            Verb::Removed => {
+                let id = self.only(|line| line.party.user() == party.user() && matches!(line.state, State::Room(_)))?;
+                let Line {
+                    state: State::Room(room),
+                    is_as_dialled: true,
+                    ..
+                } = self.lines.remove(&id)?
+                else {
+                    return None;
+                };
+                require(Some(id) == active).map(|()| Gesture::Remove(room))?
+            }
             Verb::Press(key) => {
                 require(self.lines[&active?].state == State::Menu)?;
                 self.route(active?, Target::KEYS.iter().find(|(known, _)| *known == key)?.1)?;
@@ -194,17 +243,17 @@ impl Model {
         })
     }
 
-    fn is_in_use(&self, phone: Party) -> bool {
+    pub(crate) fn is_in_use(&self, phone: Party) -> bool {
         phone != Party::Mobile || !self.is_desk_free
     }
 
     /// Whether it has a free line, and no call that waits for an answer.
-    fn is_free(&self, party: Party) -> bool {
+    pub(crate) fn is_free(&self, party: Party) -> bool {
         let lines = self.find(|line| line.party == party);
         lines.len() < 2 && lines.iter().all(|id| self.lines[id].is_answered)
     }
 
-    fn add(&mut self, party: Party, state: State, is_placed: bool) -> LineId {
+    pub(crate) fn add(&mut self, party: Party, state: State, is_placed: bool) -> LineId {
         self.clock += 1;
         let line = Line {
             party,
@@ -215,19 +264,20 @@ impl Model {
             server: self.server(party),
             is_as_dialled: is_placed,
             is_emergency: false,
+            is_mobile: false,
         };
         self.lines.insert(self.clock, line);
         self.clock
     }
 
-    fn put(&mut self, id: LineId, state: State) {
+    pub(crate) fn put(&mut self, id: LineId, state: State) {
         self.lines.entry(id).and_modify(|line| {
             line.is_answered |= !matches!(state, State::Calling { .. });
             line.state = state;
         });
     }
 
-    fn connect(&mut self, one: LineId, other: LineId) -> Option<()> {
+    pub(crate) fn connect(&mut self, one: LineId, other: LineId) -> Option<()> {
         require(self.lines[&one].party.user() != self.lines[&other].party.user())?;
         self.put(one, State::Talking(other));
         self.put(other, State::Talking(one));
@@ -245,7 +295,7 @@ impl Model {
     }
 
     pub(crate) fn end(&mut self, id: LineId) {
-        let is_linked = |line: &Line| [State::Ringing(id), State::Talking(id)].contains(&line.state);
+        let is_linked = |line: &Line| [State::Ringing(id), State::Talking(id), State::Paged(id)].contains(&line.state);
         self.lines.retain(|other, line| *other != id && !is_linked(line));
     }
 
@@ -279,6 +329,9 @@ impl Model {
         let party = self.lines[&id].party;
         match target {
             Target::Person(callee) if !may_call(party, callee) => self.end(id),
+            Target::Person(callee) if self.blocks(callee, id) => self.end(id),
+            Target::Page => self.page(id)?,
+            Target::Intercom(user) => self.intercom(id, user)?,
             Target::Slot(_) | Target::Pickup(_) | Target::Pull | Target::Emergency if party == Party::Outsider => {
                 return None;
             }
@@ -328,11 +381,12 @@ impl Model {
         }
     }
 
-    fn route(&mut self, id: LineId, target: Target) -> Option<()> {
+    pub(crate) fn route(&mut self, id: LineId, target: Target) -> Option<()> {
         let caller = self.lines[&id].party;
         let state = match target {
             Target::Person(user) => {
                 self.ring(id, &[user])?;
+                self.ring_mobile(id, user)?;
                 let has_mailbox = self.forward_chain(user).any(|user| user == Party::Dan);
                 State::Calling { has_mailbox }
             }
@@ -361,8 +415,9 @@ impl Model {
         for user in users {
             require(
                 self.forward_chain(*user)
-                    .all(|user| user != self.lines[&id].party.user()),
+                    .all(|user| user != self.lines[&id].party.user() && !self.blocks(user, id)),
             )?;
+            require(!self.has_mobile || self.forward_chain(*user).skip(1).all(|user| user != Party::AGENT))?;
             let user = self.forward_chain(*user).find(|user| !self.is_forwarding(*user))?;
             let phones = Party::ALL
                 .into_iter()

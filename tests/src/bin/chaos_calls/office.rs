@@ -30,6 +30,8 @@ pub(crate) struct Office<'a> {
     pub(crate) has_records: bool,
     /// Whether they have sites and hot desking.
     pub(crate) has_sites: bool,
+    /// Whether they have paging, blocklists, mobiles and recording.
+    pub(crate) has_features: bool,
     _provider_network: Namespace,
 }
 
@@ -43,6 +45,7 @@ impl<'a> Office<'a> {
             provider: Phone::new(&network, ip, "provider", "none", Transport::Udp)?,
             has_records: lab.hosts.len() == SERVERS && has_menus(lab)?,
             has_sites: lab.hosts.len() == SERVERS && has_sites(lab)?,
+            has_features: lab.hosts.len() == SERVERS && has_features(lab)?,
             _provider_network: network,
         })
     }
@@ -85,6 +88,8 @@ impl<'a> Office<'a> {
             Target::Queue(index) => internal(11 + index),
             Target::Room(index) => internal(13 + index),
             Target::Menu => internal(15),
+            Target::Page => internal(16),
+            Target::Intercom(user) => format!("*80{}", self.number(Target::Person(user))),
             Target::Slot(index) => internal(21 + index),
             Target::Park => "*70".to_owned(),
             Target::Pickup(user) => format!("**{}", self.number(Target::Person(user))),
@@ -97,6 +102,7 @@ impl<'a> Office<'a> {
     pub(crate) fn short_number(&self, target: Target) -> String {
         match target {
             Target::Pickup(user) => format!("**{}", self.short_number(Target::Person(user))),
+            Target::Intercom(user) => format!("*80{}", self.short_number(Target::Person(user))),
             Target::Person(Party::Outsider) | Target::Park | Target::Pull | Target::Emergency => self.number(target),
             _ => self.number(target)[2..].to_owned(),
         }
@@ -109,11 +115,30 @@ impl<'a> Office<'a> {
 
     /// Logs Ann in at the desk, or out, unless that is so already.
     pub(crate) fn log_in(&self, is_in: bool) -> Result<()> {
-        let (host, desk, ann) = (self.host(0), self.id(Party::Mobile), self.id(Party::Ann));
+        self.keep(
+            "desk-login",
+            Party::Mobile,
+            is_in.then(|| ["--user".to_owned(), self.id(Party::Ann)]),
+        )
+    }
+
+    pub(crate) fn block(&self, is_on: bool) -> Result<()> {
+        let (user, caller) = (Party::BLOCKS.0, self.number(Target::Person(Party::BLOCKS.1)));
+        self.keep("user-blocklist", user, is_on.then(|| ["--caller".to_owned(), caller]))
+    }
+
+    pub(crate) fn give_mobile(&self, is_on: bool) -> Result<()> {
+        let number = self.number(Target::Person(Party::Outsider));
+        self.keep("mobile", Party::AGENT, is_on.then(|| ["--number".to_owned(), number]))
+    }
+
+    /// Adds a party's record with a flag, or removes it without one, unless that is so already.
+    fn keep(&self, kind: &str, party: Party, flag: Option<[String; 2]>) -> Result<()> {
+        let (host, id) = (self.host(0), self.id(party));
         let node = host.node()?;
-        match (is_in, node.try_run(&["desk-login", "show", &desk])?.status.success()) {
-            (true, false) => node.run(&["desk-login", "add", &desk, "--user", &ann]).map(drop),
-            (false, true) => node.run(&["desk-login", "remove", &desk, "--yes"]).map(drop),
+        match (flag, node.try_run(&[kind, "show", &id])?.status.success()) {
+            (Some([flag, value]), false) => node.run(&[kind, "add", &id, &flag, &value]).map(drop),
+            (None, true) => node.run(&[kind, "remove", &id, "--yes"]).map(drop),
             _ => Ok(()),
         }
     }
@@ -192,6 +217,23 @@ impl<'a> Office<'a> {
         run(format!(
             "inbound-route add {office} --did {DID_PREFIX}2{index}XX --to 2{index}XX"
         ))?;
+        if self.has_features {
+            add("page-group", "", Target::Page, members(&Party::PAGED))?;
+            let exit = format!(
+                "--exit-key {} --exit-to {}",
+                Target::EXIT.0,
+                self.number(Target::EXIT.1)
+            );
+            run(format!("queue set {office}a {exit}"))?;
+            run(format!(
+                "queue set {office}b {exit} --name-prefix {}",
+                Target::NAME_PREFIX
+            ))?;
+            let users = String::from_iter(Party::RECORDED.map(|user| format!(" --user {}", self.id(user))));
+            run(format!(
+                "recording-policy add {office} --queue {office}a --trunk {office} {users}"
+            ))?;
+        }
         if self.has_sites {
             let site = |phone| {
                 self.id(if Party::is_at_main_site(phone) {
@@ -245,6 +287,11 @@ pub(crate) fn has_menus(lab: &Lab) -> Result<bool> {
 /// Nor has it these.
 pub(crate) fn has_sites(lab: &Lab) -> Result<bool> {
     Ok(lab.hosts[0].node()?.try_run(&["site", "list"])?.status.success())
+}
+
+/// Nor these.
+pub(crate) fn has_features(lab: &Lab) -> Result<bool> {
+    Ok(lab.hosts[0].node()?.try_run(&["mobile", "list"])?.status.success())
 }
 
 /// Makes a tone the default hold music, and turns call records on. The file is a WAV, as uploaded sounds are; G.711

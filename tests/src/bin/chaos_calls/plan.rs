@@ -55,6 +55,7 @@ pub(crate) struct Scope {
     pub(crate) is_control: bool,
     pub(crate) has_menus: bool,
     pub(crate) has_sites: bool,
+    pub(crate) has_features: bool,
     pub(crate) mixes_codecs: bool,
     /// In each sequence.
     pub(crate) faults: usize,
@@ -63,12 +64,14 @@ pub(crate) struct Scope {
 /// How often a kind of action is chosen, if any of that kind is possible.
 fn weight(verb: Verb) -> u64 {
     match verb {
+        Verb::Press(key) if key == Target::EXIT.0 => 4,
         Verb::Answer | Verb::Attended | Verb::Call(Target::Slot(_)) | Verb::Press(_) => 16,
         Verb::Call(Target::Person(_)) | Verb::Hold | Verb::HangUp => 8,
         Verb::Call(Target::Pickup(_) | Target::Pull)
         | Verb::Blind(Target::Person(_) | Target::Group)
         | Verb::Resume => 5,
-        Verb::Reject | Verb::Blind(Target::Park) | Verb::Call(Target::Queue(_) | Target::Room(_)) => 2,
+        Verb::Reject | Verb::Blind(Target::Park) | Verb::Call(Target::Queue(_) | Target::Room(_)) | Verb::Removed => 2,
+        Verb::Block(_) | Verb::Mobile(_) | Verb::Record(_) => 1,
         Verb::Call(_) | Verb::Blind(_) | Verb::Move(_) | Verb::Forward(_) | Verb::Login(_) => 1,
         Verb::Suffer(..) => 0,
     }
@@ -88,6 +91,12 @@ impl Scope {
             Action(_, Verb::Call(Target::Menu) | Verb::Blind(Target::Menu)) => self.has_menus,
             // The model does not know which emergency calls survive a fault.
             Action(_, Verb::Call(Target::Emergency)) => self.has_sites && self.faults == 0,
+            // Nor which pages and mobiles do.
+            Action(_, Verb::Call(Target::Page | Target::Intercom(_)) | Verb::Mobile(_)) => {
+                self.has_features && self.faults == 0
+            }
+            Action(_, Verb::Block(_) | Verb::Record(_) | Verb::Removed) => self.has_features,
+            Action(_, Verb::Press(key)) if key == Target::EXIT.0 => self.has_features,
             Action(_, Verb::Login(_)) => self.has_sites,
             Action(_, Verb::Move(_) | Verb::Call(Target::Pull) | Verb::Suffer(..))
             | Action(Party::Dan, Verb::Blind(Target::Person(Party::Outsider))) => !self.is_control,
@@ -275,6 +284,7 @@ mod tests {
         is_control: false,
         has_menus: true,
         has_sites: true,
+        has_features: true,
         mixes_codecs: true,
         faults: 2,
     };
@@ -292,10 +302,10 @@ mod tests {
             used.extend(calm.steps.iter().map(|action| kind(action.1)));
         }
         for Action(_, verb) in Action::all() {
-            use Target::{Emergency, Park, Pickup, Pull, Slot};
+            use Target::{Emergency, Intercom, Page, Park, Pickup, Pull, Slot};
             let is_never_possible = matches!(
                 verb,
-                Verb::Call(Park) | Verb::Blind(Slot(_) | Pickup(_) | Pull | Emergency)
+                Verb::Call(Park) | Verb::Blind(Slot(_) | Pickup(_) | Pull | Emergency | Page | Intercom(_))
             );
             assert_eq!(used.contains(&kind(verb)), !is_never_possible, "{verb:?}");
         }

@@ -63,7 +63,11 @@ pub(crate) fn play(
             break;
         }
     }
-    let ended = run.finish(failure.is_none());
+    let mut ended = run.finish(failure.is_none());
+    // A call that is reconnected gets another recording.
+    if failure.is_none() && office.has_features && plan.faults().is_empty() {
+        ended = ended.and_then(|()| run.check_recordings(second));
+    }
     if failure.is_some() || ended.is_err() {
         run.clear()?;
     }
@@ -83,6 +87,10 @@ impl<'a> Run<'a> {
         };
         if office.has_sites {
             office.log_in(true)?;
+        }
+        if office.has_features {
+            office.block(false)?;
+            office.give_mobile(false)?;
         }
         for party in Party::ALL {
             let setup = plan.phones.get(&party).cloned().unwrap_or_default();
@@ -157,6 +165,21 @@ impl<'a> Run<'a> {
                 Leg::Received(call) => call.answer()?,
                 Leg::Placed(_) => bail!("the phone does not ring"),
             },
+            Gesture::Accept(id) => {
+                self.perform(party, Gesture::Answer(id))?;
+                let rtp = self.leg(id)?.rtp();
+                eventually(SETUP, || {
+                    (rtp.heard() > 0).then_some(()).context("the mobile hears no prompt")
+                })?;
+                rtp.press("1")?;
+            }
+            Gesture::Block(is_on) => office.block(is_on)?,
+            Gesture::Mobile(is_on) => office.give_mobile(is_on)?,
+            Gesture::Record(id, is_on) => self.leg(id)?.rtp().press(if is_on { "*32" } else { "*33" })?,
+            Gesture::Remove(room) => {
+                let (room, number) = (office.id(["a", "b"][room]), office.number(Target::Person(party)));
+                office.host(0).node()?.run(&["room", "kick", &room, &number])?;
+            }
             Gesture::End(id) => {
                 self.leg(id)?.end()?;
                 self.remove(id);

@@ -81,6 +81,39 @@ impl Run<'_> {
         })
     }
 
+    /// Checks that every recording since a time has been collected, and that no call has two.
+    pub(crate) fn check_recordings(&self, since: u64) -> Result<(), Failure> {
+        let (office, failed) = (self.office.id(""), |why: anyhow::Error| {
+            Failure::new(Promise::Records, format!("{why:#}"))
+        });
+        within_deadline(Duration::ZERO, || {
+            (0..self.office.servers()).try_for_each(|server| {
+                let (_, spooled) = self
+                    .office
+                    .host(server)
+                    .asterisk
+                    .ari("GET", "/recordings/stored")
+                    .map_err(failed)?;
+                expect(!spooled.contains(&format!("~{office}~")), Promise::NothingLeft, || {
+                    format!("in the spool: {spooled}")
+                })
+            })
+        })?;
+        let query = format!(
+            "SELECT call_id, group_concat(id || ' ' || subject || ' ' || seconds) FROM recordings \
+             WHERE policy = '{office}' AND started > {since} GROUP BY 1 HAVING count(*) > 1"
+        );
+        let reply = self
+            .office
+            .host(0)
+            .node()
+            .and_then(|node| node.json(&["sql", &query]))
+            .map_err(failed)?;
+        expect(reply["rows"][0].is_null(), Promise::Records, || {
+            format!("calls with several recordings: {}", reply["rows"])
+        })
+    }
+
     fn recorded(&self, since: f64) -> Result<Vec<Recorded>> {
         let callers = Party::ALL.map(|party| format!("'{}'", self.office.number(Target::Person(party))));
         let query = format!(
