@@ -80,7 +80,7 @@ fn callers_are_greeted_hear_their_position_and_each_leave_one_row(t: &Roles<'_>)
 
     let sql = format!(
         "SELECT q.caller_number, outcome, agent, wait >= 1 OR outcome = 'abandoned', talk BETWEEN 1 AND 30, dialled \
-         FROM queue_calls q JOIN cdr_calls USING (call_id) WHERE queue = '{name}' ORDER BY q.started, outcome DESC"
+         FROM queue_calls q JOIN cdr_calls USING (call_id) WHERE queue = '{name}' ORDER BY q.caller_number, outcome DESC"
     );
     let expected = json!([
         [ann.number, "answered", agent.id, 1, 1, number],

@@ -19,6 +19,7 @@ use crate::tables::{returns, rows};
 pub(crate) const CASES: &[Case] = cases![
     both a_call_between_recorded_users_has_one_recording_across_transfers,
     both a_trunks_call_stays_one_recording_after_an_attended_transfer,
+    both a_pause_outlasts_an_attended_transfer_into_an_older_call,
     both a_queues_call_is_announced_and_its_agent_can_pause_the_recording,
     both a_user_starts_a_recording_only_if_a_policy_allows_it,
     both the_loss_of_a_leg_is_in_the_records_and_that_between_servers_in_the_metrics,
@@ -156,6 +157,33 @@ fn a_trunks_call_stays_one_recording_after_an_attended_transfer(t: &Roles<'_>) -
         whole == [[0, 2], [1, 2]] && consulted == [[0, 1]],
         "{whole:?} and {consulted:?}"
     );
+    Ok(())
+}
+
+fn a_pause_outlasts_an_attended_transfer_into_an_older_call(t: &Roles<'_>) -> Result<()> {
+    let [ann, bob, cat] = [speaker(t, t.near, 0)?, speaker(t, t.far, 1)?, speaker(t, t.near, 2)?];
+    let (older, newer) = (
+        policy(t, &format!("--user {}", bob.id))?,
+        policy(t, &format!("--user {}", cat.id))?,
+    );
+    let mut first = ann.connect(&bob.number)?;
+    let colleague = bob.incoming()?;
+    converse(&first, &colleague, [0, 1])?;
+    first.hold(true)?;
+    let second = ann.connect(&cat.number)?;
+    let customer = cat.incoming()?;
+    converse(&second, &customer, [0, 2])?;
+    second.rtp().press("*33")?;
+    speak(&second)?;
+    let first = Leg::Placed(first.into());
+    Leg::Placed(second.into()).transfer(&first.replacing_uri()?)?;
+    hears_only(customer.rtp(), &[1])?;
+    speak_for(customer.rtp(), 100)?;
+    customer.hang_up()?;
+    colleague.wait_hang_up(DEADLINE)?;
+
+    let parts = [only_recording(t, &older)?.1, only_recording(t, &newer)?.1];
+    ensure!(parts == [[[0, 1]], [[0, 2]]], "{parts:?}");
     Ok(())
 }
 

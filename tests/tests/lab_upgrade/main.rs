@@ -8,6 +8,7 @@ mod mixed;
 #[allow(dead_code, reason = "lab_services uses all of it")]
 #[path = "../lab_services/office.rs"]
 mod office;
+#[allow(dead_code, reason = "lab_menus uses all of it")]
 #[path = "../lab_menus/parties.rs"]
 mod parties;
 mod services;

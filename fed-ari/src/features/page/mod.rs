@@ -53,7 +53,7 @@ async fn start(cx: &mut Context<'_>) -> Result<Step> {
     call(cx, legs, &free, &format!("b(fed-page-leg^s^1({target}))")).await
 }
 
-/// The argument is `way~kind~id`. Only the caller's own server plays the beep.
+/// The argument is `way~kind~id`. Only the caller's own server plays the caller's beep.
 async fn relay(cx: &mut Context<'_>) -> Result<Step> {
     let free = free_phones(cx).await?;
     call(cx, Vec::new(), &free, "").await
@@ -148,6 +148,14 @@ mod tests {
         let intercom = application(&office, "fed-page/two-way", "user~cat").await;
         assert!(intercom.starts_with("Dial(Local/cat@fed-paged/nm,15,"), "{intercom}");
 
+        office.put("user-blocklist", "cat", r#"{"caller":["1001"]}"#);
+        assert_eq!(
+            office
+                .call(&mut Script::of("ann"), "fed-page/two-way", "user~cat")
+                .await,
+            Step::End(Ending::BUSY)
+        );
+        office.put("user-blocklist", "cat", "{}");
         let busy = (
             Subject::Device(DeviceId::new("cat").expect("an id")),
             "PJSIP/cat-1".to_owned(),

@@ -44,7 +44,7 @@ pub struct MeasuredLeg {
     pub channel_id: String,
     /// Its linked id.
     pub linked_id: String,
-    /// When it was first seen, in seconds since 1970.
+    /// When it was answered, in seconds since 1970.
     pub started: u64,
     /// The node at its other end, if it is a leg between servers.
     pub peer: Option<NodeId>,
@@ -75,10 +75,10 @@ struct Measured {
 
 async fn measure(services: &Services) -> Result {
     let (ami, measured) = (services.connected().await, services.state::<Measured>());
-    let mut events = ami.events(&["Newchannel", "Hangup"]);
+    let mut events = ami.events(&["Newstate", "Hangup"]);
     let mut legs = HashMap::new();
     for channel in ami.list(Action::new("CoreShowChannels")).await? {
-        add(&mut legs, channel.get("Channel"));
+        add(&mut legs, channel.get("Channel"), channel.get("ChannelStateDesc"));
     }
     // A reading waits for the leg's SIP session, which must not delay the actions of calls.
     let reader = services.connected_for_cdr().await;
@@ -89,7 +89,7 @@ async fn measure(services: &Services) -> Result {
             biased;
             event = events.recv() => match event {
                 None => return Ok(()),
-                Some(event) if event.event() == "Newchannel" => add(&mut legs, event.get("Channel")),
+                Some(event) if event.event() == "Newstate" => add(&mut legs, event.get("Channel"), event.get("ChannelStateDesc")),
                 Some(event) => legs.remove(event.get("Channel")).into_iter().for_each(|leg| measured.finish(&event, &leg)),
             },
             now = ticks.tick() => {
@@ -114,8 +114,9 @@ async fn measure(services: &Services) -> Result {
     }
 }
 
-fn add(legs: &mut HashMap<String, Leg>, channel: &str) {
-    if channel.starts_with("PJSIP/") {
+fn add(legs: &mut HashMap<String, Leg>, channel: &str, state: &str) {
+    // Asterisk logs a warning for each reading of a leg without media.
+    if channel.starts_with("PJSIP/") && state == "Up" && !legs.contains_key(channel) {
         let (since, last, total) = (Instant::now(), Sample::default(), Quality::default());
         legs.insert(
             channel.to_owned(),
@@ -228,7 +229,7 @@ mod tests {
         let (office, mut legs) = (Office::new(), HashMap::new());
         let sample = Sample::parse("lp=3;rxcount=250;txjitter=0.004;txcount=9;rlp=0;rtt=0.02").expect("valid");
         for channel in ["PJSIP/fed-node-2-00000001", "PJSIP/ann-00000002"] {
-            add(&mut legs, channel);
+            add(&mut legs, channel, "Up");
             office
                 .services
                 .state::<Measured>()

@@ -35,6 +35,10 @@ pub(super) struct Found {
     pub(super) ids: BTreeSet<String>,
     /// A channel on the way is in no bridge: it is being connected, or talks to an application.
     pub(super) is_open: bool,
+    /// There may be further recordings: in a conference, or at a server that did not answer.
+    pub(super) is_partial: bool,
+    /// One of the recordings is paused.
+    pub(super) is_paused: bool,
 }
 
 impl Found {
@@ -42,6 +46,8 @@ impl Found {
         self.ids.extend(more.ids);
         Self {
             is_open: self.is_open || more.is_open,
+            is_partial: self.is_partial || more.is_partial,
+            is_paused: self.is_paused || more.is_paused,
             ..self
         }
     }
@@ -70,11 +76,12 @@ async fn follow(services: &Services, mut channel: String, mut is_bridge_next: bo
     let (recorder, mut found) = (services.state::<Recorder>(), Found::default());
     let Some(ami) = services.ami() else { return found };
     for _ in 0..MOST_CHANNELS {
-        found.ids.extend(recorder.act(services, &ami, &channel, act).await);
+        recorder.act(services, &ami, &channel, act, &mut found).await;
         channel = if is_bridge_next {
             let peer = ami.variable(&channel, "BRIDGEPEER").await.unwrap_or_default();
             found.is_open = peer.is_empty();
             if !is_party(&peer) {
+                found.is_partial |= !found.is_open;
                 break;
             }
             peer
@@ -83,6 +90,7 @@ async fn follow(services: &Services, mut channel: String, mut is_bridge_next: bo
         } else if let Some((node, hops)) = node_of_channel(&channel).zip(hops.checked_sub(1)) {
             let request = (ami.variable(&channel, CALL_ID).await.unwrap_or_default(), act, hops);
             let beyond = services.peers.request_json(node, SERVICE, &request, PEER_TIMEOUT).await;
+            found.is_partial |= beyond.is_err();
             return found.and(beyond.unwrap_or_default());
         } else {
             break;

@@ -1,6 +1,6 @@
 //! The codes that start and pause a recording. Users press them during the call, or dial them on a second line.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, sync::Arc};
 
 use fed_core::{
     features::recording::RecordingPolicy,
@@ -56,8 +56,8 @@ impl Keypads {
     }
 }
 
-/// Starts, resumes or pauses the recording of a user's call. Returns false if there is none, or the user may not.
-pub(super) async fn request(services: &Services, channel: &str, user: &UserId, act: &Act) -> Result<bool> {
+/// Starts, resumes or pauses the recording of a user's call. Returns whether that can be confirmed.
+pub(super) async fn request(services: &Arc<Services>, channel: &str, user: &UserId, act: &Act) -> Result<bool> {
     let (snapshot, Some(ami)) = (services.port.local(), services.ami()) else {
         return Ok(false);
     };
@@ -67,8 +67,10 @@ pub(super) async fn request(services: &Services, channel: &str, user: &UserId, a
     {
         return Ok(false);
     }
-    if !walk(services, channel, act).await.ids.is_empty() {
-        return Ok(true);
+    let found = walk(services, channel, act).await;
+    if !found.ids.is_empty() {
+        // The user relies on a confirmed pause.
+        return Ok(*act != Act::Pause || !found.is_partial);
     }
     let policy = RecordingPolicy::on_request(&snapshot.view(), user.as_str())?;
     match policy.filter(|_| *act == Act::Resume) {

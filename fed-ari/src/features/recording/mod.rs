@@ -7,7 +7,10 @@ mod name;
 mod recorder;
 mod store;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use fed_core::{
     features::recording::RecordingPolicy,
@@ -22,7 +25,7 @@ use tokio::{
 
 pub use self::name::Recording;
 use self::{
-    call::{Act, walk},
+    call::{Act, Found, walk},
     recorder::Recorder,
 };
 use super::{page::BROADCAST, queue::QUEUED};
@@ -53,6 +56,8 @@ pub(super) const FEATURE: Feature = Feature::new(&[
 /// Asterisk sets `BRIDGEPEER` just after its events, and the caller's server bridges a call after the callee's.
 const POLL: Duration = Duration::from_millis(50);
 const POLLS: usize = 10;
+/// Between two checks whether a call has reached its second party.
+const UNTIL_CONNECTED: Duration = Duration::from_secs(1);
 const EXPIRE_EVERY: Duration = Duration::from_secs(600);
 
 fn has_policy(services: &Services) -> bool {
@@ -94,7 +99,7 @@ async fn follow_calls(services: &Arc<Services>, router: &Router, closed: &Notify
         match event.event() {
             "Hangup" => {
                 keypads.forget(&channel);
-                if let Some(heir) = recorder.hung_up(&ami, &channel).await {
+                if let Some(heir) = recorder.hung_up(services, &ami, &channel).await {
                     tasks.spawn(async move { drop(keep_oldest(&shared, &ami, &heir).await) });
                 }
             }
@@ -107,7 +112,9 @@ async fn follow_calls(services: &Arc<Services>, router: &Router, closed: &Notify
                     keep_oldest(&shared, &ami, event.get("TransfereeChannel")).await;
                 });
             }
-            "DTMFEnd" if event.get("Direction") == "Received" && has_policy(services) => {
+            "DTMFEnd"
+                if event.get("Direction") == "Received" && (has_policy(services) || !recorder.is_idle().await) =>
+            {
                 if let Some(user) = user()
                     && let Some(act) = keypads.press(&services.port.local().view(), &channel, event.get("Digit"))?
                 {
@@ -182,7 +189,7 @@ async fn subject(ami: &Ami, channel: &str, user: Option<UserId>) -> Option<(&'st
 
 /// Records a channel unless its call is recorded already, and plays the announcement. Returns whether it now is.
 async fn begin(
-    services: &Services,
+    services: &Arc<Services>,
     ami: &Ami,
     channel: &str,
     subject: [&str; 2],
@@ -192,21 +199,38 @@ async fn begin(
     let Some(id) = recorder.start(services, ami, channel, subject, policy).await? else {
         return Ok(true);
     };
-    if keep_oldest(services, ami, channel)
-        .await
-        .is_none_or(|oldest| oldest == id)
+    let found = keep_oldest(services, ami, channel).await;
+    if found.ids.first().is_none_or(|oldest| *oldest == id)
         && recorder.confirm(&id).await
         && let Some(sound) = &policy.1.announcement
     {
         let file = services.sound_file(&services.port.local().view(), sound)?;
         // The parties must know, even if this server lacks the audio.
-        play(services, channel, file.as_deref().unwrap_or("conf-now-recording"), "B").await;
+        let file = file.unwrap_or_else(|| "conf-now-recording".to_owned());
+        play(services, channel, &file, "B").await;
+        if found.is_open {
+            tokio::spawn(announce_again(Arc::downgrade(services), channel.to_owned(), id, file));
+        }
     }
     Ok(true)
 }
 
-/// Ends all recordings of a channel's call but the oldest, whose id it returns.
-async fn keep_oldest(services: &Services, ami: &Ami, channel: &str) -> Option<String> {
+/// Repeats the announcement for a party who is connected later, such as the member of a queue at another server.
+async fn announce_again(services: Weak<Services>, channel: String, id: String, file: String) {
+    loop {
+        sleep(UNTIL_CONNECTED).await;
+        let Some(services) = services.upgrade() else { return };
+        let found = walk(&services, &channel, &Act::List).await;
+        match (found.ids.contains(&id), found.is_open) {
+            (false, _) => return,
+            (true, false) => return play(&services, &channel, &file, "B").await,
+            (true, true) => {}
+        }
+    }
+}
+
+/// Ends all recordings of a channel's call but the oldest, which is paused if any was. Returns what it found.
+async fn keep_oldest(services: &Services, ami: &Ami, channel: &str) -> Found {
     let mut found = walk(services, channel, &Act::List).await;
     for _ in 0..POLLS {
         if !found.is_open || found.ids.len() > 1 {
@@ -216,11 +240,13 @@ async fn keep_oldest(services: &Services, ami: &Ami, channel: &str) -> Option<St
         found = walk(services, channel, &Act::List).await;
     }
     services.state::<Recorder>().read_heirs(ami, "").await;
-    let oldest = found.ids.pop_first()?;
-    if !found.ids.is_empty() {
+    if let Some(oldest) = found.ids.first().filter(|_| found.ids.len() > 1) {
+        if found.is_paused {
+            walk(services, channel, &Act::Pause).await;
+        }
         walk(services, channel, &Act::KeepOnly(oldest.clone())).await;
     }
-    Some(oldest)
+    found
 }
 
 /// `mode` is an option of `ChanSpy`.

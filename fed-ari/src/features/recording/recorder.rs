@@ -10,12 +10,12 @@ use fed_core::features::recording::RecordingPolicy;
 use tokio::{sync::Mutex, time::Instant};
 
 use super::{
-    call::{Act, is_party},
+    call::{Act, Found, is_party},
     name::{Recording, plain},
     store::{self, SPOOL},
 };
 use crate::{
-    ami::{Action, Ami},
+    ami::{Action, Ami, AmiError},
     call::Result,
     runtime::Services,
 };
@@ -110,6 +110,14 @@ impl Active {
         self.channel.clear();
     }
 
+    /// Ends it in favour of an older recording of its call.
+    async fn supersede(&mut self, services: &Services, ami: &Ami) {
+        self.stop(ami).await;
+        if !self.is_confirmed {
+            store::discard(services, &self.recording);
+        }
+    }
+
     async fn read_heir(&mut self, ami: &Ami) {
         let peer = ami.variable(&self.channel, "BRIDGEPEER").await.unwrap_or_default();
         if is_party(&peer) {
@@ -132,7 +140,10 @@ impl Recorder {
             .filter(|status| status.all("Variable").any(|state| state.contains('/')))
         {
             // A caller's text can pose as a header of the list.
-            let state = ami.variable(status.get("Channel"), STATE).await.unwrap_or_default();
+            let state = match ami.variable(status.get("Channel"), STATE).await {
+                Err(AmiError::Closed) => return Err(AmiError::Closed.into()),
+                state => state.unwrap_or_default(),
+            };
             if let [name, segment, paused] = Vec::from_iter(state.split('/'))[..]
                 && let Some((recording, segment)) = Recording::parse(name).zip(segment.parse().ok())
             {
@@ -165,6 +176,9 @@ impl Recorder {
         let active = guard.as_mut().ok_or("the recordings in progress are not known yet")?;
         if active.iter().any(|one| one.channel == channel) {
             return Ok(None);
+        }
+        if rules.announcement.is_some() && ami.variable("", "DIALPLAN_EXISTS(fed-recording)").await? != "1" {
+            return Err("the announcement needs the stanzas of `fed-node asterisk-config --write`".into());
         }
         store::prepare(services, ami).await?;
         let (read, node) = (async |name| ami.variable(channel, name).await, services.port.here());
@@ -202,32 +216,37 @@ impl Recorder {
         })
     }
 
-    /// Acts on the channel's recordings, and returns the ids of those that continue.
-    pub(super) async fn act(&self, services: &Services, ami: &Ami, channel: &str, act: &Act) -> Vec<String> {
-        let (mut active, mut ids) = (self.active.lock().await, Vec::new());
-        for one in active
+    /// Acts on the channel's recording, and adds it to `found` if it continues.
+    pub(super) async fn act(&self, services: &Services, ami: &Ami, channel: &str, act: &Act, found: &mut Found) {
+        let mut active = self.active.lock().await;
+        let Some(one) = active
             .iter_mut()
             .flatten()
-            .filter(|one| one.ended.is_none() && one.channel == channel)
-        {
-            let done = match act {
-                Act::Pause => one.pause(ami).await,
-                Act::Resume if std::mem::take(&mut one.is_paused) => one.next_segment(ami).await,
-                Act::KeepOnly(id) if *id != one.recording.id() => {
-                    one.stop(ami).await;
-                    if !one.is_confirmed {
-                        store::discard(services, &one.recording);
-                    }
-                    continue;
-                }
-                _ => Ok(()),
-            };
-            match done {
-                Ok(()) => ids.push(one.recording.id()),
-                Err(error) => tracing::warn!(channel, %error, "failed to pause or resume a recording"),
+            .find(|one| one.ended.is_none() && one.channel == channel)
+        else {
+            return;
+        };
+        let (id, was_paused) = (one.recording.id(), one.is_paused);
+        let done = match act {
+            Act::Pause => one.pause(ami).await,
+            Act::Resume if std::mem::take(&mut one.is_paused) => one.next_segment(ami).await,
+            Act::KeepOnly(kept) if *kept != id => return one.supersede(services, ami).await,
+            _ => Ok(()),
+        };
+        match done {
+            Ok(()) if one.is_paused != was_paused => tracing::info!(id, ?act, "a recording was paused or resumed"),
+            Ok(()) => {}
+            Err(error) => {
+                tracing::warn!(channel, %error, "failed to pause or resume a recording");
+                found.is_partial = true;
             }
         }
-        ids
+        found.is_paused |= one.is_paused;
+        found.ids.insert(id);
+    }
+
+    pub(super) async fn is_idle(&self) -> bool {
+        self.active.lock().await.as_ref().is_none_or(Vec::is_empty)
     }
 
     /// Notes that a channel has entered a bridge. Returns whether that may have changed the party of a recorded channel.
@@ -251,22 +270,37 @@ impl Recorder {
     }
 
     /// Moves the recordings of a channel that has hung up to its party, if that still exists. Returns that channel.
-    pub(super) async fn hung_up(&self, ami: &Ami, channel: &str) -> Option<String> {
-        let (mut active, mut moved) = (self.active.lock().await, None);
+    pub(super) async fn hung_up(&self, services: &Services, ami: &Ami, channel: &str) -> Option<String> {
+        let mut active = self.active.lock().await;
         let all = active.as_mut()?;
-        let index = all
-            .iter()
-            .position(|one| one.ended.is_none() && one.channel == channel)?;
-        let is_taken = all.iter().any(|other| other.channel == all[index].heir);
-        let one = &mut all[index];
+        let mut one = all.swap_remove(
+            all.iter()
+                .position(|one| one.ended.is_none() && one.channel == channel)?,
+        );
         (one.channel, one.bridge) = (std::mem::take(&mut one.heir), String::new());
-        if !one.channel.is_empty() && !is_taken && one.next_segment(ami).await.is_ok() {
-            moved = Some(one.channel.clone());
-        } else {
+        // A channel has one recording: the older, which is paused if either was.
+        if let Some(other) = all
+            .iter_mut()
+            .find(|other| other.ended.is_none() && other.channel == one.channel)
+        {
+            if other.recording.id() > one.recording.id() {
+                one.is_paused |= other.is_paused;
+                other.supersede(services, ami).await;
+            } else {
+                if one.is_paused {
+                    let _ = other.pause(ami).await;
+                }
+                one.channel.clear();
+            }
+        }
+        let continues = !one.channel.is_empty() && one.next_segment(ami).await.is_ok();
+        if !continues {
             one.ended = Some(Instant::now());
             one.channel.clear();
         }
-        moved
+        let heir = continues.then(|| one.channel.clone());
+        all.push(one);
+        heir
     }
 
     /// Stops the recordings that are too long or have no space, and forgets the closed ones. Returns whether there were any.

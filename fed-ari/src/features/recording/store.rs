@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::{Duration, UNIX_EPOCH},
 };
@@ -43,6 +43,7 @@ const DAY_MS: u64 = 86_400_000;
 struct Store {
     /// The free bytes below which nothing is recorded.
     floor: AtomicU64,
+    has_warned: AtomicBool,
     discarded: Mutex<HashSet<String>>,
 }
 
@@ -86,7 +87,19 @@ pub(super) async fn prepare(services: &Services, ami: &Ami) -> Result {
         .await?;
     let floor = services.state::<Store>().floor.load(Relaxed);
     check_space(&folder(services), floor)?;
-    check_space(Path::new(&ami.variable("", "ASTSPOOLDIR").await?), floor)
+    // This account may not be able to enter the spool, and Asterisk may have a file system of its own.
+    let segments = Path::new(&ami.variable("", "ASTSPOOLDIR").await?)
+        .join("recording")
+        .join(SPOOL);
+    match segments.ancestors().take(3).find(|folder| folder.exists()) {
+        Some(folder) => check_space(folder, floor),
+        None => {
+            if !services.state::<Store>().has_warned.swap(true, Relaxed) {
+                tracing::warn!(folder = %segments.display(), "the free space for running recordings cannot be measured");
+            }
+            Ok(())
+        }
+    }
 }
 
 /// Has the segments of a duplicate deleted instead of stored.

@@ -8,7 +8,7 @@ use crate::call::actor::user_of;
 use crate::call::pattern::Pattern;
 use crate::call::service::Service;
 use crate::call::{Call, Decided, Destination, Origin, Planner};
-use crate::ids::UserId;
+use crate::ids::{Number, UserId};
 use crate::kinds::{Access, Field, FieldType, InvalidField, Kind, Owner, RecordCommand, Schema, rules};
 use crate::kv::StoreError;
 use crate::map::MapView;
@@ -111,12 +111,23 @@ fn bare(number: &str) -> &str {
     number.trim_start_matches(['_', '+'])
 }
 
+fn listed<'l>(patterns: &'l [String], number: &str) -> Option<&'l str> {
+    let matches = |text: &&String| Pattern::parse(bare(text)).is_ok_and(|pattern| pattern.matches(bare(number)));
+    patterns.iter().find(matches).map(String::as_str)
+}
+
 /// What in a list blocks the caller.
 fn entry<'l>(patterns: &'l [String], withheld: bool, call: &Call<'_>) -> Option<&'l str> {
-    let number = bare(call.caller.number.as_deref().unwrap_or_default());
-    let matches = |text: &&String| Pattern::parse(bare(text)).is_ok_and(|pattern| pattern.matches(number));
-    let listed = patterns.iter().find(matches).map(String::as_str);
+    let listed = listed(patterns, call.caller.number.as_deref().unwrap_or_default());
     listed.or((withheld && call.withheld).then_some("withheld numbers"))
+}
+
+/// Whether the user blocks one of these numbers.
+pub(crate) fn blocks_any(view: &MapView<'_>, user: &UserId, numbers: &[Number]) -> Result<bool, StoreError> {
+    let list: UserBlocklist = view.record_or_default(user.as_str())?;
+    Ok(numbers
+        .iter()
+        .any(|number| listed(&list.caller, number.as_str()).is_some()))
 }
 
 /// The steps for a caller whom the federation blocks; `None` for any other.

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::LEVEL;
+use super::blocklist::blocks_any;
 use super::class::Feature;
 use super::codes::{self, Code};
 use super::group::{Group, members};
@@ -70,7 +71,8 @@ impl Kind for PageGroup {
     }
 }
 
-/// The phones of a user, ring group or page group, without those of the caller and of users with do-not-disturb.
+/// The phones of a user, ring group or page group, without those of the caller, and of users who have do-not-disturb on
+/// or block the caller.
 ///
 /// # Errors
 /// [`StoreError`] when the store fails.
@@ -80,9 +82,17 @@ pub fn phones(view: &MapView<'_>, [kind, id]: [&str; 2], caller: Option<&UserId>
         Group::NAME => view.record_or_default::<Group>(id)?.member,
         _ => vec![id.to_owned()],
     };
-    let mut phones = Vec::new();
+    let numbers = caller
+        .map(|id| view.user(id))
+        .transpose()?
+        .flatten()
+        .map(|user| user.value.numbers);
+    let (numbers, mut phones) = (numbers.unwrap_or_default(), Vec::new());
     for id in members(view, &entries)? {
-        if Some(&id) != caller && view.user(&id)?.is_some_and(|user| !user.value.do_not_disturb) {
+        if Some(&id) != caller
+            && view.user(&id)?.is_some_and(|user| !user.value.do_not_disturb)
+            && !blocks_any(view, &id, &numbers)?
+        {
             phones.extend(view.phones_of(&id)?);
         }
     }
