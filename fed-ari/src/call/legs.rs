@@ -82,13 +82,14 @@ pub(super) fn leg_variables(
     if is_shared != source.is_shared {
         set.push(("__FED_SHARED".to_owned(), u8::from(is_shared).to_string()));
     }
-    let label = decision
-        .stages()
-        .first()
-        .and_then(|stage| stage.name_prefix.as_deref())
-        .map(label)
-        .unwrap_or_default();
-    if label != caller.label {
+    let prefix = decision.stages().first().and_then(|stage| stage.name_prefix.as_deref());
+    // The channel that calls a member has its queue's label, but would not pass it on.
+    let label = if source.origin == Origin::Queue {
+        caller.label.clone()
+    } else {
+        prefix.map(label).unwrap_or_default()
+    };
+    if !(label.is_empty() && caller.label.is_empty()) {
         set.push((format!("_{LABEL}"), label.clone()));
     }
     let has_direct_media = has_direct_media(&view).unwrap_or(true);

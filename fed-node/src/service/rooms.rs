@@ -111,6 +111,9 @@ impl ApiService {
                 (0, Some(error)) => Err(ServiceError::failed_precondition(format!(
                     "{participant} was not found, but not every node answered: {error}"
                 ))),
+                (0, None) if participant == ALL => {
+                    Err(ServiceError::not_found(format!("room {room} has nobody to {action}")))
+                }
                 (0, None) => Err(ServiceError::not_found(format!(
                     "room {room} has no participant {participant}"
                 ))),

@@ -142,6 +142,11 @@ impl Rtp {
         self.tones.lock().current()
     }
 
+    /// The next sequence number.
+    pub fn sequence(&self) -> u16 {
+        self.sequence.load(Ordering::Relaxed)
+    }
+
     /// Makes the sequence numbers step back, as those of a phone that restarts its stream may.
     pub fn step_back(&self, packets: u16) {
         self.sequence.fetch_sub(packets, Ordering::Relaxed);

@@ -75,5 +75,15 @@ fn a_mobile_takes_the_call_only_with_its_key(t: &Roles<'_>) -> Result<()> {
     call.wait_answer(DEADLINE)?;
     hear_each_other((&ann.phone, call.rtp()), (&bob.phone, desk.rtp()))?;
     asked.wait_hang_up(DEADLINE)?;
+    call.hang_up()?;
+
+    // Both decline, so the user is busy.
+    let mut call = ann.call(&bob.number)?;
+    bob.incoming()?.refuse(486)?;
+    let asked = mobile.incoming(DEADLINE)?;
+    asked.rtp().wait_prompt(OPTIONS, DEADLINE)?;
+    asked.rtp().press("2")?;
+    call.wait_answer(DEADLINE)?;
+    dialogue(&call, &[("vm-isonphone", "")])?;
     call.hang_up()
 }

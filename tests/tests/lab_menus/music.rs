@@ -99,7 +99,23 @@ fn the_default_music_applies_to_everybody_else(lab: &mut Lab) -> Result<()> {
     let cat = t.user("cat", t.far, &plays_jazz)?;
     let result =
         hold_in_turn((&bob, &default), (&ann, &default)).and_then(|()| hold_in_turn((&ann, &default), (&cat, &jazz)));
+    let result = result.and_then(|()| parked_caller_hears(t, &default));
     t.run("music remove default --yes").and(result)
+}
+
+fn parked_caller_hears(t: &Roles<'_>, music: &Music) -> Result<()> {
+    let (ann, bob, slot) = (t.user("ann", t.near, "")?, t.user("bob", t.far, "")?, t.number());
+    t.run(&format!(
+        "parking-lot add lot{slot} --first {slot} --last {slot} --member {}",
+        bob.id
+    ))?;
+    wait_extension(t, &slot)?;
+    let mut call = ann.connect(&bob.number)?;
+    let answered = bob.incoming()?;
+    hear_each_other((&ann.phone, call.rtp()), (&bob.phone, answered.rtp()))?;
+    answered.transfer(&format!("sip:{slot}@{}", t.far.ip))?;
+    call.rtp().wait_prompt(&music.sounds[1], DEADLINE)?;
+    call.hang_up()
 }
 
 fn music_plays_while_fed_node_is_down(lab: &mut Lab) -> Result<()> {

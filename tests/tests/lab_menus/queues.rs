@@ -75,8 +75,11 @@ fn callers_are_greeted_hear_their_position_and_each_leave_one_row(t: &Roles<'_>)
     let mut third = bob.connect(&number)?;
     shows(t.far, &format!("queue show fed-{name}"), "has 1 calls")?;
     third.hang_up()?;
+    answered.transfer(&format!("sip:{}@{}", desk.number, t.third.ip))?;
+    let colleague = takes(&desk, &first, &ann)?;
+    shows_name(&colleague, "Ann")?;
     first.hang_up()?;
-    answered.wait_hang_up(DEADLINE)?;
+    colleague.wait_hang_up(DEADLINE)?;
 
     let sql = format!(
         "SELECT q.caller_number, outcome, agent, wait >= 1 OR outcome = 'abandoned', talk BETWEEN 1 AND 30, dialled \

@@ -20,6 +20,8 @@ pub(crate) const CASES: &[Case] = cases![
     both a_call_between_recorded_users_has_one_recording_across_transfers,
     both a_trunks_call_stays_one_recording_after_an_attended_transfer,
     both a_pause_outlasts_an_attended_transfer_into_an_older_call,
+    both both_parties_stay_in_a_queues_recording_after_its_members_attended_transfer,
+    both a_call_that_a_users_mobile_accepts_is_recorded,
     both a_queues_call_is_announced_and_its_agent_can_pause_the_recording,
     both a_user_starts_a_recording_only_if_a_policy_allows_it,
     both the_loss_of_a_leg_is_in_the_records_and_that_between_servers_in_the_metrics,
@@ -184,6 +186,60 @@ fn a_pause_outlasts_an_attended_transfer_into_an_older_call(t: &Roles<'_>) -> Re
 
     let parts = [only_recording(t, &older)?.1, only_recording(t, &newer)?.1];
     ensure!(parts == [[[0, 1]], [[0, 2]]], "{parts:?}");
+    Ok(())
+}
+
+fn both_parties_stay_in_a_queues_recording_after_its_members_attended_transfer(t: &Roles<'_>) -> Result<()> {
+    let [ann, agent, bob] = [speaker(t, t.far, 0)?, speaker(t, t.near, 1)?, speaker(t, t.near, 2)?];
+    let (queue, number) = add(t, "queue", &format!("--member {} --node {}", agent.id, t.near.name))?;
+    let name = policy(t, &format!("--queue {queue}"))?;
+    let mut call = ann.connect(&number)?;
+    let answered = agent.incoming()?;
+    converse(&call, &answered, [0, 1])?;
+    let consultation = Leg::Placed(agent.connect(&bob.number)?.into());
+    let colleague = bob.incoming()?;
+    hears_only(colleague.rtp(), &[1])?;
+    // Debian's Asterisk 22 drops audio whose numbers are behind those of the previous party.
+    colleague.rtp().step_back(
+        colleague
+            .rtp()
+            .sequence()
+            .wrapping_sub(answered.rtp().sequence())
+            .wrapping_add(10_000),
+    );
+    Leg::Received(answered.into()).transfer(&consultation.replacing_uri()?)?;
+    converse(&call, &colleague, [0, 2])?;
+    call.hang_up()?;
+    let (_, parts) = only_recording(t, &name)?;
+    ensure!(parts == [[0, 1], [0, 2]], "{parts:?}");
+    Ok(())
+}
+
+fn a_call_that_a_users_mobile_accepts_is_recorded(t: &Roles<'_>) -> Result<()> {
+    let (ann, bob, line) = (
+        speaker(t, t.near, 0)?,
+        t.offline_user("bob", "")?,
+        Scripted::new(t, &[t.far], "")?,
+    );
+    line.phone.enable_keypad();
+    line.phone.send_tone(Tone(1));
+    t.run(&format!(
+        "mobile add {} --number {}5550123",
+        bob.id,
+        route(t, &format!("--trunk {}", line.trunk))?
+    ))?;
+    let name = policy(t, &format!("--user {}", bob.id))?;
+    let mut call = ann.call(&bob.number)?;
+    let mobile = line.phone.incoming(DEADLINE)?;
+    eventually(DEADLINE, || {
+        (mobile.rtp().heard() > 0).then_some(()).context("no prompt")
+    })?;
+    mobile.rtp().press("1")?;
+    call.wait_answer(DEADLINE)?;
+    converse(&call, &mobile, [0, 1])?;
+    call.hang_up()?;
+    let (_, parts) = only_recording(t, &name)?;
+    ensure!(parts == [[0, 1]], "{parts:?}");
     Ok(())
 }
 

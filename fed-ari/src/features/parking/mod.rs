@@ -14,6 +14,7 @@ use fed_core::{ids::Number, kinds::ParkingLot, presence::Slot};
 use crate::{
     call::{Context, Ending, Feature, Result, Step, Then, entry, label},
     names::PARKING_LOT,
+    render::music_class,
     runtime::Services,
 };
 
@@ -68,6 +69,14 @@ async fn park(cx: &mut Context<'_>) -> Result<Step> {
         &label(&name_prefix.unwrap_or(format!("Parked {}:", slot.number))),
     )
     .await?;
+    // A leg from another server has no music class.
+    let ([class], music) = (
+        cx.read(["CHANNEL(musicclass)"]).await?,
+        music_class(&cx.map().view(), None)?,
+    );
+    if let Some(music) = music.filter(|_| ["", "default"].contains(&class.as_str())) {
+        cx.set("CHANNEL(musicclass)", &music).await?;
+    }
     // `Park` announces the slot unless the transfer was blind.
     let application = format!("Park({PARKING_LOT},t({})c(fed-park,return,1))", slot.return_after);
     Ok(Step::Execute(application, Then::end(FULL)))

@@ -127,13 +127,13 @@ async fn queue_up(cx: &mut Context<'_>) -> Result<Step> {
         return Ok(Step::enter("fed-queue/left", id));
     }
     cx.set("_FED_WRAP_UP", &queue.wrap_up.to_string()).await?;
-    let mut options = "";
-    if let Some(prefix) = &queue.name_prefix {
-        cx.set(&format!("_{LABEL}"), &label(prefix)).await?;
-        options = "b(fed-leg^label^1)";
-    }
+    cx.set(
+        &format!("_{LABEL}"),
+        &queue.name_prefix.as_deref().map(label).unwrap_or_default(),
+    )
+    .await?;
     cx.argument = id;
-    let application = format!("Queue({PREFIX}{},{options},,,{timeout})", cx.argument);
+    let application = format!("Queue({PREFIX}{},,,,{timeout})", cx.argument);
     Ok(Step::Execute(
         application,
         Then::ask("fed-queue/left", Ending::UNAVAILABLE),
@@ -250,11 +250,9 @@ mod tests {
             &format!("Playback({greeting})"),
         );
         for handler in ["fed-queue/greeted", "fed-hosted/s"] {
-            runs(
-                office.call(&mut script, handler, "q").await,
-                "Queue(fed-q,b(fed-leg^label^1),,,)",
-            );
+            runs(office.call(&mut script, handler, "q").await, "Queue(fed-q,,,,)");
         }
+        assert_eq!(script.get(LABEL), "Q%3A%20");
         let (key, mut script) = (
             format!("DB(fed-queue-calls/{}~KEY)", script.get(QUEUED)),
             script.with("QUEUESTATUS", "KEY"),

@@ -28,6 +28,8 @@ pub(super) enum Act {
     Resume,
     /// Ends all but the recording with this id.
     KeepOnly(String),
+    /// Begins a new segment, unless the current one is younger than this. Stays at one server.
+    Restart(Duration),
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -67,8 +69,13 @@ pub(super) fn serve(services: &Arc<Services>) {
 }
 
 pub(super) async fn walk(services: &Services, channel: &str, act: &Act) -> Found {
-    let one = follow(services, channel.to_owned(), true, act, MOST_SERVERS).await;
-    one.and(follow(services, channel.to_owned(), false, act, MOST_SERVERS).await)
+    let hops = if matches!(act, Act::Restart(_)) {
+        0
+    } else {
+        MOST_SERVERS
+    };
+    let one = follow(services, channel.to_owned(), true, act, hops).await;
+    one.and(follow(services, channel.to_owned(), false, act, hops).await)
 }
 
 /// Goes alternately through a bridge, and to the other end of a channel. Stops at a party or a conference.

@@ -20,7 +20,7 @@ use fed_core::{
 use tokio::{
     sync::Notify,
     task::JoinSet,
-    time::{interval, sleep, timeout},
+    time::{Instant, interval, sleep, timeout},
 };
 
 pub use self::name::Recording;
@@ -144,6 +144,7 @@ async fn pressed(services: Arc<Services>, channel: String, user: UserId, act: Ac
 }
 
 async fn bridged(services: Arc<Services>, ami: Ami, user: Option<UserId>, event: Packet) {
+    let entered = Instant::now();
     let (channel, bridge, recorder) = (
         event.get("Channel"),
         event.get("BridgeUniqueid"),
@@ -170,6 +171,9 @@ async fn bridged(services: Arc<Services>, ami: Ami, user: Option<UserId>, event:
     sleep(POLL).await;
     recorder.entered(channel, bridge).await;
     recorder.read_heirs(&ami, bridge).await;
+    if !recorder.is_idle().await && event.get("BridgeType") == "basic" && event.get("BridgeNumChannels") != "1" {
+        walk(&services, channel, &Act::Restart(entered.elapsed())).await;
+    }
 }
 
 /// The user, queue or trunk that a channel belongs to.
@@ -178,6 +182,9 @@ async fn subject(ami: &Ami, channel: &str, user: Option<UserId>) -> Option<(&'st
     if endpoint.ends_with("@fed-agent") && channel.ends_with(";2") {
         let queued = ami.variable(channel, QUEUED).await.ok()?;
         return Some((Queue::NAME, queued.split_once('~')?.0.to_owned()));
+    }
+    if let Some((user, _)) = endpoint.strip_suffix("@fed-mobile").and_then(|leg| leg.split_once('~')) {
+        return channel.ends_with(";2").then(|| (Owner::User.name(), user.to_owned()));
     }
     let trunk = endpoint
         .strip_prefix("fed-line-")

@@ -7,7 +7,10 @@ use std::{
 };
 
 use fed_core::features::recording::RecordingPolicy;
-use tokio::{sync::Mutex, time::Instant};
+use tokio::{
+    sync::Mutex,
+    time::{Instant, sleep},
+};
 
 use super::{
     call::{Act, Found, is_party},
@@ -27,6 +30,9 @@ const LONGEST: Duration = Duration::from_secs(4 * 3_600);
 /// `MixMonitor` closes its file a moment after the hangup.
 const CLOSING: Duration = Duration::from_secs(1);
 
+/// Asterisk frees the translators of a stopped `MixMonitor` with the next frame.
+const DETACHING: Duration = Duration::from_millis(60);
+
 struct Active {
     recording: Recording,
     /// Empty once the recording has ended.
@@ -35,6 +41,7 @@ struct Active {
     heir: String,
     bridge: String,
     segment: u32,
+    segment_began: Instant,
     is_paused: bool,
     /// Whether it is known to be the call's only recording. Otherwise it may be a duplicate, which is discarded.
     is_confirmed: bool,
@@ -57,6 +64,7 @@ impl Active {
             heir,
             bridge,
             segment: 0,
+            segment_began: Instant::now(),
             is_paused: false,
             is_confirmed: false,
             ended: None,
@@ -75,7 +83,7 @@ impl Active {
     }
 
     async fn next_segment(&mut self, ami: &Ami) -> Result {
-        self.segment += 1;
+        (self.segment, self.segment_began) = (self.segment + 1, Instant::now());
         self.save(ami).await?;
         if !self.is_paused {
             let spool = ami.variable("", "ASTSPOOLDIR").await?;
@@ -101,6 +109,14 @@ impl Active {
             self.is_paused = true;
         }
         self.save(ami).await
+    }
+
+    /// Asterisk 22 can drop a new party's audio in the translator of a running `MixMonitor`; see `docs/asterisk.md`.
+    async fn restart(&mut self, ami: &Ami) -> Result {
+        self.pause(ami).await?;
+        sleep(DETACHING).await;
+        self.is_paused = false;
+        self.next_segment(ami).await
     }
 
     async fn stop(&mut self, ami: &Ami) {
@@ -230,6 +246,9 @@ impl Recorder {
         let done = match act {
             Act::Pause => one.pause(ami).await,
             Act::Resume if std::mem::take(&mut one.is_paused) => one.next_segment(ami).await,
+            Act::Restart(age) if !one.is_paused && one.is_confirmed && one.segment_began.elapsed() > *age => {
+                one.restart(ami).await
+            }
             Act::KeepOnly(kept) if *kept != id => return one.supersede(services, ami).await,
             _ => Ok(()),
         };
