@@ -267,6 +267,11 @@ impl Office {
         script
     }
 
+    /// For a part of a handler.
+    pub(crate) fn context<'a>(&'a self, script: &'a mut Script) -> Context<'a> {
+        Context::new(&self.router, script, Default::default(), Timer::Running).expect("the services run")
+    }
+
     /// Runs handlers as for `FED_SERVICE=<handler>/<argument>/<user>`, up to the first step that leaves this process.
     pub(crate) async fn try_call(&self, script: &mut Script, request: [&str; 3]) -> Result<Step> {
         Context::new(&self.router, script, request.map(str::to_owned), Timer::Running)?

@@ -172,4 +172,28 @@ mod tests {
             .await;
         assert_eq!(step, Step::End(Ending::BUSY));
     }
+
+    #[tokio::test]
+    async fn only_a_device_that_dials_it_reaches_a_page() {
+        let office = Office::new();
+        office.put("page-group", "all", r#"{"number":["850"],"member":["bob"]}"#);
+        office.edit_user("cat", |cat| cat.forwards.always = "850".parse().ok());
+        for (script, dialled, expected) in [
+            (Script::of("ann"), "850", "fed-page/one-way/page-group~all/ann"),
+            (Script::of("stranger"), "850", "fed-announce/barred//"),
+            (Script::of("ann"), "1003", ""),
+            (Script::of("ann").with("FED_ORIGIN", "inbound"), "850", ""),
+            (
+                Script::of("stranger").with("BLINDTRANSFER", "PJSIP/ann-00000002"),
+                "850",
+                "",
+            ),
+        ] {
+            assert_eq!(
+                office.route(script, dialled).await.get("FED_DIAL_1"),
+                expected,
+                "{dialled}"
+            );
+        }
+    }
 }

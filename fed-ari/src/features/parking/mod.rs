@@ -50,6 +50,11 @@ async fn park(cx: &mut Context<'_>) -> Result<Step> {
     let Some(slot) = reserve(cx.services, &slots).await else {
         return Ok(Step::End(FULL));
     };
+    park_in(cx, slot).await
+}
+
+/// Also sets what the dialplan needs to return the call without fed-node.
+async fn park_in(cx: &mut Context<'_>, slot: Slot) -> Result<Step> {
     cx.set("FED_PARK_TIME", &slot.return_after.to_string()).await?;
     cx.set("PARKINGEXTEN", &slot.number.to_string()).await?;
     let holder = cx
@@ -150,6 +155,20 @@ mod tests {
         let office = Office::new();
         let reserved = [(); 3].map(|()| reserve_here(&office.services, &[701, 702]));
         assert_eq!(reserved, [Some(701), Some(702), None]);
+    }
+
+    #[tokio::test]
+    async fn a_parked_call_carries_its_destination_and_its_label() {
+        let (office, mut script) = (Office::new(), Script::of("ann"));
+        office.put("parking-lot", "main", r#"{"first":701,"last":702,"return_to":"1002"}"#);
+        let slot = Slot::named(&office.map.snapshot().view(), "702")
+            .expect("reads")
+            .expect("a slot");
+        park_in(&mut office.context(&mut script), slot).await.expect("parks");
+        assert_eq!(
+            ["FED_PARK_TO", "FED_PARK_LABEL"].map(|name| script.get(name)),
+            ["1002", "Parked%20702%3A%20"]
+        );
     }
 
     #[tokio::test]
