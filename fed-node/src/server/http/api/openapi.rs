@@ -2,6 +2,7 @@
 
 use std::sync::LazyLock;
 
+use fed_core::kinds::{self, Field, FieldType, Schema};
 use prost_reflect::{FieldDescriptor, FileDescriptor, Kind, MessageDescriptor, MethodDescriptor};
 use serde_json::{Map, Value, json};
 
@@ -10,6 +11,7 @@ use super::routes::{self, ANY_RPC, ROUTES, RPCS, Route, Verb};
 use crate::service::auth::rules::{path_of, rule};
 
 const JSON: &str = "application/json";
+const RECORD_PATH: &str = "/v1/records/{kind}/{id}";
 
 pub(super) static DOCUMENT: LazyLock<String> = LazyLock::new(|| format!("{:#}\n", document()));
 
@@ -25,6 +27,9 @@ fn document() -> Value {
         .filter(|rpc| ROUTES.iter().all(|route| route.rpc != rpc.name()))
     {
         paths[ANY_RPC.path.replace("{rpc}", rpc.name())]["post"] = schemas.operation(&ANY_RPC, rpc);
+    }
+    for kind in kinds::all().iter().filter(|kind| !kind.internal) {
+        schemas.add_kind(kind, &mut paths);
     }
     for (name, meaning) in [
         ("healthz", "The node is running."),
@@ -86,6 +91,31 @@ impl Schemas {
         operation
     }
 
+    /// Repeats the routes of one record with the kind's name and its typed body.
+    fn add_kind(&mut self, kind: &Schema, paths: &mut Value) {
+        let words = kind.name.split('-').map(|word| word[..1].to_uppercase() + &word[1..]);
+        let name = String::from_iter(words);
+        let properties = kind
+            .fields
+            .iter()
+            .map(|field| (field.name.to_owned(), kind_field(kind, field)));
+        let (mut body, mut record) = (object(properties.collect()), self.0["Record"].clone());
+        body["description"] = kind.help.into();
+        record["properties"]["body"] = reference("schemas", &format!("{name}Body"));
+        let mut routes = paths[RECORD_PATH].clone();
+        routes["put"]["requestBody"]["content"] = content(JSON, record["properties"]["body"].clone());
+        routes["get"]["responses"]["200"]["content"] = content(JSON, reference("schemas", &format!("{name}Entry")));
+        for (verb, prefix) in [("get", "Get"), ("put", "Put"), ("delete", "Delete")] {
+            routes[verb]["operationId"] = format!("{prefix}{name}Record").into();
+            if let Some(parameters) = routes[verb]["parameters"].as_array_mut() {
+                parameters.retain(|parameter| parameter["name"] != "kind");
+            }
+        }
+        paths[RECORD_PATH.replace("{kind}", kind.name)] = routes;
+        self.0
+            .extend([(format!("{name}Body"), body), (format!("{name}Entry"), record)]);
+    }
+
     fn parameters(&mut self, route: &Route, request: &MessageDescriptor) -> Vec<Value> {
         let segments = route
             .path
@@ -136,7 +166,7 @@ impl Schemas {
             _ if inlined(field.parent_message()) == Some(field.name()) => match field.name() {
                 "body" => json!({"type": "object"}),
                 "rows" => json!({"type": "array", "items": {"type": "array", "items": {}}}),
-                _ => json!({"type": ["array", "object"]}),
+                _ => json!({"oneOf": [{"type": "array", "items": {}}, {"type": "object"}]}),
             },
             _ if field.is_map() => json!({"type": "object"}),
             Kind::Message(message) => self.message(&message),
@@ -157,6 +187,19 @@ impl Schemas {
         };
         described(schema, &field.parent_file(), field.path())
     }
+}
+
+fn kind_field(kind: &Schema, field: &Field) -> Value {
+    let mut schema = match field.ty {
+        FieldType::Integer => json!({"type": "integer", "minimum": 0}),
+        FieldType::Boolean => json!({"type": "boolean"}),
+        FieldType::List => json!({"type": "array", "items": {"type": "string"}}),
+        FieldType::Map => json!({"type": "object", "additionalProperties": {"type": "string"}}),
+        _ if kind.defaults[field.name].is_null() => json!({"type": ["string", "null"]}),
+        _ => json!({"type": "string"}),
+    };
+    schema["description"] = field.help.into();
+    schema
 }
 
 fn object(properties: Value) -> Value {
