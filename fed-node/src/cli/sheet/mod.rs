@@ -21,7 +21,7 @@ const MAX_COLUMNS: usize = 1_000;
 const MAX_CELLS: usize = 20_000_000;
 /// Rows that are searched for the header.
 const HEADER_WITHIN: usize = 50;
-/// Stands for a cell that has no text form.
+/// Stands for a cell that has no text form; the day of a date cell follows it.
 const UNREADABLE: &str = "\0";
 pub(crate) const UNCLOSED: &str = "a value spans several lines: close its quote";
 
@@ -76,11 +76,17 @@ impl Cells {
     /// The text of a cell; `name` is for the error.
     pub(crate) fn get(&self, column: usize, name: &str) -> Result<&str, String> {
         match self.values.get(column).unwrap_or_default() {
-            UNREADABLE => Err(format!(
+            text if text.starts_with(UNREADABLE) => Err(format!(
                 "{name} holds a date, an error or a rounded number: enter it as text"
             )),
             text => Ok(text),
         }
+    }
+
+    /// The day of a date cell of a workbook, as `YYYY-MM-DD`.
+    pub(crate) fn date(&self, column: usize) -> Option<&str> {
+        let date = self.values.get(column)?.strip_prefix(UNREADABLE)?;
+        (!date.is_empty()).then_some(date)
     }
 }
 

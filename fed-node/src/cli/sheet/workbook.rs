@@ -85,6 +85,10 @@ fn rows(book: &mut Xlsx<Cursor<&[u8]>>, name: &str) -> Result<Sheet, Unreadable>
                 all.notes.resize_with(1, || NUMERIC.to_owned());
                 number.to_string()
             }
+            DataRef::DateTime(date) if date.is_datetime() && date.as_f64().fract() == 0.0 => {
+                let (year, month, day, ..) = date.to_ymd_hms_milli();
+                format!("{UNREADABLE}{year:04}-{month:02}-{day:02}")
+            }
             _ => UNREADABLE.to_owned(),
         };
         if line != row.line {

@@ -1,6 +1,6 @@
 //! Records as CSV: an `id` column and one column for each field.
 //!
-//! Text fields are plain, all others are JSON, and an empty cell is the default. A list of one word may be plain too. A
+//! Text fields are plain, all others are JSON, and an empty cell is the default. A list of words may be plain too. A
 //! text that a spreadsheet would evaluate gets a leading apostrophe, which reading removes.
 
 use std::collections::HashSet;
@@ -70,8 +70,12 @@ fn row(schema: &Schema, columns: &[(&str, usize)], cells: &Cells, json: bool) ->
     cells.defect.clone().map_or(Ok(()), Err)?;
     let (mut id, mut body) = (String::new(), Body::new());
     for &(column, at) in columns {
-        let cell = cells.get(at, column)?;
-        if !json && sheet::is_rewritten(cell) {
+        let cell = match cells.date(at).filter(|_| column == "holiday") {
+            Some(date) => date,
+            None => cells.get(at, column)?,
+        };
+        let has_commas = cell.contains(',') && schema.field(column).is_some_and(|field| field.ty == FieldType::List);
+        if !json && !has_commas && sheet::is_rewritten(cell) {
             return Err(format!(
                 "a spreadsheet has rewritten the number in {column}: enter it as text"
             ));
@@ -79,7 +83,9 @@ fn row(schema: &Schema, columns: &[(&str, usize)], cells: &Cells, json: bool) ->
         let cell = if json { cell } else { sheet::unescape(cell) };
         if let Some(field) = schema.field(column) {
             let value = value(field, cell).ok_or_else(|| match field.ty {
-                FieldType::List => format!(r#"{column} is not valid JSON: write one item, or ["a","b"]"#),
+                FieldType::List => {
+                    format!(r#"{column} is not a list: separate its items by blanks, or write ["a","b"]"#)
+                }
                 _ => format!("{column} is not valid JSON"),
             })?;
             body.insert(column.to_owned(), value);
@@ -99,14 +105,20 @@ fn row(schema: &Schema, columns: &[(&str, usize)], cells: &Cells, json: bool) ->
 
 fn value(field: &Field, cell: &str) -> Option<Value> {
     let word = cell.trim();
-    let is_one_item = word != "[]" && !word.contains(|c: char| c.is_whitespace() || "\"',;".contains(c));
+    // A time of day belongs to the word before it.
+    let is_item = |item: &str| !item.contains(['"', '\'', ',', ';']) && (item == word || !is_time(item));
+    let items = Vec::from_iter(word.split_whitespace());
     match field.ty {
         _ if word.is_empty() => Some(Value::Null),
-        FieldType::List if is_one_item => Some(vec![word].into()),
+        FieldType::List if word != "[]" && items.iter().all(|item| is_item(item)) => Some(items.into()),
         FieldType::Text => Some(cell.into()),
         FieldType::Boolean => sheet::flag(word).map(Value::Bool),
         _ => serde_json::from_str(cell).ok(),
     }
+}
+
+fn is_time(word: &str) -> bool {
+    word.split_once(':').is_some_and(|(hour, _)| sheet::is_digits(hour))
 }
 
 #[cfg(test)]
@@ -114,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_list_of_one_item_needs_no_json() {
+    fn a_list_of_words_needs_no_json() {
         let patterns = |cell: &str| {
             let file = format!("id,pattern\nr,{cell}\n");
             let read = read(Schema::of::<fed_core::kinds::OutboundRoute>(), file.as_bytes());
@@ -124,7 +136,8 @@ mod tests {
             assert_eq!(patterns(cell), Some(format!(r#"["{cell}"]"#)));
         }
         assert_eq!(patterns("[]").as_deref(), Some("[]"));
-        assert_eq!(patterns("110 112"), None);
+        assert_eq!(patterns("110 112").as_deref(), Some(r#"["110","112"]"#));
+        assert_eq!((patterns("\"115,116\""), patterns("mon 08:00-12:00")), (None, None));
     }
 
     #[test]
