@@ -22,7 +22,7 @@ pub(super) struct OldStanza {
 
 /// Searches an Asterisk's configuration folder, as far as it is readable.
 pub(super) fn in_folder(folder: &Path, devices: &[pb::Device]) -> Vec<OldStanza> {
-    let files = ["pjsip.conf", WIZARD_FILE, "sip.conf"].into_iter();
+    let files = ["pjsip.conf", WIZARD_FILE, "sip.conf", "users.conf"].into_iter();
     files
         .filter_map(|name| install::parsed(folder, name).ok())
         .flat_map(|file| in_file(&file, devices))
@@ -50,15 +50,36 @@ pub(super) fn in_file(file: &ConfigFile, devices: &[pb::Device]) -> Vec<OldStanz
         let old = match part.0 {
             "endpoint" | "wizard" | "friend" | "peer" | "user" => imported(sip_user(object)),
             "auth" | "aor" => imported(object.name()) || (replaced.contains(&part) && !still_used.contains(&part)),
+            // A section of `users.conf` needs no type.
+            "" => imported(object.name()),
             _ => false,
         };
         stanzas.extend(object.locations().filter(|_| old).map(|(file, line)| OldStanza {
             file: file.to_owned(),
             line,
             section: object.name().to_owned(),
-            kind: kind.clone(),
+            kind: if kind.is_empty() { "user" } else { &kind }.to_owned(),
         }));
     }
     stanzas.sort();
     stanzas
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_section_of_users_conf_is_listed_without_a_type() {
+        let file = ConfigFile::parse("[general]\nhassip=yes\n[610]\nsecret=a\n[612]\nhassip=no\n", |_| {
+            Vec::new()
+        });
+        let device = pb::Device {
+            id: "610".to_owned(),
+            ..pb::Device::default()
+        };
+        let old = in_file(&file, &[device]);
+        let old = Vec::from_iter(old.iter().map(|old| (old.section.as_str(), old.kind.as_str())));
+        assert_eq!(old, [("610", "user")]);
+    }
 }

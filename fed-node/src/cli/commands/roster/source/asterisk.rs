@@ -1,4 +1,5 @@
-//! Finds the phones in `pjsip.conf`, `pjsip_wizard.conf` and `sip.conf`: whatever registers with a password.
+//! Finds the phones in `pjsip.conf`, `pjsip_wizard.conf`, `sip.conf` and `users.conf`: whatever
+//! registers with a password.
 
 use std::collections::{HashMap, HashSet};
 
@@ -6,36 +7,34 @@ use fed_ari::stanzas::{ConfigFile, ConfigObject};
 
 use super::super::check::LineError;
 use super::super::row::Row;
+use super::chan_sip::Peers;
 use super::options::Raw;
 use super::phone::{assign_users, set_caller_id};
 use super::{Format, Origin, Source};
 use crate::cli::sheet::{MAX_ROWS, Unreadable, config, flag, input};
 
 const PROVIDED: &str = "user name numbers device password transport codecs max_contacts mailbox profile auth_name";
-/// Options of `[general]` in `sip.conf` that are defaults for peers.
-const PEER_DEFAULTS: &str = "context disallow allow dtmfmode language directmedia canreinvite subscribecontext \
-    allowtransfer sendrpid trustrpid rtptimeout rtpholdtimeout rtpkeepalive tos_audio tos_video contactdeny \
-    contactpermit contactacl";
 /// Options that become columns, or only describe the file's structure.
 const CONSUMED: &str = "type aor.type auth aors callerid mailboxes mailbox aor.mailboxes aor.max_contacts host secret \
-    md5secret fullname cid_number regexten hint_exten accepts_auth accepts_registrations";
+    md5secret fullname cid_number regexten hint_exten accepts_auth accepts_registrations hassip hasiax hasvoicemail";
 /// Sections that need no type.
 const GENERAL: [&str; 3] = ["general", "global", "authentication"];
 
-enum NoPhone {
+pub(super) enum NoPhone {
     Skipped(&'static str),
     Invalid(String),
 }
 
-const TRUNK: NoPhone = NoPhone::Skipped("not imported, trunks and devices with a fixed address");
-const OPEN: NoPhone = NoPhone::Skipped("not imported, devices without a password");
+pub(super) const TRUNK: NoPhone = NoPhone::Skipped("not imported, trunks and devices with a fixed address");
+pub(super) const OPEN: NoPhone = NoPhone::Skipped("not imported, devices without a password");
 
 /// The credentials of a phone, and its options.
-type Phone = Result<(Row, Raw), NoPhone>;
+pub(super) type Phone = Result<(Row, Raw), NoPhone>;
 
 /// Whether the file has a section with a type, or only general sections.
 pub(super) fn is_for_sip(file: &ConfigFile) -> bool {
-    file.objects().any(|object| !kind(object).is_empty())
+    file.objects()
+        .any(|object| !kind(object).is_empty() || object.option("hassip").is_some())
         || file.objects().all(|object| GENERAL.contains(&object.name()))
 }
 
@@ -49,11 +48,12 @@ pub(super) fn read(source: &mut Source, text: &str, origin: &Origin<'_>) -> Resu
     let recoded =
         origin.encoding.is_some_and(|encoding| encoding != encoding_rs::UTF_8) || source.notes.contains(input::GUESSED);
     let objects = Objects::new(&file);
+    let peers = Peers::new(&file, origin.name, objects.realm);
     for object in file.objects() {
         let phone = match (kind(object).as_str(), origin.format) {
             ("endpoint", None | Some(Format::Pjsip)) => objects.endpoint(object),
             ("wizard", None | Some(Format::Wizard)) => objects.wizard(object),
-            ("friend" | "peer" | "user", None | Some(Format::Sip)) => objects.peer(object),
+            (kind, None | Some(Format::Sip)) if peers.includes(kind, object) => peers.phone(object),
             ("", _) if !GENERAL.contains(&object.name()) => {
                 Err(NoPhone::Skipped("not imported, sections without a type"))
             }
@@ -125,6 +125,12 @@ fn add(source: &mut Source, line: u64, mut row: Row, mut raw: Raw) {
     if let Some((_, extension)) = raw.iter().rfind(|(name, _)| name == "hint_exten" || name == "regexten") {
         row.numbers = extension.split(['@', '&']).next().unwrap_or_default().to_owned();
     }
+    if row.name == "device" {
+        source
+            .notes
+            .add("no name, because `device` is FreePBX's placeholder", &row.device);
+        row.name.clear();
+    }
     raw.retain(|(name, _)| !CONSUMED.split(' ').any(|consumed| consumed == name));
     // Asterisk's default. The federation's context might allow more.
     raw.insert(0, ("context".to_owned(), "default".to_owned()));
@@ -150,7 +156,7 @@ pub(in super::super) fn sip_user(endpoint: ConfigObject<'_>) -> &str {
     }
 }
 
-fn raw(object: ConfigObject<'_>, prefix: &str) -> Raw {
+pub(super) fn raw(object: ConfigObject<'_>, prefix: &str) -> Raw {
     object
         .entries()
         .map(|(name, value)| (format!("{prefix}{name}").to_ascii_lowercase(), value.to_owned()))
@@ -167,7 +173,6 @@ struct Objects<'a> {
     /// Endpoints that are identified by address or that register elsewhere.
     trunks: HashSet<&'a str>,
     realm: &'a str,
-    peer_defaults: Raw,
 }
 
 impl<'a> Objects<'a> {
@@ -176,12 +181,10 @@ impl<'a> Objects<'a> {
             by_kind_and_name: HashMap::new(),
             trunks: HashSet::new(),
             realm: "asterisk",
-            peer_defaults: Raw::new(),
         };
         for object in file.objects() {
             if object.name().eq_ignore_ascii_case("general") {
                 all.realm = set(object, "realm").unwrap_or(all.realm);
-                all.peer_defaults.extend(raw(object, ""));
             }
             all.realm = set(object, "default_realm").unwrap_or(all.realm);
             if set(object, "match").or(set(object, "server_uri")).is_some() {
@@ -191,8 +194,6 @@ impl<'a> Objects<'a> {
                 .entry((kind(object), object.name()))
                 .or_insert(object);
         }
-        all.peer_defaults
-            .retain(|(name, _)| PEER_DEFAULTS.split(' ').any(|default| default == name));
         all
     }
 
@@ -271,25 +272,5 @@ impl<'a> Objects<'a> {
             }
         }
         Ok(row)
-    }
-
-    /// `chan_sip` authenticates a registering peer by its section name, whatever `defaultuser` says.
-    fn peer(&self, peer: ConfigObject<'a>) -> Phone {
-        if !peer
-            .option("host")
-            .is_some_and(|host| host.eq_ignore_ascii_case("dynamic"))
-        {
-            return Err(TRUNK);
-        }
-        let mut row = Row {
-            device: peer.name().to_owned(),
-            realm: self.realm.to_owned(),
-            ..Row::default()
-        };
-        match set(peer, "md5secret") {
-            Some(digest) => row.md5_ha1 = digest.to_owned(),
-            None => row.password = set(peer, "secret").ok_or(OPEN)?.to_owned(),
-        }
-        Ok((row, [self.peer_defaults.clone(), raw(peer, "")].concat()))
     }
 }

@@ -1,6 +1,6 @@
 //! The CSV exports of other phone systems, as mappings to our columns.
 
-use Rule::{Column, Except, First, If, Join, Mailbox, Text};
+use Rule::{Column, Except, First, If, Join, Mailbox, Text, Without};
 use Skip::{Flag, NoneOf};
 
 use super::Format;
@@ -32,6 +32,8 @@ pub(super) enum Rule {
     If(&'static str, &'static Rule),
     /// The column, unless it has one of these values.
     Except(&'static str, &'static str),
+    /// The column, unless it ends like this.
+    Without(&'static str, &'static str),
     /// `column@context`, if both are set.
     Mailbox(&'static str, &'static Rule),
 }
@@ -46,7 +48,7 @@ impl Rule {
     pub(super) fn columns(&self) -> Vec<&'static str> {
         match *self {
             Text(_) => Vec::new(),
-            Column(column) | Except(column, _) => vec![column],
+            Column(column) | Except(column, _) | Without(column, _) => vec![column],
             First(rules) => rules.iter().flat_map(Self::columns).collect(),
             Join(columns, _) => columns.split(' ').collect(),
             If(column, rule) | Mailbox(column, rule) => [vec![column], rule.columns()].concat(),
@@ -58,6 +60,62 @@ const EXTENSION: Rule = Column("extension");
 
 /// In the order of detection.
 pub(super) const MAPPINGS: &[Mapping] = &[
+    Mapping {
+        format: Format::Freepbx,
+        title: "an export of FreePBX's Bulk Extensions",
+        key: "extension",
+        marks: "devinfo_secret",
+        rules: &[
+            ("user", EXTENSION),
+            ("device", EXTENSION),
+            ("numbers", Join("extension sipname", " & ")),
+            ("name", First(&[Column("name"), Column("description")])),
+            ("password", Column("devinfo_secret")),
+            ("ring_timeout_s", Column("ringtimer")),
+            ("mailbox", Without("devinfo_mailbox", "@device")),
+        ],
+        options: "devinfo_disallow devinfo_allow devinfo_deny devinfo_permit devinfo_accountcode devinfo_callgroup \
+            devinfo_pickupgroup devinfo_canreinvite devinfo_context devinfo_dtmfmode",
+        skips: &[
+            ("tech", NoneOf("pjsip sip"), "not SIP"),
+            ("action", NoneOf("add edit"), "neither added nor edited"),
+        ],
+    },
+    Mapping {
+        format: Format::Issabel,
+        title: "an Issabel or Elastix batch",
+        key: "user_extension",
+        marks: "secret tech",
+        rules: &[
+            ("user", Column("user_extension")),
+            ("device", Column("user_extension")),
+            ("numbers", Column("user_extension")),
+            ("name", Column("display_name")),
+            ("password", Column("secret")),
+            (
+                "mailbox",
+                If("voicemail_status", &Mailbox("user_extension", &Text("default"))),
+            ),
+        ],
+        options: "context disallow allow deny permit callgroup pickupgroup",
+        skips: &[("tech", NoneOf("pjsip sip"), "not SIP")],
+    },
+    Mapping {
+        format: Format::Switchvox,
+        title: "a Switchvox export",
+        key: "ext",
+        marks: "phone_password",
+        rules: &[
+            ("user", Column("ext")),
+            ("device", Column("ext")),
+            ("numbers", Column("ext")),
+            ("name", Join("fname lname", " ")),
+            // Its `password` is for the web interface.
+            ("password", Column("phone_password")),
+        ],
+        options: "",
+        skips: &[],
+    },
     Mapping {
         format: Format::Freepbx,
         title: "a FreePBX export",

@@ -1,6 +1,7 @@
 //! Detects the format of a file and converts it to rows of our own columns, which [`super::check`] validates.
 
 pub(super) mod asterisk;
+mod chan_sip;
 mod mappings;
 mod options;
 mod phone;
@@ -38,6 +39,8 @@ pub(crate) enum Format {
     Fusionpbx,
     Wazo,
     Vitalpbx,
+    Issabel,
+    Switchvox,
     Extensions,
 }
 
@@ -134,6 +137,8 @@ impl Source {
                 _ => {}
             }
         }
+        // SIP would need an escape.
+        row.name = row.name.replace('"', "'");
         if row.auth_name == row.device {
             row.auth_name.clear();
         }

@@ -6,7 +6,7 @@ use super::super::check::LineError;
 use super::super::numbers::is_grouped;
 use super::super::row::{COLUMNS, IDENTIFIERS, Row};
 use super::mappings::{MAPPINGS, Mapping, Rule, Skip};
-use super::{Entry, Format, Notes, Source, options};
+use super::{Entry, Format, Notes, Source, chan_sip, options};
 use crate::cli::sheet::input::Content;
 use crate::cli::sheet::{Cells, Sheet, UNCLOSED, Unreadable, flag, is_error, is_rewritten, is_scientific, unescape};
 
@@ -49,10 +49,13 @@ fn detect(sheet: &Sheet, format: Option<Format>) -> Result<Option<&'static Mappi
     let has = |column: &str| sheet.column(column).is_some();
     // FreePBX has a `user` column too.
     let own = has("user") && !has("tech") && !has("secret");
-    let mapping = MAPPINGS.iter().find(|mapping| match format {
-        Some(format) => mapping.format == format,
-        None => !own && has(mapping.key) && mapping.marks.split(' ').any(has),
-    });
+    let fits = |mapping: &&Mapping| has(mapping.key) && mapping.marks.split(' ').any(has);
+    // Of the layouts of one format, the last is the current one.
+    let named = || MAPPINGS.iter().filter(|mapping| Some(mapping.format) == format);
+    let mapping = match format {
+        Some(_) => named().find(fits).or_else(|| named().next_back()),
+        None => MAPPINGS.iter().find(fits).filter(|_| !own),
+    };
     match mapping {
         None => sheet.check_header(&COLUMNS).map(|()| None),
         Some(mapping) if has(mapping.key) => Ok(Some(mapping)),
@@ -145,7 +148,12 @@ impl Table {
             let mut raw = options::Raw::new();
             for &option in &self.options {
                 let value = self.cell(cells, option)?.trim();
-                raw.extend((!value.is_empty()).then(|| (option.to_owned(), value.to_owned())));
+                raw.extend(
+                    (!value.is_empty()).then(|| (option.trim_start_matches("devinfo_").to_owned(), value.to_owned())),
+                );
+            }
+            if self.cell(cells, "tech")?.trim().eq_ignore_ascii_case("sip") {
+                chan_sip::add_default_codecs(&mut raw);
             }
             if !users.insert(row.user.clone()) && row.name.is_empty() {
                 row.keep_only_device();
@@ -190,7 +198,8 @@ impl Table {
         Ok(match *rule {
             Rule::Text(text) => text.to_owned(),
             Rule::Except(column, values) if is_one_of(text(column)?, values) => String::new(),
-            Rule::Column(column) | Rule::Except(column, _) => text(column)?.to_owned(),
+            Rule::Without(column, end) if text(column)?.ends_with(end) => String::new(),
+            Rule::Column(column) | Rule::Except(column, _) | Rule::Without(column, _) => text(column)?.to_owned(),
             Rule::First(rules) => {
                 let mut values = rules.iter().map(|rule| self.value(cells, rule));
                 values

@@ -41,6 +41,37 @@ const FORMATS: &[(&str, &str)] = &[
          user=15 name=B numbers=15 device=15 password=canary ring_timeout_s=20 mailbox=15@default",
     ),
     (
+        "[general]\nallow=g722\n[a]\ntype=friend\nhost=dynamic\nsecret=canary\nallow=h264\ndisallow=gsm\ncallerid=device <31>\n",
+        "user=a numbers=31 device=a password=canary realm=asterisk codecs=ulaw alaw h263 g722 h264 context=default",
+    ),
+    (
+        "[general]\ndtlsenable=yes\n[32]\ntype=friend\nhost=dynamic\nsecret=canary\nencryption=yes\ntransport=ws,wss\navpf=yes\n\
+         [33]\ntype=friend\nhost=dynamic\nsecret=canary\nencryption=yes\n\
+         [34]\ntype=friend\nhost=dynamic\nsecret=canary\nencryption=yes\ndtlsenable=no\n",
+        "user=32 numbers=32 device=32 password=canary realm=asterisk transport=webrtc context=default / \
+         user=33 numbers=33 device=33 password=canary realm=asterisk context=default dtls_auto_generate_cert=yes media_encryption=dtls / \
+         user=34 numbers=34 device=34 password=canary realm=asterisk context=default media_encryption=sdes",
+    ),
+    (
+        "[general]\nhassip=yes\nhost=dynamic\ncallgroup=2\n[35]\nfullname=A\nsecret=canary\nhasvoicemail=yes\n\
+         [36]\ntype=friend\nsecret=canary\nhassip=no\n",
+        "user=35 name=A numbers=35 device=35 password=canary realm=asterisk mailbox=35@default call_group=2 context=default",
+    ),
+    (
+        "action,extension,name,password,tech,devinfo_secret,devinfo_allow,devinfo_mailbox\n\
+         add,37,\"A \"\"B\"\"\",1234,sip,canary,g722,37@device\nadd,38,C,,sip,canary,,38@default\ndel,39,D,,sip,canary,,\n",
+        "user=37 name=A 'B' numbers=37 device=37 password=canary codecs=ulaw alaw gsm h263 g722 / \
+         user=38 name=C numbers=38 device=38 password=canary mailbox=38@default",
+    ),
+    (
+        "Display Name,User Extension,Secret,Voicemail Status,Tech\nA,40,canary,enabled,sip\nB,41,canary,,iax2\n",
+        "user=40 name=A numbers=40 device=40 password=canary mailbox=40@default",
+    ),
+    (
+        "ext,fname,lname,password,phone_password\n42,A,B,web,canary\n",
+        "user=42 name=A B numbers=42 device=42 password=canary",
+    ),
+    (
         "Number,FirstName,LastName,AuthID,AuthPassword,Disabled\n17,A,B,Qx7,canary,0\n18,C,,Qx8,canary,1\n",
         "user=17 name=A B numbers=17 device=17 password=canary auth_name=Qx7",
     ),
