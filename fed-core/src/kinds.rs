@@ -37,11 +37,10 @@ pub(crate) use command::level_of;
 pub use command::{RecordChange, RecordCommand};
 pub use device_options::DeviceOptions;
 pub use domain::Domain;
-pub use field::{Body, Field, FieldType, InvalidField};
+pub use field::{Body, Field, FieldType, Input, InvalidField, Need, SetBy};
 pub use iax2_secret::Iax2Secret;
 pub use profile::Profile;
-pub(crate) use schema::Links;
-pub use schema::Schema;
+pub use schema::{Links, Schema};
 pub use secrets::REDACTED;
 
 pub use crate::features::class::Class;

@@ -45,11 +45,8 @@ impl Check<'_> {
         {
             return Ok(Some(format!("node {name} does not exist")));
         }
-        let (id, others) = (&self.record.id, records_of(self.view, self.record.kind)?);
-        let twin = others
-            .iter()
-            .find(|other| other.id != *id && other.id.eq_ignore_ascii_case(id));
-        Ok(twin.map(|other| format!("it differs only in case from {}, and Asterisk ignores case", other.id)))
+        let twin = self.view.case_twin(self.record)?;
+        Ok(twin.map(|other| format!("it differs only in case from {other}, and Asterisk ignores case")))
     }
 }
 
@@ -94,7 +91,7 @@ impl Schema {
 /// Checks the commands of one request, each against the map as the earlier ones leave it.
 pub struct Checker<'s> {
     overlay: Overlay<'s>,
-    /// The map after the whole request, if it puts several records that may name each other.
+    /// The map after the whole request, if its commands may depend on later ones.
     outcome: Option<Overlay<'s>>,
     revision: Revision,
     /// False if no command needs to be tried out, which spares large imports of users the cost.
@@ -112,8 +109,11 @@ impl<'s> Checker<'s> {
         let mut relays = kinds::all().iter().filter(|schema| is_relay(schema.entry));
         let may_loop = commands.iter().any(|command| loop_start(command).is_some())
             && relays.any(|schema| view.record_count(schema) != Ok(0));
-        let senders = records.iter().filter(|put| !put.links().destinations.is_empty());
-        let outcome = (senders.count() > 0 && commands.len() > 1).then(|| {
+        let sends = records
+            .iter()
+            .any(|put| put.json.is_none() || !put.links().destinations.is_empty());
+        let drops = |command| dropped_numbers(&view, command).is_ok_and(|numbers| !numbers.is_empty());
+        let outcome = (commands.len() > 1 && (sends || commands.iter().any(drops))).then(|| {
             let mut outcome = Overlay::new(store);
             for command in commands {
                 // A failing store fails the checks too.
@@ -154,16 +154,17 @@ impl<'s> Checker<'s> {
                 return Ok(Some(format!("{}: {why}", put.record)));
             }
         }
+        let outcome = self.outcome.as_ref().map(|outcome| MapView::new(outcome));
+        let outcome = outcome.as_ref();
         let why = match (command, &record) {
-            (_, Some(delete)) if delete.json.is_none() => {
-                referrer(&before, &delete.record)?.map(|holder| format!("{}: it is in use by {holder}", delete.record))
-            }
+            (_, Some(delete)) if delete.json.is_none() => referrer(&before, outcome, &delete.record)?
+                .map(|holder| format!("{}: it is in use by {holder}", delete.record)),
             (Command::PutSetting { key, value, .. }, None) => check_setting(key, value.as_str())
                 .err()
                 .map(|why| format!("value of setting {key}: {why}")),
-            (Command::DeleteUser { id, .. }, _) => sender_to(&before, &Owner::User.reference(id.as_str()))?
+            (Command::DeleteUser { id, .. }, _) => sender_to(&before, outcome, &Owner::User.reference(id.as_str()))?
                 .map(|holder| format!("user {id} is in use by {holder}: change its overflow or destination first")),
-            _ => renumbering(&before, command, record.as_ref())?,
+            _ => renumbering(&before, outcome, command, record.as_ref())?,
         };
         if why.is_some() || !self.tries {
             return Ok(why);
@@ -272,7 +273,11 @@ fn loop_start(command: &Command) -> Option<RecordRef> {
 }
 
 /// A user or record that needs `record` in a way that the map does not index.
-fn referrer(view: &MapView<'_>, record: &RecordRef) -> Result<Option<RecordRef>, StoreError> {
+fn referrer(
+    view: &MapView<'_>,
+    outcome: Option<&MapView<'_>>,
+    record: &RecordRef,
+) -> Result<Option<RecordRef>, StoreError> {
     if record.kind == Music::NAME {
         return Music::first_profile(view, &record.id);
     }
@@ -281,7 +286,7 @@ fn referrer(view: &MapView<'_>, record: &RecordRef) -> Result<Option<RecordRef>,
     if !is_target || !view.exists(record)? {
         return Ok(None);
     }
-    if let Some(holder) = sender_to(view, record)? {
+    if let Some(holder) = sender_to(view, outcome, record)? {
         return Ok(Some(holder));
     }
     let mut page = view.users(None, PAGE)?;
@@ -291,8 +296,9 @@ fn referrer(view: &MapView<'_>, record: &RecordRef) -> Result<Option<RecordRef>,
             for to in forwards(user.forwards) {
                 is_referrer |= to.target(view)?.as_ref() == Some(record);
             }
-            if is_referrer {
-                return Ok(Some(Owner::User.reference(user.id.as_str())));
+            let user = Owner::User.reference(user.id.as_str());
+            if is_referrer && outcome.unwrap_or(view).exists(&user)? {
+                return Ok(Some(user));
             }
         }
         page = view.users(Some(&last), PAGE)?;
@@ -301,15 +307,21 @@ fn referrer(view: &MapView<'_>, record: &RecordRef) -> Result<Option<RecordRef>,
 }
 
 /// The first other record that has `target` as a destination.
-fn sender_to(view: &MapView<'_>, target: &RecordRef) -> Result<Option<RecordRef>, StoreError> {
-    sender(view, 0, |record, to| {
+fn sender_to(
+    view: &MapView<'_>,
+    outcome: Option<&MapView<'_>>,
+    target: &RecordRef,
+) -> Result<Option<RecordRef>, StoreError> {
+    sender(view, outcome, 0, |record, to| {
         Ok(record != target && to.target(view)?.as_ref() == Some(target))
     })
 }
 
-/// The first record with a destination that `matches`, among the kinds from this feature level on.
+/// The first record with a destination that `matches`, among the kinds from this feature level on. A destination
+/// that is gone in the `outcome` of the request does not count.
 fn sender(
     view: &MapView<'_>,
+    outcome: Option<&MapView<'_>>,
     level: u32,
     matches: impl Fn(&RecordRef, &Destination) -> Result<bool, StoreError>,
 ) -> Result<Option<RecordRef>, StoreError> {
@@ -326,7 +338,7 @@ fn sender(
     {
         for record in records_of(view, schema.name)? {
             for to in view.links(&record)?.destinations {
-                if matches(&record, &to)? {
+                if matches(&record, &to)? && outcome.unwrap_or(view).links(&record)?.destinations.contains(&to) {
                     return Ok(Some(record));
                 }
             }
@@ -335,10 +347,9 @@ fn sender(
     Ok(None)
 }
 
-/// Refuses to take a number away from a user or record while it is a destination. Earlier releases allowed that for
-/// overflows and inbound routes, so only the newer kinds object.
-fn renumbering(view: &MapView<'_>, command: &Command, record: Option<&RecordCommand>) -> Objection {
-    let (mut dropped, kept) = match (command, record) {
+/// The numbers that the command takes away from a user, or from a record that calls enter.
+fn dropped_numbers(view: &MapView<'_>, command: &Command) -> Result<Vec<Number>, StoreError> {
+    let (mut dropped, kept) = match (command, RecordCommand::of(command)) {
         (Command::PutUser { user, .. }, _) => (
             view.user(&user.id)?.map(|old| old.value.numbers).unwrap_or_default(),
             user.numbers.clone(),
@@ -347,13 +358,29 @@ fn renumbering(view: &MapView<'_>, command: &Command, record: Option<&RecordComm
             Vec::from_iter(view.links(&put.record)?.numbers),
             Vec::from_iter(put.links().numbers),
         ),
-        _ => return Ok(None),
+        _ => return Ok(Vec::new()),
     };
     dropped.retain(|number| !kept.contains(number));
-    for number in dropped {
+    Ok(dropped)
+}
+
+/// Refuses to take a number away from a user or record while it is a destination, unless the same request gives it to
+/// another. Earlier releases allowed that for overflows and inbound routes, so only the newer kinds object.
+fn renumbering(
+    view: &MapView<'_>,
+    outcome: Option<&MapView<'_>>,
+    command: &Command,
+    record: Option<&RecordCommand>,
+) -> Objection {
+    for number in dropped_numbers(view, command)? {
         let named = Destination::Internal(number.to_string());
+        if let Some(outcome) = outcome
+            && named.fault(outcome)?.is_none()
+        {
+            continue;
+        }
         let is_other = |holder: &RecordRef| record.is_none_or(|put| put.record != *holder);
-        if let Some(holder) = sender(view, destination::LEVEL, |holder, to| {
+        if let Some(holder) = sender(view, outcome, destination::LEVEL, |holder, to| {
             Ok(*to == named && is_other(holder))
         })? {
             return Ok(Some(format!(

@@ -6,6 +6,7 @@
 pub(crate) mod actor;
 mod check;
 mod destination;
+mod flow;
 pub(crate) mod hosting;
 pub(crate) mod hours;
 pub(crate) mod loops;
@@ -18,6 +19,7 @@ pub(crate) mod stages;
 pub use actor::Diversions;
 pub use check::{Check, Checker, Objection, RESERVED_NAMES, Warnings};
 pub use destination::Destination;
+pub use flow::Flow;
 pub use hours::{Clock, LocalTime};
 pub use plan::{Action, Plan, Step};
 pub use planner::Entry;

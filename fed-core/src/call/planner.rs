@@ -79,6 +79,15 @@ impl Plan {
     /// # Errors
     /// [`StoreError`] when the store fails.
     pub fn of(view: &MapView<'_>, call: &Call<'_>) -> Result<Self, StoreError> {
+        Self::by(view, call, |planner| planner.start())
+    }
+
+    /// The plan that `decide` builds.
+    pub(super) fn by(
+        view: &MapView<'_>,
+        call: &Call<'_>,
+        decide: impl FnOnce(&mut Planner<'_>) -> Decided,
+    ) -> Result<Self, StoreError> {
         let mut planner = Planner {
             view,
             call,
@@ -89,7 +98,7 @@ impl Plan {
             chain: Vec::new(),
             explanation: Vec::new(),
         };
-        let cause = match planner.start()? {
+        let cause = match decide(&mut planner)? {
             Ok(()) if planner.guesses == 0 && !call.isolated => Cause::NoAnswer,
             Ok(()) => Cause::Offline,
             Err(cause) => {

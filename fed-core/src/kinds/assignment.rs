@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Access, Field, FieldType, InvalidField, Kind, Owner, rules};
+use super::{Access, Field, FieldType, Input, InvalidField, Kind, Owner, rules};
 
 /// A user's assigned server. While it is down, drained or removed, the user's name leads to another one.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,14 +15,17 @@ pub struct Assignment {
 
 impl Kind for Assignment {
     const NAME: &'static str = "assignment";
-    const HELP: &'static str = "Assigned servers of users; see also `user move`";
+    const HELP: &'static str = "Assigned servers of users";
     const ACCESS: Access = rules::OPERATOR;
     const FIELDS: &'static [Field] = &[Field::new(
         "node",
         FieldType::Text,
         7,
         "Name of the node to which the user's DNS name leads",
-    )];
+    )
+    .labelled("Server")
+    .input(Input::Reference(&["node"]))
+    .required()];
     const EXAMPLE: &'static str = r#"{"node":"n1"}"#;
     const OWNER: Option<Owner> = Some(Owner::User);
 

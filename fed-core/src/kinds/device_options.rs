@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Access, Field, FieldType, ID_RULE, InvalidField, Kind, Owner, Profile, RecordRef, is_id};
+use super::{Access, Field, FieldType, ID_RULE, Input, InvalidField, Kind, Owner, Profile, RecordRef, is_id};
 use crate::records::Role;
 
 /// The profile and the authentication name of a device.
@@ -48,13 +48,14 @@ impl Kind for DeviceOptions {
         write: Role::Operator,
     };
     const FIELDS: &'static [Field] = &[
-        Field::new("profile", FieldType::Text, 5, "Profile of the device"),
+        Field::new("profile", FieldType::Text, 5, "Profile of the device").input(Input::Reference(&["profile"])),
         Field::new(
             "auth_name",
             FieldType::Text,
             5,
-            "Authentication name; changes only with the password (`device set`)",
-        ),
+            "Authentication name; changes only with the password",
+        )
+        .labelled("Authentication name"),
     ];
     const EXAMPLE: &'static str = r#"{"auth_name":"0004f2aabbcc","profile":"example"}"#;
     const OWNER: Option<Owner> = Some(Owner::Device);

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Access, Field, FieldType, InvalidField, Kind, rules};
+use super::{Access, Field, FieldType, Input, InvalidField, Kind, rules};
 use crate::records::Role;
 
 /// A domain for which the nodes are the authoritative name servers. The record's id is the domain name.
@@ -50,6 +50,8 @@ impl Domain {
     }
 }
 
+const TRANSPORTS: &[&str] = &["udp", "tcp", "tls"];
+
 impl Kind for Domain {
     const NAME: &'static str = "domain";
     const HELP: &'static str = "DNS domains in which phones find their servers";
@@ -64,22 +66,33 @@ impl Kind for Domain {
             FieldType::Integer,
             7,
             "Seconds for which answers are cached (default 10)",
-        ),
-        Field::new("transport", FieldType::List, 7, "udp (default), tcp or tls, best first"),
-        Field::new("tls_port", FieldType::Integer, 7, "Port of SIP over TLS (default 5061)"),
+        )
+        .labelled("TTL"),
+        Field::new("transport", FieldType::List, 7, "udp (default), tcp or tls, best first")
+            .labelled("Transports")
+            .input(Input::Choice(TRANSPORTS)),
+        Field::new("tls_port", FieldType::Integer, 7, "Port of SIP over TLS (default 5061)")
+            .labelled("TLS port")
+            .advanced(),
         Field::new(
             "dns_port",
             FieldType::Integer,
             7,
             "Port on which nodes answer DNS (default 53)",
-        ),
-        Field::new("exclude", FieldType::List, 7, "Node to which no phone is sent"),
+        )
+        .labelled("DNS port")
+        .advanced(),
+        Field::new("exclude", FieldType::List, 7, "Node to which no phone is sent")
+            .labelled("Excluded servers")
+            .input(Input::Reference(&["node"]))
+            .advanced(),
         Field::new(
             "addresses",
             FieldType::Map,
             7,
             "NODE=IP[,IP] to publish instead of its sip.advertise",
-        ),
+        )
+        .advanced(),
     ];
     const EXAMPLE: &'static str = r#"{"addresses":{"n1":"192.0.2.1,2001:db8::1"},"dns_port":5300,"exclude":["n1"],"tls_port":5063,"transport":["tls","udp"],"ttl":30}"#;
 
@@ -90,9 +103,7 @@ impl Kind for Domain {
         if self.transport.is_empty() {
             return Err(InvalidField::new("transport", "give at least one"));
         }
-        rules::list("transport", &self.transport, 3, |text| {
-            rules::one_of(text, &["udp", "tcp", "tls"])
-        })?;
+        rules::list("transport", &self.transport, 3, |text| rules::one_of(text, TRANSPORTS))?;
         rules::list("exclude", &self.exclude, 250, rules::node_name)?;
         for node in self.addresses.keys() {
             rules::node_name(node).map_err(|why| InvalidField::new(node, why))?;

@@ -1,7 +1,8 @@
-//! Field descriptions, from which flags, tables, diffs and CSV columns are derived.
+//! Field descriptions, from which flags, forms, tables, diffs and CSV columns are derived.
 
 use std::collections::BTreeMap;
 
+use serde::Serialize;
 use serde_json::Value;
 
 /// The fields of a record, by name.
@@ -22,6 +23,13 @@ pub struct Field {
     pub level: u32,
     /// What it means, in one line.
     pub help: &'static str,
+    /// How a form asks for its value, or for each item of a list.
+    pub input: Input,
+    /// How prominent it is in a form.
+    pub need: Need,
+    /// Who changes it besides the administrator.
+    pub set_by: SetBy,
+    label: Option<&'static str>,
     pub(super) secret: Option<SecretRule>,
     pub(super) is_deadline: bool,
 }
@@ -35,6 +43,10 @@ impl Field {
             ty,
             level,
             help,
+            input: Input::Plain,
+            need: Need::Optional,
+            set_by: SetBy::Administrator,
+            label: None,
             secret: None,
             is_deadline: false,
         }
@@ -55,6 +67,67 @@ impl Field {
             secret: Some(rule),
             ..Self::new(name, FieldType::Text, level, help)
         }
+    }
+
+    /// With another [`Input`].
+    #[must_use]
+    pub const fn input(self, input: Input) -> Self {
+        Self { input, ..self }
+    }
+
+    /// With [`Need::Required`].
+    #[must_use]
+    pub const fn required(self) -> Self {
+        Self {
+            need: Need::Required,
+            ..self
+        }
+    }
+
+    /// With [`Need::Advanced`].
+    #[must_use]
+    pub const fn advanced(self) -> Self {
+        Self {
+            need: Need::Advanced,
+            ..self
+        }
+    }
+
+    /// With another [`SetBy`].
+    #[must_use]
+    pub const fn set_by(self, set_by: SetBy) -> Self {
+        Self { set_by, ..self }
+    }
+
+    /// With a label other than its name.
+    #[must_use]
+    pub const fn labelled(self, label: &'static str) -> Self {
+        Self {
+            label: Some(label),
+            ..self
+        }
+    }
+
+    /// Its name in a form.
+    #[must_use]
+    pub fn label(&self) -> String {
+        let words = || self.name[..1].to_uppercase() + &self.name[1..].replace('_', " ");
+        self.label.map_or_else(words, str::to_owned)
+    }
+
+    /// Whether it holds the time at which something ends, which a client may give as a duration.
+    #[must_use]
+    pub fn is_deadline(&self) -> bool {
+        self.is_deadline
+    }
+
+    /// Its texts in `body`: the items of a list, or the one value of a text field.
+    pub fn texts<'b>(&self, body: &'b Body) -> impl Iterator<Item = &'b str> + use<'b> {
+        let values = body.get(self.name).map(|value| match value {
+            Value::Array(items) => items.as_slice(),
+            value => std::slice::from_ref(value),
+        });
+        values.into_iter().flatten().filter_map(Value::as_str)
     }
 
     /// Whether it is sealed and redacted.
@@ -80,6 +153,58 @@ fn text(value: &Value) -> String {
         Value::Array(items) => items.iter().map(text).collect::<Vec<_>>().join(" "),
         other => other.to_string(),
     }
+}
+
+/// What a text in a field stands for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(tag = "name", content = "of", rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Input {
+    /// Nothing that could be picked from a list.
+    Plain,
+    /// One of these words.
+    Choice(&'static [&'static str]),
+    /// The id of an object of the first kind, or `KIND:ID` for the others. `user`, `device` and `node` count as kinds.
+    Reference(&'static [&'static str]),
+    /// A [`Destination`](crate::call::Destination).
+    Destination,
+    /// A number as a phone would dial it.
+    Dialled,
+    /// `KEY=DESTINATION`.
+    Key,
+    /// An IANA time zone.
+    TimeZone,
+    /// Days and times, such as `mon-fri/09:00-17:00`.
+    Hours,
+    /// A date, with or without its year.
+    Day,
+    /// The id of uploaded audio.
+    Audio,
+}
+
+/// How prominent a field is in a form.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Need {
+    /// A record is invalid without it.
+    Required,
+    /// Shown.
+    Optional,
+    /// Shown on request.
+    Advanced,
+}
+
+/// Who changes a field. A configuration file that omits it resets it only if that is the administrator alone.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum SetBy {
+    /// Nobody else.
+    Administrator,
+    /// A node fills it in, and it is configuration from then on.
+    Node,
+    /// It changes in daily use, such as a forward that a user sets from a phone.
+    Use,
 }
 
 /// The JSON type of a field.

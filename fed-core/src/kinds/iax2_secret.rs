@@ -25,7 +25,7 @@ impl fmt::Debug for Iax2Secret {
 
 impl Kind for Iax2Secret {
     const NAME: &'static str = "iax2-secret";
-    const HELP: &'static str = "Passwords of IAX2 devices, as `device add` and `device set` store them";
+    const HELP: &'static str = "Passwords of IAX2 devices";
     const ACCESS: Access = Access {
         read: Role::Reader,
         write: Role::Operator,

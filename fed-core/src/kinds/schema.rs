@@ -1,6 +1,6 @@
 //! A kind without its Rust type, for code that handles every kind.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::field::suggestion;
 use super::{Access, Body, Field, ID_RULE, InvalidField, Kind, Owner, RecordRef, is_id};
@@ -42,14 +42,18 @@ pub struct Schema {
     links: fn(&str) -> Option<Links>,
 }
 
-/// What the applier indexes for a record.
-#[derive(Default)]
-pub(crate) struct Links {
-    pub(crate) references: BTreeSet<RecordRef>,
-    pub(crate) numbers: BTreeSet<Number>,
-    pub(crate) keys: BTreeSet<String>,
-    /// Not indexed: records may name each other in any order.
-    pub(crate) destinations: Vec<Destination>,
+/// How a record is connected to others.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Links {
+    /// [`Kind::references`], and what its destinations keep from being deleted.
+    pub references: BTreeSet<RecordRef>,
+    /// [`Kind::numbers`].
+    pub numbers: BTreeSet<Number>,
+    /// [`Kind::keys`].
+    pub keys: BTreeSet<String>,
+    /// [`Kind::destinations`]. They are not indexed: records may name each other in any order.
+    pub destinations: Vec<Destination>,
     pub(crate) level: u32,
 }
 
@@ -141,8 +145,14 @@ impl Schema {
     /// The numbers that a record with this body holds, and that no user or device can have.
     #[must_use]
     pub fn numbers(&self, body: &Body) -> Vec<String> {
-        let links = self.links(&to_json(body)).unwrap_or_default();
-        links.numbers.into_iter().map(String::from).collect()
+        self.links_of(body).numbers.into_iter().map(String::from).collect()
+    }
+
+    /// The links of a record with this body; none if it has a field of the wrong type.
+    #[must_use]
+    pub fn links_of(&self, body: &Body) -> Links {
+        let set: BTreeMap<_, _> = body.iter().filter(|(_, value)| !value.is_null()).collect();
+        self.links(&to_json(&set)).unwrap_or_default()
     }
 
     /// `None` if `json` is not a record of this kind.

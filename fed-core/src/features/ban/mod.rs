@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::site::{LEVEL, description};
 use crate::call::{Check, Objection};
 use crate::kinds::FieldType::{Boolean, Integer, List, Text};
-use crate::kinds::{Access, Field, InvalidField, Kind, Provider, deadline, rules};
+use crate::kinds::{Access, Field, InvalidField, Kind, Provider, SetBy, deadline, rules};
 
 /// A ban. The record's id is an IPv4 address, or an IPv6 /64 with hyphens for its colons.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,8 +63,8 @@ impl Kind for Ban {
     const HELP: &'static str = "IP addresses from which no server accepts SIP requests";
     const ACCESS: Access = rules::OPERATOR;
     const FIELDS: &'static [Field] = &[
-        Field::deadline("until", LEVEL, "When the ban ends, such as 2h (default: when removed)"),
-        Field::new("reason", Text, LEVEL, "Why the address is banned"),
+        Field::deadline("until", LEVEL, "When the ban ends, such as 2h (default: when removed)").set_by(SetBy::Use),
+        Field::new("reason", Text, LEVEL, "Why the address is banned").set_by(SetBy::Use),
     ];
     const EXAMPLE: &'static str = r#"{"reason":"scanner","until":"2100-01-31T18:00:00Z"}"#;
     const NODE_WRITABLE: bool = true;
@@ -126,8 +126,9 @@ impl Kind for BanPolicy {
     const FIELDS: &'static [Field] = &[
         Field::new("failures", Integer, LEVEL, "Failed authentications in ten minutes (default 30; 0: never ban)"),
         Field::new("minutes", Integer, LEVEL, "Length of a ban (default 60)"),
-        Field::new("allow", List, LEVEL, "Network that is never blocked"),
-        Field::new("ignore_udp", Boolean, LEVEL, "Do not count failures over UDP, whose source can be forged"),
+        Field::new("allow", List, LEVEL, "Network that is never blocked").labelled("Allowed networks"),
+        Field::new("ignore_udp", Boolean, LEVEL, "Do not count failures over UDP, whose source can be forged")
+            .labelled("Ignore UDP"),
     ];
     const EXAMPLE: &'static str = r#"{"allow":["192.0.2.0/24"],"failures":20,"ignore_udp":true,"minutes":120}"#;
 

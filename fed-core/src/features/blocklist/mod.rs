@@ -9,7 +9,7 @@ use crate::call::pattern::Pattern;
 use crate::call::service::Service;
 use crate::call::{Call, Decided, Destination, Origin, Planner};
 use crate::ids::{Number, UserId};
-use crate::kinds::{Access, Field, FieldType, InvalidField, Kind, Owner, RecordCommand, Schema, rules};
+use crate::kinds::{Access, Field, FieldType, Input, InvalidField, Kind, Owner, RecordCommand, Schema, SetBy, rules};
 use crate::kv::StoreError;
 use crate::map::MapView;
 use crate::services::ChangeError;
@@ -22,7 +22,8 @@ const NUMBER: Field = Field::new(
     FieldType::List,
     LEVEL,
     "Caller's number, or a pattern such as 1900.",
-);
+)
+.labelled("Callers");
 const WITHHELD: Field = Field::new(
     "withheld",
     FieldType::Boolean,
@@ -55,7 +56,9 @@ impl Kind for Blocklist {
             FieldType::Text,
             LEVEL,
             "Destination of blocked calls (default: they are refused)",
-        ),
+        )
+        .labelled("Destination")
+        .input(Input::Destination),
     ];
     const EXAMPLE: &'static str = r#"{"caller":["1900."],"to":"mailbox:example","withheld":true}"#;
 
@@ -90,7 +93,7 @@ impl Kind for UserBlocklist {
     const NAME: &'static str = "user-blocklist";
     const HELP: &'static str = "Callers whom one user blocks";
     const ACCESS: Access = rules::OPERATOR;
-    const FIELDS: &'static [Field] = &[NUMBER, WITHHELD];
+    const FIELDS: &'static [Field] = &[NUMBER.set_by(SetBy::Use), WITHHELD.set_by(SetBy::Use)];
     const EXAMPLE: &'static str = r#"{"caller":["15550123"],"withheld":true}"#;
     const OWNER: Option<Owner> = Some(Owner::User);
     const NODE_WRITABLE: bool = true;

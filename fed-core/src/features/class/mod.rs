@@ -88,10 +88,6 @@ impl Feature {
     pub fn name(self) -> &'static str {
         FEATURES[self as usize]
     }
-
-    pub(crate) fn names() -> impl Iterator<Item = &'static str> {
-        FEATURES.into_iter()
-    }
 }
 
 /// What a class says about a call.

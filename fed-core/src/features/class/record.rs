@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::features::site::LEVEL;
-use crate::kinds::{Access, Field, FieldType, InvalidField, Kind, Profile, rules};
+use crate::kinds::{Access, Field, FieldType, Input, InvalidField, Kind, Profile, rules};
 use crate::services::{Feature, Pattern, Patterns};
 
 const ALL_FEATURES: &str = "all";
@@ -62,6 +62,13 @@ impl Class {
     }
 }
 
+/// What the field `feature` may hold.
+const CHOICES: [&str; super::FEATURES.len() + 1] = {
+    let mut names = [ALL_FEATURES; super::FEATURES.len() + 1];
+    names.split_at_mut(1).1.copy_from_slice(&super::FEATURES);
+    names
+};
+
 impl Kind for Class {
     const NAME: &'static str = "class";
     const HELP: &'static str = "Service classes: allowed numbers, features and simultaneous calls";
@@ -72,20 +79,24 @@ impl Kind for Class {
             FieldType::List,
             6,
             "Pattern of numbers that may be called, such as 1XXX or 0Z. (default: all)",
-        ),
+        )
+        .labelled("Allowed numbers"),
         Field::new(
             "deny",
             FieldType::List,
             6,
             "Pattern of numbers that are barred even if allowed",
-        ),
+        )
+        .labelled("Barred numbers"),
         Field::new(
             "feature",
             FieldType::List,
             6,
             "Allowed feature: all (default), block, call-waiting, dnd, forward, hot-desk, message, night-switch, \
              page, park, pickup, pull, queue, record, room, transfer, voicemail",
-        ),
+        )
+        .labelled("Features")
+        .input(Input::Choice(&CHOICES)),
         Field::new(
             "max_calls",
             FieldType::Integer,
@@ -97,25 +108,30 @@ impl Kind for Class {
             FieldType::Integer,
             LEVEL,
             "Outside calls per user and day (default 0: unlimited)",
-        ),
+        )
+        .advanced(),
         Field::new(
             "daily_minutes",
             FieldType::Integer,
             LEVEL,
             "Minutes of outside calls per user and day (default 0: unlimited)",
-        ),
+        )
+        .advanced(),
         Field::new(
             "cap_alert",
             FieldType::List,
             LEVEL,
             "E-mail address to alert when a daily cap is reached",
-        ),
+        )
+        .labelled("Alert addresses")
+        .advanced(),
         Field::new(
             "desk_hours",
             FieldType::Integer,
             LEVEL,
             "Hours after which a login at a desk ends (default 12)",
-        ),
+        )
+        .advanced(),
     ];
     const EXAMPLE: &'static str = concat!(
         r#"{"allow":["1XXX"],"cap_alert":["ops@example.com"],"daily_calls":200,"daily_minutes":600,"#,
@@ -131,9 +147,8 @@ impl Kind for Class {
                 .check_size()
                 .map_err(|why| InvalidField::new(field, why))?;
         }
-        let known: Vec<&str> = [ALL_FEATURES].into_iter().chain(Feature::names()).collect();
-        rules::list("feature", &self.feature, known.len(), |name| {
-            rules::one_of(name, &known)
+        rules::list("feature", &self.feature, CHOICES.len(), |name| {
+            rules::one_of(name, &CHOICES)
         })?;
         rules::caps(self.daily_calls, self.daily_minutes, &self.cap_alert)?;
         rules::range("desk_hours", self.desk_hours, 1..=720)?;

@@ -8,7 +8,7 @@ use super::Code;
 use crate::call::{Check, Objection};
 use crate::ids::Number;
 use crate::kinds::field::suggestion;
-use crate::kinds::{Access, Field, FieldType, InvalidField, Kind, Profile, rules};
+use crate::kinds::{Access, Field, FieldType, InvalidField, Kind, Profile, SetBy, rules};
 use crate::services::emergency_numbers;
 
 /// A set of feature codes. Every set applies to the whole federation.
@@ -61,14 +61,10 @@ fn is_prefix(keys: &str) -> bool {
 
 impl Kind for FeatureCodes {
     const NAME: &'static str = "feature-codes";
-    const HELP: &'static str = "Feature codes (`add default` turns the standard ones on)";
+    const HELP: &'static str = "Feature codes (a new record has the standard ones)";
     const ACCESS: Access = Profile::ACCESS;
-    const FIELDS: &'static [Field] = &[Field::new(
-        "codes",
-        FieldType::Map,
-        6,
-        "Action and its code (dnd-on=*78); `show` lists the actions",
-    )];
+    const FIELDS: &'static [Field] =
+        &[Field::new("codes", FieldType::Map, 6, "Action and its code (dnd-on=*78)").set_by(SetBy::Node)];
     const EXAMPLE: &'static str = r#"{"codes":{"voicemail":"8500"}}"#;
 
     fn validate(&self) -> Result<(), InvalidField> {

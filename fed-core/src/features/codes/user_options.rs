@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::kinds::{Access, Field, FieldType, InvalidField, Kind, Owner, rules};
+use crate::kinds::{Access, Field, FieldType, Input, InvalidField, Kind, Owner, SetBy, rules};
 
 /// Settings that users change by feature code.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,14 +37,18 @@ impl Kind for UserOptions {
             FieldType::Boolean,
             6,
             "A second call rings during a call (default true)",
-        ),
-        Field::new("paused", FieldType::Boolean, 6, "The user takes no queue calls for now"),
+        )
+        .set_by(SetBy::Use),
+        Field::new("paused", FieldType::Boolean, 6, "The user takes no queue calls for now").set_by(SetBy::Use),
         Field::new(
             "logged_out",
             FieldType::List,
             6,
             "Queue from which the user is logged out",
-        ),
+        )
+        .labelled("Logged out of")
+        .input(Input::Reference(&["queue"]))
+        .set_by(SetBy::Use),
     ];
     const EXAMPLE: &'static str = r#"{"call_waiting":false,"logged_out":["example"],"paused":true}"#;
     const OWNER: Option<Owner> = Some(Owner::User);

@@ -11,7 +11,9 @@ use super::site::LEVEL;
 use crate::command::{Command, Expect};
 use crate::event::Change;
 use crate::ids::{DeviceId, UserId};
-use crate::kinds::{Access, Field, FieldType, InvalidField, Kind, Owner, RecordChange, RecordCommand, RecordRef};
+use crate::kinds::{
+    Access, Field, FieldType, Input, InvalidField, Kind, Owner, RecordChange, RecordCommand, RecordRef, SetBy,
+};
 use crate::kinds::{deadline, rules};
 use crate::kv::StoreError;
 use crate::map::MapView;
@@ -122,8 +124,11 @@ impl Kind for DeskLogin {
             FieldType::Text,
             LEVEL,
             "User for whom the device rings and calls",
-        ),
-        Field::deadline("until", LEVEL, "When the login ends, such as 8h (default: at logout)"),
+        )
+        .input(Input::Reference(&["user"]))
+        .required()
+        .set_by(SetBy::Use),
+        Field::deadline("until", LEVEL, "When the login ends, such as 8h (default: at logout)").set_by(SetBy::Use),
     ];
     const EXAMPLE: &'static str = r#"{"until":"2100-01-31T18:00:00Z","user":"example"}"#;
     const OWNER: Option<Owner> = Some(Owner::Device);

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::call::{Check, Destination, Entry, Objection, Reach, Warnings};
 use crate::features::{LEVEL, voicemail};
 use crate::ids::Number;
-use crate::kinds::{Access, Field, FieldType, InvalidField, Kind, Owner, RecordRef, rules};
+use crate::kinds::{Access, Field, FieldType, Input, InvalidField, Kind, Owner, RecordRef, rules};
 
 /// Users who share a number.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,24 +64,29 @@ impl Group {
     }
 }
 
+const STRATEGIES: &[&str] = &[Group::ALL, "in-order", Group::ROUND_ROBIN];
+
 impl Kind for Group {
     const NAME: &'static str = "group";
     const HELP: &'static str = "Ring groups";
     const ACCESS: Access = rules::OPERATOR;
     const FIELDS: &'static [Field] = &[
-        Field::new("number", FieldType::List, 6, "Number of the group"),
+        Field::new("number", FieldType::List, 6, "Number of the group").labelled("Numbers"),
         Field::new(
             "member",
             FieldType::List,
             6,
             "User id, or group:NAME for the members of another group",
-        ),
+        )
+        .labelled("Members")
+        .input(Input::Reference(&["user", "group"])),
         Field::new(
             "strategy",
             FieldType::Text,
             6,
             "How members ring: all (default), in-order or round-robin",
-        ),
+        )
+        .input(Input::Choice(STRATEGIES)),
         Field::new(
             "ring_timeout",
             FieldType::Integer,
@@ -93,19 +98,22 @@ impl Kind for Group {
             FieldType::Text,
             6,
             "Number or other destination for unanswered calls",
-        ),
+        )
+        .input(Input::Destination),
         Field::new(
             "mailbox",
             FieldType::Text,
             6,
             "User whose mailbox takes calls that remain unanswered",
-        ),
+        )
+        .input(Input::Reference(&["user"])),
         Field::new(
             "name_prefix",
             FieldType::Text,
             LEVEL,
             "Text that phones show before the caller's name",
-        ),
+        )
+        .advanced(),
     ];
     const EXAMPLE: &'static str = r#"{"mailbox":"example","member":["example"],"name_prefix":"Sales:","number":["500"],"overflow":"example","ring_timeout":10,"strategy":"in-order"}"#;
     const ENTRY: Option<Entry> = Some(Entry {
@@ -118,8 +126,7 @@ impl Kind for Group {
         rules::list("number", &self.number, 100, rules::number)?;
         rules::list("member", &self.member, 100, Self::check_member)?;
         rules::optional("name_prefix", &self.name_prefix, rules::name_prefix)?;
-        rules::one_of(&self.strategy, &[Self::ALL, "in-order", Self::ROUND_ROBIN])
-            .map_err(|why| InvalidField::new("strategy", why))?;
+        rules::one_of(&self.strategy, STRATEGIES).map_err(|why| InvalidField::new("strategy", why))?;
         rules::range("ring_timeout", self.ring_timeout, 1..=300)?;
         rules::optional("overflow", &self.overflow, Destination::check)?;
         rules::optional("mailbox", &self.mailbox, rules::id)

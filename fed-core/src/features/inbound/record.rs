@@ -6,7 +6,7 @@ use crate::call::hours::Calendar;
 use crate::call::{Check, Destination, Objection};
 use crate::features::trunk::{Index, caller_id_key, objection, placeholders};
 use crate::kinds::FieldType::{Boolean, List, Text};
-use crate::kinds::{Access, Field, InvalidField, Kind, rules};
+use crate::kinds::{Access, Field, Input, InvalidField, Kind, rules};
 
 /// The destination of some external numbers (DIDs).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,7 +30,7 @@ pub struct InboundRoute {
 }
 
 impl InboundRoute {
-    pub(super) fn calendar(&self) -> Calendar<'_> {
+    pub(crate) fn calendar(&self) -> Calendar<'_> {
         Calendar {
             hours: &self.hours,
             holidays: &self.holiday,
@@ -44,43 +44,60 @@ impl Kind for InboundRoute {
     const HELP: &'static str = "Where calls to external numbers (DIDs) go, and when";
     const ACCESS: Access = rules::OPERATOR;
     const FIELDS: &'static [Field] = &[
-        Field::new("did", List, 7, "Number or pattern, as the provider sends it"),
+        Field::new("did", List, 7, "Number or pattern, as the provider sends it")
+            .labelled("DIDs")
+            .required(),
         Field::new(
             "to",
             Text,
             7,
             "Destination: a user or number (final Xs take the DID's last digits), mailbox:USER, menu:NAME, ...",
-        ),
+        )
+        .labelled("Destination")
+        .input(Input::Destination)
+        .required(),
         Field::new(
             "hours",
             List,
             7,
             "Opening hours, such as mon-fri/09:00-17:00 (default: always open)",
-        ),
+        )
+        .labelled("Opening hours")
+        .input(Input::Hours)
+        .advanced(),
         Field::new(
             "holiday",
             List,
             7,
             "Day on which it is closed: 2030-04-19, or 12-25 for every year",
-        ),
+        )
+        .labelled("Holidays")
+        .input(Input::Day)
+        .advanced(),
         Field::new(
             "time_zone",
             Text,
             7,
             "Time zone of hours and holidays, such as Europe/Berlin",
-        ),
+        )
+        .input(Input::TimeZone)
+        .advanced(),
         Field::new(
             "closed_to",
             Text,
             7,
             "Destination while it is closed (default: an announcement)",
-        ),
+        )
+        .labelled("When closed")
+        .input(Input::Destination)
+        .advanced(),
         Field::new(
             "caller_id",
             Boolean,
             7,
-            "The user in --to presents the first DID on outbound calls",
-        ),
+            "The user who is its destination presents the first DID on outbound calls",
+        )
+        .labelled("Use as caller ID"),
     ];
     const EXAMPLE: &'static str = concat!(
         r#"{"caller_id":true,"closed_to":"mailbox:example","did":["+12025550100"],"holiday":["12-25"],"#,

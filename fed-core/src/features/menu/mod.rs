@@ -7,7 +7,7 @@ use crate::call::{Check, Destination, Entry, Objection, Reach, Warnings};
 use crate::edge::is_edge;
 use crate::ids::{NodeId, Number};
 use crate::kinds::FieldType::{Boolean, Integer, List, Text};
-use crate::kinds::{Access, Field, InvalidField, Kind, RecordRef, rules};
+use crate::kinds::{Access, Field, Input, InvalidField, Kind, RecordRef, rules};
 use crate::kv::StoreError;
 use crate::map::MapView;
 use crate::route::{Dialled, resolve};
@@ -92,32 +92,39 @@ impl Kind for Menu {
     const HELP: &'static str = "Voice menus";
     const ACCESS: Access = rules::OPERATOR;
     const FIELDS: &'static [Field] = &[
-        Field::new("number", List, LEVEL, "Number of the menu"),
-        Field::new("greeting", Text, LEVEL, "Sound that callers hear"),
+        Field::new("number", List, LEVEL, "Number of the menu").labelled("Numbers"),
+        Field::new("greeting", Text, LEVEL, "Sound that callers hear")
+            .input(Input::Reference(&["sound"]))
+            .required(),
         Field::new(
             "key",
             List,
             LEVEL,
             "KEY=DESTINATION, such as 1=1001, 2=menu:sales or 9=mailbox:ann",
-        ),
+        )
+        .labelled("Keys")
+        .input(Input::Key),
         Field::new(
             "timeout",
             Integer,
             LEVEL,
             "Seconds to wait for a key after the greeting (default 5)",
-        ),
+        )
+        .advanced(),
         Field::new(
             "retries",
             Integer,
             LEVEL,
             "Repeats after silence or a wrong key (default 2)",
-        ),
+        )
+        .advanced(),
         Field::new(
             "fallback",
             Text,
             LEVEL,
             "Destination after the last retry (default: the call ends)",
-        ),
+        )
+        .input(Input::Destination),
         Field::new("direct_dial", Boolean, LEVEL, "Callers may type a user's number"),
     ];
     const EXAMPLE: &'static str = concat!(

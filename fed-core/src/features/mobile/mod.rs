@@ -51,7 +51,8 @@ impl Kind for Mobile {
             FieldType::Text,
             LEVEL,
             "Number of the mobile, as the user would dial it",
-        ),
+        )
+        .required(),
         Field::new(
             "delay",
             FieldType::Integer,

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::sound::Sound;
 use crate::call::{Check, Objection};
-use crate::kinds::{Access, Field, FieldType, InvalidField, Kind, Profile, RecordRef, Schema, rules};
+use crate::kinds::{Access, Field, FieldType, Input, InvalidField, Kind, Profile, RecordRef, Schema, rules};
 use crate::kv::StoreError;
 use crate::map::MapView;
 
@@ -50,7 +50,10 @@ impl Kind for Music {
     const NAME: &'static str = "music";
     const HELP: &'static str = "Hold music (`default` plays where no profile or queue chooses another)";
     const ACCESS: Access = rules::OPERATOR;
-    const FIELDS: &'static [Field] = &[Field::new("sound", FieldType::List, 8, "Sound to play, in this order")];
+    const FIELDS: &'static [Field] = &[Field::new("sound", FieldType::List, 8, "Sound to play, in this order")
+        .labelled("Sounds")
+        .input(Input::Reference(&["sound"]))
+        .required()];
     const EXAMPLE: &'static str = r#"{"sound":["example"]}"#;
 
     fn validate(&self) -> Result<(), InvalidField> {

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::call::{Check, Objection};
 use crate::features::trunk::Index;
 use crate::kinds::FieldType::{Boolean, Integer, List, Text};
-use crate::kinds::{Access, Field, InvalidField, Kind, Provider, RecordRef, Trunk, rules};
+use crate::kinds::{Access, Field, Input, InvalidField, Kind, Provider, RecordRef, Trunk, rules};
 
 pub(super) const MOST_TRUNKS: usize = 8;
 
@@ -47,13 +47,18 @@ impl Kind for OutboundRoute {
     const HELP: &'static str = "Which trunks carry calls to which external numbers";
     const ACCESS: Access = Provider::ACCESS;
     const FIELDS: &'static [Field] = &[
-        Field::new("pattern", List, 7, "Pattern of dialled numbers, such as 0Z. or 112"),
+        Field::new("pattern", List, 7, "Pattern of dialled numbers, such as 0Z. or 112")
+            .labelled("Patterns")
+            .required(),
         Field::new(
             "trunk",
             List,
             7,
             "Trunk, in the order of failover; a:3+b:1 shares the calls by weight",
-        ),
+        )
+        .labelled("Trunks")
+        .input(Input::Reference(&["trunk"]))
+        .required(),
         Field::new("strip", Integer, 7, "Characters to remove from the start of the number"),
         Field::new("prepend", Text, 7, "Digits to put before the number after that"),
         Field::new(
@@ -61,19 +66,22 @@ impl Kind for OutboundRoute {
             Text,
             7,
             "Caller ID; final Xs take the last digits of the caller's number",
-        ),
+        )
+        .labelled("Caller ID"),
         Field::new(
             "max_channels",
             Integer,
             7,
             "Simultaneous calls in the federation (default 0: unlimited)",
-        ),
+        )
+        .advanced(),
         Field::new(
             "prefer_site",
             Boolean,
             crate::features::site::LEVEL,
             "Try the trunks of the caller's site first",
-        ),
+        )
+        .advanced(),
     ];
     const EXAMPLE: &'static str = concat!(
         r#"{"caller_id":"+120255501XX","max_channels":5,"pattern":["9NXXNXXXXXX"],"prefer_site":true,"#,

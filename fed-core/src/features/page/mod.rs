@@ -10,7 +10,7 @@ use super::group::{Group, members};
 use crate::call::service::Service;
 use crate::call::{Decided, Destination, Entry, Follows, Origin, Planner, Reach};
 use crate::ids::{DeviceId, Number, UserId};
-use crate::kinds::{Access, Field, FieldType, InvalidField, Kind, Owner, RecordRef, rules};
+use crate::kinds::{Access, Field, FieldType, Input, InvalidField, Kind, Owner, RecordRef, rules};
 use crate::kv::StoreError;
 use crate::map::MapView;
 use crate::route::Cause;
@@ -33,13 +33,18 @@ impl Kind for PageGroup {
     const HELP: &'static str = "Groups of phones that a number pages";
     const ACCESS: Access = rules::OPERATOR;
     const FIELDS: &'static [Field] = &[
-        Field::new("number", FieldType::List, LEVEL, "Number of the page group"),
+        Field::new("number", FieldType::List, LEVEL, "Number of the page group")
+            .labelled("Numbers")
+            .required(),
         Field::new(
             "member",
             FieldType::List,
             LEVEL,
             "User id, or group:NAME for the members of a ring group",
-        ),
+        )
+        .labelled("Members")
+        .input(Input::Reference(&["user", "group"]))
+        .required(),
         Field::new("two_way", FieldType::Boolean, LEVEL, "The members are heard too"),
     ];
     const EXAMPLE: &'static str = r#"{"member":["example"],"number":["850"],"two_way":true}"#;

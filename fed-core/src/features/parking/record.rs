@@ -7,7 +7,7 @@ use crate::call::{Destination, Entry, Reach};
 use crate::features::LEVEL;
 use crate::features::class::Feature;
 use crate::ids::Number;
-use crate::kinds::{Access, Field, FieldType, InvalidField, Kind, Owner, RecordRef, rules};
+use crate::kinds::{Access, Field, FieldType, Input, InvalidField, Kind, Owner, RecordRef, rules};
 
 const MAX_SLOTS: u32 = 100;
 const HIGHEST_SLOT: u64 = 99_999_999;
@@ -57,8 +57,12 @@ impl Kind for ParkingLot {
     const HELP: &'static str = "Parking lots";
     const ACCESS: Access = rules::OPERATOR;
     const FIELDS: &'static [Field] = &[
-        Field::new("first", FieldType::Integer, 6, "Number of the first slot"),
-        Field::new("last", FieldType::Integer, 6, "Number of the last slot"),
+        Field::new("first", FieldType::Integer, 6, "Number of the first slot")
+            .labelled("First slot")
+            .required(),
+        Field::new("last", FieldType::Integer, 6, "Number of the last slot")
+            .labelled("Last slot")
+            .required(),
         Field::new(
             "return_after",
             FieldType::Integer,
@@ -70,19 +74,23 @@ impl Kind for ParkingLot {
             FieldType::List,
             6,
             "User whose park code leads here (default: users in no other lot)",
-        ),
+        )
+        .labelled("Members")
+        .input(Input::Reference(&["user"])),
         Field::new(
             "return_to",
             FieldType::Text,
             LEVEL,
             "Destination of calls that return (default: the parker)",
-        ),
+        )
+        .input(Input::Destination),
         Field::new(
             "name_prefix",
             FieldType::Text,
             LEVEL,
             "Text that phones show before the name of a returning caller (default: Parked and the slot)",
-        ),
+        )
+        .advanced(),
     ];
     const EXAMPLE: &'static str = r#"{"first":7101,"last":7102,"member":["example"],"name_prefix":"Back:","return_after":60,"return_to":"example"}"#;
     const ENTRY: Option<Entry> = Some(Entry {

@@ -13,7 +13,7 @@ use super::site::LEVEL;
 use crate::call::{Check, Objection};
 use crate::ids::DeviceId;
 use crate::kinds::FieldType::{List, Map, Text};
-use crate::kinds::{Access, Field, InvalidField, Kind, Owner, RecordRef, deadline, rules};
+use crate::kinds::{Access, Field, Input, InvalidField, Kind, Owner, RecordRef, SetBy, deadline, rules};
 use crate::kv::StoreError;
 use crate::map::MapView;
 use crate::records::{Role, Technology};
@@ -97,19 +97,22 @@ impl Kind for Phone {
     };
     #[rustfmt::skip]
     const FIELDS: &'static [Field] = &[
-        Field::new("vendor", Text, LEVEL, "cisco, fanvil, grandstream, linphone, poly, snom or yealink"),
-        Field::new("device", Text, LEVEL, "Device as which it registers"),
-        Field::new("lamp", List, LEVEL, "Number for the next lamp key"),
-        Field::new("keys", Map, LEVEL, "Further key of its file, in the vendor's names"),
-        Field::deadline("enrol", LEVEL, "How long it may ask by its MAC address alone (at first: 1h)"),
+        Field::new("vendor", Text, LEVEL, "cisco, fanvil, grandstream, linphone, poly, snom or yealink")
+            .input(Input::Choice(&Self::VENDORS)).required(),
+        Field::new("device", Text, LEVEL, "Device as which it registers")
+            .input(Input::Reference(&["device"])).required(),
+        Field::new("lamp", List, LEVEL, "Number for the next lamp key").labelled("Lamp keys").input(Input::Dialled),
+        Field::new("keys", Map, LEVEL, "Further key of its file, in the vendor's names").advanced(),
+        Field::deadline("enrol", LEVEL, "How long it may ask by its MAC address alone (at first: 1h)")
+            .labelled("Enrolment").advanced().set_by(SetBy::Use),
         Field::secret("url_token", LEVEL, "Secret part of its URL (default: a random one)", |text| {
             let valid = (20..=64).contains(&text.len()) && text.bytes().all(|c| c.is_ascii_alphanumeric());
             valid.then_some(()).ok_or("use 20 to 64 letters and digits")
-        }),
+        }).labelled("URL token").advanced(),
         Field::secret("password", LEVEL, "Password of its device (default: a random one, if needed)", |text| {
             let valid = (1..=64).contains(&text.len()) && text.bytes().all(|c| c.is_ascii_graphic());
             valid.then_some(()).ok_or("use 1 to 64 printable ASCII characters, without spaces")
-        }),
+        }).advanced(),
     ];
     const EXAMPLE: &'static str = concat!(
         r#"{"device":"example","enrol":"2030-01-31T18:00:00Z","keys":{"lang.gui":"German"},"lamp":["1002"],"#,

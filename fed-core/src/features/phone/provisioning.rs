@@ -9,7 +9,7 @@ use super::{LEVEL, Phone, check_key};
 use crate::call::hours::Calendar;
 use crate::call::{Check, Objection};
 use crate::kinds::FieldType::{List, Map, Text};
-use crate::kinds::{Access, Domain, Field, InvalidField, Kind, RecordRef, rules};
+use crate::kinds::{Access, Domain, Field, Input, InvalidField, Kind, RecordRef, rules};
 
 /// How the nodes serve the phones' files. They listen only while this record exists, and there is at most one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,14 +93,17 @@ impl Kind for Provisioning {
     const ACCESS: Access = Phone::ACCESS;
     #[rustfmt::skip]
     const FIELDS: &'static [Field] = &[
-        Field::new("url", Text, LEVEL, "Where phones reach the nodes, such as https://sip.example.com:7443"),
-        Field::new("domain", Text, LEVEL, "Domain in which phones find their servers"),
-        Field::new("certificate", Text, LEVEL, "Path of the certificate chain on every server"),
-        Field::new("private_key", Text, LEVEL, "Path of its private key"),
-        Field::new("listen", Text, LEVEL, "Address on which the nodes listen (default 0.0.0.0:7443)"),
-        Field::new("enrol_network", List, LEVEL, "Network from which a new phone may ask by its MAC address"),
-        Field::new("time_zone", Text, LEVEL, "Time zone of phones whose site has none"),
-        Field::new("keys", Map, LEVEL, "Further key for all phones of a vendor (yealink.lang.gui=German)"),
+        Field::new("url", Text, LEVEL, "Where phones reach the nodes, such as https://sip.example.com:7443")
+            .labelled("URL").required(),
+        Field::new("domain", Text, LEVEL, "Domain in which phones find their servers")
+            .input(Input::Reference(&["domain"])).required(),
+        Field::new("certificate", Text, LEVEL, "Path of the certificate chain on every server").required(),
+        Field::new("private_key", Text, LEVEL, "Path of its private key").required(),
+        Field::new("listen", Text, LEVEL, "Address on which the nodes listen (default 0.0.0.0:7443)").advanced(),
+        Field::new("enrol_network", List, LEVEL, "Network from which a new phone may ask by its MAC address")
+            .labelled("Enrolment networks"),
+        Field::new("time_zone", Text, LEVEL, "Time zone of phones whose site has none").input(Input::TimeZone),
+        Field::new("keys", Map, LEVEL, "Further key for all phones of a vendor (yealink.lang.gui=German)").advanced(),
     ];
     const EXAMPLE: &'static str = concat!(
         r#"{"certificate":"/etc/fed-node/phones.crt","domain":"example","enrol_network":["192.0.2.0/24"],"#,

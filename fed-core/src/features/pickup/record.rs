@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::kinds::{Access, Field, FieldType, InvalidField, Kind, Owner, RecordRef, rules};
+use crate::kinds::{Access, Field, FieldType, Input, InvalidField, Kind, Owner, RecordRef, rules};
 
 /// Users who answer each other's calls with the pickup code.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,7 +17,9 @@ impl Kind for PickupGroup {
     const NAME: &'static str = "pickup-group";
     const HELP: &'static str = "Groups of users who pick up each other's calls";
     const ACCESS: Access = rules::OPERATOR;
-    const FIELDS: &'static [Field] = &[Field::new("member", FieldType::List, 6, "User in the group")];
+    const FIELDS: &'static [Field] = &[Field::new("member", FieldType::List, 6, "User in the group")
+        .labelled("Members")
+        .input(Input::Reference(&["user"]))];
     const EXAMPLE: &'static str = r#"{"member":["example"]}"#;
 
     fn validate(&self) -> Result<(), InvalidField> {

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::call::{Check, Destination, Entry, Objection, Reach, Warnings};
 use crate::features::{LEVEL, voicemail};
 use crate::ids::Number;
-use crate::kinds::{Access, Field, FieldType, InvalidField, Kind, Music, Owner, RecordRef, Sound, rules};
+use crate::kinds::{Access, Field, FieldType, Input, InvalidField, Kind, Music, Owner, RecordRef, Sound, rules};
 
 /// Callers who wait in one order for the next free member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -96,19 +96,26 @@ fn priority(text: &str) -> Option<(&str, u8)> {
     Some((user, number.parse().ok()?))
 }
 
+const STRATEGIES: &[&str] = &["all", "in-order", "round-robin", "least-recent"];
+
 impl Kind for Queue {
     const NAME: &'static str = "queue";
     const HELP: &'static str = "Call queues";
     const ACCESS: Access = rules::OPERATOR;
     const FIELDS: &'static [Field] = &[
-        Field::new("number", FieldType::List, 6, "Number of the queue"),
-        Field::new("member", FieldType::List, 6, "User id"),
+        Field::new("number", FieldType::List, 6, "Number of the queue")
+            .labelled("Numbers")
+            .required(),
+        Field::new("member", FieldType::List, 6, "User id")
+            .labelled("Members")
+            .input(Input::Reference(&["user"])),
         Field::new(
             "strategy",
             FieldType::Text,
             6,
             "How members ring: all (default), in-order, round-robin or least-recent",
-        ),
+        )
+        .input(Input::Choice(STRATEGIES)),
         Field::new(
             "ring_timeout",
             FieldType::Integer,
@@ -120,7 +127,8 @@ impl Kind for Queue {
             FieldType::Integer,
             6,
             "Seconds between a member's calls (default 0)",
-        ),
+        )
+        .advanced(),
         Field::new(
             "max_wait",
             FieldType::Integer,
@@ -132,68 +140,83 @@ impl Kind for Queue {
             FieldType::Integer,
             6,
             "Most waiting callers (default 0: unlimited)",
-        ),
+        )
+        .advanced(),
         Field::new(
             "overflow",
             FieldType::Text,
             6,
             "Number or other destination for calls that the queue does not serve",
-        ),
+        )
+        .input(Input::Destination),
         Field::new(
             "mailbox",
             FieldType::Text,
             6,
             "User whose mailbox takes calls that remain unanswered",
-        ),
+        )
+        .input(Input::Reference(&["user"])),
         Field::new(
             "node",
             FieldType::Text,
             6,
             "Name of the node that hosts it until that node fails",
-        ),
-        Field::new("music", FieldType::Text, 8, "Hold music for waiting callers"),
+        )
+        .labelled("Server")
+        .input(Input::Reference(&["node"]))
+        .advanced(),
+        Field::new("music", FieldType::Text, 8, "Hold music for waiting callers").input(Input::Reference(&["music"])),
         Field::new(
             "greeting",
             FieldType::Text,
             LEVEL,
             "Sound that callers hear before they wait",
-        ),
+        )
+        .input(Input::Reference(&["sound"])),
         Field::new(
             "announce_position",
             FieldType::Integer,
             LEVEL,
             "Seconds between announcements of a caller's position (default 0: never)",
-        ),
+        )
+        .advanced(),
         Field::new(
             "exit_key",
             FieldType::Text,
             LEVEL,
             "Key with which a caller leaves the queue",
-        ),
+        )
+        .advanced(),
         Field::new(
             "exit_to",
             FieldType::Text,
             LEVEL,
             "Destination of that key (default: the overflow or mailbox)",
-        ),
+        )
+        .input(Input::Destination)
+        .advanced(),
         Field::new(
             "priority",
             FieldType::List,
             LEVEL,
             "USER=N: rings only if all members with a lower N are unavailable (default 1)",
-        ),
+        )
+        .labelled("Priorities")
+        .advanced(),
         Field::new(
             "auto_pause",
             FieldType::Integer,
             LEVEL,
             "Consecutive missed calls after which a member is paused (default 0: never)",
-        ),
+        )
+        .advanced(),
         Field::new(
             "name_prefix",
             FieldType::Text,
             LEVEL,
             "Text that phones show before the caller's name",
-        ),
+        )
+        .advanced(),
     ];
     const EXAMPLE: &'static str = concat!(
         r#"{"announce_position":30,"auto_pause":3,"exit_key":"0","exit_to":"mailbox:example","greeting":"example","#,
@@ -210,8 +233,7 @@ impl Kind for Queue {
     fn validate(&self) -> Result<(), InvalidField> {
         rules::required_numbers(&self.number)?;
         rules::list("member", &self.member, 200, rules::id)?;
-        rules::one_of(&self.strategy, &["all", "in-order", "round-robin", "least-recent"])
-            .map_err(|why| InvalidField::new("strategy", why))?;
+        rules::one_of(&self.strategy, STRATEGIES).map_err(|why| InvalidField::new("strategy", why))?;
         rules::range("ring_timeout", self.ring_timeout, 1..=300)?;
         rules::range("wrap_up", self.wrap_up, 0..=3600)?;
         rules::range("max_wait", self.max_wait, 0..=86_400)?;

@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 use super::LEVEL;
 use crate::call::{Check, Objection, Planner, Warnings};
 use crate::kinds::{
-    Access, FeatureCodes, Field, FieldType, InvalidField, Kind, Owner, Profile, Queue, RecordRef, Sound, Trunk, rules,
+    Access, FeatureCodes, Field, FieldType, Input, InvalidField, Kind, Owner, Profile, Queue, RecordRef, Sound, Trunk,
+    rules,
 };
 use crate::kv::StoreError;
 use crate::map::MapView;
@@ -91,14 +92,20 @@ impl Kind for RecordingPolicy {
     const HELP: &'static str = "Users, queues and trunks whose calls are recorded";
     const ACCESS: Access = Profile::ACCESS;
     const FIELDS: &'static [Field] = &[
-        Field::new("user", FieldType::List, LEVEL, "User whose calls are recorded"),
+        Field::new("user", FieldType::List, LEVEL, "User whose calls are recorded")
+            .labelled("Users")
+            .input(Input::Reference(&["user"])),
         Field::new(
             "queue",
             FieldType::List,
             LEVEL,
             "Queue whose answered calls are recorded",
-        ),
-        Field::new("trunk", FieldType::List, LEVEL, "Trunk whose calls are recorded"),
+        )
+        .labelled("Queues")
+        .input(Input::Reference(&["queue"])),
+        Field::new("trunk", FieldType::List, LEVEL, "Trunk whose calls are recorded")
+            .labelled("Trunks")
+            .input(Input::Reference(&["trunk"])),
         Field::new(
             "on_request",
             FieldType::Boolean,
@@ -110,7 +117,8 @@ impl Kind for RecordingPolicy {
             FieldType::Text,
             LEVEL,
             "Sound that both parties hear when a recording starts",
-        ),
+        )
+        .input(Input::Reference(&["sound"])),
         Field::new(
             "retention_days",
             FieldType::Integer,

@@ -7,7 +7,7 @@ use super::class::Feature;
 use crate::call::service::Service;
 use crate::call::{Check, Entry, Objection, Reach, Warnings};
 use crate::ids::Number;
-use crate::kinds::{Access, Field, FieldType, InvalidField, Kind, rules};
+use crate::kinds::{Access, Field, FieldType, Input, InvalidField, Kind, rules};
 
 /// A conference that callers join from any node.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,8 +33,10 @@ impl Kind for Room {
     const HELP: &'static str = "Conference rooms";
     const ACCESS: Access = rules::OPERATOR;
     const FIELDS: &'static [Field] = &[
-        Field::new("number", FieldType::List, 6, "Number of the room"),
-        Field::secret("pin", 6, "PIN of 4 to 12 digits", rules::pin),
+        Field::new("number", FieldType::List, 6, "Number of the room")
+            .labelled("Numbers")
+            .required(),
+        Field::secret("pin", 6, "PIN of 4 to 12 digits", rules::pin).labelled("PIN"),
         Field::new(
             "max_members",
             FieldType::Integer,
@@ -46,13 +48,17 @@ impl Kind for Room {
             FieldType::Text,
             6,
             "Name of the node that hosts it until that node fails",
-        ),
+        )
+        .labelled("Server")
+        .input(Input::Reference(&["node"]))
+        .advanced(),
         Field::secret(
             "moderator_pin",
             LEVEL,
             "PIN of 4 to 12 digits for moderators",
             rules::pin,
-        ),
+        )
+        .labelled("Moderator PIN"),
         Field::new(
             "wait_for_moderator",
             FieldType::Boolean,

@@ -48,7 +48,7 @@ impl Schedule {
         Some(switch).filter(|_| !switch.until.zip(now).is_some_and(|(until, now)| until.has_come(now)))
     }
 
-    fn is_open(&self, now: Option<LocalTime>) -> bool {
+    pub(crate) fn is_open(&self, now: Option<LocalTime>) -> bool {
         self.forced(now)
             .map_or_else(|| self.calendar().is_open(now), |switch| switch.open)
     }

@@ -7,7 +7,7 @@ use crate::call::hours::Calendar;
 use crate::call::{Check, Destination, Entry, Objection, Reach};
 use crate::ids::Number;
 use crate::kinds::FieldType::{List, Text};
-use crate::kinds::{Access, Field, InvalidField, Kind, rules};
+use crate::kinds::{Access, Field, Input, InvalidField, Kind, SetBy, rules};
 
 /// Opening hours that choose between two destinations.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,43 +50,57 @@ impl Kind for Schedule {
             Text,
             8,
             "Destination while it is open, such as 1001 or menu:main",
-        ),
+        )
+        .labelled("When open")
+        .input(Input::Destination)
+        .required(),
         Field::new(
             "closed_to",
             Text,
             8,
             "Destination while it is closed (default: an announcement)",
-        ),
+        )
+        .labelled("When closed")
+        .input(Input::Destination),
         Field::new(
             "number",
             List,
             8,
             "Number of the schedule, which also follows the night switch code",
-        ),
+        )
+        .labelled("Numbers"),
         Field::new(
             "hours",
             List,
             8,
             "Opening hours, such as mon-fri/09:00-17:00 (default: always open)",
-        ),
+        )
+        .labelled("Opening hours")
+        .input(Input::Hours),
         Field::new(
             "holiday",
             List,
             8,
             "Day on which it is closed: 2030-04-19, or 12-25 for every year",
-        ),
+        )
+        .labelled("Holidays")
+        .input(Input::Day),
         Field::new(
             "time_zone",
             Text,
             8,
             "Time zone of all its times, such as Europe/Berlin",
-        ),
+        )
+        .input(Input::TimeZone),
         Field::new(
             "switch",
             Text,
             8,
             "Night switch: open, closed, or either followed by `until 2030-04-19 08:00`",
-        ),
+        )
+        .labelled("Night switch")
+        .advanced()
+        .set_by(SetBy::Use),
     ];
     const EXAMPLE: &'static str = concat!(
         r#"{"closed_to":"mailbox:example","holiday":["12-25"],"hours":["mon-fri/09:00-17:00"],"number":["800"],"#,

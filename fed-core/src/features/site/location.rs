@@ -6,7 +6,7 @@ use super::record::description;
 use super::{LEVEL, Site, exist};
 use crate::ids::DeviceId;
 use crate::kinds::FieldType::Text;
-use crate::kinds::{Access, Field, InvalidField, Kind, Owner, RecordRef, rules};
+use crate::kinds::{Access, Field, Input, InvalidField, Kind, Owner, RecordRef, rules};
 use crate::kv::StoreError;
 use crate::map::MapView;
 
@@ -42,9 +42,11 @@ impl Kind for Location {
     const ACCESS: Access = rules::OPERATOR;
     #[rustfmt::skip]
     const FIELDS: &'static [Field] = &[
-        Field::new("site", Text, LEVEL, "Site of the device, whatever network it registers from"),
+        Field::new("site", Text, LEVEL, "Site of the device, whatever network it registers from")
+            .input(Input::Reference(&["site"])).required(),
         Field::new("detail", Text, LEVEL, "Floor or room, for alerts"),
-        Field::new("callback", Text, LEVEL, "Number that its emergency calls present (default: the site's)"),
+        Field::new("callback", Text, LEVEL, "Number that its emergency calls present (default: the site's)")
+            .labelled("Callback number"),
     ];
     const EXAMPLE: &'static str = r#"{"callback":"+12025550112","detail":"Floor 2","site":"example"}"#;
     const OWNER: Option<Owner> = Some(Owner::Device);

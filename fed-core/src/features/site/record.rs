@@ -8,7 +8,7 @@ use crate::call::hours::Calendar;
 use crate::call::{Check, Objection};
 use crate::features::voicemail::is_address;
 use crate::kinds::FieldType::{List, Text};
-use crate::kinds::{Access, Field, InvalidField, Kind, Owner, Provider, RecordRef, Trunk, is_id, rules};
+use crate::kinds::{Access, Field, Input, InvalidField, Kind, Owner, Provider, RecordRef, Trunk, is_id, rules};
 
 /// Digits.
 pub(super) const LONGEST_PREFIX: usize = 4;
@@ -105,14 +105,19 @@ impl Kind for Site {
     const ACCESS: Access = Provider::ACCESS;
     #[rustfmt::skip]
     const FIELDS: &'static [Field] = &[
-        Field::new("network", List, LEVEL, "Network from which its phones register, such as 10.1.0.0/16"),
-        Field::new("node", List, LEVEL, "Server whose phones are at this site, unless their network says otherwise"),
+        Field::new("network", List, LEVEL, "Network from which its phones register, such as 10.1.0.0/16")
+            .labelled("Networks"),
+        Field::new("node", List, LEVEL, "Server whose phones are at this site, unless their network says otherwise")
+            .labelled("Servers").input(Input::Reference(&["node"])),
         Field::new("address", Text, LEVEL, "Street address, for alerts"),
-        Field::new("emergency_trunk", List, LEVEL, "Trunk for its emergency calls, in the order of failover"),
-        Field::new("callback", Text, LEVEL, "Number that its emergency calls present"),
-        Field::new("alert", List, LEVEL, "Who is alerted of an emergency call: call:USER, text:USER or mail:ADDRESS"),
+        Field::new("emergency_trunk", List, LEVEL, "Trunk for its emergency calls, in the order of failover")
+            .labelled("Emergency trunks").input(Input::Reference(&["trunk"])),
+        Field::new("callback", Text, LEVEL, "Number that its emergency calls present").labelled("Callback number"),
+        Field::new("alert", List, LEVEL, "Who is alerted of an emergency call: call:USER, text:USER or mail:ADDRESS")
+            .labelled("Alerts"),
         Field::new("prefix", Text, LEVEL, "Digits that its phones may omit from the start of a number"),
-        Field::new("time_zone", Text, LEVEL, "Time zone of its phones and alerts, such as Europe/Berlin"),
+        Field::new("time_zone", Text, LEVEL, "Time zone of its phones and alerts, such as Europe/Berlin")
+            .input(Input::TimeZone),
     ];
     const EXAMPLE: &'static str = concat!(
         r#"{"address":"1 Main Street","alert":["call:example"],"callback":"+12025550111","#,

@@ -6,7 +6,7 @@ use crate::call::{Check, Entry, Objection, Reach};
 use crate::command::Expect;
 use crate::ids::Number;
 use crate::kinds::FieldType::{List, Text};
-use crate::kinds::{Access, Field, InvalidField, Kind, RecordCommand, Schema, rules};
+use crate::kinds::{Access, Field, Input, InvalidField, Kind, RecordCommand, Schema, SetBy, rules};
 use crate::kv::StoreError;
 use crate::map::MapView;
 
@@ -60,9 +60,11 @@ impl Kind for Sound {
     const HELP: &'static str = "Greetings, announcements and pieces of hold music";
     const ACCESS: Access = rules::OPERATOR;
     const FIELDS: &'static [Field] = &[
-        Field::new("audio", Text, 8, "Checksum of the uploaded audio"),
-        Field::new("number", List, 8, "Number to dial in order to record it"),
-        Field::secret("pin", 8, "PIN of 4 to 12 digits for recording it", rules::pin),
+        Field::new("audio", Text, 8, "Checksum of the uploaded audio")
+            .input(Input::Audio)
+            .set_by(SetBy::Node),
+        Field::new("number", List, 8, "Number to dial in order to record it").labelled("Recording numbers"),
+        Field::secret("pin", 8, "PIN of 4 to 12 digits for recording it", rules::pin).labelled("PIN"),
     ];
     const EXAMPLE: &'static str =
         r#"{"audio":"e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855","number":["790"],"pin":"4711"}"#;

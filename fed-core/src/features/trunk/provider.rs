@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::call::{Check, Objection};
 use crate::features::voicemail::is_host;
 use crate::kinds::FieldType::{Boolean, Integer, List, Text};
-use crate::kinds::{Access, Field, InvalidField, Kind, SmtpServer, rules};
+use crate::kinds::{Access, Field, Input, InvalidField, Kind, SmtpServer, rules};
 use crate::records::CODECS;
 
 /// How a provider is reached. Accounts are [`Trunk`](super::Trunk)s.
@@ -95,45 +95,56 @@ fn source(text: &str) -> Result<(), String> {
     }
 }
 
+const PROTOCOLS: &[&str] = &["udp", "tcp", "tls", "iax2"];
+
 impl Kind for Provider {
     const NAME: &'static str = "provider";
     const HELP: &'static str = "Carriers and other telephone systems, over SIP or IAX2";
     const ACCESS: Access = SmtpServer::ACCESS;
     const FIELDS: &'static [Field] = &[
-        Field::new("host", Text, 7, "Name or IP address of its server"),
+        Field::new("host", Text, 7, "Name or IP address of its server").required(),
         Field::new(
             "port",
             Integer,
             7,
             "Port (default 0: from DNS, or the protocol's usual port)",
         ),
-        Field::new("protocol", Text, 7, "udp (default), tcp or tls for SIP, or iax2"),
+        Field::new("protocol", Text, 7, "udp (default), tcp or tls for SIP, or iax2").input(Input::Choice(PROTOCOLS)),
         Field::new(
             "source",
             List,
             7,
             "Address, network or name from which it calls (default: the host)",
-        ),
-        Field::new("domain", Text, 7, "SIP domain, if the host is only an outbound proxy"),
+        )
+        .labelled("Sources")
+        .advanced(),
+        Field::new("domain", Text, 7, "SIP domain, if the host is only an outbound proxy").advanced(),
         Field::new(
             "transport",
             Text,
             7,
             "Name of a transport in pjsip.conf (default: any that fits)",
-        ),
-        Field::new("codec", List, 7, "Codec, best first (default: ulaw, alaw)"),
+        )
+        .advanced(),
+        Field::new("codec", List, 7, "Codec, best first (default: ulaw, alaw)")
+            .labelled("Codecs")
+            .input(Input::Choice(CODECS))
+            .advanced(),
         Field::new(
             "qualify",
             Integer,
             7,
             "Seconds between reachability probes (default 15; 0: none)",
-        ),
+        )
+        .advanced(),
         Field::new(
             "caller_id_in_from",
             Boolean,
             7,
             "Put the caller ID into From, instead of the account",
-        ),
+        )
+        .labelled("Caller ID in From")
+        .advanced(),
     ];
     const EXAMPLE: &'static str = concat!(
         r#"{"caller_id_in_from":true,"codec":["alaw"],"domain":"example.com","host":"sip.example.com","port":5070,"#,
@@ -143,9 +154,7 @@ impl Kind for Provider {
     fn validate(&self) -> Result<(), InvalidField> {
         rules::value("host", &self.host, host)?;
         rules::range("port", self.port, 0..=65_535)?;
-        rules::value("protocol", &self.protocol, |name| {
-            rules::one_of(name, &["udp", "tcp", "tls", "iax2"])
-        })?;
+        rules::value("protocol", &self.protocol, |name| rules::one_of(name, PROTOCOLS))?;
         rules::list("source", &self.source, 50, source)?;
         rules::optional("domain", &self.domain, host)?;
         rules::optional("transport", &self.transport, rules::id)?;

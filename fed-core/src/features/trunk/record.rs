@@ -8,7 +8,7 @@ use super::rewrite;
 use crate::call::{Check, Objection};
 use crate::features::site::LEVEL;
 use crate::kinds::FieldType::{Boolean, Integer, List, Map, Text};
-use crate::kinds::{Access, Field, InvalidField, Kind, Profile, Provider, RecordRef, rules};
+use crate::kinds::{Access, Field, Input, InvalidField, Kind, Profile, Provider, RecordRef, rules};
 
 /// Endpoint options that keep a provider from reaching more than its DIDs, or that the provider's record sets.
 const RESERVED: &str = "allow allow_subscribe allow_transfer aor.qualify_frequency context message_context \
@@ -157,7 +157,9 @@ impl Kind for Trunk {
     const HELP: &'static str = "Accounts at providers, and where they run";
     const ACCESS: Access = Provider::ACCESS;
     const FIELDS: &'static [Field] = &[
-        Field::new("provider", Text, 7, "Name of the provider"),
+        Field::new("provider", Text, 7, "Name of the provider")
+            .input(Input::Reference(&["provider"]))
+            .required(),
         Field::new(
             "username",
             Text,
@@ -169,7 +171,9 @@ impl Kind for Trunk {
             Text,
             7,
             "SIP digest name, or the name under which an IAX2 provider calls",
-        ),
+        )
+        .labelled("Authentication name")
+        .advanced(),
         Field::secret("password", 7, "Password of the account", |text| {
             let valid = (1..=79).contains(&text.len()) && text.trim() == text && !text.contains(char::is_control);
             valid
@@ -182,20 +186,27 @@ impl Kind for Trunk {
             Integer,
             7,
             "Seconds for which a SIP registration is requested (default 120)",
-        ),
+        )
+        .advanced(),
         Field::new(
             "node",
             List,
             7,
             "Node at which it runs (default: all, unless a zone is given)",
-        ),
-        Field::new("zone", List, 7, "Zone in which it runs"),
+        )
+        .labelled("Servers")
+        .input(Input::Reference(&["node"]))
+        .advanced(),
+        Field::new("zone", List, 7, "Zone in which it runs")
+            .labelled("Zones")
+            .advanced(),
         Field::new(
             "caller_id",
             Text,
             7,
             "Main number: the default caller ID, and that of emergency calls",
-        ),
+        )
+        .labelled("Caller ID"),
         Field::new(
             "max_channels",
             Integer,
@@ -213,73 +224,88 @@ impl Kind for Trunk {
             Map,
             9,
             "PJSIP endpoint option (dtmf_mode=info) or aor option (aor.qualify_timeout=5)",
-        ),
+        )
+        .advanced(),
         Field::new(
             "rewrite_number",
             List,
             9,
             "OLD=NEW for the prefix of called numbers, such as +49=0",
-        ),
+        )
+        .advanced(),
         Field::new(
             "rewrite_caller_id",
             List,
             9,
             "OLD=NEW for the prefix of the caller ID that it presents",
-        ),
+        )
+        .labelled("Rewrite caller ID")
+        .advanced(),
         Field::new(
             "rewrite_inbound",
             List,
             9,
             "OLD=NEW for the prefix of outside callers' numbers",
-        ),
+        )
+        .advanced(),
         Field::new(
             "did_header",
             Text,
             9,
             "SIP header that holds the DID, such as P-Called-Party-ID",
-        ),
+        )
+        .labelled("DID header")
+        .advanced(),
         Field::new(
             "diversion",
             Boolean,
             9,
             "Forwarded outside calls present their caller, with a Diversion header",
-        ),
+        )
+        .advanced(),
         Field::new(
             "overlap",
             Boolean,
             9,
             "Drain without a gap; the provider must unregister contacts one by one",
-        ),
+        )
+        .advanced(),
         Field::new(
             "inbound_hook",
             Text,
             9,
             "Your dialplan context to run for each inbound call",
-        ),
+        )
+        .advanced(),
         Field::new(
             "outbound_hook",
             Text,
             9,
             "Your dialplan context to run on each outbound leg",
-        ),
+        )
+        .advanced(),
         Field::new(
             "daily_calls",
             Integer,
             LEVEL,
             "Outside calls per day (default 0: unlimited)",
-        ),
+        )
+        .advanced(),
         Field::new(
             "daily_minutes",
             Integer,
             LEVEL,
             "Minutes of outside calls per day (default 0: unlimited)",
-        ),
+        )
+        .advanced(),
         Field::new(
             "cap_alert",
             List,
             LEVEL,
             "E-mail address to alert when a daily cap is reached",
-        ),
+        )
+        .labelled("Alert addresses")
+        .advanced(),
     ];
     const EXAMPLE: &'static str = concat!(
         r#"{"auth_name":"login","caller_id":"+12025550100","cap_alert":["ops@example.com"],"daily_calls":2000,"#,

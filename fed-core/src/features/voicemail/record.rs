@@ -62,9 +62,10 @@ impl Kind for Mailbox {
             "email",
             FieldType::Text,
             6,
-            "Address that gets each message (see `smtp`)",
-        ),
-        Field::secret("pin", 6, "PIN of 4 to 12 digits", rules::pin),
+            "Address that gets each message, through the mail server",
+        )
+        .labelled("E-mail"),
+        Field::secret("pin", 6, "PIN of 4 to 12 digits", rules::pin).labelled("PIN"),
         Field::new(
             "max_messages",
             FieldType::Integer,

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 use super::record::{ADDRESS_RULE, is_address, is_host, require};
-use crate::kinds::{Access, Field, FieldType, InvalidField, Kind};
+use crate::kinds::{Access, Field, FieldType, Input, InvalidField, Kind};
 use crate::records::Role;
 
 /// A mail server. Several are tried in the order of their ids.
@@ -56,6 +56,8 @@ fn is_credential(text: &str) -> bool {
     (1..=255).contains(&text.len()) && !text.contains(char::is_control)
 }
 
+const TLS_MODES: &[&str] = &["starttls", "implicit", "none"];
+
 impl Kind for SmtpServer {
     const NAME: &'static str = "smtp";
     const HELP: &'static str = "Mail servers for voicemail and alerts";
@@ -65,14 +67,16 @@ impl Kind for SmtpServer {
         write: Role::Admin,
     };
     const FIELDS: &'static [Field] = &[
-        Field::new("host", FieldType::Text, 6, "Name or IP address of the server"),
+        Field::new("host", FieldType::Text, 6, "Name or IP address of the server").required(),
         Field::new(
             "port",
             FieldType::Integer,
             6,
-            "Port (default 587, 465 or 25, according to --tls)",
+            "Port (default 587, 465 or 25, according to the TLS mode)",
         ),
-        Field::new("tls", FieldType::Text, 6, "starttls (default), implicit or none"),
+        Field::new("tls", FieldType::Text, 6, "starttls (default), implicit or none")
+            .labelled("TLS")
+            .input(Input::Choice(TLS_MODES)),
         Field::new(
             "from",
             FieldType::Text,
@@ -102,7 +106,7 @@ impl Kind for SmtpServer {
             "use 1 to 65535",
         )?;
         require(
-            ["starttls", "implicit", "none"].contains(&self.tls.as_str()),
+            TLS_MODES.contains(&self.tls.as_str()),
             "tls",
             "use starttls, implicit or none",
         )?;

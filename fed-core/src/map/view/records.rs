@@ -104,7 +104,10 @@ impl MapView<'_> {
     }
 
     /// The record that has this [key](Kind::keys).
-    pub(crate) fn record_of_key(&self, key: &str) -> Result<Option<RecordRef>, StoreError> {
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails.
+    pub fn record_of_key(&self, key: &str) -> Result<Option<RecordRef>, StoreError> {
         let holder: Option<String> = rows::read(self.store, keys::RECORD_KEYS, key.as_bytes())?;
         holder
             .map(|holder| indexed(keys::RECORD_KEYS, holder.as_bytes()))
@@ -215,13 +218,46 @@ impl MapView<'_> {
         rows::read(self.store, keys::RECORDS, &keys::record(record))
     }
 
-    pub(crate) fn exists(&self, target: &RecordRef) -> Result<bool, StoreError> {
+    /// Whether the user, device or record exists.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails.
+    pub fn exists(&self, target: &RecordRef) -> Result<bool, StoreError> {
         let (table, key) = match Owner::named(target.kind) {
             Some(Owner::User) => (keys::USERS, keys::text(&target.id)),
             Some(Owner::Device) => (keys::DEVICES, keys::text(&target.id)),
             None => (keys::RECORDS, keys::record(target)),
         };
         Ok(self.store.get(table, &key)?.is_some())
+    }
+
+    /// The id of another record of the kind that differs only in case.
+    ///
+    /// Follows only the spellings with which a stored id begins, so it costs about two seeks per letter.
+    pub(crate) fn case_twin(&self, record: &RecordRef) -> Result<Option<String>, StoreError> {
+        let mut spellings = vec![String::new()];
+        for c in record.id.chars() {
+            if !c.is_ascii_alphabetic() {
+                spellings.iter_mut().for_each(|spelling| spelling.push(c));
+                continue;
+            }
+            for shorter in std::mem::take(&mut spellings) {
+                for letter in [c.to_ascii_uppercase(), c.to_ascii_lowercase()] {
+                    let spelling = format!("{shorter}{letter}");
+                    let prefix = keys::record(&RecordRef::new(record.kind, &spelling));
+                    scan_prefix(self.store, keys::RECORDS, &prefix, &mut |_, _| {
+                        spellings.push(spelling.clone());
+                        ControlFlow::Break(())
+                    })?;
+                }
+            }
+        }
+        for id in spellings {
+            if id != record.id && self.exists(&RecordRef::new(record.kind, &id))? {
+                return Ok(Some(id));
+            }
+        }
+        Ok(None)
     }
 
     /// The first record that references `target` and is not among `ignored`.
