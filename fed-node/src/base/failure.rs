@@ -17,7 +17,7 @@ Exit codes:
   4  object not found
   5  no quorum, or the node cannot be reached; nothing was changed
   6  outcome unknown: the change may or may not have happened; check before retrying
-  7  drift was found
+  7  drift was found; config diff: the file differs
   8  sql: partial result; drift: none was found, but not every node could be compared
   9  doctor, check, health: warnings
  10  doctor, check, health: failures

@@ -6,6 +6,7 @@ pub mod codes;
 pub(crate) mod colour;
 pub(crate) mod failure;
 pub mod terminal;
+pub(crate) mod text;
 pub(crate) mod time;
 
 pub use failure::{EXIT_CODES, Exit, Failure, Outcome};

@@ -10,7 +10,7 @@ use tonic::{Request, Status};
 use super::access::is_here;
 use crate::base::address::Address;
 use crate::base::{Failure, Outcome};
-use crate::config::Config;
+use crate::config::{CONSOLE_SESSION, Config};
 use crate::security::{LocalToken, TokenFile};
 
 /// Shows a token with every call, or none.
@@ -27,6 +27,9 @@ impl Bearer {
     /// # Errors
     /// When a file was named and holds no token, or others may read it; of the node's own the same, where it can be read at all.
     pub fn find(file: Option<&Path>, config: Option<&Config>, address: &Address) -> Outcome<Self> {
+        if let Some(token) = std::env::var_os(CONSOLE_SESSION) {
+            return Ok(Self::new(&token.to_string_lossy(), None));
+        }
         if let Some(file) = file {
             let shown = file.display();
             let read = TokenFile::read(file).map_err(Failure::usage)?;
@@ -47,12 +50,13 @@ impl Bearer {
     }
 
     fn of(file: TokenFile) -> Self {
-        let mut value: Option<MetadataValue<Ascii>> = format!("Bearer {}", file.token).parse().ok();
-        value.iter_mut().for_each(|value| value.set_sensitive(true));
-        Self {
-            token: value,
-            certificate: file.certificate,
-        }
+        Self::new(&file.token.to_string(), file.certificate)
+    }
+
+    fn new(token: &str, certificate: Option<ClientCertificate>) -> Self {
+        let mut token: Option<MetadataValue<Ascii>> = format!("Bearer {token}").parse().ok();
+        token.iter_mut().for_each(|value| value.set_sensitive(true));
+        Self { token, certificate }
     }
 
     /// What stands in `authorization`.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use fed_client::LARGEST_REPLY as LARGEST_ANSWER;
 use fed_proto::client as pb;
+use fed_proto::client::batches_client::BatchesClient;
 use fed_proto::client::console_client::ConsoleClient;
 use fed_proto::client::federation_client::FederationClient;
 use fed_proto::client::operations_client::OperationsClient;
@@ -37,6 +38,7 @@ pub type Api = FederationClient<InterceptedService<Channel, Bearer>>;
 pub struct Client {
     /// The calls.
     pub api: Api,
+    pub(crate) batches: BatchesClient<InterceptedService<Channel, Bearer>>,
     pub(crate) console: ConsoleClient<InterceptedService<Channel, Bearer>>,
     /// The calls about how the nodes are.
     pub operations: OperationsClient<InterceptedService<Channel, Bearer>>,
@@ -118,6 +120,7 @@ impl Client {
             .max_decoding_message_size(LARGEST_ANSWER);
         Ok(Self {
             api,
+            batches: BatchesClient::with_interceptor(channel.clone(), bearer.clone()),
             console,
             operations,
             placement: placement.max_decoding_message_size(LARGEST_ANSWER),

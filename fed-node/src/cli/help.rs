@@ -62,6 +62,10 @@ const EXAMPLES: &[&str] = &[
     "token revoke mtls0123456789ab",
     "audit list --since 42",
     "audit verify",
+    "config export --sounds sounds",
+    "config diff office.yaml",
+    "config apply office.yaml --prune",
+    "config schema",
     "asterisk-config --write",
     "example-config",
     "generate man ./man",
@@ -71,7 +75,10 @@ const EXAMPLES: &[&str] = &[
 /// Groups of top-level commands. Commands that are not listed belong to the first group.
 const GROUPS: &[(&str, &str)] = &[
     ("Users and calls", ""),
-    ("Setup", "init join run asterisk-config example-config dev version"),
+    (
+        "Setup",
+        "init join run config asterisk-config example-config dev version",
+    ),
     (
         "Cluster",
         "node capacity domain leave plan apply backup recover token audit",

@@ -10,8 +10,8 @@ use super::commands::capacity;
 use super::commands::migration::{self, DrainCommand, MoveCommand};
 use super::commands::roster::{self, ExportFlags, ImportFlags};
 use super::commands::{
-    applications, asterisk_config, backup, connect, dispatch, health, phone, record, recording, room, sound, sql,
-    version, voicemail, web,
+    applications, asterisk_config, backup, configuration, connect, dispatch, health, phone, record, recording, room,
+    sound, sql, version, voicemail, web,
 };
 use super::{Access, Cli, Client, Intent, Output, help};
 use crate::base::{Exit, Failure, Outcome};
@@ -35,6 +35,7 @@ pub fn command() -> Command {
         .mut_subcommand(Sound::NAME, sound::augment)
         .mut_subcommand(Room::NAME, room::RoomCommand::augment_subcommands)
         .subcommand(recording::command())
+        .subcommand(configuration::command())
         .subcommand(web::command())
         .subcommand(sql::command())
         .subcommand(Command::new("version").about("Print the version of this program"))
@@ -171,6 +172,12 @@ pub async fn execute(matches: &ArgMatches) -> Outcome {
             };
             asterisk_config::run(&load(matches, &parse(own)?)?, parse(own)?, choices, intent).await
         }
+        Some(("config", own)) => match parse(own)? {
+            configuration::ConfigCommand::Schema => configuration::print_schema(),
+            configuration::ConfigCommand::AtNode(command) => {
+                configuration::run(&client(matches).await?, command, intent).await
+            }
+        },
         Some(("web", own)) => web::web(&client(matches).await?, parse(own)?, intent).await,
         Some(("sql", own)) => sql::run(&client(matches).await?, parse(own)?, output).await,
         Some(("capacity", own)) => match own.subcommand() {

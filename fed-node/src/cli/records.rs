@@ -11,7 +11,7 @@ use super::pages;
 use crate::base::{Exit, Failure, Outcome};
 
 /// A record as a node returned it.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Clone, Serialize)]
 pub(crate) struct Fetched {
     pub(crate) id: String,
     #[serde(flatten)]

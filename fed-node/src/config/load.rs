@@ -16,8 +16,13 @@ pub const DEFAULT_FILE: &str = "/etc/fed-node/fed-node.toml";
 /// Name of the file in the data folder into which `asterisk-config --write` puts an ARI password that it made.
 pub const GENERATED_PASSWORD: &str = "ari-password";
 
+/// Holds the session's token in a command that the console runs. Such a command acts with no other token, and its
+/// input is an upload, which may name no file or variable of the server.
+pub(crate) const CONSOLE_SESSION: &str = "FED_CONSOLE_SESSION";
+
 /// Variables of the command line that are no keys.
-const OTHER_VARIABLES: [&str; 5] = [
+const OTHER_VARIABLES: [&str; 6] = [
+    CONSOLE_SESSION,
     "FED_CA",
     "FED_CONFIG",
     "FED_SERVER",

@@ -22,6 +22,7 @@ pub use error::{ConfigError, ConfigErrors, Origin};
 pub use example::example;
 pub use flags::{ConfigFlags, FLAGS_HEADING};
 pub use keys::{KEYS, Key};
+pub(crate) use load::CONSOLE_SESSION;
 pub use load::{DEFAULT_FILE, GENERATED_PASSWORD, load, load_with};
 pub(crate) use secret::refuse_open_file;
 pub use secret::{Secret, read_secret_file};

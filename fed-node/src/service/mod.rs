@@ -10,7 +10,7 @@ mod blocking;
 pub(crate) mod calls;
 pub(crate) mod cluster;
 mod coalesce;
-mod console;
+pub(crate) mod console;
 pub(crate) mod diagnostics;
 pub(crate) mod edge;
 pub(crate) mod error;

@@ -122,7 +122,8 @@ pub struct NodeView {
 pub(crate) struct Asked {
     pub(crate) status: Coalescer<Result<pb::StatusReply, ServiceError>>,
     pub(crate) nodes: Coalescer<Result<pb::NodesReply, ServiceError>>,
-    pub(crate) user_search: super::console::UserSearch,
+    pub(crate) indexes: super::console::Indexes,
+    pub(crate) batch_check: tokio::sync::Mutex<()>,
     pub(crate) drift: Coalescer<Result<Drift, String>>,
     pub(crate) blocking: BlockingWork,
 }

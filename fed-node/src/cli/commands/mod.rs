@@ -6,6 +6,7 @@ mod audit;
 pub(crate) mod backup;
 pub(super) mod capacity;
 mod check;
+pub(super) mod configuration;
 mod debug;
 pub mod dev;
 mod device;
@@ -110,6 +111,7 @@ pub async fn dispatch(cli: Cli) -> Outcome {
         Command::Run(args) => {
             let config = config(&args.flags)?;
             owner::refuse_root(&config.data_dir)?;
+            crate::server::http::console::commands::enable(cli.config.as_deref(), &args.flags);
             run::run(config).await
         }
         Command::Recover(args) => recover::recover(&owned(&args.flags)?, intent),

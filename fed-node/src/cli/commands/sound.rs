@@ -60,13 +60,7 @@ pub(crate) async fn run(client: &Client, SoundCommand::Save { name, file }: Soun
     let sound = records::get(client, Schema::of::<Sound>(), &name).await?;
     let audio = sound.body.get(AUDIO).and_then(|audio| audio.as_str());
     let audio = audio.ok_or_else(|| Failure::new(Exit::Refused, format!("sound {name} has not been recorded yet")))?;
-    let audio = audio.to_owned();
-    let reply = client
-        .sounds
-        .clone()
-        .download_sound(pb::DownloadSoundRequest { audio })
-        .await;
-    save_wav(&file, &reply.map_err(Failure::of_read)?.into_inner().wav, intent)
+    save_wav(&file, &download(client, audio).await?, intent)
 }
 
 /// Converts a file, uploads it unless this is a dry run, and makes it the audio of `body`.
@@ -74,8 +68,7 @@ pub(crate) async fn run(client: &Client, SoundCommand::Save { name, file }: Soun
 /// Converting it here lets the source be larger than a request.
 pub(super) async fn upload(client: &Client, path: &Path, body: &mut Body, intent: Intent) -> Outcome {
     let invalid = |why: String| Failure::usage(format!("{}: {why}; nothing was changed", path.display()));
-    let source = read(path).map_err(|error| invalid(error.to_string()))?;
-    let file = audio::convert(&source).map_err(|why| invalid(why.to_string()))?;
+    let file = convert(path).map_err(invalid)?;
     talk!("{}: {:.1} s of audio", path.display(), audio::seconds(&file));
     let id = if intent.dry_run {
         checksum(&file)
@@ -99,6 +92,20 @@ pub(super) async fn send(client: &Client, file: Vec<u8>) -> Outcome<String> {
         _ => Failure::of_read(status),
     });
     Ok(reply?.into_inner().audio)
+}
+
+/// The audio of a file, as nodes store it.
+pub(super) fn convert(path: &Path) -> Result<Vec<u8>, String> {
+    let source = read(path).map_err(|error| error.to_string())?;
+    audio::convert(&source).map_err(|why| why.to_string())
+}
+
+pub(super) async fn download(client: &Client, audio: &str) -> Outcome<Vec<u8>> {
+    let request = pb::DownloadSoundRequest {
+        audio: audio.to_owned(),
+    };
+    let reply = client.sounds.clone().download_sound(request).await;
+    Ok(reply.map_err(Failure::of_read)?.into_inner().wav)
 }
 
 fn read(path: &Path) -> io::Result<Vec<u8>> {

@@ -35,6 +35,7 @@ pub(crate) fn parse(
 ) -> Result<(ConfigFile, bool), String> {
     let (mut size, mut failure, mut any_guessed) = (text.len(), None, false);
     let mut include = |pattern: &str| {
+        input::refuse_upload("#include")?;
         let mut files = Vec::new();
         for path in included_paths(folder, pattern).map_err(|error| error.to_string())? {
             // Asterisk ignores everything but regular files.

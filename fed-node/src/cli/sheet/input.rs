@@ -24,6 +24,16 @@ pub(crate) fn is_stdin(path: &Path) -> bool {
     path.as_os_str() == "-"
 }
 
+/// Refuses if the input was uploaded through the console, whose users have no access to the server's files.
+pub(crate) fn refuse_upload(what: &str) -> Result<(), String> {
+    let refusal = |_| {
+        Err(format!(
+            "{what} can be used only on the server's command line, not in an upload"
+        ))
+    };
+    std::env::var_os(crate::config::CONSOLE_SESSION).map_or(Ok(()), refusal)
+}
+
 /// The bytes of a file, or of stdin for `-`.
 pub(crate) fn read(path: &Path) -> io::Result<Vec<u8>> {
     let within_limit = |size: u64| {

@@ -8,7 +8,7 @@ mod delimited;
 pub(crate) mod input;
 mod json;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod workbook;
 
 use csv::StringRecord;

@@ -97,7 +97,8 @@ fn input_beyond_a_limit_is_refused_without_being_quoted() {
     assert_eq!(input::read(file.path()).unwrap_err().to_string(), input::TOO_LARGE);
 }
 
-fn workbook(worksheet: &[u8]) -> Vec<u8> {
+/// Cells with `s="1"` are formatted as dates.
+pub(crate) fn workbook(worksheet: &[u8]) -> Vec<u8> {
     let link = |kind: &str, target: &str| {
         let kind = format!("http://schemas.openxmlformats.org/officeDocument/2006/relationships/{kind}");
         format!(r#"<Relationships><Relationship Id="a" Type="{kind}" Target="{target}"/></Relationships>"#)
@@ -117,6 +118,10 @@ fn workbook(worksheet: &[u8]) -> Vec<u8> {
         (
             "xl/sharedStrings.xml",
             b"<sst><si><t>User</t></si><si><t>Name</t></si><si><t>Password</t></si></sst>",
+        ),
+        (
+            "xl/styles.xml",
+            br#"<styleSheet><cellXfs><xf numFmtId="0"/><xf numFmtId="14"/></cellXfs></styleSheet>"#,
         ),
         ("xl/worksheets/1.xml", worksheet),
     ] {

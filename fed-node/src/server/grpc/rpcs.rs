@@ -1,6 +1,7 @@
 //! The generated gRPC traits, implemented by forwarding each RPC to the service method of the same name.
 
 use fed_proto::client as pb;
+use fed_proto::client::batches_server::Batches;
 use fed_proto::client::calls_server::Calls;
 use fed_proto::client::console_server::Console;
 use fed_proto::client::edge_server::Edge;
@@ -77,6 +78,11 @@ rpcs! {
     revoke_token(pb::GetRequest) -> pb::WriteReply;
     list_audit(pb::ListAuditRequest) -> pb::ListAuditReply;
     drift(pb::DriftRequest) -> pb::DriftReply;
+}
+
+rpcs! {
+    Batches {}
+    check_batches(Streaming<pb::WriteRecordsRequest>) -> pb::CheckBatchesReply;
 }
 
 rpcs! {

@@ -27,6 +27,7 @@ pub(crate) fn services(api: &ApiService) -> Routes {
     Routes::new(guard(api, federation.max_decoding_message_size(LARGEST_REQUEST)))
         .add_service(guard(api, records.max_decoding_message_size(LARGEST_REQUEST)))
         .add_service(guard(api, sounds.max_decoding_message_size(LARGEST_REQUEST)))
+        .add_service(guard(api, pb::batches_server::BatchesServer::new(api.clone())))
         .add_service(guard(api, pb::calls_server::CallsServer::new(api.clone())))
         .add_service(guard(api, pb::console_server::ConsoleServer::new(api.clone())))
         .add_service(guard(api, pb::operations_server::OperationsServer::new(api.clone())))

@@ -1,7 +1,7 @@
 //! HTTP listeners.
 
 pub(crate) mod api;
-mod console;
+pub(crate) mod console;
 mod error;
 pub(crate) mod listener;
 pub mod metrics;

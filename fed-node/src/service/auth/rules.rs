@@ -11,6 +11,7 @@ const PACKAGE: &str = "/federated.client.v1.";
 
 /// Each service with its calls, and for each the least role that may make it. What a single request needs beyond that is in this file too.
 pub const RULES: &[(&str, &[(&str, Role)])] = &[
+    ("Batches", &[("CheckBatches", Role::Operator)]),
     ("Calls", &[("Originate", Role::Operator), ("Hangup", Role::Operator)]),
     ("Edge", &[("Attach", Role::Node)]),
     ("Federation", FEDERATION),
@@ -263,7 +264,8 @@ mod tests {
     #[test]
     fn what_a_reader_may_not_do_is_a_change_or_only_looks() {
         // Neither changes anything nor hands out what opens lines.
-        const LOOKS: [&str; 7] = [
+        const LOOKS: [&str; 8] = [
+            "CheckBatches",
             "ListMessages",
             "PlanMembers",
             "ListAudit",

@@ -1,7 +1,8 @@
-//! Service methods for the web console: login and user search.
+//! Service methods for the web console: login, forms, searches and the call flow.
 
+mod forms;
+mod index;
 mod login;
 mod search;
-mod user_index;
 
-pub(crate) use search::UserSearch;
+pub(crate) use search::Indexes;

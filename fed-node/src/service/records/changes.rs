@@ -2,7 +2,9 @@
 
 use data_encoding::HEXLOWER;
 use fed_core::command::{Command, Expect, Reply};
+use fed_core::ids::Revision;
 use fed_core::kinds::RecordCommand;
+use fed_core::kv::ReadStore;
 use fed_core::map::MapView;
 use fed_core::records::setting;
 use fed_proto::client as pb;
@@ -88,14 +90,11 @@ impl ApiService {
     pub(super) async fn write_commands(
         &self,
         caller: &Caller,
-        mut commands: Vec<Command>,
+        commands: Vec<Command>,
         mode: Mode,
     ) -> Result<pb::WriteManyReply, ServiceError> {
         if commands.is_empty() {
             return Ok(pb::WriteManyReply::default());
-        }
-        if mode == Mode::DryRun && !caller.role.holds(rules::CREDENTIALS) {
-            commands.iter_mut().for_each(with_another_digest);
         }
         let count = commands.len();
         let sealed = self.sealed(caller, commands, mode).await?.into_iter();
@@ -171,7 +170,27 @@ impl ApiService {
             pb::Consistency::Local
         };
         let (snapshot, _) = self.snapshot(consistency as i32).await?;
-        let view = MapView::new(&snapshot);
+        let is_long = commands.len() > USUAL;
+        let seal = || self.sealed_on(&snapshot, snapshot.revision(), caller, commands, mode);
+        match is_long {
+            true => self.0.asked.blocking.run(seal).await,
+            false => seal(),
+        }
+    }
+
+    /// [`Self::sealed`] for the map in `store`, which is at `revision`. Commands that the given ones imply follow them.
+    pub(super) fn sealed_on(
+        &self,
+        store: &dyn ReadStore,
+        revision: Revision,
+        caller: &Caller,
+        mut commands: Vec<Command>,
+        mode: Mode,
+    ) -> Result<Vec<Result<Command, ServiceError>>, ServiceError> {
+        if mode == Mode::DryRun && !caller.role.holds(rules::CREDENTIALS) {
+            commands.iter_mut().for_each(with_another_digest);
+        }
+        let view = MapView::new(store);
         let agreed = view
             .setting(setting::SEAL_KEY)
             .map_err(|error| damaged(&error))?
@@ -184,9 +203,8 @@ impl ApiService {
         let cannot_seal = agreed && self.0.vault.sealing_key().is_none();
         let mut together = reserved::Together::default();
         let stated = auth_name::Stated::of(&commands);
-        let mut checker = services::Checker::new(&snapshot, snapshot.revision(), &commands);
+        let mut checker = services::Checker::new(store, revision, &commands);
         let level = self.0.cluster.feature_level();
-        let is_long = commands.len() > USUAL;
         let mut implied = Vec::new();
         let sealed = commands.into_iter().map(|mut command| {
             initial::check(&command, &view, level)?;
@@ -209,10 +227,7 @@ impl ApiService {
             phones::check_digest(&command, &view)?;
             stated.check(command, &view)
         });
-        let mut sealed: Vec<_> = match is_long {
-            true => self.0.asked.blocking.run(|| sealed.collect()).await,
-            false => sealed.collect(),
-        };
+        let mut sealed: Vec<_> = sealed.collect();
         sealed.extend(
             implied
                 .into_iter()

@@ -49,9 +49,19 @@ pub(crate) fn setting(key: &str, secret: bool, before: Option<&str>, after: Opti
 
 /// The difference between two bodies of a record. Each entry of a map counts as a field.
 pub(crate) fn record(schema: &Schema, id: &str, before: Option<&Body>, after: Option<&Body>) -> pb::WouldChange {
+    bodies(format!("{} {id}", schema.name), schema.fields, before, after)
+}
+
+/// As [`record`], for any object with described fields.
+pub(crate) fn bodies(
+    object: String,
+    described: &[fed_core::kinds::Field],
+    before: Option<&Body>,
+    after: Option<&Body>,
+) -> pb::WouldChange {
     let fields = |body: &Body| {
         let mut fields = Vec::new();
-        for field in schema.fields {
+        for field in described {
             // An entry that `body` no longer has is listed with an empty value.
             let earlier = before.into_iter().flat_map(|before| field.entries(before));
             let mut entries: BTreeMap<_, _> = earlier.map(|(name, _)| (name, String::new())).collect();
@@ -61,7 +71,7 @@ pub(crate) fn record(schema: &Schema, id: &str, before: Option<&Body>, after: Op
         }
         fields
     };
-    change(format!("{} {id}", schema.name), before.map(fields), after.map(fields))
+    change(object, before.map(fields), after.map(fields))
 }
 
 /// Something that ends or begins along with what was asked for.

@@ -162,7 +162,7 @@ fn schema(kind: &str) -> ServiceResult<&'static Schema> {
 }
 
 /// Authorizes and validates one write.
-fn command(caller: &Caller, write: Option<What>) -> ServiceResult<Command> {
+pub(super) fn command(caller: &Caller, write: Option<What>) -> ServiceResult<Command> {
     let writable = |kind: &str| {
         let schema = schema(kind)?;
         caller

@@ -153,7 +153,7 @@ pub const KNOWN: &[Known] = &[
     Known {
         key: setting::CAPABILITY_KEY,
         default: "",
-        help: "key that signs the targets of calls between nodes; made by init, never shown",
+        help: "key that signs the targets of calls between nodes; generated once, never shown",
         secret: true,
     },
 ];

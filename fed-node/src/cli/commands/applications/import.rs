@@ -55,6 +55,7 @@ impl Source {
             }
             Err(_) => return Ok(None),
         };
+        input::refuse_upload("voicemail.conf and queues.conf")?;
         let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
         let folder = folder.unwrap_or(Path::new(".")).to_owned();
         let (file, _) = config::parse(&name, &text, &folder, Some(encoding_rs::WINDOWS_1252))?;

@@ -111,7 +111,11 @@ pub(crate) fn command(schema: &Schema) -> Command {
             verb("show", "Show one KIND record").arg(&id),
             verb("list", "List all KIND records"),
             verb("remove", "Remove one KIND record, unless it is in use").arg(&id),
-            verb("import", "Add or change KIND records from a CSV file, all or nothing").arg(file),
+            verb(
+                "import",
+                "Add or change KIND records from a CSV file, if every row is valid",
+            )
+            .arg(file),
             verb("export", "Print all KIND records as CSV").args(schema.has_secrets().then_some(with_secrets)),
         ])
 }

@@ -5,7 +5,7 @@
 
 use std::collections::HashSet;
 
-use fed_core::kinds::{Body, Field, FieldType, Schema};
+use fed_core::kinds::{Body, Field, FieldType, Input, Schema};
 use serde_json::Value;
 
 use crate::cli::records::Fetched;
@@ -70,7 +70,8 @@ fn row(schema: &Schema, columns: &[(&str, usize)], cells: &Cells, json: bool) ->
     cells.defect.clone().map_or(Ok(()), Err)?;
     let (mut id, mut body) = (String::new(), Body::new());
     for &(column, at) in columns {
-        let cell = match cells.date(at).filter(|_| column == "holiday") {
+        let is_day = schema.field(column).is_some_and(|field| field.input == Input::Day);
+        let cell = match cells.date(at).filter(|_| is_day) {
             Some(date) => date,
             None => cells.get(at, column)?,
         };
@@ -138,6 +139,23 @@ mod tests {
         assert_eq!(patterns("[]").as_deref(), Some("[]"));
         assert_eq!(patterns("110 112").as_deref(), Some(r#"["110","112"]"#));
         assert_eq!((patterns("\"115,116\""), patterns("mon 08:00-12:00")), (None, None));
+    }
+
+    #[test]
+    fn a_date_cell_is_read_as_a_holiday_and_as_nothing_else() {
+        let read_as = |column: &str| {
+            let worksheet = format!(
+                r#"<worksheet><sheetData>
+                <row r="1"><c r="A1" t="str"><v>id</v></c><c r="B1" t="str"><v>{column}</v></c></row>
+                <row r="2"><c r="A2" t="str"><v>a</v></c><c r="B2" s="1"><v>47477</v></c></row>
+                </sheetData></worksheet>"#
+            );
+            let file = sheet::tests::workbook(worksheet.as_bytes());
+            let read = read(Schema::of::<fed_core::kinds::Schedule>(), &file);
+            read.ok().map(|(rows, _)| rows[0].body[column].to_string())
+        };
+        assert_eq!(read_as("holiday").as_deref(), Some(r#"["2029-12-25"]"#));
+        assert_eq!(read_as("number"), None);
     }
 
     #[test]

@@ -9,10 +9,10 @@ use crate::cli::commands::sql::Rows;
 use crate::cli::output::Rendered;
 use crate::talk;
 
-/// Prints why a record cannot work, or all of the kind if `id` is empty. Earlier releases have no warnings.
-pub(super) async fn warn(client: &Client, schema: &Schema, id: &str) {
+/// Prints why a record cannot work, or all of them if `id` or `kind` is empty. Earlier releases have no warnings.
+pub(in super::super) async fn warn(client: &Client, kind: &str, id: &str) {
     let request = pb::ListWarningsRequest {
-        kind: schema.name.to_owned(),
+        kind: kind.to_owned(),
         id: id.to_owned(),
     };
     let reply = client.warnings.clone().list_warnings(request).await;

@@ -12,15 +12,19 @@ use fed_proto::client as pb;
 
 use args::{RecordArgs, Verb};
 pub(crate) use args::{command, parse};
+pub(super) use live::warn;
 
 use super::{applications, sound};
 use crate::base::{Failure, Outcome};
-use crate::cli::change::{Intent, change_with_records};
+use crate::cli::batches::{self, Change};
+use crate::cli::change::{Intent, change_with_records, tell};
 use crate::cli::client::Client;
 use crate::cli::output::{Rendered, dynamic_table, fields, print};
 use crate::cli::records::{self, Fetched};
 use crate::cli::sheet::input;
+use crate::cli::views::Done;
 use crate::config::refuse_open_file;
+use crate::service::records::shape::Shape;
 use crate::talk;
 
 pub(crate) async fn record(client: &Client, args: RecordArgs, intent: Intent) -> Outcome {
@@ -74,9 +78,13 @@ pub(crate) async fn record(client: &Client, args: RecordArgs, intent: Intent) ->
                     "these options are for Asterisk's files, and this is not one",
                 ));
             }
-            let puts = import(client, schema, &path, &bytes).await?;
-            let done = format!("{kind} records imported: {}", puts.len());
-            (puts, done)
+            let changes = import(client, schema, &path, &bytes).await?;
+            let done = format!("{kind} records imported: {}", changes.len());
+            let planned = batches::plan(&changes, &batches::Context::default());
+            if planned.len() > 1 {
+                return import_in_batches(client, &path, changes, done, intent).await;
+            }
+            (planned.into_iter().flatten().map(|write| write.what).collect(), done)
         }
         Verb::Show(id) => {
             let data = records::get(client, schema, &id).await?;
@@ -110,7 +118,7 @@ pub(crate) async fn record(client: &Client, args: RecordArgs, intent: Intent) ->
     };
     change_with_records(client, intent, Vec::new(), writes, done).await?;
     if let Some(id) = saved.filter(|_| !intent.dry_run) {
-        live::warn(client, schema, &id).await;
+        warn(client, kind, &id).await;
     }
     Ok(())
 }
@@ -119,12 +127,7 @@ fn unusable(path: &Path, why: &str) -> Failure {
     Failure::usage(format!("{}: {why}; nothing was changed", path.display()))
 }
 
-async fn import(
-    client: &Client,
-    schema: &'static Schema,
-    path: &Path,
-    bytes: &[u8],
-) -> Outcome<Vec<pb::record_write::What>> {
+async fn import(client: &Client, schema: &'static Schema, path: &Path, bytes: &[u8]) -> Outcome<Vec<Change>> {
     let invalid = |why: String| unusable(path, &why);
     if schema.has_secrets() && !input::is_stdin(path) {
         refuse_open_file(path).map_err(Failure::usage)?;
@@ -134,18 +137,42 @@ async fn import(
         talk!("{note}");
     }
     let stored = records::list(client, schema, false).await?.into_iter();
-    let mut stored: HashMap<_, _> = stored
-        .map(|record| (record.id, (record.body, Some(record.revision))))
-        .collect();
-    let puts = rows.into_iter().map(|row| {
-        let (mut body, revision) = stored
-            .remove(&schema.reference(&row.id).map_or(String::new(), |record| record.id))
-            .unwrap_or_default();
+    let mut stored: HashMap<_, _> = stored.map(|record| (record.id.clone(), record)).collect();
+    let shape = Shape::of(schema.name);
+    let changes = rows.into_iter().map(|row| {
+        let id = shape.canonical_id(&row.id);
+        let before = stored.remove(&id);
+        let mut body = before.as_ref().map(|stored| stored.body.clone()).unwrap_or_default();
         body.extend(row.body);
-        records::put(schema, &row.id, &body, revision)
-            .map_err(|why| invalid(format!("line {}: {}", row.line, why.message)))
+        records::put(schema, &row.id, &body, None)
+            .map_err(|why| invalid(format!("line {}: {}", row.line, why.message)))?;
+        Ok(Change {
+            shape,
+            id,
+            line: row.line,
+            before,
+            after: Some(shape.complete(body)),
+        })
     });
-    puts.collect()
+    changes.collect()
+}
+
+/// For more rows than one transaction holds. All are checked first, and those that change nothing are left out.
+async fn import_in_batches(
+    client: &Client,
+    path: &Path,
+    mut changes: Vec<Change>,
+    text: String,
+    intent: Intent,
+) -> Outcome {
+    changes.retain(|change| change.after.as_ref() != change.before.as_ref().map(|stored| &stored.body));
+    let planned = batches::plan(&changes, &batches::Context::default());
+    batches::check(client, &path.display().to_string(), &planned).await?;
+    if intent.dry_run {
+        return tell(intent.output, changes.iter().map(Change::difference).collect());
+    }
+    let revision = batches::write(client, &planned).await?;
+    print(intent.output, &Done { text, revision })
 }
 
 fn detail(schema: &Schema, record: &Fetched) -> String {

@@ -1,7 +1,9 @@
-//! The web console: static files and login. Its pages, in `assets/`, are clients of the JSON API.
+//! The web console: static files, login and its own routes. Its pages, in `assets/`, are clients of the JSON API.
 
+pub(crate) mod commands;
 mod files;
 mod policy;
+mod queries;
 
 use axum::extract::rejection::JsonRejection;
 use axum::extract::{DefaultBodyLimit, State};
@@ -11,7 +13,7 @@ use fed_raft::security::Visit;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::service::{ApiService, ServiceError, ServiceResult};
+use crate::service::{ApiService, Caller, ServiceError, ServiceResult};
 
 /// Adds the console to the API's routes, and applies the browser policy to both.
 pub(super) fn attach(api: Router, service: ApiService) -> Router {
@@ -19,6 +21,8 @@ pub(super) fn attach(api: Router, service: ApiService) -> Router {
         .route("/console/login", post(log_in))
         .route("/console/logout", post(log_out))
         .layer(DefaultBodyLimit::max(1024))
+        .route("/console/query/{name}", post(queries::handle))
+        .route("/console/command/{name}", post(commands::handle))
         .with_state(service);
     api.merge(sessions)
         .merge(files::router())
@@ -55,4 +59,10 @@ async fn log_in(
 async fn log_out(State(service): State<ApiService>, body: Body) -> ServiceResult<Json<Value>> {
     service.log_out(&secret(body)?);
     Ok(Json(json!({})))
+}
+
+/// The console's own routes take no other credentials, so a foreign page cannot use them with `security.plaintext`.
+fn require_session(caller: &Caller) -> ServiceResult<()> {
+    let refusal = || ServiceError::permission_denied("this route needs a console session");
+    caller.session.map(drop).ok_or_else(refusal)
 }

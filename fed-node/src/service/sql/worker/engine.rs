@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use rusqlite::config::DbConfig;
+use rusqlite::functions::FunctionFlags;
 use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
 use rusqlite::limits::Limit;
 use rusqlite::{Connection, Error, ErrorCode, OpenFlags, params_from_iter};
@@ -12,6 +13,7 @@ use serde_json::Value;
 use super::rows::{Fetcher, parse};
 use super::value::{identifier, to_json, to_sql};
 use super::{request, vtab};
+use crate::base::text::fold;
 use crate::service::sql::catalog::{Source, TABLES};
 use crate::service::sql::protocol::{Fault, Job, MAX_BYTES, MAX_ROWS, Message, Part, Scope, Statement};
 
@@ -56,6 +58,8 @@ fn connect(job: &Job, fetcher: &Arc<Mutex<Fetcher>>) -> Result<Connection, Fault
     db.set_limit(Limit::SQLITE_LIMIT_LENGTH, MAX_BYTES as i32)?;
     // Otherwise a misspelt "column" is a string.
     db.set_db_config(DbConfig::SQLITE_DBCONFIG_DQS_DML, false)?;
+    let pure = FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_DETERMINISTIC;
+    db.create_scalar_function("fold", 1, pure, |call| Ok(call.get_raw(0).as_str().ok().map(fold)))?;
     for table in TABLES.iter() {
         let view = match (&table.source, store) {
             (Source::View(select), _) => (*select).to_owned(),

@@ -17,7 +17,7 @@ const NICENESS: i32 = 10;
 static CAN_BE_WORKER: AtomicBool = AtomicBool::new(false);
 
 /// The program to start as a worker. The link stays valid when an upgrade replaces the file.
-pub(super) fn program() -> &'static str {
+pub(crate) fn program() -> &'static str {
     if CAN_BE_WORKER.load(Ordering::Relaxed) {
         "/proc/self/exe"
     } else {

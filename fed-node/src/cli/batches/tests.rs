@@ -1,0 +1,78 @@
+use serde_json::{Value, json};
+
+use super::*;
+
+fn change(kind: &'static str, id: &str, before: Value, after: Value) -> Change {
+    let shape = Shape::of(kind);
+    let body = |value: Value| serde_json::from_value(value).ok().map(|body| shape.complete(body));
+    let before = body(before).map(|body| Fetched {
+        id: id.to_owned(),
+        body,
+        revision: 1,
+    });
+    Change {
+        shape,
+        id: id.to_owned(),
+        line: 0,
+        before,
+        after: body(after),
+    }
+}
+
+fn ids(changes: &[Change]) -> Vec<Vec<String>> {
+    let batches = plan(changes, &Context::default()).into_iter();
+    batches
+        .map(|batch| batch.into_iter().map(|write| write.id).collect())
+        .collect()
+}
+
+#[test]
+fn what_is_referenced_is_put_first_and_deleted_last() {
+    let bodies = [
+        ("group", "outer", json!({"member": ["group:inner"]})),
+        ("group", "inner", json!({"member": ["ann"], "overflow": "group:outer"})),
+        ("trunk", "line", json!({"provider": "carrier"})),
+        ("provider", "carrier", json!({"host": "a"})),
+        (USER, "ann", json!({})),
+    ];
+    let puts = bodies
+        .clone()
+        .map(|(kind, id, body)| change(kind, id, Value::Null, body));
+    assert_eq!(ids(&puts), [["carrier", "line", "ann", "inner", "outer"]]);
+    let deletions = bodies.map(|(kind, id, body)| change(kind, id, body, Value::Null));
+    assert_eq!(ids(&deletions), [["outer", "inner", "ann", "line", "carrier"]]);
+}
+
+#[test]
+fn large_plans_keep_cycles_and_a_device_with_its_options_in_one_batch() {
+    let mut changes = Vec::new();
+    for n in 0..3_000 {
+        let new = |kind, id: String, body| change(kind, &id, Value::Null, body);
+        changes.push(new("device-options", format!("d{n}"), json!({"auth_name": "x"})));
+        changes.push(new(
+            DEVICE,
+            format!("d{n}"),
+            json!({"user": "ann", "md5_ha1": "0".repeat(32)}),
+        ));
+        changes.push(new(
+            "menu",
+            format!("m{n}"),
+            json!({"fallback": format!("menu:m{}", (n + 1_500) % 3_000)}),
+        ));
+    }
+    let batches = ids(&changes);
+    assert!(batches.len() > 5);
+    for batch in &batches {
+        let count = |id: &str| batch.iter().filter(|other| *other == id).count();
+        for id in batch {
+            match id.strip_prefix('m') {
+                Some(n) => assert_eq!(
+                    count(&format!("m{}", (n.parse::<usize>().unwrap() + 1_500) % 3_000)),
+                    1,
+                    "{id}"
+                ),
+                None => assert_eq!(count(id), 2, "{id}"),
+            }
+        }
+    }
+}

@@ -1,0 +1,155 @@
+use rand::prelude::*;
+
+use super::document::{read, sections};
+use super::state::State;
+use super::*;
+use crate::cli::records::Fetched;
+use crate::fuzzing::fuzz;
+use crate::texts::is_committed;
+
+fn parsed(text: &str) -> Result<Document, Errors> {
+    let mut resolve = |_: &Field, source: Source<'_>| match source {
+        Source::Inline(text) | Source::Variable(text) | Source::File(text) => Ok(text.to_owned()),
+    };
+    let (document, errors) = read(&yaml::parse(text).map_err(|error| vec![error])?, &mut resolve);
+    if errors.is_empty() { Ok(document) } else { Err(errors) }
+}
+
+/// The map that holds exactly the document.
+fn state_of(document: &Document) -> State {
+    let mut state = State::default();
+    for shape in sections() {
+        let objects = document.get(shape.name).into_iter().flatten().map(|(id, entry)| {
+            let body = shape.complete(entry.body.clone());
+            (
+                id.clone(),
+                Fetched {
+                    id: id.clone(),
+                    body,
+                    revision: 1,
+                },
+            )
+        });
+        state.sections.insert(shape.name, objects.collect());
+    }
+    state
+}
+
+fn exported(document: &Document) -> String {
+    export::yaml(&export::select(state_of(document), false))
+}
+
+fn planned(stored: &str, file: &str, prune: bool) -> Result<String, Errors> {
+    let (mut state, mut errors) = (state_of(&parsed(stored).unwrap()), Errors::new());
+    let options = plan::Options {
+        prune,
+        now: SystemTime::now(),
+        random: "random".to_owned(),
+    };
+    let plan = plan::plan(parsed(file)?, &mut state, &options, &mut errors);
+    errors.sort();
+    let differences = Vec::from_iter(plan.changes.iter().map(Change::difference));
+    if errors.is_empty() {
+        Ok(listing(&differences))
+    } else {
+        Err(errors)
+    }
+}
+
+#[test]
+fn the_published_schema_is_current() {
+    is_committed("../docs/config.schema.json", &format!("{:#}\n", schema::schema()));
+}
+
+#[test]
+fn numbers_and_words_keep_their_spelling() {
+    let file = "x-common: &common {ring_timeout: 20, name: X}\nuser:\n  007: {<<: *common, name: no, numbers: [0049, +1555, 1e3]}";
+    let expected =
+        "user:\n  \"007\":\n    name: \"no\"\n    numbers: [\"0049\", \"+1555\", \"1e3\"]\n    ring_timeout: 20";
+    assert_eq!(exported(&parsed(file).unwrap()), expected);
+}
+
+#[test]
+fn errors_name_their_lines() {
+    let lines = |file: &str| {
+        Vec::from_iter(
+            planned("{}", file, false)
+                .unwrap_err()
+                .into_iter()
+                .map(|(line, _)| line),
+        )
+    };
+    assert_eq!(
+        lines("users: {}\nqueue:\n  a:\n    membr: []\n    wrap_up: soon"),
+        [1, 4, 5]
+    );
+    assert_eq!(
+        lines("queue:\n  a:\n    strategy: x\n\n    ring_timeout: 0\ndevice:\n  d: {user: a}"),
+        [2, 3, 5, 7]
+    );
+    assert_eq!(lines("user:\n  a: {}\n  a: {}"), [3]);
+    assert_eq!(lines("user:\n  a:\n\tname: b"), [3]);
+    assert_eq!(lines("user: {}\n---\nuser: {}"), [3]);
+    assert_eq!(lines("# nothing"), [0]);
+    let levels = (1..12).map(|n| format!("x-{n}: &a{n} [{}]\n", format!("*a{}, ", n - 1).repeat(10)));
+    let why = &planned("{}", &format!("x-0: &a0 a\n{}", String::from_iter(levels)), false).unwrap_err()[0].1;
+    assert!(why.contains("too large"), "{why}");
+}
+
+#[test]
+fn an_omitted_field_is_reset_unless_it_is_a_secret_or_live_state() {
+    let stored = "user: {a: {name: A, forward_busy: '5', do_not_disturb: true}}\nvoicemail: {a: {pin: '1234'}}\n\
+        user-options: {a: {paused: true}}\nsetting: {hop_limit: '5'}\nban: {192.0.2.1: {until: '2100-01-01T00:00:00Z'}}";
+    let file = "user: {a: {do_not_disturb: false}}\nvoicemail: {a: }\nban: {192.0.2.1: {until: 2h}, 192.0.2.2: {until: '2001-01-01T00:00:00Z'}}";
+    let expected =
+        "~ user a\n    name: A -> \"\"\n    do not disturb: true -> false\n0 to add, 1 to change, 0 to delete";
+    assert_eq!(planned(stored, file, true).unwrap(), expected);
+}
+
+#[test]
+fn any_text_is_exported_and_read_back_unchanged() {
+    let pieces = Vec::from_iter(
+        "a|é|7|0|.|-|/|@| |: | #|'|\"|\\|\n|\r|\t|\0|\u{85}|\u{a0}|\u{2028}|\u{feff}|😀|*|&|!|~|,|[|}|<<|null|no|---"
+            .split('|'),
+    );
+    let mut random = StdRng::seed_from_u64(49);
+    for _ in 0..1_000 {
+        let [id, text] = [(); 2].map(|()| {
+            let length = random.random_range(1..5);
+            String::from_iter((0..length).map(|_| *pieces.choose(&mut random).unwrap()))
+        });
+        // The merge key is not a valid id.
+        let id = id.replace("<<", "<");
+        let body = json!({"name": text, "numbers": vec![&text; random.random_range(1..6)]});
+        let file = export::yaml(&vec![("user", vec![(id.clone(), body.clone())])]);
+        let document = parsed(&file).unwrap_or_else(|errors| panic!("{file}: {errors:?}"));
+        assert_eq!(json!(document["user"][&id].body), body, "{file}");
+    }
+}
+
+mod fuzz {
+    use super::*;
+
+    #[test]
+    fn what_is_read_is_exported_and_read_again_unchanged() {
+        let examples = fed_core::kinds::all()
+            .iter()
+            .filter(|schema| ["trunk", "queue", "menu"].contains(&schema.name));
+        let examples = examples.map(|schema| format!("{}:\n  a: {}\n", schema.name, schema.example));
+        let own = "setting:\n  x-a: &a 'b: #c'\nuser:\n  a:\n    name: \"\\u0085é\\\\\"\n    numbers:\n      - *a\n";
+        let corpus = Vec::from_iter(examples.chain([own.to_owned()]).map(String::into_bytes));
+        fuzz(
+            "configuration file",
+            &corpus,
+            &[": ", "\n  ", "- ", "&a ", "*a", "<<: ", "'", "\"", "~", " #"],
+            |bytes| {
+                let Ok(document) = parsed(&String::from_utf8_lossy(bytes)) else {
+                    return false;
+                };
+                let first = exported(&document);
+                assert_eq!(exported(&parsed(&first).unwrap()), first);
+                true
+            },
+        );
+    }
+}
