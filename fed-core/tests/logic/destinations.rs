@@ -8,7 +8,7 @@ use fed_core::route::Caller;
 use proptest::{prelude::*, test_runner::RngSeed};
 use serde_json::{Value, json};
 
-use crate::common::Federation;
+use crate::common::{Federation, user, user_id};
 use crate::services::office;
 
 /// Monday, 2029-12-31, at this minute.
@@ -28,7 +28,7 @@ impl Live for At {
     }
 }
 
-fn noon(zone: &str) -> Option<LocalTime> {
+pub(crate) fn noon(zone: &str) -> Option<LocalTime> {
     At(720).local_time(zone)
 }
 
@@ -46,7 +46,7 @@ fn first_step(federation: &Federation, to: &str, minute: u16) -> String {
     }
 }
 
-fn with_schedule(switch: Option<&str>) -> Federation {
+pub(crate) fn with_schedule(switch: Option<&str>) -> Federation {
     let mut federation = office();
     let hours = ["mon-fri/09:00-17:00"];
     let body = json!({"number": ["800"], "open_to": "101", "closed_to": "bob", "hours": hours, "time_zone": "UTC", "switch": switch});
@@ -128,6 +128,73 @@ fn a_write_that_leaves_a_dead_end_or_a_loop_is_refused() {
             why.contains(expected) && why.is_empty() == expected.is_empty(),
             "{expected}: {why}"
         );
+    }
+}
+
+/// The first objection to a request; empty if there is none.
+fn objection(federation: &Federation, commands: &[Command]) -> String {
+    let mut checker = Checker::new(&federation.store, Revision(1_000), commands, noon);
+    let first = commands.iter().find_map(|command| checker.objection(command).unwrap());
+    first.unwrap_or_default()
+}
+
+fn put(kind: &str, id: &str, body: &Value) -> Command {
+    let schema = kinds::named(kind).unwrap();
+    schema.put(id, &body.to_string(), Expect::Any).unwrap().into()
+}
+
+#[test]
+fn deletions_and_new_numbers_are_judged_by_the_outcome_of_the_request() {
+    let mut federation = with_schedule(None);
+    federation.put("schedule", "outer", json!({"open_to": "schedule:day"}));
+    let expect = Expect::Any;
+    let renumber = |id, number| Command::PutUser {
+        user: user(id, &[number]),
+        expect,
+    };
+    let delete = |id| Command::from(kinds::named("schedule").unwrap().delete(id, expect).unwrap());
+    let delete_bob = Command::DeleteUser {
+        id: user_id("bob"),
+        expect,
+    };
+    let without_bob = put("schedule", "day", &json!({"open_to": "101"}));
+    for (first, holder, unrelated, remedy) in [
+        (
+            renumber("ann", "111"),
+            "day",
+            renumber("cat", "113"),
+            renumber("cat", "101"),
+        ),
+        (delete("day"), "outer", renumber("cat", "113"), delete("outer")),
+        (delete_bob, "day", delete("outer"), without_bob),
+    ] {
+        for refused in [vec![first.clone()], vec![first.clone(), unrelated]] {
+            let why = objection(&federation, &refused);
+            assert!(
+                why.contains(&format!("in use by schedule {holder}")),
+                "{refused:?}: {why}"
+            );
+        }
+        assert_eq!(objection(&federation, &[first, remedy]), "");
+    }
+}
+
+#[test]
+fn the_id_of_a_group_must_differ_in_more_than_case() {
+    let (mut federation, body) = (office(), json!({"member": ["ann"]}));
+    for id in ["Sales-1a", "sales-2", "SALES-10"] {
+        federation.put("group", id, body.clone());
+    }
+    let why = |id| objection(&federation, &[put("group", id, &body)]);
+    for (id, twin) in [
+        ("sales-1A", "Sales-1a"),
+        ("Sales-2", "sales-2"),
+        ("sAlEs-10", "SALES-10"),
+    ] {
+        assert!(why(id).contains(&format!("only in case from {twin},")), "{id}");
+    }
+    for id in ["Sales-1a", "sales-1", "SALES-20", "sales", "1"] {
+        assert_eq!(why(id), "");
     }
 }
 

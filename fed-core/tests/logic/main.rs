@@ -11,6 +11,7 @@ mod common;
 mod cost;
 mod destinations;
 mod edge;
+mod flow;
 mod fuzz;
 #[path = "../../../tests/fuzz/mod.rs"]
 mod fuzzing;
