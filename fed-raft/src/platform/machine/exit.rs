@@ -95,10 +95,14 @@ mod tests {
             *OPEN.lock().expect("not poisoned") = Some(Rocks::create(folder.as_ref(), Kind::State).expect("opens"));
             std::process::exit(7);
         }
-        let folder = tempfile::tempdir().expect("a folder");
-        let mut child = Command::new(std::env::current_exe().expect("this program"));
-        child.arg("a_database_closed_during_exit").env(FOLDER, folder.path());
-        let output = child.output().expect("runs");
-        assert_eq!(output.status.code(), Some(7), "{output:?}");
+        let exit = || {
+            let folder = tempfile::tempdir().expect("a folder");
+            let mut child = Command::new(std::env::current_exe().expect("this program"));
+            child.arg("a_database_closed_during_exit").env(FOLDER, folder.path());
+            let output = child.output().expect("runs");
+            assert_eq!(output.status.code(), Some(7), "{output:?}");
+        };
+        // Many at once, so that RocksDB's own threads are scheduled late, during the exit.
+        thread::scope(|scope| (0..24).for_each(|_| drop(scope.spawn(exit))));
     }
 }

@@ -269,6 +269,9 @@ fn options(kind: Kind) -> Options {
     // A write that finds all of them full waits for the disk, and in the log the whole node waits with it.
     options.set_max_write_buffer_number(4);
     options.set_keep_log_file_num(3);
+    // The thread that dumps statistics reads RocksDB's static objects, and crashes a process that is exiting.
+    options.set_stats_dump_period_sec(0);
+    options.set_stats_persist_period_sec(0);
     match kind {
         Kind::Log => {
             // RocksDB's default drops everything after a damaged record, silently: acknowledged entries, perhaps.
