@@ -124,7 +124,7 @@ bench-import: prerequisites ## import time into three nodes; time and memory at 
 	$(ENV); cargo test --workspace --locked $(if $(FEATURES),--features $(FEATURES)) --test node -- roster::ten_thousand --ignored --nocapture --test-threads=1
 
 .PHONY: bench-console
-bench-console: lab-prerequisites ## user search in the web console, timed in Chromium (USERS=100000)
+bench-console: lab-prerequisites ## search and sorting in the web console, timed in Chromium (USERS=100000)
 	scripts/node-modules
 	$(ENV); cargo build --release --workspace --bins --locked
 	$(ENV); unshare --net sh -c 'ip link set lo up && node tests/console/bench.js "$$CARGO_TARGET_DIR/release/fed-node"'

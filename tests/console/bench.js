@@ -1,4 +1,4 @@
-// `make bench-console`: the time from an input in the user search until its results are laid out.
+// `make bench-console`: the time from a search or a sort of the users until its results are laid out.
 // Takes the path of fed-node. The node uses its default ports, so run this in an empty network namespace.
 
 import assert from "node:assert/strict";
@@ -40,25 +40,28 @@ async function waitForNode() {
 
 /**
  * Runs in the page.
- * @param {HTMLInputElement} input
- * @param {string} text
+ * @param {HTMLElement} control The search box, or a column's button.
+ * @param {string} [text]
  */
-async function timeSearch(input, text) {
-  const results = document.getElementById("results");
-  const shown = new Promise((resolve) => new MutationObserver(resolve).observe(results, { childList: true }));
+async function time(control, text) {
+  const list = control.closest(".list");
+  const isIdle = new Promise((resolve) => {
+    new MutationObserver(() => list.ariaBusy || resolve()).observe(list, { attributeFilter: ["aria-busy"] });
+  });
   const started = performance.now();
-  input.value = text;
-  input.dispatchEvent(new Event("input"));
-  await shown;
+  if (text === undefined) control.click();
+  else Object.assign(control, { value: text }).dispatchEvent(new Event("input"));
+  await isIdle;
   // Reading innerText forces the layout.
-  return { shown: results.innerText, ms: performance.now() - started };
+  return { shown: list.innerText, ms: performance.now() - started };
 }
 
 /** @param {import("playwright-core").Page} page */
 async function measure(page) {
   await page.goto(fed("web"));
-  await page.getByRole("link", { name: "Users", exact: true }).click();
-  await page.getByText("There are no users yet").waitFor();
+  await page.getByText("Signed in as").waitFor();
+  await page.goto(new URL("#/users", page.url()).href);
+  await page.getByText("There are none yet").waitFor();
   const rows = Array.from(
     { length: USERS },
     (_, n) => `u${n},${DEPARTMENTS[n % DEPARTMENTS.length]} Desk ${n},${1e6 + n},u${n},secret-${n}`,
@@ -67,8 +70,8 @@ async function measure(page) {
   fed("user", "import", `${folder}/users.csv`);
 
   /** @type {(text: string, expected: string) => Promise<number>} */
-  const search = async (text, expected) => {
-    const { shown, ms } = await page.getByRole("searchbox").evaluate(timeSearch, text);
+  const search = async (text, expected, control = page.getByRole("searchbox")) => {
+    const { shown, ms } = await control.evaluate(time, text);
     assert.ok(shown.includes(expected), `${text}: ${shown}`);
     return Math.round(ms);
   };
@@ -78,10 +81,14 @@ async function measure(page) {
     "common word": () => search("sales", "Sales Desk 0"),
     "last user's number": () => search(String(1e6 + last), `u${last}`),
     "two words": () => search(`desk ${last}`, `u${last}`),
-    "no match": () => search("nobody", "No user matches"),
+    "no match": () => search("nobody", "Nothing matches"),
     "just renamed": (round) => {
       fed("user", "set", "u1", "--name", `Renamed ${round}`);
       return search("renamed", `Renamed ${round}`);
+    },
+    "all, sorted by name": async (round) => {
+      await search("", "1–50");
+      return search(undefined, round % 2 ? "Warehouse" : "Accounts", page.getByRole("button", { name: "Name" }));
     },
   };
   for (const [name, run] of Object.entries(cases)) {

@@ -8,7 +8,7 @@ import { chromium } from "playwright-core";
 
 const DEADLINE_MS = 60_000;
 
-/** What tests/tests/lab_services/console.rs has prepared. */
+/** What the lab's case has prepared. */
 export const fixture = JSON.parse(process.env.FED_FIXTURE ?? "{}");
 
 /** Runs a fed-node command at the lab host. */
@@ -39,12 +39,39 @@ function userOf(page) {
     async fill(values) {
       for (const [label, value] of Object.entries(values)) await field(label).fill(value);
     },
+    /** Types into a picker, and chooses the suggestion whose text matches. */
+    async pick(label, typed, suggestion) {
+      await field(label).fill(typed);
+      await scope.getByRole("option", { name: suggestion }).click();
+    },
+    /** Follows the navigation. */
+    async open(task, title) {
+      const link = page.locator("nav").getByRole("link", { name: title, exact: true });
+      await page.locator("nav summary").first().waitFor();
+      if (!(await link.isVisible())) await page.locator("nav summary", { hasText: task }).click();
+      await link.click();
+      await page.getByRole("heading", { name: title, exact: true }).waitFor();
+    },
+    /** The help and the error that assistive technology reads with a field. */
+    description: (label) =>
+      field(label).evaluate((input) => input.ariaDescribedByElements.map((text) => text.textContent).join(" ")),
     async submit(name = "Save") {
       await button(name, page.locator("dialog")).click();
       await page.locator("dialog form").waitFor({ state: "detached" });
     },
+    /** Checks that the page fits a phone. With FED_SCREENSHOTS, saves it at that width and at a desktop's. */
     async screenshot(name) {
-      if (process.env.FED_SCREENSHOTS) await page.screenshot({ path: `${process.env.FED_SCREENSHOTS}/${name}.png` });
+      const [folder, size] = [process.env.FED_SCREENSHOTS, page.viewportSize()];
+      for (const width of folder ? [375, 1280] : [375]) {
+        await page.setViewportSize({ ...size, width });
+        const overflow = await page.evaluate(() =>
+          Array.from(document.querySelectorAll("html, dialog"), (box) => box.scrollWidth - box.clientWidth),
+        );
+        assert.equal(Math.max(...overflow), 0, `${name} is wider than ${width} pixels`);
+        const fullPage = !(await page.locator("dialog").count());
+        if (folder) await page.screenshot({ path: `${folder}/${name}-${width}.png`, fullPage });
+      }
+      await page.setViewportSize(size);
     },
   };
 }

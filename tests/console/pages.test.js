@@ -42,6 +42,7 @@ suite("the web console", {
     await user.visit("events");
     await user.field("Server").selectOption({ label: "Seen by h2" });
     await user.sees(`${callee.id} moved from h3 to h2`);
+    await user.screenshot("events");
 
     await user.visit("calls");
     await user.sees("h1 → h2", user.row(caller.number));
@@ -62,7 +63,7 @@ suite("the web console", {
 
   async "adds, edits and deletes users and devices"(user) {
     await user.visit("users");
-    await user.click("Add user");
+    await user.click("Add");
     await user.fill({
       Name: "Zoë Example",
       "User ID": "zoe",
@@ -85,23 +86,24 @@ suite("the web console", {
     fed("user", "set", "zoe", "--ring-timeout", "17");
     await user.click("Save");
     await user.seesError(/changed/);
+    user.page.once("dialog", (question) => question.accept());
     await user.click("Cancel");
     await user.click("Edit user");
     await user.fill({ "Forward when busy to": callee.number });
     await user.submit();
     await user.sees(callee.number, user.page.getByLabel("Call handling"));
-    await user.sees("for 17 s");
+    await user.sees(/^17$/, user.page.getByLabel("Call handling"));
 
     // Afterwards the lab registers phones with these credentials.
     await user.click("Edit", user.row("zoe"));
     await user.page.getByText("Advanced").click();
-    await user.fill({ Codecs: "ulaw" });
+    await user.field("Codecs").selectOption("ulaw");
     await user.submit();
     assert.match(fed("device", "show", "zoe"), /ulaw/);
     await user.click("Add device");
     await user.click("Generate");
     await user.page.getByText("Advanced").click();
-    await user.fill({ "Device ID": "zoe-desk", "Auth name": "desk7" });
+    await user.fill({ "Device ID": "zoe-desk", "Authentication name": "desk7" });
     await user.screenshot("add-device");
     await user.submit();
     await user.click("Done");
@@ -119,7 +121,7 @@ suite("the web console", {
     await user.click("Delete user");
     await user.submit("Delete");
     await user.fill({ "Search users": "onerror" });
-    await user.sees("No user matches");
+    await user.sees("Nothing matches");
     await user.visit("audit");
     await user.sees("Local administrator", user.row(`user_deleted ${caller.id}`));
     await user.sees("console login as admin");
@@ -130,30 +132,38 @@ suite("the web console", {
     const token = await user.token();
     const get = async (path) => (await request(user, token, `/v1/${path}`)).json();
     const { kinds } = await get("kinds");
-    await user.visit("records");
-    await user.sees("Call queues");
-    await user.screenshot("kinds");
-    const links = await user.page.locator(".page > .tiles a").evaluateAll((all) => all.map((link) => link.hash));
-    const editable = kinds.filter(({ name }) => links.includes(`#/records/${name}`));
-    assert.ok(editable.length >= 12, String(links));
-    for (const kind of editable) {
+    await user.page.locator("nav summary").first().waitFor();
+    const links = await user.page.locator("nav a").evaluateAll((all) => all.map((link) => link.hash));
+    const internal = await user.page.evaluate(() => JSON.parse(localStorage.getItem("fed-session")).internal_kinds);
+    await user.page.setViewportSize({ width: 375, height: 720 });
+    for (const kind of kinds.filter(({ name }) => !internal.includes(name))) {
+      assert.ok(kind.owner || links.includes(`#/records/${kind.name}`), kind.name);
       await user.visit(`records/${kind.name}`);
+      await user.page.locator(".list:not([aria-busy])").waitFor();
+      await user.screenshot(`list-${kind.name}`);
       await user.click("Add");
-      assert.equal(await user.page.locator("dialog[open] .field").count(), kind.fields.length + 1, kind.name);
+      const dialog = user.page.locator("dialog[open]");
+      await dialog.waitFor();
+      assert.equal(await dialog.locator(".field").count(), kind.fields.length + 1, kind.name);
+      assert.doesNotMatch(await user.page.locator("body").textContent(), / --[a-z]|fed-node/, kind.name);
+      await user.screenshot(`form-${kind.name}`);
       await user.page.keyboard.press("Escape");
     }
 
     await user.visit("records/group");
     await user.click("Add");
-    await user.fill({ ID: "web", Number: "4810", Member: callee.id, Strategy: "sideways" });
+    await user.fill({ ID: "w b", Numbers: callee.number, Members: "nobody", "Ring timeout": "nine" });
     await user.click("Save");
-    await user.seesError("round-robin");
+    await user.seesError(/(?=.*ID: )(?=.*Numbers: .*in use)(?=.*Members: .*nobody)(?=.*Ring timeout: )/s);
+    assert.match(await user.description("Members"), /nobody does not exist/);
     await user.screenshot("record-form");
-    await user.fill({ Strategy: "in-order", "Ring timeout": "9" });
+    await user.fill({ ID: "web", Numbers: "4810", Members: callee.id, "Ring timeout": "9" });
+    await user.field("Strategy").selectOption("in-order");
     await user.submit();
     const { body } = await get("records/group/web");
     assert.deepEqual([body.member, body.strategy, body.ring_timeout], [[callee.id], "in-order", 9]);
-    await user.click("Delete", user.row("4810"));
+    await user.sees("4810", user.page.getByLabel("Configuration"));
+    await user.click("Delete");
     await user.submit("Delete");
     assert.equal((await get("records/group/web")).error.status, "NOT_FOUND");
 
@@ -165,7 +175,7 @@ suite("the web console", {
     await user.seesError("name = value");
     await user.page.locator("dialog textarea").fill("dtmf_mode = info");
     await user.submit();
-    await user.sees("dtmf_mode = info", user.row("web"));
+    await user.sees("dtmf_mode = info", user.page.getByLabel("Configuration"));
 
     await user.visit(`users/${callee.id}`);
     await user.click("Set up", user.page.getByLabel("Voicemail"));
@@ -246,7 +256,14 @@ suite("the web console", {
     assert.doesNotMatch(user.page.url(), /login/);
     await user.visit(`users/${callee.id}`);
     await user.sees("Online at h2");
-    assert.deepEqual(await user.page.getByRole("button").allInnerTexts(), ["Sign out"]);
+    assert.deepEqual(await user.page.locator("main").getByRole("button").allInnerTexts(), []);
+    const upload = await fetch(new URL("/console/command/import?kind=user", user.page.url()), {
+      method: "POST",
+      headers: { Authorization: `Bearer ${await user.token()}` },
+      body: "user\nmallory\n",
+    });
+    assert.equal(upload.status, 403);
+    assert.equal(await status(await user.token(), "/console/query/search", { kind: "phone" }), 403);
     assert.equal(await status(await user.token(), "/v1/batch", change), 403);
     await user.visit("audit");
     await user.seesError("needs the role operator");

@@ -2,9 +2,12 @@
 //! Asterisk 16 and 22 in both roles.
 
 mod blocklists;
+#[path = "../lab_services/browser.rs"]
+mod browser;
 #[allow(dead_code, reason = "lab_trunks uses all of it")]
 #[path = "../lab_trunks/carrier.rs"]
 mod carrier;
+mod console;
 mod extensions;
 mod mailboxes;
 mod menus;
@@ -46,6 +49,7 @@ const CASES: &[&[Case]] = &[
     mobiles::CASES,
     blocklists::CASES,
     recordings::CASES,
+    console::CASES,
     support::cases![once no_call_is_left_behind],
     // The cases that kill or isolate a server run last.
     recordings::DESTRUCTIVE,

@@ -1,17 +1,16 @@
 //! The web console in Chromium. Each case prepares phones and servers for a script in `tests/console`.
 
-use std::process::Command;
-
 use anyhow::{Context, Result};
 use fed_tests::eventually;
+use fed_tests::lab::Lab;
 use fed_tests::lab::cases::Case;
-use fed_tests::lab::{Lab, checkout, finish};
 use fed_tests::phone::Transport;
-use serde_json::{Value, json};
+use serde_json::json;
 
+use crate::browser::browse;
 use crate::support::{DEADLINE, Roles, User, cases, isolate};
 
-pub(crate) const CASES: &[Case] = cases![once an_administrator_uses_every_page];
+pub(crate) const CASES: &[Case] = cases![once an_administrator_uses_every_page, once lists_and_files_work];
 pub(crate) const DESTRUCTIVE: &[Case] = cases![once a_partition_is_shown_on_both_sides];
 
 const MARKUP: &str = "<img src=x onerror=alert(1)>";
@@ -52,21 +51,13 @@ fn an_administrator_uses_every_page(lab: &mut Lab) -> Result<()> {
     Ok(())
 }
 
+fn lists_and_files_work(lab: &mut Lab) -> Result<()> {
+    browse(lab, 1, "lists", json!({}))
+}
+
 fn a_partition_is_shown_on_both_sides(lab: &mut Lab) -> Result<()> {
     let user = Roles::new(lab, 0, 1).offline_user("cy", "")?;
     isolate(lab, 2)?;
     browse(lab, 0, "majority", json!({}))?;
     browse(lab, 2, "minority", json!({ "user": user.id }))
-}
-
-/// Runs a script, with its browser, in the namespace of a host.
-fn browse(lab: &Lab, host: usize, script: &str, mut fixture: Value) -> Result<()> {
-    let (host, root) = (&lab.hosts[host], checkout());
-    finish(&mut Command::new(root.join("scripts/node-modules")))?;
-    fixture["cli"] = host.node()?.shell().into();
-    let mut node = host.namespace.command("node");
-    node.arg("--test-reporter=spec")
-        .arg(root.join(format!("tests/console/{script}.test.js")));
-    print!("{}", finish(node.env("FED_FIXTURE", fixture.to_string()))?);
-    Ok(())
 }

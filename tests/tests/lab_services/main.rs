@@ -1,6 +1,7 @@
 //! The services, with their parties on different servers and Asterisk 16 and 22 in both roles.
 
 mod audio;
+mod browser;
 mod classes;
 mod codes;
 mod console;

@@ -1,7 +1,7 @@
 // The session, and requests to the JSON API.
 
-/** @import {ClusterEvent, FoundUsers, Kind, Server, SqlResult, Stamp, Status} from "./types.js" */
-/** @import {StoredRecord, Values} from "./types.js" */
+/** @import {ClusterEvent, Kind, Listing, ListQuery, Server, SqlResult, Stamp} from "./types.js" */
+/** @import {Status, StoredRecord, Values} from "./types.js" */
 
 const SESSION_KEY = "fed-session";
 const ROLES = ["reader", "registrar", "operator", "admin"];
@@ -10,7 +10,7 @@ const TIMEOUT_MS = 70_000;
 /** Local while the node has no quorum. Writes compare revisions, so a stale read cannot undo a change. */
 let consistency = "linearizable";
 
-class ApiError extends Error {
+export class ApiError extends Error {
   /**
    * @param {number} status
    * @param {string} message
@@ -54,16 +54,16 @@ function forgetSession() {
 /**
  * A POST if there is a body, otherwise a GET.
  * @param {string} path
- * @param {Values} [body]
+ * @param {Values | Blob} [body] A file goes to a command, which has no time limit.
  * @param {string} [token]
+ * @returns {Promise<Response>}
  */
 async function send(path, body, token = session()?.token) {
   if (token === undefined) throw new Error("Your session has ended. Sign in again in another tab, then retry.");
   const response = await fetch(path, {
     method: body ? "POST" : "GET",
     headers: { "Content-Type": "application/json", ...(token && { Authorization: `Bearer ${token}` }) },
-    body: JSON.stringify(body),
-    signal: AbortSignal.timeout(TIMEOUT_MS),
+    ...(body instanceof Blob ? { body } : { body: JSON.stringify(body), signal: AbortSignal.timeout(TIMEOUT_MS) }),
   }).catch((cause) => {
     throw new Error("The server does not respond.", { cause });
   });
@@ -120,26 +120,48 @@ export async function listServers() {
   return nodes.map(({ node }) => node);
 }
 
-export async function listKinds() {
-  /** @type {{kinds: Kind[]}} */
-  const { kinds } = await read("kinds");
-  return kinds;
+/**
+ * A read that only the console has; without a quorum, from the node's local replica.
+ * @template T
+ * @param {string} name
+ * @param {Values} [body]
+ * @returns {Promise<T>}
+ */
+export async function query(name, body) {
+  /** @type {(local: boolean) => Promise<T>} */
+  const attempt = async (local) => (await send(`/console/query/${name}`, { ...body, local })).json();
+  return attempt(consistency === "local").catch((error) =>
+    error.status === 503 ? attempt(true) : Promise.reject(error),
+  );
 }
 
-/** @type {(kind: string, after?: string) => Promise<{records: StoredRecord[], next: string}>} */
-export const listRecords = (kind, after = "") => read(`records/${kind}`, { after, limit: "100" });
+/**
+ * Runs `doctor`, an import or an export at the node, with the role of the session.
+ * @param {string} name
+ * @param {Record<string, string>} [options]
+ * @param {Blob} [file]
+ * @returns {Promise<{exit_code: number | null, output: string, messages: string}>}
+ */
+export const command = async (name, options, file = new Blob()) =>
+  (await send(`/console/command/${name}?${new URLSearchParams(options)}`, file)).json();
 
-/** @type {(kind: string, id: string) => Promise<StoredRecord | undefined>} */
-export const findRecord = (kind, id) =>
-  read(`records/${kind}/${encodeURIComponent(id)}`).catch((error) =>
-    error.status === 404 ? undefined : Promise.reject(error),
-  );
+/** @type {() => Promise<Kind[]>} Users, devices and the record kinds that the session may read. */
+export const listKinds = () => query("kinds");
 
-/** @type {(query: string, after?: string) => Promise<FoundUsers>} */
-export const searchUsers = (query, after = "") => read("rpc/SearchUsers", {}, { query, after, limit: 25 });
+/** @type {(kind: string, request: Partial<ListQuery>) => Promise<Listing<StoredRecord> & {total: number}>} */
+export const search = (kind, request) => query("search", { kind, ...request });
 
-/** @type {(sql: string, map?: string) => Promise<SqlResult>} */
-export const runSql = (sql, map = "") => read("sql", {}, { sql, map, max_rows: 1000 });
+/** @type {(sql: string, map?: string, parameters?: Values, max_rows?: number) => Promise<SqlResult>} */
+export const runSql = (sql, map = "", parameters = undefined, max_rows = 1000) =>
+  read("sql", {}, { sql, map, parameters, max_rows });
+
+/**
+ * The rows of a result as text, by column name.
+ * @param {SqlResult} result
+ * @returns {Record<string, string>[]}
+ */
+export const rowsOf = ({ columns, rows }) =>
+  rows.map((row) => Object.fromEntries(columns.map((name, index) => [name, String(row[index] ?? "")])));
 
 /**
  * The events that a node remembers, newest first.

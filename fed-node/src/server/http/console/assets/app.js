@@ -1,59 +1,53 @@
-// The entry point: login, navigation and routing. A page's address is #/PAGE/ID?QUERY.
+// The entry point: login, the frame and routing. A page's address is #/PAGE/KIND/ID?QUERY, or a shorter one.
 
-import { getStatus, holds, logIn, logOut, searchUsers, session } from "./api.js";
-import { button, empty, failure, h, notice, svg, toast, update } from "./dom.js";
+import { getStatus, listKinds, logIn, logOut, search, session } from "./api.js";
+import { button, empty, failure, h, notice, toast, update } from "./dom.js";
+import { markCurrent, navigation } from "./navigation.js";
 import { auditPage } from "./pages/audit.js";
 import { callsPage } from "./pages/calls.js";
 import { eventsPage } from "./pages/events.js";
-import { kindsPage } from "./pages/kinds.js";
+import { filesPage } from "./pages/files.js";
+import { flowPage } from "./pages/flow.js";
+import { historyPage } from "./pages/history.js";
+import { livePage } from "./pages/live.js";
 import { loginPage } from "./pages/login.js";
 import { overviewPage } from "./pages/overview.js";
+import { recordPage } from "./pages/record.js";
 import { recordsPage } from "./pages/records.js";
 import { routePage } from "./pages/route.js";
+import { settingsPage } from "./pages/settings.js";
 import { sqlPage } from "./pages/sql.js";
 import { userPage } from "./pages/user.js";
-import { usersPage } from "./pages/users.js";
 import { poll } from "./poll.js";
 
 /** @import {Page} from "./types.js" */
 
-/**
- * @typedef {object} Section
- * @property {string} path
- * @property {string} title
- * @property {string} icon An SVG path on a 20 by 20 grid.
- * @property {(page: Page) => unknown} page
- * @property {(page: Page) => unknown} [detail] The page for an address with an id.
- * @property {string} [role]
- */
-
-/** @type {Section[]} */
-const SECTIONS = [
-  { path: "", title: "Overview", page: overviewPage, icon: "M3 3h14v6H3zM3 11h14v6H3zM6 6h1M6 14h1" },
-  {
-    path: "users",
-    title: "Users",
-    page: usersPage,
-    detail: userPage,
-    icon: "M7 6a3 3 0 106 0 3 3 0 10-6 0M4 17c0-7 12-7 12 0z",
-  },
-  { path: "calls", title: "Live calls", page: callsPage, icon: "M3 3h4l1 4-2 2q2 3 5 5l2-2 4 1v4C9 17 3 11 3 3z" },
-  {
-    path: "records",
-    title: "Configuration",
-    page: kindsPage,
-    detail: recordsPage,
-    icon: "M3 6h14M3 14h14M7 3v6M13 11v6",
-  },
-  { path: "route", title: "Route explainer", page: routePage, icon: "M3 16h5V7h9M14 4l3 3-3 3" },
-  { path: "sql", title: "SQL", page: sqlPage, icon: "M3 4h14v12H3zM3 8h14M8 8v8" },
-  { path: "events", title: "Events", page: eventsPage, icon: "M2 10h4l2-6 4 12 2-6h4" },
-  { path: "audit", title: "Audit log", page: auditPage, role: "operator", icon: "M4 3h12v14H4zM7 7h6M7 11h4" },
-];
+/** @type {Record<string, (page: Page, ...path: string[]) => unknown>} */
+const PAGES = {
+  "": overviewPage,
+  audit: auditPage,
+  calls: callsPage,
+  events: eventsPage,
+  files: filesPage,
+  flow: flowPage,
+  history: historyPage,
+  live: livePage,
+  records: (page, kind, id) => (id ? recordPage(page, kind, id) : recordsPage(page, kind)),
+  route: routePage,
+  settings: settingsPage,
+  sql: sqlPage,
+  users: (page, id) => (id ? userPage(page, id) : recordsPage(page, "user")),
+};
 
 const LOGIN_PREFIX = "#login=";
 
-const [app, nav, content] = [document.body.appendChild(h("div", { class: "app" })), h("nav"), h("div")];
+const [app, nav] = [document.body.appendChild(h("div", { class: "app" })), h("nav", { id: "pages" })];
+const content = h("div", { class: "content", tabindex: -1 });
+/** At phone width, this shows the navigation. */
+const menu = button("Menu", () => (menu.ariaExpanded = String(menu.ariaExpanded !== "true")), {
+  class: "menu",
+  "aria-controls": nav.id,
+});
 let [sessionScope, pageScope] = [new AbortController(), new AbortController()];
 
 async function start() {
@@ -74,12 +68,13 @@ async function start() {
   showFrame(sessionScope.signal);
   showPage();
   // Makes the node build its search index before the user types. A real search reports any error.
-  searchUsers("").catch(() => {});
+  search("user", { limit: 1 }).catch(() => {});
 }
 
 /** @param {AbortSignal} signal */
 function showFrame(signal) {
   const [identity, warnings] = [h("small"), h("div")];
+  nav.replaceChildren();
   const errors = poll(signal, async () => {
     const { node_name, quorum, low_space } = await getStatus();
     update(identity, `Signed in as ${session()?.role} at ${node_name}`);
@@ -88,38 +83,37 @@ function showFrame(signal) {
       !quorum && notice(`${node_name} has no quorum. What you see may be out of date, and changes cannot be saved.`),
       low_space && notice(`${node_name} is low on disk space.`),
     );
+    if (!nav.children.length) {
+      update(nav, ...navigation(await listKinds()));
+      showTitle();
+    }
   });
   const brand = h("div", { class: "brand" }, h("img", { src: "/console/icon.svg", alt: "" }), "Federated Asterisk");
   app.replaceChildren(
-    h("aside", {}, brand, nav, h("footer", {}, identity, button("Sign out", logOut))),
+    button("Skip to the content", () => content.focus(), { class: "skip" }),
+    h("aside", {}, brand, menu, nav, h("footer", {}, identity, button("Sign out", logOut))),
     h("main", {}, errors, warnings, content),
   );
 }
 
-/** @type {(section: Section, current: boolean) => HTMLElement} */
-const navLink = ({ path, title, icon }, current) =>
-  h(
-    "a",
-    { href: `#/${path}`, "aria-current": current && "page" },
-    svg("svg", { viewBox: "0 0 20 20" }, svg("path", { d: icon })),
-    title,
-  );
+function showTitle() {
+  document.title = [markCurrent(nav), "Federated Asterisk"].filter(Boolean).join(" · ");
+}
 
 async function showPage() {
   pageScope.abort();
   pageScope = new AbortController();
   const [address, query] = location.hash.split("?");
-  const [, path = "", id = ""] = address.split("/");
-  const section = SECTIONS.find((section) => section.path === path);
-  const allowed = SECTIONS.filter(({ role }) => holds(role ?? "reader"));
-  update(nav, ...allowed.map((entry) => navLink(entry, entry === section)));
-  document.title = `${section?.title ?? "Not found"} · Federated Asterisk`;
+  const [, name = "", ...path] = address.split("/");
+  showTitle();
+  menu.ariaExpanded = "false";
   const root = h("div", { class: "page" });
   content.replaceChildren(root);
-  const page = id ? section?.detail : section?.page;
+  // Keyboard and screen reader continue at the new page.
+  content.focus({ preventScroll: true });
   try {
-    if (page)
-      await page({ root, signal: pageScope.signal, id: decodeURIComponent(id), query: new URLSearchParams(query) });
+    const page = { root, signal: pageScope.signal, query: new URLSearchParams(query) };
+    if (Object.hasOwn(PAGES, name)) await PAGES[name](page, ...path.map(decodeURIComponent));
     else root.append(empty("This page does not exist."));
   } catch (error) {
     root.append(failure(error));

@@ -53,10 +53,23 @@ export const refresh = () => dispatchEvent(new Event("hashchange"));
 export const capitalize = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 
 /** @param {string} name Such as `ring_timeout`. */
-export const labelOf = (name) =>
-  capitalize(
-    name.replace(/[-_]/g, " ").replace(/\b(pin|smtp|tls|sip|iax2|did|uri|dns)\b/g, (word) => word.toUpperCase()),
-  );
+export const labelOf = (name) => capitalize(name.replace(/[-_]/g, " "));
+
+/** @param {string} text Returned in lower case and without accents, for searches. */
+export const fold = (text) => text.normalize("NFD").replace(/\p{M}/gu, "").toLowerCase().replaceAll("ß", "ss");
+
+/** @param {string | number} seconds Since 1970. */
+export const dateTime = (seconds) => new Date(Number(seconds) * 1000).toLocaleString();
+
+/** @param {string | number} seconds */
+export const duration = (seconds) =>
+  `${Math.floor(Number(seconds) / 60)}:${String(Number(seconds) % 60).padStart(2, "0")}`;
+
+/** @type {(href: string, ...text: Child[]) => HTMLElement} */
+export const link = (href, ...text) => h("a", { href }, ...text);
+
+/** @type {(title: string, ...content: Child[]) => HTMLElement} */
+export const collapsed = (title, ...content) => h("details", {}, h("summary", {}, title), ...content);
 
 /** @type {(amount: number, noun: string) => string} */
 export const count = (amount, noun) => `${amount.toLocaleString()} ${noun}${amount === 1 ? "" : "s"}`;
@@ -90,8 +103,8 @@ export const card = (title, content, ...controls) =>
     content,
   );
 
-/** @param {string} text */
-export const empty = (text) => h("p", { class: "empty" }, text);
+/** @param {Child[]} text */
+export const empty = (...text) => h("p", { class: "empty" }, ...text);
 
 /** @param {[string, Child][]} entries Those without a value are omitted. */
 export const facts = (entries) =>
@@ -127,36 +140,36 @@ export function button(label, action, attributes) {
 }
 
 /**
+ * At phone width a row becomes a block, in which each cell shows the name of its column.
+ * @type {(columns: string[], cells: Child[]) => HTMLElement}
+ */
+export const tableRow = (columns, cells) =>
+  h("tr", {}, ...cells.map((cell, index) => h("td", { "data-label": columns[index] || undefined }, cell)));
+
+/**
  * @param {string[]} columns
  * @param {Child[][]} rows
  * @param {string} ifEmpty
  */
 export function table(columns, rows, ifEmpty) {
   if (!rows.length) return empty(ifEmpty);
-  /** @type {(tag: "th" | "td", cells: Child[]) => HTMLElement} */
-  const row = (tag, cells) => h("tr", {}, ...cells.map((cell) => h(tag, {}, cell)));
-  const body = h("tbody", {}, ...rows.map((cells) => row("td", cells)));
-  return h("div", { class: "scroll" }, h("table", {}, h("thead", {}, row("th", columns)), body));
+  const head = h("thead", {}, h("tr", {}, ...columns.map((name) => h("th", {}, name))));
+  const body = h("tbody", {}, ...rows.map((cells) => tableRow(columns, cells)));
+  return h("div", { class: "scroll" }, h("table", {}, head, body));
 }
 
 /**
- * A table with its first page of rows, and a button that appends the next page.
- * @param {string[]} columns
- * @param {(cursor: string) => Promise<{rows: Child[][], next: string}>} load The first and last cursors are empty.
- * @param {string} ifEmpty
+ * A button that loads a WAV file and is then replaced by a player.
+ * @param {() => Promise<{wav: string}>} load
+ * @param {string} id Identifies the audio; see `update`.
  */
-export async function pagedTable(columns, load, ifEmpty) {
-  const element = h("div", { class: "card" });
-  /** @type {Child[][]} */
-  const loaded = [];
-  /** @param {string} cursor */
-  async function extend(cursor) {
-    const { rows, next } = await load(cursor);
-    loaded.push(...rows);
-    element.replaceChildren(table(columns, loaded, ifEmpty));
-    if (next) element.append(button("Show more", () => extend(next), { class: "more" }));
+export function playButton(load, id) {
+  async function play() {
+    const player = h("audio", { controls: true, autoplay: true, src: `data:audio/wav;base64,${(await load()).wav}` });
+    element.replaceWith(player);
+    player.focus();
   }
-  await extend("");
+  const element = button("Play", play, { "data-audio": id });
   return element;
 }
 

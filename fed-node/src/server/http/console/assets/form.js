@@ -1,157 +1,100 @@
 // Forms and dialogs, generated from field descriptions.
 
-import { actions, button, failure, h, labelOf, notice, toast, update } from "./dom.js";
-import { soundInput } from "./sound-input.js";
+import { control } from "./controls.js";
+import { actions, button, capitalize, collapsed, failure, h, notice, toast, update } from "./dom.js";
+import { fieldLabel } from "./objects.js";
 
 /** @import {Child} from "./dom.js" */
-/** @import {Values} from "./types.js" */
+/** @import {Field, Problem, Values} from "./types.js" */
 
-/**
- * @typedef {object} Field
- * @property {string} name
- * @property {string} [type] text (the default), integer, boolean, list, map, secret, password or audio.
- * @property {string} [label]
- * @property {string} [help]
- * @property {string} [placeholder]
- * @property {boolean} [required]
- * @property {Record<string, string>} [choices] Labels by value.
- * @property {(typed: string) => Promise<HTMLOptionElement[]>} [suggest]
- */
-
-/** @typedef {{element: HTMLElement, read: () => unknown}} Control An empty input reads as undefined. */
+/** @type {Record<string, string>} By `input`. The node's help for these describes a syntax that their controls hide. */
+const HELP = {
+  audio: "WAV, MP3 or Ogg Vorbis; at most 5 minutes and 6 MB",
+  hours: "With no day selected it is always open. A period may continue past midnight",
+  key: "Where each key leads",
+};
 
 let nextId = 0;
-
-/** @type {(field: Field, value: unknown, id: string) => HTMLInputElement} */
-const input = (field, value, id) =>
-  h("input", {
-    id,
-    type: field.type === "integer" ? "number" : field.type === "secret" ? "password" : "text",
-    min: field.type === "integer" && 0,
-    value: String(value ?? ""),
-    required: field.required,
-    placeholder: field.placeholder,
-    list: field.suggest && `${id}-suggestions`,
-    autocomplete: field.type === "secret" ? "new-password" : "off",
-    spellcheck: "false",
-  });
-
-/** 100 random bits, without characters that look alike. */
-function randomPassword() {
-  const alphabet = "abcdefghijkmnpqrstuvwxyz23456789";
-  return Array.from(crypto.getRandomValues(new Uint8Array(20)), (byte) => alphabet[byte % alphabet.length]).join("");
-}
-
-/** @type {Record<string, (field: Field, value: unknown, id: string) => Control>} */
-const CONTROLS = {
-  audio: soundInput,
-
-  text(field, value, id) {
-    const element = input(field, value, id);
-    const typed = () => (field.type === "secret" ? element.value : element.value.trim());
-    return { element, read: () => (element.value === value ? value : typed() || undefined) };
-  },
-
-  integer(field, value, id) {
-    const element = input(field, value, id);
-    return { element, read: () => (element.value ? element.valueAsNumber : undefined) };
-  },
-
-  boolean(_field, value, id) {
-    const element = h("input", { id, type: "checkbox", checked: Boolean(value) });
-    return { element, read: () => element.checked };
-  },
-
-  choice(field, value, id) {
-    const options = Object.entries(field.choices ?? {}).map(
-      ([key, text]) => new Option(text, key, false, key === value),
-    );
-    const element = h("select", { id }, ...options);
-    return { element, read: () => element.value };
-  },
-
-  /** Visible, because the administrator copies it into a phone. */
-  password(field, value, id) {
-    const text = input(field, value, id);
-    const generate = button("Generate", () => (text.value = randomPassword()));
-    return { element: h("div", { class: "joined" }, text, generate), read: () => text.value || undefined };
-  },
-
-  /** One input per item, and always an empty one for the next. */
-  list(field, value, id) {
-    const element = h("div", { class: "items" });
-    const texts = () => Array.from(element.querySelectorAll("input"), (item) => item.value.trim());
-    /** @param {string} text */
-    function add(text) {
-      const item = input(field, text, id);
-      if (element.children.length) {
-        item.removeAttribute("id");
-        item.placeholder = "Add another";
-        item.ariaLabel = `${field.label ?? labelOf(field.name)} ${element.children.length + 1}`;
-      }
-      element.append(item);
-    }
-    [...(Array.isArray(value) ? value : []), ""].forEach(add);
-    element.addEventListener("input", () => texts().at(-1) && add(""));
-    return { element, read: () => texts().filter(Boolean) };
-  },
-
-  map(field, value, id) {
-    const lines = Object.entries(value ?? {}).map(([key, text]) => `${key} = ${text}`);
-    const element = h("textarea", { id, rows: 6, placeholder: "name = value", spellcheck: "false" }, lines.join("\n"));
-    function read() {
-      const entries = new Map();
-      for (const line of element.value.split("\n").filter((line) => line.trim())) {
-        const [key, ...rest] = line.split("=");
-        if (!rest.length || entries.has(key.trim())) {
-          throw new Error(`${labelOf(field.name)}: check "${line}". Write each name once, as name = value.`);
-        }
-        entries.set(key.trim(), rest.join("=").trim());
-      }
-      return Object.fromEntries(entries);
-    }
-    return { element, read };
-  },
-};
 
 /**
  * @param {Field} field
  * @param {unknown} value
- * @returns {Control}
  */
 function labelled(field, value) {
-  const [id, type] = [`field-${nextId++}`, field.choices ? "choice" : (field.type ?? "text")];
-  const control = (CONTROLS[type] ?? CONTROLS.text)(field, value, id);
-  const label = h("label", { for: id }, field.label ?? labelOf(field.name));
-  const element = h("div", { class: `field ${type}` }, label, control.element, h("small", {}, field.help));
-  const { suggest } = field;
-  if (suggest) {
-    const list = element.appendChild(h("datalist", { id: `${id}-suggestions` }));
-    for (const name of ["focusin", "input"]) {
-      element.addEventListener(name, async ({ target }) => {
-        // The field is usable without suggestions.
-        if (target instanceof HTMLInputElement) update(list, ...(await suggest(target.value).catch(() => [])));
-      });
-    }
+  const [id, required] = [`field-${nextId++}`, field.need === "required"];
+  const help = h("small", { id: `${id}-help` }, HELP[field.input?.name ?? ""] ?? field.help);
+  const error = h("small", { id: `${id}-error`, class: "bad message" });
+  const attributes = { id, "aria-describedby": `${error.id} ${help.id}`, "aria-required": required && "true" };
+  const { element: input, read } = control(field, value, attributes);
+  const label = h("label", { for: id, class: required && "required" }, fieldLabel(field));
+  const element = h("div", { class: `field ${field.type ?? "text"}` }, label, input, error, help);
+  /** @param {string} why Empty if the field is valid. */
+  function mark(why) {
+    update(error, capitalize(why));
+    for (const input of element.querySelectorAll("input, select, textarea")) input.ariaInvalid = why ? "true" : null;
+    if (why) element.closest("details")?.setAttribute("open", "");
   }
-  return { element, read: control.read };
+  return { field, element, read, mark };
 }
 
 /**
+ * The inputs for some fields. The advanced ones are collapsed.
  * @param {Field[]} fields
  * @param {Values} [values]
- * @returns {{element: HTMLElement, read: () => Values}}
  */
 export function fieldset(fields, values = {}) {
-  const controls = fields.map((field) => labelled(field, values[field.name]));
-  return {
-    element: h("div", { class: "fields" }, ...controls.map(({ element }) => element)),
-    read: () => Object.fromEntries(fields.map(({ name }, index) => [name, controls[index].read()])),
-  };
-}
+  const inputs = fields.map((field) => labelled(field, values[field.name]));
+  /** @param {boolean} advanced */
+  const grid = (advanced) =>
+    h(
+      "div",
+      { class: "fields" },
+      ...inputs.filter(({ field }) => (field.need === "advanced") === advanced).map(({ element }) => element),
+    );
+  const more = fields.some(({ need }) => need === "advanced") && collapsed("Advanced", grid(true));
+  const element = h("div", {}, grid(false), more);
 
-/** @type {(title: string, ...content: Child[]) => HTMLElement} */
-export const collapsed = (title, ...content) => h("details", {}, h("summary", {}, title), ...content);
+  /** The values, and what is malformed or missing. Clears the errors that are shown. */
+  function collect() {
+    /** @type {{values: Values, problems: Problem[]}} */
+    const found = { values: {}, problems: [] };
+    for (const { field, read, mark } of inputs) {
+      mark("");
+      try {
+        const value = (found.values[field.name] = read());
+        if (field.need === "required" && String(value ?? "") === "") throw new Error("this is required");
+      } catch (error) {
+        found.problems.push({ field: field.name, why: /** @type {Error} */ (error).message });
+      }
+    }
+    return found;
+  }
+
+  /**
+   * Shows each problem beside its field, and returns the error that names them all.
+   * @param {Problem[]} problems
+   */
+  function reject(problems) {
+    const place = (/** @type {Problem} */ problem) => fields.findIndex(({ name }) => name === problem.field);
+    const lines = problems
+      .sort((a, b) => place(a) - place(b))
+      .map(({ field, why }) => {
+        const input = inputs.find((input) => input.field.name === field);
+        input?.mark(why);
+        return input ? `${fieldLabel(input.field)}: ${why}` : capitalize(why);
+      });
+    /** @type {HTMLElement | null} */ (element.querySelector("[aria-invalid]"))?.focus();
+    return new Error(lines.join("\n"));
+  }
+
+  /** The values; throws if any is malformed or missing. */
+  function read() {
+    const { values, problems } = collect();
+    if (problems.length) throw reject(problems);
+    return values;
+  }
+  return { element, collect, reject, read };
+}
 
 /**
  * A form that keeps its input and shows the error if `submit` fails.
@@ -165,11 +108,11 @@ export function form(content, verb, submit, ...otherButtons) {
   const element = h("form", {}, ...content, h("footer", {}, errors, actions(...otherButtons, confirm)));
   element.addEventListener("submit", async (event) => {
     event.preventDefault();
-    if (confirm.disabled) return;
-    confirm.disabled = true;
+    if (confirm.ariaBusy) return;
+    confirm.ariaBusy = "true";
     update(errors);
     await submit().catch((error) => update(errors, failure(error)));
-    confirm.disabled = false;
+    confirm.ariaBusy = null;
   });
   return element;
 }
@@ -187,26 +130,41 @@ export function openDialog(title, content) {
 }
 
 /**
+ * A dialog that asks before it discards what was entered.
  * @param {string} title
  * @param {Child[]} content
  * @param {string} verb
  * @param {() => Promise<string>} submit Returns the success message.
  */
 export function openForm(title, content, verb, submit) {
-  return openDialog(title, (close) => {
-    async function finish() {
-      toast(notice(await submit(), "good"));
-      close();
-    }
-    return [form(content, verb, finish, button("Cancel", close))];
-  });
+  let isEdited = false;
+  const cancel = () => (!isEdited || confirm("Discard what you have entered?")) && dialog.close();
+  async function finish() {
+    toast(notice(await submit(), "good"));
+    dialog.close();
+  }
+  const dialog = openDialog(title, () => [form(content, verb, finish, button("Cancel", cancel))]);
+  const scope = new AbortController();
+  const { signal } = scope;
+  for (const name of ["input", "change"]) dialog.addEventListener(name, () => (isEdited = true));
+  dialog.addEventListener("close", () => scope.abort());
+  /** @param {Event} event */
+  function dismiss(event) {
+    event.preventDefault();
+    cancel();
+  }
+  // Browsers let a page veto `cancel` only once in a row, so the key is handled before it.
+  dialog.addEventListener("keydown", (event) => event.key === "Escape" && !event.defaultPrevented && dismiss(event));
+  dialog.addEventListener("cancel", (event) => event.target === dialog && dismiss(event));
+  addEventListener("beforeunload", (event) => isEdited && event.preventDefault(), { signal });
+  return dialog;
 }
 
 /**
  * Asks before a destructive action.
  * @param {string} verb
  * @param {string} object
- * @param {string} consequence
+ * @param {Child} consequence
  * @param {() => Promise<string>} submit Returns the success message.
  */
 export function openConfirmation(verb, object, consequence, submit) {

@@ -1,102 +1,126 @@
-// Dialogs for records of any kind, generated from the fields that the node reports.
+// Dialogs for objects of any kind, generated from the fields that the node reports.
 
-import { holds, listRecords, searchUsers, session, unchanged, write } from "./api.js";
-import { actions, button, labelOf, refresh } from "./dom.js";
+import { ApiError, query, write } from "./api.js";
+import { actions, button, capitalize, refresh } from "./dom.js";
 import { fieldset, openConfirmation, openForm } from "./form.js";
+import { defaults, deleteOf, findObject, isEditable, listLink, nounOf, objectLink, putOf } from "./objects.js";
+import { localTimeZone } from "./suggestions.js";
 
-/** @import {Field} from "./form.js" */
-/** @import {Kind, KindField, StoredRecord} from "./types.js" */
+/** @import {Field, Kind, Problem, StoredRecord, Values} from "./types.js" */
 
-/** @param {string} typed */
-export async function suggestUsers(typed) {
-  return (await searchUsers(typed)).users.map(({ user }) => new Option(user.display_name, user.id));
+/** @type {Record<string, Partial<Field>>} Kinds whose id is not a free name. */
+const IDS = {
+  user: { label: "User ID", help: "A short name without spaces, such as alice" },
+  device: { label: "Device ID", help: "The SIP user name, such as alice-desk" },
+  ban: { label: "Address", help: "An IPv4 or IPv6 address" },
+  phone: { label: "MAC address", help: "As on the phone's label" },
+};
+/** Kinds of which only the record `default` has an effect everywhere. */
+const SINGLETONS = ["feature-codes", "ban-policy", "smtp", "provisioning"];
+
+/**
+ * @param {Kind} kind
+ * @returns {Field}
+ */
+export const idField = ({ name, owner }) => ({
+  name: "id",
+  need: "required",
+  ...(owner
+    ? { label: capitalize(owner), input: { name: "reference", of: [owner] } }
+    : { label: "ID", help: "A short name without spaces", ...IDS[name] }),
+});
+
+/**
+ * Runs `store` with a form's values. If that is refused, every problem is shown beside its field.
+ * @param {ReturnType<typeof fieldset>} fields
+ * @param {string | undefined} knownId Absent if the form asks for it.
+ * @param {{kind: Kind, isNew: boolean, base?: Values}[]} parts The objects that the form has the fields of.
+ * @param {(id: string, bodies: Values[], values: Values) => Promise<unknown>} store
+ */
+export async function save(fields, knownId, parts, store) {
+  const { values, problems } = fields.collect();
+  const id = knownId ?? String(values.id ?? "");
+  const bodies = parts.map(({ kind, base }) =>
+    Object.fromEntries(kind.fields.map(({ name }) => [name, name in values ? values[name] : base?.[name]])),
+  );
+  let refusal;
+  if (!problems.length) {
+    try {
+      await store(id, bodies, values);
+      return id;
+    } catch (error) {
+      if (!(error instanceof ApiError) || ![400, 404, 409, 412].includes(error.status)) throw error;
+      refusal = error;
+    }
+  }
+  for (const [index, { kind, isNew }] of parts.entries()) {
+    /** @type {Problem[]} The refusal stands if this advice is unavailable. */
+    const found = await query("problems", { kind: kind.name, id, body: bodies[index], is_new: isNew }).catch(() => []);
+    // The id of a further part is that of the first.
+    const relevant = found.filter(({ field }) => !index || field !== "id");
+    problems.push(...relevant.filter(({ field }) => problems.every((known) => known.field !== field)));
+  }
+  throw problems.length ? fields.reject(problems) : refusal;
+}
+
+/**
+ * @param {Kind} kind
+ * @param {string} [id] Absent if the form asks for it.
+ */
+export async function editRecord(kind, id) {
+  const record = id ? await findObject(kind.name, id) : undefined;
+  /** @type {Values} */
+  const initial = {
+    ...defaults(kind),
+    ...record?.body,
+    id: SINGLETONS.includes(kind.name) && !kind.count ? "default" : "",
+  };
+  if (!record && kind.fields.some(({ input, need }) => input?.name === "hours" && need !== "advanced")) {
+    initial.time_zone = localTimeZone();
+  }
+  const fields = fieldset([...(id ? [] : [idField(kind)]), ...kind.fields], initial);
+  const title = `${record ? "Edit" : "Add"} ${nounOf(kind.name)} ${id ?? ""}`.trim();
+  openForm(title, [fields.element], "Save", async () => {
+    const saved = await save(fields, id, [{ kind, isNew: !record }], async (id, [body]) =>
+      write(await putOf(kind.name, id, body, record)),
+    );
+    // The record's page has the warnings about it.
+    if (id || kind.owner) refresh();
+    else location.hash = objectLink(kind.name, saved);
+    return `Saved ${saved}.`;
+  });
 }
 
 /** @param {string} kind */
-export const suggestRecords = (kind) => async () => (await listRecords(kind)).records.map(({ id }) => new Option(id));
+export const consequenceOfDeleting = (kind) =>
+  ({
+    user: "Devices, voicemail messages and all other settings of the user are deleted too.",
+    device: "Its phone can no longer make or receive calls.",
+    voicemail: "The mailbox takes no more messages.",
+    ban: "The address can send SIP requests again.",
+  })[kind] ?? "It is removed from every server.";
 
-/**
- * Whether the nodes maintain the records of a kind themselves.
- * @param {Kind} kind
- */
-export const isInternal = (kind) => Boolean(session()?.internal_kinds.includes(kind.name));
-
-/** @param {Kind} kind */
-export const isEditable = (kind) => holds(kind.write_role) && !isInternal(kind);
-
-/**
- * @param {unknown} value The value of a field.
- * @returns {string}
- */
-export function display(value) {
-  if (typeof value === "boolean") return value ? "Yes" : "No";
-  if (Array.isArray(value)) return value.join(", ");
-  if (value && typeof value === "object") return display(Object.entries(value).map((entry) => entry.join(" = ")));
-  return String(value ?? "");
-}
-
-/**
- * @param {KindField} field
- * @returns {Field}
- */
-export const formField = (field) => ({
-  name: field.name,
-  type: field.secret ? "secret" : field.type,
-  help: field.help,
-  placeholder: field.type === "list" ? undefined : display(JSON.parse(field.default)),
-  suggest: { member: suggestUsers, mailbox: suggestUsers, profile: suggestRecords("profile") }[field.name],
-});
-
-/** @type {Field} */
-const AUDIO = { name: "audio", type: "audio", help: "WAV, MP3 or Ogg Vorbis; at most 5 minutes and 6 MB" };
-
-/** @param {Kind} kind */
-export const defaults = (kind) =>
-  Object.fromEntries(kind.fields.map((field) => [field.name, JSON.parse(field.default)]));
-
-/**
- * @param {Kind} kind
- * @param {StoredRecord} [record] Absent for a new record.
- * @param {string} [id] Absent if the form asks for it.
- */
-export function editRecord(kind, record, id = record?.id) {
-  /** @type {Field} */
-  const idField = {
-    name: "id",
-    label: kind.owner ? `${labelOf(kind.owner)} ID` : "ID",
-    help: kind.owner ? "" : "A short name without spaces",
-    required: true,
-    suggest: kind.owner === "user" ? suggestUsers : undefined,
-  };
-  const identity = fieldset(id ? [] : [idField]);
-  const fields = kind.fields.map((field) =>
-    kind.name === "sound" && field.name === "audio" ? AUDIO : formField(field),
-  );
-  const body = fieldset(fields, record?.body ?? defaults(kind));
-  openForm(`${labelOf(kind.name)}: ${id ?? "new"}`, [identity.element, body.element], "Save", async () => {
-    const put = { kind: kind.name, id, ...identity.read(), body: body.read(), expect: unchanged(record) };
-    await write({ put });
-    refresh();
-    return `Saved ${put.id}.`;
+/** @type {(kind: string, record: Pick<StoredRecord, "id" | "stamp">) => void} */
+export function deleteRecord(kind, record) {
+  openConfirmation("Delete", `${nounOf(kind)} ${record.id}`, consequenceOfDeleting(kind), async () => {
+    await write(deleteOf(kind, record));
+    if (location.hash === objectLink(kind, record.id)) location.hash = listLink(kind);
+    else refresh();
+    return `Deleted ${record.id}.`;
   });
 }
 
 /**
  * @param {Kind} kind
- * @param {StoredRecord} record
+ * @param {Pick<StoredRecord, "id" | "stamp">} record
+ * @param {(kind: Kind, id: string) => unknown} [edit]
  */
-export function recordActions(kind, record) {
-  const remove = () =>
-    openConfirmation("Delete", `${kind.name} ${record.id}`, "It is removed from every server.", async () => {
-      await write({ delete: { kind: kind.name, id: record.id, expect: unchanged(record) } });
-      refresh();
-      return `Deleted ${record.id}.`;
-    });
-  return (
-    isEditable(kind) &&
-    actions(
-      button("Edit", () => editRecord(kind, record)),
-      button("Delete", remove, { class: "danger" }),
-    )
+export const recordActions = (kind, record, edit = editRecord) =>
+  isEditable(kind) &&
+  actions(
+    button("Edit", () => edit(kind, record.id)),
+    button("Delete", () => deleteRecord(kind.name, record), {
+      class: "danger",
+      "data-revision": record.stamp.modified,
+    }),
   );
-}

@@ -1,32 +1,32 @@
 // The control for a sound's audio. Choosing a file uploads it; the value is the id of the stored audio.
 
 import { call } from "./api.js";
-import { button, failure, h, notice, update } from "./dom.js";
+import { failure, h, notice, playButton, update } from "./dom.js";
+
+/** @import {Attributes} from "./dom.js" */
+/** @import {Control} from "./types.js" */
 
 const MAX_BYTES = 6_000_000;
 
 /** @param {File} file */
 async function upload(file) {
   if (file.size > MAX_BYTES) {
-    throw new Error("The file is larger than the limit of 6 MB. Use MP3, or fed-node sound add --file.");
+    throw new Error("The file is larger than the limit of 6 MB. Convert it to MP3.");
   }
   const text = Array.from(new Uint8Array(await file.arrayBuffer()), (byte) => String.fromCharCode(byte)).join("");
   return /** @type {Promise<{audio: string, seconds: number}>} */ (call("sounds", { file: btoa(text) }));
 }
 
-/** @param {string} audio */
-async function player(audio) {
-  const { wav } = /** @type {{wav: string}} */ (await call(`sounds/${audio}`));
-  return h("audio", { controls: true, autoplay: true, src: `data:audio/wav;base64,${wav}` });
-}
+/** @param {string} audio The id of stored audio. */
+export const soundPlayer = (audio) => playButton(() => call(`sounds/${audio}`), audio);
 
-/** @type {(field: unknown, value: unknown, id: string) => {element: HTMLElement, read: () => unknown}} */
-export function soundInput(_field, value, id) {
-  const [picker, status] = [h("input", { id, type: "file", accept: ".wav,.mp3,.ogg,.oga" }), h("div")];
+/** @type {(value: unknown, attributes: Attributes) => Control} */
+export function soundInput(value, attributes) {
+  const [picker, status] = [h("input", { ...attributes, type: "file", accept: ".wav,.mp3,.ogg,.oga" }), h("div")];
   let audio = value ? String(value) : undefined;
   /** Why the form cannot be saved now. */
   let obstacle = "";
-  const play = () => audio && button("Play", async () => audio && update(status, await player(audio)));
+  const play = () => audio && soundPlayer(audio);
   status.append(play() || "");
   picker.addEventListener("change", async () => {
     const file = picker.files?.[0];
@@ -48,5 +48,5 @@ export function soundInput(_field, value, id) {
     if (obstacle) throw new Error(obstacle);
     return audio;
   }
-  return { element: h("div", { class: "items" }, picker, status), read };
+  return { element: h("div", { class: "sound" }, picker, status), read };
 }

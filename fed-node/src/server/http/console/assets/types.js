@@ -4,23 +4,7 @@
  * @typedef {object} Page What the router passes to a page.
  * @property {HTMLElement} root
  * @property {AbortSignal} signal Aborted when the page is left.
- * @property {string} id The second segment of the path.
  * @property {URLSearchParams} query
- */
-
-/**
- * @typedef {object} User
- * @property {string} id
- * @property {string} display_name
- * @property {string[]} numbers
- * @property {string} ring
- * @property {number} ring_timeout_s
- * @property {boolean} do_not_disturb
- * @property {string} [service_class]
- * @property {string} [forward_always]
- * @property {string} [forward_busy]
- * @property {string} [forward_no_answer]
- * @property {string} [forward_offline]
  */
 
 /**
@@ -52,18 +36,58 @@
  */
 
 /**
+ * @typedef {object} Field What a form asks for. The node describes the fields of every kind like this.
+ * @property {string} name
+ * @property {string} [label]
+ * @property {string} [type] text (the default), integer, boolean, list, map, secret or password.
+ * @property {string} [help]
+ * @property {unknown} [default]
+ * @property {{name: string, of?: string[]}} [input] What a text stands for, such as a choice or a reference.
+ * @property {string} [need] required, optional (the default) or advanced.
+ */
+
+/**
+ * @typedef {object} Kind
+ * @property {string} name
+ * @property {string} help
+ * @property {string} write_role
+ * @property {string | null} owner The kind whose ids its records have.
+ * @property {boolean} takes_calls
+ * @property {number} count
+ * @property {Field[]} fields
+ */
+
+/**
+ * @typedef {object} Flow A place that a call reaches, and where it can go from there.
+ * @property {string} via
+ * @property {string} kind
+ * @property {string} id
+ * @property {string} title
+ * @property {string[]} numbers
+ * @property {string[]} dead_ends
+ * @property {string | null} warning
+ * @property {boolean | null} is_open
+ * @property {boolean} is_cut
+ * @property {Flow[]} next
+ */
+
+/**
+ * @template Row
+ * @typedef {{rows: Row[], total?: number}} Listing Without a total, a full page means that more may follow.
+ */
+
+/**
  * @typedef {Record<string, unknown>} Values
  * @typedef {{modified: number}} Stamp
- * @typedef {{user: User, stamp: Stamp}} UserRecord
+ * @typedef {{query: string, sort: string, descending: boolean, offset: number, limit: number}} ListQuery
  * @typedef {{id: string, user: string, technology: string}} Device
  * @typedef {{contact: string, node_name: string, live: boolean, user_agent: string}} Binding
  * @typedef {{device: Device, stamp: Stamp, bindings: Binding[]}} DeviceRecord
- * @typedef {{users: {user: User, devices: DeviceRecord[]}[], next: string}} FoundUsers
  * @typedef {{id: number, name: string, state: string, sip_address: string, bindings: number}} Server
  * @typedef {{ago_ms: number, kind: string, subject: string, text: string, why: string}} ClusterEvent
- * @typedef {{name: string, type: string, default: string, help: string, secret: boolean}} KindField
- * @typedef {{name: string, help: string, write_role: string, owner: string, fields: KindField[], count: number}} Kind
- * @typedef {{id: string, body: Values, stamp: Stamp}} StoredRecord
+ * @typedef {{id: string, body: Values, stamp: Stamp, online_at?: string[], has_mailbox?: boolean}} StoredRecord
+ * @typedef {{field: string, why: string}} Problem
+ * @typedef {{element: HTMLElement, read: () => unknown}} Control An empty input reads as undefined.
  */
 
 export {};

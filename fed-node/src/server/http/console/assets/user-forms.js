@@ -1,133 +1,84 @@
-// Dialogs that add, edit and delete users and their devices.
+// The dialogs for a new user and for a device, each of which writes several objects.
 
-import { findRecord, listKinds, listServers, read, unchanged, write } from "./api.js";
+import { listKinds, listServers, write } from "./api.js";
 import { actions, button, facts, h, refresh } from "./dom.js";
-import { collapsed, fieldset, openConfirmation, openDialog, openForm } from "./form.js";
-import { defaults, formField, suggestRecords } from "./record-forms.js";
+import { fieldset, openDialog, openForm } from "./form.js";
+import { defaults, findObject, kindNamed, objectLink, putOf } from "./objects.js";
+import { editRecord, idField, save } from "./record-forms.js";
 
-/** @import {Field} from "./form.js" */
-/** @import {DeviceRecord, UserRecord, Values} from "./types.js" */
+/** @import {Field, Kind, Values} from "./types.js" */
 
-const DEVICE_OPTIONS = "device-options";
-
-/** @type {Field} */
-const NAME = { name: "display_name", label: "Name", help: "Shown to the people whom this user calls" };
-/** @type {Field} */
-const NUMBERS = { name: "numbers", type: "list", help: "Extensions and other numbers that reach this user" };
 /** @type {Field} */
 const PASSWORD = { name: "password", type: "password", label: "SIP password" };
 
-/** @type {Field[]} */
-const CALL_HANDLING = [
-  { name: "forward_always", label: "Forward all calls to" },
-  { name: "forward_busy", label: "Forward when busy to" },
-  { name: "forward_no_answer", label: "Forward when unanswered to" },
-  { name: "forward_offline", label: "Forward when offline to" },
-  { name: "ring", label: "Devices ring", choices: { all: "All at once", sequential: "One after another" } },
-  { name: "ring_timeout_s", type: "integer", label: "Seconds to ring", placeholder: "30" },
-  { name: "service_class", help: "Limits what this user may dial", suggest: suggestRecords("class") },
-  { name: "mailbox", label: "Asterisk mailbox", help: "Only for app_voicemail, such as 1001@default" },
-  { name: "do_not_disturb", type: "boolean" },
-];
+/** @type {(field: Field) => Field} */
+const advanced = (field) => ({ ...field, need: "advanced" });
 
-/** @type {Field[]} */
-const CONNECTION = [
-  { name: "technology", choices: { pjsip: "PJSIP", sip: "chan_sip", iax2: "IAX2" } },
-  { name: "transport", choices: { any: "Any", udp: "UDP", tcp: "TCP", tls: "TLS", webrtc: "WebRTC" } },
-  { name: "max_contacts", type: "integer", label: "Phones that may register at once", placeholder: "1" },
-  { name: "codecs", type: "list", help: "In order of preference, such as g722. Empty: the defaults" },
-];
-
-/** @param {unknown} id */
-export const userLink = (id) => `#/users/${encodeURIComponent(String(id))}`;
-
-export function addUser() {
-  const basics = fieldset([
-    NAME,
-    { name: "id", label: "User ID", required: true, help: "A short name without spaces, such as alice" },
-    NUMBERS,
-  ]);
-  const extras = fieldset([
-    { ...PASSWORD, help: "Creates a device with the user's ID. Leave it empty to add devices later" },
-    { name: "voicemail", type: "boolean", label: "Give this user voicemail" },
-  ]);
-  const handling = fieldset(CALL_HANDLING);
-  openForm(
-    "Add user",
-    [basics.element, extras.element, collapsed("Call handling", handling.element)],
-    "Save",
-    async () => {
-      const user = { ...basics.read(), ...handling.read() };
-      const [{ id }, { password, voicemail }, expect] = [user, extras.read(), unchanged()];
-      /** @type {Values[]} */
-      const writes = [{ change: { put_user: { user, expect } } }];
-      if (password) writes.push({ change: { put_device: { device: { id, user: id, password }, expect } } });
-      if (voicemail) writes.push({ put: { kind: "voicemail", id, body: {}, expect } });
-      await write(...writes);
-      location.hash = userLink(id);
-      if (password) await showPhoneSettings({ id, password });
-      return `Added ${id}.`;
-    },
+/** @param {Kind} kind */
+function addUser(kind) {
+  const [name, numbers, ...others] = kind.fields;
+  const fields = fieldset(
+    [
+      name,
+      idField(kind),
+      numbers,
+      { ...PASSWORD, help: "Creates a device with the user's ID. Leave it empty to add devices later" },
+      { name: "voicemail", type: "boolean", label: "Give this user voicemail" },
+      ...others.map(advanced),
+    ],
+    defaults(kind),
   );
-}
-
-/** @param {string} id */
-export async function editUser(id) {
-  /** @type {UserRecord} */
-  const record = await read(`users/${encodeURIComponent(id)}`);
-  const fields = fieldset([NAME, NUMBERS, ...CALL_HANDLING], record.user);
-  openForm(`Edit ${id}`, [fields.element], "Save", async () => {
-    await write({ change: { put_user: { user: { ...record.user, ...fields.read() }, expect: unchanged(record) } } });
-    refresh();
-    return `Saved ${id}.`;
-  });
-}
-
-/** @param {string} id */
-export function deleteUser(id) {
-  openConfirmation("Delete", `user ${id}`, "The user's devices and settings are deleted too.", async () => {
-    await write({ change: { delete_user: { id } } });
-    location.hash = "#/users";
-    return `Deleted ${id}.`;
+  openForm("Add user", [fields.element], "Save", async () => {
+    const id = await save(fields, undefined, [{ kind, isNew: true }], async (id, [body], { password, voicemail }) => {
+      const writes = [putOf("user", id, body)];
+      if (password) writes.push(putOf("device", id, { user: id, password }));
+      if (voicemail) writes.push(putOf("voicemail", id, {}));
+      await write(...(await Promise.all(writes)));
+      location.hash = objectLink("user", id);
+      if (password) await showPhoneSettings({ id, password });
+    });
+    return `Added ${id}.`;
   });
 }
 
 /**
- * @param {string} user
+ * @param {Kind} kind
  * @param {string} [id] Absent for a new device.
+ * @param {string} [user] The owner of a new device; absent if the form asks for it.
  */
-export async function editDevice(user, id) {
-  /** @type {DeviceRecord | undefined} */
-  const record = id ? await read(`devices/${encodeURIComponent(id)}`) : undefined;
-  const stored = id ? await findRecord(DEVICE_OPTIONS, id) : undefined;
-  const [kind] = (await listKinds()).filter(({ name }) => name === DEVICE_OPTIONS);
-  const basics = fieldset(
-    id
-      ? [{ ...PASSWORD, help: "Leave it empty to keep the current password" }]
-      : [
-          { name: "id", label: "Device ID", required: true, help: `The SIP user name, such as ${user}-desk` },
-          { ...PASSWORD, required: true },
-        ],
+export async function editDevice(kind, id, user) {
+  const options = kindNamed(await listKinds(), "device-options");
+  const [record, stored] = id ? await Promise.all([findObject("device", id), findObject(options.name, id)]) : [];
+  const fields = fieldset(
+    [
+      ...(id ? [] : [idField(kind)]),
+      ...kind.fields.filter(({ name, type }) => type !== "secret" && !(user && name === "user")),
+      id ? { ...PASSWORD, help: "Leave it empty to keep the current password" } : { ...PASSWORD, need: "required" },
+      ...options.fields.map(advanced),
+    ],
+    { ...defaults(kind), ...record?.body, ...stored?.body },
   );
-  const connection = fieldset(CONNECTION, record?.device);
-  const options = fieldset(kind.fields.map(formField), stored?.body ?? defaults(kind));
-  const initialOptions = JSON.stringify(options.read());
-  const content = [basics.element, collapsed("Advanced", connection.element, options.element)];
-  openForm(id ? `Edit ${id}` : "Add device", content, "Save", async () => {
-    /** @type {Values} */
-    const device = { user, ...record?.device, ...basics.read(), ...connection.read() };
-    const body = options.read();
-    /** @type {Values[]} */
-    const writes = [{ change: { put_device: { device, expect: unchanged(record) } } }];
-    // The digest depends on the authentication name, so the node wants both in one batch.
-    if (stored || JSON.stringify(body) !== initialOptions) {
-      writes.push({ put: { kind: kind.name, id: device.id, body, expect: unchanged(stored) } });
-    }
-    await write(...writes, ...(await iax2Writes(device, record?.device.technology === "iax2")));
-    refresh();
-    if (device.password) await showPhoneSettings({ ...device, ...body });
-    return `Saved ${device.id}.`;
+  const parts = [
+    { kind, isNew: !record, base: { user } },
+    { kind: options, isNew: false },
+  ];
+  openForm(id ? `Edit device ${id}` : "Add device", [fields.element], "Save", async () => {
+    const saved = await save(fields, id, parts, async (id, [device, body]) => {
+      const writes = [await putOf("device", id, device, record)];
+      // The digest depends on the authentication name, so the node wants both in one batch.
+      if (stored || Object.values(body).some(Boolean)) writes.push(await putOf(options.name, id, body, stored));
+      await write(...writes, ...(await iax2Writes({ ...device, id }, record?.body.technology === "iax2")));
+      refresh();
+      if (device.password) await showPhoneSettings({ ...device, ...body, id });
+    });
+    return `Saved ${saved}.`;
   });
+}
+
+/** @type {(kind: Kind, id?: string) => unknown} Opens the form for an object; without an id, for a new one. */
+export function editObject(kind, id) {
+  if (kind.name === "device") return editDevice(kind, id);
+  return kind.name === "user" && !id ? addUser(kind) : editRecord(kind, id);
 }
 
 /**
@@ -138,18 +89,9 @@ export async function editDevice(user, id) {
  */
 async function iax2Writes({ id, technology, password }, wasIax2) {
   const kind = "iax2-secret";
-  if (technology !== "iax2") return wasIax2 && (await findRecord(kind, String(id))) ? [{ delete: { kind, id } }] : [];
+  if (technology !== "iax2") return wasIax2 && (await findObject(kind, String(id))) ? [{ delete: { kind, id } }] : [];
   if (!password && !wasIax2) throw new Error("Enter the password to change this device to IAX2.");
   return password ? [{ put: { kind, id, body: { secret: password } } }] : [];
-}
-
-/** @param {string} id */
-export function deleteDevice(id) {
-  openConfirmation("Delete", `device ${id}`, "Its phone can no longer make or receive calls.", async () => {
-    await write({ change: { delete_device: { id } } });
-    refresh();
-    return `Deleted ${id}.`;
-  });
 }
 
 /** @param {Values} device */

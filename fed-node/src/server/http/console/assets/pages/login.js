@@ -1,8 +1,8 @@
 // Shown without a session.
 
 import { logInWithToken } from "../api.js";
-import { h } from "../dom.js";
-import { collapsed, fieldset, form } from "../form.js";
+import { collapsed, h } from "../dom.js";
+import { fieldset, form } from "../form.js";
 
 /**
  * @param {HTMLElement | undefined} error Why the login link failed.
@@ -10,9 +10,9 @@ import { collapsed, fieldset, form } from "../form.js";
  */
 export function loginPage(error, onLogin) {
   const fields = fieldset([
-    { name: "token", type: "secret", required: true, help: "From fed-node token create --without-certificate" },
+    { name: "token", type: "secret", need: "required", help: "From fed-node token create --without-certificate" },
   ]);
-  const submit = () => logInWithToken(String(fields.read().token).trim()).then(onLogin);
+  const submit = async () => logInWithToken(String(fields.read().token).trim()).then(onLogin);
   return h(
     "main",
     { class: "login card" },

@@ -1,7 +1,8 @@
 // The live picture of the federation.
 
-import { getStatus, listEvents, listServers, runSql } from "../api.js";
+import { getStatus, holds, listEvents, listKinds, listServers, runSql } from "../api.js";
 import { card, h, heading, notice, timeline, update } from "../dom.js";
+import { setUpCard } from "../first-steps.js";
 import { poll } from "../poll.js";
 import { serverMap, totalCalls } from "../server-map.js";
 
@@ -15,7 +16,7 @@ const figure = (label, value, href) =>
   h("a", { class: "card", href }, h("small", {}, label), h("strong", {}, value?.toLocaleString() ?? "–"));
 
 /** @param {Page} page */
-export function overviewPage({ root, signal }) {
+export async function overviewPage({ root, signal }) {
   const [figures, troubles, map, missing, events] = [
     h("div", { class: "figures" }),
     h("div"),
@@ -68,4 +69,6 @@ export function overviewPage({ root, signal }) {
     figures,
     h("div", { class: "split" }, card("Servers", map, missing), card("Recent events", events)),
   );
+  const steps = holds("admin") && setUpCard(await listKinds());
+  if (steps) figures.after(steps);
 }

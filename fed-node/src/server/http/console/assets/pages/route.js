@@ -46,9 +46,9 @@ function outcome({ stages, cause, explanation }) {
 export function routePage({ root, query }) {
   const fields = fieldset(
     [
-      { name: "dialled", label: "Dialled number", required: true },
-      { name: "caller_device", label: "Calling device", placeholder: "optional" },
-      { name: "caller_number", label: "Caller ID", placeholder: "optional" },
+      { name: "dialled", label: "Dialled number", need: "required", input: { name: "dialled" } },
+      { name: "caller_device", label: "Calling device", input: { name: "reference", of: ["device"] } },
+      { name: "caller_number", label: "Caller ID" },
     ],
     Object.fromEntries(query),
   );

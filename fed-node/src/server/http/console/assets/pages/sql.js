@@ -1,8 +1,8 @@
 // Runs read-only SQL over all servers.
 
 import { holds, runSql } from "../api.js";
-import { button, card, count, h, heading, omissions, table, update } from "../dom.js";
-import { collapsed, form } from "../form.js";
+import { button, card, collapsed, count, h, heading, omissions, table, update } from "../dom.js";
+import { form } from "../form.js";
 
 /** @import {Page} from "../types.js" */
 

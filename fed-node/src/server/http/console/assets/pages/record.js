@@ -1,0 +1,31 @@
+// One record: its values, warnings, live state and call flow.
+
+import { call, listKinds } from "../api.js";
+import { capitalize, card, h, heading, notice } from "../dom.js";
+import { flowChart, loadFlow } from "../flow-chart.js";
+import { liveCards } from "../live-cards.js";
+import { findObject, kindNamed, nounOf, objectLink } from "../objects.js";
+import { recordFacts } from "../record-facts.js";
+import { recordActions } from "../record-forms.js";
+
+/** @import {Page} from "../types.js" */
+
+/** @type {(page: Page, name: string, id: string) => Promise<void>} */
+export async function recordPage({ root, signal }, name, id) {
+  const kind = kindNamed(await listKinds(), name);
+  const record = await findObject(name, id);
+  if (!record) throw new Error(`There is no ${nounOf(name)} ${id}.`);
+  if (["user", "device"].includes(name)) return location.replace(objectLink("user", record.body.user ?? id));
+  const troubles = h("div");
+  root.append(
+    heading(id, capitalize(nounOf(name)), recordActions(kind, record)),
+    troubles,
+    card("Configuration", recordFacts(kind, record)),
+    ...liveCards(signal, name, id),
+  );
+  /** @type {{warnings: {text: string}[]}} */
+  const { warnings } = await call(`warnings?${new URLSearchParams({ kind: name, id })}`);
+  troubles.append(...warnings.map(({ text }) => notice(capitalize(text))));
+  const flow = (kind.takes_calls || name === "inbound-route") && (await loadFlow(name, id));
+  if (flow && flow.next.length) root.append(card("Call flow", flowChart(flow)));
+}

@@ -1,0 +1,44 @@
+// Shows the values of a record, with links to what they name.
+
+import { facts, h, link } from "./dom.js";
+import { display, fieldLabel, objectLink } from "./objects.js";
+import { soundPlayer } from "./sound-input.js";
+
+/** @import {Child} from "./dom.js" */
+/** @import {Field, Kind, StoredRecord} from "./types.js" */
+
+/** The kind of the object behind each prefix of a destination that is not itself a kind. */
+const PREFIXES = new Map([
+  ["mailbox", "user"],
+  ["announcement", "sound"],
+  ["forward", ""],
+]);
+const MOST_IN_A_CELL = 6;
+
+/** @type {(field: Field, text: string) => Child} */
+function item({ input }, text) {
+  if (!["reference", "destination", "key"].includes(input?.name ?? "")) return text;
+  const [, prefix = input?.of?.[0], id] = /^(?:.=)?(?:([a-z-]+):)?(.*)/.exec(text) ?? [];
+  const kind = PREFIXES.get(prefix ?? "") ?? prefix;
+  return kind && kind !== "node" ? link(objectLink(kind, id), text) : text;
+}
+
+/** @type {(field: Field, value: unknown, most?: number) => Child} */
+export function valueOf(field, value, most = MOST_IN_A_CELL) {
+  if (field.input?.name === "audio") return value ? soundPlayer(String(value)) : "";
+  const texts = (Array.isArray(value) ? value.map(String) : [display(value)]).filter(Boolean);
+  const items = texts.slice(0, most).flatMap((text, index) => [index > 0 && ", ", item(field, text)]);
+  return texts.length > 0 && h("span", {}, ...items, texts.length > most && ` and ${texts.length - most} more`);
+}
+
+/**
+ * The fields that are set. Advanced ones are left out while they have their default.
+ * @param {Kind} kind
+ * @param {StoredRecord} record
+ */
+export function recordFacts(kind, { body }) {
+  const shown = kind.fields.filter(
+    (field) => field.need !== "advanced" || display(body[field.name]) !== display(field.default),
+  );
+  return facts(shown.map((field) => [fieldLabel(field), valueOf(field, body[field.name], Infinity)]));
+}

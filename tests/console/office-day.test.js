@@ -1,0 +1,47 @@
+// The office of office.test.js at work: the first agent talks to an outside caller, the second is in the room, and the
+// third person has a message.
+
+import { fixture, suite } from "./browser.js";
+
+const { people, did, outside } = fixture;
+const [agent, member, owner] = people;
+
+suite("an office at work", {
+  async "shows the live state, mutes a participant and closes the office"(user) {
+    const card = (title) => user.page.getByLabel(title, { exact: true });
+    const row = (title, hasText) => card(title).locator("tr", { hasText });
+    await user.open("Activity", "Live state");
+    await user.sees("Registered", row("Trunk state", "office"));
+    await user.sees("In a call", row("Agents", agent.id));
+    await user.sees("nobody", card("Configuration warnings"));
+    await user.sees(/Remedy|checks of this server passed/, card("Doctor"));
+    await user.click("Mute", row("Conference participants", member.number));
+    await user.sees("Muted", row("Conference participants", member.number));
+    await user.screenshot("live");
+    await user.click("Close", row("Night switch", "opening"));
+    await user.sees("Switched to closed", row("Night switch", "opening"));
+    await user.visit("records/queue/helpdesk");
+    await user.sees("In a call", row("Agents", agent.id));
+    await user.screenshot("queue");
+  },
+
+  async "finds calls, and plays a message"(user) {
+    await user.open("Activity", "Call history");
+    await user.fill({ "Search calls": "MULLER" });
+    await user.sees("Answered", user.row(member.number).filter({ hasText: agent.name }));
+    await user.row(outside).first().waitFor({ state: "detached" });
+    await user.fill({ "Search calls": did.slice(1) });
+    await user.sees("Inbound", user.row(outside));
+    await user.screenshot("history");
+
+    await user.visit(`users/${agent.id}`);
+    await user.sees("helpdesk", user.page.getByLabel("Groups and queues"));
+    await user.sees(`${did}1`, user.page.getByLabel("DIDs"));
+    await user.sees(member.number, user.page.getByLabel("Recent calls"));
+    await user.visit(`users/${owner.id}`);
+    await user.sees(outside, user.page.getByLabel("Messages"));
+    await user.click("Play");
+    await user.page.waitForFunction(() => document.querySelector("audio")?.duration > 1);
+    await user.screenshot("messages");
+  },
+});
