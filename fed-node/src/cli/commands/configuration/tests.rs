@@ -91,6 +91,8 @@ fn errors_name_their_lines() {
     assert_eq!(lines("user:\n  a:\n\tname: b"), [3]);
     assert_eq!(lines("user: {}\n---\nuser: {}"), [3]);
     assert_eq!(lines("# nothing"), [0]);
+    let why = &parsed("user:\n  a:\n    name:\u{a0}A\n    numbers: [1]").unwrap_err()[0].1;
+    assert!(why.contains("no-break space"), "{why}");
     let levels = (1..12).map(|n| format!("x-{n}: &a{n} [{}]\n", format!("*a{}, ", n - 1).repeat(10)));
     let why = &planned("{}", &format!("x-0: &a0 a\n{}", String::from_iter(levels)), false).unwrap_err()[0].1;
     assert!(why.contains("too large"), "{why}");
@@ -118,8 +120,6 @@ fn any_text_is_exported_and_read_back_unchanged() {
             let length = random.random_range(1..5);
             String::from_iter((0..length).map(|_| *pieces.choose(&mut random).unwrap()))
         });
-        // The merge key is not a valid id.
-        let id = id.replace("<<", "<");
         let body = json!({"name": text, "numbers": vec![&text; random.random_range(1..6)]});
         let file = export::yaml(&vec![("user", vec![(id.clone(), body.clone())])]);
         let document = parsed(&file).unwrap_or_else(|errors| panic!("{file}: {errors:?}"));

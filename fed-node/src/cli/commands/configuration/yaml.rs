@@ -10,6 +10,9 @@ const MAX_DEPTH: usize = 16;
 /// The size of a document with its aliases expanded.
 const MAX_WEIGHT: usize = 512 << 20;
 const NODE_WEIGHT: usize = 32;
+/// Bytes of a key with its quotes. YAML cannot write more than 1,024 characters before the colon.
+const MAX_KEY: usize = 1_000;
+const MERGE_KEY: &str = "<<";
 
 type Parsed<T> = Result<T, (u64, String)>;
 
@@ -29,6 +32,7 @@ pub(super) enum Content {
 }
 
 struct Reader<'t> {
+    text: &'t str,
     parser: Parser<'t, StrInput<'t>>,
     /// The content of each anchor, and its weight.
     anchors: HashMap<usize, (Content, usize)>,
@@ -38,6 +42,7 @@ struct Reader<'t> {
 /// The one document of a text.
 pub(super) fn parse(text: &str) -> Parsed<Node> {
     let mut reader = Reader {
+        text,
         parser: Parser::new_from_str(text),
         anchors: HashMap::new(),
         weight: 0,
@@ -71,7 +76,11 @@ impl<'t> Reader<'t> {
         match self.parser.next_event() {
             Some(Ok((event, span))) => Ok((event, span.start.line() as u64)),
             Some(Err(error)) => {
-                let hint = if error.info().contains("anchor") {
+                // The parser notices a key that does not end only on the next line.
+                let near = self.text.lines().skip(error.marker().line().saturating_sub(2));
+                let hint = if near.take(2).any(|line| line.contains('\u{a0}')) {
+                    "; this line or the one above has a no-break space: replace it with a blank"
+                } else if error.info().contains("anchor") {
                     r#"; quote a text that begins with * or &, as in "*97""#
                 } else {
                     ""
@@ -102,8 +111,8 @@ impl<'t> Reader<'t> {
                 self.weight += text.len();
                 (Content::Text(Rc::from(&*text)), anchor)
             }
-            Event::SequenceStart(anchor, _) => (Content::List(self.children(depth)?.into()), anchor),
-            Event::MappingStart(anchor, _) => (map(self.children(depth)?)?, anchor),
+            Event::SequenceStart(anchor, _) => (Content::List(self.items(depth)?.into()), anchor),
+            Event::MappingStart(anchor, _) => (self.map(depth)?, anchor),
             Event::Alias(anchor) => {
                 let (content, weight) = self
                     .anchors
@@ -123,39 +132,47 @@ impl<'t> Reader<'t> {
         Ok(Node { line, content })
     }
 
-    fn children(&mut self, depth: usize) -> Parsed<Vec<Node>> {
-        let mut children = Vec::new();
+    fn items(&mut self, depth: usize) -> Parsed<Vec<Node>> {
+        let mut items = Vec::new();
         loop {
             match self.next()? {
-                (Event::SequenceEnd | Event::MappingEnd, _) => return Ok(children),
-                (event, line) => children.push(self.node(event, line, depth + 1)?),
+                (Event::SequenceEnd, _) => return Ok(items),
+                (event, line) => items.push(self.node(event, line, depth + 1)?),
             }
         }
     }
-}
 
-/// From keys and values in turn. The merge key `<<` adds the entries that the map itself lacks.
-fn map(children: Vec<Node>) -> Parsed<Content> {
-    let (mut entries, mut merged, mut keys) = (Vec::new(), Vec::new(), HashSet::new());
-    let mut children = children.into_iter();
-    while let (Some(Node { line, content: key }), Some(value)) = (children.next(), children.next()) {
-        let Content::Text(key) = key else {
-            return Err((line, "a key must be a text".to_owned()));
-        };
-        match value.content {
-            _ if !keys.insert(key.clone()) => return Err((line, format!("{:?} is given twice", format!("{key:.60}")))),
-            Content::List(maps) if &*key == "<<" => merged.extend(maps.iter().cloned()),
-            content if &*key == "<<" => merged.push(Node { line, content }),
-            content => entries.push((key, Node { line, content })),
+    /// The merge key adds the entries that the map itself lacks. In quotes, it is an ordinary key.
+    fn map(&mut self, depth: usize) -> Parsed<Content> {
+        let (mut entries, mut merged, mut keys) = (Vec::new(), Vec::new(), HashSet::new());
+        loop {
+            let (event, line) = self.next()?;
+            if matches!(event, Event::MappingEnd) {
+                break;
+            }
+            let is_merge = matches!(&event, Event::Scalar(text, ScalarStyle::Plain, ..) if text == MERGE_KEY);
+            let Content::Text(key) = self.node(event, line, depth + 1)?.content else {
+                return Err((line, "a key must be a text".to_owned()));
+            };
+            let (event, value_line) = self.next()?;
+            match self.node(event, value_line, depth + 1)?.content {
+                _ if quote(&key).len() > MAX_KEY => return Err((line, "the key is too long".to_owned())),
+                _ if !keys.insert(key.clone()) => {
+                    return Err((line, format!("{:?} is given twice", format!("{key:.60}"))));
+                }
+                Content::List(maps) if is_merge => merged.extend(maps.iter().cloned()),
+                content if is_merge => merged.push(Node { line, content }),
+                content => entries.push((key, Node { line, content })),
+            }
         }
+        for Node { line, content } in merged {
+            let Content::Map(others) = content else {
+                return Err((line, "<< needs a mapping".to_owned()));
+            };
+            entries.extend(others.iter().filter(|(key, _)| keys.insert(key.clone())).cloned());
+        }
+        Ok(Content::Map(entries.into()))
     }
-    for Node { line, content } in merged {
-        let Content::Map(others) = content else {
-            return Err((line, "<< needs a mapping".to_owned()));
-        };
-        entries.extend(others.iter().filter(|(key, _)| keys.insert(key.clone())).cloned());
-    }
-    Ok(Content::Map(entries.into()))
 }
 
 /// A text as a scalar that YAML 1.1 and 1.2 both read as that text.

@@ -87,6 +87,8 @@ fn row(schema: &Schema, columns: &[(&str, usize)], cells: &Cells, json: bool) ->
                 FieldType::List => {
                     format!(r#"{column} is not a list: separate its items by blanks, or write ["a","b"]"#)
                 }
+                FieldType::Integer => format!("{column} is not a whole number"),
+                FieldType::Boolean => format!("{column} is neither true nor false"),
                 _ => format!("{column} is not valid JSON"),
             })?;
             body.insert(column.to_owned(), value);
@@ -112,7 +114,9 @@ fn value(field: &Field, cell: &str) -> Option<Value> {
     match field.ty {
         _ if word.is_empty() => Some(Value::Null),
         FieldType::List if word != "[]" && items.iter().all(|item| is_item(item)) => Some(items.into()),
-        FieldType::Text => Some(cell.into()),
+        // Blanks can be part of a password or a prefix, but not of a name that is picked from a list.
+        FieldType::Text if field.input == Input::Plain => Some(cell.into()),
+        FieldType::Text => Some(word.into()),
         FieldType::Boolean => sheet::flag(word).map(Value::Bool),
         _ => serde_json::from_str(cell).ok(),
     }
@@ -139,6 +143,14 @@ mod tests {
         assert_eq!(patterns("[]").as_deref(), Some("[]"));
         assert_eq!(patterns("110 112").as_deref(), Some(r#"["110","112"]"#));
         assert_eq!((patterns("\"115,116\""), patterns("mon 08:00-12:00")), (None, None));
+    }
+
+    #[test]
+    fn outer_blanks_are_kept_only_in_free_text() {
+        let file = b"id,strategy,overflow,name_prefix\nq, all , bob ,Sales: \n";
+        let (rows, _) = read(Schema::of::<fed_core::kinds::Group>(), file).unwrap();
+        let cells = ["strategy", "overflow", "name_prefix"].map(|field| rows[0].body[field].as_str().unwrap());
+        assert_eq!(cells, ["all", "bob", "Sales: "]);
     }
 
     #[test]
