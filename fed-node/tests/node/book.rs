@@ -404,6 +404,11 @@ fn the_commands_of_the_profiles_page_work() {
 }
 
 #[test]
+fn the_commands_of_the_configuration_page_work() {
+    assert!(run_page("configuration-as-code.md") >= 1);
+}
+
+#[test]
 fn the_commands_of_the_service_pages_work() {
     assert!(run_page("services.md") >= 8);
     assert!(run_page("queues.md") >= 2);
@@ -428,6 +433,7 @@ fn the_commands_of_the_phone_and_ban_pages_work() {
 
 /// The pages that are run.
 const RUN: &[&str] = &[
+    "configuration-as-code.md",
     "phones.md",
     "bans.md",
     "capacity.md",
