@@ -20,7 +20,7 @@ pub(crate) struct Curl {
 }
 
 impl Curl {
-    fn plain(node: &Node) -> Self {
+    pub(crate) fn plain(node: &Node) -> Self {
         let curl = Self {
             url: format!("http://127.0.0.1:{}", node.http),
             flags: Vec::new(),
@@ -348,7 +348,10 @@ fn openapi_and_reflection_describe_every_operation() {
             reflected.contains(&format!("federated.client.v1.{service}")),
             "{reflected}"
         );
-        for (rpc, _) in rpcs.iter().filter(|(rpc, _)| !["Pipeline", "Attach"].contains(rpc)) {
+        for (rpc, _) in rpcs
+            .iter()
+            .filter(|(rpc, _)| !["Pipeline", "Attach", "CheckBatches"].contains(rpc))
+        {
             assert_eq!(text.matches(&format!(r#""operationId":"{rpc}""#)).count(), 1, "{rpc}");
         }
     }
