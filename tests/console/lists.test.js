@@ -63,8 +63,14 @@ suite("lists and files", {
   async "exports the whole configuration, and takes no file of the server into an import"(user) {
     await user.open("Servers", "Import and export");
     await user.field("File").setInputFiles(file("all.yaml", await download(user)));
+    await user.field("Delete what the file does not have").check();
     await user.click("Preview");
     await user.sees("Nothing has changed yet");
+    fed("user", "add", "newcomer", "--no-device");
+    await user.click("Import");
+    await user.sees("has changed since the preview");
+    await user.sees("- user newcomer");
+    fed("user", "remove", "newcomer", "--yes");
     const secret = "user: {spy: {}}\ndevice: {spy: {user: spy, password: {env: PATH}}}\n";
     await user.field("File").setInputFiles(file("all.yaml", secret));
     await user.click("Preview");

@@ -182,6 +182,7 @@ suite("the web console", {
     await user.fill({ PIN: "482913" });
     await user.submit();
     await user.click("Edit", user.page.getByLabel("Voicemail"));
+    assert.equal(await user.field("PIN").inputValue(), "");
     await user.fill({ "Max messages": "7" });
     await user.submit();
     const mailbox = (await get(`records/voicemail/${callee.id}?with_secrets=true`)).body;

@@ -56,7 +56,19 @@ impl Change {
         for field in change.fields.iter_mut().filter(|field| field.field == "md5 ha1") {
             "password".clone_into(&mut field.field);
         }
+        change.fields.extend(self.implied_password());
         change
+    }
+
+    /// A node gives a phone that needs a password a random one, which is then also that of its device.
+    fn implied_password(&self) -> Option<pb::FieldChange> {
+        let body = self.after.as_ref().filter(|_| self.shape.name == Phone::NAME)?;
+        let phone: Phone = serde_json::from_value(serde_json::json!(self.shape.reduce(body))).ok()?;
+        (phone.needs_password() && phone.password.is_none()).then(|| pb::FieldChange {
+            field: "password".to_owned(),
+            before: String::new(),
+            after: format!("a random one, which replaces that of device {}", phone.device),
+        })
     }
 }
 

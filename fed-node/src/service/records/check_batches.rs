@@ -1,5 +1,7 @@
 //! `CheckBatches`: a dry run of several requests in a row, on one overlay of the map.
 
+use std::time::Duration;
+
 use fed_core::command::Reply;
 use fed_core::kv::Overlay;
 use fed_core::machine::Machine;
@@ -9,6 +11,7 @@ use fed_raft::Snapshot;
 use futures::{Stream, TryStreamExt};
 use prost::Message;
 use tokio::task::block_in_place;
+use tokio::time::{Instant, timeout_at};
 
 use super::changes::Mode;
 use super::{kinds, write};
@@ -18,6 +21,8 @@ use crate::service::{ApiService, Caller, ServiceError, ServiceResult};
 const MOST_WRITES: usize = 1_000_000;
 const MOST_BYTES: usize = 256 << 20;
 const MOST_REFUSALS: usize = 50;
+/// Other checks wait while the requests arrive.
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(120);
 
 impl ApiService {
     pub(crate) async fn check_batches<E: Into<ServiceError> + Send>(
@@ -29,7 +34,13 @@ impl ApiService {
             // One at a time, which bounds the memory.
             let _turn = self.0.asked.batch_check.lock().await;
             let (mut batches, mut writes, mut bytes) = (Vec::new(), 0, 0);
-            while let Some(request) = requests.try_next().await.map_err(Into::into)? {
+            let deadline = Instant::now() + UPLOAD_TIMEOUT;
+            let late = |_| ServiceError::invalid_argument("the changes must arrive within two minutes");
+            while let Some(request) = timeout_at(deadline, requests.try_next())
+                .await
+                .map_err(late)?
+                .map_err(Into::into)?
+            {
                 writes += request.writes.len().max(1);
                 bytes += request.encoded_len();
                 if writes > MOST_WRITES || bytes > MOST_BYTES || request.writes.len() > write::MOST_CHANGES {

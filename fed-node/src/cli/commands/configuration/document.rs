@@ -14,6 +14,9 @@ use crate::service::records::shape::{SETTING, Shape};
 /// Top-level keys with this prefix are ignored, so that they can hold anchors.
 pub(super) const EXTENSION: &str = "x-";
 
+/// Reading stops after this many errors, which aliases can multiply.
+const MOST_ERRORS: usize = 1_000;
+
 /// The entries of each section of the file, by id.
 pub(super) type Document = BTreeMap<&'static str, BTreeMap<String, Entry>>;
 
@@ -73,6 +76,9 @@ pub(super) fn read(root: &Node, resolve: &mut Resolve<'_>) -> (Document, Errors)
                 own.push((node.line, "it is given twice".to_owned()));
             }
             errors.extend(own.into_iter().map(|(line, why)| (line, format!("{object}: {why}"))));
+            if errors.len() > MOST_ERRORS {
+                return (Document::new(), errors);
+            }
         }
     }
     (document, errors)

@@ -81,6 +81,10 @@ pub(super) fn select(mut state: State, omit_live_state: bool) -> Exported {
                     !(field.is_secret() && value == REDACTED || omit_live_state && field.set_by == SetBy::Use)
                 })
             });
+            // A phone can record this sound again.
+            if omit_live_state && shape.name == Sound::NAME && body.contains_key("number") {
+                body.retain(|name, value| name != "audio" || !value.is_string());
+            }
             if shape.name == SETTING {
                 text(&body, "value").into()
             } else {

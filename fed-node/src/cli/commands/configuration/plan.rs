@@ -253,6 +253,17 @@ fn spread_passwords(document: &mut Document, state: &State, options: &Options, e
                     format!("phone {mac}: its password differs from that of device {id}"),
                 ));
             }
+            let is_generated = has_password
+                && !phone.body.contains_key(PASSWORD)
+                && state
+                    .get(Phone::NAME, mac)
+                    .is_none_or(|stored| text(stored, PASSWORD).is_empty());
+            if is_generated && device.body.contains_key(DIGEST) {
+                errors.push((
+                    device.line,
+                    format!("device {id}: phone {mac} needs its password, which md5_ha1 cannot replace"),
+                ));
+            }
             // The node derives the digest from the phone's password.
             if has_password && !is_new {
                 device.body.remove(DIGEST);

@@ -109,6 +109,31 @@ fn an_omitted_field_is_reset_unless_it_is_a_secret_or_live_state() {
 }
 
 #[test]
+fn without_live_state_an_export_leaves_out_audio_that_a_phone_can_record() {
+    let file = "sound: {fixed: {audio: abc}, recorded: {audio: def, number: ['700']}}";
+    let exported = export::yaml(&export::select(state_of(&parsed(file).unwrap()), true));
+    assert!(exported.contains("abc") && !exported.contains("def"), "{exported}");
+}
+
+#[test]
+fn the_random_password_of_a_new_phone_is_listed_and_replaces_no_named_digest() {
+    let stored = format!("user: {{a: }}\ndevice: {{d: {{user: a, md5_ha1: {}}}}}", "a".repeat(32));
+    let phone = "phone: {001565aabbcc: {vendor: yealink, device: d}}";
+    let listing = planned(&stored, phone, false).unwrap();
+    assert!(listing.contains("replaces that of device d"), "{listing}");
+    let errors = planned(&stored, &format!("{stored}\n{phone}"), false).unwrap_err();
+    assert!(errors[0].1.contains("md5_ha1 cannot replace"), "{errors:?}");
+}
+
+#[test]
+fn aliases_do_not_multiply_errors_without_limit() {
+    let fields = String::from_iter((0..100).map(|n| format!("f{n}: 1, ")));
+    let users = String::from_iter((0..100).map(|n| format!("u{n}: *a, ")));
+    let errors = parsed(&format!("x-a: &a {{{fields}}}\nuser: {{{users}}}")).unwrap_err();
+    assert!(errors.len() < 2_000, "{}", errors.len());
+}
+
+#[test]
 fn any_text_is_exported_and_read_back_unchanged() {
     let pieces = Vec::from_iter(
         "a|é|7|0|.|-|/|@| |: | #|'|\"|\\|\n|\r|\t|\0|\u{85}|\u{a0}|\u{2028}|\u{feff}|😀|*|&|!|~|,|[|}|<<|null|no|---"

@@ -15,6 +15,7 @@ pub(crate) use args::{command, parse};
 pub(super) use live::warn;
 
 use super::{applications, sound};
+use crate::base::codes::Code;
 use crate::base::{Failure, Outcome};
 use crate::cli::batches::{self, Change};
 use crate::cli::change::{Intent, change_with_records, tell};
@@ -25,6 +26,7 @@ use crate::cli::sheet::input;
 use crate::cli::views::Done;
 use crate::config::refuse_open_file;
 use crate::service::records::shape::Shape;
+use crate::service::records::write::MOST_CHANGES;
 use crate::talk;
 
 pub(crate) async fn record(client: &Client, args: RecordArgs, intent: Intent) -> Outcome {
@@ -80,11 +82,15 @@ pub(crate) async fn record(client: &Client, args: RecordArgs, intent: Intent) ->
             }
             let changes = import(client, schema, &path, &bytes).await?;
             let done = format!("{kind} records imported: {}", changes.len());
-            let planned = batches::plan(&changes, &batches::Context::default());
-            if planned.len() > 1 {
-                return import_in_batches(client, &path, changes, done, intent).await;
+            if changes.len() <= MOST_CHANGES {
+                let planned = batches::plan(&changes, &batches::Context::default());
+                let writes = planned.into_iter().flatten().map(|write| write.what).collect();
+                match change_with_records(client, intent, Vec::new(), writes, done.clone()).await {
+                    Err(failure) if failure.code == Code::TooLarge => {}
+                    written => return written,
+                }
             }
-            (planned.into_iter().flatten().map(|write| write.what).collect(), done)
+            return import_in_batches(client, &path, changes, done, intent).await;
         }
         Verb::Show(id) => {
             let data = records::get(client, schema, &id).await?;

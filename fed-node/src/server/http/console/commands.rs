@@ -4,16 +4,20 @@
 //! request of the child, and no uploaded file is parsed in the process that runs Raft.
 
 use std::path::{Path as FilePath, PathBuf};
-use std::process::Stdio;
+use std::process::{Output, Stdio};
 use std::sync::OnceLock;
+use std::time::Duration;
 
 use axum::Json;
+use axum::body::Bytes;
 use axum::extract::{Path, Query, Request, State};
+use rustix::process::{self, Pid, Resource, Rlimit};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 use tokio::sync::Semaphore;
+use tokio::time::timeout;
 
 use crate::config::{CONSOLE_SESSION, ConfigFlags};
 use crate::server::admit::admit;
@@ -23,6 +27,9 @@ use crate::service::sql::worker;
 use crate::service::{ApiService, ServiceError, ServiceResult};
 
 const MAX_UPLOAD: usize = 64 << 20;
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(60);
+const RUN_TIMEOUT: Duration = Duration::from_secs(3_600);
+const MAX_MEMORY: u64 = 4 << 30;
 /// In the place of a kind: the whole configuration.
 const CONFIG: &str = "config";
 
@@ -79,9 +86,16 @@ pub(super) async fn handle(
         .unwrap_or_default();
     let unavailable = || ServiceError::failed_precondition("this node was not started by `fed-node run`");
     let (file, flags) = STARTED_WITH.get().ok_or_else(unavailable)?;
-    let _permit = RUNNING.acquire().await;
-    let upload = axum::body::to_bytes(body, if name == "import" { MAX_UPLOAD } else { 0 }).await;
-    let upload = upload.map_err(|_| ServiceError::invalid_argument("the file is larger than the limit of 64 MiB"))?;
+    let permit = RUNNING.acquire().await;
+    let upload = match name.as_str() {
+        "import" => timeout(UPLOAD_TIMEOUT, axum::body::to_bytes(body, MAX_UPLOAD)).await,
+        _ => Ok(Ok(Bytes::new())),
+    };
+    let Ok(Ok(upload)) = upload else {
+        return Err(ServiceError::invalid_argument(
+            "the file must have at most 64 MiB, and arrive within a minute",
+        ));
+    };
 
     let mut command = Command::new(worker::program());
     for name in [
@@ -103,8 +117,32 @@ pub(super) async fn handle(
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .kill_on_drop(true);
-    let failed = |error| ServiceError::internal(format!("failed to run the command: {error}"));
-    let mut child = command.spawn().map_err(failed)?;
+    // In a task of its own, so that closing the browser does not interrupt an import.
+    let task = tokio::spawn(async move {
+        let _permit = permit;
+        timeout(RUN_TIMEOUT, run(command, upload)).await?
+    });
+    let output = task.await.unwrap_or_else(|error| Err(error.into()));
+    let output = output.map_err(|error| ServiceError::internal(format!("failed to run the command: {error}")))?;
+    Ok(Json(json!({
+        "exit_code": output.status.code(),
+        "output": String::from_utf8_lossy(&output.stdout),
+        "messages": String::from_utf8_lossy(&output.stderr),
+    })))
+}
+
+async fn run(mut command: Command, upload: Bytes) -> std::io::Result<Output> {
+    let mut child = command.spawn()?;
+    if let Some(pid) = child.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
+        // Before the child has its input. A sandbox may forbid these.
+        let memory = Rlimit {
+            current: Some(MAX_MEMORY),
+            maximum: Some(MAX_MEMORY),
+        };
+        let _ = process::prlimit(Some(pid), Resource::Data, memory);
+        let _ = process::setpriority_process(Some(pid), worker::NICENESS);
+        let _ = std::fs::write(format!("/proc/{}/oom_score_adj", pid.as_raw_nonzero()), "1000");
+    }
     let stdin = child.stdin.take();
     let send = async move {
         if let Some(mut stdin) = stdin {
@@ -112,10 +150,5 @@ pub(super) async fn handle(
             let _ = stdin.write_all(&upload).await;
         }
     };
-    let output = tokio::join!(send, child.wait_with_output()).1.map_err(failed)?;
-    Ok(Json(json!({
-        "exit_code": output.status.code(),
-        "output": String::from_utf8_lossy(&output.stdout),
-        "messages": String::from_utf8_lossy(&output.stderr),
-    })))
+    tokio::join!(send, child.wait_with_output()).1
 }

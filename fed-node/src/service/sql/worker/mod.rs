@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use super::protocol::{Fault, Message, Part};
 
 pub(super) const ARGUMENT: &str = "--sql-worker";
-const NICENESS: i32 = 10;
+pub(crate) const NICENESS: i32 = 10;
 
 static CAN_BE_WORKER: AtomicBool = AtomicBool::new(false);
 

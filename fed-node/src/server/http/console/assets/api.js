@@ -54,7 +54,7 @@ function forgetSession() {
 /**
  * A POST if there is a body, otherwise a GET.
  * @param {string} path
- * @param {Values | Blob} [body] A file goes to a command, which has no time limit.
+ * @param {Values | Blob} [body] A file goes to a command, for which only the node limits the time.
  * @param {string} [token]
  * @returns {Promise<Response>}
  */

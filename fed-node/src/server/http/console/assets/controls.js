@@ -93,12 +93,18 @@ const TYPES = {
     return { element, read: () => element.checked };
   },
 
-  secret(_field, value, attributes) {
+  /** A stored secret arrives redacted, and is sent back like that unless it is replaced or removed. */
+  secret(field, value, attributes) {
+    const secret = { type: "password", autocomplete: "new-password", placeholder: Boolean(value) && "Unchanged" };
+    const input = h("input", textAttributes("", { ...attributes, ...secret }));
+    const remove = h("input", { type: "checkbox", "aria-label": `Remove ${fieldLabel(field)}` });
     const element = h(
-      "input",
-      textAttributes(value, { ...attributes, type: "password", autocomplete: "new-password" }),
+      "div",
+      { class: "joined" },
+      input,
+      Boolean(value) && h("label", { class: "joined" }, remove, "Remove"),
     );
-    return { element, read: () => element.value || undefined };
+    return { element, read: () => input.value || (value && !remove.checked ? value : undefined) };
   },
 
   /** Visible, because the administrator copies it into a phone. */

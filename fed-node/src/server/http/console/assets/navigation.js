@@ -1,8 +1,8 @@
 // The pages, grouped by task.
 
 import { holds } from "./api.js";
-import { h, labelOf, svg } from "./dom.js";
-import { isInternal, listLink } from "./objects.js";
+import { capitalize, h, svg } from "./dom.js";
+import { isInternal, listLink, nounOf } from "./objects.js";
 
 /** @import {Kind} from "./types.js" */
 /** @typedef {{title: string, kind?: string, path?: string, role?: string}} Entry A kind's list, or another page. */
@@ -100,7 +100,7 @@ const ENTRIES = TASKS.flatMap(({ entries }) => entries);
 const addressOf = ({ kind, path }) => (kind ? listLink(kind) : `#/${path}`);
 
 /** @param {string} kind */
-export const titleOf = (kind) => ENTRIES.find((entry) => entry.kind === kind)?.title ?? labelOf(kind);
+export const titleOf = (kind) => ENTRIES.find((entry) => entry.kind === kind)?.title ?? capitalize(nounOf(kind));
 
 /**
  * The pages that the session may see. Kinds without an entry are listed last, unless a user's page or a device's form

@@ -1,12 +1,14 @@
 // Import with a preview, and export.
 
 import { command, holds, listKinds } from "../api.js";
-import { actions, button, card, h, heading, notice, update } from "../dom.js";
+import { actions, button, card, failure, h, heading, notice, update } from "../dom.js";
 import { form } from "../form.js";
 import { titleOf } from "../navigation.js";
 import { isInternal } from "../objects.js";
 
+/** @import {Child} from "../dom.js" */
 /** @import {Kind, Page} from "../types.js" */
+/** @typedef {Awaited<ReturnType<typeof command>>} Reply */
 
 const CONFIG = "config";
 /** @type {Record<string, string>} What the check box allows, by kind. */
@@ -27,6 +29,9 @@ export async function exportFile(kind) {
   URL.revokeObjectURL(href);
 }
 
+/** @param {Reply} reply */
+const textOf = ({ output, messages }) => `${output}${messages}`.trim();
+
 /** @param {HTMLSelectElement} kind */
 function importForm(kind) {
   const file = h("input", { id: "import-file", type: "file", required: true });
@@ -41,29 +46,51 @@ function importForm(kind) {
   /** Counts the changes of the form, each of which ends a preview. */
   let version = 0;
 
-  /** @type {(options: Record<string, string>, content: Blob, done: string) => Promise<boolean>} */
-  async function run(options, content, done) {
+  /** @type {(reply: Reply, summary: HTMLElement, ...controls: Child[]) => void} */
+  const show = (reply, summary, ...controls) =>
+    update(result, summary, h("pre", { tabindex: 0 }, textOf(reply)), actions(...controls));
+
+  /**
+   * Shows what an import would do. If that is what `approved` showed, it imports the file instead.
+   * @param {Record<string, string>} options
+   * @param {Blob} content
+   * @param {Reply} [approved]
+   */
+  async function run(options, content, approved) {
     const own = version;
     update(result, notice("Working…", "info"));
-    const reply = await command("import", options, content).finally(() => own === version && update(result));
-    const [text, succeeded] = [`${reply.output}${reply.messages}`.trim(), reply.exit_code === 0];
-    if (own !== version && options.dry_run) return false;
-    const summary = succeeded
-      ? notice(done, "good")
-      : notice(options.dry_run ? "The file cannot be imported." : "The import did not finish.", "bad");
-    update(result, summary, h("pre", { tabindex: 0 }, text));
-    return succeeded;
+    try {
+      // Only the whole configuration can delete, so only its preview is repeated.
+      const isKnown = approved && options.kind !== CONFIG;
+      const plan = isKnown ? approved : await command("import", { ...options, dry_run: "true" }, content);
+      if (own !== version) return;
+      if (plan.exit_code !== 0) return show(plan, notice("The file cannot be imported.", "bad"));
+      if (approved && textOf(approved) === textOf(plan)) {
+        const reply = await command("import", options, content);
+        return show(
+          reply,
+          reply.exit_code === 0 ? notice("The file is imported.", "good") : notice("The import did not finish.", "bad"),
+        );
+      }
+      const summary = approved
+        ? notice("The configuration has changed since the preview. Check it again; nothing was imported.")
+        : notice("This is a preview. Nothing has changed yet.", "good");
+      show(
+        plan,
+        summary,
+        button("Import", () => run(options, content, plan), { class: "primary" }),
+      );
+    } catch (error) {
+      update(result, failure(error));
+    }
   }
 
-  async function preview() {
-    // A copy, so that what is imported is what was previewed.
-    const content = new Blob([(await file.files?.[0].arrayBuffer()) ?? ""]);
-    const options = { kind: kind.value, overwrite: String(overwrite.checked) };
-    if (!(await run({ ...options, dry_run: "true" }, content, "This is a preview. Nothing has changed yet."))) return;
-    result.append(
-      actions(button("Import", () => run(options, content, "The file is imported."), { class: "primary" })),
+  // A copy of the file, so that what is imported is what was previewed.
+  const preview = async () =>
+    run(
+      { kind: kind.value, overwrite: String(overwrite.checked) },
+      new Blob([(await file.files?.[0].arrayBuffer()) ?? ""]),
     );
-  }
 
   function reset() {
     version++;
