@@ -66,11 +66,11 @@ suite("lists and files", {
     await user.field("Delete what the file does not have").check();
     await user.click("Preview");
     await user.sees("Nothing has changed yet");
-    fed("user", "add", "newcomer", "--no-device");
+    fed("room", "add", "newcomer", "--number", "7999");
     await user.click("Import");
     await user.sees("has changed since the preview");
-    await user.sees("- user newcomer");
-    fed("user", "remove", "newcomer", "--yes");
+    await user.sees("- room newcomer");
+    fed("room", "remove", "newcomer", "--yes");
     const secret = "user: {spy: {}}\ndevice: {spy: {user: spy, password: {env: PATH}}}\n";
     await user.field("File").setInputFiles(file("all.yaml", secret));
     await user.click("Preview");

@@ -77,7 +77,7 @@ suite("setting up an office", {
     await user.field("Register").check();
     await user.submit();
     await user.sees("Rejected", user.page.getByLabel("Trunk state"));
-    await user.sees(/password/, user.page.getByLabel("Trunk state"));
+    await user.sees("enter the password again", user.page.getByLabel("Trunk state"));
     await user.screenshot("trunk");
     await user.click("Edit");
     await user.fill({ Password: provider.password });

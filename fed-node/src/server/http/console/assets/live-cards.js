@@ -54,13 +54,21 @@ export const TRUNK_STATES = `SELECT t.id, h.node, h.channels,
       AS problem
   FROM trunks t LEFT JOIN trunk_health h ON h.trunk = t.id WHERE :id IN ('', t.id) ORDER BY problem IS NULL, t.id, h.node`;
 
+/** @param {string} problem The node words its remedies for the command line. */
+const withoutCommands = (problem) =>
+  capitalize(
+    problem
+      .replace(/run `[^`]*--password-file FILE`/, "enter the password again")
+      .replace("--qualify", "its Qualify to"),
+  );
+
 /** @type {View} */
 const trunks = (id) =>
   sqlTable(
     TRUNK_STATES,
     id,
     ["Trunk", "Server", "State", "Calls", "Problem"],
-    (row) => [named("trunk", row.id), row.node, stateBadge(row.state), row.channels, capitalize(row.problem)],
+    (row) => [named("trunk", row.id), row.node, stateBadge(row.state), row.channels, withoutCommands(row.problem)],
     "There are no trunks.",
   );
 

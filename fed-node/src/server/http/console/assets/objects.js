@@ -49,7 +49,8 @@ export function kindNamed(kinds, name) {
 }
 
 /** @param {Kind} kind */
-export const defaults = (kind) => Object.fromEntries(kind.fields.map((field) => [field.name, field.default]));
+export const defaults = (kind) =>
+  Object.fromEntries(kind.fields.map((field) => [field.name, field.need === "required" ? undefined : field.default]));
 
 /**
  * @param {unknown} value The value of a field.

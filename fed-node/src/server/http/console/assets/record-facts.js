@@ -18,6 +18,8 @@ const MOST_IN_A_CELL = 6;
 /** @type {(field: Field, text: string) => Child} */
 function item({ input }, text) {
   if (!["reference", "destination", "key"].includes(input?.name ?? "")) return text;
+  // Such as trunks with weights.
+  if (input?.of && /[+:]/.test(text) && !input.of.includes(text.split(":")[0])) return text;
   const [, prefix = input?.of?.[0], id] = /^(?:.=)?(?:([a-z-]+):)?(.*)/.exec(text) ?? [];
   const kind = PREFIXES.get(prefix ?? "") ?? prefix;
   return kind && kind !== "node" ? link(objectLink(kind, id), text) : text;
@@ -26,7 +28,8 @@ function item({ input }, text) {
 /** @type {(field: Field, value: unknown, most?: number) => Child} */
 export function valueOf(field, value, most = MOST_IN_A_CELL) {
   if (field.input?.name === "audio") return value ? soundPlayer(String(value)) : "";
-  const texts = (Array.isArray(value) ? value.map(String) : [display(value)]).filter(Boolean);
+  const entries = field.type === "map" ? Object.entries(value ?? {}).map((entry) => entry.join(" = ")) : [value].flat();
+  const texts = entries.map(display).filter(Boolean);
   const items = texts.slice(0, most).flatMap((text, index) => [index > 0 && ", ", item(field, text)]);
   return texts.length > 0 && h("span", {}, ...items, texts.length > most && ` and ${texts.length - most} more`);
 }

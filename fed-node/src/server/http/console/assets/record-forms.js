@@ -13,6 +13,7 @@ const IDS = {
   user: { label: "User ID", help: "A short name without spaces, such as alice" },
   device: { label: "Device ID", help: "The SIP user name, such as alice-desk" },
   ban: { label: "Address", help: "An IPv4 or IPv6 address" },
+  domain: { label: "Domain", help: "Such as sip.example.com" },
   phone: { label: "MAC address", help: "As on the phone's label" },
 };
 /** Kinds of which only the record `default` has an effect everywhere. */
