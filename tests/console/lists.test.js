@@ -17,14 +17,19 @@ async function download(user) {
 
 suite("lists and files", {
   async "imports after a preview, then searches, sorts, changes, exports and deletes"(user) {
-    const rows = Array.from({ length: STAFF }, (_, n) => `staff${n},${n ? `Clerk ${n}` : "Jörg Müller"},${60_000 + n}`);
+    const rows = Array.from(
+      { length: STAFF },
+      (_, n) => `staff${n},${n ? `Clerk ${n}` : "Jörg Müller"},${60_000 + n},${n ? "," : "desk0,a long password"}`,
+    );
     const staff = "SELECT count(*) FROM users WHERE id LIKE 'staff%'";
     await user.visit("users");
     await user.click("Import");
     await user.field("File").setInputFiles(file("staff.csv", "user,name,numbers\nstaff0,A,1 <2\n"));
     await user.click("Preview");
     await user.seesError("cannot be imported");
-    await user.field("File").setInputFiles(file("staff.csv", ["user,name,numbers", ...rows].join("\n")));
+    await user
+      .field("File")
+      .setInputFiles(file("staff.csv", ["user,name,numbers,device,password", ...rows].join("\n")));
     await user.click("Preview");
     await user.sees("Nothing has changed yet");
     assert.equal(sql(staff), "0");
@@ -50,8 +55,16 @@ suite("lists and files", {
     await user.fill({ "Ring timeout": "12" });
     await user.submit("Change");
     assert.equal(sql(`${staff} AND ring_timeout = 12 AND name != '' AND number >= '60000'`), String(STAFF));
-    assert.match(await download(user), /staff0,Jörg Müller/);
+    const exported = await download(user);
+    assert.match(exported, /staff0,Jörg Müller.*,desk0,/);
+    assert.doesNotMatch(exported, /[0-9a-f]{32}/);
 
+    await user.click("Import");
+    await user.field("File").setInputFiles(file("users.csv", exported));
+    await user.click("Preview");
+    await user.sees("0 would be added, 0 would be changed");
+
+    await user.visit("users?q=staff");
     await user.field("Select this page").check();
     await user.click(`Select all ${STAFF}`);
     await user.click("Delete selected");
@@ -75,6 +88,19 @@ suite("lists and files", {
     await user.field("File").setInputFiles(file("all.yaml", secret));
     await user.click("Preview");
     await user.seesError("cannot be imported");
+  },
+
+  async "marks forwards that loop"(user) {
+    const people = { eve: { forward_always: "fay" }, fay: { forward_always: "eve" } };
+    await user.open("Servers", "Import and export");
+    await user
+      .field("File")
+      .setInputFiles(file("loop.json", JSON.stringify({ user: people, schedule: { loop: { open_to: "eve" } } })));
+    await user.click("Preview");
+    await user.click("Import");
+    await user.sees("The file is imported");
+    await user.visit("records/schedule/loop");
+    await user.sees("The forwards loop back");
   },
 
   async "changes and resets a setting"(user) {

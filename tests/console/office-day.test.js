@@ -27,12 +27,14 @@ suite("an office at work", {
 
   async "finds calls, and plays a message"(user) {
     await user.open("Activity", "Call history");
-    await user.fill({ "Search calls": "MULLER" });
-    await user.sees("Answered", user.row(member.number).filter({ hasText: agent.name }));
+    await user.fill({ "Search calls": `MULLER ${member.id}` });
+    await user.sees(`Answered at ${member.id}`, user.row(member.number).filter({ hasText: agent.name }));
     await user.row(outside).first().waitFor({ state: "detached" });
     await user.fill({ "Search calls": did.slice(1) });
     await user.sees("Inbound", user.row(outside));
     await user.screenshot("history");
+    await user.fill({ "Search calls": "7600" });
+    await user.sees("Abandoned in a queue", user.row(member.name));
 
     await user.visit(`users/${agent.id}`);
     await user.sees("helpdesk", user.page.getByLabel("Groups and queues"));

@@ -5,7 +5,7 @@ use std::fs;
 use anyhow::{Context, Result};
 use fed_tests::lab::cases::Case;
 use fed_tests::lab::{Host, Lab, password_of};
-use fed_tests::phone::{Transport, labelled_wav};
+use fed_tests::phone::{Behaviour, Transport, labelled_wav};
 use serde_json::json;
 
 use crate::browser::browse;
@@ -54,6 +54,12 @@ fn calls_follow_an_office_that_was_set_up_in_the_console(lab: &mut Lab) -> Resul
     let (anna, boris) = (register(PEOPLE[0], t.far)?, register(PEOPLE[1], t.third)?);
     wait_extension(&t, "7900")?;
     talk(anna.call(&boris.number)?, &anna.phone, &boris.phone)?;
+    anna.phone.behave(Behaviour::Ring);
+    let mut abandoned = boris.connect("7600")?;
+    let ringing = anna.incoming()?;
+    abandoned.hang_up()?;
+    ringing.wait_cancel(DEADLINE)?;
+    anna.phone.behave(Behaviour::Answer);
     let public = Public::new(lab)?;
     public.phone().enable_keypad();
     let dial = || {

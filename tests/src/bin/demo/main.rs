@@ -45,6 +45,11 @@ fn main() -> Result<()> {
 }
 
 fn show(lab: &mut Lab) -> Result<()> {
+    // For the console's call history.
+    for host in &lab.hosts {
+        std::fs::write(host.asterisk.etc().join("cdr.conf"), "[general]\nenable=yes\n")?;
+        host.asterisk.cli("module reload cdr")?;
+    }
     println!("\nUsers, added at different nodes");
     for (at, (user, number)) in [("alice", "1001"), ("bob", "1002"), ("carol", "1003")]
         .into_iter()

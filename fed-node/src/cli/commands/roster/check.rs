@@ -132,6 +132,13 @@ pub(super) fn check_against(
         if !row.md5_ha1.is_empty() && row.realm.is_empty() {
             source.notes.add(&assumed, &row.device);
         }
+        let has_no_secret = !source.foreign && row.password.is_empty() && row.md5_ha1.is_empty();
+        if let Some(stored) = present
+            .device(&row.device)
+            .filter(|stored| has_no_secret && stored.user == row.user)
+        {
+            row.md5_ha1.clone_from(&stored.md5_ha1);
+        }
         checker.line = line;
         checker.about.clone_from(&row.user);
         let profile = profiles.then_some(row.profile.as_str());

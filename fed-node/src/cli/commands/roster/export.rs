@@ -20,6 +20,9 @@ pub(crate) struct ExportFlags {
     /// pjsip and dialplan are for a stand-alone Asterisk
     #[arg(long)]
     format: Option<Format>,
+    /// Leave out the digests; importing the file again keeps the stored passwords
+    #[arg(long, conflicts_with = "format")]
+    without_secrets: bool,
 }
 
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
@@ -50,7 +53,7 @@ pub(crate) async fn export_with(client: &Client, flags: &ExportFlags, output: Ou
         .into_iter()
         .filter_map(|record| record.user)
         .collect::<Vec<_>>();
-    let devices = all_devices(client, "", true)
+    let devices = all_devices(client, "", !flags.without_secrets)
         .await?
         .into_iter()
         .filter_map(|record| record.device)
@@ -60,17 +63,22 @@ pub(crate) async fn export_with(client: &Client, flags: &ExportFlags, output: Ou
         .into_iter()
         .filter_map(|record| record.node)
         .collect();
-    talk!(
-        "{} users, {} devices; the digests are equivalent to passwords: keep the file secret",
-        users.len(),
-        devices.len()
-    );
+    if !flags.without_secrets {
+        talk!(
+            "{} users, {} devices; the digests are equivalent to passwords: keep the file secret",
+            users.len(),
+            devices.len()
+        );
+    }
     let stored = StoredOptions::all(client).await?;
     let mut rows = rows(&users, &devices, &nodes);
     for row in &mut rows {
         let options = stored.get(&row.device);
         row.profile = options.profile.unwrap_or_default();
         row.auth_name = options.auth_name.unwrap_or_default();
+        if flags.without_secrets {
+            row.realm.clear();
+        }
     }
     let text = match format {
         Format::Json => serde_json::to_string_pretty(&rows).map_err(Failure::failed)?,

@@ -59,6 +59,7 @@ fn arguments(name: &str, options: &Options) -> Option<(&'static str, Vec<&'stati
     let kind = kind.or((options.kind == CONFIG).then_some(CONFIG));
     let (verb, overwrite) = match (name, kind) {
         ("doctor", _) => return Some(("Drift", vec!["doctor", "-o", "json"])),
+        ("export", Some(USER)) => return Some(("ListRecords", vec![USER, "export", "--without-secrets"])),
         ("export", Some(kind)) => return Some(("ListRecords", vec![kind, "export"])),
         ("import", Some(CONFIG)) => ("apply", Some("--prune")),
         ("import", Some(kind)) => ("import", (kind == USER).then_some("--update")),

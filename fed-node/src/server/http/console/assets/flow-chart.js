@@ -21,9 +21,20 @@ function box({ via, kind, id, title, numbers, dead_ends, warning, is_open, is_cu
   );
 }
 
-/** @type {(flows: Flow[]) => HTMLElement} */
-const branches = (flows) =>
-  h("ul", {}, ...flows.map((flow) => h("li", {}, box(flow), flow.next.length > 0 && branches(flow.next))));
+/**
+ * @param {Flow[]} flows
+ * @param {string[]} [forwarders] The users directly before these places who forward all their calls.
+ * @returns {HTMLElement}
+ */
+function branches(flows, forwarders = []) {
+  const items = flows.map((flow) => {
+    const loops = flow.kind === "user" && flow.via === "Always" && forwarders.includes(flow.id);
+    const trail = flow.next[0]?.via === "Always" ? [...(flow.via === "Always" ? forwarders : []), flow.id] : [];
+    const shown = loops ? { ...flow, is_cut: false, warning: "the forwards loop back to this user" } : flow;
+    return h("li", {}, box(shown), flow.next.length > 0 && branches(flow.next, trail));
+  });
+  return h("ul", {}, ...items);
+}
 
 /** @type {(kind: string, id: string) => Promise<Flow>} */
 export const loadFlow = (kind, id) => query("flow", { kind, id });

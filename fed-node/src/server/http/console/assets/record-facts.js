@@ -1,6 +1,7 @@
-// Shows the values of a record, with links to what they name.
+// Shows the values of a record, with links to what they name, and its warnings.
 
-import { facts, h, link } from "./dom.js";
+import { call } from "./api.js";
+import { capitalize, facts, h, link, notice } from "./dom.js";
 import { display, fieldLabel, objectLink } from "./objects.js";
 import { soundPlayer } from "./sound-input.js";
 
@@ -44,4 +45,11 @@ export function recordFacts(kind, { body }) {
     (field) => field.need !== "advanced" || display(body[field.name]) !== display(field.default),
   );
   return facts(shown.map((field) => [fieldLabel(field), valueOf(field, body[field.name], Infinity)]));
+}
+
+/** @type {(kind: string, id: string) => Promise<HTMLElement[]>} Why a record cannot work. */
+export async function recordWarnings(kind, id) {
+  /** @type {{warnings: {text: string}[]}} */
+  const { warnings } = await call(`warnings?${new URLSearchParams({ kind, id })}`);
+  return warnings.map(({ text }) => notice(capitalize(text)));
 }

@@ -30,7 +30,7 @@ export async function exportFile(kind) {
 }
 
 /** @param {Reply} reply */
-const textOf = ({ output, messages }) => `${output}${messages}`.trim();
+const textOf = ({ output, messages }) => `${output}${messages}`.replace(/^--details .*\n/m, "").trim();
 
 /** @param {HTMLSelectElement} kind */
 function importForm(kind) {
@@ -111,10 +111,10 @@ export async function filesPage({ root, query }) {
   const kind = h(
     "select",
     { id: "file-kind", "aria-describedby": "file-help" },
-    new Option("The whole configuration", CONFIG),
+    holds("admin") && new Option("The whole configuration", CONFIG),
     ...kinds.sort((a, b) => a.text.localeCompare(b.text)),
   );
-  kind.value = query.get("kind") ?? CONFIG;
+  kind.value = query.get("kind") ?? (holds("admin") ? CONFIG : "user");
   const help = "The whole configuration is one YAML file. The others are CSV; users can also come from another PBX";
   const choice = h(
     "div",

@@ -25,20 +25,17 @@ export async function historyPage({ root, query }) {
   /** @param {ListQuery} request */
   async function load(request) {
     const words = request.query.split(/\s+/).filter(Boolean);
-    const conditions = words.map((_, index) => `instr(${SEARCHED}, fold(:word${index}))`);
     const { rows, result } = await findCalls(
-      ["started > :since", ...conditions].join(" AND "),
-      {
-        since: Math.floor(Date.now() / 1000) - Number(period.value) * DAY_S,
-        ...Object.fromEntries(words.map((word, index) => [`word${index}`, word])),
-      },
+      Math.floor(Date.now() / 1000) - Number(period.value) * DAY_S,
+      words.map((_, index) => `instr(${SEARCHED}, fold(:word${index})) > 0`),
+      Object.fromEntries(words.map((word, index) => [`word${index}`, word])),
       request,
     );
     update(missing, ...omissions(result));
     return { rows };
   }
 
-  const ifEmpty = empty("There were no calls in this period.");
+  const ifEmpty = empty("No calls were recorded in this period. Asterisk records none if cdr.conf has enable=no.");
   const list = listView({ name: "calls", columns: CALL_COLUMNS, load, ifEmpty, address: query });
   root.append(heading("Call history", "Search by name, number, device or trunk", period), missing, list.element);
   await list.reload();

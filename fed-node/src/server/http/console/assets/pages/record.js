@@ -1,11 +1,11 @@
 // One record: its values, warnings, live state and call flow.
 
-import { call, listKinds } from "../api.js";
-import { capitalize, card, h, heading, notice } from "../dom.js";
+import { listKinds } from "../api.js";
+import { capitalize, card, h, heading } from "../dom.js";
 import { flowChart, loadFlow } from "../flow-chart.js";
 import { liveCards } from "../live-cards.js";
 import { findObject, kindNamed, nounOf, objectLink } from "../objects.js";
-import { recordFacts } from "../record-facts.js";
+import { recordFacts, recordWarnings } from "../record-facts.js";
 import { recordActions } from "../record-forms.js";
 
 /** @import {Page} from "../types.js" */
@@ -23,9 +23,7 @@ export async function recordPage({ root, signal }, name, id) {
     card("Configuration", recordFacts(kind, record)),
     ...liveCards(signal, name, id),
   );
-  /** @type {{warnings: {text: string}[]}} */
-  const { warnings } = await call(`warnings?${new URLSearchParams({ kind: name, id })}`);
-  troubles.append(...warnings.map(({ text }) => notice(capitalize(text))));
+  troubles.append(...(await recordWarnings(name, id)));
   const flow = (kind.takes_calls || name === "inbound-route") && (await loadFlow(name, id));
   if (flow && flow.next.length) root.append(card("Call flow", flowChart(flow)));
 }

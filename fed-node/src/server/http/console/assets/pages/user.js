@@ -7,7 +7,7 @@ import { link, omissions, playButton, refresh, table, timeline, twoLines, update
 import { openConfirmation } from "../form.js";
 import { findObject, isEditable, isInternal, kindNamed, nounOf, objectLink } from "../objects.js";
 import { poll } from "../poll.js";
-import { recordFacts } from "../record-facts.js";
+import { recordFacts, recordWarnings } from "../record-facts.js";
 import { deleteRecord, editRecord, recordActions } from "../record-forms.js";
 import { editDevice } from "../user-forms.js";
 
@@ -71,8 +71,11 @@ const linksCard = (title, sql, parameters, ifEmpty) =>
 /** @type {(devices: string, numbers: string) => Promise<Child[]>} Both are JSON arrays. */
 async function recentCalls(devices, numbers) {
   const { rows, result } = await findCalls(
-    `started > unixepoch() - ${RECENT_S} AND (dialled IN (SELECT value FROM json_each(:numbers))
-      OR EXISTS (SELECT 1 FROM json_each(:devices) WHERE value IN (caller_device, callee_device)))`,
+    Math.floor(Date.now() / 1000) - RECENT_S,
+    [
+      `(dialled IN (SELECT value FROM json_each(:numbers)) OR caller_device IN (SELECT value FROM json_each(:devices))
+        OR callee_device IN (SELECT value FROM json_each(:devices)))`,
+    ],
     { devices, numbers },
     RECENT,
   );
@@ -108,7 +111,10 @@ async function messages(user) {
 /** @type {(kind: Kind, id: string) => Promise<HTMLElement>} */
 async function companionCard(kind, id) {
   const [record, title] = [await findObject(kind.name, id), capitalize(nounOf(kind.name))];
-  if (record) return card(title, recordFacts(kind, record), recordActions(kind, record));
+  if (record) {
+    const content = h("div", {}, ...(await recordWarnings(kind.name, id)), recordFacts(kind, record));
+    return card(title, content, recordActions(kind, record));
+  }
   return card(title, h("small", {}, kind.help), isEditable(kind) && button("Set up", () => editRecord(kind, id)));
 }
 
