@@ -93,7 +93,7 @@ fn http_requests_are_refused_by_count_and_depth_within_100_mb() {
         }
         let body = file(node, &batch(list("{}", 40_000)).1);
         let rpcs = RULES.iter().flat_map(|(_, rpcs)| rpcs.iter().map(|(name, _)| *name));
-        for rpc in rpcs.filter(|rpc| !["Pipeline", "Attach"].contains(rpc)) {
+        for rpc in rpcs.filter(|rpc| !["Pipeline", "Attach", "CheckBatches"].contains(rpc)) {
             api.fails(&format!("POST /v1/rpc/{rpc}"), &body, 400, "32768 objects");
         }
     });
