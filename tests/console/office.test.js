@@ -54,8 +54,8 @@ suite("setting up an office", {
     await user.submit();
 
     await add(user, "Call flow", "Schedules", { ID: "opening" });
-    await user.pick("When open", "recep", /reception/);
-    await user.pick("When closed", "closed", /Announcement/);
+    await user.pick("When open", "recep", "reception Menu");
+    await user.pick("When closed", "closed", "office-closed Announcement");
     await user.pick("Time zone", "berl", "Europe/Berlin");
     await user.field("Monday").check();
     await user.fill({ "Monday from": "00:00", "Monday until": "12:00" });
@@ -85,7 +85,7 @@ suite("setting up an office", {
     await user.sees("Registered", user.page.getByLabel("Trunk state"));
 
     await add(user, "Outside lines", "Inbound routes", { ID: "office", DIDs: did });
-    await user.pick("Destination", "open", /opening/);
+    await user.pick("Destination", "open", "opening Schedule");
     await user.submit();
     await add(user, "Outside lines", "Inbound routes", { ID: "direct", DIDs: `${did}1` });
     await user.pick("Destination", people[0].number, /User/);
