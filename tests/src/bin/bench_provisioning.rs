@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use fed_tests::lab::{Lab, Provisioning, Version, available, password_of};
+use fed_tests::lab::{Lab, Provisioning, Setup, Version, available, password_of};
 use fed_tests::machine::{memory_kib, processor_time};
 use fed_tests::phone::{Phone, Transport};
 use fed_tests::{eventually, write_private};
@@ -27,7 +27,7 @@ fn main() -> Result<()> {
     ] {
         for users in variable(name, default).split_terminator(',') {
             let users = users.parse().context(name)?;
-            let mut lab = Lab::start_bare(&[Version::V22])?;
+            let mut lab = Lab::start_federated(&[Setup::bare(Version::V22)])?;
             lab.set_provisioning(0, mode)?;
             let row = measure(&mut lab, users, phones).inspect_err(|_| lab.keep_logs())?;
             println!("| {} | {users} | {row} |", mode.name());

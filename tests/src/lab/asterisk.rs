@@ -19,6 +19,7 @@ use super::daemon::Daemon;
 use super::http;
 use super::namespace::Namespace;
 use super::roots::Version;
+use super::{Account, Setup, drivers};
 use crate::phone::prompt;
 
 /// The stock prompts, relative to the root folder: of Debian's package, and of `make install`.
@@ -36,6 +37,9 @@ pub struct Asterisk {
     log: PathBuf,
     namespace: Namespace,
     name: String,
+    account: Account,
+    /// The length of its log when the current case began.
+    skipped: usize,
     process: Option<Daemon>,
 }
 
@@ -47,14 +51,15 @@ pub(super) struct Place<'a> {
     pub(super) namespace: &'a Namespace,
     pub(super) ip: IpAddr,
     pub(super) folder: &'a Path,
-    /// Whether it has phones and trunks of the customer's own.
-    pub(super) own_phones: bool,
+    pub(super) setup: Setup,
 }
 
 impl Asterisk {
     /// Lays out the folders and a customer's configuration; starts nothing.
-    pub(super) fn prepare(version: Version, place: &Place<'_>) -> Result<Self> {
+    pub(super) fn prepare(place: &Place<'_>) -> Result<Self> {
+        let version = place.setup.version;
         let root = version.root()?;
+        let account = Account::asterisk(&root)?;
         let home = place.folder.join("asterisk");
         for folder in ["lib", "spool", "run", "log", "cache"] {
             fs::create_dir_all(home.join(folder))?;
@@ -73,6 +78,10 @@ impl Asterisk {
             ],
         )?;
         customer::write(&home.join("etc"), place)?;
+        if let Some(list) = place.setup.drivers {
+            drivers::configure(&home.join("etc"), &root, list)?;
+        }
+        account.give(&home)?;
         // Without an address of its own name Asterisk asks the DNS for it with every SDP it writes.
         let names: String = (1..=place.hosts)
             .map(|number| format!("10.77.0.{} {}\n", 10 + number, customer::host_name(number)))
@@ -84,15 +93,21 @@ impl Asterisk {
                 place.ip, place.name
             ),
         )?;
-        Ok(Self {
+        let this = Self {
             version,
             root,
             home,
             log: place.folder.join("asterisk.log"),
             namespace: place.namespace.clone(),
             name: place.name.to_owned(),
+            account,
+            skipped: 0,
             process: None,
-        })
+        };
+        if place.setup.labelled_prompts {
+            this.label_prompts()?;
+        }
+        Ok(this)
     }
 
     fn prompts(&self) -> Result<String> {
@@ -104,8 +119,8 @@ impl Asterisk {
         Ok(path(&found))
     }
 
-    /// From the next start, replaces each stock prompt with a labelled one and logs each dialplan step to `log/steps`.
-    pub(super) fn label_prompts(&self) -> Result<()> {
+    /// Replaces each stock prompt with a labelled one and logs each dialplan step to `log/steps`.
+    fn label_prompts(&self) -> Result<()> {
         let stock = self.prompts()?;
         let files = command::run("find", &[&stock, "-type", "f", "-printf", "%P\\n"])?;
         for name in files.lines().filter_map(|file| file.strip_suffix(".gsm")) {
@@ -145,7 +160,7 @@ impl Asterisk {
              mount --bind {home}/run {root}/run/asterisk\n\
              mount -t proc proc {root}/proc\n\
              mount --rbind /dev {root}/dev\n\
-             exec chroot {root} /usr/sbin/asterisk -f -n -C /etc/asterisk/asterisk.conf\n",
+             exec chroot {root} /usr/sbin/asterisk -f -n -U asterisk -C /etc/asterisk/asterisk.conf\n",
             name = self.name
         );
         let mut command = self.namespace.command("unshare");
@@ -263,6 +278,17 @@ impl Asterisk {
             .collect())
     }
 
+    /// A line of `core show channels concise` for each channel of a call.
+    ///
+    /// # Errors
+    /// When the console does not answer.
+    pub fn channels(&self) -> Result<Vec<String>> {
+        let listing = self.cli("core show channels concise")?;
+        // Asterisk handles all text messages on one channel, which it never hangs up.
+        let is_call = |line: &&str| line.contains('!') && !line.starts_with("Message/ast_msg_queue!");
+        Ok(listing.lines().filter(is_call).map(str::to_owned).collect())
+    }
+
     /// The contacts registered here, as `device contact-uri`, from the registrar's own table.
     ///
     /// # Errors
@@ -302,15 +328,28 @@ impl Asterisk {
         self.process.as_mut().is_some_and(|p| p.check().is_ok())
     }
 
-    /// How many lines of its own log have these words.
+    /// How many lines of its own log have these words, since the current case began.
     ///
     /// # Errors
     /// When the log cannot be read.
     pub fn log_lines(&self, words: &str) -> Result<usize> {
-        let file = self.home.join("log/messages");
-        let log = fs::read(&file).with_context(|| file.display().to_string())?;
-        let log = String::from_utf8_lossy(&log);
+        let log = self.messages()?;
+        let log = String::from_utf8_lossy(&log[self.skipped..]);
         Ok(log.lines().filter(|line| line.contains(words)).count())
+    }
+
+    pub(super) fn skip_log(&mut self) {
+        self.skipped = self.messages().map_or(0, |log| log.len());
+    }
+
+    fn messages(&self) -> Result<Vec<u8>> {
+        let file = self.home.join("log/messages");
+        fs::read(&file).with_context(|| file.display().to_string())
+    }
+
+    /// The account that it runs as.
+    pub fn account(&self) -> Account {
+        self.account
     }
 
     /// Its version.

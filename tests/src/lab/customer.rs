@@ -63,7 +63,8 @@ pub(super) fn write(etc: &Path, place: &Place<'_>) -> Result<()> {
         etc.join("http.conf"),
         "[general]\nenabled=yes\nbindaddr=127.0.0.1\nbindport=8088\n",
     )?;
-    fs::write(etc.join("cdr.conf"), "[general]\nenable=no\n")?;
+    let cdr = if place.setup.call_records { "yes" } else { "no" };
+    fs::write(etc.join("cdr.conf"), format!("[general]\nenable={cdr}\n"))?;
     fs::write(etc.join("pjsip.conf"), pjsip(place)?)?;
     fs::write(etc.join("extensions.conf"), extensions(place)?)?;
     fs::write(
@@ -87,7 +88,7 @@ fn pjsip(place: &Place<'_>) -> Result<String> {
         ipv6(me),
         static_ip(me)
     )?;
-    if !place.own_phones {
+    if !place.setup.own_phones {
         return Ok(text);
     }
     // A phone of the customer's own, at home on this server only.

@@ -80,6 +80,22 @@ impl Host {
         })
     }
 
+    /// Waits until an edge's Asterisk has a lease for lookups, or none.
+    ///
+    /// # Errors
+    /// If it does not come to that.
+    pub fn wait_lease(&self, held: bool, timeout: Duration) -> Result<()> {
+        eventually(timeout, || {
+            let (_, body) = self.asterisk.ari("GET", "/asterisk/variable?variable=FED_EDGE_UNTIL")?;
+            let until: u64 = String::from_iter(body.matches(char::is_numeric))
+                .parse()
+                .context(body)?;
+            let is_held = std::time::UNIX_EPOCH.elapsed()?.as_secs() < until;
+            ensure!(is_held == held, "the lease ends at {until}");
+            Ok(())
+        })
+    }
+
     /// Starts fed-node again after a kill and waits until it answers.
     ///
     /// # Errors
@@ -120,49 +136,27 @@ impl Host {
 }
 
 impl Lab {
-    /// Founds the federation at the first host, joins the others, and installs the stanzas into each Asterisk's configuration.
-    /// Asterisks are not running yet when this is called by [`Lab::start_federated`].
-    pub(super) fn federate(&mut self, by_stasis: &[usize]) -> Result<()> {
-        self.federate_with(&super::fed_node_binary()?, by_stasis)
-    }
-
-    pub(super) fn federate_with(&mut self, program: &Path, by_stasis: &[usize]) -> Result<()> {
-        for host in &mut self.hosts {
-            host.node = Some(host.prepare_node(&host.name, 0)?);
-            host.node_mut()?.set_program(program);
-        }
+    /// Founds the federation at the first host, joins the others, and installs the stanzas, in the tutorial's order.
+    /// No Asterisk is running yet.
+    pub(super) fn federate(&mut self, program: &Path) -> Result<()> {
         for number in 0..self.hosts.len() {
-            // In the README's order.
-            let invitation = match number {
-                0 => None,
-                _ => Some(self.hosts[0].node()?.invitation()?),
-            };
+            let invitation = (number > 0).then(|| self.hosts[0].node()?.invitation());
             let host = &mut self.hosts[number];
-            let version = host.asterisk.version().release();
-            let node = host.node_mut()?;
-            match invitation {
+            let mut node = host.prepare_node(&host.name, 0)?;
+            node.set_program(program)?;
+            match invitation.transpose()? {
                 None => node.run(&["init"]).context("init")?,
+                // Refused until the new federation has raised its feature level.
+                Some(token) if host.setup.edge => eventually(READY, || node.run(&["join", "--edge", &token]))?,
                 Some(token) => node.run(&["join", &token]).context("join")?,
             };
-            // No ARI user yet, so nobody tells the version; on a customer's host the installed Asterisk does.
-            let ask = if by_stasis.contains(&number) {
-                "stasis"
-            } else {
-                "fastagi"
-            };
-            let mode = std::env::var("FED_LAB_PROVISIONING").ok();
-            let mut install = vec![
-                "asterisk-config",
-                "--write",
-                "--asterisk-version",
-                version,
-                "--ask",
-                ask,
-            ];
-            install.extend(mode.iter().flat_map(|mode| ["--provisioning", mode]));
-            node.run(&install).context("installing the stanzas")?;
+            let install = host.setup.install_command();
+            node.run(&Vec::from_iter(install.iter().map(String::as_str)))?;
             node.start()?;
-            node.wait_ready(READY)?;
+            if !host.setup.edge {
+                node.wait_ready(READY)?;
+            }
+            host.node = Some(node);
         }
         // The customer's context includes the federation's, so his own extensions work for federated phones too.
         self.hosts[0]
@@ -171,12 +165,16 @@ impl Lab {
         Ok(())
     }
 
-    /// Waits until every node sees every node up with its Asterisk.
+    /// Waits until every member sees every node up with its Asterisk, and every edge has its lease.
     ///
     /// # Errors
     /// When it does not come to that.
     pub fn wait_healthy(&self, patience: Duration) -> Result<()> {
         for host in &self.hosts {
+            if host.setup.edge {
+                host.wait_lease(true, patience)?;
+                continue;
+            }
             eventually(patience, || {
                 let nodes = host.node()?.json(&["node", "list"])?;
                 let up = all_objects(&nodes)
@@ -196,11 +194,13 @@ impl Lab {
         Ok(())
     }
 
-    /// Adds a user with a device of the same name and the password [`password_of`] it, at that host.
+    /// Adds a user with a device of the same name and the password [`password_of`] it, at that host. The current
+    /// case owns the user.
     ///
     /// # Errors
     /// When the command refuses.
     pub fn add_user(&self, host: usize, id: &str, more: &[&str]) -> Result<()> {
+        self.own(id);
         let mut args = vec!["user", "add", id, "--password-stdin"];
         args.extend(more);
         self.hosts[host]
@@ -214,6 +214,7 @@ impl Lab {
     /// # Errors
     /// When the command refuses.
     pub fn add_device(&self, host: usize, id: &str, user: &str) -> Result<()> {
+        self.own(id);
         let args = ["device", "add", id, "--user", user, "--password-stdin"];
         self.hosts[host]
             .node()?

@@ -3,14 +3,13 @@
 //! Everything is named after the process that made it, is removed with the [`Lab`], and what a dead run left behind is removed by the
 //! next one. Logs stay when a test failed, and the failure says where.
 
+mod accounts;
 mod asterisk;
 mod baresip;
-pub mod cases;
 mod command;
 mod customer;
 mod daemon;
 mod drivers;
-mod edge;
 mod federation;
 mod http;
 mod locate;
@@ -20,7 +19,9 @@ mod node;
 mod provisioning;
 mod roots;
 mod run_id;
+mod scope;
 mod server;
+mod setup;
 
 use std::fs;
 use std::net::{IpAddr, SocketAddr};
@@ -29,7 +30,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use anyhow::Result;
+use parking_lot::Mutex;
 
+pub use accounts::Account;
 pub use asterisk::Asterisk;
 pub use baresip::{Audio, Baresip};
 pub use command::{Following, capture, finish, run};
@@ -44,6 +47,7 @@ pub use node::{FedNode, binary as fed_node_binary};
 pub use provisioning::Provisioning;
 pub use roots::{Installation, Version, available, checkout};
 pub use server::Server;
+pub use setup::{Reached, Setup};
 
 use crate::phone::{Phone, Transport};
 use asterisk::Place;
@@ -68,6 +72,8 @@ pub struct Host {
     /// Its Asterisk.
     pub asterisk: Asterisk,
     node: Option<FedNode>,
+    /// How it was set up.
+    pub setup: Setup,
     /// Where its fed-node speaks to the others in clear text, if it does.
     clear: Option<IpAddr>,
     /// Where its logs and data lie.
@@ -78,40 +84,6 @@ impl Host {
     /// Where its Asterisk listens for SIP.
     pub fn sip(&self) -> SocketAddr {
         SocketAddr::new(self.ip, 5060)
-    }
-}
-
-/// How the other nodes reach a host's Asterisk.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Reached {
-    /// By its IPv4 address.
-    #[default]
-    V4,
-    /// By its IPv6 address.
-    V6,
-    /// By a name, which is only in `/etc/hosts`.
-    Name,
-}
-
-/// What a host is to be.
-#[derive(Debug, Clone, Copy)]
-struct Wanted {
-    version: Version,
-    reached: Reached,
-    /// Whether its customer has phones and trunks that are none of the federation's.
-    own_phones: bool,
-    /// Whether its fed-node has no certificates and no tokens.
-    clear: bool,
-}
-
-impl From<Version> for Wanted {
-    fn from(version: Version) -> Self {
-        Self {
-            version,
-            reached: Reached::V4,
-            own_phones: true,
-            clear: false,
-        }
     }
 }
 
@@ -127,6 +99,8 @@ pub struct Lab {
     phones: Namespace,
     phones_ip: IpAddr,
     folder: PathBuf,
+    scratch: PathBuf,
+    scope: Mutex<scope::Scope>,
     keep: bool,
 }
 
@@ -135,92 +109,31 @@ impl Lab {
     ///
     /// # Errors
     /// When anything cannot be made or an Asterisk does not boot; what was made until then is removed again.
-    pub fn start(versions: &[Version]) -> Result<Self> {
-        Self::make(versions.iter().copied().map(Wanted::from), |_| Ok(()))
+    pub fn start(hosts: &[impl Into<Setup> + Copy]) -> Result<Self> {
+        Self::make(hosts, |_| Ok(()))
     }
 
     /// As [`Lab::start`], with a fed-node beside each Asterisk, all one federation, everything up.
     ///
     /// # Errors
     /// As [`Lab::start`], or when the federation cannot be founded.
-    pub fn start_federated(versions: &[Version]) -> Result<Self> {
-        Self::start_asking(versions, &[])
+    pub fn start_federated(hosts: &[impl Into<Setup> + Copy]) -> Result<Self> {
+        Self::start_with_program(hosts, &fed_node_binary()?)
     }
 
-    /// As [`Lab::start_federated`]; the hosts of these numbers, from 0, have a dialplan that asks by Stasis.
+    /// As [`Lab::start_federated`], with this fed-node program at every host.
     ///
     /// # Errors
     /// As [`Lab::start_federated`].
-    pub fn start_asking(versions: &[Version], by_stasis: &[usize]) -> Result<Self> {
-        Self::make_federated(versions.iter().copied().map(Wanted::from), by_stasis)
-    }
-
-    /// As [`Lab::start_federated`]; the Asterisks are as just installed, without a phone or a trunk of their customer's own.
-    ///
-    /// # Errors
-    /// As [`Lab::start_federated`].
-    pub fn start_bare(versions: &[Version]) -> Result<Self> {
-        let bare = |version: &Version| Wanted {
-            own_phones: false,
-            ..Wanted::from(*version)
-        };
-        Self::make_federated(versions.iter().map(bare), &[])
-    }
-
-    /// As [`Lab::start_federated`], without certificates and tokens: to measure what they cost.
-    ///
-    /// # Errors
-    /// As [`Lab::start_federated`].
-    pub fn start_clear(versions: &[Version]) -> Result<Self> {
-        let clear = |version: &Version| Wanted {
-            clear: true,
-            ..Wanted::from(*version)
-        };
-        Self::make_federated(versions.iter().map(clear), &[])
-    }
-
-    /// As [`Lab::start_asking`]; each host is reached in its own way.
-    ///
-    /// # Errors
-    /// As [`Lab::start_federated`].
-    pub fn start_reached(hosts: &[(Version, Reached)], by_stasis: &[usize]) -> Result<Self> {
-        let reached = |(version, reached): &(Version, Reached)| Wanted {
-            reached: *reached,
-            ..Wanted::from(*version)
-        };
-        Self::make_federated(hosts.iter().map(reached), by_stasis)
-    }
-
-    /// As [`Lab::start_federated`]; each stock prompt lasts 100 ms and carries its name, which the test phone reads.
-    ///
-    /// # Errors
-    /// As [`Lab::start_federated`].
-    pub fn start_with_labelled_prompts(versions: &[Version]) -> Result<Self> {
-        Self::start_with_program(versions, &fed_node_binary()?)
-    }
-
-    /// As [`Lab::start_with_labelled_prompts`], with this fed-node program at every host.
-    ///
-    /// # Errors
-    /// As [`Lab::start_federated`].
-    pub fn start_with_program(versions: &[Version], program: &Path) -> Result<Self> {
-        let lab = Self::make(versions.iter().copied().map(Wanted::from), |lab| {
-            lab.hosts.iter().try_for_each(|host| host.asterisk.label_prompts())?;
-            lab.federate_with(program, &[])
-        })?;
-        lab.wait_healthy(BOOT)?;
+    pub fn start_with_program(hosts: &[impl Into<Setup> + Copy], program: &Path) -> Result<Self> {
+        let mut lab = Self::make(hosts, |lab| lab.federate(program))?;
+        lab.wait_healthy(BOOT).inspect_err(|_| lab.keep_logs())?;
         Ok(lab)
     }
 
-    fn make_federated(wanted: impl Iterator<Item = Wanted>, by_stasis: &[usize]) -> Result<Self> {
-        let lab = Self::make(wanted, |lab| lab.federate(by_stasis))?;
-        lab.wait_healthy(Duration::from_secs(30))?;
-        Ok(lab)
-    }
-
-    fn make(wanted: impl Iterator<Item = Wanted>, before_boot: impl FnOnce(&mut Self) -> Result<()>) -> Result<Self> {
+    fn make(hosts: &[impl Into<Setup> + Copy], before_boot: impl FnOnce(&mut Self) -> Result<()>) -> Result<Self> {
         static NEXT: AtomicU32 = AtomicU32::new(0);
-        let mut wanted: Vec<Wanted> = wanted.collect();
+        let mut wanted = Vec::from_iter(hosts.iter().map(|host| (*host).into()));
         for (host, version) in wanted.iter_mut().zip(roots::replacements()?.into_iter().cycle()) {
             host.version = version;
         }
@@ -237,7 +150,9 @@ impl Lab {
             network,
             phones,
             phones_ip,
+            scratch: folder.clone(),
             folder,
+            scope: Mutex::default(),
             keep: true,
         };
         let hosts = u8::try_from(wanted.len())?;
@@ -256,7 +171,7 @@ impl Lab {
         Ok(lab)
     }
 
-    fn make_host(&self, number: u8, hosts: u8, wanted: Wanted) -> Result<Host> {
+    fn make_host(&self, number: u8, hosts: u8, wanted: Setup) -> Result<Host> {
         let name = format!("h{number}");
         let (namespace, ip) = self.network.attach(&name, 10 + number)?;
         namespace.ip(&[
@@ -277,9 +192,9 @@ impl Lab {
             namespace: &namespace,
             ip,
             folder: &folder,
-            own_phones: wanted.own_phones,
+            setup: wanted,
         };
-        let asterisk = Asterisk::prepare(wanted.version, &place)?;
+        let asterisk = Asterisk::prepare(&place)?;
         let advertised = match wanted.reached {
             Reached::V4 => format!("{ip}:5060"),
             Reached::V6 => format!("[{v6}]:5060"),
@@ -297,6 +212,7 @@ impl Lab {
             namespace,
             asterisk,
             node: None,
+            setup: wanted,
             folder,
         })
     }
@@ -340,8 +256,8 @@ impl Lab {
         self.phones_ip
     }
 
-    /// Where everything of this run lies.
-    pub fn folder(&self) -> &Path {
+    /// The folder with the logs of all hosts.
+    pub fn logs(&self) -> &Path {
         &self.folder
     }
 
@@ -356,6 +272,7 @@ impl Drop for Lab {
         for host in self.hosts.iter_mut().chain(&mut self.controls) {
             let _ = host.node.as_mut().map(FedNode::kill);
             let _ = host.asterisk.kill();
+            let _ = fs::remove_dir_all(host.folder.join(node::PROGRAMS));
         }
         if self.keep {
             let _ = fs::write(self.folder.join(KEPT), "");

@@ -50,6 +50,9 @@ impl Network {
             "link",
             "add",
             "eth0",
+            // An address that is used again keeps its MAC address, which the other hosts have cached.
+            "address",
+            &format!("02:77:00:00:00:{last:02x}"),
             "type",
             "veth",
             "peer",

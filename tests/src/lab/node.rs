@@ -1,26 +1,28 @@
 //! One fed-node process, driven as an administrator would: a TOML file, `init` or `join`, `asterisk-config --write`, `run`, and
-//! the command line.
+//! the command line. As with the package, root runs the commands, and the service runs as its own account.
 
 use std::fs;
 use std::io::Write as _;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
-use super::Host;
 use super::command::{Following, capture, finish};
 use super::daemon::Daemon;
 use super::namespace::Namespace;
+use super::{Account, Host};
 
 pub(super) const PEER_PORT: u16 = 7401;
 const CLIENT_PORT: u16 = 7400;
 const AGI_PORT: u16 = 303;
 /// The redirect server's port.
 pub(super) const REDIRECT_PORT: u16 = 302;
+
+/// The folder of a host in which its programs are installed.
+pub(super) const PROGRAMS: &str = "bin";
 
 /// A fed-node beside the Asterisk of its host.
 #[derive(Debug)]
@@ -36,6 +38,12 @@ pub struct FedNode {
     client: u16,
     /// Where it speaks clear text, if it does.
     clear: Option<IpAddr>,
+    asterisk: Account,
+    /// Flags and variables of every start.
+    flags: Vec<String>,
+    environment: Vec<(String, PathBuf)>,
+    /// The length of its log when the current case began.
+    skipped: usize,
     process: Option<Daemon>,
 }
 
@@ -51,6 +59,9 @@ impl FedNode {
         let config = home.join("fed-node.toml");
         let [peer, client, redirect, agi] = [PEER_PORT, CLIENT_PORT, REDIRECT_PORT, AGI_PORT].map(|port| port + shift);
         let data = home.join("data");
+        for folder in [&data, &home.join("data-realtime")] {
+            Account::FED_NODE.create_folder(folder)?;
+        }
         let (sip, asterisk_etc) = (&host.advertised, host.asterisk.etc());
         // Clear text stays on a loopback.
         let ip = host.clear.unwrap_or(host.ip);
@@ -58,9 +69,9 @@ impl FedNode {
         let asked = host.clear.map_or(listen, |_| IpAddr::V4(Ipv4Addr::LOCALHOST));
         let level = std::env::var("FED_LAB_LOG").unwrap_or_else(|_| "info".to_owned());
         // Everybody in the lab may ask where somebody is, also those who flood the server with it.
-        fs::write(
+        Account::FED_NODE.create_readable(
             &config,
-            format!(
+            &format!(
                 "data_dir = {data:?}\n\n[node]\nname = \"{name}\"\n\n\
                  [peer]\nlisten = \"{listen}:{peer}\"\nadvertise = \"{ip}:{peer}\"\n\n\
                  [client]\nlisten = \"{listen}:{client}\"\nadvertise = \"{ip}:{client}\"\n\n\
@@ -72,9 +83,9 @@ impl FedNode {
                  [log]\nlevel = {level:?}\n"
             ),
         )?;
-        Ok(Self {
+        let mut node = Self {
             name: name.to_owned(),
-            binary: binary()?,
+            binary: host.folder.join(PROGRAMS).join(name).join("fed-node"),
             config,
             data,
             log: home.with_extension("log"),
@@ -82,13 +93,38 @@ impl FedNode {
             hosts_file: sip.parse::<SocketAddr>().is_err().then(|| host.asterisk.hosts_file()),
             client,
             clear: host.clear,
+            asterisk: host.asterisk.account(),
+            flags: Vec::new(),
+            environment: Vec::new(),
+            skipped: 0,
             process: None,
-        })
+        };
+        node.set_program(&binary()?).map(|()| node)
     }
 
-    /// Selects the program for later commands and starts, as a package upgrade does.
-    pub fn set_program(&mut self, program: &Path) {
-        program.clone_into(&mut self.binary);
+    /// Installs the program for later commands and starts, as a package upgrade does. The service's account may not
+    /// be able to enter the folder in which it was built.
+    ///
+    /// # Errors
+    /// If it can be neither linked nor copied.
+    pub fn set_program(&mut self, program: &Path) -> Result<()> {
+        fs::create_dir_all(self.binary.parent().context("no folder")?)?;
+        if self.binary.exists() {
+            fs::remove_file(&self.binary)?;
+        }
+        fs::hard_link(program.canonicalize()?, &self.binary)
+            .or_else(|_| fs::copy(program, &self.binary).map(drop))
+            .with_context(|| format!("installing {}", program.display()))
+    }
+
+    /// Adds flags to every later start.
+    pub fn add_flags(&mut self, flags: &[&str]) {
+        self.flags.extend(flags.iter().map(|flag| (*flag).to_owned()));
+    }
+
+    /// Preloads a library at every later start.
+    pub fn preload(&mut self, library: &Path) {
+        self.environment.push(("LD_PRELOAD".to_owned(), library.to_owned()));
     }
 
     /// Its data folder.
@@ -112,20 +148,12 @@ impl FedNode {
     /// # Errors
     /// When the process ends or does not answer in time.
     pub fn wait_ready(&mut self, patience: Duration) -> Result<()> {
-        let deadline = Instant::now() + patience;
-        loop {
-            self.process.as_mut().context("it was not started")?.check()?;
-            match self.run(&["status"]) {
-                Ok(_) => return Ok(()),
-                Err(why) if Instant::now() > deadline => {
-                    return Err(why.context(format!(
-                        "the fed-node of {} was not ready within {patience:?}",
-                        self.name
-                    )));
-                }
-                Err(_) => thread::sleep(Duration::from_millis(20)),
-            }
-        }
+        // The outer result ends the wait at once if the process has exited.
+        crate::eventually(patience, || match self.process().and_then(Daemon::check) {
+            Ok(()) => self.run(&["status"]).map(|_| Ok(())),
+            ended => Ok(ended),
+        })
+        .with_context(|| format!("the fed-node of {} is not ready", self.name))?
     }
 
     /// Runs one command of the command line against this node and gives what it printed.
@@ -222,7 +250,7 @@ impl FedNode {
     /// As [`FedNode::start`].
     pub fn start_with(&mut self, flags: &[&str]) -> Result<()> {
         let mut command = self.command(&["run"]);
-        command.args(flags);
+        command.args(&self.flags).args(flags).envs(self.environment.clone());
         self.process = Some(Daemon::start(
             &format!("the fed-node of {}", self.name),
             &mut command,
@@ -231,12 +259,16 @@ impl FedNode {
         Ok(())
     }
 
-    /// What it has said so far, since its first start.
+    /// Its log since the current case began, across restarts.
     ///
     /// # Errors
     /// When its log cannot be read.
     pub fn said(&self) -> Result<String> {
-        Ok(String::from_utf8_lossy(&fs::read(&self.log)?).into_owned())
+        Ok(String::from_utf8_lossy(&fs::read(&self.log)?[self.skipped..]).into_owned())
+    }
+
+    pub(super) fn skip_log(&mut self) {
+        self.skipped = fs::metadata(&self.log).map_or(0, |file| file.len() as usize);
     }
 
     /// Whether it was started and not killed since.
@@ -263,15 +295,17 @@ impl FedNode {
     }
 
     fn command(&self, args: &[&str]) -> Command {
-        let mut command = match &self.hosts_file {
-            None => self.namespace.command(&self.binary.to_string_lossy()),
-            Some(hosts) => {
-                let mut command = self.namespace.command("unshare");
-                command.args(["--mount", "sh", "-c", r#"mount --bind "$0" /etc/hosts && exec "$@""#]);
-                command.args([hosts, &self.binary]);
-                command
-            }
-        };
+        let mut words = Vec::new();
+        if let Some(hosts) = &self.hosts_file {
+            let mount = r#"mount --bind "$0" /etc/hosts && exec "$@""#;
+            words.extend(["unshare", "--mount", "sh", "-c", mount, &hosts.to_string_lossy()].map(str::to_owned));
+        }
+        if args.first() == Some(&"run") {
+            words.extend(Account::FED_NODE.as_service(self.asterisk));
+        }
+        words.push(self.binary.to_string_lossy().into_owned());
+        let mut command = self.namespace.command(&words[0]);
+        command.args(&words[1..]);
         command.arg("--config").arg(&self.config);
         let own = matches!(args.first(), Some(&"run" | &"init" | &"join" | &"asterisk-config"));
         if !own {

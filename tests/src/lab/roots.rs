@@ -114,6 +114,7 @@ pub fn available() -> Result<()> {
         ("nft", "nftables"),
         ("nsenter", "util-linux"),
         ("unshare", "util-linux"),
+        ("setpriv", "util-linux"),
         ("sipp", "sip-tester"),
     ] {
         let found = std::env::var_os("PATH").is_some_and(|paths| {

@@ -18,7 +18,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use fed_tests::lab::{Lab, Version, available};
+use fed_tests::lab::{Lab, Setup, Version, available};
 
 /// Two hosts of each version: for calls between them, and so that one of them can run without its fed-node.
 const HOSTS: [Version; 4] = [Version::V22, Version::V22, Version::V16, Version::V16];
@@ -52,7 +52,13 @@ fn main() -> Result<()> {
             keep_logs_of([&mut lab], outcome)
         }
         Ok("cost") => {
-            let (mut secured, mut clear) = (Lab::start_federated(&HOSTS)?, Lab::start_clear(&HOSTS)?);
+            let (mut secured, mut clear) = (
+                Lab::start_federated(&HOSTS)?,
+                Lab::start_federated(&HOSTS.map(|version| Setup {
+                    clear: true,
+                    ..Setup::of(version)
+                }))?,
+            );
             let outcome = cost::compare(&secured, &clear, calls, rounds, time);
             keep_logs_of([&mut secured, &mut clear], outcome)
         }

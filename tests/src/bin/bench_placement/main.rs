@@ -7,7 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use fed_tests::lab::{Lab, Version, available, password_of};
+use fed_tests::lab::{Lab, Setup, Version, available, password_of};
 
 const DEADLINE: Duration = Duration::from_secs(20);
 
@@ -21,7 +21,7 @@ fn main() -> Result<()> {
 }
 
 fn with_lab<T>(versions: &[Version], run: impl FnOnce(&mut Lab) -> Result<T>) -> Result<T> {
-    let mut lab = Lab::start_bare(versions)?;
+    let mut lab = Lab::start_federated(&Vec::from_iter(versions.iter().copied().map(Setup::bare)))?;
     run(&mut lab).inspect_err(|_| lab.keep_logs())
 }
 

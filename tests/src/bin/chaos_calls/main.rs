@@ -28,7 +28,7 @@ use clap::Parser;
 use fed_chaos::Verdict;
 use fed_chaos::run::{Finding, VERDICT};
 use fed_chaos::verdict::HARNESS_FAILURE;
-use fed_tests::lab::{Lab, Version, available};
+use fed_tests::lab::{Lab, Setup, Version, available};
 use parking_lot::RwLock;
 
 use crate::check::{Failure, Lamps, Promise};
@@ -106,7 +106,7 @@ fn run(arguments: &Arguments) -> Result<Verdict> {
     let lab = match arguments.control.as_deref() {
         Some("16") => Lab::start(&[Version::V16])?,
         Some(_) => Lab::start(&[Version::V22])?,
-        None => Lab::start_with_labelled_prompts(&[Version::V22, Version::V16, Version::V22])?,
+        None => Lab::start_federated(&[Version::V22, Version::V16, Version::V22].map(Setup::labelled))?,
     };
     let scope = Scope {
         steps: arguments.steps.into(),

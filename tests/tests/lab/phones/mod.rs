@@ -1,0 +1,170 @@
+//! Phones that fetch their configuration from the nodes.
+
+mod linphone;
+mod vendors;
+
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, ensure};
+use fed_tests::lab::{Lab, Namespace, capture, finish};
+use fed_tests::phone::Transport;
+use fed_tests::{eventually, write_private};
+
+use crate::drain::{DEADLINE, DRAIN, fails, run, user};
+use crate::runner::{Case, full, gate};
+
+const URL: &str = "https://sip.test:7443";
+
+pub(crate) fn cases() -> Vec<Case> {
+    vec![
+        gate(&DRAIN).once(only_a_token_or_an_enrolment_gets_a_file_also_without_a_quorum),
+        gate(&DRAIN).once(vendors::each_desk_phone_registers_with_what_it_fetches_and_is_told_of_changes),
+        full(&DRAIN)
+            .once(linphone::linphone_configures_itself_calls_and_follows_a_move)
+            .owning("brief"),
+    ]
+}
+
+fn certificate(lab: &Lab) -> PathBuf {
+    lab.folder().join("phones.crt")
+}
+
+/// Runs a case with the service on, and turns it off again.
+fn served(lab: &mut Lab, case: fn(&mut Lab) -> Result<()>) -> Result<()> {
+    let (certificate, key) = (certificate(lab), lab.folder().join("phones.key"));
+    let mut openssl = std::process::Command::new("openssl");
+    openssl.args("req -x509 -newkey rsa:2048 -nodes -days 2 -subj /CN=sip.test".split(' '));
+    openssl
+        .args(["-addext", "subjectAltName=DNS:sip.test", "-out"])
+        .arg(&certificate);
+    finish(openssl.arg("-keyout").arg(&key))?;
+    ensure!(
+        get(lab, lab.phones(), 0, "/", "").is_err(),
+        "it listens without a record"
+    );
+    run(lab, "feature-codes add phones")?;
+    run(
+        lab,
+        &format!(
+            "provisioning add main --url {URL} --domain sip.test --certificate {} --private-key {} \
+             --enrol-network {} --time-zone Europe/Berlin",
+            certificate.display(),
+            key.display(),
+            lab.phones_ip()
+        ),
+    )?;
+    (0..3).try_for_each(|host| eventually(DEADLINE, || get(lab, lab.phones(), host, "/", "")).map(drop))?;
+    let result = case(lab);
+    run(lab, "provisioning remove main --yes")?;
+    run(lab, "feature-codes remove phones --yes")?;
+    eventually(DEADLINE, || {
+        get(lab, lab.phones(), 0, "/", "").err().context("it still listens")
+    })?;
+    result
+}
+
+/// The status and the body. It uses TLS 1.2, as many phones do.
+fn get(lab: &Lab, from: &Namespace, host: usize, url: &str, user_agent: &str) -> Result<(u16, String)> {
+    let mut curl = from.command("curl");
+    curl.args("-sS -m 10 --noproxy * --tls-max 1.2 -w %{http_code} --cacert".split(' '));
+    curl.arg(certificate(lab)).args(["-A", user_agent, "--resolve"]);
+    curl.arg(format!("sip.test:7443:{}", lab.hosts[host].ip));
+    let output = capture(curl.arg(format!("{URL}{}", url.trim_start_matches(URL))))?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let mut body = String::from_utf8(output.stdout)?;
+    let status = body.split_off(body.len() - 3).parse()?;
+    Ok((status, body))
+}
+
+fn url_of(lab: &Lab, mac: &str) -> Result<String> {
+    Ok(run(lab, &format!("phone url {mac}"))?["url"]
+        .as_str()
+        .context("no URL")?
+        .to_owned())
+}
+
+pub(crate) fn only_a_token_or_an_enrolment_gets_a_file_also_without_a_quorum(lab: &mut Lab) -> Result<()> {
+    served(lab, access)
+}
+
+fn access(lab: &mut Lab) -> Result<()> {
+    let (mac, file) = ("001565000001", "/001565000001.cfg");
+    let (_registered, secret) = (user(lab, "pia", 0)?, lab.folder().join("phone-password"));
+    write_private(&secret, "canary-password")?;
+    let add = "phone add 00:15:65:00:00:01 --vendor yealink --device pia";
+    fails(lab, add, 3, "would lock out")?;
+    let add = format!("{add} --password-file {}", secret.display());
+    fails(lab, &add.replace("00:15:65:00:00:01", "desk"), 2, "MAC address")?;
+    fails(lab, &format!("{add} --set a=b\nc"), 2, "one line")?;
+    run(lab, &add)?;
+    fails(lab, &add.replace(":01", ":02"), 3, "the phone of device")?;
+    let changed = lab.hosts[0]
+        .node()?
+        .run_with_input(&["device", "set", "pia", "--password-stdin"], "other");
+    ensure!(
+        format!("{changed:?}").contains("gets its password from its phone"),
+        "{changed:?}"
+    );
+    eventually(DEADLINE, || {
+        lab.phone("pia", "canary-password", Transport::Udp)?
+            .register(lab.hosts[1].sip())
+    })?;
+
+    let (elsewhere, _) = lab.extra_place("outside", 60)?;
+    let own = url_of(lab, mac)? + "001565000001.cfg";
+    let (_, expected) = get(lab, lab.phones(), 0, file, "")?;
+    ensure!(expected.contains("password = canary-password"), "{expected}");
+    ensure!(get(lab, &elsewhere, 0, &own, "")? == (200, expected.clone()));
+    let is_refused = |lab: &Lab, from: &Namespace, url: &str| {
+        let answer = get(lab, from, 0, url, "")?;
+        ensure!(answer == (404, String::new()), "{url}: {answer:?}");
+        Ok(())
+    };
+    is_refused(lab, &elsewhere, file)?;
+    is_refused(lab, lab.phones(), "/001565000002.cfg")?;
+    is_refused(lab, lab.phones(), &own.replacen("1-", "1-x", 1))?;
+    run(lab, &format!("phone set {mac} --enrol 0s"))?;
+    is_refused(lab, lab.phones(), file)?;
+
+    eventually(DEADLINE, || {
+        let mut flood = elsewhere.command("curl");
+        flood.args("-sk --noproxy * -w %{http_code},".split(' '));
+        let statuses = finish(flood.arg(format!("https://{}:7443/0015650[00000-00099].cfg", lab.hosts[2].ip)))?;
+        ensure!(statuses.contains("429"), "{statuses}");
+        Ok(())
+    })?;
+    ensure!(get(lab, &elsewhere, 2, &own, "")?.0 == 200, "a token is not limited");
+
+    for other in ["h1", "h3"] {
+        lab.network.cut("h2", other)?;
+    }
+    let without_quorum = get(lab, &elsewhere, 1, &own, "");
+    lab.network.heal()?;
+    lab.wait_healthy(DEADLINE)?;
+    ensure!(without_quorum? == (200, expected));
+
+    run(lab, &format!("phone lock-out {mac} --yes"))?;
+    eventually(DEADLINE, || {
+        let old = lab.phone("pia", "canary-password", Transport::Udp)?;
+        old.register(lab.hosts[1].sip()).err().context("the old password works")
+    })?;
+    is_refused(lab, lab.phones(), &own)?;
+    ensure!(get(lab, &elsewhere, 0, &(url_of(lab, mac)? + "phonebook.xml"), "")?.0 == 200);
+    let token = own.split(['-', '/']).nth(4).context("no token")?;
+    let mut printed = format!("{} {}", run(lab, "audit list")?, run(lab, "phone list")?);
+    for host in &lab.hosts {
+        printed += &host.node()?.said()?;
+        let mut grep = std::process::Command::new("grep");
+        let found = capture(
+            grep.args(["-rl", "-e", "canary-password", "-e", token])
+                .arg(host.node()?.data_dir()),
+        )?;
+        ensure!(found.stdout.is_empty(), "a secret is not sealed: {found:?}");
+    }
+    ensure!(
+        !printed.contains(token) && !printed.contains("canary-password"),
+        "{printed}"
+    );
+    run(lab, &format!("phone remove {mac} --yes"))?;
+    run(lab, "user remove pia --yes").map(drop)
+}

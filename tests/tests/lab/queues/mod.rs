@@ -1,0 +1,160 @@
+//! Queues.
+
+pub(crate) mod options;
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use fed_tests::eventually;
+use fed_tests::lab::Lab;
+
+use crate::runner::{Case, full, gate};
+use crate::support::office::{OUTSIDE, add, hears, prepare, ringing_user, shows, takes};
+use crate::support::{DEADLINE, Roles, kill_server};
+use crate::topologies::OFFICE;
+
+pub(crate) fn cases() -> Vec<Case> {
+    vec![
+        gate(&OFFICE).both(callers_at_different_servers_wait_in_one_order),
+        full(&OFFICE).both(an_agent_of_two_owners_gets_one_call_at_a_time_and_one_wrap_up),
+        full(&OFFICE).both(callers_overflow_when_no_member_can_take_them),
+        gate(&OFFICE).once(callers_keep_their_order_when_the_owner_dies),
+    ]
+}
+
+fn callers_at_different_servers_wait_in_one_order(t: &Roles<'_>) -> Result<()> {
+    prepare(t)?;
+    let (ann, bob, agent) = (
+        t.user("ann", t.near, "--profile lines")?,
+        t.user("bob", t.far, "--profile lines")?,
+        ringing_user(t, "agent", t.near)?,
+    );
+    let flags = format!(
+        "--member {} --node {} --max-callers 2 --overflow 030123",
+        agent.id, t.far.name
+    );
+    let (name, number) = add(t, "queue", &flags)?;
+    let status = |text| shows(t.far, &format!("queue show fed-{name}"), text);
+    hears(&agent, "*47", "activated")?;
+    status("(paused")?;
+    let mut first = ann.connect(&number)?;
+    status("has 1 calls")?;
+    let mut second = bob.connect(&number)?;
+    status("has 2 calls")?;
+    hears(&ann, &number, OUTSIDE)?;
+
+    // This recreates the queue in Asterisk, with its callers.
+    t.run(&format!("queue set {name} --strategy in-order"))?;
+    status("has 2 calls (max 2) in 'linear'")?;
+    ensure!(agent.phone.invites() == 0, "a paused member rang");
+    hears(&agent, "*48", "de-activated")?;
+    takes(&agent, &first, &ann)?.hang_up()?;
+    first.wait_hang_up(DEADLINE)?;
+    takes(&agent, &second, &bob)?;
+    second.hang_up()?;
+    // The h extension of the callers' own context runs.
+    for (host, caller) in [(t.near, &ann), (t.far, &bob)] {
+        shows(host, "dialplan show globals", &format!("ENDED_{}={number}", caller.id))?;
+    }
+
+    hears(&agent, &format!("*46{number}"), "agent-loggedoff")?;
+    hears(&bob, &number, OUTSIDE)?;
+    hears(&ann, "*45", "pbx-invalid")?;
+    t.run(&format!("queue set {name} --max-wait 2"))?;
+    hears(&agent, "*45", "agent-loginok")?;
+    hears(&ann, &number, OUTSIDE)?;
+    t.run(&format!("queue remove {name} --yes"))?;
+    status("No such queue")
+}
+
+fn an_agent_of_two_owners_gets_one_call_at_a_time_and_one_wrap_up(t: &Roles<'_>) -> Result<()> {
+    let agent = ringing_user(t, "agent", t.third)?;
+    let mut callers = Vec::new();
+    for host in [t.near, t.far] {
+        let (_, number) = add(
+            t,
+            "queue",
+            &format!("--member {} --node {} --wrap-up 3", agent.id, host.name),
+        )?;
+        callers.push((t.user("ann", host, "")?, number));
+    }
+    let mut calls = [callers[0].0.call(&callers[0].1)?, callers[1].0.call(&callers[1].1)?];
+    calls
+        .iter_mut()
+        .try_for_each(|call| call.wait_answer(DEADLINE).map(drop))?;
+    let offered = agent.incoming()?;
+    let first = usize::from(
+        !offered
+            .invite
+            .header("From")
+            .is_some_and(|from| from.contains(&callers[0].0.number)),
+    );
+    offered.answer()?;
+    calls[first].rtp().wait_voice(&agent.phone, DEADLINE)?;
+    ensure!(agent.phone.invites() == 1, "both queues rang the agent");
+
+    let ended = Instant::now();
+    offered.hang_up()?;
+    let rest = takes(&agent, &calls[1 - first], &callers[1 - first].0)?.at - ended;
+    ensure!(rest >= Duration::from_secs(3), "the agent rang again after {rest:?}");
+    Ok(())
+}
+
+fn callers_overflow_when_no_member_can_take_them(t: &Roles<'_>) -> Result<()> {
+    prepare(t)?;
+    let (ann, mut agent) = (t.user("ann", t.near, "--profile lines")?, t.offline_user("agent", "")?);
+    let flags = format!("--member {} --node {} --overflow 030123", agent.id, t.far.name);
+    let (name, number) = add(t, "queue", &flags)?;
+    hears(&ann, &number, OUTSIDE)?;
+
+    t.register(&mut agent, t.third)?;
+    hears(&agent, "*47", "activated")?;
+    shows(t.far, &format!("queue show fed-{name}"), "(paused")?;
+    let mut waiting = ann.connect(&number)?;
+    shows(t.far, &format!("queue show fed-{name}"), "has 1 calls")?;
+    hears(&agent, "*46", "agent-loggedoff")?;
+    waiting.rtp().wait_prompt(OUTSIDE, DEADLINE)?;
+    waiting.hang_up()?;
+
+    hears(&agent, "*45", "agent-loginok")?;
+    hears(&agent, "*47", "activated")?;
+    let mut waiting = ann.connect(&number)?;
+    shows(t.far, &format!("queue show fed-{name}"), "has 1 calls")?;
+    agent.phone.unregister(agent.server)?;
+    waiting.rtp().wait_prompt(OUTSIDE, DEADLINE)?;
+    waiting.hang_up()
+}
+
+fn callers_keep_their_order_when_the_owner_dies(lab: &mut Lab) -> Result<()> {
+    let t = Roles::new(lab, 0, 1);
+    let (ann, bob, agent) = (
+        t.user("ann", t.far, "")?,
+        t.user("bob", t.near, "")?,
+        ringing_user(&t, "agent", t.far)?,
+    );
+    let (name, number) = add(
+        &t,
+        "queue",
+        &format!("--member {} --node {} --ring-timeout 60", agent.id, t.third.name),
+    )?;
+    let status = format!("queue show fed-{name}");
+    let mut first = ann.connect(&number)?;
+    let ringing = agent.incoming()?;
+    // Paused, so that both callers are at the next owner before the member is free.
+    t.run(&format!("user-options add {} --paused", agent.id))?;
+    let mut second = bob.connect(&number)?;
+    shows(t.third, &status, "has 2 calls")?;
+
+    kill_server(lab, 2)?;
+    ringing.wait_cancel(DEADLINE)?;
+    let t = Roles::new(lab, 0, 1);
+    eventually(DEADLINE, || {
+        let both = t.near.asterisk.cli(&status)? + &t.far.asterisk.cli(&status)?;
+        ensure!(both.contains("has 2 calls"), "{both}");
+        t.run(&format!("user-options set {} --paused false", agent.id))
+    })?;
+    takes(&agent, &first, &ann)?;
+    first.hang_up()?;
+    takes(&agent, &second, &bob)?;
+    second.hang_up()
+}

@@ -1,0 +1,365 @@
+//! Recordings of calls, and the quality of their legs.
+
+use std::collections::BTreeSet;
+use std::fs;
+
+use anyhow::{Context, Result, ensure};
+use fed_tests::eventually;
+use fed_tests::lab::{Host, Lab, http_request};
+use fed_tests::phone::{Call, Incoming, Leg, Tone};
+use serde_json::json;
+
+use crate::runner::{Case, full, gate};
+use crate::support::carrier::{Scripted, applied, contains, route};
+use crate::support::office::add;
+use crate::support::parties::{hears_only, speak, speak_for};
+use crate::support::sql::{expect, rows};
+use crate::support::{DEADLINE, Roles, User, restore};
+use crate::topologies::OFFICE;
+
+pub(crate) fn cases() -> Vec<Case> {
+    vec![
+        gate(&OFFICE).both(a_call_between_recorded_users_has_one_recording_across_transfers),
+        full(&OFFICE).both(a_trunks_call_stays_one_recording_after_an_attended_transfer),
+        full(&OFFICE).both(a_pause_outlasts_an_attended_transfer_into_an_older_call),
+        full(&OFFICE).both(both_parties_stay_in_a_queues_recording_after_its_members_attended_transfer),
+        full(&OFFICE).both(a_call_that_a_users_mobile_accepts_is_recorded),
+        full(&OFFICE).both(a_queues_call_is_announced_and_its_agent_can_pause_the_recording),
+        full(&OFFICE).both(a_user_starts_a_recording_only_if_a_policy_allows_it),
+        full(&OFFICE).both(the_loss_of_a_leg_is_in_the_records_and_that_between_servers_in_the_metrics),
+        full(&OFFICE).once(a_recording_and_a_queue_row_outlast_fed_node),
+    ]
+}
+
+/// A user whose voice is a tone.
+fn speaker(t: &Roles<'_>, host: &Host, tone: usize) -> Result<User> {
+    let user = t.user("speaker", host, "")?;
+    user.phone.send_tone(Tone(tone));
+    Ok(user)
+}
+
+fn policy(t: &Roles<'_>, flags: &str) -> Result<String> {
+    let name = t.name("policy");
+    t.run(&format!("recording-policy add {name} {flags}"))?;
+    applied(t).map(|()| name)
+}
+
+/// Waits for the policy's only recording, and returns its id and the tones of its parts, fetched through another node.
+fn only_recording(t: &Roles<'_>, policy: &str) -> Result<(String, Vec<Vec<usize>>)> {
+    let sql = format!("SELECT id FROM recordings WHERE policy = '{policy}'");
+    let id = eventually(DEADLINE, || {
+        Ok(rows(t, &sql)?[0][0].as_str().context("no recording")?.to_owned())
+    })?;
+    let file = t.lab.folder().join(t.name("recording"));
+    t.third
+        .node()?
+        .run(&["recording", "save", &id, &file.display().to_string()])?;
+    let wav = fs::read(file)?;
+    ensure!(
+        wav.starts_with(b"RIFF") && wav[54..58] == (wav.len() as u32 - 58).to_le_bytes(),
+        "no WAV file"
+    );
+    for host in &t.lab.hosts {
+        eventually(DEADLINE, || {
+            let (_, spooled) = host.asterisk.ari("GET", "/recordings/stored")?;
+            ensure!(
+                !spooled.contains(&format!("~{policy}~")),
+                "left in the spool: {spooled}"
+            );
+            Ok(())
+        })?;
+    }
+    expect(t, &sql, json!([[id]]))?;
+    // Pairs that last half a second: the others are the moments of a transfer.
+    let frames = Vec::from_iter(wav[58..].chunks_exact(160).map(Tone::in_ulaw));
+    let runs = frames
+        .chunk_by(|one, other| one == other)
+        .filter(|run| run.len() >= 25 && run[0].len() == 2);
+    let mut parts = Vec::from_iter(runs.map(|run: &[BTreeSet<Tone>]| Vec::from_iter(run[0].iter().map(|tone| tone.0))));
+    parts.dedup();
+    Ok((id, parts))
+}
+
+/// Checks that two parties hear each other, and lets them talk.
+fn converse(call: &Call, other: &Incoming, [caller, callee]: [usize; 2]) -> Result<()> {
+    hears_only(call.rtp(), &[callee])?;
+    hears_only(other.rtp(), &[caller])?;
+    speak(call)
+}
+
+fn a_call_between_recorded_users_has_one_recording_across_transfers(t: &Roles<'_>) -> Result<()> {
+    let [ann, bob, cat, dan] = [
+        speaker(t, t.near, 0)?,
+        speaker(t, t.far, 1)?,
+        speaker(t, t.third, 2)?,
+        speaker(t, t.far, 3)?,
+    ];
+    let name = policy(
+        t,
+        &String::from_iter([&ann, &bob, &cat].map(|user| format!(" --user {}", user.id))),
+    )?;
+    contains(
+        &t.run(&format!("route {} --explain", bob.number))?,
+        &format!("recording-policy {name}"),
+    )?;
+    let mut call = ann.connect(&bob.number)?;
+    let first = bob.incoming()?;
+    converse(&call, &first, [0, 1])?;
+    first.transfer(&format!("sip:{}@{}", cat.number, t.far.ip))?;
+    let second = cat.incoming()?;
+    converse(&call, &second, [0, 2])?;
+    call.transfer(&format!("sip:{}@{}", dan.number, t.near.ip))?;
+    let third = dan.incoming()?;
+    hears_only(third.rtp(), &[2])?;
+    speak_for(third.rtp(), 75)?;
+    third.hang_up()?;
+    second.wait_hang_up(DEADLINE)?;
+
+    let (id, parts) = only_recording(t, &name)?;
+    ensure!(parts == [[0, 1], [0, 2], [2, 3]], "{parts:?}");
+    let sql =
+        format!("SELECT DISTINCT caller_number FROM recordings r JOIN cdr_calls USING (call_id) WHERE r.id = '{id}'");
+    expect(t, &sql, json!([[ann.number]]))?;
+    eventually(DEADLINE, || {
+        contains(&t.run("audit list")?, &format!("read recording {id}"))
+    })?;
+    t.run(&format!("recording erase {id} --yes"))?;
+    ensure!(
+        !t.run(&format!("recording list {}", bob.id))?.contains(&id),
+        "it is still listed"
+    );
+    Ok(())
+}
+
+fn a_trunks_call_stays_one_recording_after_an_attended_transfer(t: &Roles<'_>) -> Result<()> {
+    let (ann, bob, line) = (
+        speaker(t, t.near, 0)?,
+        speaker(t, t.third, 1)?,
+        Scripted::new(t, &[t.far], "")?,
+    );
+    line.phone.send_tone(Tone(2));
+    let number = route(t, &format!("--trunk {}", line.trunk))? + "30123";
+    let (of_trunk, of_user) = (
+        policy(t, &format!("--trunk {}", line.trunk))?,
+        policy(t, &format!("--user {}", bob.id))?,
+    );
+    let mut call = ann.connect(&number)?;
+    let outside = line.phone.incoming(DEADLINE)?;
+    converse(&call, &outside, [0, 2])?;
+    call.hold(true)?;
+    let consultation = ann.connect(&bob.number)?;
+    let colleague = bob.incoming()?;
+    converse(&consultation, &colleague, [0, 1])?;
+    let consultation = Leg::Placed(consultation.into());
+    Leg::Placed(call.into()).transfer(&consultation.replacing_uri()?)?;
+    hears_only(outside.rtp(), &[1])?;
+    speak_for(outside.rtp(), 100)?;
+    outside.hang_up()?;
+    colleague.wait_hang_up(DEADLINE)?;
+
+    let (whole, consulted) = (only_recording(t, &of_trunk)?.1, only_recording(t, &of_user)?.1);
+    ensure!(
+        whole == [[0, 2], [1, 2]] && consulted == [[0, 1]],
+        "{whole:?} and {consulted:?}"
+    );
+    Ok(())
+}
+
+fn a_pause_outlasts_an_attended_transfer_into_an_older_call(t: &Roles<'_>) -> Result<()> {
+    let [ann, bob, cat] = [speaker(t, t.near, 0)?, speaker(t, t.far, 1)?, speaker(t, t.near, 2)?];
+    let (older, newer) = (
+        policy(t, &format!("--user {}", bob.id))?,
+        policy(t, &format!("--user {}", cat.id))?,
+    );
+    let mut first = ann.connect(&bob.number)?;
+    let colleague = bob.incoming()?;
+    converse(&first, &colleague, [0, 1])?;
+    first.hold(true)?;
+    let second = ann.connect(&cat.number)?;
+    let customer = cat.incoming()?;
+    converse(&second, &customer, [0, 2])?;
+    second.rtp().press("*33")?;
+    speak(&second)?;
+    let first = Leg::Placed(first.into());
+    Leg::Placed(second.into()).transfer(&first.replacing_uri()?)?;
+    hears_only(customer.rtp(), &[1])?;
+    speak_for(customer.rtp(), 100)?;
+    customer.hang_up()?;
+    colleague.wait_hang_up(DEADLINE)?;
+
+    let parts = [only_recording(t, &older)?.1, only_recording(t, &newer)?.1];
+    ensure!(parts == [[[0, 1]], [[0, 2]]], "{parts:?}");
+    Ok(())
+}
+
+fn both_parties_stay_in_a_queues_recording_after_its_members_attended_transfer(t: &Roles<'_>) -> Result<()> {
+    let [ann, agent, bob] = [speaker(t, t.far, 0)?, speaker(t, t.near, 1)?, speaker(t, t.near, 2)?];
+    let (queue, number) = add(t, "queue", &format!("--member {} --node {}", agent.id, t.near.name))?;
+    let name = policy(t, &format!("--queue {queue}"))?;
+    let mut call = ann.connect(&number)?;
+    let answered = agent.incoming()?;
+    converse(&call, &answered, [0, 1])?;
+    let consultation = Leg::Placed(agent.connect(&bob.number)?.into());
+    let colleague = bob.incoming()?;
+    hears_only(colleague.rtp(), &[1])?;
+    // Debian's Asterisk 22 drops audio whose numbers are behind those of the previous party.
+    colleague.rtp().step_back(
+        colleague
+            .rtp()
+            .sequence()
+            .wrapping_sub(answered.rtp().sequence())
+            .wrapping_add(10_000),
+    );
+    Leg::Received(answered.into()).transfer(&consultation.replacing_uri()?)?;
+    converse(&call, &colleague, [0, 2])?;
+    call.hang_up()?;
+    let (_, parts) = only_recording(t, &name)?;
+    ensure!(parts == [[0, 1], [0, 2]], "{parts:?}");
+    Ok(())
+}
+
+fn a_call_that_a_users_mobile_accepts_is_recorded(t: &Roles<'_>) -> Result<()> {
+    let (ann, bob, line) = (
+        speaker(t, t.near, 0)?,
+        t.offline_user("bob", "")?,
+        Scripted::new(t, &[t.far], "")?,
+    );
+    line.phone.enable_keypad();
+    line.phone.send_tone(Tone(1));
+    t.run(&format!(
+        "mobile add {} --number {}5550123",
+        bob.id,
+        route(t, &format!("--trunk {}", line.trunk))?
+    ))?;
+    let name = policy(t, &format!("--user {}", bob.id))?;
+    let mut call = ann.call(&bob.number)?;
+    let mobile = line.phone.incoming(DEADLINE)?;
+    eventually(DEADLINE, || {
+        (mobile.rtp().heard() > 0).then_some(()).context("no prompt")
+    })?;
+    mobile.rtp().press("1")?;
+    call.wait_answer(DEADLINE)?;
+    converse(&call, &mobile, [0, 1])?;
+    call.hang_up()?;
+    let (_, parts) = only_recording(t, &name)?;
+    ensure!(parts == [[0, 1]], "{parts:?}");
+    Ok(())
+}
+
+fn a_queues_call_is_announced_and_its_agent_can_pause_the_recording(t: &Roles<'_>) -> Result<()> {
+    let (ann, agent, notice) = (speaker(t, t.near, 0)?, speaker(t, t.third, 1)?, t.name("notice"));
+    let file = t.lab.folder().join(format!("{notice}.wav"));
+    fs::write(&file, Tone(5).wav_of(1))?;
+    t.run(&format!("sound add {notice} --file {}", file.display()))?;
+    let (queue, number) = add(t, "queue", &format!("--member {} --node {}", agent.id, t.far.name))?;
+    let name = policy(t, &format!("--queue {queue} --announcement {notice}"))?;
+    let mut call = ann.connect(&number)?;
+    let answered = agent.incoming()?;
+    eventually(DEADLINE, || {
+        let heard = [call.rtp(), answered.rtp()].map(|rtp| rtp.tones());
+        ensure!(
+            heard.iter().all(|tones| tones.contains(&Tone(5))),
+            "no announcement in {heard:?}"
+        );
+        Ok(())
+    })?;
+    converse(&call, &answered, [0, 1])?;
+    answered.rtp().press("*33")?;
+    speak_for(call.rtp(), 250)?;
+    answered.rtp().press("*32")?;
+    converse(&call, &answered, [0, 1])?;
+    let sent_s = call.rtp().sent() / 50;
+    call.hang_up()?;
+
+    let (id, parts) = only_recording(t, &name)?;
+    ensure!(parts == [[0, 1]], "{parts:?}");
+    let sql = format!(
+        "SELECT kind, subject, seconds BETWEEN 4 AND {} FROM recordings WHERE id = '{id}'",
+        sent_s - 4
+    );
+    expect(t, &sql, json!([["queue", queue, 1]]))
+}
+
+fn a_user_starts_a_recording_only_if_a_policy_allows_it(t: &Roles<'_>) -> Result<()> {
+    let (ann, bob) = (speaker(t, t.near, 0)?, speaker(t, t.far, 1)?);
+    let name = policy(t, &format!("--on-request true --user {}", bob.id))?;
+    for is_bob in [false, true] {
+        let mut call = ann.connect(&bob.number)?;
+        let answered = bob.incoming()?;
+        converse(&call, &answered, [0, 1])?;
+        if is_bob { answered.rtp() } else { call.rtp() }.press("*32")?;
+        speak(&call)?;
+        converse(&call, &answered, [0, 1])?;
+        call.hang_up()?;
+        answered.wait_hang_up(DEADLINE)?;
+    }
+    let (id, parts) = only_recording(t, &name)?;
+    ensure!(parts == [[0, 1]], "{parts:?}");
+    expect(
+        t,
+        &format!("SELECT number, other_number FROM recordings WHERE id = '{id}'"),
+        json!([[bob.number, ann.number]]),
+    )
+}
+
+fn the_loss_of_a_leg_is_in_the_records_and_that_between_servers_in_the_metrics(t: &Roles<'_>) -> Result<()> {
+    let (ann, bob) = (speaker(t, t.near, 0)?, speaker(t, t.far, 1)?);
+    let mut call = ann.connect(&bob.number)?;
+    let answered = bob.incoming()?;
+    converse(&call, &answered, [0, 1])?;
+    // Skips 20 sequence numbers.
+    call.rtp().step_back(0_u16.wrapping_sub(20));
+    // Until the second reading, by which each server has had the other's RTCP report.
+    speak_for(call.rtp(), 650)?;
+    call.hang_up()?;
+
+    let call_id = format!("(SELECT call_id FROM cdr_legs WHERE device = '{}')", ann.id);
+    let sql = format!(
+        "SELECT coalesce(device, peer), received > 400, iif(device = '{}', lost, NULL), jitter_ms < 500, rtt_ms IS NOT NULL \
+         FROM cdr_legs WHERE call_id = {call_id} ORDER BY node != '{}', peer IS NULL",
+        ann.id, t.near.name
+    );
+    let expected = json!([
+        [t.far.name, 1, null, 1, 1],
+        [ann.id, 1, 20, 1, 0],
+        [t.near.name, 1, null, 1, 1],
+        [bob.id, 1, null, 1, 0]
+    ]);
+    expect(t, &sql, expected)?;
+    let (_, metrics) = http_request(&t.near.namespace, 7402, "GET", "/metrics", None)?;
+    contains(
+        &metrics,
+        &format!("fed_node_audio_round_trip_seconds_count{{peer=\"{}\"}} ", t.far.name),
+    )
+}
+
+fn a_recording_and_a_queue_row_outlast_fed_node(lab: &mut Lab) -> Result<()> {
+    let t = Roles::new(lab, 0, 1);
+    let (ann, agent) = (speaker(&t, t.far, 0)?, speaker(&t, t.far, 1)?);
+    let (queue, number) = add(&t, "queue", &format!("--member {} --node {}", agent.id, t.far.name))?;
+    let name = policy(&t, &format!("--queue {queue}"))?;
+    let mut call = ann.connect(&number)?;
+    let answered = agent.incoming()?;
+    converse(&call, &answered, [0, 1])?;
+    lab.hosts[1].node_mut()?.kill()?;
+    restore(lab)?;
+    converse(&call, &answered, [0, 1])?;
+    lab.hosts[1].node_mut()?.kill()?;
+    let sent_s = call.rtp().sent() / 50;
+    call.hang_up()?;
+    answered.wait_hang_up(DEADLINE)?;
+    restore(lab)?;
+
+    let t = Roles::new(lab, 0, 1);
+    let (id, _) = only_recording(&t, &name)?;
+    expect(
+        &t,
+        &format!("SELECT seconds >= {} FROM recordings WHERE id = '{id}'", sent_s - 2),
+        json!([[1]]),
+    )?;
+    let sql = format!(
+        "SELECT outcome, talk >= {} FROM queue_calls WHERE queue = '{queue}'",
+        sent_s - 2
+    );
+    expect(&t, &sql, json!([["answered", 1]]))
+}

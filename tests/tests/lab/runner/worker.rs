@@ -1,0 +1,103 @@
+//! Runs cases one after another, and keeps a lab for as long as it is fit for the next.
+
+use std::fmt::Write as _;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow};
+use fed_tests::lab::{FedNode, Lab};
+
+use super::Case;
+use super::isolation::{Baseline, no_calls};
+
+#[derive(Default)]
+pub(super) struct Worker {
+    idle: Option<Site>,
+}
+
+struct Site {
+    lab: Lab,
+    baseline: Baseline,
+    /// The cases that it has run.
+    history: Vec<Case>,
+}
+
+impl Worker {
+    /// The error says why the case failed, where its logs are and how to repeat it.
+    pub(super) fn run(&mut self, case: &Case) -> Result<(), String> {
+        let repeat = format!("repeat: make test-lab CASE={}", case.name);
+        let fits = |site: &Site| site.history[0].topology.name == case.topology.name;
+        let mut site = match self.idle.take().filter(fits) {
+            Some(site) => site,
+            None => caught(|| start(case)).map_err(|why| format!("the lab did not start: {why:#}\n{repeat}"))?,
+        };
+        if let Err(why) = caught(|| site.run(case)) {
+            site.lab.keep_logs();
+            let mut report = format!("{why:#}\nlogs: {}\n{repeat}", site.lab.logs().display());
+            if let Some(last) = site.history.last() {
+                let _ = write!(
+                    report,
+                    "\nthe lab had run {} cases, last {}",
+                    site.history.len(),
+                    last.name
+                );
+            }
+            return Err(report);
+        }
+        site.history.push(case.clone());
+        self.idle = (!case.consumes_lab && site.lab.has_numbers_left()).then_some(site);
+        Ok(())
+    }
+}
+
+fn start(case: &Case) -> Result<Site> {
+    let lab = (case.topology.start)()?;
+    Ok(Site {
+        baseline: Baseline::of(&lab)?,
+        lab,
+        history: Vec::new(),
+    })
+}
+
+impl Site {
+    fn run(&mut self, case: &Case) -> Result<()> {
+        let lab = &mut self.lab;
+        lab.begin_case()?;
+        lab.own(case.owns);
+        let outcome = (case.body)(lab);
+        if let Some(file) = std::env::var_os("FED_LAB_HOLD") {
+            hold(lab, Path::new(&file))?;
+        }
+        outcome?;
+        match case.consumes_lab {
+            true => no_calls(lab),
+            false => self.baseline.reset(lab),
+        }
+        .context("after the case")
+    }
+}
+
+fn caught<T>(run: impl FnOnce() -> Result<T>) -> Result<T> {
+    catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
+        let text = panic.downcast_ref::<String>().map(String::as_str);
+        let text = text.or(panic.downcast_ref::<&str>().copied());
+        Err(anyhow!("panicked: {}", text.unwrap_or_default()))
+    })
+}
+
+/// Creates `file`, and keeps the lab running until the developer deletes it.
+fn hold(lab: &Lab, file: &Path) -> Result<()> {
+    std::fs::File::create_new(file).with_context(|| file.display().to_string())?;
+    for host in &lab.hosts {
+        let shells = [host.asterisk.shell(), host.node().map(FedNode::shell)];
+        for shell in shells.into_iter().flatten() {
+            println!("{}: {shell}", host.name);
+        }
+    }
+    println!("{} runs until you delete {}", lab.logs().display(), file.display());
+    while file.exists() {
+        std::thread::sleep(Duration::from_millis(200));
+    }
+    Ok(())
+}

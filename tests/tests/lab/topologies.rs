@@ -1,0 +1,94 @@
+//! The labs that cases of several features share. A feature with a lab of its own defines it itself.
+
+use anyhow::Result;
+use fed_tests::lab::Version::{V16, V22};
+use fed_tests::lab::{Lab, Provisioning, Reached, Setup, Version};
+
+use crate::support::{carrier, office};
+
+/// A kind of lab. Cases with the same name of a topology can run on the same lab, one after another.
+pub(crate) struct Topology {
+    pub(crate) name: &'static str,
+    pub(crate) start: fn() -> Result<Lab>,
+}
+
+/// No host at all.
+pub(crate) static EMPTY: Topology = Topology {
+    name: "empty",
+    start: || Lab::start(&[V22; 0]),
+};
+
+/// Asterisk 22 and 16 without fed-node.
+pub(crate) static PLAIN: Topology = Topology {
+    name: "plain",
+    start: || Lab::start(&[V22, V16]),
+};
+
+/// Asterisk 22 and 16 without phones or trunks of their own. Each case consumes it, so that the next finds it bare.
+pub(crate) static BARE: Topology = Topology {
+    name: "bare",
+    start: || Lab::start_federated(&[V22, V16].map(Setup::bare)),
+};
+
+/// Asterisk 22 and 16, which know each other by names in `/etc/hosts`.
+pub(crate) static NAMED: Topology = Topology {
+    name: "named",
+    start: || {
+        Lab::start_federated(&[V22, V16].map(|version| Setup {
+            reached: Reached::Name,
+            ..Setup::of(version)
+        }))
+    },
+};
+
+/// One server with Asterisk 16.
+pub(crate) static SINGLE: Topology = Topology {
+    name: "single",
+    start: || Lab::start_federated(&[V16]),
+};
+
+/// Asterisk 22 and 16.
+pub(crate) static PAIR: Topology = Topology {
+    name: "pair",
+    start: || Lab::start_federated(&[V22, V16]),
+};
+
+/// Asterisk 22, 22 and 16.
+pub(crate) static TRIO: Topology = Topology {
+    name: "trio",
+    start: || Lab::start_federated(&[V22, V22, V16]),
+};
+
+/// As [`TRIO`], where the second server asks for routes through Stasis.
+pub(crate) static MIXED: Topology = Topology {
+    name: "mixed",
+    start: || Lab::start_federated(&[Setup::of(V22), stasis(V22), Setup::of(V16)]),
+};
+
+/// Asterisk 22, 16, and 22 with realtime provisioning, all with labelled prompts and call records. A plain Asterisk is
+/// their provider.
+pub(crate) static OFFICE: Topology = Topology {
+    name: "office",
+    start: || {
+        let [first, second, third] = [V22, V16, V22].map(|version| Setup {
+            call_records: true,
+            ..Setup::labelled(version)
+        });
+        let lab = carrier::connect(Lab::start_federated(&[first, second, realtime(third)])?)?;
+        office::add_lines(&lab).map(|()| lab)
+    },
+};
+
+pub(crate) fn stasis(version: Version) -> Setup {
+    Setup {
+        stasis: true,
+        ..Setup::of(version)
+    }
+}
+
+pub(crate) fn realtime(setup: Setup) -> Setup {
+    Setup {
+        provisioning: Some(Provisioning::Realtime),
+        ..setup
+    }
+}

@@ -1,0 +1,129 @@
+//! A federation in the middle of its upgrade from a released commit.
+//!
+//! | Host | Asterisk | Program | Stanzas |
+//! | --- | --- | --- | --- |
+//! | h1 | 22 | old | old |
+//! | h2 | 16 | current | old |
+//! | h3 | 22 | current | current |
+
+use std::path::Path;
+use std::process::Command;
+use std::{fs, panic, thread};
+
+use anyhow::{Result, ensure};
+use fed_tests::lab::{Host, Lab, Setup, Version, checkout, fed_node_binary, finish};
+
+use super::services;
+use crate::runner::{Case, Slot, full};
+use crate::support::carrier::connect;
+use crate::support::{DEADLINE, Roles};
+use crate::topologies::Topology;
+
+/// The releases that have services.
+static RELEASES: [Topology; 2] = [
+    Topology {
+        name: "8137379",
+        start: || start("8137379", false),
+    },
+    Topology {
+        name: "3f22859",
+        start: || start("3f22859", true),
+    },
+];
+
+pub(crate) fn cases() -> Vec<Case> {
+    let from = |release: &'static Topology| {
+        let cases = [
+            in_each_direction(full(release), services::a_call_is_answered_and_follows_a_302),
+            in_each_direction(full(release), services::a_group_rings_and_overflows),
+            in_each_direction(full(release), services::a_queue_connects_and_overflows),
+            in_each_direction(full(release), services::a_room_asks_for_its_pin),
+            in_each_direction(full(release), services::voicemail_is_left_and_heard),
+            in_each_direction(full(release), services::a_call_is_picked_up_and_pulled),
+            in_each_direction(full(release), services::a_parked_call_is_retrieved),
+            in_each_direction(full(release), services::a_feature_code_takes_effect),
+            in_each_direction(
+                full(release),
+                services::a_trunk_carries_calls_both_ways_within_the_class,
+            ),
+        ];
+        cases.map(|mut case| {
+            case.name = case.name.replace("services", &format!("from_{}", release.name));
+            case
+        })
+    };
+    RELEASES.iter().flat_map(from).collect()
+}
+
+fn in_each_direction(slot: Slot, body: impl Fn(&Roles<'_>) -> Result<()> + Send + Sync + 'static) -> Case {
+    slot.adapt(body, |lab, body| run(lab, body))
+}
+
+/// Runs a case between the old node and each of the others, with both directions at the same time.
+fn run(lab: &Lab, case: &(impl Fn(&Roles<'_>) -> Result<()> + Sync)) -> Result<()> {
+    let direction = |near, far| {
+        let t = Roles::new(lab, near, far);
+        case(&t).map_err(|why| format!("near {}, far {}: {why:#}", t.near.name, t.far.name))
+    };
+    let both_directions = |other| {
+        thread::scope(|scope| {
+            let reversed = scope.spawn(move || direction(other, 0));
+            [
+                direction(0, other),
+                reversed.join().unwrap_or_else(|why| panic::resume_unwind(why)),
+            ]
+        })
+    };
+    let failures: Vec<_> = [1, 2]
+        .into_iter()
+        .flat_map(both_directions)
+        .filter_map(Result::err)
+        .collect();
+    ensure!(failures.is_empty(), "{}", failures.join("\n    "));
+    Ok(())
+}
+
+/// `has_lookup` says whether the stanzas of that commit have the context `fed-lookup`.
+fn start(commit: &str, has_lookup: bool) -> Result<Lab> {
+    let old = finish(Command::new(checkout().join("scripts/older")).arg(commit))?;
+    let (old, hosts) = (
+        Path::new(old.trim()),
+        [Version::V22, Version::V16, Version::V22].map(Setup::labelled),
+    );
+    let mut lab = connect(Lab::start_with_program(&hosts, old)?)?;
+    upgrade(&mut lab, has_lookup).inspect_err(|_| lab.keep_logs())?;
+    Ok(lab)
+}
+
+fn upgrade(lab: &mut Lab, had_lookup: bool) -> Result<()> {
+    for host in &mut lab.hosts[1..] {
+        let node = host.node_mut()?;
+        node.process()?.stop(DEADLINE)?;
+        node.set_program(&fed_node_binary()?)?;
+        host.restart_node()?;
+    }
+    let rewritten = &mut lab.hosts[2];
+    rewritten.node()?.run(&["asterisk-config", "--write"])?;
+    rewritten.asterisk.kill()?;
+    rewritten.restart_asterisk()?;
+    lab.wait_healthy(DEADLINE)?;
+    lab.hosts[2].wait_short_path(DEADLINE)?;
+
+    // Without this check, a wrong program would let every case pass on a federation of one version.
+    let found = lab.hosts.iter_mut().map(is_current).collect::<Result<Vec<_>>>()?;
+    ensure!(
+        found == [(false, had_lookup), (true, had_lookup), (true, true)],
+        "unexpected versions, as (program is current, stanzas have fed-lookup): {found:?}"
+    );
+    Ok(())
+}
+
+/// Whether the node runs the current program, and whether its stanzas have what those of 8137379 lack.
+fn is_current(host: &mut Host) -> Result<(bool, bool)> {
+    let running = fs::metadata(format!("/proc/{}/exe", host.node_mut()?.process()?.pid()))?;
+    let is_current = running.len() == fs::metadata(fed_node_binary()?)?.len();
+    let has_lookup = fs::read_dir(host.asterisk.etc())?
+        .flatten()
+        .any(|file| fs::read_to_string(file.path()).is_ok_and(|text| text.contains("[fed-lookup]")));
+    Ok((is_current, has_lookup))
+}

@@ -1,0 +1,5 @@
+//! Upgrades from the released commits, on real Asterisk.
+
+pub(crate) mod locate;
+pub(crate) mod mixed;
+mod services;
