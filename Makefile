@@ -3,10 +3,14 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 ENV := . scripts/env.sh
 # The commits whose public API and stored data every later one supports, oldest first.
-RELEASED := 8f4c0ed9010bfa2b6f71fff2e5d98c43ba0a4b5b 8137379f55a51a669bf9f276d0df5495db54f4eb
+RELEASED := 8f4c0ed9010bfa2b6f71fff2e5d98c43ba0a4b5b 8137379f55a51a669bf9f276d0df5495db54f4eb \
+  3f22859039e05e9820d706adae1905de7b1f7282
 # Builds the programs with the same features as `cargo test`, so that no crate is compiled twice. Cargo enables the
 # features of dev-dependencies only if a test or an example is selected.
 BUILD := cargo build --workspace --locked --example add_user
+NEXTEST := "$$(scripts/tool cargo-nextest)" nextest run --workspace --locked
+LAB := cargo test --workspace --locked --test lab -- $(if $(LABS),--test-threads $(LABS))
+BENCHMARK := cargo build --release --workspace --features fed-tests/bench --locked --bin fed-node --bin
 
 .PHONY: help prerequisites lint-prerequisites lab-prerequisites build test test-fast test-lab lint doc traces demo bench bench-calls bench-provisioning bench-routes bench-services bench-check bench-import bench-nodes chaos chaos-ci chaos-prerequisites sim exam fuzz package package-prerequisites test-package test-containers upgrade-test semver deny book clean
 
@@ -19,7 +23,7 @@ prerequisites:
 chaos-prerequisites:
 	@scripts/prerequisites chaos
 
-lint-prerequisites:
+lint-prerequisites: prerequisites
 	@scripts/prerequisites lint
 
 # Without root or Debian the lab cannot run: the tests say so themselves, loudly, and fail where CI=true.
@@ -29,18 +33,41 @@ lab-prerequisites: prerequisites
 build: prerequisites ## build fed-node and everything beside it
 	$(ENV); cargo build --workspace --all-targets --locked
 
-# Always the whole workspace, so that every command sees the dependencies with the same features and nothing is built twice. The programs
-# that the tests start are built with them. FEATURES= adds some, such as fed-node/otel with its tests.
-test: lab-prerequisites ## every test: unit, property, whole-process, and the lab of real Asterisks (FEATURES=, LABS=2 at a time)
-	$(ENV); scripts/test $(if $(FEATURES),--features $(FEATURES))
+# The tiers, which tests/DESIGN.md describes. Every command selects from the whole workspace, so that the dependencies
+# have the same features and nothing is built twice.
+.PHONY: test-full test-programs test-units test-docs test-stress
+test: ## `test-fast`, and on real Asterisk each feature, each kind of failure, and all emergency and fraud cases
+	@scripts/with-downloads lab $(MAKE) --no-print-directory test-programs
+	@scripts/steps test-units test-docs test-lab
 
-test-fast: prerequisites ## everything that needs no root and no Asterisk
-	$(ENV); $(BUILD) --bins
-	$(ENV); cargo test --workspace --locked --no-fail-fast --exclude fed-tests
+test-fast: test-programs ## everything that needs no Asterisk
+	@scripts/steps test-units test-docs
 
-test-lab: lab-prerequisites ## real Asterisk 16 and 22 in network namespaces
-	$(ENV); $(BUILD) --bins
-	$(ENV); cargo test --workspace --locked --no-fail-fast --test 'lab_*'
+# The benchmarks' feature and `traces` come last, because they replace programs that the other steps run.
+test-full: ## all that `test` leaves out: the other cases in the order of SEED=, package, upgrades, API, simulation, stress
+	@scripts/with-downloads lab $(MAKE) --no-print-directory test-programs
+	@CI=true scripts/steps upgrade-test 'test-lab TIER=full SEED=$(or $(SEED),$(shell date +%Y%m%d))' test-stress test-package \
+	  chaos-ci 'chaos-calls SEED=1 SEQUENCES=12' 'sim-seeds SEED=1 SEEDS=10' semver test-benchmarks traces
+
+test-programs: prerequisites
+	$(ENV); cargo test --workspace --locked --no-run --quiet
+
+test-units: prerequisites ## unit, property and process tests (CASE=part of a name)
+	$(ENV); $(NEXTEST) $(CASE)
+
+test-docs: prerequisites
+	$(ENV); cargo test --workspace --locked --doc --quiet
+
+test-lab: lab-prerequisites ## the gate's cases on real Asterisk (CASE=part of a name, from any tier; TIER=full; SEED=; LABS= at a time)
+	$(ENV); $(BUILD) --bin fed-node
+	$(ENV); FED_LAB_SEED=$(SEED) $(LAB) --skip ::fast:: --skip ::simulated:: $(if $(filter full,$(TIER)),--ignored) $(CASE)
+
+test-stress: prerequisites
+	$(ENV); $(NEXTEST) --profile stress --run-ignored only
+
+.PHONY: test-benchmarks
+test-benchmarks: prerequisites
+	$(ENV); cargo test --workspace --features fed-tests/bench --locked --bin 'bench_*'
 
 # These predate the shellcheck step.
 UNCHECKED_SCRIPTS := $(addprefix scripts/,env.sh etcd lab-roots package prerequisites promtool rocksdb test-containers)
@@ -52,7 +79,7 @@ lint: lint-prerequisites ## the linters and type checkers for Rust, shell, JavaS
 	scripts/lint-js
 	scripts/lint-python
 	$(ENV); cargo fmt --all --check
-	$(ENV); cargo clippy --workspace --all-targets --test 'lab_*' --features fed-node/otel --locked -- -D warnings
+	$(ENV); cargo clippy --workspace --all-targets --features fed-node/otel,fed-tests/bench --locked -- -D warnings
 	$(ENV); RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked
 
 doc: prerequisites ## the crates' documentation
@@ -62,60 +89,59 @@ doc: prerequisites ## the crates' documentation
 traces: prerequisites ## OpenTelemetry (feature otel): one trace from Asterisk's event to every node that applies it
 	$(ENV); cargo test --workspace --features fed-node/otel --locked --test node -- traces::
 
-demo: lab-prerequisites ## three real Asterisks, calls, a move, a lamp, a queue, voicemail, a dead host, a menu (WAIT=0 ends it at once)
-	$(ENV); $(BUILD) --bin fed-node --bin demo
+demo: ## three real Asterisks, calls, a move, a lamp, a queue, voicemail, a dead host, a menu (WAIT=0 ends it at once)
+	@scripts/with-downloads demo bash -c '$(ENV); $(BUILD) --bin fed-node --bin demo'
 	$(ENV); WAIT=$${WAIT:-1} "$$CARGO_TARGET_DIR/debug/demo"
 
 # ROWS=writes,reads SECONDS=3 ROUNDS=1 shorten it; TLS=1 measures with certificates; OUT=file.json also writes the figures; DIR= is a folder on the disk to measure.
 bench: prerequisites ## three fed-nodes against three etcds under the same load, as a table (TLS=1, TLS=cost: beside ours without it, OLD=: beside another fed-node, ROWS=, SECONDS=, ROUNDS=, OUT=, DIR=)
 	@scripts/prerequisites bench
-	$(ENV); cargo build --release --workspace --bins --features fed-chaos/embedded --locked
+	$(ENV); cargo build --release --workspace --bin fed-node --bin chaos --features fed-chaos/embedded --locked
 	$(ENV); "$$CARGO_TARGET_DIR/release/chaos" bench --etcd "$$(scripts/etcd)" $(if $(filter cost,$(TLS)),--cost-of-tls,$(if $(TLS),--tls)) $(if $(ROWS),--rows $(ROWS)) \
 	  $(if $(SECONDS),--seconds $(SECONDS)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(OUT),--out $(OUT)) $(if $(DIR),--dir $(DIR)) \
 	  $(if $(OLD),--baseline $(OLD))
 
 bench-calls: lab-prerequisites ## time and CPU per call, and REGISTER rate, beside plain Asterisk (ROWS=calls,cpu,others, CALLS=, SECONDS=, TLS=cost)
-	$(ENV); cargo build --release --workspace --bins --locked
+	$(ENV); $(BENCHMARK) bench_calls
 	$(ENV); "$$CARGO_TARGET_DIR/release/bench_calls"
 
 .PHONY: bench-rate
 bench-rate: lab-prerequisites ## highest call rate, calls with audio and overload, beside plain Asterisk (ROWS=, SERVERS=, SECONDS=, RATE=, SOAK=)
-	$(ENV); cargo build --release --workspace --bins --locked
+	$(ENV); $(BENCHMARK) bench_rate
 	$(ENV); "$$CARGO_TARGET_DIR/release/bench_rate"
 
 bench-provisioning: lab-prerequisites ## import, restart and REGISTER cost with push and realtime (PUSH=, REALTIME=, PHONES=)
-	$(ENV); cargo build --release --workspace --bins --locked
+	$(ENV); $(BENCHMARK) bench_provisioning
 	$(ENV); "$$CARGO_TARGET_DIR/release/bench_provisioning"
 
 .PHONY: bench-survival
 bench-survival: lab-prerequisites ## from a server's death until calls and phones work again; a rolling restart at 10,000 users
 	$(ENV); cargo build --release --workspace --bin fed-node --locked
-	$(ENV); FED_NODE_BINARY="$$CARGO_TARGET_DIR/release/fed-node" CI=true \
-	  cargo test --workspace --locked --test lab_survival -- --ignored
+	$(ENV); FED_NODE_BINARY="$$CARGO_TARGET_DIR/release/fed-node" CI=true $(LAB) bench::
 
 .PHONY: bench-sql
 bench-sql: lab-prerequisites ## live queries, map-reduce, and calls beside runaway queries (RECORDS=)
-	$(ENV); cargo build --release --workspace --bins --locked
+	$(ENV); $(BENCHMARK) bench_sql
 	$(ENV); "$$CARGO_TARGET_DIR/release/bench_sql"
 
 bench-routes: prerequisites ## a routing decision among 100,000 prefixes beside one among 100 (PREFIXES=)
 	$(ENV); cargo test --release -p fed-core --locked --test logic -- trunks:: --ignored --nocapture
 
 bench-services: lab-prerequisites ## busy lamp latency beside a local lamp, and the takeover of a queue (USERS=)
-	$(ENV); cargo build --release --workspace --bins --locked
+	$(ENV); $(BENCHMARK) bench_services
 	$(ENV); "$$CARGO_TARGET_DIR/release/bench_services"
 
 .PHONY: bench-capacity bench-drain
 bench-capacity: lab-prerequisites ## measure unit costs, and check `capacity plan` on 1, 2 and 4 Asterisks (ROUNDS=, OUT=)
-	$(ENV); cargo build --release --workspace --bins --locked
+	$(ENV); $(BENCHMARK) bench_placement
 	$(ENV); "$$CARGO_TARGET_DIR/release/bench_placement" capacity
 
 bench-drain: lab-prerequisites ## drain a server with 1,000 phones under calls (PHONES=, REFRESH=)
-	$(ENV); cargo build --release --workspace --bins --locked
+	$(ENV); $(BENCHMARK) bench_placement
 	$(ENV); "$$CARGO_TARGET_DIR/release/bench_placement" drain
 
 bench-nodes: prerequisites ## idle work and cost of a call per node among 5, 20 and 50 processes (NODES=5,20; MEMBERS=4: the rest are edges)
-	$(ENV); cargo build --release --workspace --bins --locked
+	$(ENV); cargo build --release --workspace --bin fed-node --locked
 	$(ENV); FED_NODE_BINARY="$$CARGO_TARGET_DIR/release/fed-node" FED_BENCH_NODES=$(NODES) FED_BENCH_MEMBERS=$(MEMBERS) \
 	  cargo test --workspace --locked --test node -- idle::idle_work --ignored --nocapture
 
@@ -126,7 +152,7 @@ bench-import: prerequisites ## import time into three nodes; time and memory at 
 .PHONY: bench-console
 bench-console: lab-prerequisites ## search and sorting in the web console, timed in Chromium (USERS=100000)
 	scripts/node-modules
-	$(ENV); cargo build --release --workspace --bins --locked
+	$(ENV); cargo build --release --workspace --bin fed-node --locked
 	$(ENV); unshare --net sh -c 'ip link set lo up && node tests/console/bench.js "$$CARGO_TARGET_DIR/release/fed-node"'
 
 # Of the harness alone, which needs no RocksDB: the first time some minutes.
@@ -136,29 +162,19 @@ bench-check: prerequisites ## how long the checker of histories takes, as a tabl
 
 # A failure does not stop the remaining parts, and a lab that cannot run is a failure (CI=true). OUT= keeps the records
 # of all runs; otherwise only those of failed runs stay.
-chaos: chaos-prerequisites lab-prerequisites ## every fault plan, `stress`, the registration storm and `sim`; over an hour (PLANS=, OUT=)
-	$(ENV); $(BUILD) --bins
+chaos: chaos-prerequisites lab-prerequisites ## every fault plan, the registration storm and `sim`; over an hour (PLANS=, OUT=)
+	$(ENV); $(BUILD) --bin fed-node --bin chaos
 	$(ENV); failed=; "$$CARGO_TARGET_DIR/debug/chaos" run --quiet $(if $(OUT),--out $(OUT)) $(or $(PLANS),chaos/plans/*.toml) || failed=" plans"; \
-	  $(if $(PLANS),,for part in stress storm sim; do CI=true $(MAKE) $$part || failed="$$failed $$part"; done;) \
+	  $(if $(PLANS),,for part in storm sim; do CI=true $(MAKE) $$part || failed="$$failed $$part"; done;) \
 	  [ -z "$$failed" ] || { echo "chaos: failed:$$failed" >&2; exit 1; }
 
-# One test at a time, because each needs the whole machine. `traces` is last: it replaces the fed-node program.
-.PHONY: stress storm
-stress: lab-prerequisites ## what `make test` leaves out: partitions, floods, distance, measured moves, large imports, traces
-	$(ENV); $(BUILD) --bins
-	$(ENV); failed=; run() { CI=true cargo test --workspace --locked --no-fail-fast "$$@" || failed=yes; }; \
-	  run --test lab_partitions --test lab_floods --test lab_distance; \
-	  run --test lab_moves --test lab_faults -- --ignored; \
-	  run --test node -- --ignored --test-threads=1 floods:: roster::a_thousand; \
-	  $(MAKE) traces && [ -z "$$failed" ]
-
+.PHONY: storm
 storm: lab-prerequisites ## thousands of registrations at once, under faults (STORM_USERS=)
-	$(ENV); $(BUILD) --bins
-	$(ENV); CI=true cargo test --workspace --locked --test lab_storm
+	CI=true $(MAKE) test-lab CASE=load::storm
 
-chaos-ci: chaos-prerequisites ## the core of it in four minutes: partitions, kill -9, power cuts with their control
-	$(ENV); $(BUILD) --bins
-	$(ENV); "$$CARGO_TARGET_DIR/debug/chaos" run --quiet $(if $(OUT),--out $(OUT)) chaos/plans/ci/*.toml
+chaos-ci: prerequisites chaos-prerequisites ## the core of it in four minutes: partitions, kill -9, power cuts with their control (PLANS=)
+	$(ENV); $(BUILD) --bin fed-node --bin chaos
+	$(ENV); "$$CARGO_TARGET_DIR/debug/chaos" run --quiet $(if $(OUT),--out $(OUT)) $(or $(PLANS),chaos/plans/ci/*.toml)
 
 .PHONY: chaos-calls
 chaos-calls: lab-prerequisites ## offices on real Asterisks against a model of what users expect (SEED=1, SEQUENCES=20, PLANS=, OUT=, FLAGS=--help)
@@ -183,7 +199,7 @@ sim: sim-seeds ## `sim-seeds`, and the tests of the simulation itself
 	$(SIM_ENV) CARGO_PROFILE_DEV_OPT_LEVEL=0; cargo test -p fed-raft --no-default-features --features simulation,testing --lib --locked -- suite simulated simulation::
 
 # The bugs that a disk must show are planted in a real fed-node too.
-exam: chaos-prerequisites ## the simulation and real disks find the bugs planted for them: a table
+exam: prerequisites chaos-prerequisites ## the simulation and real disks find the bugs planted for them: a table
 	$(ENV); cargo build --workspace --bin fed-node-planted --features fed-node/planted-bugs --locked
 	$(SIM_ENV); cargo build -p fed-chaos --features planted-bugs --bins --locked
 	$(SIM_ENV); cargo test -p fed-chaos --features planted-bugs --test exam --locked
@@ -199,23 +215,23 @@ fuzz: prerequisites ## every decoder under damaged input: RUNS=100000 for each, 
 package-prerequisites: prerequisites
 	@scripts/prerequisites package
 
-# Planted bugs do not compile in this profile, and scripts/package refuses a program that has them. The whole workspace, as the
-# benchmarks build it: the same features, so nothing is built twice.
+# Planted bugs do not compile in this profile, and scripts/package refuses a program that has them. The features are
+# those of the whole workspace, as in the benchmarks, so nothing is built twice.
 package: package-prerequisites ## the Debian package of the release build, into the target folder (OUT=folder)
-	$(ENV); cargo build --release --workspace --bins --locked
+	$(ENV); cargo build --release --workspace --bin fed-node --locked
 	$(ENV); scripts/package "$$CARGO_TARGET_DIR/release/fed-node" $(OUT)
 
 # PACKAGE= tests that very package; otherwise one is made of the debug build.
 test-package: lab-prerequisites package-prerequisites ## install, run, upgrade and purge the package on a fresh Debian beside an Asterisk (PACKAGE=)
-	$(ENV); $(BUILD) --bins
+	$(ENV); $(BUILD) --bin fed-node
 	$(ENV); $(if $(PACKAGE),FED_PACKAGE=$(abspath $(PACKAGE))) cargo test --workspace --locked --test package -- --nocapture
 
 test-containers: package ## the image and compose.yml of packaging/docker run with podman: installed, elected, killed, back (root)
 	scripts/test-containers "$$($(ENV); ls -t $(if $(OUT),$(OUT),"$$CARGO_TARGET_DIR/release")/fed-node_*.deb | head -1)"
 
-# Runs once for each released commit; REV=commit or OLD=path/to/fed-node selects another version. The lab of mixed
-# versions is written for the last released commit. `scripts/older` overwrites the built fed-node, so the build follows it.
-upgrade-test: lab-prerequisites ## older nodes replaced under writes, and calls between versions on real Asterisk (OLD=, REV=, FEATURES=)
+# Runs once for each released commit; REV=commit or OLD=path/to/fed-node selects another version. Calls between versions
+# are cases of the lab.
+upgrade-test: prerequisites ## the nodes of each release replaced one by one under writes (OLD=, REV=, FEATURES=)
 	$(ENV); failed=; for from in $(or $(abspath $(OLD)),$(REV),$(RELEASED)); do \
 	  old=$(if $(OLD),$$from,$$(scripts/older $$from)); \
 	  test -x "$$old" || { echo "upgrade-test: $$old is not a program" >&2; exit 2; }; \
@@ -223,13 +239,6 @@ upgrade-test: lab-prerequisites ## older nodes replaced under writes, and calls 
 	  FED_OLD_BINARY="$$old" cargo test --workspace --locked $(if $(FEATURES),--features $(FEATURES)) --test node -- \
 	    upgrade:: --ignored --nocapture || failed="$$failed $$from"; \
 	done; [ -z "$$failed" ] || { echo "upgrade-test: failed from$$failed" >&2; exit 1; }
-ifeq ($(OLD)$(REV),)
-	$(ENV); old=$$(scripts/older $(lastword $(RELEASED))); \
-	  $(BUILD) $(if $(FEATURES),--features $(FEATURES)) --bin fed-node; \
-	  FED_OLD_BINARY="$$old" cargo test --workspace --locked $(if $(FEATURES),--features $(FEATURES)) --test lab_upgrade -- --ignored
-else
-	@echo "upgrade-test: the lab of mixed versions did not run; it runs without OLD= and REV=" >&2
-endif
 
 semver: prerequisites ## check the public API of the library crates against the released commits
 	$(ENV); scripts/semver $(RELEASED)

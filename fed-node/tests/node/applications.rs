@@ -1,4 +1,4 @@
-//! Asterisk's own voicemail and queues: the warnings about them, and their import. Calls are in `lab_migrate`.
+//! Asterisk's own voicemail and queues: the warnings about them, and their import. Calls are in the lab.
 
 use std::fs;
 use std::path::PathBuf;

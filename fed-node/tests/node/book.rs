@@ -462,7 +462,7 @@ fn no_other_page_has_blocks_that_nobody_runs() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("docs");
     for entry in std::fs::read_dir(folder).unwrap().flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
-        // `lab_migrate` runs this page on real Asterisks.
+        // The lab runs this page on real Asterisks.
         if name.ends_with(".md") && name != "existing-servers.md" && !RUN.contains(&name.as_str()) {
             assert_eq!(
                 blocks(&std::fs::read_to_string(entry.path()).unwrap()),

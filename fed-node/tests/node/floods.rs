@@ -243,7 +243,7 @@ async fn flood(target: &Node, reader: &str) {
 }
 
 #[test]
-#[ignore = "make stress"]
+#[ignore = "needs the whole machine: make test-full"]
 fn floods_of_clients_are_refused_and_heartbeats_keep() {
     let federation = calm_federation();
     let (leader, other) = leader_and_other(&federation);
@@ -257,7 +257,7 @@ fn floods_of_clients_are_refused_and_heartbeats_keep() {
 }
 
 #[test]
-#[ignore = "make stress"]
+#[ignore = "needs the whole machine: make test-full"]
 fn ten_thousand_watches_are_bounded_for_a_connection_and_for_a_token() {
     let federation = calm_federation();
     let (leader, other) = leader_and_other(&federation);
@@ -302,7 +302,7 @@ async fn hold_places(node: &Node) -> Silent {
 }
 
 #[test]
-#[ignore = "make stress"]
+#[ignore = "needs the whole machine: make test-full"]
 fn those_who_hold_places_without_a_word_keep_nobody_out_and_lose_them() {
     let federation = Federation::start(3);
     let (leader, other) = leader_and_other(&federation);
@@ -335,7 +335,7 @@ fn those_who_hold_places_without_a_word_keep_nobody_out_and_lose_them() {
 }
 
 #[test]
-#[ignore = "make stress"]
+#[ignore = "needs the whole machine: make test-full"]
 fn watchers_that_read_nothing_hold_up_neither_changes_nor_other_watchers() {
     const CHANGES: usize = 2_000;
     let federation = Federation::start(1);
@@ -428,7 +428,7 @@ fn questions(node: &Node) -> usize {
 
 /// Each answer had taken a question to every member, which cost the leader its term where its processors were busy.
 #[test]
-#[ignore = "make stress"]
+#[ignore = "needs the whole machine: make test-full"]
 fn readers_who_ask_how_everybody_is_share_one_question_to_the_others() {
     const TIMES: usize = 20;
     let federation = calm_federation();
@@ -479,7 +479,7 @@ async fn list_without_reading(node: &Node, token: &str) {
 }
 
 #[test]
-#[ignore = "make stress"]
+#[ignore = "needs the whole machine: make test-full"]
 fn readers_who_have_everything_listed_and_read_nothing_cost_no_leader_its_term() {
     let federation = Federation::start(3);
     let (leader, other) = leader_and_other(&federation);

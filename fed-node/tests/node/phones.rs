@@ -1,4 +1,4 @@
-//! What administrators do with phones and bans. `lab_drain` and `lab_trunks` try them with real calls.
+//! What administrators do with phones and bans. The lab tries them with real calls.
 
 use crate::records::{fails, import, prints, run};
 use crate::support::Federation;

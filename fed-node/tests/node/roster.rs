@@ -15,7 +15,7 @@ fn csv(users: usize) -> String {
 }
 
 #[test]
-#[ignore = "make stress"]
+#[ignore = "needs the whole machine: make test-full"]
 fn a_thousand_users_are_imported_once_and_exported_to_the_same() {
     let federation = Federation::start(3);
     let node = &federation.nodes[2];

@@ -1,4 +1,4 @@
-//! Voicemail without Asterisk: secrets, the command line, copies of audio and backups. Calls are in `lab_services`.
+//! Voicemail without Asterisk: secrets, the command line, copies of audio and backups. Calls are in the lab.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! The parser of requests. `tests/tests/lab_drain/provisioning.rs` replays each vendor's requests.
+//! The parser of requests. `tests/tests/lab/phones` replays each vendor's requests.
 
 use std::net::Ipv4Addr;
 

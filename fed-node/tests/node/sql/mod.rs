@@ -1,4 +1,4 @@
-//! SQL without Asterisk. Live tables and the recording of calls are in `lab_services`.
+//! SQL without Asterisk. Live tables and the recording of calls are in the lab.
 
 mod call_records;
 mod limits;
