@@ -1,37 +1,80 @@
-//! Ports of this host that nobody uses.
+//! Free loopback ports, allocated so that concurrent test processes never get the same one.
+//!
+//! A process reserves a block of ports by binding an abstract Unix socket named after the block, which the kernel
+//! releases when the process exits. Blocks keep the number of descriptors small in a process that needs many ports.
 
+use std::io;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::ops::Range;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::sync::{Mutex, PoisonError};
 
-const FIRST: u32 = 11_000;
-const COUNT: u32 = 20_000;
+const FIRST: u16 = 11_000;
+const BLOCK_SIZE: u16 = 40;
+const BLOCKS: u16 = 500;
 
-/// `N` different ports of 127.0.0.1 that were free for TCP and UDP a moment ago, each given once by this process.
+/// `N` ports of 127.0.0.1 that were free for TCP and UDP a moment ago. While this process lives, no other call returns
+/// them, in this or any other process.
 ///
-/// None is of those that the kernel gives to outgoing connections (32768 and up, where nobody changed it): one of them could have it
-/// before the node that it is for, or while that node is killed.
+/// They lie below the kernel's default ephemeral range, so that no outgoing connection takes one while its node is down.
 ///
 /// # Errors
-/// When there are no more.
-pub fn free_ports<const N: usize>() -> std::io::Result<[u16; N]> {
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    // Another process, at the same time, begins elsewhere.
-    let begin = std::process::id().wrapping_mul(7_919);
+/// If no port is left.
+pub fn free_ports<const N: usize>() -> io::Result<[u16; N]> {
+    static ALLOCATOR: Mutex<Allocator> = Mutex::new(Allocator::new());
+    let mut allocator = ALLOCATOR.lock().unwrap_or_else(PoisonError::into_inner);
     let mut ports = [0; N];
     for port in &mut ports {
-        *port = loop {
-            let number = NEXT.fetch_add(1, Ordering::Relaxed);
-            if number >= COUNT {
-                return Err(std::io::Error::other("no free ports"));
-            }
-            let port = (FIRST + begin.wrapping_add(number) % COUNT) as u16;
-            let address = (Ipv4Addr::LOCALHOST, port);
-            if TcpListener::bind(address).is_ok() && UdpSocket::bind(address).is_ok() {
-                break port;
-            }
-        };
+        *port = allocator.next_port()?;
     }
     Ok(ports)
+}
+
+struct Allocator {
+    reservations: Vec<UnixDatagram>,
+    /// The rest of the latest block.
+    unused: Range<u16>,
+}
+
+impl Allocator {
+    const fn new() -> Self {
+        Self {
+            reservations: Vec::new(),
+            unused: 0..0,
+        }
+    }
+
+    fn next_port(&mut self) -> io::Result<u16> {
+        let is_free = |port: &u16| {
+            let address = (Ipv4Addr::LOCALHOST, *port);
+            TcpListener::bind(address).is_ok() && UdpSocket::bind(address).is_ok()
+        };
+        loop {
+            match self.unused.find(is_free) {
+                Some(port) => return Ok(port),
+                None => self.reserve_block()?,
+            }
+        }
+    }
+
+    fn reserve_block(&mut self) -> io::Result<()> {
+        // Starting by process id makes it unlikely that a test gets the ports of the one that has just exited.
+        let start = (std::process::id() % u32::from(BLOCKS)) as u16;
+        for block in (start..BLOCKS).chain(0..start) {
+            let first = FIRST + block * BLOCK_SIZE;
+            match UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(format!("fed-test-ports-{first}"))?) {
+                Ok(reservation) => {
+                    self.reservations.push(reservation);
+                    self.unused = first..first + BLOCK_SIZE;
+                    return Ok(());
+                }
+                Err(error) if error.kind() == io::ErrorKind::AddrInUse => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Err(io::Error::other("no free ports"))
+    }
 }
 
 #[cfg(test)]
@@ -48,5 +91,16 @@ mod tests {
         ports.sort_unstable();
         ports.dedup();
         assert_eq!(ports.len(), 8);
+    }
+
+    /// The two share nothing but the kernel, as those of two processes do, and start at the same block.
+    #[test]
+    fn two_allocators_never_return_the_same_unbound_port() {
+        let mut allocators = [Allocator::new(), Allocator::new()];
+        let mut seen = std::collections::BTreeSet::new();
+        for turn in 0..usize::from(BLOCK_SIZE) * 3 {
+            let port = allocators[turn % 2].next_port().expect("a port");
+            assert!(seen.insert(port), "{port} was returned twice");
+        }
     }
 }
