@@ -10,8 +10,11 @@ pub(super) fn run(program: &str, args: &[&str]) -> Result<String, NetworkError> 
     finish(Command::new(program).args(args), "")
 }
 
-/// As [`run`], for a prepared command, which reads `input`.
-pub(super) fn finish(command: &mut Command, input: &str) -> Result<String, NetworkError> {
+/// Runs a command with `input` on its stdin, and returns its stdout.
+///
+/// # Errors
+/// If it cannot be started or fails. The error holds the command line and its output.
+pub fn finish(command: &mut Command, input: &str) -> Result<String, NetworkError> {
     let words: Vec<_> = std::iter::once(command.get_program())
         .chain(command.get_args())
         .map(|word| word.to_string_lossy().into_owned())

@@ -21,8 +21,9 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
+pub use command::finish as run_command;
 pub use namespace::Namespace;
-pub use run_id::{RunId, sweep};
+pub use run_id::{RunId, Runs, remove_namespaces, sweep};
 pub use wires::{Wire, Wires};
 
 use crate::process::Addresses;

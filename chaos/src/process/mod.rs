@@ -1,11 +1,12 @@
 //! Real processes to test and to measure: started, waited for, killed, paused, started again, each in a folder of its own.
 //!
-//! [`Program`] is any process in the background; [`FedNode`] a `fed-node` with its ports and its client API; [`Federation`]
-//! several of them on loopback, [`Etcd`] what they are measured against. Nothing here outlives its value: what is dropped is killed, by its own process id;
-//! nodes are also killed with the thread that started them ([`leash`]).
+//! [`Process`] is one started process, and [`Program`] a command that can be started repeatedly. [`FedNode`] is a
+//! `fed-node` with its ports and client API, [`Federation`] several of them on loopback, and [`Etcd`] the baseline of
+//! the benchmarks. Dropping a value kills its process; nodes also die with the thread that started them ([`leash`]).
 
 mod access;
 mod bearer;
+mod child;
 mod etcd;
 mod fed_node;
 mod federation;
@@ -15,6 +16,7 @@ mod program;
 
 pub use access::Access;
 pub use bearer::Bearer;
+pub use child::Process;
 pub use etcd::{Etcd, EtcdMember};
 pub use fed_node::{Addresses, FedNode};
 pub use federation::Federation;

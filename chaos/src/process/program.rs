@@ -3,15 +3,13 @@
 use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 
-use super::{ProcessError, at};
-
-/// How much of a log an error carries.
-const TAIL: usize = 2_000;
+use super::child::{not_started, tail};
+use super::{Process, ProcessError, at};
 
 /// What a process has used up.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -32,7 +30,7 @@ pub struct Program {
     words: Vec<OsString>,
     environment: Vec<(String, String)>,
     log: PathBuf,
-    child: Option<Child>,
+    child: Option<Process>,
     starts: u32,
 }
 
@@ -98,13 +96,7 @@ impl Program {
         if self.child.is_some() {
             return Err(ProcessError::Running(self.name.clone()));
         }
-        let log = fs::OpenOptions::new().create(true).append(true).open(&self.log);
-        let log = log.map_err(|e| at(&self.log, e))?;
-        let same = log.try_clone().map_err(|e| at(&self.log, e))?;
-        let mut command = self.command();
-        command.stdin(Stdio::null()).stdout(same).stderr(log);
-        let child = command.spawn().map_err(|source| self.not_started(source))?;
-        self.child = Some(child);
+        self.child = Some(Process::spawn_logged(&self.name, &mut self.command(), &self.log)?);
         self.starts += 1;
         Ok(())
     }
@@ -115,7 +107,8 @@ impl Program {
     /// When it cannot be started or fails; the error holds what it said.
     pub fn finish(&self) -> Result<String, ProcessError> {
         let mut command = self.command();
-        let output: Output = command.stdin(Stdio::null()).output().map_err(|e| self.not_started(e))?;
+        let output = command.stdin(Stdio::null()).output();
+        let output = output.map_err(|source| not_started(&command, source))?;
         if !output.status.success() {
             return Err(ProcessError::Ended {
                 what: self.name.clone(),
@@ -129,7 +122,7 @@ impl Program {
     /// The process id while it runs.
     #[must_use]
     pub fn pid(&self) -> Option<u32> {
-        self.child.as_ref().map(Child::id)
+        self.child.as_ref().map(Process::pid)
     }
 
     /// Whether it was started and not ended here.
@@ -145,27 +138,12 @@ impl Program {
     pub fn check(&mut self) -> Result<(), ProcessError> {
         let name = self.name.clone();
         let child = self.child.as_mut().ok_or(ProcessError::NotRunning(name))?;
-        match child.try_wait() {
-            Ok(None) => Ok(()),
-            Ok(Some(status)) => {
-                self.child = None;
-                Err(ProcessError::Ended {
-                    what: self.name.clone(),
-                    status: status.to_string(),
-                    said: self.log_tail(),
-                })
-            }
-            Err(source) => Err(self.signal_failed(source)),
-        }
+        child.check().inspect_err(|_| self.child = None)
     }
 
     /// Sends SIGKILL and waits for the end. Nothing happens when it does not run.
     pub fn kill(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            // It may have ended by itself; either way it is gone and reaped afterwards.
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        self.child = None;
     }
 
     /// Sends SIGTERM and waits for the end; the exit code, `None` when a signal ended it.
@@ -173,21 +151,9 @@ impl Program {
     /// # Errors
     /// [`ProcessError::Late`] when it still runs after `within`: it is then killed.
     pub fn terminate(&mut self, within: Duration) -> Result<Option<i32>, ProcessError> {
-        self.signal(Signal::TERM)?;
-        let deadline = Instant::now() + within;
-        while let Some(child) = self.child.as_mut() {
-            if let Ok(Some(status)) = child.try_wait() {
-                self.child = None;
-                return Ok(status.code());
-            }
-            if Instant::now() > deadline {
-                self.kill();
-                let what = format!("{} ends after SIGTERM", self.name);
-                return Err(ProcessError::Late { what, within });
-            }
-            std::thread::sleep(Duration::from_millis(5));
-        }
-        Err(ProcessError::NotRunning(self.name.clone()))
+        let mut child = self.child.take().ok_or_else(|| self.not_running())?;
+        child.signal(Signal::TERM)?;
+        Ok(child.wait(within)?.code())
     }
 
     /// Stops it with SIGSTOP: it does nothing and answers nothing, and its connections stay open.
@@ -211,7 +177,7 @@ impl Program {
     /// # Errors
     /// When it does not run.
     pub fn usage(&self) -> Result<Usage, ProcessError> {
-        let pid = self.pid().ok_or_else(|| ProcessError::NotRunning(self.name.clone()))?;
+        let pid = self.pid().ok_or_else(|| self.not_running())?;
         let read = |file: &str| {
             let path = PathBuf::from(format!("/proc/{pid}/{file}"));
             fs::read_to_string(&path).map_err(|e| at(&path, e))
@@ -233,9 +199,7 @@ impl Program {
     /// The end of what it said.
     #[must_use]
     pub fn log_tail(&self) -> String {
-        let text = fs::read(&self.log).unwrap_or_default();
-        let from = text.len().saturating_sub(TAIL);
-        String::from_utf8_lossy(&text[from..]).trim().to_owned()
+        tail(&self.log)
     }
 
     /// Where it says things.
@@ -257,19 +221,11 @@ impl Program {
     }
 
     fn signal(&self, signal: Signal) -> Result<(), ProcessError> {
-        let pid = self.pid().and_then(|pid| Pid::from_raw(i32::try_from(pid).ok()?));
-        let pid = pid.ok_or_else(|| ProcessError::NotRunning(self.name.clone()))?;
-        kill_process(pid, signal).map_err(|error| self.signal_failed(error.into()))
+        self.child.as_ref().ok_or_else(|| self.not_running())?.signal(signal)
     }
 
-    fn not_started(&self, source: std::io::Error) -> ProcessError {
-        let program = self.words[0].to_string_lossy().into_owned();
-        ProcessError::Start { program, source }
-    }
-
-    fn signal_failed(&self, source: std::io::Error) -> ProcessError {
-        let what = self.name.clone();
-        ProcessError::Signal { what, source }
+    fn not_running(&self) -> ProcessError {
+        ProcessError::NotRunning(self.name.clone())
     }
 }
 

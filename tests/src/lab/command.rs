@@ -1,11 +1,13 @@
 //! Running the small system commands (ip, nft, mount) that make up a lab.
 
 use std::io::{BufRead as _, BufReader};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::sync::mpsc::{self, Receiver};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
+use fed_chaos::network::run_command;
+use fed_chaos::process::Process;
 
 /// Runs a command to its end and gives what it printed.
 ///
@@ -20,17 +22,7 @@ pub fn run(program: &str, args: &[&str]) -> Result<String> {
 /// # Errors
 /// As [`run`].
 pub fn finish(command: &mut Command) -> Result<String> {
-    let output = capture(command)?;
-    if !output.status.success() {
-        bail!(
-            "{} failed ({}): {}{}",
-            shown(command),
-            output.status,
-            String::from_utf8_lossy(&output.stderr),
-            String::from_utf8_lossy(&output.stdout)
-        );
-    }
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    Ok(run_command(command, "")?)
 }
 
 /// Runs a command to its end, whatever that is.
@@ -41,33 +33,22 @@ pub fn capture(command: &mut Command) -> Result<Output> {
     command
         .stdin(Stdio::null())
         .output()
-        .with_context(|| format!("starting {}", shown(command)))
-}
-
-fn shown(command: &Command) -> String {
-    let words: Vec<_> = std::iter::once(command.get_program())
-        .chain(command.get_args())
-        .map(|w| w.to_string_lossy())
-        .collect();
-    words.join(" ")
+        .with_context(|| format!("starting {command:?}"))
 }
 
 /// A command that goes on, and what it prints meanwhile. It ends with this value.
 #[derive(Debug)]
 pub struct Following {
-    child: Child,
+    _process: Process,
     lines: Receiver<(Instant, String)>,
 }
 
 impl Following {
     pub(super) fn start(command: &mut Command) -> Result<Self> {
-        let mut child = command
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::inherit())
-            .spawn()
-            .with_context(|| format!("starting {command:?}"))?;
-        let output = child.stdout.take().context("a command without output")?;
+        let (output, writer) = std::io::pipe()?;
+        let process = Process::spawn("a followed command", command.stdin(Stdio::null()).stdout(writer));
+        // Closes this process's end of the pipe, so that the reader sees the command exit.
+        command.stdout(Stdio::null());
         let (tell, lines) = mpsc::channel();
         std::thread::spawn(move || {
             for line in BufReader::new(output).lines().map_while(Result::ok) {
@@ -76,7 +57,10 @@ impl Following {
                 }
             }
         });
-        Ok(Self { child, lines })
+        Ok(Self {
+            _process: process?,
+            lines,
+        })
     }
 
     /// The next line, and when it was there.
@@ -86,13 +70,5 @@ impl Following {
     pub fn next(&self, patience: Duration) -> Result<(Instant, String)> {
         let line = self.lines.recv_timeout(patience);
         line.with_context(|| format!("no line within {patience:?}"))
-    }
-}
-
-impl Drop for Following {
-    fn drop(&mut self) {
-        // Both fail only where it has ended by itself.
-        drop(self.child.kill());
-        drop(self.child.wait());
     }
 }

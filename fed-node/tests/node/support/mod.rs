@@ -7,9 +7,7 @@ mod node;
 mod program;
 mod terminal;
 
-use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::path::Path;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 pub(crate) use rustix::process::Signal;
@@ -46,25 +44,9 @@ pub(crate) fn until<T>(what: &str, mut probe: impl FnMut() -> Option<T>) -> T {
     }
 }
 
-/// A port that was free for TCP and UDP a moment ago.
-///
-/// Each is given away once, and none is of those that the kernel gives to outgoing connections (32768 and up, where nobody changed
-/// it): one of them could have it before the node that it is for.
+/// A free port for TCP and UDP, reserved for this process.
 pub(crate) fn free_port() -> u16 {
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    const FIRST: u32 = 11_000;
-    const COUNT: u32 = 20_000;
-    // Another run of the tests, at the same time, begins elsewhere.
-    let begin = std::process::id().wrapping_mul(7_919);
-    loop {
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        assert!(number < COUNT, "there is no free port");
-        let port = u16::try_from(FIRST + begin.wrapping_add(number) % COUNT).unwrap();
-        let address = (Ipv4Addr::LOCALHOST, port);
-        if TcpListener::bind(address).is_ok() && UdpSocket::bind(address).is_ok() {
-            return port;
-        }
-    }
+    fed_chaos::process::free_ports::<1>().unwrap()[0]
 }
 
 /// Writes a file that only its owner may read.

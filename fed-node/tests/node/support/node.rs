@@ -1,13 +1,14 @@
 //! One node on loopback.
 
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
+use fed_chaos::process::Process;
 use serde_json::Value;
 
 use super::program::heard;
-use super::{Program, Said, Signal, Way, free_port, signal, until, write_private};
+use super::{PATIENCE, Program, Said, Signal, Way, free_port, until, write_private};
 
 /// A node: its folder, its ports, and its process while it runs.
 pub(crate) struct Node {
@@ -29,8 +30,7 @@ pub(crate) struct Node {
     pub(crate) environment: Vec<(String, String)>,
     /// What it runs, and is asked with.
     pub(crate) program: Program,
-    child: Option<Child>,
-    starts: u32,
+    process: Option<Process>,
 }
 
 impl Node {
@@ -54,8 +54,7 @@ impl Node {
             flags,
             environment: Vec::new(),
             program: Program::default(),
-            child: None,
-            starts: 0,
+            process: None,
         }
     }
 
@@ -133,16 +132,15 @@ impl Node {
     pub(crate) fn run(&mut self) {
         self.spawn();
         until(&format!("{} answers", self.name), || {
-            if let Some(status) = self.child.as_mut().and_then(|child| child.try_wait().unwrap()) {
-                panic!("{} ended with {status}: {}", self.name, self.log());
+            if let Err(error) = self.process.as_mut().unwrap().check() {
+                panic!("{error}{}", self.log());
             }
             (self.asks(&["status"]).code == 0).then_some(())
         });
     }
 
     pub(crate) fn spawn(&mut self) {
-        assert!(self.child.is_none());
-        self.starts += 1;
+        assert!(self.process.is_none());
         let log = std::fs::OpenOptions::new()
             .create(true)
             .append(true)
@@ -156,7 +154,7 @@ impl Node {
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(log);
-        self.child = Some(command.spawn().unwrap());
+        self.process = Some(Process::spawn(&self.name, &mut command).unwrap());
     }
 
     /// What the node wrote to stderr.
@@ -251,36 +249,30 @@ impl Node {
 
     /// Whether its process was started, and not ended by the test.
     pub(crate) fn serves(&self) -> bool {
-        self.child.is_some()
+        self.process.is_some()
     }
 
     pub(crate) fn pid(&self) -> u32 {
-        self.child.as_ref().unwrap().id()
+        self.process.as_ref().unwrap().pid()
     }
 
     /// Sends SIGKILL and waits for the end.
     pub(crate) fn kill(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            let _ = child.kill();
-            child.wait().unwrap();
-        }
+        self.process = None;
     }
 
     /// Sends SIGTERM; how long the end took, and the exit code.
     pub(crate) fn terminate(&mut self) -> (Duration, i32) {
-        let child = self.child.take().unwrap();
         let started = Instant::now();
-        signal(child.id(), Signal::TERM);
-        let output = child.wait_with_output().unwrap();
-        (started.elapsed(), output.status.code().unwrap_or(-1))
+        self.process.as_ref().unwrap().signal(Signal::TERM).unwrap();
+        let code = self.ends();
+        (started.elapsed(), code)
     }
 
     /// Waits for the process to end by itself.
     pub(crate) fn ends(&mut self) -> i32 {
-        let mut child = self.child.take().unwrap();
-        until(&format!("{} ends", self.name), || child.try_wait().unwrap())
-            .code()
-            .unwrap_or(-1)
+        let status = self.process.take().unwrap().wait(PATIENCE).unwrap();
+        status.code().unwrap_or(-1)
     }
 }
 
