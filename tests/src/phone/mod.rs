@@ -17,12 +17,13 @@ mod rtp;
 mod sdp;
 mod subscription;
 mod tone;
+mod voice;
 mod wire;
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::{Duration, Instant};
 
@@ -45,6 +46,7 @@ pub use wire::{Origin, Transport};
 
 use crate::lab::Namespace;
 use agent::Dialog;
+use voice::Voice;
 use wire::Wire;
 
 const RESEND: Duration = Duration::from_millis(500);
@@ -82,7 +84,7 @@ pub(crate) struct Inner {
     auth_name: Mutex<String>,
     password: String,
     pub(crate) namespace: Namespace,
-    pub(crate) voice: u8,
+    voice: Voice,
     pub(crate) wire: Wire,
     behaviour: Mutex<Behaviour>,
     codecs: Mutex<Vec<Codec>>,
@@ -114,16 +116,13 @@ impl std::fmt::Debug for Inner {
 impl Phone {
     /// A phone for the device `id`, listening on `ip` inside `namespace`. It answers calls until told otherwise.
     pub fn new(namespace: &Namespace, ip: IpAddr, id: &str, password: &str, transport: Transport) -> Result<Self> {
-        static VOICES: AtomicU8 = AtomicU8::new(1);
         let (sender, receiver) = mpsc::channel();
         let inner = Arc::new(Inner {
             id: id.to_owned(),
             auth_name: Mutex::new(id.to_owned()),
             password: password.to_owned(),
             namespace: namespace.clone(),
-            // A mu-law sample. A conference clips two voices below 17, and takes one above 104 for silence, which it
-            // does not remove from that phone's own mix.
-            voice: VOICES.fetch_add(1, Ordering::Relaxed) % 88 + 17,
+            voice: Voice::allocate(),
             wire: Wire::open(namespace, ip, transport)?,
             behaviour: Mutex::new(Behaviour::Answer),
             codecs: Mutex::new(vec![Codec::Ulaw]),
@@ -163,7 +162,7 @@ impl Phone {
 
     /// What fills the RTP packets it sends.
     pub fn voice(&self) -> u8 {
-        self.inner.voice
+        self.inner.voice.sample()
     }
 
     /// The contact URI it registers.
@@ -174,6 +173,14 @@ impl Phone {
     /// Where it listens.
     pub fn address(&self) -> SocketAddr {
         self.inner.wire.local()
+    }
+
+    /// The local address of its TCP connection to `server`, which is opened if necessary.
+    ///
+    /// # Errors
+    /// If it cannot connect.
+    pub fn connection_address(&self, server: SocketAddr) -> Result<SocketAddr> {
+        Ok(self.inner.wire.connection(server)?.local_addr()?)
     }
 
     /// How many INVITEs that start a call have reached it, ever.

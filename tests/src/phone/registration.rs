@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, anyhow};
 
-use super::{Message, Phone, authorise, token};
+use super::{Arrived, Message, Phone, authorise, token};
 use crate::lab::password_of;
 
 /// When a registration happened.
@@ -47,6 +47,21 @@ impl Phone {
     /// # Errors
     /// As [`Phone::register`].
     pub fn register_contact(&self, server: SocketAddr, contact: &str, expires: u32) -> Result<Registered> {
+        let ((at, answer), sent) = self.send_register(server, contact, expires)?;
+        registered(&answer, sent, at).with_context(|| format!("{} at {server}", self.id()))
+    }
+
+    /// As [`Phone::register_contact`], but returns the final status, even of a refusal.
+    ///
+    /// # Errors
+    /// If the server does not respond.
+    pub fn registration_status(&self, server: SocketAddr, contact: &str, expires: u32) -> Result<u16> {
+        let ((_, answer), _) = self.send_register(server, contact, expires)?;
+        answer.status().context("a response without a status")
+    }
+
+    /// Returns the final response, and when its request was sent.
+    fn send_register(&self, server: SocketAddr, contact: &str, expires: u32) -> Result<(Arrived, Instant)> {
         let inner = &self.inner;
         let uri = format!("sip:{}", server.ip());
         let build = |authorization: Option<(String, String)>| {
@@ -60,12 +75,11 @@ impl Phone {
                 None => request,
             }
         };
-        let (first, _) = inner.ask(&build(None), server)?;
-        let Some(authorization) = inner.answer_challenge(&first.1, "REGISTER", &uri) else {
-            return registered(&first.1, first.0, first.0);
-        };
-        let (answer, sent) = inner.ask(&build(Some(authorization)), server)?;
-        registered(&answer.1, sent, answer.0).with_context(|| format!("{} at {server}", inner.id))
+        let (first, sent) = inner.ask(&build(None), server)?;
+        match inner.answer_challenge(&first.1, "REGISTER", &uri) {
+            Some(authorization) => inner.ask(&build(Some(authorization)), server),
+            None => Ok((first, sent)),
+        }
     }
 
     /// Registers another device at this phone's address for ten minutes, with the lab's password for it.

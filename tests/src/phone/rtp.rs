@@ -59,7 +59,7 @@ impl Rtp {
         socket.set_read_timeout(Some(Duration::from_millis(100)))?;
         let rtp = Self {
             socket: Arc::new(socket),
-            voice: phone.voice,
+            voice: phone.voice.sample(),
             is_muted: phone.is_muted.load(Ordering::Relaxed),
             tone: *phone.tone.lock(),
             tones: Arc::default(),

@@ -172,7 +172,7 @@ impl Wire {
         Ok(())
     }
 
-    fn connection(&self, to: SocketAddr) -> Result<Arc<TcpStream>> {
+    pub(super) fn connection(&self, to: SocketAddr) -> Result<Arc<TcpStream>> {
         if let Some(stream) = self.connections.lock().get(&to) {
             return Ok(stream.clone());
         }
