@@ -6,12 +6,9 @@ use fed_ari::{
     client::{AriClient, ObjectType},
     sim::{CallOutcome, PhoneScript, SimAsterisk, SimVersion},
 };
-use tokio::time::timeout;
+use tokio::{net::UdpSocket, time::timeout};
 
-use crate::{
-    common::{PATIENCE, add_device_redirected, eventually, put, sim},
-    conformance::redirects::redirect_server,
-};
+use crate::common::{PATIENCE, add_device_redirected, eventually, put, sim};
 
 /// Devices dial each other by name; what comes over a trunk rings own registrations only.
 const DIALPLAN: &str = "\
@@ -27,6 +24,33 @@ exten => _[0-9A-Za-z]!,1,Dial(${PJSIP_DIAL_CONTACTS(${EXTEN},${EXTEN})},2)
 
 const CALLER: &str = "sip:alice@192.0.2.1:5060";
 const PHONE: &str = "sip:bob@192.0.2.2:5060";
+
+/// Starts a server that redirects every INVITE to `contact`, and returns its address.
+async fn redirect_server(contact: &str) -> String {
+    let socket = UdpSocket::bind("127.0.0.1:0").await.expect("a socket");
+    let address = socket.local_addr().expect("an address").to_string();
+    let end = format!("Contact: <{contact}>\r\nContent-Length: 0\r\n\r\n");
+    tokio::spawn(async move {
+        let mut buffer = [0; 8192];
+        loop {
+            let (size, from) = socket.recv_from(&mut buffer).await.expect("receives");
+            let request = String::from_utf8_lossy(&buffer[..size]);
+            if !request.starts_with("INVITE") {
+                continue;
+            }
+            let mut reply = "SIP/2.0 302 Moved Temporarily\r\n".to_owned();
+            for line in request.lines() {
+                match line.split(':').next() {
+                    Some("Via" | "From" | "Call-ID" | "CSeq") => reply += &format!("{line}\r\n"),
+                    Some("To") => reply += &format!("{line};tag=redirect\r\n"),
+                    _ => {}
+                }
+            }
+            socket.send_to((reply + &end).as_bytes(), from).await.expect("sends");
+        }
+    });
+    address
+}
 
 /// A server with alice and bob, bob registered.
 async fn office(version: SimVersion, redirect: &str) -> (SimAsterisk, AriClient) {
@@ -79,7 +103,7 @@ async fn branch() -> (SimAsterisk, AriClient) {
 async fn a_device_that_is_elsewhere_is_reached_by_redirect() {
     let (there, _client) = branch().await;
     let target = format!("sip:bob@{}", there.sip_address());
-    let redirect = redirect_server("302 Moved Temporarily", &target).await;
+    let redirect = redirect_server(&target).await;
     let (here, _client) = office(SimVersion::V22, &redirect).await;
     assert_eq!(outcome(&here, "bob").await, answered(&target));
     assert_eq!(there.rings(), [("bob".to_owned(), PHONE.to_owned())]);
@@ -92,7 +116,7 @@ async fn a_device_that_is_elsewhere_is_reached_by_redirect() {
 #[tokio::test]
 async fn refusals_and_hang_ups_cross_between_servers() {
     let (there, _client) = branch().await;
-    let redirect = redirect_server("302 Moved Temporarily", &format!("sip:bob@{}", there.sip_address())).await;
+    let redirect = redirect_server(&format!("sip:bob@{}", there.sip_address())).await;
     let (here, _client) = office(SimVersion::V22, &redirect).await;
     there.phone("bob", PhoneScript::Busy);
     assert_eq!(outcome(&here, "bob").await, failed(17, 486));
@@ -125,7 +149,7 @@ async fn a_call_from_an_unknown_address_is_not_taken() {
         .delete_object(ObjectType::Identify, "trunk")
         .await
         .expect("deletes");
-    let redirect = redirect_server("302 Moved Temporarily", &format!("sip:bob@{}", there.sip_address())).await;
+    let redirect = redirect_server(&format!("sip:bob@{}", there.sip_address())).await;
     let (here, _client) = office(SimVersion::V22, &redirect).await;
     assert_eq!(outcome(&here, "bob").await, failed(21, 403));
     assert!(there.rings().is_empty());

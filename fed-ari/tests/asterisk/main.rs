@@ -1,7 +1,6 @@
-//! The ARI client against the simulated Asterisk, and the simulated Asterisk against what real ones do.
+//! The ARI client against the simulated Asterisk.
 
 mod calls;
 mod common;
-mod conformance;
 mod events;
 mod objects;

@@ -1,26 +1,25 @@
-//! The Asterisks that the conformance statements are about: simulated ones always, real ones where they are named.
+//! The Asterisk that a statement is checked against: simulated or real.
 
-use std::{net::SocketAddr, path::PathBuf, sync::Arc};
+use std::{
+    net::SocketAddr,
+    sync::{Arc, mpsc},
+};
 
 use fed_ari::{
     client::{AriClient, AriConfig, ObjectType},
     sim::{RegisterOutcome, Registration, SimAsterisk, SimConfig, SimVersion},
 };
-use fed_tests::phone::Transport;
-use tokio::{
-    io::AsyncReadExt,
-    net::{TcpStream, UnixStream},
-    time::{Instant, timeout},
-};
+use fed_tests::phone::{Phone, Transport};
+use tokio::{sync::oneshot, time::Instant};
 
 use super::{
+    DIALPLAN,
     handset::{Handset, Placed},
-    register,
+    support::{PATIENCE, ha1, on_a_thread, put, real_phone},
 };
-use crate::common::{PATIENCE, put};
 
-/// The contexts that the statements about calls need.
-const DIALPLAN: &str = include_str!("dialplan.conf");
+/// Requests to kill and restart a real Asterisk, each with the channel for its outcome.
+pub(super) type Restarts = mpsc::Sender<oneshot::Sender<anyhow::Result<()>>>;
 
 /// Nobody is there.
 const NOBODY: &str = "127.0.0.1:5999";
@@ -28,11 +27,7 @@ const NOBODY: &str = "127.0.0.1:5999";
 /// Where phones register.
 enum Registrar {
     Sim(Arc<SimAsterisk>),
-    Real {
-        sip: SocketAddr,
-        /// Whoever connects there restarts it.
-        restarts: Option<PathBuf>,
-    },
+    Real { sip: SocketAddr, restarts: Restarts },
 }
 
 /// An Asterisk to make statements about.
@@ -44,15 +39,41 @@ pub(crate) struct Subject {
 }
 
 impl Subject {
+    pub(super) async fn simulated(version: SimVersion, app: &str) -> Self {
+        let sim = SimAsterisk::start(SimConfig::new(version)).await;
+        let sim = sim.expect("starts").strict();
+        sim.load_dialplan(DIALPLAN);
+        let config = sim.ari_config(app);
+        Self::new(format!("simulated {version:?}"), config, Registrar::Sim(Arc::new(sim)))
+    }
+
+    pub(super) fn real(name: &str, config: AriConfig, sip: SocketAddr, restarts: Restarts) -> Self {
+        Self::new(format!("real {name}"), config, Registrar::Real { sip, restarts })
+    }
+
+    fn new(name: String, config: AriConfig, registrar: Registrar) -> Self {
+        Self {
+            name,
+            client: AriClient::new(config.clone()).expect("a client"),
+            config,
+            registrar,
+        }
+    }
+
     /// Registers, or with 0 unregisters; answers the SIP status.
     pub(crate) async fn register(&self, device: &str, contact: &str, expires: u32) -> u16 {
         match &self.registrar {
-            Registrar::Real { sip, .. } => register::register(*sip, device, contact, expires).await,
+            Registrar::Real { sip, .. } => {
+                let (sip, contact) = (*sip, contact.to_owned());
+                let phone = real_phone(sip.ip(), device, Transport::Udp);
+                let status = on_a_thread(move || phone.registration_status(sip, &contact, expires));
+                status.await.expect("a response")
+            }
             Registrar::Sim(sim) => {
                 let expires = std::time::Duration::from_secs(expires.into());
                 let registration = Registration {
                     expires,
-                    ha1: Some(register::ha1(device)),
+                    ha1: Some(ha1(device)),
                     ..Registration::new(device, contact)
                 };
                 match sim.register_with(registration) {
@@ -92,7 +113,7 @@ impl Subject {
                 ("auth_type", "md5"),
                 ("username", id),
                 ("realm", "federated"),
-                ("md5_cred", &register::ha1(id)),
+                ("md5_cred", &ha1(id)),
             ],
         )
         .await;
@@ -130,14 +151,12 @@ impl Subject {
             self.client.delete_object(type_, &id).await.expect("deletes");
         }
     }
-}
 
-impl Subject {
     /// A device with a phone that is registered.
     pub(crate) async fn phone(&self, device: &str) -> Handset {
         self.device(device, "1").await;
         let phone = self.handset(device, Transport::Udp);
-        phone.register(true).await;
+        phone.register().await;
         phone
     }
 
@@ -145,21 +164,23 @@ impl Subject {
     pub(crate) fn handset(&self, device: &str, transport: Transport) -> Handset {
         match &self.registrar {
             Registrar::Sim(sim) => Handset::sim(Arc::clone(sim), device, transport),
-            Registrar::Real { sip, .. } => Handset::real(*sip, device, transport),
+            Registrar::Real { sip, .. } => Handset::real(*sip, real_phone(sip.ip(), device, transport)),
         }
     }
 
-    /// A phone of no server: real in any case, reached by its contact alone.
-    pub(crate) fn far_phone(&self, device: &str) -> Handset {
+    /// An unregistered real phone, even for the simulator, and its address.
+    pub(crate) fn far_phone(&self, device: &str) -> (Handset, SocketAddr) {
         let near = match &self.registrar {
             Registrar::Sim(sim) => sim.sip_address(),
             Registrar::Real { sip, .. } => *sip,
         };
-        Handset::real(near, device, Transport::Udp)
+        let phone = real_phone(near.ip(), device, Transport::Udp);
+        let address = phone.address();
+        (Handset::real(near, phone), address)
     }
 
-    /// A phone registers its connection as its contact; the connection stands as long as what is given.
-    pub(crate) async fn register_connection(&self, device: &str) -> (Option<TcpStream>, String) {
+    /// Registers the address of a TCP connection as the contact. The returned phone keeps the connection open.
+    pub(crate) async fn register_connection(&self, device: &str) -> (Option<Phone>, String) {
         match &self.registrar {
             Registrar::Sim(sim) => {
                 let contact = format!("sip:{device}@192.0.2.9:40000;transport=tcp");
@@ -171,8 +192,14 @@ impl Subject {
                 (None, contact)
             }
             Registrar::Real { sip, .. } => {
-                let (stream, contact) = register::register_connection(*sip, device).await;
-                (Some(stream), contact)
+                let (sip, phone) = (*sip, real_phone(sip.ip(), device, Transport::Tcp));
+                let local = phone.connection_address(sip).expect("connects");
+                let contact = format!("sip:{device}@{local};transport=tcp");
+                on_a_thread(move || {
+                    phone.register_contact(sip, &contact, 300).expect("registers");
+                    (Some(phone), contact)
+                })
+                .await
             }
         }
     }
@@ -210,71 +237,17 @@ impl Subject {
         }
     }
 
-    /// Kills it and starts it again; false where nobody here can.
-    pub(crate) async fn restart(&self) -> bool {
+    /// Kills it and starts it again.
+    pub(crate) async fn restart(&self) {
         match &self.registrar {
             Registrar::Sim(sim) => sim.restart().await.expect("restarts"),
-            Registrar::Real { restarts: None, .. } => {
-                println!(
-                    "{}: NOT asked about restarts, for it has no socket to ask for one",
-                    self.name
-                );
-                return false;
-            }
-            Registrar::Real {
-                restarts: Some(socket), ..
-            } => {
-                // Its database is written once a second, and nothing tells when: three times that. What was registered just before a
-                // kill is lost with it.
+            Registrar::Real { restarts, .. } => {
+                // Asterisk commits its database once a second, unobservably. A kill loses later registrations.
                 tokio::time::sleep(std::time::Duration::from_secs(3)).await;
-                let mut stream = UnixStream::connect(socket).await.expect("somebody who restarts it");
-                let mut said = String::new();
-                timeout(3 * PATIENCE, stream.read_to_string(&mut said))
-                    .await
-                    .expect("restarted in time")
-                    .expect("an answer");
-                assert_eq!(said, "restarted", "{}", self.name);
+                let (reply, outcome) = oneshot::channel();
+                restarts.send(reply).expect("the host accepts requests");
+                outcome.await.expect("the host replies").expect("restarts");
             }
         }
-        true
     }
-}
-
-/// All of them; each statement under its own application name.
-pub(crate) async fn subjects(app: &str) -> Vec<Subject> {
-    let mut subjects = Vec::new();
-    for version in [SimVersion::V16, SimVersion::V22] {
-        let sim = SimAsterisk::start(SimConfig::new(version))
-            .await
-            .expect("starts")
-            .strict();
-        sim.load_dialplan(DIALPLAN);
-        let config = sim.ari_config(app);
-        subjects.push((format!("simulated {version:?}"), config, Registrar::Sim(Arc::new(sim))));
-    }
-    for real in std::env::var("FED_REAL_ASTERISKS")
-        .unwrap_or_default()
-        .split_whitespace()
-    {
-        let parts: Vec<&str> = real.split(',').collect();
-        let [url, sip, user, password, restarts @ ..] = parts.as_slice() else {
-            panic!("{real:?} is not URL,SIP,USER,PASSWORD[,SOCKET]")
-        };
-        let sip = sip.parse().expect("the SIP address");
-        let restarts = restarts.first().map(PathBuf::from);
-        subjects.push((
-            format!("real {url}"),
-            AriConfig::new(*url, *user, *password, app),
-            Registrar::Real { sip, restarts },
-        ));
-    }
-    subjects
-        .into_iter()
-        .map(|(name, config, registrar)| Subject {
-            name,
-            client: AriClient::new(config.clone()).expect("a client"),
-            config,
-            registrar,
-        })
-        .collect()
 }

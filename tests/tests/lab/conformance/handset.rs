@@ -1,4 +1,4 @@
-//! A phone of a statement: scripted at a simulated Asterisk, a real one at a real Asterisk.
+//! One interface to the simulator's scripted phones and the lab's real phone.
 
 use std::{
     net::SocketAddr,
@@ -11,13 +11,9 @@ use std::{
 };
 
 use fed_ari::sim::{self, CallOutcome, PhoneScript, Registration, SimAsterisk};
-use fed_tests::{
-    lab::Namespace,
-    phone::{self, Behaviour, Transport},
-};
+use fed_tests::phone::{self, Behaviour, Transport};
 
-use super::register;
-use crate::common::PATIENCE;
+use super::support::{PATIENCE, ha1, on_a_thread};
 
 /// How long a phone talks that hangs up itself.
 const TALK: Duration = Duration::from_millis(100);
@@ -74,10 +70,8 @@ impl Handset {
         }
     }
 
-    /// A real phone beside that server: whoever knows its contact can call it, registered or not.
-    pub(super) fn real(server: SocketAddr, device: &str, transport: Transport) -> Self {
-        let phone = phone::Phone::new(&Namespace::here(), server.ip(), device, register::PASSWORD, transport)
-            .expect("a phone's sockets");
+    /// A real phone that registers at `server` and calls through it.
+    pub(super) fn real(server: SocketAddr, phone: phone::Phone) -> Self {
         let habit = Habit::of(&phone);
         Self::Real { phone, server, habit }
     }
@@ -90,23 +84,20 @@ impl Handset {
         }
     }
 
-    /// Registers for ten minutes, or with false takes that back.
-    pub(crate) async fn register(&self, on: bool) {
-        let seconds = if on { 600 } else { 0 };
+    /// Registers for ten minutes.
+    pub(crate) async fn register(&self) {
         match self {
             Self::Sim { sim, device, contact } => {
                 let registration = Registration {
-                    expires: Duration::from_secs(seconds),
-                    ha1: Some(register::ha1(device)),
+                    expires: Duration::from_secs(600),
+                    ha1: Some(ha1(device)),
                     ..Registration::new(device, contact)
                 };
                 assert_eq!(sim.register_with(registration), sim::RegisterOutcome::Ok);
             }
             Self::Real { phone, server, .. } => {
                 let (phone, server) = (phone.clone(), *server);
-                on_a_thread(move || phone.register_for(server, seconds as u32).map(drop))
-                    .await
-                    .expect("registers");
+                on_a_thread(move || phone.register(server)).await.expect("registers");
             }
         }
     }
@@ -272,9 +263,4 @@ async fn with<T: Send + 'static>(
     .await;
     *lent = Some(call);
     result
-}
-
-/// The phones wait on the thread they are asked on.
-pub(crate) async fn on_a_thread<T: Send + 'static>(what: impl FnOnce() -> T + Send + 'static) -> T {
-    tokio::task::spawn_blocking(what).await.expect("no panic")
 }

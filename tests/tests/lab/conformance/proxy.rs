@@ -1,4 +1,4 @@
-//! A wire between a client and an Asterisk that can be cut and mended.
+//! A TCP proxy between the ARI client and an Asterisk, which can be cut.
 
 use std::net::SocketAddr;
 
@@ -9,14 +9,14 @@ use tokio::{
     task::JoinHandle,
 };
 
-/// Passes connections on as long as it is whole.
-pub(super) struct Wire {
+/// Forwards connections unless it is cut.
+pub(super) struct Proxy {
     address: SocketAddr,
     whole: watch::Sender<bool>,
     task: JoinHandle<()>,
 }
 
-impl Wire {
+impl Proxy {
     /// To the server of an `http://` URL.
     pub(super) async fn to(url: &str) -> Self {
         let server = url.trim_start_matches("http://").trim_end_matches('/').to_owned();
@@ -47,17 +47,17 @@ impl Wire {
         format!("http://{}", self.address)
     }
 
-    /// Every connection breaks, and new ones too.
+    /// Closes every connection, including later ones.
     pub(super) fn cut(&self) {
         self.whole.send_replace(false);
     }
 
-    pub(super) fn mend(&self) {
+    pub(super) fn restore(&self) {
         self.whole.send_replace(true);
     }
 }
 
-impl Drop for Wire {
+impl Drop for Proxy {
     fn drop(&mut self) {
         self.task.abort();
     }
