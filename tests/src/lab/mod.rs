@@ -141,7 +141,7 @@ impl Lab {
         let run = RunId::new(NEXT.fetch_add(1, Ordering::Relaxed))?;
         let folder = run.folder();
         fs::create_dir_all(&folder)?;
-        run_id::remove_on_signal(&run);
+        run_id::remove_on_signal();
         let network = Network::make(&run)?;
         let (phones, phones_ip) = network.attach("phones", 200)?;
         let mut lab = Self {

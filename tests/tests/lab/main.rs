@@ -7,6 +7,7 @@ mod blocklists;
 mod calls;
 mod classes;
 mod codes;
+mod conformance;
 mod console;
 mod contacts;
 mod controls;
@@ -57,7 +58,8 @@ use std::process::ExitCode;
 use runner::Case;
 
 fn main() -> ExitCode {
-    runner::main(cases(), runner::tests::trials())
+    let trials = [runner::tests::trials(), conformance::simulated()];
+    runner::main(cases(), trials.into_iter().flatten().collect())
 }
 
 fn cases() -> Vec<Case> {
@@ -73,6 +75,7 @@ fn cases() -> Vec<Case> {
         calls::originate::cases,
         classes::cases,
         codes::cases,
+        conformance::cases,
         console::cases,
         console::office::cases,
         contacts::cases,

@@ -14,8 +14,8 @@ use super::{Case, Tier, full, gate};
 use crate::support::{DEADLINE, append_config};
 use crate::topologies::{EMPTY, SINGLE};
 
-/// These need the whole machine, or a build of an older release.
-const OUTSIDE_THE_GATE: [&str; 3] = ["bench", "distance", "load"];
+/// These are no features of the product, or need the whole machine.
+const OUTSIDE_THE_GATE: [&str; 4] = ["bench", "conformance", "distance", "load"];
 
 /// The tests that need no lab.
 pub(crate) fn trials() -> Vec<Trial> {

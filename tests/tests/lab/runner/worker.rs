@@ -43,6 +43,8 @@ impl Worker {
                     last.name
                 );
             }
+            // libtest-mimic prints it only at the end of the run.
+            let _ = std::fs::write(site.lab.logs().join("failure"), format!("{}\n{report}\n", case.name));
             return Err(report);
         }
         site.history.push(case.clone());
