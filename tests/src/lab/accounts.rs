@@ -52,9 +52,11 @@ impl Account {
         Ok(fs::set_permissions(folder, fs::Permissions::from_mode(0o700))?)
     }
 
-    /// Creates a file of root that this account's group can read.
-    pub(super) fn create_readable(self, file: &Path, text: &str) -> Result<()> {
-        fs::write(file, text)?;
+    /// Lets this account's group read a file, and nobody else but its owner.
+    ///
+    /// # Errors
+    /// If the file does not exist.
+    pub fn allow_reading(self, file: &Path) -> Result<()> {
         chown(file, None, Some(self.gid))?;
         Ok(fs::set_permissions(file, fs::Permissions::from_mode(0o640))?)
     }

@@ -69,9 +69,9 @@ impl FedNode {
         let asked = host.clear.map_or(listen, |_| IpAddr::V4(Ipv4Addr::LOCALHOST));
         let level = std::env::var("FED_LAB_LOG").unwrap_or_else(|_| "info".to_owned());
         // Everybody in the lab may ask where somebody is, also those who flood the server with it.
-        Account::FED_NODE.create_readable(
+        fs::write(
             &config,
-            &format!(
+            format!(
                 "data_dir = {data:?}\n\n[node]\nname = \"{name}\"\n\n\
                  [peer]\nlisten = \"{listen}:{peer}\"\nadvertise = \"{ip}:{peer}\"\n\n\
                  [client]\nlisten = \"{listen}:{client}\"\nadvertise = \"{ip}:{client}\"\n\n\
@@ -83,6 +83,7 @@ impl FedNode {
                  [log]\nlevel = {level:?}\n"
             ),
         )?;
+        Account::FED_NODE.allow_reading(&config)?;
         let mut node = Self {
             name: name.to_owned(),
             binary: host.folder.join(PROGRAMS).join(name).join("fed-node"),

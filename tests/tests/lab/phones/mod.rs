@@ -6,7 +6,7 @@ mod vendors;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
-use fed_tests::lab::{Lab, Namespace, capture, finish};
+use fed_tests::lab::{Account, Lab, Namespace, capture, finish};
 use fed_tests::phone::Transport;
 use fed_tests::{eventually, write_private};
 
@@ -38,6 +38,7 @@ fn served(lab: &mut Lab, case: fn(&mut Lab) -> Result<()>) -> Result<()> {
         .args(["-addext", "subjectAltName=DNS:sip.test", "-out"])
         .arg(&certificate);
     finish(openssl.arg("-keyout").arg(&key))?;
+    Account::FED_NODE.allow_reading(&key)?;
     ensure!(
         get(lab, lab.phones(), 0, "/", "").is_err(),
         "it listens without a record"

@@ -1,12 +1,12 @@
 //! Returns a lab to its state before a case, and names what the case left behind without owning it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use fed_tests::eventually;
-use fed_tests::lab::{FedNode, Host, Lab};
+use fed_tests::lab::{FedNode, Host, Lab, all_objects};
 
 use crate::support::{DEADLINE, HANG_UP, no_channels, restore};
 
@@ -74,6 +74,7 @@ fn reset_records(lab: &Lab, baseline: &str) -> Result<()> {
     if node.run(&["config", "export"])? == baseline {
         return Ok(());
     }
+    erase_messages(node, &lab.owned())?;
     let applied = node.run_with_input(&["config", "apply", "-", "--prune", "--yes", "-o", "json"], baseline)?;
     let applied: serde_json::Value = serde_json::from_str(&applied)?;
     let (owned, changes) = (lab.owned(), applied["changes"].as_array().context("no changes")?);
@@ -86,6 +87,17 @@ fn reset_records(lab: &Lab, baseline: &str) -> Result<()> {
     ensure!(now == baseline, "left behind, and not removable: {added:#?}");
     // The next case may use the same names, so each Asterisk must have deleted these objects.
     eventually(DEADLINE, || node.run(&["drift"])).map(drop)
+}
+
+/// A user with messages cannot be removed.
+fn erase_messages(node: &FedNode, owned: &[String]) -> Result<()> {
+    let messages = node.json(&["voicemail-message", "list"])?;
+    let users = all_objects(&messages)
+        .into_iter()
+        .filter_map(|message| message["user"].as_str());
+    BTreeSet::from_iter(users.filter(|user| is_owned(user, owned)))
+        .into_iter()
+        .try_for_each(|user| node.run(&["voicemail", "erase", user, "--all", "--yes"]).map(drop))
 }
 
 fn reset_files(host: &Host, before: &Files, owned: &[String]) -> Result<()> {
@@ -128,9 +140,12 @@ fn files(host: &Host) -> Result<Files> {
 
 fn read_tree(folder: &Path, found: &mut Files) -> Result<()> {
     for entry in fs::read_dir(folder)? {
-        let path = entry?.path();
-        // fed-node writes the trunk's certificates when it chooses to.
-        if path.is_dir() && !path.ends_with("fed-tls") {
+        let (path, name) = entry.map(|entry| (entry.path(), entry.file_name()))?;
+        // fed-node derives these from the map, and keeps them up to date itself.
+        if folder.ends_with("etc") && name.as_encoded_bytes().starts_with(b"fed-") {
+            continue;
+        }
+        if path.is_dir() {
             read_tree(&path, found)?;
         } else if path.is_file() {
             found.insert(path.clone(), fs::read(path)?);
