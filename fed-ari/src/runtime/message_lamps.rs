@@ -14,7 +14,6 @@ use fed_core::{
     kinds::RecordChange,
     kv::StoreError,
     presence::{Entry, Subject},
-    records::{Binding, Record},
 };
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -26,7 +25,7 @@ use super::{
     publisher::{Account, Publisher},
 };
 use crate::{
-    ami::{Action, Ami, Packet},
+    ami::{Action, Ami, AmiError, Packet},
     client::AriClient,
     render::lamps::{LAMP_SUFFIX, Mailboxes},
 };
@@ -47,6 +46,9 @@ enum Stale {
 pub(super) struct MessageLamps {
     counts: Mutex<HashMap<UserId, Counts>>,
     stale: Dirty<Stale>,
+    /// Devices that may still show the lamp of a previous user. Asterisk sends nothing to a phone whose user has no
+    /// mailbox, so a device stays here until it is cleared or has another lamp, also across connections.
+    uncleared: Mutex<BTreeSet<DeviceId>>,
 }
 
 impl MessageLamps {
@@ -69,6 +71,9 @@ impl MessageLamps {
             self.stale.mark(Stale::Device(device));
         }
         match change {
+            Change::Bound { binding } if self.uncleared.lock().contains(&binding.device) => {
+                self.stale.mark(Stale::Device(binding.device.clone()));
+            }
             Change::UserPut { id } | Change::UserDeleted { id } => self.stale.mark(Stale::User(id.clone())),
             _ => {
                 if let Some(RecordChange { record, .. }) = RecordChange::of(change)
@@ -79,6 +84,14 @@ impl MessageLamps {
                 }
             }
         }
+    }
+
+    /// The uncleared devices to try in a batch: those that have just lost a lamp, and those that it names.
+    fn due_for_clearing(&self, stale: &BTreeSet<Stale>, showed: &BTreeSet<DeviceId>) -> Vec<DeviceId> {
+        let is_due = |device: &&DeviceId| {
+            showed.contains(*device) || stale.contains(&Stale::All) || stale.contains(&Stale::Device((*device).clone()))
+        };
+        self.uncleared.lock().iter().filter(is_due).cloned().collect()
     }
 }
 
@@ -98,6 +111,14 @@ struct Worker<'a> {
     loaded: Option<HashSet<String>>,
 }
 
+/// The next worker does not know these lamps, so it could not tell which devices have lost theirs in between.
+impl Drop for Worker<'_> {
+    fn drop(&mut self) {
+        let devices = self.lamps.drain().flat_map(|(_, lamp)| lamp.devices);
+        self.services.presence.message_lamps.uncleared.lock().extend(devices);
+    }
+}
+
 /// Publishes every count, then the changes, until the connection ends.
 pub(super) async fn run(
     services: &Services,
@@ -106,7 +127,8 @@ pub(super) async fn run(
     account: &Account<'_>,
     mut written: Written,
 ) -> Result<(), Fault> {
-    let queue = &services.presence.message_lamps.stale;
+    let shared = &services.presence.message_lamps;
+    let queue = &shared.stale;
     let mut events = ami.events(&["MessageWaiting"]);
     let (sender, mut loads) = mpsc::unbounded_channel();
     let mut worker = Worker {
@@ -132,7 +154,7 @@ pub(super) async fn run(
         };
         // Asterisk has no subscription to update for a new lamp, unless a phone is registered already.
         let (mut rewired, mut subscribed) = (Vec::new(), stale.contains(&Stale::All));
-        let (mut elsewhere, mut showed) = (Vec::new(), Vec::new());
+        let (mut elsewhere, mut showed) = (Vec::new(), BTreeSet::new());
         for user in worker.affected(&stale).await? {
             // A batch may hold every user, and the other tasks of the connection must not wait for it.
             tokio::task::consume_budget().await;
@@ -143,6 +165,7 @@ pub(super) async fn run(
             let existed = worker.lamps.contains_key(&user);
             let before = worker.lamps.get(&user).map(|lamp| lamp.devices.clone());
             if worker.read_lamp(ami, &user).await? {
+                shared.uncleared.lock().extend(before.iter().flatten().cloned());
                 showed.extend(before.into_iter().flatten());
                 rewired.push(user.clone());
                 subscribed |= existed;
@@ -152,7 +175,8 @@ pub(super) async fn run(
         for mailbox in elsewhere {
             worker.count_and_share(ami, &mailbox).await?;
         }
-        if rewired.is_empty() {
+        let due = shared.due_for_clearing(&stale, &showed);
+        if rewired.is_empty() && due.is_empty() {
             continue;
         }
         let revision = services.port.applied();
@@ -168,8 +192,11 @@ pub(super) async fn run(
             let _complete = ari.lock_listing().await;
             ari.reload_module("res_pjsip_mwi.so").await?;
         }
-        for device in showed {
-            worker.clear_if_unused(ami, &device).await?;
+        for device in due {
+            tokio::task::consume_budget().await;
+            if worker.try_clear(ari, ami, &device).await? {
+                shared.uncleared.lock().remove(&device);
+            }
         }
     }
 }
@@ -298,31 +325,36 @@ impl Worker<'_> {
         Ok(())
     }
 
-    /// Asterisk sends nothing to a phone whose user has no mailbox, so the lamp of its previous user would stay lit.
-    async fn clear_if_unused(&self, ami: &Ami, device: &DeviceId) -> Result<(), Fault> {
-        let snapshot = self.services.port.local();
-        let is_here = |of: &Record<Binding>| of.value.node == self.services.port.here();
-        let user = snapshot.view().user_at_id(device)?;
-        if user.is_some_and(|user| !self.lamps.contains_key(&user))
-            && snapshot.view().bindings_of(device)?.iter().any(is_here)
-        {
-            let summary = [
-                "Event=message-summary",
-                "Content-Type=application/simple-message-summary",
-                "Content=Messages-Waiting: no",
-                "Content=",
-            ];
-            let notify = Action::new("PJSIPNotify").with("Endpoint", device);
-            // It needs res_pjsip_notify, without which the other lamps must still work.
-            let _ = ami
-                .send(
-                    summary
-                        .iter()
-                        .fold(notify, |notify, line| notify.with("Variable", line)),
-                )
-                .await;
+    /// Turns off the lamp of a device that no longer has one. Returns `false` if its phone is not registered here.
+    async fn try_clear(&self, ari: &AriClient, ami: &Ami, device: &DeviceId) -> Result<bool, Fault> {
+        let Some(user) = self.services.port.local().view().user_at_id(device)? else {
+            return Ok(true);
+        };
+        if self.lamps.get(&user).is_some_and(|lamp| lamp.devices.contains(device)) {
+            return Ok(true);
         }
-        Ok(())
+        // Asking would make a realtime Asterisk load the device.
+        let is_loaded = self
+            .loaded
+            .as_ref()
+            .is_none_or(|loaded| loaded.contains(device.as_str()));
+        if !is_loaded || !may_have_contact(ari, device).await {
+            return Ok(false);
+        }
+        let notify = Action::new("PJSIPNotify")
+            .with("Endpoint", device)
+            .with("Variable", "Event=message-summary")
+            .with("Variable", "Content-Type=application/simple-message-summary")
+            .with("Variable", "Content=Messages-Waiting: no")
+            .with("Variable", "Content=");
+        match ami.send(notify).await {
+            // The other lamps must work without that module.
+            Err(error @ AmiError::Refused { .. }) => {
+                tracing::warn!(%device, %error, "failed to clear a message lamp; it needs res_pjsip_notify.so");
+            }
+            sent => drop(sent?),
+        }
+        Ok(true)
     }
 
     fn republish(&mut self, user: UserId) {
@@ -330,11 +362,10 @@ impl Worker<'_> {
         self.services.presence.message_lamps.stale.mark(Stale::User(user));
     }
 
-    /// Asks Asterisk, because a binding is missing from the map for a moment after its aor has changed.
     async fn is_registered_here(&self, ari: &AriClient, user: &UserId) -> bool {
         let Some(lamp) = self.lamps.get(user) else { return false };
         for device in &lamp.devices {
-            if matches!(ari.contact_uris(device.as_str()).await, Ok(Some(uris)) if !uris.is_empty()) {
+            if may_have_contact(ari, device).await {
                 return true;
             }
         }
@@ -359,6 +390,51 @@ impl Worker<'_> {
     }
 }
 
+/// Asks Asterisk: a change of `mailboxes` removes and restores the aor's contacts, and the map follows with a delay, so
+/// the binding can be missing just when the lamp changes. An error counts as a contact, since a spare NOTIFY is harmless.
+async fn may_have_contact(ari: &AriClient, device: &DeviceId) -> bool {
+    match ari.contact_uris(device.as_str()).await {
+        Ok(uris) => uris.is_some_and(|uris| !uris.is_empty()),
+        Err(_) => true,
+    }
+}
+
 fn count(packet: &Packet, header: &str) -> u32 {
     packet.get(header).parse().unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use fed_core::{
+        ids::{ContactUri, NodeId, SessionId},
+        records::Binding,
+    };
+
+    use super::*;
+
+    fn bound(device: &str) -> Change {
+        let binding = Binding {
+            device: DeviceId::new(device).unwrap(),
+            contact: ContactUri::new("sip:phone@192.0.2.1").unwrap(),
+            node: NodeId(1),
+            session: SessionId(1),
+            user_agent: None,
+            path: None,
+        };
+        Change::Bound { binding }
+    }
+
+    #[test]
+    fn an_uncleared_lamp_is_due_again_when_its_phone_registers_and_after_a_restart() {
+        let (lamps, desk) = (MessageLamps::default(), DeviceId::new("desk").unwrap());
+        let due = || lamps.due_for_clearing(&lamps.stale.take_now(), &BTreeSet::new());
+        lamps.uncleared.lock().insert(desk.clone());
+
+        lamps.map_changed(&bound("other"));
+        assert!(lamps.stale.take_now().is_empty() && due().is_empty());
+        lamps.map_changed(&bound("desk"));
+        assert_eq!(due(), std::slice::from_ref(&desk));
+        lamps.refresh_all();
+        assert_eq!(due(), [desk]);
+    }
 }
