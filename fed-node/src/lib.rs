@@ -26,6 +26,8 @@ mod server;
 mod service;
 mod telemetry;
 
+#[doc(hidden)]
+pub use cli::process::main;
 pub use compat::{
     address, api, dev, diary, doctor, explain, founding, membership, metrics, owner, recovery, redirect, roster, talk,
 };

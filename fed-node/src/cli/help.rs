@@ -221,8 +221,13 @@ fn wrapped(words: impl Iterator<Item = String>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::ffi::OsString;
+
+    use clap::ArgMatches;
+
     use super::*;
     use crate::cli::command;
+    use crate::cli::program::{minimal, parse_arguments};
 
     fn check(root: &mut Command, command: &Command, path: &str) {
         let help = root.try_get_matches_from_mut(path.split(' ').chain(["-h"]));
@@ -249,6 +254,63 @@ mod tests {
         let mut root = command().no_binary_name(true);
         for example in EXAMPLES {
             root.try_get_matches_from_mut(example.split(' ')).expect(example);
+        }
+    }
+
+    fn words(line: &str) -> Vec<OsString> {
+        line.split(' ').map(OsString::from).collect()
+    }
+
+    /// The values and their sources at every level, or the error's text.
+    fn outcome(parsed: Result<ArgMatches, clap::Error>) -> Result<Vec<String>, String> {
+        let matches = parsed.map_err(|error| error.to_string())?;
+        let mut values = Vec::new();
+        for level in std::iter::successors(Some(&matches), |level| Some(level.subcommand()?.1)) {
+            values.push(format!("{:?}", level.subcommand_name()));
+            values.extend(level.ids().map(clap::Id::as_str).map(|id| {
+                let raw = level.get_raw(id).map(Vec::from_iter);
+                format!("{id} {raw:?} {:?}", level.value_source(id))
+            }));
+        }
+        values.sort();
+        Ok(values)
+    }
+
+    #[test]
+    fn the_minimal_parser_agrees_with_the_complete_one() {
+        let mut complete = command();
+        let (mut pending, mut examples) = (vec![&complete], Vec::new());
+        while let Some(command) = pending.pop() {
+            pending.extend(command.get_subcommands());
+            let help = command.get_after_help().unwrap_or_default().to_string();
+            let lines = help.lines().map(str::trim).filter(|line| line.starts_with("fed-node "));
+            examples.extend(lines.map(words));
+        }
+        let mut parsed = 0;
+        for example in &examples {
+            let expected = outcome(complete.try_get_matches_from_mut(example)).ok();
+            parsed += usize::from(expected.is_some());
+            let found = outcome(minimal(example).try_get_matches_from(example)).ok();
+            assert_eq!(found, expected, "{example:?}");
+        }
+        assert!(parsed > 200, "only {parsed} examples were parsed");
+    }
+
+    #[test]
+    fn help_aliases_and_errors_are_those_of_the_complete_parser() {
+        for line in [
+            "fed-node",
+            "fed-node --version",
+            "fed-node -h",
+            "fed-node help queue add",
+            "fed-node run --help",
+            "fed-node -o json queue ls",
+            "fed-node --config queue trunk list",
+            "fed-node queu list",
+            "fed-node queue add q --membr a",
+        ] {
+            let expected = outcome(command().try_get_matches_from(words(line)));
+            assert_eq!(outcome(parse_arguments(&words(line))), expected, "{line}");
         }
     }
 

@@ -16,6 +16,7 @@ mod notes;
 mod output;
 mod pages;
 mod password;
+pub(crate) mod process;
 mod program;
 mod ready;
 mod records;

@@ -1,10 +1,12 @@
 //! The complete command line: the commands of [`Cli`], and those that its exhaustive public enum cannot hold.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 
+use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, CommandFactory, FromArgMatches, Subcommand};
 use fed_core::features::phone::Phone;
-use fed_core::kinds::{Kind, Mailbox, Room, Sound};
+use fed_core::kinds::{Kind, Mailbox, Room, Schema, Sound};
 
 use super::commands::capacity;
 use super::commands::migration::{self, DrainCommand, MoveCommand};
@@ -21,15 +23,35 @@ use crate::install::realtime::Provisioning;
 /// The parser for every command, with aliases and help.
 #[must_use]
 pub fn command() -> Command {
-    let root = Cli::command()
+    help::decorate(syntax(|_| true))
+}
+
+/// Parses like [`command`], but builds that parser only for help, aliases and errors: it costs more than most commands.
+pub(super) fn parse_arguments(arguments: &[OsString]) -> Result<ArgMatches, clap::Error> {
+    match minimal(arguments).try_get_matches_from(arguments) {
+        Err(error) if error.kind() != ErrorKind::DisplayVersion => command().try_get_matches_from(arguments),
+        parsed => parsed,
+    }
+}
+
+/// A parser without help layout and aliases, and without the record kinds that `arguments` do not name.
+pub(super) fn minimal(arguments: &[OsString]) -> Command {
+    syntax(|kind| arguments.iter().any(|argument| argument == kind))
+}
+
+/// Every command. A record kind that is not `needed` gets only its name, which [`execute`] may look up.
+fn syntax(needed: impl Fn(&str) -> bool) -> Command {
+    let kind = |schema: &Schema| {
+        if needed(schema.name) {
+            applications::augment(record::command(schema))
+        } else {
+            Command::new(schema.name)
+        }
+    };
+    Cli::command()
         .mut_subcommands(add_flags)
         .subcommand(capacity::command())
-        .subcommands(
-            fed_core::kinds::all()
-                .iter()
-                .map(record::command)
-                .map(applications::augment),
-        )
+        .subcommands(fed_core::kinds::all().iter().map(kind))
         .mut_subcommand(Mailbox::NAME, voicemail::MessageCommand::augment_subcommands)
         .mut_subcommand(Phone::NAME, phone::augment)
         .mut_subcommand(Sound::NAME, sound::augment)
@@ -39,8 +61,7 @@ pub fn command() -> Command {
         .subcommand(web::command())
         .subcommand(sql::command())
         .subcommand(Command::new("version").about("Print the version of this program"))
-        .subcommand(health::command());
-    help::decorate(root)
+        .subcommand(health::command())
 }
 
 /// Adds the flags that the public argument structs cannot hold.
