@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use fed_client::LARGEST_REPLY as LARGEST_ANSWER;
+use fed_node_cluster::transport;
 use fed_proto::client as pb;
 use fed_proto::client::batches_client::BatchesClient;
 use fed_proto::client::console_client::ConsoleClient;
@@ -93,7 +94,7 @@ impl Client {
     /// When nobody answers there, or it cannot prove that it is a node; the text says what to do.
     pub async fn connect(address: &Address, connector: Connector, bearer: Bearer) -> Outcome<Self> {
         let endpoint = fed_client::endpoint(&format!("http://{address}"))?;
-        let channel = endpoint.connect_with_connector(connector).await.map_err(|error| {
+        let channel = transport::connect(endpoint, connector).await.map_err(|error| {
             let why = std::iter::successors(std::error::Error::source(&error), |error| error.source())
                 .last()
                 .map_or_else(|| error.to_string(), ToString::to_string);

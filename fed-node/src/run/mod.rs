@@ -2,7 +2,6 @@
 
 mod asterisk;
 mod bootstrap;
-mod consensus;
 mod edge;
 mod error;
 mod leave;

@@ -10,6 +10,7 @@ use fed_ari::port::MapPort;
 use fed_ari::router::Router;
 use fed_core::map::{FederationMap, MapView};
 use fed_core::records::{Node, NodeState};
+use fed_node_cluster::consensus;
 use fed_raft::security::Security;
 use fed_raft::{Cluster, StartError};
 use tokio::sync::{Mutex, oneshot, watch};
@@ -23,7 +24,7 @@ use super::listeners::{agi_failed, bind_agi, own_address, redirect_reached, star
 use super::observer::Observer;
 use super::peer_states::PeerStates;
 use super::record::{self, Told};
-use super::{RaftPort, bootstrap, consensus, migration, services, session};
+use super::{RaftPort, bootstrap, migration, services, session};
 use crate::backup::{Schedule, Scheduled, Source};
 use crate::base::codes::Code;
 use crate::config::Config;

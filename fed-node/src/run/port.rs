@@ -11,6 +11,7 @@ use fed_core::event::Change;
 use fed_core::ids::{NodeId, Revision, SessionId};
 use fed_core::kinds::RecordCommand;
 use fed_core::map::{FederationMap, MapView};
+use fed_node_cluster::consensus;
 use fed_raft::{Cluster, Consistency, KeepAliveError, ProposeError, ReadError, Snapshot, Watch, WatchItem};
 
 use crate::security::{SameDigest, Vault, in_the_name_of};
@@ -101,8 +102,7 @@ impl MapPort for RaftPort {
     async fn linearizable(&self, budget: Duration) -> Result<MapSnapshot, PortError> {
         // The round in progress, this read's own, and the commit of the newest entry.
         let budget = budget + 3 * self.cluster.majority_round_trip().unwrap_or_default();
-        self.cluster
-            .read(Consistency::Linearizable, budget)
+        consensus::read(&self.cluster, Consistency::Linearizable, budget)
             .await
             .map(|snapshot| self.snapshot(snapshot))
             .map_err(not_read)
@@ -122,7 +122,10 @@ impl MapPort for RaftPort {
 
     async fn propose(&self, command: Command) -> Result<Proposed, PortError> {
         let command = self.own(command);
-        self.cluster.propose(command).await.map(proposed).map_err(not_proposed)
+        consensus::propose(&self.cluster, command)
+            .await
+            .map(proposed)
+            .map_err(not_proposed)
     }
 
     async fn propose_many(&self, commands: Vec<Command>) -> Result<Vec<Proposed>, PortError> {
@@ -140,7 +143,7 @@ impl MapPort for RaftPort {
     }
 
     async fn keep_alive(&self, session: SessionId) -> Result<(), PortError> {
-        match self.cluster.keep_alive(session).await {
+        match consensus::keep_alive(&self.cluster, session).await {
             // A session that has ended is seen in the map.
             Ok(_) | Err(KeepAliveError::Ended(_)) => Ok(()),
             Err(KeepAliveError::NoLeader(why)) => Err(PortError::NoQuorum(why)),

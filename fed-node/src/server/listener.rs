@@ -4,28 +4,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::Request;
+use fed_node_cluster::transport;
 use fed_raft::security::{self, Limits, Security};
 use tokio_util::sync::CancellationToken;
-use tonic::body::Body;
 use tonic::service::Routes;
-use tonic::transport::Server;
-use tower::ServiceExt;
 
 use super::{grpc, http};
 use crate::base::address::Address;
 use crate::service::{ANSWER_WITHIN, ApiService};
-
-/// Calls at once on one connection; a client waits with the next.
-const MOST_CALLS: u32 = 256;
-/// Most bytes of the headers of one call.
-const LARGEST_HEADERS: u32 = 16 << 10;
-/// A connection is ended gracefully after this time, so that a client takes another one and is looked at anew; what it has under
-/// way then may take as long again.
-const AGE: Duration = Duration::from_secs(24 * 3600);
-/// Silence after which the other side is asked whether it is there, and how long it may take to answer: one that reads nothing
-/// cannot, and is let go.
-const SILENCE: (Duration, Duration) = (Duration::from_secs(20), Duration::from_secs(20));
 
 /// Why the API cannot be served.
 #[derive(Debug, thiserror::Error)]
@@ -69,32 +55,9 @@ pub(super) async fn bind(
     Ok((socket.local_addr()?, socket))
 }
 
-/// Serves until `stop`. The content type selects the protocol, because gRPC answers any path with status 200.
+/// Serves until `stop`.
 pub(super) async fn run(socket: security::Door, grpc: Option<Routes>, http: axum::Router, stop: CancellationToken) {
-    let http = Routes::from(http).prepare();
-    let dispatch = tower::service_fn(move |request: Request<Body>| {
-        let content_type = request.headers().get("content-type");
-        let is_grpc = content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"));
-        grpc.as_ref()
-            .filter(|_| is_grpc)
-            .unwrap_or(&http)
-            .clone()
-            .oneshot(request)
-    });
-    let served = Server::builder()
-        .accept_http1(true)
-        .max_concurrent_streams(MOST_CALLS)
-        .concurrency_limit_per_connection(MOST_CALLS as usize)
-        .load_shed(true)
-        .http2_max_pending_accept_reset_streams(Some(64))
-        .http2_max_header_list_size(LARGEST_HEADERS)
-        .http2_keepalive_interval(Some(SILENCE.0))
-        .http2_keepalive_timeout(Some(SILENCE.1))
-        .max_connection_age(AGE)
-        .max_connection_age_grace(AGE)
-        .timeout(ANSWER_WITHIN)
-        .serve_with_incoming_shutdown(dispatch, Box::pin(socket.incoming()), stop.cancelled_owned());
-    if let Err(error) = served.await {
+    if let Err(error) = transport::serve(socket, grpc, http, ANSWER_WITHIN, stop).await {
         tracing::error!(%error, "the client API stopped");
     }
 }

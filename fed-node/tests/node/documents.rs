@@ -113,6 +113,7 @@ fn every_design_says_why_each_dependency_is_there_and_names_no_other() {
             "fed-raft",
             "fed-ari",
             "fed-node",
+            "fed-node-cluster",
             "fed-chaos",
             "fed-client",
             "fed-proto",

@@ -45,9 +45,8 @@ struct Connection {
 impl Connection {
     /// Returns the member's first message too.
     async fn open(member: NodeId, address: &str, connector: Connector, token: &str) -> Result<(Self, ToEdge), Fault> {
-        let channel = Endpoint::from_shared(format!("http://{address}"))?
-            .connect_with_connector(connector)
-            .await?;
+        let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
+        let channel = fed_node_cluster::transport::connect(endpoint, connector).await?;
         let (out, messages) = mpsc::channel::<ToLeader>(QUEUED);
         // The leader ends the stream at an empty frame.
         let frames = ReceiverStream::new(messages).map(|message| EdgeFrame {

@@ -33,7 +33,7 @@ pub(crate) trait Asker: Send + Sync {
 #[async_trait]
 impl Asker for Cluster<FederationMap> {
     async fn ask_node(&self, node: NodeId, question: Bytes, within: Duration) -> Result<Bytes, AskError> {
-        self.ask(node, question, within + self.margin(node)).await
+        fed_node_cluster::consensus::ask(self, node, question, within + self.margin(node)).await
     }
 }
 
