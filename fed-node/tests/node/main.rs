@@ -41,6 +41,7 @@ mod operations;
 mod paused;
 mod phones;
 mod pipeline;
+mod public_paths;
 mod records;
 mod recover;
 mod references;
