@@ -21,6 +21,7 @@ fn with_each_fixture(check: impl Fn(&mut Node)) {
         ("level-5", "redirect"),
         ("level-6", "redirect"),
         ("8137379", "redirect"),
+        ("3f22859", "redirect"),
     ] {
         let root = tempfile::tempdir().unwrap();
         let mut node = Node::new(root.path(), "n1");
@@ -54,6 +55,20 @@ fn includes(now: &Value, then: &Value) -> bool {
     }
 }
 
+/// Checks that `KIND save` returns each file of the fixture's `folder`, which is named by its id.
+fn expect_audio(node: &Node, kind: &str, folder: &str) {
+    let files = fs::read_dir(node.dir.join(folder)).into_iter().flatten();
+    for audio in files.map(Result::unwrap) {
+        let id = audio.file_name().into_string().unwrap();
+        let saved = node.dir.join(format!("{kind}-{id}.wav"));
+        run(node, &format!("{kind} save {id} {}", saved.display())).ok();
+        assert!(
+            fs::read(saved).unwrap() == fs::read(audio.path()).unwrap(),
+            "{kind} {id}"
+        );
+    }
+}
+
 fn expect_recorded_answers(node: &mut Node, except: &[&str]) {
     node.run();
     until("the node leads", || node.json_if_ok(&["user", "export"]));
@@ -65,15 +80,8 @@ fn expect_recorded_answers(node: &mut Node, except: &[&str]) {
             assert!(includes(&now, &then), "{query}: {now} was {then}");
         }
     }
-    for audio in fs::read_dir(node.dir.join("audio"))
-        .into_iter()
-        .flatten()
-        .map(Result::unwrap)
-    {
-        let (id, saved) = (audio.file_name().into_string().unwrap(), node.dir.join("saved.wav"));
-        run(node, &format!("voicemail save {id} {}", saved.display())).ok();
-        assert!(fs::read(saved).unwrap() == fs::read(audio.path()).unwrap(), "{id}");
-    }
+    expect_audio(node, "voicemail", "audio");
+    expect_audio(node, "sound", "sounds");
     node.add_user("dave", "1004").ok();
     node.asks(&["audit", "verify"]).ok();
 }
@@ -82,7 +90,8 @@ fn expect_recorded_answers(node: &mut Node, except: &[&str]) {
 fn a_data_folder_of_an_earlier_version_opens_whole() {
     with_each_fixture(|node| {
         expect_recorded_answers(node, &[]);
-        // Call records stay at their node, so a backup has none.
+        // Recordings and call records stay at their node, so a backup has none.
+        expect_audio(node, "recording", "recordings");
         if let Ok(then) = fs::read(node.dir.join("call-records")) {
             let then: Value = serde_json::from_slice(&then).unwrap();
             // Later columns follow the released ones.
@@ -114,13 +123,23 @@ fn a_backup_of_an_earlier_version_is_restored_whole() {
 
 #[test]
 fn the_stanzas_of_8137379_are_rewritten_as_a_new_installation_has_them() {
+    expect_rewritten("stanzas-8137379", &["--provisioning", "push", "--standby", "off"]);
+}
+
+#[test]
+fn the_stanzas_of_3f22859_are_rewritten_as_a_new_installation_has_them() {
+    expect_rewritten("stanzas-3f22859", &["--provisioning", "push", "--standby", "on"]);
+}
+
+/// `options` are those that the fixture was installed with, which an upgrade keeps.
+fn expect_rewritten(stanzas: &str, options: &[&str]) {
     const OWN: &str = "; the administrator's own line\n";
     let root = tempfile::tempdir().unwrap();
     let install = |name: &str, with_old_stanzas: bool| {
         let mut node = Node::new(root.path(), name);
         let etc = node.dir.join("etc");
         fs::create_dir(&etc).unwrap();
-        for file in fs::read_dir(fixture("stanzas-8137379")).unwrap().map(Result::unwrap) {
+        for file in fs::read_dir(fixture(stanzas)).unwrap().map(Result::unwrap) {
             let old = fs::read_to_string(file.path()).unwrap();
             assert!(installed(&old).unwrap().is_some(), "{file:?}");
             let text = if with_old_stanzas {
@@ -136,19 +155,19 @@ fn the_stanzas_of_8137379_are_rewritten_as_a_new_installation_has_them() {
             format!("--asterisk-config-dir={}", etc.display()),
             format!("--asterisk-password-file={}", password.display()),
             format!("--asterisk-url=http://127.0.0.1:{}", node.http),
+            // The standby loader names this folder.
+            format!("--data-dir={}", root.path().join("data").display()),
         ];
         node
     };
     let (upgraded, mut new) = (install("upgraded", true), install("new", false));
     (new.agi, new.flags[2]) = (upgraded.agi, upgraded.flags[2].clone());
     let write = ["asterisk-config", "--write", "--asterisk-version", "22"];
-    // An upgrade keeps the provisioning mode that was installed, and leaves the standby configuration off.
     upgraded.setup(&write).ok();
-    new.setup(&[&write[..], &["--provisioning", "push", "--standby", "off"]].concat())
-        .ok();
+    new.setup(&[&write[..], options].concat()).ok();
 
     let read = |node: &Node, name: &Path| fs::read_to_string(node.dir.join("etc").join(name)).unwrap();
-    let names = fs::read_dir(fixture("stanzas-8137379")).unwrap();
+    let names = fs::read_dir(fixture(stanzas)).unwrap();
     let names: Vec<PathBuf> = names.map(|file| file.unwrap().file_name().into()).collect();
     for name in &names {
         let text = read(&upgraded, name);
