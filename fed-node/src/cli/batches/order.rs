@@ -9,7 +9,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 
 use fed_core::call::Destination;
 use fed_core::features::phone::Phone;
-use fed_core::kinds::{Body, DeviceOptions, Iax2Secret, InboundRoute, Kind, OutboundRoute};
+use fed_core::kinds::{Body, DeviceOptions, Iax2Secret, InboundRoute, Kind, Music, OutboundRoute, Profile};
 use serde_json::Value;
 
 use super::Change;
@@ -57,6 +57,7 @@ impl Links {
             links
                 .references
                 .extend(schema.owner.map(|owner| (owner.name(), id.clone())));
+            links.references.extend(music_of(shape, body));
             links.destinations = own.destinations;
         } else if shape.name != SETTING {
             let numbers = shape.field("numbers").into_iter().flat_map(|field| field.texts(body));
@@ -67,6 +68,13 @@ impl Links {
         }
         links
     }
+}
+
+/// A profile may name a class of Asterisk's own, so its music is no reference. A node still refuses to delete it.
+fn music_of(shape: &Shape, body: &Body) -> Option<Key> {
+    let body = (shape.name == Profile::NAME).then(|| Value::Object(body.clone()))?;
+    let profile: Profile = serde_json::from_value(body).ok()?;
+    Some((Music::NAME, Music::choice(&profile)?.to_owned()))
 }
 
 /// What a node checks without a reference decides the rank: a route for a forward, a mailbox for a destination.

@@ -44,6 +44,17 @@ fn what_is_referenced_is_put_first_and_deleted_last() {
 }
 
 #[test]
+fn a_profile_is_deleted_before_its_music() {
+    let deletions = [
+        ("music", "jazz", json!({"sound": ["tune"]})),
+        ("sound", "tune", json!({})),
+        ("profile", "desk", json!({"options": {"moh_suggest": "jazz"}})),
+    ]
+    .map(|(kind, id, body)| change(kind, id, body, Value::Null));
+    assert_eq!(ids(&deletions), [["desk", "jazz", "tune"]]);
+}
+
+#[test]
 fn large_plans_keep_cycles_and_a_device_with_its_options_in_one_batch() {
     let mut changes = Vec::new();
     for n in 0..3_000 {
