@@ -72,7 +72,7 @@ impl Links {
 
 /// A profile may name a class of Asterisk's own, so its music is no reference. A node still refuses to delete it.
 fn music_of(shape: &Shape, body: &Body) -> Option<Key> {
-    let body = (shape.name == Profile::NAME).then(|| Value::Object(body.clone()))?;
+    let body = (shape.name == Profile::NAME).then(|| Value::from_iter(body.clone()))?;
     let profile: Profile = serde_json::from_value(body).ok()?;
     Some((Music::NAME, Music::choice(&profile)?.to_owned()))
 }
