@@ -171,9 +171,9 @@ impl Action {
         matches!(self, Action::Add | Action::Replace { .. })
     }
 
-    /// The nodes that it calls by their number.
-    pub fn nodes(&self) -> Vec<usize> {
-        let who = match self {
+    /// Its selectors: none, `who`, or `from` and `to`.
+    pub(crate) fn selectors(&self) -> Vec<Selector> {
+        match self {
             Action::CutOneWay { from, to } | Action::Clog { from, to } | Action::Unclog { from, to } => {
                 vec![*from, *to]
             }
@@ -192,12 +192,16 @@ impl Action {
             Action::Split { .. } | Action::Wires { .. } | Action::Heal | Action::Add | Action::Storm { .. } => {
                 Vec::new()
             }
-        };
+        }
+    }
+
+    /// The nodes that it calls by their number.
+    pub fn nodes(&self) -> Vec<usize> {
         let number = |who| match who {
             Selector::Node(number) => Some(number),
             _ => None,
         };
-        who.into_iter().filter_map(number).collect()
+        self.selectors().into_iter().filter_map(number).collect()
     }
 
     /// Whether its numbers can mean anything; if not, why.

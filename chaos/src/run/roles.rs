@@ -33,21 +33,37 @@ impl Roles {
     /// Who is meant. Without a leader, somebody is taken for it.
     pub(super) fn select(&self, who: Selector, random: &mut Seeded) -> Vec<usize> {
         let order = self.leader_first(random);
-        let Some(first) = order.first() else { return Vec::new() };
+        self.choices(who, &order, random).into_iter().next().unwrap_or_default()
+    }
+
+    /// The two ends of a fault of the wires. `None` if no choice of nodes has a wire between its ends.
+    pub(super) fn select_ends(&self, from: Selector, to: Selector, random: &mut Seeded) -> Option<[Vec<usize>; 2]> {
+        let order = self.leader_first(random);
+        let [from, to] = [from, to].map(|who| self.choices(who, &order, random));
+        let mut pairs = from.iter().flat_map(|from| to.iter().map(move |to| [from, to]));
+        let ends = pairs.find(|[from, to]| from.iter().any(|a| to.iter().any(|b| a != b)))?;
+        Some(ends.map(Vec::clone))
+    }
+
+    /// Every set of nodes that `who` can mean, in random order. `order` is from [`Self::leader_first`].
+    fn choices(&self, who: Selector, order: &[usize], random: &mut Seeded) -> Vec<Vec<usize>> {
+        let Some((leader, others)) = order.split_first() else {
+            return Vec::new();
+        };
+        let each = |nodes: &[usize]| Vec::from_iter(nodes.iter().map(|node| vec![*node]));
         match who {
-            Selector::Leader => vec![*first],
-            Selector::Follower => order.get(1).copied().into_iter().collect(),
-            Selector::Any => vec![order[random.below(order.len() as u64) as usize]],
-            Selector::Majority => order[..self.majority()].to_vec(),
-            Selector::Minority => order[self.majority()..].to_vec(),
-            Selector::Others => order[1..].to_vec(),
-            Selector::All => self.members.clone(),
-            Selector::Node(number) => self
-                .members
-                .iter()
-                .copied()
-                .filter(|node| *node + 1 == number)
-                .collect(),
+            Selector::Leader => vec![vec![*leader]],
+            Selector::Follower => each(others),
+            Selector::Any => {
+                let mut choices = each(order);
+                choices.rotate_left(random.below(order.len() as u64) as usize);
+                choices
+            }
+            Selector::Majority => vec![order[..self.majority()].to_vec()],
+            Selector::Minority => vec![order[self.majority()..].to_vec()],
+            Selector::Others => vec![others.to_vec()],
+            Selector::All => vec![self.members.clone()],
+            Selector::Node(number) => vec![order.iter().copied().filter(|node| node + 1 == number).collect()],
         }
     }
 
@@ -142,6 +158,7 @@ fn shuffle(things: &mut [usize], random: &mut Seeded) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::plan::{Action, ROWS, generate};
 
     fn five() -> Roles {
         Roles {
@@ -173,6 +190,56 @@ mod tests {
         };
         assert_eq!(heard(Shape::Ring), [2, 2, 2, 2, 2]);
         assert_eq!(heard(Shape::Bridge), [2, 2, 2, 2, 4]);
+    }
+
+    #[test]
+    fn the_ends_of_a_wire_differ_whenever_the_selectors_allow_it() {
+        use Selector::{Any, Follower, Leader, Minority, Node};
+        for (seed, leader) in (0..50).zip([Some((1, 7)), None].into_iter().cycle()) {
+            let members = vec![0, 1, 2];
+            let ends = |from, to| {
+                Roles {
+                    members: members.clone(),
+                    leader,
+                }
+                .select_ends(from, to, &mut Seeded::new(seed))
+            };
+            let fixed = [Leader, Minority, Node(3)];
+            for free in [Any, Follower] {
+                for other in [Any, Follower].into_iter().chain(fixed) {
+                    for [from, to] in [ends(free, other), ends(other, free)].map(|ends| ends.expect("a wire")) {
+                        assert_ne!(from, to, "seed {seed}: {free} and {other}");
+                    }
+                }
+            }
+            assert!(fixed.iter().all(|who| ends(*who, *who).is_none()));
+            assert_eq!(ends(Any, Node(9)), None);
+        }
+    }
+
+    #[test]
+    fn every_step_of_a_generated_plan_finds_its_nodes() {
+        for (row, seed) in ROWS.iter().flat_map(|row| (0..100).map(|seed| (row.number, seed))) {
+            let plan = generate(row, seed).expect("every row has a plan");
+            let (mut size, mut random) = (plan.nodes, Seeded::new(seed));
+            for step in &plan.steps {
+                for leader in [Some((0, 1)), None] {
+                    let members = (0..size).collect();
+                    let roles = Roles { members, leader };
+                    let is_found = match step.action.selectors()[..] {
+                        [from, to] => roles.select_ends(from, to, &mut random).is_some(),
+                        [who] => !roles.select(who, &mut random).is_empty(),
+                        _ => true,
+                    };
+                    assert!(is_found, "row {row}, seed {seed}: {step:?}");
+                }
+                match step.action {
+                    Action::Add => size += 1,
+                    Action::Remove { .. } | Action::InterruptedRemove { .. } => size -= 1,
+                    _ => {}
+                }
+            }
+        }
     }
 
     #[test]

@@ -63,12 +63,12 @@ impl Director<'_> {
         what: &str,
         change: impl Fn(&mut Wire),
     ) -> Result<Done, RunFailure> {
-        let from = self.hit(from, roles)?;
-        let to = self.hit(to, roles)?;
-        if from == to && from.len() == 1 {
-            let one = names(&from);
-            return Err(RunFailure::Plan(format!("there is no wire from {one} to itself")));
-        }
+        let Some([from, to]) = roles.select_ends(from, to, &mut self.random) else {
+            let members = names(&roles.members);
+            return Err(RunFailure::Plan(format!(
+                "there is no wire from {from} to {to} among {members}"
+            )));
+        };
         self.arena.rewire(|wires| {
             for (a, b) in Wires::pairs(wires.nodes()).filter(|(a, b)| from.contains(a) && to.contains(b)) {
                 change(wires.get_mut(a, b));
