@@ -129,6 +129,19 @@ mod tests {
     }
 
     #[test]
+    fn pages_and_the_intercom_skip_a_user_who_blocks_the_caller() {
+        for (steps, expected) in [
+            ("bob calls the intercom code for dan", ""),
+            ("bob calls the page group", "bob: cat:bob"),
+            ("cat calls the intercom code for dan", "cat:dan dan:cat"),
+            ("dan calls the intercom code for bob", "dan:bob bob:dan"),
+            ("dan unblocks bob, bob calls the page group", "bob: cat:bob dan:bob"),
+        ] {
+            assert_eq!(heard(&format!("dan blocks bob, {steps}")), expected, "{steps}");
+        }
+    }
+
+    #[test]
     fn what_a_phone_cannot_do_is_impossible() {
         for steps in [
             "bob answers",

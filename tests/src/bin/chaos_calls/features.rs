@@ -4,17 +4,19 @@ use crate::action::{Party, Target};
 use crate::model::{LineId, Model, State, require};
 
 impl Model {
-    /// The phones of these users that have no call. One that forwards would ring for a moment.
-    fn idle_phones(&self, caller: Party, users: &[Party]) -> Option<Vec<Party>> {
+    /// The phones that a page from this line reaches: those of `users` that have no call, unless their user blocks the
+    /// caller. One that forwards would ring for a moment.
+    fn paged_phones(&self, id: LineId, users: &[Party]) -> Option<Vec<Party>> {
+        let caller = self.lines[&id].party;
         require(caller != Party::Outsider && users.iter().all(|user| !self.is_forwarding(*user)))?;
-        let is_meant =
-            |phone: &Party| users.contains(&phone.user()) && phone.user() != caller.user() && self.is_in_use(*phone);
+        let is_paged = |user: Party| users.contains(&user) && user != caller.user() && !self.blocks(user, id);
+        let is_meant = |phone: &Party| is_paged(phone.user()) && self.is_in_use(*phone);
         let is_idle = |phone: &Party| self.find(|line| line.party == *phone).is_empty();
         Some(Party::ALL.into_iter().filter(is_meant).filter(is_idle).collect())
     }
 
     pub(crate) fn page(&mut self, id: LineId) -> Option<()> {
-        let phones = self.idle_phones(self.lines[&id].party, &Party::PAGED)?;
+        let phones = self.paged_phones(id, &Party::PAGED)?;
         self.put(id, State::Paging);
         for phone in &phones {
             let paged = self.add(*phone, State::Paging, false);
@@ -27,7 +29,7 @@ impl Model {
     }
 
     pub(crate) fn intercom(&mut self, id: LineId, user: Party) -> Option<()> {
-        match self.idle_phones(self.lines[&id].party, &[user])?[..] {
+        match self.paged_phones(id, &[user])?[..] {
             [] => self.end(id),
             [phone] => {
                 let answered = self.add(phone, State::Paging, false);
