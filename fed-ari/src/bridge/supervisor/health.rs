@@ -3,16 +3,13 @@
 //! An open session means that both this node and its Asterisk are healthy, so it is kept alive only while Asterisk
 //! responds.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Duration};
 
 use fed_core::ids::SessionId;
 use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, mpsc},
-    time::timeout,
+    time::{Instant, timeout},
 };
 
 use crate::{
@@ -141,7 +138,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn an_asterisk_that_answers_slowly_is_not_given_up() {
         let is_given_up = async |answers_after, watched_for| {
             let ((fatal, _faults), server) = (mpsc::channel(1), Slow(Duration::from_secs(answers_after)));

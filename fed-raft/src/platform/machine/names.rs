@@ -134,7 +134,7 @@ mod tests {
         answer.expect("waited for the name service").expect("remembered")
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_name_service_that_hangs_holds_up_nobody_who_was_reached_before() {
         static TIMES: AtomicUsize = AtomicUsize::new(0);
         let names = Names::new(|_| {
@@ -152,7 +152,7 @@ mod tests {
         assert_eq!(TIMES.load(Ordering::SeqCst), 2, "one question at a time");
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_new_answer_takes_the_place_of_the_last_and_a_refusal_does_not() {
         static TIMES: AtomicUsize = AtomicUsize::new(0);
         let names = Names::new(|_| {
@@ -170,14 +170,14 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_name_that_was_never_answered_for_is_refused_by_name() {
         let names = Names::new(|_| Box::pin(async { Err(io::Error::other("no such name")) }));
         let error = names.addresses("n9:7401").await.expect_err("unknown");
         assert!(error.to_string().contains("n9:7401"), "{error}");
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn what_is_looked_up_ahead_is_there_when_the_name_service_is_gone() {
         static TIMES: AtomicUsize = AtomicUsize::new(0);
         let names = Names::new(|_| {
