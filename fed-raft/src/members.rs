@@ -10,13 +10,14 @@ use fed_core::machine::Machine;
 use fed_proto::peer as proto;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
-use openraft::{ChangeMembers, Instant as _};
+use openraft::membership::RaftMembershipEdit as _;
+use openraft::{ChangeMembers, Instant as _, Precondition};
 use proto::change_members_reply::Result as Reply;
 use tokio::time::Instant;
 
 use crate::error::MembersError;
 use crate::node::{Leader, Node};
-use crate::raft::{Peer, TypeConfig};
+use crate::raft::{Membership, Payload, Peer, TypeConfig};
 use crate::scribe::Written;
 use crate::status::{Member, Role};
 use crate::transport::{Lane, REMOVED, never_sent};
@@ -393,7 +394,10 @@ impl<M: Machine> Node<M> {
     ) -> Result<Changed, Changed> {
         self.check_members(asked.if_members_at)?;
         self.write_down(one_at_a_time, what, asked).await?;
-        let changing = self.raft.change_membership(change, keep);
+        let changing = async {
+            self.enter_joint_config(&change).await?;
+            self.raft.change_membership(change, keep).await
+        };
         let result = match tokio::time::timeout(ATTEMPT, changing).await {
             Ok(result) => result,
             Err(_) => return Ok(Changed::Unknown("no majority confirmed it".to_owned())),
@@ -405,6 +409,38 @@ impl<M: Machine> Node<M> {
         };
         self.settle(one_at_a_time, &made).await;
         Ok(made)
+    }
+
+    /// Commits the joint configuration for a change of voters. openraft would change a single voter in one step, but
+    /// callers rely on a voter staying a member until its removal is committed, and on seeing a change in progress.
+    async fn enter_joint_config(
+        &self,
+        change: &ChangeMembers<u64, Peer>,
+    ) -> Result<(), RaftError<TypeConfig, ClientWriteError<TypeConfig>>> {
+        let current = self
+            .raft
+            .with_raft_state(|raft| raft.membership_state.effective().clone())
+            .await?;
+        let from = current.membership();
+        // `change_membership` reports an invalid change.
+        let Ok(to) = change.clone().apply(from, true) else {
+            return Ok(());
+        };
+        let [old, new] = [from, &to].map(|members| members.get_joint_config().last().cloned().unwrap_or_default());
+        if old == new {
+            return Ok(());
+        }
+        let nodes = BTreeMap::from_iter(from.nodes().map(|(id, peer)| (*id, peer.clone())));
+        let Ok(joint) = Membership::new(vec![old, new], nodes) else {
+            return Ok(());
+        };
+        let unchanged = Precondition::LastMembershipLogId {
+            last_membership_log_id: *current.log_id(),
+        };
+        self.raft
+            .append_membership(joint, Payload::Blank, [unchanged])
+            .await
+            .map(drop)
     }
 }
 

@@ -9,6 +9,7 @@ use fed_core::machine::Machine;
 use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -40,6 +41,8 @@ pub(crate) struct Node<M: Machine> {
     /// What the others are told.
     pub(crate) advertise: String,
     pub(crate) raft: Raft<M>,
+    /// See [`crate::raft::changes`].
+    pub(crate) changes: watch::Receiver<()>,
     pub(crate) log: LogStore,
     pub(crate) state: Arc<State<M>>,
     pub(crate) channels: Arc<Channels>,
@@ -141,6 +144,7 @@ pub(crate) struct Parts<M: Machine> {
     pub(crate) bound: SocketAddr,
     pub(crate) advertise: String,
     pub(crate) raft: Raft<M>,
+    pub(crate) changes: watch::Receiver<()>,
     pub(crate) log: LogStore,
     pub(crate) state: Arc<State<M>>,
     pub(crate) channels: Arc<Channels>,
@@ -163,6 +167,7 @@ impl<M: Machine> Node<M> {
             bound: parts.bound,
             advertise: parts.advertise,
             raft: parts.raft,
+            changes: parts.changes,
             log: parts.log,
             state: parts.state,
             channels: parts.channels,
@@ -224,13 +229,23 @@ impl<M: Machine> Node<M> {
         Some((id, peer.clone()))
     }
 
+    /// Waits until the leader's id is `wanted`. Returns `false` if the engine ends first.
+    async fn wait_for_leader(&self, wanted: impl Fn(Option<u64>) -> bool) -> bool {
+        let mut changes = self.changes.clone();
+        while !wanted(self.raft.server_metrics().borrow_watched().current_leader) {
+            if changes.changed().await.is_err() {
+                return false;
+            }
+        }
+        true
+    }
+
     /// Returns once the status names another leader than `known`, or after `at_most`.
     pub(crate) async fn leader_other_than(&self, known: Option<NodeId>, at_most: Duration) {
         let is_known = |leader: Option<u64>| leader.map(NodeId) == known;
         let changed = async {
-            // This one changes rarely, but a moment before what the status is made of.
-            let mut rare = self.raft.server_metrics();
-            while is_known(rare.borrow_and_update().current_leader) && rare.changed().await.is_ok() {}
+            self.wait_for_leader(|leader| !is_known(leader)).await;
+            // The status is built from these metrics, which are published a moment later.
             let mut all = self.raft.metrics();
             while is_known(all.borrow_and_update().current_leader) && all.changed().await.is_ok() {}
         };
@@ -240,15 +255,8 @@ impl<M: Machine> Node<M> {
 
     /// A pause before another attempt, which a change of leaders from now on ends early.
     pub(crate) async fn leader_changed(&self, at_most: Duration) {
-        let mut changes = self.raft.server_metrics();
-        let before = changes.borrow_and_update().current_leader;
-        let changed = async {
-            while changes.changed().await.is_ok() {
-                if changes.borrow_watched().current_leader != before {
-                    return;
-                }
-            }
-        };
+        let before = self.raft.server_metrics().borrow_watched().current_leader;
+        let changed = self.wait_for_leader(|leader| leader != before);
         // Late or not, the caller looks again.
         drop(tokio::time::timeout(at_most, changed).await);
     }
@@ -256,16 +264,9 @@ impl<M: Machine> Node<M> {
     /// Returns once another node than `leader` is known to lead. A leader whose machine died answers nothing at all,
     /// not even a refusal: who waits for it goes on as soon as there is a new one.
     pub(crate) async fn led_by_another(&self, leader: u64) {
-        let mut changes = self.raft.server_metrics();
-        loop {
-            let known = changes.borrow_and_update().current_leader;
-            if known.is_some_and(|id| id != leader) {
-                return;
-            }
-            if changes.changed().await.is_err() {
-                // The engine has ended; who waits has a deadline of its own.
-                return std::future::pending().await;
-            }
+        if !self.wait_for_leader(|known| known.is_some_and(|id| id != leader)).await {
+            // The engine has ended; the caller has its own deadline.
+            std::future::pending().await
         }
     }
 

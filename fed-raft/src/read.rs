@@ -284,7 +284,6 @@ impl<M: Machine> Node<M> {
 
     /// The leader's part, for itself and for the others.
     pub(crate) async fn confirm_leadership(&self) -> Result<u64, NotConfirmed> {
-        self.channels.read_rounds.fetch_add(1, Ordering::SeqCst);
         let round = LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(self.round_timeout());
         match self.raft.get_read_linearizer(round).await {
             Ok(linearizer) => Ok(linearizer.read_log_id().index()),

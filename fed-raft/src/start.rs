@@ -17,7 +17,7 @@ use crate::node::{Leader, Life, Node, Parts};
 use crate::platform::net::Listener;
 use crate::platform::tasks;
 use crate::propose::Queue;
-use crate::raft::{Peer, Raft};
+use crate::raft::{Peer, Raft, changes};
 use crate::read::ReadIndex;
 use crate::security::{Door, Limits, Security};
 use crate::state::{State, StateMachine};
@@ -87,12 +87,17 @@ pub(crate) async fn start<M: Machine>(config: Config, machine: M) -> Result<Arc<
     let raft: Raft<M> = openraft::Raft::new(
         identity.node.0,
         Arc::new(raft_config(&config, &identity).validate().map_err(|e| core(&e))?),
-        Network::new(channels.clone()),
+        Network::new(channels.clone(), life.stop.clone()),
         log.clone(),
         StateMachine::new(state.clone()),
     )
     .await
     .map_err(|e| core(&e))?;
+
+    let (changed, changes) = tokio::sync::watch::channel(());
+    let forwarding = changes::forward(raft.server_metrics(), changed);
+    life.tasks
+        .spawn(life.stop.clone().run_until_cancelled_owned(forwarding));
 
     let (queue, waiting) = Queue::new(config.queue_requests, config.queue_bytes);
     let (read_index, asking) = ReadIndex::new(config.queue_requests);
@@ -102,6 +107,7 @@ pub(crate) async fn start<M: Machine>(config: Config, machine: M) -> Result<Arc<
         bound,
         advertise,
         raft,
+        changes,
         log,
         state,
         channels,
@@ -185,8 +191,8 @@ fn check_vote<M: Machine>(log: &LogStore, state: &State<M>, config: &Config) -> 
     }
 }
 
-/// After a crash the state may be ahead of the log. What the log lacks must then be in a snapshot: openraft takes the
-/// log for purged up to there, and a node that needs those entries has to get them from somewhere.
+/// After a crash the state may be ahead of the log. openraft then purges the log and builds a snapshot, in that order.
+/// Building it first keeps `purged <= snapshot` if the node crashes again.
 async fn fit_log_to_state<M: Machine>(log: &LogStore, state: &Arc<State<M>>) -> std::io::Result<()> {
     let Some(applied) = state.view().applied() else {
         return Ok(());
@@ -251,6 +257,8 @@ fn raft_config(config: &Config, identity: &Identity) -> RaftConfig {
         cluster_name: identity.cluster.to_string(),
         // Without the tick (see `timers`), these are the heartbeat timeout, the vote timeout and the lease.
         enable_tick: false,
+        enable_elect: false,
+        enable_pre_vote: Some(true),
         heartbeat_interval: millis(timeouts.heartbeat_reply()),
         election_timeout_min: millis(timeouts.lease()) - 1,
         election_timeout_max: millis(timeouts.lease()),
@@ -263,7 +271,7 @@ fn raft_config(config: &Config, identity: &Identity) -> RaftConfig {
         replication_lag_threshold: config.keep_entries.saturating_mul(2).max(1000),
         max_payload_entries: 1024,
         install_snapshot_timeout: 300_000,
-        backoff: "50ms 100ms 200ms ...500ms".to_owned(),
+        backoff: Some("50ms 100ms 200ms ...500ms".to_owned()),
         ..RaftConfig::default()
     }
 }
@@ -317,7 +325,7 @@ impl<M: Machine> Node<M> {
         self.hand_over_to(|member| (member.id < here, member.id)).await;
     }
 
-    /// Gives it to the first voter in this order that answers; waits until it has gone.
+    /// Transfers leadership to the first live voter in this order, and waits until this node's term as leader ends.
     pub(crate) async fn hand_over_to<O: Ord>(&self, order: impl Fn(&Member) -> O) {
         if self.leader() != Leader::Here {
             return;
@@ -328,10 +336,16 @@ impl<M: Machine> Node<M> {
             .filter(|m| m.role == Role::Voter && self.is_alive(m))
             .min_by_key(|m| order(m));
         let Some(next) = next else { return };
+        let term_led = || {
+            let metrics = self.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            metrics.state.is_leader().then_some(metrics.current_term)
+        };
+        let Some(term) = term_led() else { return };
         if self.raft.trigger().transfer_leader(next.id.0).await.is_err() {
             return;
         }
-        while self.raft.metrics().borrow_watched().state.is_leader() {
+        while term_led() == Some(term) {
             self.leader_changed(Duration::from_millis(50)).await;
         }
     }

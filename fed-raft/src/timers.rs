@@ -1,8 +1,8 @@
-//! Triggers heartbeats and elections, in place of openraft's tick.
+//! Triggers heartbeats and elections, in place of openraft's timers.
 //!
-//! openraft's timers are fixed at startup and double as RPC timeouts: it discards a heartbeat reply that takes longer
-//! than the heartbeat interval. With the timers here, its settings are only the RPC timeouts and the leader lease, and
-//! the election timeout can follow the measured round trips. Raft is safe whenever these timers fire.
+//! openraft's timers are fixed at startup and double as RPC timeouts. With the timers here, its settings are only the
+//! RPC timeouts, the leader lease and the timeout of a leadership transfer, and the election timeout can follow the
+//! measured round trips. Raft is safe whenever these timers fire.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,7 +51,6 @@ impl Timeouts {
 
 struct Timers {
     timeouts: Timeouts,
-    started: Instant,
     /// When this node last began an election.
     campaigned: Instant,
     round: Duration,
@@ -68,7 +67,13 @@ impl Timers {
             let sole_voter = metrics.membership_config.membership().voter_ids().eq([node.id().0]);
             (metrics.state, sole_voter)
         };
-        if state == ServerState::Leader {
+        // A leader ignores a triggered election. Only openraft's election timer ends a failed leadership transfer, and
+        // at a leader it fires for nothing else.
+        let engine = node.raft.runtime_config();
+        if engine.is_elect_enabled() != state.is_leader() {
+            engine.elect(state.is_leader());
+        }
+        if state.is_leader() {
             node.raft.trigger().heartbeat().await?;
             return Ok(node.config.heartbeat);
         }
@@ -82,8 +87,7 @@ impl Timers {
         }
         let silence = touched.map_or(Duration::MAX, |at| at.elapsed());
         let round = self.round + node.distances.voter_margin();
-        // A vote that was read from disk is no sign of a live leader.
-        let limit = if vote.committed && silence < self.started.elapsed() {
+        let limit = if vote.committed {
             self.timeouts.grace + self.round + node.distances.margin(vote.leader_id().node_id)
         } else {
             round
@@ -115,13 +119,12 @@ fn until_election((limit, silence): (Duration, Duration), round: Duration, event
 pub(crate) async fn run<M: Machine>(node: Arc<Node<M>>) {
     let timeouts = Timeouts::of(&node.config);
     let mut timers = Timers {
-        started: Instant::now(),
         campaigned: Instant::now(),
         resumed: None,
         round: timeouts.random_round(),
         timeouts,
     };
-    let mut changes = node.raft.server_metrics();
+    let mut changes = node.changes.clone();
     let ticking = async {
         while let Ok(wait) = timers.tick(&node).await {
             let slept = Instant::now();

@@ -33,9 +33,8 @@ pub(crate) async fn run<M: Machine>(node: Arc<Node<M>>) {
     let mut logged = Logged::default();
     let mut led = Led::default();
     let (mut entered, mut addresses_of) = (None, None);
-    // The engine's task owns the other end: it is closed when that ends, be it by a panic. This one changes with leaders and members;
-    // that of all metrics changes several times with each write, and would wake this task each time.
-    let mut changes = node.raft.server_metrics();
+    // Closed when the engine ends, even by a panic.
+    let mut changes = node.changes.clone();
     let ended = async move { while changes.changed().await.is_ok() {} };
     tokio::pin!(ended);
     loop {
@@ -181,7 +180,7 @@ impl<M: Machine> Node<M> {
             *metrics.membership_config.log_id(),
             metrics.membership_config.membership(),
         );
-        let learners = (std::mem::replace(known, version) != version).then(|| membership.learner_ids());
+        let learners = (std::mem::replace(known, version) != version).then(|| membership.non_write_voter_ids());
         for id in membership.voter_ids().chain(learners.into_iter().flatten()) {
             if let Some(peer) = membership.get_node(&id) {
                 self.channels.learn(id, &peer.address);

@@ -9,11 +9,11 @@ use crate::node::Node;
 
 /// Counts every leader that this node comes to know, until it stops.
 pub(crate) async fn count_leaders<M: Machine>(node: Arc<Node<M>>) {
-    let mut changes = node.raft.server_metrics();
+    let (mut changes, metrics) = (node.changes.clone(), node.raft.server_metrics());
     let mut known = None;
     loop {
         let leader = {
-            let now = changes.borrow_and_update();
+            let now = metrics.borrow_watched();
             now.current_leader.map(|id| (id, now.vote.leader_id().term))
         };
         if leader.is_some() && leader != known {

@@ -95,7 +95,7 @@ fn messages_of_peers_that_are_damaged_are_refused() {
     });
     let request = to_vote_request(&VoteRequest::new(vote(4, 2, false), Some(log_id(3, 1, 9))), true);
     fuzz("vote", &[request.encode_to_vec()], &[], |bytes| {
-        proto::VoteRequest::decode(bytes).is_ok_and(|message| from_vote_request(message).is_ok())
+        proto::VoteRequest::decode(bytes).is_ok_and(|message| from_vote_request(message, vote(3, 1, true)).is_ok())
     });
     let reply = to_vote_reply(&VoteResponse::new(vote(4, 2, false), Some(log_id(3, 1, 9)), true));
     fuzz("vote reply", &[reply.encode_to_vec()], &[], |bytes| {

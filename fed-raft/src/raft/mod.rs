@@ -6,6 +6,7 @@ use std::fmt;
 
 use bytes::Bytes;
 
+pub(crate) mod changes;
 #[cfg(test)]
 mod fuzz;
 pub(crate) mod stored;
@@ -26,7 +27,7 @@ pub(crate) type Raft<M> = openraft::Raft<TypeConfig, crate::state::StateMachine<
 pub(crate) type LogId = openraft::type_config::alias::LogIdOf<TypeConfig>;
 pub(crate) type Vote = openraft::type_config::alias::VoteOf<TypeConfig>;
 pub(crate) type Entry = openraft::type_config::alias::EntryOf<TypeConfig>;
-pub(crate) type Payload = openraft::EntryPayload<Batch, u64, Peer>;
+pub(crate) type Payload = openraft::EntryPayload<Batch, Membership>;
 pub(crate) type Membership = openraft::Membership<u64, Peer>;
 pub(crate) type StoredMembership = openraft::type_config::alias::StoredMembershipOf<TypeConfig>;
 pub(crate) type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<TypeConfig>;

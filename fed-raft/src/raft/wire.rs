@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fed_proto::peer as proto;
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderError, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderError, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 
@@ -134,24 +134,27 @@ pub(crate) fn from_append(request: proto::AppendRequest) -> Result<AppendEntries
     })
 }
 
-pub(crate) fn to_append_reply(result: StreamAppendResult<TypeConfig>) -> proto::AppendReply {
+pub(crate) fn to_append_reply(result: AppendResult<TypeConfig>) -> proto::AppendReply {
     use proto::append_reply::{Matched, Result as Sent};
     let result = match result {
         Ok(last) => Sent::Matched(Matched {
             last: last.map(to_log_id),
         }),
-        Err(StreamAppendError::Conflict(at)) => Sent::Conflict(to_log_id(at)),
-        Err(StreamAppendError::HigherVote(v)) => Sent::HigherVote(to_vote(&v)),
+        Err(AppendError::Conflict { log_id, hint: _ }) => Sent::Conflict(to_log_id(log_id)),
+        Err(AppendError::HigherVote(v)) => Sent::HigherVote(to_vote(&v)),
     };
     proto::AppendReply { result: Some(result) }
 }
 
-pub(crate) fn from_append_reply(reply: proto::AppendReply) -> Result<StreamAppendResult<TypeConfig>, Malformed> {
+pub(crate) fn from_append_reply(reply: proto::AppendReply) -> Result<AppendResult<TypeConfig>, Malformed> {
     use proto::append_reply::Result as Sent;
     Ok(match reply.result.ok_or(Malformed("append result"))? {
         Sent::Matched(matched) => Ok(matched.last.map(from_log_id)),
-        Sent::Conflict(at) => Err(StreamAppendError::Conflict(from_log_id(at))),
-        Sent::HigherVote(v) => Err(StreamAppendError::HigherVote(from_vote(Some(v))?)),
+        Sent::Conflict(at) => Err(AppendError::Conflict {
+            log_id: from_log_id(at),
+            hint: None,
+        }),
+        Sent::HigherVote(v) => Err(AppendError::HigherVote(from_vote(Some(v))?)),
     })
 }
 
@@ -159,15 +162,21 @@ pub(crate) fn to_vote_request(request: &VoteRequest<TypeConfig>, pre_vote: bool)
     proto::VoteRequest {
         vote: Some(to_vote(&request.vote)),
         last: request.last_log_id.map(to_log_id),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer: request.leadership_transfer_from.is_some(),
         pre_vote,
     }
 }
 
-pub(crate) fn from_vote_request(request: proto::VoteRequest) -> Result<VoteRequest<TypeConfig>, Malformed> {
-    let mut vote_request = VoteRequest::new(from_vote(request.vote)?, request.last.map(from_log_id));
-    vote_request.leadership_transfer = request.leadership_transfer;
-    Ok(vote_request)
+/// `own` is the receiver's vote. openraft overrides a lease only for a transfer that names the leased leader, but the
+/// message has only a flag. A transfer always starts the next term, so it names the leader of the term before.
+pub(crate) fn from_vote_request(request: proto::VoteRequest, own: Vote) -> Result<VoteRequest<TypeConfig>, Malformed> {
+    let vote = from_vote(request.vote)?;
+    let is_next_term = vote.leader_id().term.checked_sub(1) == Some(own.leader_id().term);
+    Ok(VoteRequest {
+        vote,
+        last_log_id: request.last.map(from_log_id),
+        leadership_transfer_from: (request.leadership_transfer && is_next_term).then_some(own),
+    })
 }
 
 pub(crate) fn to_vote_reply(reply: &VoteResponse<TypeConfig>) -> proto::VoteReply {
@@ -242,4 +251,24 @@ pub(crate) fn from_snapshot_header(header: &proto::SnapshotHeader) -> Result<Sna
         last_log_id: header.last.map(from_log_id),
         last_membership: StoredMembership::new(header.membership_at.map(from_log_id), from_membership(membership)?),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_transfer_overrides_only_the_lease_of_the_previous_term() {
+        let leader = vote(3, 1, true);
+        for (from, own, expected) in [
+            (Some(leader), leader, Some(leader)),
+            (Some(leader), vote(4, 1, true), None),
+            (None, leader, None),
+        ] {
+            let mut request = VoteRequest::new(vote(4, 2, false), None);
+            request.leadership_transfer_from = from;
+            let received = from_vote_request(to_vote_request(&request, false), own).expect("well-formed");
+            assert_eq!(received.leadership_transfer_from, expected, "{from:?} at {own}");
+        }
+    }
 }

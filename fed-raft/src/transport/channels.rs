@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::time::{Duration, SystemTime};
 
 use fed_core::ids::NodeId;
@@ -67,11 +66,9 @@ pub(crate) struct Channels {
     security: Security,
     pub(super) metrics: Arc<Metrics>,
     pub(crate) confirmed: Confirmed,
-    /// How often this node has begun to confirm its leadership.
-    pub(crate) read_rounds: AtomicU64,
     /// Ordered, so that a simulation closes connections in the same order each time.
     open: Mutex<BTreeMap<(u64, Lane), Open>>,
-    /// Where each member is now. openraft keeps the address with which it began to replicate.
+    /// The address that was last resolved for each member.
     book: Mutex<HashMap<u64, Place>>,
 }
 
@@ -82,7 +79,6 @@ impl Channels {
             security,
             metrics,
             confirmed: Confirmed::default(),
-            read_rounds: AtomicU64::new(0),
             open: Mutex::default(),
             book: Mutex::new(HashMap::new()),
         }
@@ -100,11 +96,6 @@ impl Channels {
         let address = address.to_owned();
         let looked_up = Instant::now();
         book.insert(node, Place { address, looked_up });
-    }
-
-    /// Where a member is, if that was learnt since the start.
-    pub(super) fn address(&self, node: u64) -> Option<String> {
-        self.book.lock().get(&node).map(|place| place.address.clone())
     }
 
     /// A client for `node` at `address`. Connecting happens with the first call, again after a failure, and when this node has a certificate of another

@@ -3,16 +3,17 @@
 use std::future::Future;
 use std::sync::Arc;
 
-use futures::future::BoxFuture;
-use futures::stream::{BoxStream, Stream};
+use futures::future::{BoxFuture, TryFutureExt};
+use futures::stream::{self, BoxStream, Stream, StreamExt};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{
     Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption, RaftNetworkFactory,
 };
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
+    VoteResponse,
 };
+use tokio_util::sync::CancellationToken;
 
 use super::append::{self, unreachable};
 use super::channels::{Channels, Client, Lane};
@@ -25,16 +26,18 @@ use crate::state::SnapshotDir;
 #[derive(Clone)]
 pub(crate) struct Network {
     channels: Arc<Channels>,
+    stop: CancellationToken,
 }
 
 impl Network {
-    pub(crate) fn new(channels: Arc<Channels>) -> Self {
-        Self { channels }
+    pub(crate) fn new(channels: Arc<Channels>, stop: CancellationToken) -> Self {
+        Self { channels, stop }
     }
 
     fn peer(&self, target: u64, node: &Peer, lane: Lane) -> PeerNetwork {
         PeerNetwork {
             channels: self.channels.clone(),
+            stop: self.stop.clone(),
             target,
             address: node.address.clone(),
             lane,
@@ -61,8 +64,8 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 /// One node, over one lane. Votes and transfers go over the control lane whatever it is for.
 pub(crate) struct PeerNetwork {
     channels: Arc<Channels>,
+    stop: CancellationToken,
     target: u64,
-    /// As it was when openraft asked for the connection.
     address: String,
     lane: Lane,
 }
@@ -71,25 +74,24 @@ type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
 
 impl PeerNetwork {
     fn client(&self, lane: Lane) -> RpcResult<Client> {
-        let learnt = self.channels.address(self.target);
         self.channels
-            .client(self.target, learnt.as_deref().unwrap_or(&self.address), lane)
+            .client(self.target, &self.address, lane)
             .map_err(|status| unreachable(&status))
     }
 
-    async fn within<T>(
+    /// openraft does not cancel a request that exceeds its timeout.
+    async fn within<T>(&self, option: &RPCOption, call: impl Future<Output = RpcResult<T>>) -> RpcResult<T> {
+        let late = |_| Unreachable::from_string(format!("node {} did not answer in time", self.target));
+        tokio::time::timeout(option.hard_ttl(), call).await.map_err(late)?
+    }
+
+    async fn unary<T>(
         &self,
         option: &RPCOption,
         call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     ) -> RpcResult<T> {
-        match tokio::time::timeout(option.hard_ttl(), call).await {
-            Ok(Ok(response)) => Ok(response.into_inner()),
-            Ok(Err(status)) => Err(unreachable(&status)),
-            Err(_) => {
-                let why = format!("node {} did not answer in time", self.target);
-                Err(Unreachable::from_string(why).into())
-            }
-        }
+        let reply = self.within(option, call.map_err(|status| unreachable(&status)));
+        Ok(reply.await?.into_inner())
     }
 
     async fn ask_vote(
@@ -101,7 +103,7 @@ impl PeerNetwork {
         let mut client = self.client(Lane::Control)?;
         let message = wire::to_vote_request(&request, pre_vote);
         let request = self.channels.request(self.target, message);
-        let reply = self.within(option, client.vote(request)).await?;
+        let reply = self.unary(option, client.vote(request)).await?;
         wire::from_vote_reply(reply).map_err(|e| Unreachable::new(&e).into())
     }
 }
@@ -117,15 +119,23 @@ impl NetStreamAppend<TypeConfig> for PeerNetwork {
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
-        _option: RPCOption,
-    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<StreamAppendResult<TypeConfig>>>>>
+        option: RPCOption,
+    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<AppendResult<TypeConfig>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
         Box::pin(async move {
             let client = self.client(self.lane)?;
-            let answers: BoxStream<'s, _> = append::stream(self.channels.clone(), client, self.target, input).await?;
-            Ok(answers)
+            let opening = append::stream(self.channels.clone(), client, self.target, input);
+            if self.lane == Lane::Control {
+                // A heartbeat. The next one is not sent until this one has ended.
+                let answer = async { opening.await?.next().await.transpose() };
+                return Ok(stream::iter(self.within(&option, answer).await?.map(Ok)).boxed());
+            }
+            // openraft reads a closed stream to its end. A silent peer must not keep the log open after a shutdown.
+            let opened = self.stop.run_until_cancelled(opening).await;
+            let answers = opened.ok_or_else(|| Unreachable::from_string("this node is stopping"))??;
+            Ok(answers.take_until(self.stop.cancelled()).boxed())
         })
     }
 }
@@ -175,21 +185,22 @@ impl NetTransferLeader<TypeConfig> for PeerNetwork {
     ) -> RpcResult<TransferLeaderResponse<TypeConfig>> {
         let mut client = self.client(Lane::Control)?;
         let message = self.channels.request(self.target, wire::to_transfer(&request));
-        let reply = self.within(&option, client.transfer_leader(message)).await?;
+        let reply = self.unary(&option, client.transfer_leader(message)).await?;
         wire::from_transfer_reply(reply, &request).map_err(|e| Unreachable::new(&e).into())
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, not(feature = "simulation")))]
 mod tests {
+    use std::net::TcpListener;
+    use std::time::Duration;
+
     use super::*;
     use crate::identity::{ClusterId, Identity};
     use crate::metrics::Metrics;
     use crate::security::Security;
 
-    /// Entries that fill a connection must not hold up heartbeats, nor a snapshot entries.
-    #[tokio::test]
-    async fn entries_heartbeats_and_snapshots_each_have_a_connection_of_their_own() {
+    fn network() -> Network {
         let identity = Identity {
             cluster: ClusterId(7),
             node: fed_core::ids::NodeId(1),
@@ -198,11 +209,47 @@ mod tests {
             seeds: Vec::new(),
         };
         let channels = Channels::new(identity, Security::Plaintext, Arc::new(Metrics::new()));
-        let mut network = Network::new(Arc::new(channels));
-        let peer = Peer {
-            address: "127.0.0.1:1".to_owned(),
-            incarnation: 6,
-        };
+        Network::new(Arc::new(channels), CancellationToken::new())
+    }
+
+    /// Accepts connections and never answers.
+    fn silent_peer() -> (TcpListener, Peer) {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let address = listener.local_addr().expect("bound").to_string();
+        (
+            listener,
+            Peer {
+                address,
+                incarnation: 6,
+            },
+        )
+    }
+
+    async fn append_error(mut client: PeerNetwork) -> String {
+        let option = RPCOption::new(Duration::from_millis(50));
+        let failed = client.stream_append(stream::pending(), option).await.err();
+        failed.expect("no reply").to_string()
+    }
+
+    #[tokio::test]
+    async fn a_heartbeat_to_a_silent_peer_ends_at_its_own_timeout() {
+        let (_listener, peer) = silent_peer();
+        let error = append_error(network().new_heartbeat_client(2, &peer).await).await;
+        assert!(error.contains("did not answer in time"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn replication_to_a_silent_peer_ends_when_the_node_stops() {
+        let ((_listener, peer), mut network) = (silent_peer(), network());
+        let client = network.new_client(2, &peer).await;
+        let (error, ()) = tokio::join!(append_error(client), async { network.stop.cancel() });
+        assert!(error.contains("is stopping"), "{error}");
+    }
+
+    /// Entries that fill a connection must not hold up heartbeats, nor a snapshot entries.
+    #[tokio::test]
+    async fn entries_heartbeats_and_snapshots_each_have_a_connection_of_their_own() {
+        let ((_listener, peer), mut network) = (silent_peer(), network());
         let append = network.new_client(2, &peer).await;
         let heartbeat = network.new_heartbeat_client(2, &peer).await;
         let snapshot = network.new_snapshot_client(2, &peer).await;

@@ -57,8 +57,6 @@ pub(super) async fn receive<M: Machine>(
     let snapshot = openraft::Snapshot { meta, snapshot };
     let installed = node.raft.install_full_snapshot(vote, snapshot).await;
     let response = installed.map_err(core_stopped)?;
-    // openraft skips a snapshot that the log already covers, and replies before those entries are synced.
-    node.log.flush().await?;
     node.heard_from_leader();
     let vote = wire::to_vote(&response.vote);
     answer(Reply::Installed(vote)).await.map_err(gone)

@@ -131,7 +131,8 @@ impl<M: Machine> Peer for Service<M> {
         let (node, badge) = self.admit(&request)?;
         let message = request.into_inner();
         let pre_vote = message.pre_vote;
-        let message = wire::from_vote_request(message)?;
+        let own = node.raft.with_raft_state(|raft| *raft.vote_ref()).await;
+        let message = wire::from_vote_request(message, own.map_err(core_stopped)?)?;
         check_vote(&badge, &message.vote)?;
         let reply = if pre_vote {
             node.raft.pre_vote(message).await

@@ -209,6 +209,30 @@ async fn leadership_goes_where_it_is_sent() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_resumes_after_a_transfer_to_a_dead_node() {
+    // The leader takes the target for alive for `election_max` after its death.
+    let mut lab = Lab::tuned(3, |config| config.election_max = Duration::from_secs(2)).await;
+    let [target, other] = lab.followers().await[..] else {
+        panic!("three voters have two followers")
+    };
+    // The other follower must not start the election.
+    lab.stop(other).await;
+    lab.hosts[other].config.election_min = 10 * PATIENCE;
+    lab.hosts[other].config.election_max = 20 * PATIENCE;
+    lab.start(other).await;
+    lab.put(other, "a", "1").await;
+    let (leader, id) = (lab.leader().await, lab.id(target));
+    let node = lab.node(leader).clone();
+    let term = node.status().term;
+
+    lab.kill(target);
+    node.transfer_leadership(id).await.expect_err("the target is dead");
+    until("the leader starts a new term", async || node.status().term > term).await;
+    lab.put(leader, "a", "2").await;
+    assert_eq!(lab.leader().await, leader);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_removal_that_would_lose_the_majority_is_refused() {
     let mut lab = Lab::of(3).await;
     lab.put(0, "a", "1").await;
