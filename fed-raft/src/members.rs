@@ -394,10 +394,11 @@ impl<M: Machine> Node<M> {
     ) -> Result<Changed, Changed> {
         self.check_members(asked.if_members_at)?;
         self.write_down(one_at_a_time, what, asked).await?;
-        let changing = async {
+        // Boxed, or the futures of callers would exceed the compiler's default recursion limit.
+        let changing = Box::pin(async {
             self.enter_joint_config(&change).await?;
             self.raft.change_membership(change, keep).await
-        };
+        });
         let result = match tokio::time::timeout(ATTEMPT, changing).await {
             Ok(result) => result,
             Err(_) => return Ok(Changed::Unknown("no majority confirmed it".to_owned())),

@@ -4,19 +4,25 @@ pub(crate) mod office;
 
 use anyhow::{Context, Result};
 use fed_tests::eventually;
-use fed_tests::lab::Lab;
+use fed_tests::lab::{Lab, Version};
 use fed_tests::phone::Transport;
 use serde_json::json;
 
 use crate::runner::{Case, full};
 use crate::support::browser::browse;
 use crate::support::{DEADLINE, Roles, User, isolate};
-use crate::topologies::OFFICE;
+use crate::topologies::{OFFICE, Topology};
+
+/// For the pages that advise an office which has no outside lines yet.
+static WITHOUT_PROVIDERS: Topology = Topology {
+    name: "without providers",
+    start: || Lab::start_federated(&[Version::V22, Version::V16]),
+};
 
 pub(crate) fn cases() -> Vec<Case> {
     vec![
         full(&OFFICE).once(an_administrator_uses_every_page).consuming(),
-        full(&OFFICE).once(lists_and_files_work).consuming(),
+        full(&WITHOUT_PROVIDERS).once(lists_and_files_work).consuming(),
         full(&OFFICE).once(a_partition_is_shown_on_both_sides),
     ]
 }
