@@ -14,9 +14,10 @@ use crate::topologies::OFFICE;
 pub(crate) fn cases() -> Vec<Case> {
     vec![
         full(&OFFICE).once(an_outside_party_is_called_back_only_if_enabled),
+        // fed-node does not notice that a trunk's endpoint was deleted in Asterisk.
         gate(&OFFICE)
             .once(emergency_calls_use_the_own_site_without_a_quorum_and_without_fed_node)
-            .owning("emergency internal"),
+            .consuming(),
         full(&OFFICE)
             .once(a_registration_moves_when_its_owner_is_drained_or_killed)
             .owning("shared"),
