@@ -1,4 +1,4 @@
-//! A replicated counter on three nodes in one process: `cargo run -p fed-raft --example counter`.
+//! A replicated counter on three nodes in one process: `cargo run --example counter`.
 //!
 //! Each node counts; one is stopped; the others go on; it comes back and has everything.
 

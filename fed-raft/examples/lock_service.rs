@@ -1,4 +1,4 @@
-//! A lock service with fencing tokens on three nodes in one process: `cargo run -p fed-raft --example lock_service`.
+//! A lock service with fencing tokens on three nodes in one process: `cargo run --example lock_service`.
 //!
 //! A worker that holds a lock may be paused, and go on when somebody else holds it by then. No lock service can prevent
 //! that; a *fencing token* makes it harmless: each grant carries a higher number than the one before (here the revision

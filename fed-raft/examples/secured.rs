@@ -1,4 +1,4 @@
-//! Two nodes that prove who they are to each other: `cargo run -p fed-raft --example secured`.
+//! Two nodes that prove who they are to each other: `cargo run --example secured`.
 //!
 //! The first node has an authority of its own. Whoever knows the word gets a certificate by it, and is let in; without a certificate nobody is
 //! spoken to. In a program of yours the word is a token that is used once, and the keys are files that only their owner may read.

@@ -1,4 +1,4 @@
-//! The federation's map of users without any Asterisk: `cargo run -p fed-raft --example user_location`.
+//! The federation's map of users without any Asterisk: `cargo run --example user_location`.
 //!
 //! Two chat servers, each with a node of the cluster inside, share where their users are. [`ChatServer`] is the whole
 //! integration: it binds a user who connects, follows the watch to disconnect one who moved, and asks the map where a

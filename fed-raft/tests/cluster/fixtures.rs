@@ -1,7 +1,7 @@
 //! Data folders as earlier versions wrote them. Every later version must open them, or say what is needed to.
 //!
 //! `tests/fixtures/format-1` was made by
-//! `cargo test -p fed-raft --test cluster make_the_fixture -- --ignored`
+//! `cargo test --workspace --test cluster make_the_fixture -- --ignored`
 //! and is never made again: a changed format gets a folder of its own, and a migration.
 
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use crate::lab::{Lab, PATIENCE, until};
 use crate::machine::{self, Command, Reply, Values};
 
 fn fixture(format: u32) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/fixtures/format-{format}"))
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("fixtures/format-{format}"))
 }
 
 /// A request whose reply the state remembers.

@@ -73,7 +73,7 @@ fn first_field(item: &str) -> String {
 #[test]
 fn no_type_of_the_engine_is_in_a_public_signature() {
     let mut sources = Vec::new();
-    files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), &mut sources);
+    files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../src"), &mut sources);
     let mut public = 0;
     for (path, text) in &sources {
         let foreign = foreign(text);
