@@ -129,8 +129,15 @@ impl NetStreamAppend<TypeConfig> for PeerNetwork {
             let opening = append::stream(self.channels.clone(), client, self.target, input);
             if self.lane == Lane::Control {
                 // A heartbeat. The next one is not sent until this one has ended.
-                let answer = async { opening.await?.next().await.transpose() };
-                return Ok(stream::iter(self.within(&option, answer).await?.map(Ok)).boxed());
+                let answer = async {
+                    let mut answers = opening.await?;
+                    Ok((answers.next().await.transpose()?, answers))
+                };
+                // Dropping the rest before the trailers have arrived would reset the stream.
+                let (first, rest) = self.within(&option, answer).await?;
+                return Ok(stream::iter(first.map(Ok))
+                    .chain(rest.take_until(self.stop.cancelled()))
+                    .boxed());
             }
             // openraft reads a closed stream to its end. A silent peer must not keep the log open after a shutdown.
             let opened = self.stop.run_until_cancelled(opening).await;
