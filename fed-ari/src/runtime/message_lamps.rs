@@ -325,12 +325,15 @@ impl Worker<'_> {
         Ok(())
     }
 
-    /// Turns off the lamp of a device that no longer has one. Returns `false` if its phone is not registered here.
+    /// Turns off the lamp of a device that no longer has one. Returns `false` if that must be tried again.
     async fn try_clear(&self, ari: &AriClient, ami: &Ami, device: &DeviceId) -> Result<bool, Fault> {
         let Some(user) = self.services.port.local().view().user_at_id(device)? else {
             return Ok(true);
         };
-        if self.lamps.get(&user).is_some_and(|lamp| lamp.devices.contains(device)) {
+        if self
+            .lamp_in_map(&user)?
+            .is_some_and(|lamp| lamp.devices.contains(device))
+        {
             return Ok(true);
         }
         // Asking would make a realtime Asterisk load the device.
@@ -350,11 +353,11 @@ impl Worker<'_> {
         match ami.send(notify).await {
             // The other lamps must work without that module.
             Err(error @ AmiError::Refused { .. }) => {
-                tracing::warn!(%device, %error, "failed to clear a message lamp; it needs res_pjsip_notify.so");
+                tracing::warn!(%device, %error, "failed to clear a message lamp; is res_pjsip_notify.so loaded?");
+                Ok(false)
             }
-            sent => drop(sent?),
+            sent => Ok(sent.map(|_| true)?),
         }
-        Ok(true)
     }
 
     fn republish(&mut self, user: UserId) {
