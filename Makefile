@@ -9,7 +9,7 @@ RELEASED := 8f4c0ed9010bfa2b6f71fff2e5d98c43ba0a4b5b 8137379f55a51a669bf9f276d0d
 # features of dev-dependencies only if a test or an example is selected.
 BUILD := cargo build --workspace --locked --example add_user
 NEXTEST := "$$(scripts/tool cargo-nextest)" nextest run --workspace --locked
-LAB := cargo test --workspace --locked --test lab -- $(if $(LABS),--test-threads $(LABS))
+LAB := FED_LAB_MUST_MATCH=1 cargo test --workspace --locked --test lab -- $(if $(LABS),--test-threads $(LABS))
 BENCHMARK := cargo build --release --workspace --features fed-tests/bench --locked --bin fed-node --bin
 
 .PHONY: help prerequisites lint-prerequisites lab-prerequisites build test test-fast test-lab lint doc traces demo bench bench-calls bench-provisioning bench-routes bench-services bench-check bench-import bench-nodes chaos chaos-ci chaos-prerequisites sim exam fuzz package package-prerequisites test-package test-containers upgrade-test semver deny book clean

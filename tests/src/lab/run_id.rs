@@ -3,12 +3,15 @@
 use std::fs;
 use std::path::PathBuf;
 use std::sync::Once;
+use std::time::{Duration, SystemTime};
 
 use anyhow::Result;
 use fed_chaos::network::{self, Runs};
 use parking_lot::{RwLock, RwLockReadGuard};
 use tokio::signal::unix::{SignalKind, signal};
 
+/// How long the logs of a failed run are kept.
+const KEEP: Duration = Duration::from_secs(3 * 24 * 3600);
 const LABS: Runs = Runs::new("fedlab-");
 
 /// Write-locked from a signal until the exit.
@@ -36,7 +39,7 @@ impl RunId {
     }
 }
 
-/// Removes the namespaces, processes and folders of labs whose process has exited. Kept logs stay.
+/// Removes the namespaces, processes and folders of labs whose process has exited. Kept logs stay for [`KEEP`].
 pub(super) fn sweep() -> Result<()> {
     remove(|name| LABS.is_abandoned(name))
 }
@@ -77,7 +80,9 @@ fn install_handler() -> std::io::Result<()> {
 fn remove(is_selected: impl Fn(&str) -> bool) -> Result<()> {
     network::remove_namespaces(&is_selected)?;
     for entry in fs::read_dir(std::env::temp_dir())?.flatten() {
-        if is_selected(&entry.file_name().to_string_lossy()) && !entry.path().join(super::KEPT).exists() {
+        let kept = || fs::metadata(entry.path().join(super::KEPT)).and_then(|marker| marker.modified());
+        let is_recent = |at: SystemTime| at.elapsed().unwrap_or_default() < KEEP;
+        if is_selected(&entry.file_name().to_string_lossy()) && !kept().is_ok_and(is_recent) {
             let _ = fs::remove_dir_all(entry.path());
         }
     }

@@ -44,8 +44,8 @@ impl Lab {
         &self.scratch
     }
 
-    /// Declares that the current case may change the records, settings and files whose names contain one of these
-    /// space-separated words. The runner undoes those changes, and fails the case for any other.
+    /// Declares that the current case may change the records, settings and files whose names begin with one of
+    /// these words, or contain one of these numbers. The runner undoes that, and fails the case for any other change.
     pub fn own(&self, names: &str) {
         let names = names.split_whitespace().map(str::to_owned);
         self.scope.lock().owned.extend(names);

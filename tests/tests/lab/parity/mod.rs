@@ -57,7 +57,7 @@ pub(crate) fn cases() -> Vec<Case> {
         in_each(full(&PARITY), signalling::a_pre_dial_handler_chooses_the_offer),
         in_each(full(&PARITY), signalling::an_own_dial_sends_at_most_one_181),
         in_each(full(&PARITY), numbers::a_mistyped_blind_transfer_keeps_the_call),
-        in_each(full(&PARITY), numbers::other_numbers_reach_later_includes),
+        in_each(gate(&PARITY), numbers::emergency_and_other_numbers_reach_later_includes),
         in_each(full(&PARITY), numbers::a_menu_collects_an_extension_and_runs_its_own_h),
         full(&PARITY)
             .once(own_dial::names_in_etc_hosts)

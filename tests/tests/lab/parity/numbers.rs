@@ -23,7 +23,7 @@ pub(crate) fn a_mistyped_blind_transfer_keeps_the_call(office: &Office<'_>) -> R
     cat.hears().and_then(|_| ann.hears()).map(drop)
 }
 
-pub(crate) fn other_numbers_reach_later_includes(office: &Office<'_>) -> Result<()> {
+pub(crate) fn emergency_and_other_numbers_reach_later_includes(office: &Office<'_>) -> Result<()> {
     let ann = office.baresip("ann", office.near, "")?;
     ann.dial("911")?;
     ann.hears().map(drop)
@@ -62,7 +62,7 @@ pub(crate) fn without_fed_node(lab: &mut Lab) -> Result<()> {
             far: host,
         };
         a_mistyped_blind_transfer_keeps_the_call(&office)?;
-        other_numbers_reach_later_includes(&office)?;
+        emergency_and_other_numbers_reach_later_includes(&office)?;
     }
     Ok(())
 }

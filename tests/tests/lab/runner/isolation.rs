@@ -60,8 +60,12 @@ fn member(lab: &Lab) -> Option<&FedNode> {
     lab.hosts.iter().rfind(|host| !host.setup.edge)?.node().ok()
 }
 
+/// `name` is the id of a record, or the path of a file.
 fn is_owned(name: &str, owned: &[String]) -> bool {
-    owned.iter().any(|own| name.contains(own))
+    owned.iter().any(|own| match own.parse::<u64>() {
+        Ok(_) => name.contains(own),
+        Err(_) => name.split('/').any(|part| part.starts_with(own)),
+    })
 }
 
 /// Fails if an Asterisk that is running has a channel.
@@ -79,7 +83,7 @@ fn reset_records(lab: &Lab, baseline: &str) -> Result<()> {
     let applied: serde_json::Value = serde_json::from_str(&applied)?;
     let (owned, changes) = (lab.owned(), applied["changes"].as_array().context("no changes")?);
     let objects = changes.iter().filter_map(|change| change["object"].as_str());
-    let leaked = Vec::from_iter(objects.filter(|object| !is_owned(object, &owned)));
+    let leaked = Vec::from_iter(objects.filter(|object| !object.split(' ').skip(1).any(|id| is_owned(id, &owned))));
     ensure!(leaked.is_empty(), "left behind: {}", leaked.join(", "));
 
     let now = node.run(&["config", "export"])?;

@@ -78,11 +78,11 @@ pub(crate) fn main(cases: Vec<Case>, mut trials: Vec<Trial>) -> ExitCode {
     for (time, name) in times.iter().rev().take(shown) {
         println!("time: {:5.1} s {name}", time.as_secs_f64());
     }
-    if let Some(filter) = arguments
-        .filter
-        .filter(|_| !arguments.list && conclusion.num_passed + conclusion.num_failed + conclusion.num_ignored == 0)
-    {
-        eprintln!("no lab case has {filter:?} in its name; --list shows all");
+    // `cargo test NAME` passes the name to every test program, so only `make test-lab` insists on a match.
+    let count = conclusion.num_passed + conclusion.num_failed + conclusion.num_ignored;
+    if count == 0 && !arguments.list && std::env::var_os("FED_LAB_MUST_MATCH").is_some() {
+        eprintln!("no case of this tier has that name; `make test-lab CASE=--list` shows all");
+        return ExitCode::FAILURE;
     }
     conclusion.exit_code()
 }

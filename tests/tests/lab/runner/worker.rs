@@ -10,10 +10,13 @@ use fed_tests::lab::{FedNode, Lab};
 
 use super::Case;
 use super::isolation::{Baseline, no_calls};
+use crate::topologies::Topology;
 
 #[derive(Default)]
 pub(super) struct Worker {
     idle: Option<Site>,
+    /// The last topology that did not start, and why. Its other cases fail at once.
+    broken: Option<(&'static str, String)>,
 }
 
 struct Site {
@@ -30,7 +33,9 @@ impl Worker {
         let fits = |site: &Site| site.history[0].topology.name == case.topology.name;
         let mut site = match self.idle.take().filter(fits) {
             Some(site) => site,
-            None => caught(|| start(case)).map_err(|why| format!("the lab did not start: {why:#}\n{repeat}"))?,
+            None => self
+                .start(case.topology)
+                .map_err(|why| format!("the lab did not start: {why}\n{repeat}"))?,
         };
         if let Err(why) = caught(|| site.run(case)) {
             site.lab.keep_logs();
@@ -51,15 +56,21 @@ impl Worker {
         self.idle = (!case.consumes_lab && site.lab.has_numbers_left()).then_some(site);
         Ok(())
     }
-}
 
-fn start(case: &Case) -> Result<Site> {
-    let lab = (case.topology.start)()?;
-    Ok(Site {
-        baseline: Baseline::of(&lab)?,
-        lab,
-        history: Vec::new(),
-    })
+    fn start(&mut self, topology: &Topology) -> Result<Site, String> {
+        if let Some((_, why)) = self.broken.as_ref().filter(|(name, _)| *name == topology.name) {
+            return Err(why.clone());
+        }
+        let started = caught(|| {
+            let lab = (topology.start)()?;
+            Ok(Site {
+                baseline: Baseline::of(&lab)?,
+                lab,
+                history: Vec::new(),
+            })
+        });
+        started.map_err(|why| self.broken.insert((topology.name, format!("{why:#}"))).1.clone())
+    }
 }
 
 impl Site {

@@ -5,7 +5,7 @@ use fed_tests::eventually;
 use fed_tests::lab::Lab;
 use fed_tests::phone::Behaviour;
 
-use crate::runner::{Case, full};
+use crate::runner::{Case, full, gate};
 use crate::support::carrier::{Scripted, contains, did, has_global, password, refused, route, talk};
 use crate::support::{DEADLINE, Roles, append_config};
 use crate::topologies::OFFICE;
@@ -17,7 +17,7 @@ pub(crate) fn cases() -> Vec<Case> {
         full(&OFFICE).both(a_trunk_without_progress_is_given_up_for_the_spare_one),
         full(&OFFICE).both(a_provider_without_telephone_events_gets_tones),
         full(&OFFICE).both(a_did_may_have_parameters_or_be_the_second_account_at_an_address),
-        full(&OFFICE).once(a_source_may_not_cover_a_node),
+        gate(&OFFICE).once(a_source_may_not_cover_a_node),
     ]
 }
 
