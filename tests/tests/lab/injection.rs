@@ -14,7 +14,7 @@ use crate::topologies::OFFICE;
 
 pub(crate) fn cases() -> Vec<Case> {
     vec![
-        gate(&OFFICE).both(no_field_steers_a_server),
+        gate(&OFFICE).both(no_field_steers_any_server),
         gate(&OFFICE)
             .once(no_field_steers_a_server_with_the_dialplan_of_8137379)
             .consuming(),
@@ -163,7 +163,7 @@ fn is_free(victim: &User, caller: &User) -> Result<()> {
     Ok(())
 }
 
-fn no_field_steers_a_server(t: &Roles<'_>) -> Result<()> {
+fn no_field_steers_any_server(t: &Roles<'_>) -> Result<()> {
     // The context of a class accepts any dialled text.
     let class = "--service-class national";
     let (ann, bob) = (t.user("ann", t.near, class)?, t.user("bob", t.near, class)?);
@@ -218,7 +218,7 @@ fn no_field_steers_a_server_with_the_dialplan_of_8137379(lab: &mut Lab) -> Resul
         fs::write(&file, [before, &old.replace(&theirs, &ours), after].concat())?;
         host.asterisk.cli("dialplan reload")?;
     }
-    let outcome = in_both_roles(lab, no_field_steers_a_server);
+    let outcome = in_both_roles(lab, no_field_steers_any_server);
     let report = doctor(&lab.hosts[0])?;
     for host in &lab.hosts[..2] {
         host.node()?.run(&["asterisk-config", "--write"])?;
