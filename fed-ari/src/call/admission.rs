@@ -16,15 +16,17 @@ use crate::runtime::Services;
 
 pub(super) fn admits(services: &Services, view: &MapView<'_>, ask: &Ask, decision: &Dialling) -> bool {
     let is_overloaded = |node| services.overload.is_overloaded(node);
-    let Some(node) = bottleneck(decision, services.port.here(), is_overloaded) else {
+    let nodes = bottlenecks(decision, services.port.here(), is_overloaded);
+    if nodes.is_empty() {
         return true;
-    };
+    }
     // The dialplan diverts only those emergency numbers that have a route of their own.
     let is_emergency = emergency_numbers(view).map_or(true, |numbers| numbers.find(&ask.dialled).is_some());
     let calls = ask.device.iter().flat_map(|device| services.calls_of_device(device));
     let is_consultation = calls.into_iter().any(|call| call.state == CallState::Held);
     let is_call_back = matches!(Destination::parse(&ask.dialled), Destination::Phone(_));
-    is_emergency || is_call_back || is_consultation || takes_a_call(decision) || services.admits(node)
+    let is_exempt = is_emergency || is_call_back || is_consultation || takes_a_call(decision);
+    is_exempt || nodes.into_iter().all(|node| services.admits(node))
 }
 
 /// Whether it connects a call that exists already.
@@ -34,13 +36,12 @@ fn takes_a_call(decision: &Dialling) -> bool {
     first.is_some_and(|stage| matches!(&stage.does, Does::Enter(call) if SERVICES.contains(&call.service)))
 }
 
-/// An overloaded server that the call cannot avoid: this one, or that of every device that would ring first.
-fn bottleneck(decision: &Dialling, here: NodeId, is_overloaded: impl Fn(NodeId) -> bool) -> Option<NodeId> {
+/// The overloaded servers that the call cannot avoid: this one, and that of every device that would ring first.
+fn bottlenecks(decision: &Dialling, here: NodeId, is_overloaded: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
     // A refusal keeps its cause: an unknown number may be one of the administrator's dialplan.
-    let legs = decision.stages().first()?.legs();
-    if is_overloaded(here) {
-        return Some(here);
-    }
+    let Some(legs) = decision.stages().first().map(|stage| stage.legs()) else {
+        return Vec::new();
+    };
     // With a stale map, a remote device has a local leg too.
     let server_of = |leg: &Leg| {
         let same = legs.iter().filter(|other| other.whom() == leg.whom());
@@ -50,7 +51,8 @@ fn bottleneck(decision: &Dialling, here: NodeId, is_overloaded: impl Fn(NodeId) 
             .copied()
             .filter(|_| nodes.iter().all(|node| is_overloaded(*node)))
     };
-    legs.iter().map(server_of).min()?
+    let callee = legs.iter().map(server_of).min().flatten().filter(|node| *node != here);
+    is_overloaded(here).then_some(here).into_iter().chain(callee).collect()
 }
 
 #[cfg(test)]
@@ -114,6 +116,22 @@ mod tests {
             let refused = is_refused(node, Request::Route, call(number)).await;
             assert_eq!(refused, expected, "node {node}, {number}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_call_between_two_overloaded_servers_counts_against_both() {
+        let office = Office::new();
+        for _ in 0..100 {
+            for node in [1, 2] {
+                office.services.overload.report(NodeId(node));
+            }
+            let mut script = call("1002");
+            answer(&office.router, Request::Route, &mut script, || ())
+                .await
+                .expect("answers");
+        }
+        let left = (0..100).filter(|_| office.services.admits(NodeId(2))).count();
+        assert!(left < 20, "the callee's server still takes a whole burst");
     }
 
     #[tokio::test]
