@@ -80,7 +80,11 @@ async fn an_older_copy_of_a_folder_stops_nobody_else_and_its_node_is_told() {
     for n in 0..5 {
         lab.put(leader, "a", &n.to_string()).await;
     }
-    lab.agree().await;
+    // A follower applies committed entries before it acknowledges them, and only acknowledged ones count as lost.
+    until("the leader has the acknowledgements", async || {
+        lab.node(leader).lags(PATIENCE).await.get(&lab.id(old)) == Some(&0)
+    })
+    .await;
     lab.stop(old).await;
     freed(&lab, old).await;
     std::fs::remove_dir_all(&data).expect("removed");
