@@ -114,18 +114,22 @@ pub(super) fn steps(changes: &[Change]) -> Vec<Step<'_>> {
                 .owner()
                 .is_some_and(|owner| deleted.contains(&(owner.name(), change.id.as_str())))
     };
-    let mut changes = Vec::from_iter(changes.iter().filter(|change| !goes_with_owner(change)));
+    let (implied, mut changes): (Vec<_>, Vec<_>) = changes.iter().partition(|change| goes_with_owner(change));
     changes.sort_by_key(|change| rank(change));
     let index: HashMap<Key, usize> = changes
         .iter()
         .zip(0..)
         .map(|(change, at)| ((change.shape.name, change.id.clone()), at))
         .collect();
-    let before = Vec::from_iter(
-        changes
-            .iter()
-            .map(|change| Links::of(change, change.before.as_ref().map(|stored| &stored.body))),
-    );
+    let links_before = |change: &Change| Links::of(change, change.before.as_ref().map(|stored| &stored.body));
+    let mut before = Vec::from_iter(changes.iter().map(|change| links_before(change)));
+    // What a record references stays in use until its owner is deleted.
+    for change in implied {
+        let owner = change.shape.owner().map(|owner| (owner.name(), change.id.clone()));
+        if let Some(at) = owner.and_then(|owner| index.get(&owner)) {
+            before[*at].references.extend(links_before(change).references);
+        }
+    }
     let after = Vec::from_iter(changes.iter().map(|change| Links::of(change, change.after.as_ref())));
 
     let mut edges = vec![Edges::default(); changes.len()];

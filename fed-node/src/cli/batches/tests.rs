@@ -44,14 +44,16 @@ fn what_is_referenced_is_put_first_and_deleted_last() {
 }
 
 #[test]
-fn a_profile_is_deleted_before_its_music() {
+fn a_profile_is_deleted_after_its_devices_and_before_its_music() {
     let deletions = [
         ("music", "jazz", json!({"sound": ["tune"]})),
         ("sound", "tune", json!({})),
         ("profile", "desk", json!({"options": {"moh_suggest": "jazz"}})),
+        (DEVICE, "phone", json!({"user": "ann"})),
+        ("device-options", "phone", json!({"profile": "desk"})),
     ]
     .map(|(kind, id, body)| change(kind, id, body, Value::Null));
-    assert_eq!(ids(&deletions), [["desk", "jazz", "tune"]]);
+    assert_eq!(ids(&deletions), [["phone", "desk", "jazz", "tune"]]);
 }
 
 #[test]
