@@ -98,7 +98,7 @@ pub struct Lab {
     pub network: Network,
     phones: Namespace,
     phones_ip: IpAddr,
-    folder: PathBuf,
+    root: PathBuf,
     scratch: PathBuf,
     scope: Mutex<scope::Scope>,
     keep: bool,
@@ -151,7 +151,7 @@ impl Lab {
             phones,
             phones_ip,
             scratch: folder.clone(),
-            folder,
+            root: folder,
             scope: Mutex::default(),
             keep: true,
         };
@@ -183,7 +183,7 @@ impl Lab {
         ])?;
         let v6 = customer::ipv6(number);
         namespace.ip(&["addr", "add", &format!("{v6}/64"), "dev", "eth0", "nodad"])?;
-        let folder = self.folder.join(&name);
+        let folder = self.root.join(&name);
         fs::create_dir_all(&folder)?;
         let place = Place {
             name: &name,
@@ -258,7 +258,7 @@ impl Lab {
 
     /// The folder with the logs of all hosts.
     pub fn logs(&self) -> &Path {
-        &self.folder
+        &self.root
     }
 
     /// Keeps the folder when the lab goes: something failed, and the logs tell what.
@@ -275,10 +275,10 @@ impl Drop for Lab {
             let _ = fs::remove_dir_all(host.folder.join(node::PROGRAMS));
         }
         if self.keep {
-            let _ = fs::write(self.folder.join(KEPT), "");
-            eprintln!("lab: the logs are in {}", self.folder.display());
+            let _ = fs::write(self.root.join(KEPT), "");
+            eprintln!("lab: the logs are in {}", self.root.display());
         } else {
-            let _ = fs::remove_dir_all(&self.folder);
+            let _ = fs::remove_dir_all(&self.root);
         }
     }
 }

@@ -31,7 +31,7 @@ impl Lab {
         let scope = self.scope.get_mut();
         scope.cases += 1;
         scope.owned.clear();
-        self.scratch = self.folder.join(format!("case-{}", scope.cases));
+        self.scratch = self.root.join(format!("case-{}", scope.cases));
         for host in self.hosts.iter_mut().chain(&mut self.controls) {
             host.asterisk.skip_log();
             host.node.iter_mut().for_each(super::FedNode::skip_log);
