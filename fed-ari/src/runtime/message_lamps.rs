@@ -417,8 +417,8 @@ mod tests {
 
     fn bound(device: &str) -> Change {
         let binding = Binding {
-            device: DeviceId::new(device).unwrap(),
-            contact: ContactUri::new("sip:phone@192.0.2.1").unwrap(),
+            device: DeviceId::new(device).expect("an id"),
+            contact: ContactUri::new("sip:phone@192.0.2.1").expect("an id"),
             node: NodeId(1),
             session: SessionId(1),
             user_agent: None,
@@ -429,7 +429,7 @@ mod tests {
 
     #[test]
     fn an_uncleared_lamp_is_due_again_when_its_phone_registers_and_after_a_restart() {
-        let (lamps, desk) = (MessageLamps::default(), DeviceId::new("desk").unwrap());
+        let (lamps, desk) = (MessageLamps::default(), DeviceId::new("desk").expect("an id"));
         let due = || lamps.due_for_clearing(&lamps.stale.take_now(), &BTreeSet::new());
         lamps.uncleared.lock().insert(desk.clone());
 

@@ -27,7 +27,7 @@ const PIN: &str = "0717";
 /// Two small servers without fed-node.
 static STANDALONE: Topology = Topology {
     name: "standalone",
-    start: start,
+    start,
 };
 
 pub(crate) fn cases() -> Vec<Case> {

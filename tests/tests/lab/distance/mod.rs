@@ -24,7 +24,7 @@ const ROUND_TRIPS_MS: [(usize, usize, u64); 3] = [(0, 1, 160), (0, 2, 250), (1, 
 /// Three servers with [`ROUND_TRIPS_MS`] between them.
 static DISTANCE: Topology = Topology {
     name: "distance",
-    start: start,
+    start,
 };
 
 pub(crate) fn cases() -> Vec<Case> {

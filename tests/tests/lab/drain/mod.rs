@@ -18,10 +18,7 @@ use crate::topologies::Topology;
 pub(crate) const DEADLINE: Duration = Duration::from_secs(30);
 
 /// Asterisk 22, 16, and 22 with the weight 300 in the zone West, which serve the domain `sip.test`.
-pub(crate) static DRAIN: Topology = Topology {
-    name: "drain",
-    start: start,
-};
+pub(crate) static DRAIN: Topology = Topology { name: "drain", start };
 
 pub(crate) fn cases() -> Vec<Case> {
     vec![

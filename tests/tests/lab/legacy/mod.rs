@@ -12,10 +12,7 @@ use crate::runner::{Case, full, gate};
 use crate::topologies::Topology;
 
 /// The servers of [`support`], and a plain Asterisk as an IAX2 phone.
-static LEGACY: Topology = Topology {
-    name: "legacy",
-    start: start,
-};
+static LEGACY: Topology = Topology { name: "legacy", start };
 
 pub(crate) fn cases() -> Vec<Case> {
     vec![
