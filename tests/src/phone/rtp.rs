@@ -214,7 +214,7 @@ impl Rtp {
         eventually(timeout, || self.prompts.lock().advance_to(name))
     }
 
-    /// The labelled prompts heard so far (see [`crate::lab::Lab::start_with_labelled_prompts`]).
+    /// The labelled prompts heard so far (see [`crate::lab::Setup::labelled`]).
     pub fn prompts(&self) -> Vec<String> {
         self.prompts.lock().names.clone()
     }
