@@ -117,7 +117,7 @@ pub(crate) fn cases() -> Vec<Case> {
     vec![full(&BARE).once(every_statement_holds_for_real_asterisk).consuming()]
 }
 
-/// Checks every statement at each host of a lab from [`Lab::start_bare`], which is unusable afterwards.
+/// Checks every statement at each host of a [`BARE`] lab, which is unusable afterwards.
 fn every_statement_holds_for_real_asterisk(lab: &mut Lab) -> Result<()> {
     // The statements mostly wait, so the hosts run concurrently.
     let failures = thread::scope(|scope| {
