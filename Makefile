@@ -2,6 +2,8 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 ENV := . scripts/env.sh
+# Checks have a target folder of their own, so that they can run beside the tests.
+CHECK_ENV := $(ENV); export CARGO_TARGET_DIR="$$CARGO_TARGET_DIR/checks"
 # The commits whose public API and stored data every later one supports, oldest first.
 RELEASED := 8f4c0ed9010bfa2b6f71fff2e5d98c43ba0a4b5b 8137379f55a51a669bf9f276d0df5495db54f4eb \
   3f22859039e05e9820d706adae1905de7b1f7282
@@ -47,7 +49,7 @@ test-fast: test-programs ## everything that needs no Asterisk
 test-full: ## all that `test` leaves out: the other cases in the order of SEED=, package, upgrades, API, simulation, stress
 	@scripts/with-downloads lab $(MAKE) --no-print-directory test-programs
 	@CI=true scripts/steps upgrade-test 'test-lab TIER=full SEED=$(or $(SEED),$(shell date +%Y%m%d))' test-stress test-package \
-	  chaos-ci 'chaos-calls SEED=1 SEQUENCES=12' 'sim-seeds SEED=1 SEEDS=10' semver test-benchmarks traces
+	  chaos-ci 'chaos-calls SEED=1 SEQUENCES=12' test-benchmarks traces --meanwhile 'sim-seeds SEED=1 SEEDS=10' semver
 
 test-programs: prerequisites
 	$(ENV); cargo test --workspace --locked --no-run --quiet
@@ -79,8 +81,8 @@ lint: lint-prerequisites ## the linters and type checkers for Rust, shell, JavaS
 	scripts/lint-js
 	scripts/lint-python
 	$(ENV); cargo fmt --all --check
-	$(ENV); cargo clippy --workspace --all-targets --features fed-node/otel,fed-tests/bench --locked -- -D warnings
-	$(ENV); RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked
+	$(CHECK_ENV); cargo clippy --workspace --all-targets --features fed-node/otel,fed-tests/bench --locked -- -D warnings
+	$(CHECK_ENV); RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked
 
 doc: prerequisites ## the crates' documentation
 	$(ENV); cargo doc --workspace --no-deps --locked
@@ -241,7 +243,7 @@ upgrade-test: prerequisites ## the nodes of each release replaced one by one und
 	done; [ -z "$$failed" ] || { echo "upgrade-test: failed from$$failed" >&2; exit 1; }
 
 semver: prerequisites ## check the public API of the library crates against the released commits
-	$(ENV); scripts/semver $(RELEASED)
+	$(CHECK_ENV); scripts/semver $(RELEASED)
 
 deny: prerequisites ## check dependencies against deny.toml: bans, licences, sources, advisories
 	$(ENV); scripts/deny
