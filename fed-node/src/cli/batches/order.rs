@@ -9,6 +9,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 
 use fed_core::call::Destination;
 use fed_core::features::phone::Phone;
+use fed_core::features::site::Site;
 use fed_core::kinds::{Body, DeviceOptions, Iax2Secret, InboundRoute, Kind, Music, OutboundRoute, Profile};
 use serde_json::Value;
 
@@ -264,6 +265,21 @@ fn release(change: &Change, names: &[&str], also_takes: bool) -> Option<Option<B
         return also_takes.then_some(None);
     }
     let mut body = change.before.as_ref()?.body.clone();
+    if change.shape.name == Site::NAME {
+        // Its keys have the form `what |value`.
+        let is_taken = |value: &Value| {
+            let mut taken = names.iter().filter_map(|name| name.split_once('|'));
+            taken.any(|(_, taken)| value == taken)
+        };
+        for field in ["network", "node", "prefix"] {
+            match body.get_mut(field) {
+                Some(Value::Array(values)) => values.retain(|value| !is_taken(value)),
+                Some(value) if is_taken(value) => *value = Value::Null,
+                _ => {}
+            }
+        }
+        return Some(Some(body));
+    }
     let field = if change.shape.name == USER { "numbers" } else { "number" };
     let numbers = body.get_mut(field)?.as_array_mut()?;
     for name in names {

@@ -57,6 +57,20 @@ fn a_profile_is_deleted_after_its_devices_and_before_its_music() {
 }
 
 #[test]
+fn a_renamed_site_gives_up_its_network_and_prefix_first() {
+    let site = json!({"network": ["192.0.2.0/24"], "prefix": "81"});
+    let changes = [
+        change("site", "old", site.clone(), Value::Null),
+        change("site", "new", Value::Null, site),
+        change("location", "phone", json!({"site": "old"}), json!({"site": "new"})),
+    ];
+    assert_eq!(ids(&changes), [["old", "new", "phone", "old"]]);
+    let steps = order::steps(&changes);
+    let interim = steps[0].body.as_ref().unwrap();
+    assert_eq!((&interim["network"], &interim["prefix"]), (&json!([]), &Value::Null));
+}
+
+#[test]
 fn large_plans_keep_cycles_and_a_device_with_its_options_in_one_batch() {
     let mut changes = Vec::new();
     for n in 0..3_000 {
