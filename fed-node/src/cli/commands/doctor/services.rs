@@ -71,7 +71,7 @@ async fn wiring(config: &Config, asterisk: &AsteriskFacts) -> Finding {
     if !outdated.is_empty() {
         return warn(
             format!("stanzas are missing or outdated in {}", outdated.join(", ")),
-            INSTALL,
+            "fed-node asterisk-config --write, then the reload or restart that it prints",
         );
     }
     let (Some(Ok(running)), Ok(client)) = (&asterisk.modules, AriClient::new(config.asterisk.ari())) else {
