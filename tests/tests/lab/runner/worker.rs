@@ -101,7 +101,12 @@ fn caught<T>(run: impl FnOnce() -> Result<T>) -> Result<T> {
 
 /// Creates `file`, and keeps the lab running until the developer deletes it.
 fn hold(lab: &Lab, file: &Path) -> Result<()> {
-    std::fs::File::create_new(file).with_context(|| file.display().to_string())?;
+    // An interrupted run leaves its file, and labs that hold at the same time share one. Any other file is refused,
+    // because the developer is told to delete it.
+    let opened = std::fs::File::options().create(true).append(true).open(file);
+    let size = opened.and_then(|file| file.metadata()).map(|found| found.len());
+    let size = size.with_context(|| format!("FED_LAB_HOLD={}", file.display()))?;
+    anyhow::ensure!(size == 0, "FED_LAB_HOLD={} is not an empty file", file.display());
     for host in &lab.hosts {
         let shells = [host.asterisk.shell(), host.node().map(FedNode::shell)];
         for shell in shells.into_iter().flatten() {
