@@ -26,6 +26,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use self::listener::Listeners;
 use self::select::{Availability, Server};
+pub(super) use self::zone::user_labels;
 use self::zone::{Catalog, Zone};
 use crate::base::address::Address;
 

@@ -6,6 +6,7 @@
 use std::collections::HashMap;
 use std::net::IpAddr;
 
+use data_encoding::HEXLOWER;
 use fed_core::ids::NodeId;
 use fed_core::kinds::Domain;
 use hickory_server::proto::op::ResponseCode;
@@ -107,7 +108,7 @@ impl Zone {
             ["user" | "zone"] => return service.is_empty().then(Vec::new),
             [zone, "zone"] => select::shared(&self.servers, Some(*zone), client),
             [user @ .., "user"] => {
-                let user = user.join(".");
+                let user = user_of(user);
                 select::for_user(&self.servers, &user, assignments.get(&user).map(String::as_str))
             }
             [host] if service.is_empty() => {
@@ -204,9 +205,63 @@ impl Zone {
     }
 }
 
+fn is_host_name(id: &str) -> bool {
+    let is_label = |label: &str| !label.is_empty() && !label.contains('_') && label.trim_matches('-') == label;
+    id.split('.').all(is_label)
+}
+
+/// What precedes `.user.DOMAIN` in the name for a user's phones. Some cannot parse an id that is no host name, such as
+/// `anna_b`, so that is written in hex.
+pub(in crate::server) fn user_labels(id: &str) -> String {
+    let id = id.to_ascii_lowercase();
+    if is_host_name(&id) {
+        return id;
+    }
+    // A label holds 63 characters.
+    let labels = id.as_bytes().chunks(31).map(|part| HEXLOWER.encode(part) + ".");
+    labels.collect::<String>() + "hex"
+}
+
+/// The id that [`user_labels`] has encoded, or else the labels themselves.
+fn user_of(labels: &[&str]) -> String {
+    let decoded = match labels {
+        [parts @ .., "hex"] => HEXLOWER.decode(parts.concat().as_bytes()).ok(),
+        _ => None,
+    };
+    let (id, plain) = (decoded.and_then(|id| String::from_utf8(id).ok()), labels.join("."));
+    id.filter(|id| !id.is_empty() && user_labels(id) == plain)
+        .unwrap_or(plain)
+}
+
 /// Without duplicates: servers can share a host.
 fn addresses<'a>(servers: impl Iterator<Item = &'a Server>) -> Vec<RData> {
     let mut seen = std::collections::HashSet::new();
     let all = servers.flat_map(|server| server.addresses.iter().copied());
     all.filter(|ip| seen.insert(*ip)).map(RData::from).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_user_has_a_host_name_that_leads_to_the_same_server_as_the_id() {
+        let longest = format!("a{}", "_".repeat(39));
+        for id in [
+            "anna_b", "Anna_B", "a..b", "a.", "a-", "a.-b", "a._b", &longest, "a.b-c", "61.hex", "hex",
+        ] {
+            let name = user_labels(id);
+            let labels = Vec::from_iter(name.split('.'));
+            assert!(
+                is_host_name(&name) && labels.iter().all(|label| label.len() < 64),
+                "{name}"
+            );
+            assert_eq!(user_of(&labels), id.to_ascii_lowercase());
+        }
+        assert_eq!(
+            [user_labels("anna_b"), user_labels("A.b-c")],
+            ["616e6e615f62.hex", "a.b-c"]
+        );
+        assert_eq!(user_of(&["anna_b"]), "anna_b");
+    }
 }

@@ -15,6 +15,7 @@ use serde::Serialize;
 
 use super::Fault;
 use super::time_zone::Zone;
+use crate::server::dns::user_labels;
 
 /// Seconds. A phone follows a move or a failure at its next registration.
 const EXPIRY: u32 = 60;
@@ -54,6 +55,9 @@ pub(super) struct Account {
     server: String,
     transport: String,
     expiry: u32,
+    /// SRTP with SDES keys: 0 is off, 1 optional and 2 required.
+    srtp: u8,
+    dtls: bool,
     user: Entry,
     lamps: Vec<Entry>,
     /// The feature codes; empty if there is none.
@@ -102,16 +106,25 @@ impl Account {
             true => phone.lamp,
             false => lamps_of(view, &user.id)?.unwrap_or(phone.lamp),
         };
+        let options = view.device_options(&id)?;
+        let profile = view.profile_of(&options)?;
+        let has = |option| profile.endpoint_options().any(|own| own == option);
         Ok(Self {
             mac: mac.to_owned(),
             url: service.url_of(mac, &phone.url_token.ok_or("it has no token")?),
-            auth_name: view.device_options(&id)?.auth_name_or(id.as_str()).to_owned(),
+            auth_name: options.auth_name_or(id.as_str()).to_owned(),
             ha1: view.ha1(&device)?,
             password: phone.password.unwrap_or_default(),
             // The owner's, so that a login does not move the phone.
-            server: format!("{}.user.{}", device.user, service.domain).to_ascii_lowercase(),
+            server: format!("{}.user.{}", user_labels(device.user.as_str()), service.domain).to_ascii_lowercase(),
             transport: domain.transport.into_iter().next().unwrap_or_default(),
             expiry: EXPIRY,
+            srtp: match has(("media_encryption", "sdes")) {
+                true if has(("media_encryption_optimistic", "yes")) => 1,
+                true => 2,
+                false => 0,
+            },
+            dtls: has(("media_encryption", "dtls")),
             user: user.into(),
             lamps: lamps
                 .into_iter()

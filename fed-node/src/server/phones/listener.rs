@@ -1,7 +1,8 @@
 //! The socket, TLS and HTTP. Nothing here logs a path, because it holds the phone's token.
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::convert::Infallible;
+use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -18,18 +19,20 @@ use parking_lot::Mutex;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::request::Request;
 use super::{Fault, account};
+use crate::base::bucket::Bucket;
 use crate::server::sip::limiter::Limiter;
 
 /// How often the certificate is read again, and a failed bind is retried.
 const REFRESH: Duration = Duration::from_secs(10);
-const MAX_CONNECTIONS: usize = 256;
-const MAX_PER_SOURCE: usize = 64;
+const MAX_CONNECTIONS: usize = 512;
+const MAX_RENDERING: usize = 4;
 const CONNECTION_LIFETIME: Duration = Duration::from_secs(20);
 const LARGEST_REQUEST: usize = 16 << 10;
 
@@ -39,10 +42,15 @@ const READ_BUDGET: Duration = Duration::from_millis(500);
 /// Requests without a valid token, per source: each second, and at once.
 const RATE: (u32, u32) = (5, 200);
 
+/// Log lines about failed handshakes, of all sources together: each second, and at once.
+const LOG_RATE: (f64, f64) = (0.1, 10.0);
+
 struct Server {
     port: Arc<dyn MapPort>,
     tls: Mutex<TlsAcceptor>,
     limiter: Mutex<Limiter>,
+    log_budget: Mutex<Bucket>,
+    rendering: Arc<Semaphore>,
     started: Instant,
 }
 
@@ -93,6 +101,8 @@ async fn update(port: &Arc<dyn MapPort>, open: &mut Open) -> Result<(), Fault> {
         port: port.clone(),
         tls: Mutex::new(tls),
         limiter: Mutex::new(Limiter::new(RATE.0, RATE.1)),
+        log_budget: Mutex::new(Bucket::new(LOG_RATE.0, LOG_RATE.1)),
+        rendering: Arc::new(Semaphore::new(MAX_RENDERING)),
         started: Instant::now(),
     });
     tracing::info!(address, "provisioning phones");
@@ -123,8 +133,23 @@ fn acceptor(service: &Provisioning) -> Result<TlsAcceptor, Fault> {
     Ok(Arc::new(config).into())
 }
 
+/// Adds a connection. At the limit it evicts the oldest one of the network that has the most, so idle connections
+/// cannot lock phones out.
+pub(super) fn admit<T>(connections: &mut VecDeque<(IpAddr, T)>, source: IpAddr, connection: T) {
+    connections.push_front((network_of(source), connection));
+    if connections.len() > MAX_CONNECTIONS {
+        let mut counts = HashMap::<IpAddr, usize>::new();
+        let ranks = connections.iter().enumerate().map(|(index, (network, _))| {
+            let count = counts.entry(*network).or_default();
+            *count += 1;
+            (*count, index)
+        });
+        let (_, oldest) = ranks.max().unwrap_or_default();
+        connections.remove(oldest);
+    }
+}
+
 impl Server {
-    /// At a limit a new connection evicts the oldest, so idle connections cannot lock phones out.
     async fn accept(self: Arc<Self>, listener: TcpListener) {
         let mut connections = VecDeque::<(IpAddr, AbortOnDropHandle<_>)>::new();
         loop {
@@ -133,15 +158,10 @@ impl Server {
                 sleep(Duration::from_millis(100)).await;
                 continue;
             };
-            let (source, mut same) = (client.ip().to_canonical(), 0);
+            let source = client.ip().to_canonical();
             let served = timeout(CONNECTION_LIFETIME, self.clone().serve(stream, source));
             connections.retain(|(_, connection)| !connection.is_finished());
-            connections.push_front((network_of(source), AbortOnDropHandle::new(tokio::spawn(served))));
-            connections.retain(|(network, _)| {
-                same += usize::from(*network == network_of(source));
-                *network != network_of(source) || same <= MAX_PER_SOURCE
-            });
-            connections.truncate(MAX_CONNECTIONS);
+            admit(&mut connections, source, AbortOnDropHandle::new(tokio::spawn(served)));
         }
     }
 
@@ -162,9 +182,19 @@ impl Server {
             .max_buf_size(LARGEST_REQUEST)
             .keep_alive(false)
             .title_case_headers(true);
-        http.serve_connection(TokioIo::new(handshake.await.ok()?), service)
-            .await
-            .ok()
+        let stream = handshake.await.inspect_err(|error| {
+            // Other errors are closed connections, as of a port check.
+            if error.kind() == ErrorKind::InvalidData && self.log_budget.lock().take(1, self.started.elapsed()).is_ok()
+            {
+                tracing::warn!(
+                    %source,
+                    %error,
+                    "TLS handshake with a phone failed: it must trust the certificate, and offer TLS 1.2 or later \
+                     with ECDHE and AES-GCM or ChaCha20"
+                );
+            }
+        });
+        http.serve_connection(TokioIo::new(stream.ok()?), service).await.ok()
     }
 
     async fn answer(&self, request: Option<Request>, source: IpAddr) -> Result<String, StatusCode> {
@@ -179,8 +209,13 @@ impl Server {
         let (mac, is_first) = (request.mac.clone(), !request.has_token());
         // A node that is ahead of this one may have notified the phone of a change.
         let snapshot = fresh_or_stale(&*self.port, READ_BUDGET).await;
-        let rendered = tokio::task::spawn_blocking(move || request.answer(&snapshot, SystemTime::now())).await;
-        let file = rendered.map_err(Fault::from).flatten().map_err(|error| {
+        let permit = self.rendering.clone().acquire_owned().await;
+        let rendered = tokio::task::spawn_blocking(move || {
+            // Rendering goes on if the connection is evicted.
+            let _permit = permit;
+            request.answer(&snapshot, SystemTime::now())
+        });
+        let file = rendered.await.map_err(Fault::from).flatten().map_err(|error| {
             tracing::error!(mac, %error, "failed to render a phone's file");
             StatusCode::SERVICE_UNAVAILABLE
         })?;

@@ -2,6 +2,7 @@
 
 mod account;
 mod listener;
+mod notify;
 mod request;
 mod resync;
 mod template;

@@ -8,19 +8,20 @@ use std::time::Duration;
 
 use fed_ari::port::{MapEvent, MapSnapshot};
 use fed_ari::services::Services;
-use fed_core::event::Change;
+use fed_core::event::{Change, UnboundWhy};
 use fed_core::features::desk::DeskLogin;
 use fed_core::features::phone::{Phone, Provisioning};
 use fed_core::features::site::{Location, Site, address_of};
 use fed_core::ids::{DeviceId, NodeId, UserId};
-use fed_core::kinds::{Domain, FeatureCodes, Kind, RecordChange};
+use fed_core::kinds::{DeviceOptions, Domain, FeatureCodes, Kind, Profile, RecordChange};
 use fed_core::map::MapView;
+use fed_core::records::Binding;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
 use super::account::{self, Account};
-use super::{Fault, template};
+use super::{Fault, notify, template};
 
 const SERVICE: &str = "phone-resync";
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -36,26 +37,35 @@ const ATTEMPTS: u32 = 15;
 
 /// What may have changed since the last pass.
 #[derive(Default)]
-struct Stale {
+pub(super) struct Stale {
     all: bool,
     devices: BTreeSet<DeviceId>,
     users: BTreeSet<UserId>,
     phones: BTreeSet<String>,
+    /// The last binding of each deleted device.
+    deleted: HashMap<DeviceId, Binding>,
 }
 
 impl Stale {
     /// A renamed user's lamp label and phonebook entry at other phones wait for their daily fetch.
-    fn note(&mut self, change: Change) {
+    pub(super) fn note(&mut self, change: Change) {
         self.devices.extend(DeskLogin::reassigned_by(&change));
         match (RecordChange::of(&change).map(|change| change.record), change) {
             (Some(record), _) => match record.kind {
-                Provisioning::NAME | Domain::NAME | Site::NAME | FeatureCodes::NAME => self.all = true,
+                Provisioning::NAME | Domain::NAME | Site::NAME | FeatureCodes::NAME | Profile::NAME => self.all = true,
                 Phone::NAME => self.phones.extend([record.id]),
-                Location::NAME => self.devices.extend(DeviceId::new(record.id)),
+                Location::NAME | DeviceOptions::NAME => self.devices.extend(DeviceId::new(record.id)),
                 _ => {}
             },
             (_, Change::UserPut { id }) => self.users.extend([id]),
             (_, Change::Bound { binding }) => self.devices.extend([binding.device]),
+            (
+                _,
+                Change::Unbound {
+                    binding,
+                    why: UnboundWhy::DeviceDeleted,
+                },
+            ) => self.deleted.extend([(binding.device.clone(), binding)]),
             _ => {}
         }
     }
@@ -79,21 +89,35 @@ impl Stale {
 
 /// A hash of each phone's settings, and the device as which it was last known to register.
 #[derive(Default)]
-struct Known {
+pub(super) struct Known {
     hasher: RandomState,
     phones: HashMap<String, (u64, DeviceId)>,
 }
 
-type Notice = (NodeId, DeviceId, &'static str);
+/// Where a phone is registered, as which device, its contact, and the event to send.
+type Notice = (NodeId, DeviceId, String, &'static str);
 
 impl Known {
     /// The phones to tell. One that is offline keeps its hash, and is told when it registers.
-    fn compare(&mut self, snapshot: &MapSnapshot, stale: Stale, nodes: &[NodeId]) -> Result<Vec<Notice>, Fault> {
+    pub(super) fn compare(
+        &mut self,
+        snapshot: &MapSnapshot,
+        mut stale: Stale,
+        nodes: &[NodeId],
+    ) -> Result<Vec<Notice>, Fault> {
         let (view, mut notices) = (snapshot.view(), Vec::new());
         let Some(service) = account::service(&view)? else {
             self.phones.clear();
             return Ok(notices);
         };
+        let deleted = std::mem::take(&mut stale.deleted);
+        if !deleted.is_empty() {
+            let orphans = self
+                .phones
+                .iter()
+                .filter(|(_, (_, device))| deleted.contains_key(device));
+            stale.phones.extend(orphans.map(|(mac, _)| mac.clone()));
+        }
         for mac in &stale.phones {
             if view.record::<Phone>(mac)?.is_none() {
                 self.phones.remove(mac);
@@ -108,10 +132,12 @@ impl Known {
             };
             // A phone that has been given another device is still registered as the old one.
             let (hash, registered) = self.phones.get(&mac).cloned().unzip();
-            let old = view.live_bindings_of(registered.as_ref().unwrap_or(&device))?.pop();
-            let binding = old
-                .or(view.live_bindings_of(&device)?.pop())
-                .map(|binding| binding.value);
+            let live = |device| {
+                view.live_bindings_of(device)
+                    .map(|mut all| all.pop().map(|binding| binding.value))
+            };
+            let old = registered.as_ref().unwrap_or(&device);
+            let binding = live(old)?.or(deleted.get(old).cloned()).or(live(&device)?);
             if binding.is_none() && hash.is_some() {
                 continue;
             }
@@ -125,8 +151,8 @@ impl Known {
             if let Some(binding) =
                 binding.filter(|binding| hash.is_some_and(|old| old != new) && nodes.contains(&binding.node))
             {
-                notices
-                    .extend(template::resync_event(&account.vendor).map(|event| (binding.node, binding.device, event)));
+                let event = template::resync_event(&account.vendor);
+                notices.extend(event.map(|event| (binding.node, binding.device, binding.contact.to_string(), event)));
             }
             self.phones.insert(mac, (new, device));
         }
@@ -180,10 +206,20 @@ pub(super) async fn run(services: &Services) {
     let notify = async {
         loop {
             let next = waiting.lock().pop_front();
-            let Some(((node, device, event), attempt)) = next else {
+            let Some(((node, device, contact, event), attempt)) = next else {
                 queued.notified().await;
                 continue;
             };
+            if matches!(port.local().view().device(&device), Ok(None)) {
+                tokio::spawn(async move {
+                    if let Err(error) = notify::send(&contact, event).await {
+                        tracing::warn!(%device, %error, "failed to notify the phone of a deleted device; restart it");
+                    }
+                });
+                // Paces the fetches.
+                sleep(BETWEEN_PHONES).await;
+                continue;
+            }
             let sent = services
                 .peers
                 .request_json::<_, ()>(node, SERVICE, &(&device, event), TIMEOUT)
@@ -192,7 +228,7 @@ pub(super) async fn run(services: &Services) {
             sleep(if sent.is_ok() { BETWEEN_PHONES } else { RETRY }).await;
             match sent {
                 Ok(()) => {}
-                Err(_) if attempt < ATTEMPTS => waiting.lock().push_back(((node, device, event), attempt + 1)),
+                Err(_) if attempt < ATTEMPTS => waiting.lock().push_back(((node, device, contact, event), attempt + 1)),
                 Err(error) => {
                     tracing::warn!(%device, %error, "failed to tell a phone of a change; it needs res_pjsip_notify.so")
                 }
