@@ -73,3 +73,16 @@ impl AgiReply {
         }
     }
 }
+
+#[cfg(test)]
+mod fuzz {
+    #[test]
+    fn a_damaged_reply_has_a_result_or_none() {
+        let corpus = [b"200 result=1 (~a~b~)".to_vec()];
+        crate::fuzzing::fuzz("AGI reply", &corpus, &["(", ")", "result=", "~"], |bytes| {
+            let text = String::from_utf8_lossy(bytes);
+            let reply = super::AgiReply::parse(&text);
+            !reply.result.is_empty() && super::unmarked(&reply.data, "~").len() == 2
+        });
+    }
+}

@@ -57,4 +57,15 @@ mod tests {
         assert!(differs(&["alaw"], "!all,ulaw,alaw"));
         assert!(differs(&["ulaw", "g722"], "!all,ulaw"));
     }
+
+    mod fuzz {
+        #[test]
+        fn a_damaged_offer_names_known_codecs_or_none() {
+            let corpus = [b"v=0\r\nm=audio 1 RTP/AVP 8\r\na=rtpmap:8 PCMA/8000\r\nm=video 2 RTP/AVP 99\r\n".to_vec()];
+            crate::fuzzing::fuzz("SDP offer", &corpus, &["\nm=", "a=rtpmap:", " "], |bytes| {
+                let text = String::from_utf8_lossy(bytes);
+                !super::audio_codecs(&text).is_empty()
+            });
+        }
+    }
 }

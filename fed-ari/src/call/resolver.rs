@@ -97,4 +97,15 @@ mod tests {
             assert_eq!(dial, format!("PJSIP/fed-node-2/sip:a~b@{expected}"));
         }
     }
+
+    mod fuzz {
+        #[test]
+        fn a_damaged_dial_string_has_its_host_within_it() {
+            let corpus = [b"PJSIP/fed/sip:ann@pbx:5060;transport=tcp".to_vec()];
+            crate::fuzzing::fuzz("dial string", &corpus, &["@", ";", "é"], |bytes| {
+                let text = String::from_utf8_lossy(bytes);
+                super::host_name(&text).is_some_and(|host| !text[host].is_empty())
+            });
+        }
+    }
 }

@@ -230,4 +230,23 @@ mod tests {
         let set = variables(&[CONTACT, ("Diversion", "<sip:1001@h>")]);
         assert_eq!(set.expect("an own Dial"), ["_FED_LEG_HEADERS="]);
     }
+
+    mod fuzz {
+        #[test]
+        fn damaged_headers_are_bounded_or_dropped() {
+            let corpus = [b"\"A\" <sip:%231@host>;tag=1".to_vec()];
+            crate::fuzzing::fuzz(
+                "headers of a Dial",
+                &corpus,
+                &["<sip:", "@", "%", "\r\n", "${"],
+                |bytes| {
+                    let text = String::from_utf8_lossy(bytes);
+                    let set =
+                        super::variables(&[super::CONTACT, ("X-Id", &text), ("From", &text)]).expect("an own Dial");
+                    assert!(set.iter().all(|variable| variable.len() < 2 * super::MAX_HEADER_BYTES));
+                    super::caller_id(&text).is_some()
+                },
+            );
+        }
+    }
 }

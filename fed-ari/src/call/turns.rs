@@ -153,4 +153,15 @@ mod tests {
         // One who could not be reached when her turn was does not begin it all again.
         assert_eq!(left(plan(&now), &Turn::read("carol:NOANSWER|")), []);
     }
+
+    mod fuzz {
+        #[test]
+        fn damaged_turns_are_skipped() {
+            let corpus = [b"alice&desk:NOANSWER|bob:BUSY|".to_vec()];
+            crate::fuzzing::fuzz("turns", &corpus, &["|", ":", "&"], |bytes| {
+                let text = String::from_utf8_lossy(bytes);
+                !super::Turn::read(&text).is_empty()
+            });
+        }
+    }
 }

@@ -349,4 +349,15 @@ mod tests {
         );
         assert!((0..500).all(|n| done.contains(&Name::Fed(format!("0{n}")))));
     }
+
+    mod fuzz {
+        #[test]
+        fn a_damaged_device_state_name_is_refused() {
+            let corpus = [b"PJSIP/alice".to_vec()];
+            crate::fuzzing::fuzz("device state name", &corpus, &["Fed:", "/", "&"], |bytes| {
+                let text = String::from_utf8_lossy(bytes);
+                super::Name::parse(&text).is_some()
+            });
+        }
+    }
 }

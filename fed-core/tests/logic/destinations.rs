@@ -12,7 +12,7 @@ use crate::common::{Federation, user, user_id};
 use crate::services::office;
 
 /// Monday, 2029-12-31, at this minute.
-struct At(u16);
+pub(crate) struct At(pub(crate) u16);
 
 impl Live for At {
     fn calls(&self, _: &UserId) -> usize {

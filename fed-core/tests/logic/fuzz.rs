@@ -4,17 +4,21 @@ use std::ops::{Bound, ControlFlow};
 use std::path::PathBuf;
 
 use crate::common::{Federation, device_id};
+use crate::destinations::{At, noon};
 use crate::fuzzing::fuzz;
 use fed_core::audit::{Hash, verify as verify_audit};
+use fed_core::call::{Call, Checker, Origin, Plan};
 use fed_core::capability::{Claims, Path, mint, verify};
 use fed_core::codec::{decode, encode};
-use fed_core::command::{Command, Reply};
+use fed_core::command::{Command, Expect, Reply};
 use fed_core::event::Change;
-use fed_core::ids::{ClientId, ContactUri, DeviceId, NodeId, Number, UserId};
+use fed_core::ids::{ClientId, ContactUri, DeviceId, NodeId, Number, Revision, UserId};
 use fed_core::kv::{MemStore, ReadStore, Table, WriteStore};
 use fed_core::machine::{Request, apply_batch, recomputed_state_hash};
 use fed_core::map::{FederationMap, MapView};
+use fed_core::route::Caller;
 use fed_core::sealing::{Place, SealKey, is_sealed, open};
+use serde_json::Value;
 
 /// Bytes of the envelope before the payload; see `codec`.
 const HEADER: usize = 13;
@@ -300,7 +304,7 @@ fn a_scan_over_damaged_keys_ends() {
 fn a_record_body_is_refused_or_normalized_to_a_fixed_point() {
     let options = r#"{"options":{"permit":"10.0.0.0/8,::1","call_group":"1,3-5","set_var":"CDR(a)=b","allow":"ulaw"}}"#;
     for schema in fed_core::kinds::all() {
-        let put = |json: &str| schema.put("a", json, fed_core::command::Expect::Any).map(Command::from);
+        let put = |json: &str| schema.put("a", json, Expect::Any).map(Command::from);
         let mut corpus = vec![schema.example.as_bytes().to_vec()];
         corpus.extend((schema.name == "profile").then(|| options.as_bytes().to_vec()));
         fuzz(
@@ -316,4 +320,88 @@ fn a_record_body_is_refused_or_normalized_to_a_fixed_point() {
             },
         );
     }
+}
+
+/// The JSON pointer and the content of every text in `value`.
+fn texts(pointer: &str, value: &Value) -> Vec<(String, String)> {
+    let inner = |(key, value): (String, &Value)| texts(&format!("{pointer}/{key}"), value);
+    match value {
+        Value::String(text) => vec![(pointer.to_owned(), text.clone())],
+        Value::Array(items) => (0..)
+            .map(|index: usize| index.to_string())
+            .zip(items)
+            .flat_map(inner)
+            .collect(),
+        Value::Object(fields) => fields.keys().cloned().zip(fields.values()).flat_map(inner).collect(),
+        _ => Vec::new(),
+    }
+}
+
+/// Reaches the parsers behind the fields: hours, holidays, deadlines, patterns, rewrite rules, destinations and so on.
+#[test]
+fn a_damaged_field_of_any_kind_is_refused_or_can_be_checked_stored_and_called() {
+    let (mut examples, mut fields, mut corpus) = (Federation::of(1), Vec::new(), Vec::new());
+    examples.provision("example", &[]);
+    for schema in fed_core::kinds::all() {
+        examples.done(schema.put("example", schema.example, Expect::Any).unwrap().into());
+        let body: Value = serde_json::from_str(schema.example).unwrap();
+        for (pointer, text) in texts("", &body) {
+            // The first two bytes choose the field.
+            corpus.push([&u16::try_from(fields.len()).unwrap().to_be_bytes(), text.as_bytes()].concat());
+            fields.push((schema, body.clone(), pointer));
+        }
+    }
+    let words = [
+        ":",
+        "-",
+        "/",
+        "=",
+        "+",
+        ".",
+        "[",
+        "X",
+        "é",
+        "0",
+        "99",
+        "24:00",
+        "99999999999999999999",
+        "y",
+        "menu:",
+    ];
+    fuzz("a field of a record", &corpus, &words, |bytes| {
+        let Some((index, text)) = bytes.split_first_chunk() else {
+            return false;
+        };
+        let (schema, mut body, pointer) = fields[usize::from(u16::from_be_bytes(*index)) % fields.len()].clone();
+        *body.pointer_mut(&pointer).unwrap() = String::from_utf8_lossy(text).into();
+        let Ok(mut put) = schema.put("example", &body.to_string(), Expect::Any) else {
+            return false;
+        };
+        put.resolve_deadlines(std::time::UNIX_EPOCH);
+        let (mut store, command) = (examples.store.clone(), Command::from(put));
+        let mut checker = Checker::new(&examples.store, Revision(1_000), std::slice::from_ref(&command), noon);
+        checker.objection(&command).unwrap();
+        let request = Request {
+            client: ClientId(9),
+            sequence: 1,
+            command,
+        };
+        apply_batch(&FederationMap, &mut store, vec![request]).unwrap();
+        let (view, nobody) = (MapView::new(&store), Caller::default());
+        schema.warnings(&view, "example", noon).unwrap();
+        let numbers = schema.numbers(&serde_json::from_value(body).unwrap());
+        for dialled in numbers
+            .iter()
+            .map(String::as_str)
+            .chain(["example", "+12025550100", "92025550123"])
+        {
+            for origin in [None, Some(Origin::Inbound)] {
+                let mut call = Call::new(NodeId(1), &nobody, dialled);
+                call.live = Some(&At(720));
+                call.origin = origin.unwrap_or(call.origin);
+                Plan::of(&view, &call).unwrap();
+            }
+        }
+        true
+    });
 }

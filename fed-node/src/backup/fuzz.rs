@@ -29,6 +29,11 @@ fn packed() -> Vec<u8> {
     packer.add(HEAD, head.len() as u64, &head[..]).unwrap();
     packer.add(CLUSTER_KEY, 32, &[7; 32][..]).unwrap();
     packer.add("000001.sst", 3, &b"abc"[..]).unwrap();
+    for name in [super::sounds::PREFIX, super::audio::PREFIX] {
+        packer
+            .add(&format!("{name}{}.wav", "a".repeat(64)), 4, &b"RIFF"[..])
+            .unwrap();
+    }
     packer.finish().unwrap()
 }
 

@@ -127,4 +127,20 @@ mod tests {
             ["192.0.2.0/24", "198.51.100.1/32", "2001:db8::1/128", "2001:db8::/48"]
         );
     }
+
+    mod fuzz {
+        #[test]
+        fn damaged_listings_give_networks_or_nothing() {
+            let corpus = [b" Identify:  a/a\n  Match: 192.0.2.0/24\n  Match: [2001:db8::1]:5060/128\n".to_vec()];
+            crate::fuzzing::fuzz(
+                "pjsip show identifies",
+                &corpus,
+                &["Identify:", "Match:", "/", "[", "\n"],
+                |bytes| {
+                    let text = String::from_utf8_lossy(bytes);
+                    !super::super::identified(&text).is_empty()
+                },
+            );
+        }
+    }
 }

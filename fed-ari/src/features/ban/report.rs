@@ -78,3 +78,22 @@ pub(super) async fn run(services: &Services, ari: &AriClient) -> Result<(), Faul
     ami.close();
     Ok(())
 }
+
+#[cfg(test)]
+mod fuzz {
+    #[test]
+    fn a_damaged_address_names_a_network_or_nothing() {
+        let corpus = [b"IPV6/UDP/2001:db8::1/5060".to_vec()];
+        crate::fuzzing::fuzz(
+            "failed authentication",
+            &corpus,
+            &["/", "::", "::ffff:192.0.2.1", "%"],
+            |bytes| {
+                let text = String::from_utf8_lossy(bytes);
+                let headers = [("Service", "PJSIP"), ("RemoteAddress", &*text)];
+                let event = super::Packet(headers.map(|(name, value)| (name.into(), value.into())).into());
+                super::failure(&event).is_some()
+            },
+        );
+    }
+}

@@ -355,4 +355,17 @@ mod tests {
             assert_eq!(cap.exceeded(Usage::parse(stored, 7)).as_deref(), expected, "{stored}");
         }
     }
+
+    mod fuzz {
+        #[test]
+        fn damaged_usage_is_zero_or_can_grow() {
+            let corpus = [b"20000-12-3600".to_vec()];
+            crate::fuzzing::fuzz("daily usage", &corpus, &["-", "+", "18446744073709551615"], |bytes| {
+                let text = String::from_utf8_lossy(bytes);
+                let usage = super::Usage::parse(&text, 20_000);
+                assert!(usage.plus(1, 60).seconds >= usage.seconds);
+                usage != super::Usage::default()
+            });
+        }
+    }
 }

@@ -122,4 +122,24 @@ mod tests {
             prop_assert!(Sample::parse(&text).is_none_or(|sample| (0.0..60.0).contains(&sample.jitter_s)));
         }
     }
+
+    mod fuzz {
+        #[test]
+        fn damaged_statistics_give_plausible_times() {
+            let corpus = [b"ssrc=1;lp=2;rxcount=100;txjitter=0.002;txcount=7;rlp=16777215;rtt=0.04".to_vec()];
+            crate::fuzzing::fuzz(
+                "quality sample",
+                &corpus,
+                &[";", "=", "-", "nan", "e308", "4294967295"],
+                |bytes| {
+                    let text = String::from_utf8_lossy(bytes);
+                    let sample = super::Sample::parse(&text).map(|sample| sample.since(super::sample(200, 5)));
+                    assert!(sample.is_none_or(
+                        |quality| (0.0..60.0).contains(&quality.jitter_s) && (0.0..60.0).contains(&quality.rtt_s)
+                    ));
+                    sample.is_some()
+                },
+            );
+        }
+    }
 }

@@ -144,4 +144,16 @@ mod tests {
             prop_assert!(QueueEvent::parse(&junk, "1").is_none_or(|event| event.outcome == "abandoned"));
         }
     }
+
+    mod fuzz {
+        #[test]
+        fn damaged_events_are_read_or_refused() {
+            let corpus = [b"q~1000~1.2~1.1~555~ANSWERED~bob~1010 1070".to_vec()];
+            crate::fuzzing::fuzz("queue event", &corpus, &["~", "-", "18446744073709551615"], |bytes| {
+                let text = String::from_utf8_lossy(bytes);
+                text.rsplit_once(' ')
+                    .is_some_and(|(key, time)| super::QueueEvent::parse(key, time).is_some())
+            });
+        }
+    }
 }

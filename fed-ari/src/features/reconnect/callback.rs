@@ -91,4 +91,15 @@ mod tests {
             );
         }
     }
+
+    mod fuzz {
+        #[test]
+        fn a_damaged_contact_has_an_address_or_none() {
+            let corpus = [b"sip:ann@[2001:db8::1]:5062;transport=udp".to_vec()];
+            crate::fuzzing::fuzz("last contact", &corpus, &["@", ";", ":", "["], |bytes| {
+                let text = String::from_utf8_lossy(bytes);
+                super::super::udp_address(&text).is_some()
+            });
+        }
+    }
 }

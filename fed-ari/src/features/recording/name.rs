@@ -103,4 +103,22 @@ mod tests {
             prop_assert_eq!(Recording::parse(&name(&text)).is_some(), plain(&text, 20) == text);
         }
     }
+
+    mod fuzz {
+        #[test]
+        fn a_damaged_name_stays_in_its_folder() {
+            let corpus = [b"1798450000123-2~1-1798450000.7~all~30~user~ann~1001~+4930123".to_vec()];
+            crate::fuzzing::fuzz(
+                "call recording name",
+                &corpus,
+                &["~", "-", "../", "18446744073709551615"],
+                |bytes| {
+                    let text = String::from_utf8_lossy(bytes);
+                    let is_read = super::Recording::parse(&text).is_some();
+                    assert!(!is_read || !text.contains(['/', '\0', ',']) && !text.starts_with('.'));
+                    is_read
+                },
+            );
+        }
+    }
 }

@@ -214,5 +214,12 @@ mod tests {
                 super::sender(&String::from_utf8_lossy(bytes)).is_some()
             });
         }
+
+        #[test]
+        fn a_damaged_body_is_refused() {
+            crate::fuzzing::fuzz("message body", &[b"Yf9i".to_vec()], &["=", "//8="], |bytes| {
+                super::super::decode(&String::from_utf8_lossy(bytes)).is_some()
+            });
+        }
     }
 }
