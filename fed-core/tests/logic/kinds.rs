@@ -225,3 +225,41 @@ fn options_are_split_by_object_and_variables_repeat() {
     assert!(profile.endpoint_options().eq([("set_var", "A=1"), ("set_var", "B=2")]));
     assert!(profile.aor_options().eq([("outbound_proxy", "sip:p;lr")]));
 }
+
+#[test]
+fn records_hold_what_the_manual_says_and_no_more() {
+    use serde_json::{Value, json};
+    let numbers: fn(usize) -> Value = |count| Value::from_iter((0..count).map(|n| (10_000 + n).to_string()));
+    let digits: fn(usize) -> Value = |count| "7".repeat(count).into();
+    let count: fn(usize) -> Value = Value::from;
+    for (kind, field, value, last, beyond) in [
+        ("blocklist", "caller", numbers, 400, 401),
+        ("user-blocklist", "caller", numbers, 400, 401),
+        ("outbound-route", "pattern", numbers, 500, 501),
+        ("phone", "lamp", numbers, 20, 21),
+        ("voicemail", "pin", digits, 4, 3),
+        ("voicemail", "pin", digits, 12, 13),
+        ("voicemail", "max_messages", count, 500, 501),
+        ("voicemail", "max_seconds", count, 600, 601),
+    ] {
+        let schema = kinds::named(kind).unwrap();
+        let is_accepted = |size| {
+            let mut body: Body = serde_json::from_str(schema.example).unwrap();
+            body.insert(field.to_owned(), value(size));
+            schema.put("a", &json!(body).to_string(), Expect::Any).is_ok()
+        };
+        assert_eq!([last, beyond].map(is_accepted), [true, false], "{kind} {field}");
+    }
+    let padded = |size: usize| {
+        Schema::of::<Profile>()
+            .put("a", &format!("{:size$}", "{}"), Expect::Any)
+            .is_ok()
+    };
+    assert_eq!([12 << 10, (12 << 10) + 1].map(padded), [true, false]);
+    let named = |length| {
+        Schema::of::<kinds::Domain>()
+            .reference(&format!("{:a>length$}", ".test"))
+            .is_ok()
+    };
+    assert_eq!([40, 41].map(named), [true, false]);
+}

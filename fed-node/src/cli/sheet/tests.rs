@@ -97,6 +97,15 @@ fn input_beyond_a_limit_is_refused_without_being_quoted() {
     assert_eq!(input::read(file.path()).unwrap_err().to_string(), input::TOO_LARGE);
 }
 
+#[test]
+fn the_header_is_found_within_50_rows() {
+    let is_found = |titles| {
+        read(format!("{}user,name,password\na,b,c\n", "title\n\n".repeat(titles)).as_bytes())
+            .is_ok_and(|rows| rows == [["a", "b", "c"]])
+    };
+    assert_eq!([49, 50].map(is_found), [true, false]);
+}
+
 /// Cells with `s="1"` are formatted as dates.
 pub(crate) fn workbook(worksheet: &[u8]) -> Vec<u8> {
     let link = |kind: &str, target: &str| {

@@ -113,3 +113,24 @@ fn failed(fault: Fault) -> ServiceError {
         Fault::Unavailable(why) => ServiceError::internal(why),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_statement_has_at_most_64_kib_and_100_000_rows() {
+        for (bytes, max_rows, is_accepted) in [(65_536, 100_000, true), (65_537, 1, false), (1, 100_001, false)] {
+            let request = pb::SqlRequest {
+                sql: " ".repeat(bytes),
+                max_rows,
+                ..Default::default()
+            };
+            assert_eq!(
+                statement(&request, Role::Reader).is_ok(),
+                is_accepted,
+                "{bytes} {max_rows}"
+            );
+        }
+    }
+}
