@@ -138,7 +138,8 @@ fn subcommand(command: Command, parents: &str, globals: &str) -> Command {
     let keys = wrapped(command.get_arguments().filter(|arg| is_rare_key(arg)).map(flag));
     // clap's long layout takes three lines per option, so use it only where it has more to say.
     let help = Arg::new("help").short('h').long("help");
-    let help = if keys.is_empty() && command.get_long_about().is_none() {
+    let has_more = command.get_long_about().is_some() || command.get_arguments().any(Arg::is_hide_short_help_set);
+    let help = if keys.is_empty() && !has_more {
         help.action(ArgAction::HelpShort).help("Print help")
     } else {
         help.action(ArgAction::Help)

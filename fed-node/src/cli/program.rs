@@ -41,7 +41,7 @@ pub(super) fn minimal(arguments: &[OsString]) -> Command {
 
 /// Every command. A record kind that is not `needed` gets only its name, which [`execute`] may look up.
 fn syntax(needed: impl Fn(&str) -> bool) -> Command {
-    let kind = |schema: &Schema| {
+    let kind = |schema: &'static Schema| {
         if needed(schema.name) {
             applications::augment(record::command(schema))
         } else {

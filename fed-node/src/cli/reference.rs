@@ -88,7 +88,9 @@ fn section(text: &mut String, mut command: clap::Command) {
         if is_key(&argument) {
             argument.hide(true)
         } else {
-            argument
+            // The page has the layout of `-h`, and the options of `--help`.
+            let is_unlisted = argument.is_hide_long_help_set();
+            argument.hide_short_help(is_unlisted)
         }
     });
     let name = command.get_bin_name().unwrap_or("fed-node").to_owned();
@@ -217,6 +219,36 @@ mod tests {
         for key in KEYS {
             assert!(page.contains(&format!("| `{}` |", key.name)), "{}", key.name);
             assert!(man.contains(&format!("\\fB{}\\fR", roff(key.name))), "{}", key.name);
+        }
+    }
+
+    #[test]
+    fn every_field_of_every_kind_is_in_the_help_and_in_the_reference() {
+        let (page, mut root) = (commands_page(), command());
+        for schema in fed_core::kinds::all().iter().filter(|schema| !schema.internal) {
+            for verb in ["add", "set"] {
+                let words = ["fed-node", schema.name, verb, "--help"];
+                let help = root.try_get_matches_from_mut(words).unwrap_err().to_string();
+                let title = format!("{}\n", words[..3].join(" "));
+                let section = page
+                    .split("\n## ")
+                    .find(|section| section.starts_with(&title))
+                    .expect(&title);
+                let flags = root
+                    .find_subcommand(schema.name)
+                    .and_then(|kind| kind.find_subcommand(verb))
+                    .unwrap();
+                for field in schema.fields {
+                    let flag = flags
+                        .get_arguments()
+                        .find(|flag| flag.get_id() == field.name)
+                        .expect(field.name);
+                    let flag = format!("  --{} ", flag.get_long().unwrap());
+                    for text in [&help, section] {
+                        assert!(text.contains(&flag), "{flag} is not in {text}");
+                    }
+                }
+            }
         }
     }
 

@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use crate::base::{Failure, Outcome};
 use crate::cli::commands::{applications, sound};
+use crate::cli::records;
 use crate::config::read_secret_file;
 
 /// Further flags of a kind appear only with `--help`.
@@ -57,7 +58,7 @@ pub(crate) fn parse(matches: &ArgMatches) -> Option<RecordArgs> {
     Some(RecordArgs { schema, verb })
 }
 
-pub(crate) fn command(schema: &Schema) -> Command {
+pub(crate) fn command(schema: &'static Schema) -> Command {
     let kind = schema.name;
     let (id_name, id_help) = match schema.owner {
         Some(owner) => (owner.name().to_uppercase(), format!("Id of the {}", owner.name())),
@@ -120,18 +121,29 @@ pub(crate) fn command(schema: &Schema) -> Command {
         ])
 }
 
-/// Arguments for the example in a verb's help, with the kind's first field as in [`Schema::example`].
-fn example_arguments(schema: &Schema, verb: &str) -> String {
+/// Arguments for the example in a verb's help: of [`Schema::example`], the first field and those that `add` needs.
+fn example_arguments(schema: &'static Schema, verb: &str) -> String {
     let id = match schema.name {
         Phone::NAME => "00:15:65:aa:bb:cc",
         Ban::NAME => "203.0.113.7",
         _ if schema.owner.is_some() => "alice",
         _ => "office",
     };
-    let body: Body = serde_json::from_str(schema.example).unwrap_or_default();
-    let flags = schema.fields.iter().take(1).flat_map(|field| {
+    let mut body: Body = serde_json::from_str(schema.example).unwrap_or_default();
+    // Twice, since a field may be needed only by one that goes later.
+    let others = schema.fields.iter().skip(1);
+    for field in others.clone().rev().chain(others) {
+        if let Some(value) = body.remove(field.name)
+            && verb == "add"
+            && records::put(schema, id, &body, None).is_err()
+        {
+            body.insert(field.name.to_owned(), value);
+        }
+    }
+    let flags = schema.fields.iter().flat_map(|field| {
         field.entries(&body).into_iter().map(|(key, value)| match field.ty {
             FieldType::Map => format!(" --set {key}={value}"),
+            _ if field.is_secret() => format!(" --{} {}.txt", flag(field).get_long().unwrap_or_default(), field.name),
             _ => format!(" --{} {value}", flag(field).get_long().unwrap_or_default()),
         })
     });
@@ -271,5 +283,23 @@ mod tests {
             "options": {"a": "b", "k": "v=w"}, "pin": "1234",
         });
         assert_eq!(json!(body), expected);
+    }
+
+    #[test]
+    fn the_example_of_every_add_is_a_valid_record() {
+        let mut secret = tempfile::NamedTempFile::new().unwrap();
+        writeln!(secret, "48291375").unwrap();
+        for schema in kinds::all().iter().filter(|schema| !schema.internal) {
+            let line = format!("{} add{}", schema.name, example_arguments(schema, "add"));
+            let words = line.split(' ').map(|word| match word.strip_suffix(".txt") {
+                Some(_) => secret.path().to_str().unwrap(),
+                None => word,
+            });
+            let matches = command(schema).try_get_matches_from(words).expect(&line);
+            let (add, mut body) = (matches.subcommand_matches("add").unwrap(), schema.defaults.clone());
+            Edits(add.clone()).apply(schema.fields, &mut body).unwrap();
+            let put = records::put(schema, add.get_one::<String>("id").unwrap(), &body, None);
+            assert!(put.is_ok(), "{line}: {put:?}");
+        }
     }
 }
