@@ -7,6 +7,7 @@ pub(crate) mod config;
 mod delimited;
 pub(crate) mod input;
 mod json;
+mod placeholder;
 #[cfg(test)]
 pub(crate) mod tests;
 mod workbook;
@@ -15,6 +16,7 @@ use csv::StringRecord;
 
 pub(crate) use cell::{escape, flag, is_digits, is_error, is_rewritten, is_scientific, unescape};
 use input::Content;
+pub(crate) use placeholder::{escape_secret, is_placeholder, secret};
 
 pub(crate) const MAX_ROWS: usize = 500_000;
 const MAX_COLUMNS: usize = 1_000;

@@ -8,6 +8,7 @@ use std::collections::HashSet;
 use fed_core::kinds::{Body, Field, FieldType, Input, Schema};
 use serde_json::Value;
 
+use crate::cli::commands::roster::numbers::is_grouped;
 use crate::cli::records::Fetched;
 use crate::cli::sheet::{self, Cells, Sheet, Unreadable, input};
 
@@ -29,6 +30,7 @@ pub(super) fn write(schema: &Schema, records: &[Fetched]) -> Result<String, csv:
     let rows = records.iter().map(|record| {
         let cells = schema.fields.iter().map(|field| match record.body.get(field.name) {
             None | Some(Value::Null) => String::new(),
+            Some(Value::String(text)) if field.is_secret() => sheet::escape_secret(text).into_owned(),
             Some(Value::String(text)) => text.clone(),
             Some(value) => value.to_string(),
         });
@@ -83,6 +85,16 @@ fn row(schema: &Schema, columns: &[(&str, usize)], cells: &Cells, json: bool) ->
         }
         let cell = if json { cell } else { sheet::unescape(cell) };
         if let Some(field) = schema.field(column) {
+            let cell = match field.is_secret() {
+                true => sheet::secret(cell).map_err(|why| format!("{column} {why}"))?,
+                false => cell,
+            };
+            if could_be_one_number(field, cell) {
+                return Err(format!(
+                    r#"{column} {:?} could be one number or several: write one without blanks, or several as ["a","b"]"#,
+                    format!("{:.60}", cell.trim())
+                ));
+            }
             let value = value(field, cell).ok_or_else(|| match field.ty {
                 FieldType::List => {
                     format!(r#"{column} is not a list: separate its items by blanks, or write ["a","b"]"#)
@@ -122,6 +134,34 @@ fn value(field: &Field, cell: &str) -> Option<Value> {
     }
 }
 
+/// Whether the words of a list cell may be the groups of one number or pattern.
+fn could_be_one_number(field: &Field, cell: &str) -> bool {
+    let words = Vec::from_iter(cell.split_whitespace());
+    let is_list = field.ty == FieldType::List && matches!(field.input, Input::Plain | Input::Dialled);
+    let is_group = |word: &str| word.trim_start_matches('+').split('-').all(sheet::is_digits);
+    // Perhaps after the digit for an outside line: `0110 0112 110 112`.
+    let is_emergency = |word: &&str| {
+        let number = word.get(usize::from(word.len() == 4)..).unwrap_or_default();
+        number.len() == 3 && (number.starts_with("11") || ["000", "911", "999"].contains(&number))
+    };
+    let [first, .., last] = words[..] else { return false };
+    if !is_list || words.iter().all(is_emergency) {
+        return false;
+    }
+    // These hold public numbers, so short words are a list only if they resemble each other: `100 101 102`.
+    let is_public = ["did", "caller"].contains(&field.name)
+        && words[..words.len() - 1].iter().all(|word| is_group(word))
+        && !last.starts_with('+')
+        && (7..=16).contains(&words.concat().len())
+        && words.iter().any(|word| word.len() <= 5)
+        && words
+            .iter()
+            .any(|word| word.len() != first.len() || word.get(..1) != first.get(..1));
+    // A pattern such as `+1.` is complete, and no country code.
+    let groups = words.iter().map(|word| if is_group(word) { *word } else { "pattern" });
+    is_public || is_grouped(&Vec::from_iter(groups).join(" "))
+}
+
 fn is_time(word: &str) -> bool {
     word.split_once(':').is_some_and(|(hour, _)| sheet::is_digits(hour))
 }
@@ -143,6 +183,57 @@ mod tests {
         assert_eq!(patterns("[]").as_deref(), Some("[]"));
         assert_eq!(patterns("110 112").as_deref(), Some(r#"["110","112"]"#));
         assert_eq!((patterns("\"115,116\""), patterns("mon 08:00-12:00")), (None, None));
+    }
+
+    fn read_cell(schema: &Schema, field: &str, cell: &str) -> Result<Value, String> {
+        let read = read(schema, format!("id,{field}\nr,{cell}\n").as_bytes());
+        read.map(|(rows, _)| rows[0].body[field].clone())
+            .map_err(|why| why.to_string())
+    }
+
+    fn fields() -> impl Iterator<Item = (&'static Schema, &'static Field)> {
+        let kinds = fed_core::kinds::all().iter();
+        kinds.flat_map(|schema| schema.fields.iter().map(move |field| (schema, field)))
+    }
+
+    #[test]
+    fn no_list_splits_a_number_with_blanks() {
+        let may_hold_numbers =
+            |field: &Field| field.ty == FieldType::List && matches!(field.input, Input::Plain | Input::Dialled);
+        for (schema, field) in fields().filter(|(_, field)| may_hold_numbers(field)) {
+            let (name, is_public) = (field.name, ["did", "caller"].contains(&field.name));
+            let everywhere = "+1 202 555 0178|030 1234567|202 555 0178|+49 900.|020\u{a0}7946\u{a0}0112".split('|');
+            let public = "49 30 1234567|612 345 678|202 555-0178|0900 123.".split('|');
+            for cell in everywhere.chain(public.filter(|_| is_public)) {
+                let why = read_cell(schema, name, cell).expect_err(cell);
+                assert!(why.contains(&format!("{cell:?}")), "{} {name}: {why}", schema.name);
+            }
+            let lists = "110 112|000 112 911|0110 0112 110 112|1001 1002|100 101 102|+12025550178 +12025550179|\
+                0301234567 0301234568|+1. +44.|0900. 0137. 118.";
+            for cell in lists.split('|') {
+                assert_eq!(
+                    read_cell(schema, name, cell),
+                    Ok(cell.split(' ').collect()),
+                    "{} {name}",
+                    schema.name
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn no_secret_is_a_placeholder_unless_it_is_escaped() {
+        for (schema, field) in fields().filter(|(_, field)| field.is_secret()) {
+            let why = read_cell(schema, field.name, "${NAME}").unwrap_err();
+            assert!(why.contains("placeholder") && !why.contains("NAME"), "{why}");
+            let record = Fetched {
+                id: "a".to_owned(),
+                body: Body::from_iter([(field.name.to_owned(), "${NAME}".into())]),
+                revision: 1,
+            };
+            let file = write(schema, &[record]).unwrap();
+            assert_eq!(read(schema, file.as_bytes()).unwrap().0[0].body[field.name], "${NAME}");
+        }
     }
 
     #[test]

@@ -32,6 +32,17 @@ fn a_line_is_a_user_and_a_device() {
 }
 
 #[test]
+fn a_placeholder_is_a_password_only_after_an_apostrophe() {
+    let refused = errors("user,password\nalice,${ALICE_PASSWORD}\n");
+    assert!(refused[0].contains("placeholder"), "{refused:?}");
+    let roster = checked("user,password\nalice,'${A}\n", "federated").unwrap();
+    assert_eq!(
+        roster.devices[0].md5_ha1,
+        ha1("alice", "federated", &Secret::new("${A}"))
+    );
+}
+
+#[test]
 fn further_devices_stand_on_further_lines() {
     let text = "user,name,device,password\nalice,Alice,alice,a\nalice,,alice-mobile,b\nalice,Alice,alice-home,c\n";
     let roster = checked(text, "federated").unwrap();

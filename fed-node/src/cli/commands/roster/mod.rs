@@ -11,7 +11,7 @@ mod cutover;
 mod export;
 mod import;
 mod lookup;
-mod numbers;
+pub(super) mod numbers;
 mod plan;
 mod prefix;
 mod report;

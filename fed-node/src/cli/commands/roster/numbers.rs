@@ -3,7 +3,7 @@
 use crate::cli::sheet::is_digits;
 
 /// Whether some of the words look like the groups of one number: `+49 30 1234567`, `020 7946 0112`, `202 555 1234`.
-pub(super) fn is_grouped(text: &str) -> bool {
+pub(in super::super) fn is_grouped(text: &str) -> bool {
     let words: Vec<&str> = text.split_whitespace().collect();
     let country_code = words.len() > 1 && words.iter().any(|word| word.starts_with('+') && word.len() <= 4);
     let is_group = |word: &str| {

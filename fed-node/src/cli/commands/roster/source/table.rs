@@ -8,7 +8,9 @@ use super::super::row::{COLUMNS, IDENTIFIERS, Row};
 use super::mappings::{MAPPINGS, Mapping, Rule, Skip};
 use super::{Entry, Format, Notes, Source, chan_sip, options};
 use crate::cli::sheet::input::Content;
-use crate::cli::sheet::{Cells, Sheet, UNCLOSED, Unreadable, flag, is_error, is_rewritten, is_scientific, unescape};
+use crate::cli::sheet::{
+    Cells, Sheet, UNCLOSED, Unreadable, flag, is_error, is_rewritten, is_scientific, secret, unescape,
+};
 
 pub(super) fn read(source: &mut Source, content: &Content, format: Option<Format>) -> Result<(), Unreadable> {
     let marks = MAPPINGS
@@ -232,6 +234,7 @@ impl Table {
         if is_scientific(password) || is_error(password) {
             return Err("a spreadsheet has rewritten the password: enter it as text".to_owned());
         }
+        let password = secret(password).map_err(|why| format!("the password {why}"))?;
         Ok(password.to_owned())
     }
 
