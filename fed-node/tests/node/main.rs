@@ -23,6 +23,7 @@ mod documents;
 mod edge;
 mod errors;
 mod federation;
+mod files;
 mod floods;
 mod generated_client;
 mod help;

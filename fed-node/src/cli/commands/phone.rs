@@ -1,9 +1,11 @@
 //! `phone url` and `phone lock-out`. The other verbs of `phone` are those of every record kind.
 
+use std::time::SystemTime;
+
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgMatches, Command, FromArgMatches, Subcommand};
 use fed_core::features::phone::{Phone, Provisioning};
-use fed_core::kinds::{Kind, Schema};
+use fed_core::kinds::{Body, Kind, REDACTED, Schema};
 use serde::Serialize;
 
 use crate::base::{Exit, Failure, Outcome};
@@ -12,6 +14,11 @@ use crate::cli::client::Client;
 use crate::cli::output::{Show, print};
 use crate::cli::{Output, records};
 use crate::service::records::phones::random;
+use crate::service::records::shape::text;
+
+/// Begins the secrets that `lock-out` generates. Files do not replace those, since they may hold the lost phone's.
+const LOCKED: &str = "Locked";
+const SECRETS: [&str; 2] = ["url_token", "password"];
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PhoneCommand {
@@ -80,7 +87,7 @@ async fn lock_out(client: &Client, mac: &str, intent: Intent) -> Outcome {
     phone.body.remove("enrol");
     phone
         .body
-        .extend(["url_token", "password"].map(|field| (field.to_owned(), random().into())));
+        .extend(SECRETS.map(|field| (field.to_owned(), format!("{LOCKED}{}", random()).into())));
     let put = records::put(Schema::of::<Phone>(), mac, &phone.body, Some(phone.revision))?;
     change_with_records(
         client,
@@ -90,6 +97,45 @@ async fn lock_out(client: &Client, mac: &str, intent: Intent) -> Outcome {
         format!("phone {} locked out", phone.id),
     )
     .await
+}
+
+/// Whether `lock-out` generated this secret of a phone that was read with its secrets.
+pub(super) fn is_locked(stored: &Body, field: &str) -> bool {
+    let rest = text(stored, field).strip_prefix(LOCKED);
+    rest.is_some_and(|rest| rest.len() == random().len() && rest.bytes().all(|c| c.is_ascii_alphanumeric()))
+}
+
+/// The fields with which a file's phone could admit a lost one again.
+pub(super) fn admitting(file: &Body) -> impl Iterator<Item = &'static str> + use<> {
+    let is_past = humantime::parse_rfc3339(text(file, "enrol")).is_ok_and(|end| end <= SystemTime::now());
+    let fields = SECRETS.into_iter().chain((!is_past).then_some("enrol"));
+    Vec::from_iter(fields.filter(|field| !["", REDACTED].contains(&text(file, field)))).into_iter()
+}
+
+/// Removes from a file's phone what would undo the lock-out of the `stored` one. Returns a note for each such field.
+pub(super) fn keep_locked_out(mac: &str, file: &mut Body, stored: &Body) -> Vec<String> {
+    let mut notes = Vec::new();
+    for field in admitting(file) {
+        // An open enrolment window hands out the password.
+        let secret = if field == "enrol" { "password" } else { field };
+        if is_locked(stored, secret) && file.get(field) != stored.get(field) {
+            file.remove(field);
+            notes.push(ignored(mac, field));
+        }
+    }
+    notes
+}
+
+pub(super) fn ignored(mac: &str, field: &str) -> String {
+    let flag = match field {
+        "enrol" => "enrol 1h",
+        "url_token" => "url-token-file FILE",
+        _ => "password-file FILE",
+    };
+    format!(
+        "phone {mac} is locked out, so the file's {field} is ignored: replace or remove it in the file, then run \
+         `fed-node phone set {mac} --{flag}`"
+    )
 }
 
 async fn url(client: &Client, mac: &str, output: Output) -> Outcome {

@@ -124,6 +124,14 @@ async fn apply(client: &Client, args: &FileArgs, intent: Intent, must_check: boo
             checked => checked?,
         }
     }
+    for note in plan
+        .notes
+        .iter()
+        .cloned()
+        .chain(plan.changes.iter().filter_map(record::codes::left_out))
+    {
+        talk!("{note}");
+    }
     if plan.unnamed > 0 {
         talk!(
             "not in the file, and kept without --prune: {} object(s) of its sections",
@@ -197,7 +205,9 @@ fn load(path: &Path, sounds: &mut HashMap<String, PathBuf>) -> Result<(Document,
     };
     let read = document::read(&yaml::parse(&text)?, &mut resolve);
     if has_secret && !input::is_stdin(path) {
-        refuse_open_file(path).map_err(|why| (0, format!("{why}, or write {{env: NAME}} or {{file: PATH}}")))?;
+        let why =
+            "it holds a secret and is accessible to all users: write {env: NAME} or {file: PATH} in the secret's place";
+        refuse_open_file(path).map_err(|_| (0, format!("{why}, or run chmod o-rwx {}", path.display())))?;
     }
     Ok(read)
 }

@@ -12,6 +12,7 @@ use super::Errors;
 use super::document::{Document, Entry, sections};
 use super::state::{State, is_managed};
 use crate::cli::batches::Change;
+use crate::cli::commands::phone;
 use crate::cli::name_of_node;
 use crate::service::records::shape::{DEVICE, Problem, SETTING, Shape, text};
 
@@ -30,6 +31,8 @@ pub(super) struct Plan {
     pub(super) changes: Vec<Change>,
     /// Objects of the file's sections that only `--prune` would delete.
     pub(super) unnamed: usize,
+    /// What the file says in vain, or with a risk.
+    pub(super) notes: Vec<String>,
 }
 
 /// Whether all of its records come from daily use, like bans and the logins of agents. They are never pruned.
@@ -42,8 +45,11 @@ pub(super) fn plan(mut document: Document, state: &mut State, options: &Options,
         text(&realm.body, "value").clone_into(&mut state.context.realm);
     }
     let named_sections = Vec::from_iter(document.keys().copied());
+    let mut plan = Plan {
+        notes: keep_lock_outs(&mut document, state, options),
+        ..Plan::default()
+    };
     spread_passwords(&mut document, state, options, errors);
-    let mut plan = Plan::default();
     for shape in sections() {
         let entries = document.remove(shape.name).unwrap_or_default();
         for (id, entry) in &entries {
@@ -198,6 +204,40 @@ fn change(
     } else {
         Err(problems)
     }
+}
+
+/// Removes from the document what would undo a `phone lock-out`, and returns notes on that.
+fn keep_lock_outs(document: &mut Document, state: &State, options: &Options) -> Vec<String> {
+    let mut notes = Vec::new();
+    for (mac, stored) in state.sections.get(Phone::NAME).into_iter().flatten() {
+        let id = text(&stored.body, "device");
+        let mut keeps_device = !options.prune;
+        if let Some(entry) = document.get_mut(Phone::NAME).and_then(|phones| phones.get_mut(mac)) {
+            notes.extend(phone::keep_locked_out(mac, &mut entry.body, &stored.body));
+            keeps_device = text(&entry.body, "device") == id;
+        }
+        let device = document.get_mut(DEVICE).and_then(|devices| devices.get_mut(id));
+        let Some(device) = device.filter(|_| phone::is_locked(&stored.body, PASSWORD)) else {
+            continue;
+        };
+        for (field, current) in [(PASSWORD, Some(&stored.body)), (DIGEST, state.get(DEVICE, id))] {
+            let named = text(&device.body, field);
+            if named.is_empty() || current.is_some_and(|current| text(current, field) == named) {
+                continue;
+            }
+            if keeps_device {
+                device.body.remove(field);
+                notes.push(phone::ignored(mac, field));
+            } else {
+                notes.push(format!(
+                    "warning: device {id} leaves the locked-out phone {mac} and gets the file's {field}: make sure \
+                     that it is a new one"
+                ));
+            }
+        }
+    }
+    notes.dedup();
+    notes
 }
 
 /// Turns the password of each device into its digest, and gives it to the records that hold it in clear text.

@@ -9,6 +9,7 @@ use fed_proto::client as pb;
 use super::document::{Document, sections};
 use crate::base::Outcome;
 use crate::cli::batches::Context;
+use crate::cli::commands::phone::admitting;
 use crate::cli::records::{self, Fetched};
 use crate::cli::{Api, Client, all_devices, all_nodes, all_users, name_of_node, realm};
 use crate::service::records::shape::{self, DEVICE, SETTING, Shape, USER};
@@ -46,8 +47,11 @@ pub(super) async fn for_document(client: &Client, document: &Document, prune: bo
     let wanted = sections().filter_map(|shape| {
         let goes_with_password =
             has_passwords && [DeviceOptions::NAME, Iax2Secret::NAME, "phone"].contains(&shape.name);
+        // Only its secrets show that a phone is locked out.
+        let mut entries = document.get(shape.name).into_iter().flatten();
+        let admits = shape.name == "phone" && entries.any(|(_, entry)| admitting(&entry.body).next().is_some());
         (prune || goes_with_password || document.contains_key(shape.name))
-            .then(|| (shape, goes_with_password || names_secret(shape)))
+            .then(|| (shape, goes_with_password || admits || names_secret(shape)))
     });
     read(client, wanted.collect()).await
 }

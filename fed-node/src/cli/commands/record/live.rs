@@ -1,13 +1,24 @@
 //! What the commands of a record kind report besides the record: its warnings, and who is in a queue.
 
-use fed_core::kinds::{Kind, Queue, Schema};
+use std::net::IpAddr;
+use std::time::Duration;
+
+use fed_core::kinds::{Kind, Provider, Queue, Schema};
+use fed_core::records::setting;
 use fed_proto::client as pb;
+use ipnet::IpNet;
 use serde_json::Value;
 
+use crate::base::Outcome;
+use crate::base::address::Address;
 use crate::cli::client::Client;
 use crate::cli::commands::sql::Rows;
+use crate::cli::commands::user::value_of;
 use crate::cli::output::Rendered;
+use crate::cli::{all_nodes, records};
 use crate::talk;
+
+const RESOLVE_WITHIN: Duration = Duration::from_secs(2);
 
 /// Prints why a record cannot work, or all of them if `id` or `kind` is empty. Earlier releases have no warnings.
 pub(in super::super) async fn warn(client: &Client, kind: &str, id: &str) {
@@ -19,6 +30,71 @@ pub(in super::super) async fn warn(client: &Client, kind: &str, id: &str) {
     for warning in reply.map(|reply| reply.into_inner().warnings).unwrap_or_default() {
         talk!("warning: {} {}: {}", warning.kind, warning.id, warning.text);
     }
+    if ["", Provider::NAME].contains(&kind) {
+        for warning in captured_names(client, id).await.unwrap_or_default() {
+            talk!("warning: {warning}");
+        }
+    }
+}
+
+/// A node refuses a source that covers the address of a server, but cannot resolve host names while it checks a write.
+async fn captured_names(client: &Client, id: &str) -> Outcome<Vec<String>> {
+    let mut sources = Vec::new();
+    for record in records::list(client, Schema::of::<Provider>(), false).await? {
+        let (name, provider) = (record.id.clone(), record.typed::<Provider>()?);
+        if (id.is_empty() || id == name) && !provider.is_iax2() {
+            let networks = provider.sources().iter().filter_map(|source| network(source));
+            sources.extend(networks.map(|network| (name.clone(), network)));
+        }
+    }
+    if sources.is_empty() {
+        return Ok(Vec::new());
+    }
+    let nodes = all_nodes(client)
+        .await?
+        .into_iter()
+        .filter_map(|record| Some(record.node?.sip_address));
+    let peers = value_of(client, setting::SIP_PEERS).await.unwrap_or_default();
+    let mut lookups = tokio::task::JoinSet::new();
+    for server in nodes.chain(peers.split(',').map(|peer| peer.trim().to_owned())) {
+        if let Ok(address) = server.parse::<Address>().or_else(|_| Address::new(&server, 0)) {
+            lookups.spawn(async move { (server, tokio::time::timeout(RESOLVE_WITHIN, address.resolve()).await) });
+        }
+    }
+    let mut servers = Vec::new();
+    for (server, found) in lookups.join_all().await {
+        servers.extend(
+            found
+                .into_iter()
+                .flatten()
+                .flatten()
+                .map(|found| (server.clone(), found.ip())),
+        );
+    }
+    servers.sort();
+    servers.dedup();
+    Ok(captures(&sources, &servers))
+}
+
+fn network(source: &str) -> Option<IpNet> {
+    source
+        .parse()
+        .ok()
+        .or_else(|| Some(source.parse::<IpAddr>().ok()?.into()))
+}
+
+/// A warning for each source of a provider that covers an address of a server. No other server calls from loopback.
+fn captures(sources: &[(String, IpNet)], servers: &[(String, IpAddr)]) -> Vec<String> {
+    let warning = |(id, source): &(String, IpNet)| {
+        let (server, ip) = servers
+            .iter()
+            .find(|(_, ip)| !ip.is_loopback() && source.contains(ip))?;
+        Some(format!(
+            "provider {id}: the source {source} covers {server} ({ip}), which is a node or in sip_peers: list the \
+             provider's own addresses"
+        ))
+    };
+    sources.iter().filter_map(warning).collect()
 }
 
 /// Adds the waiting callers and the members to what `queue show` prints. The record is shown even if that fails.
@@ -40,6 +116,31 @@ pub(super) async fn add_to(shown: &mut Rendered<Value>, client: &Client, schema:
                 shown.data[key] = rows.objects().into();
             }
             Err(error) => talk!("the {key} are unknown: {}", error.message),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_source_that_covers_a_resolved_server_is_reported() {
+        let servers = [("pbx1:5060", "192.0.2.7"), ("own:5060", "127.0.1.1")];
+        let servers = servers.map(|(name, ip)| (name.to_owned(), ip.parse().unwrap()));
+        for (source, covers) in [
+            ("192.0.2.0/24", true),
+            ("192.0.2.7", true),
+            ("192.0.2.8", false),
+            ("127.0.0.0/8", false),
+        ] {
+            let found = captures(&[("carrier".to_owned(), network(source).unwrap())], &servers);
+            assert_eq!(
+                found.concat().contains("covers pbx1:5060 (192.0.2.7)"),
+                covers,
+                "{source}"
+            );
+            assert_eq!(found.len(), usize::from(covers), "{source}");
         }
     }
 }

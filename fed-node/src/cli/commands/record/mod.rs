@@ -1,20 +1,22 @@
 //! `<kind> add|set|show|list|remove|import|export` for every kind in [`fed_core::kinds`].
 
 mod args;
+pub(super) mod codes;
 mod file;
 mod live;
 
 use std::collections::HashMap;
 use std::path::Path;
 
-use fed_core::kinds::{Body, Field, FieldType, Schema};
+use fed_core::features::phone::Phone;
+use fed_core::kinds::{Body, Field, FieldType, Kind, Schema};
 use fed_proto::client as pb;
 
 use args::{RecordArgs, Verb};
 pub(crate) use args::{command, parse};
 pub(super) use live::warn;
 
-use super::{applications, sound};
+use super::{applications, phone, sound};
 use crate::base::codes::Code;
 use crate::base::{Failure, Outcome};
 use crate::cli::batches::{self, Change};
@@ -41,6 +43,7 @@ pub(crate) async fn record(client: &Client, args: RecordArgs, intent: Intent) ->
         Verb::Add(id, edits) => {
             let mut body = schema.defaults.clone();
             edits.apply(schema.fields, &mut body)?;
+            codes::complete(client, schema, &mut body).await?;
             if let Some(file) = edits.audio_file() {
                 sound::upload(client, file, &mut body, intent).await?;
             }
@@ -81,6 +84,9 @@ pub(crate) async fn record(client: &Client, args: RecordArgs, intent: Intent) ->
                 ));
             }
             let changes = import(client, schema, &path, &bytes).await?;
+            for note in changes.iter().filter_map(codes::left_out) {
+                talk!("{note}");
+            }
             let done = format!("{kind} records imported: {}", changes.len());
             if changes.len() <= MOST_CHANGES {
                 let planned = batches::plan(&changes, &batches::Context::default());
@@ -138,13 +144,22 @@ async fn import(client: &Client, schema: &'static Schema, path: &Path, bytes: &[
     if schema.has_secrets() && !input::is_stdin(path) {
         refuse_open_file(path).map_err(Failure::usage)?;
     }
-    let (rows, notes) = file::read(schema, bytes).map_err(|error| invalid(error.to_string()))?;
+    let (mut rows, mut notes) = file::read(schema, bytes).map_err(|error| invalid(error.to_string()))?;
+    let shape = Shape::of(schema.name);
+    if schema.name == Phone::NAME && rows.iter().any(|row| phone::admitting(&row.body).next().is_some()) {
+        let phones = records::list(client, schema, true).await?.into_iter();
+        let phones: HashMap<_, _> = phones.map(|phone| (phone.id, phone.body)).collect();
+        for row in &mut rows {
+            if let Some((mac, stored)) = phones.get_key_value(&shape.canonical_id(&row.id)) {
+                notes.extend(phone::keep_locked_out(mac, &mut row.body, stored));
+            }
+        }
+    }
     for note in notes {
         talk!("{note}");
     }
     let stored = records::list(client, schema, false).await?.into_iter();
     let mut stored: HashMap<_, _> = stored.map(|record| (record.id.clone(), record)).collect();
-    let shape = Shape::of(schema.name);
     let changes = rows.into_iter().map(|row| {
         let id = shape.canonical_id(&row.id);
         let before = stored.remove(&id);
