@@ -17,6 +17,11 @@ pub(super) const EXTENSION: &str = "x-";
 /// Reading stops after this many errors, which aliases can multiply.
 const MOST_ERRORS: usize = 1_000;
 
+const MISSING: &str = "a value is missing; quote a text that begins with #";
+
+/// The key under which a secret may look like a placeholder.
+pub(super) const LITERAL: &str = "literal";
+
 /// The entries of each section of the file, by id.
 pub(super) type Document = BTreeMap<&'static str, BTreeMap<String, Entry>>;
 
@@ -87,7 +92,7 @@ pub(super) fn read(root: &Node, resolve: &mut Resolve<'_>) -> (Document, Errors)
 fn entries<'n>(node: &'n Node, rule: &str, errors: &mut Errors) -> &'n [(Rc<str>, Node)] {
     match &node.content {
         Content::Map(entries) => entries,
-        Content::Null => &[],
+        Content::Null | Content::Comment => &[],
         _ => {
             errors.push((node.line, rule.to_owned()));
             &[]
@@ -133,7 +138,7 @@ fn entry(shape: &Shape, node: &Node, resolve: &mut Resolve<'_>, errors: &mut Err
 fn text(node: &Node) -> Result<&str, String> {
     match &node.content {
         Content::Text(text) => Ok(text),
-        Content::Null => Err("a value is missing; quote a text that begins with #".to_owned()),
+        Content::Null | Content::Comment => Err(MISSING.to_owned()),
         _ => Err("write a single value; quote a text that begins with [ or {".to_owned()),
     }
 }
@@ -143,13 +148,21 @@ fn value(field: &Field, node: &Node, resolve: &mut Resolve<'_>) -> Result<Value,
     let is_referenced = field.is_secret() || field.input == Input::Audio;
     Ok(match (&node.content, field.ty) {
         (Content::Null, _) => Value::Null,
+        (Content::Comment, _) => return Err(format!("{MISSING}, or write null")),
         (Content::Text(text), _) if text.is_empty() => Value::Null,
         (Content::Text(text), _) if field.is_secret() && &**text == REDACTED => REDACTED.into(),
+        (Content::Text(text), _) if field.is_secret() && sheet::is_placeholder(text) => {
+            return Err(format!(
+                "this looks like an unfilled placeholder: write {{env: NAME}} or {{file: PATH}}, or {{{LITERAL}: TEXT}} if \
+                 it is the secret"
+            ));
+        }
         (Content::Text(text), _) if is_referenced => resolve(field, Source::Inline(text))?.into(),
         (content, _) if is_referenced => {
             let source = match content {
                 Content::Map(entries) => match &entries[..] {
                     [(key, name)] if &**key == "env" && field.is_secret() => Some(Source::Variable(text(name)?)),
+                    [(key, secret)] if &**key == LITERAL && field.is_secret() => Some(Source::Inline(text(secret)?)),
                     [(key, path)] if &**key == "file" => Some(Source::File(text(path)?)),
                     _ => None,
                 },

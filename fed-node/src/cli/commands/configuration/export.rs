@@ -6,13 +6,14 @@ use clap::Args;
 use fed_core::kinds::{Body, Input, Kind, REDACTED, SetBy, Sound};
 use serde_json::{Value, json};
 
-use super::document::sections;
+use super::document::{LITERAL, sections};
 use super::plan::is_live_state;
 use super::state::{self, State};
 use super::yaml::quote;
 use crate::base::{Failure, Outcome};
 use crate::cli::commands::sound;
 use crate::cli::output::Rendered;
+use crate::cli::sheet::is_placeholder;
 use crate::cli::{Client, Intent, print};
 use crate::service::records::shape::{SETTING, text};
 use crate::talk;
@@ -128,7 +129,9 @@ pub(super) fn yaml(exported: &Exported) -> String {
                     }
                     _ => Vec::new(),
                 };
-                let own = if below.is_empty() {
+                let own = if field.is_secret() && value.as_str().is_some_and(is_placeholder) {
+                    format!(" {{{LITERAL}: {}}}", inline(value))
+                } else if below.is_empty() {
                     format!(" {}", inline(value))
                 } else {
                     String::new()

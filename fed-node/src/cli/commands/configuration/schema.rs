@@ -27,7 +27,7 @@ pub(super) fn schema() -> Value {
         "map": {"type": ["object", "null"], "additionalProperties": defined("text")},
         "integer": {"type": ["integer", "null"], "minimum": 0},
         "boolean": {"type": ["boolean", "null"]},
-        "secret": reference(&["env", "file"]),
+        "secret": reference(&["env", "file", super::document::LITERAL]),
         "audio": reference(&["file"]),
     });
     root

@@ -152,6 +152,82 @@ fn any_text_is_exported_and_read_back_unchanged() {
     }
 }
 
+#[test]
+fn no_secret_is_a_placeholder_unless_it_is_marked_as_literal() {
+    for shape in sections() {
+        for field in shape.fields.iter().filter(|field| field.is_secret()) {
+            let file = |value: &str| format!("{}:\n  a:\n    {}: {value}", shape.name, field.name);
+            for value in [
+                "${NAME}",
+                "{{ name }}",
+                "'{{ name }}'",
+                "$ALICE_PASSWORD",
+                "<%= name %>",
+            ] {
+                let (line, why) = &parsed(&file(value)).expect_err(value)[0];
+                assert!(*line == 3 && why.contains("{env: NAME}"), "{}: {why}", file(value));
+            }
+            let literal = parsed(&file("{literal: '${NAME}'}")).unwrap();
+            assert_eq!(
+                parsed(&exported(&literal)).unwrap()[shape.name]["a"].body[field.name],
+                "${NAME}"
+            );
+        }
+    }
+    let why = &parsed("device:\n  a: {password: ${NAME}}").unwrap_err()[0].1;
+    assert!(why.contains("{env: NAME}"), "{why}");
+}
+
+#[test]
+fn a_value_that_begins_with_a_hash_is_refused_and_a_comment_is_not() {
+    for shape in sections().filter(|shape| shape.name != "setting") {
+        for field in shape.fields {
+            let file = |rest: &str| format!("{}: #\n  b: #b\n  a:\n    {}: {rest}\n", shape.name, field.name);
+            for rest in ["#", "#9", "  # # the hash key", "#secret"] {
+                let (line, why) = &parsed(&file(rest)).expect_err(rest)[0];
+                assert!(*line == 4 && why.contains("quote a text that begins with #"), "{why}");
+            }
+            for rest in ["", "  # none", "## none", "null #"] {
+                assert!(parsed(&file(rest)).unwrap()[shape.name]["a"].body[field.name].is_null());
+            }
+        }
+    }
+    assert!(parsed("queue:\n  a:\n    number: #\n      - 600").is_ok());
+}
+
+#[test]
+fn a_secret_in_an_open_file_is_first_advised_to_move() {
+    use std::os::unix::fs::PermissionsExt;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "voicemail: {a: {pin: 1234}}").unwrap();
+    std::fs::set_permissions(&file, PermissionsExt::from_mode(0o644)).unwrap();
+    let (_, why) = load(file.path(), &mut HashMap::new()).unwrap_err();
+    assert!(why.find("{env: NAME}").unwrap() < why.find("chmod").unwrap(), "{why}");
+}
+
+#[test]
+fn the_parser_never_holds_a_large_flow_collection() {
+    let tiny = "1,".repeat(300_000);
+    for (file, line) in [
+        (format!("x-a:\n- [{tiny}]"), 2),
+        (format!("\n{{\"x-a\": [[{tiny}]]}}"), 2),
+        (format!("x-a:\n- [\"\n  #\", {tiny}]"), 2),
+    ] {
+        let (found, why) = yaml::parse(&file).map(drop).unwrap_err();
+        assert!(found == line && why.contains("too large"), "{found}: {why}");
+    }
+    // Each has more words and punctuation than one held collection may have.
+    let json =
+        String::from_iter((0..30_000).map(|n| format!("\"u{n}\": {{\"name\": \"A B\", \"numbers\": [\"{n}\"]}},\n")));
+    for file in [
+        format!("\n {{\"user\": {{\n{json}\"z\": {{}}}}}}"),
+        format!("{}user: {{z: }}", "# a: [b, c], d: e\n".repeat(60_000)),
+    ] {
+        assert!(parsed(&file).unwrap()["user"].contains_key("z"));
+    }
+    assert_eq!(parsed("\n {\"user\":\n{\"a\": {\"nam\": 1}}}").unwrap_err()[0].0, 3);
+}
+
 mod fuzz {
     use super::*;
 
