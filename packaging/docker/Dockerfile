@@ -9,8 +9,9 @@ RUN mkdir /out && make package OUT=/out
 
 FROM debian:bookworm-slim
 COPY --from=build /out/ /tmp/package/
+# A node that only votes may lead, and the leader sends mail: TLS needs the public CAs.
 RUN apt-get update \
- && apt-get install -y --no-install-recommends /tmp/package/fed-node_*.deb \
+ && apt-get install -y --no-install-recommends /tmp/package/fed-node_*.deb ca-certificates \
  && rm -rf /tmp/package /var/lib/apt/lists/*
 COPY packaging/docker/entrypoint /usr/local/bin/fed-node-entrypoint
 # Volumes take over the owner of the folder that they are mounted on.

@@ -58,6 +58,20 @@ fn every_variable_of_the_containers_is_a_key() {
 }
 
 #[test]
+fn the_image_has_what_the_package_recommends() {
+    let read = |path: &str| std::fs::read_to_string(docker().join(path)).unwrap();
+    let (control, image) = (read("../debian/control.in"), read("Dockerfile"));
+    let install = image.lines().find(|line| line.contains("fed-node_*.deb")).unwrap();
+    let recommended = control
+        .lines()
+        .find_map(|line| line.strip_prefix("Recommends: "))
+        .unwrap();
+    for package in recommended.split(", ") {
+        assert!(install.contains(package), "{package}");
+    }
+}
+
+#[test]
 fn what_the_image_is_made_of_is_there() {
     use std::os::unix::fs::PermissionsExt;
     let root = docker().join("../..");

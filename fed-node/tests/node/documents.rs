@@ -162,6 +162,25 @@ fn the_sources_that_the_architecture_names_are_there() {
 }
 
 #[test]
+fn the_drop_in_for_another_data_directory_has_each_folder_of_the_unit() {
+    let writable = |path: &str| {
+        let text = std::fs::read_to_string(root().join(path)).unwrap();
+        let paths = text.lines().filter_map(|line| line.strip_prefix("ReadWritePaths="));
+        Vec::from_iter(
+            paths
+                .flat_map(str::split_whitespace)
+                .map(|path| path.trim_start_matches('-').to_owned()),
+        )
+    };
+    let drop_in = writable("docs/installing.md");
+    for path in writable("packaging/systemd/fed-node.service") {
+        if let Some(suffix) = path.strip_prefix("/var/lib/fed-node") {
+            assert!(drop_in.contains(&format!("/srv/fed-node{suffix}")), "{path}");
+        }
+    }
+}
+
+#[test]
 fn links_and_sources_are_found_in_a_text() {
     let text = "See [a](b.md#c), not `x](+)`, [x](https://example.org) and `fed-raft/src/session*`, `fed_core::route`.";
     assert_eq!(links(text), ["b.md#c"]);
