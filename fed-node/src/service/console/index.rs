@@ -177,6 +177,36 @@ mod tests {
     }
 
     #[test]
+    fn searches_equal_a_plain_filter_after_any_updates() {
+        use rand::prelude::*;
+        const IDS: [&str; 7] = ["a", "a-1", "ab", "Bob", "c", "10", "z"];
+        const WORDS: [&str; 8] = ["", "Ann", "MÜLLER", "ü", "李", "a\nb", "bob", "1"];
+        let mut random = StdRng::seed_from_u64(1);
+        let mut pick = |from: &[&'static str]| *from.choose(&mut random).unwrap();
+        let (mut index, mut model) = (Index::new(Shape::of(USER)), BTreeMap::new());
+        for step in 0..2_000 {
+            let id = pick(&IDS);
+            if step % 3 == 0 {
+                index.replace(id, None);
+                model.remove(id);
+            } else {
+                let (name, number) = ([pick(&WORDS), pick(&WORDS)].join(" "), pick(&["1", "20"]));
+                let body = json!({"name": name, "numbers": [number], "forward_busy": pick(&WORDS)});
+                index.replace(id, Some(&serde_json::from_value(body).unwrap()));
+                model.insert(id, fold(&format!("{id} {name} {number}")));
+            }
+            let (query, after) = ([pick(&WORDS), pick(&WORDS)].join(" "), pick(&["", "a", "b"]));
+            let matches = |id: &&str| fold(&query).split_whitespace().all(|word| model[id].contains(word));
+            let all = Vec::from_iter(model.keys().copied().filter(matches));
+            let page = Vec::from_iter(all.iter().copied().filter(|id| *id > after).take(3));
+            assert_eq!(index.after(&query, after, 3), page, "{query:?} in {model:?}");
+            let (total, mut sorted) = index.sorted(&query, pick(&["", "name"]), false, IDS.len());
+            sorted.sort_unstable();
+            assert_eq!((total, sorted), (all.len(), all), "{query:?} in {model:?}");
+        }
+    }
+
+    #[test]
     fn the_natural_order_is_total() {
         let parts = ["", "0", "1", "9", "a", " "];
         let texts = parts
