@@ -76,7 +76,7 @@ UNCHECKED_SCRIPTS := $(addprefix scripts/,env.sh etcd lab-roots package prerequi
 
 # With the features that only add code, so that nothing is compiled twice.
 lint: lint-prerequisites ## the linters and type checkers for Rust, shell, JavaScript and Python
-	shellcheck .ci/run $(addprefix fed-node/tests/fixtures/,create create-stanzas services.sh) \
+	shellcheck .ci/run fed-ari/src/stanzas/standby.sh $(addprefix fed-node/tests/fixtures/,create create-stanzas services.sh) \
 	  $(filter-out $(UNCHECKED_SCRIPTS),$(wildcard scripts/*))
 	scripts/lint-js
 	scripts/lint-python

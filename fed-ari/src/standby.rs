@@ -16,10 +16,15 @@ use data_encoding::BASE64;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use crate::client::{AriClient, AriError, encode};
+use crate::{
+    client::{AriClient, AriError, encode},
+    render::NUMBERS_LOADED,
+};
 
 /// Holds the Unix time at which Asterisk began to load the files, until it has finished.
 const LOADING: &str = "FED_STANDBY";
+/// The result of `fed-standby-check`, after its extension.
+const CHECKED: &str = "FED_STANDBY_CHECK";
 const LONGEST_LOAD_S: u64 = 600;
 const POLL: Duration = Duration::from_millis(250);
 
@@ -39,9 +44,18 @@ impl Part {
             Self::Objects => "3-objects.http",
         }
     }
+
+    /// The global variable that is 1 once Asterisk has this part, from fed-node or from the file.
+    pub(crate) fn marker(self) -> &'static str {
+        match self {
+            Self::Routes => "FED_ROUTES_LOADED",
+            Self::Trunks => "FED_TRUNKS_LOADED",
+            Self::Objects => NUMBERS_LOADED,
+        }
+    }
 }
 
-/// The content of one file: pipelined HTTP requests.
+/// The content of one file: pipelined HTTP requests of six lines each. The first two are probes without an effect.
 pub(crate) struct Requests {
     /// The path of ARI, without a final slash.
     root: String,
@@ -54,11 +68,13 @@ impl Requests {
         let config = client.config();
         let prefix = config.root().splitn(4, '/').nth(3);
         let account = format!("{}:{}", config.username, client.password());
-        Self {
+        let mut requests = Self {
             root: prefix.map_or_else(|| "/ari".to_owned(), |prefix| format!("/{prefix}/ari")),
             authorization: BASE64.encode(account.as_bytes()),
             text: String::new(),
-        }
+        };
+        (0..2).for_each(|_| requests.set_global("FED_STANDBY_PROBE", ""));
+        requests
     }
 
     pub(crate) fn put<A: AsRef<str>>(&mut self, kind: &str, id: &str, fields: &[(A, String)]) {
@@ -76,7 +92,7 @@ impl Requests {
     }
 
     fn add(&mut self, method: &str, path: &str, body: &Value) {
-        let body = body.to_string();
+        let body = format!("{body}\n");
         self.text.push_str(&format!(
             "{method} {}/asterisk/{path} HTTP/1.1\r\nAuthorization: Basic {}\r\nContent-Type: application/json\r\n\
              Content-Length: {}\r\n\r\n{body}",
@@ -87,7 +103,8 @@ impl Requests {
     }
 
     /// The last request makes Asterisk close the connection, which ends the loader's wait.
-    fn finish(self) -> String {
+    fn finish(mut self, part: Part) -> String {
+        self.set_global(part.marker(), "1");
         self.text + "GET / HTTP/1.1\r\nConnection: close\r\n\r\n"
     }
 }
@@ -111,7 +128,7 @@ impl Standby {
     pub(crate) async fn save(&self, part: Part, requests: Requests) -> bool {
         let path = self.0.join(part.file());
         let write = move || {
-            let (text, staged) = (requests.finish(), path.with_extension("new"));
+            let (text, staged) = (requests.finish(part), path.with_extension("new"));
             if fs::read(&path).is_ok_and(|old| old == text.as_bytes()) {
                 return true;
             }
@@ -154,4 +171,23 @@ pub(crate) async fn wait_until_loaded(client: &AriClient) -> Result<(), AriError
         sleep(POLL).await;
     }
     Ok(())
+}
+
+/// Has Asterisk run the loader on the probes of each file, and returns whether it succeeded. Never returns if Asterisk
+/// does not run it.
+///
+/// # Errors
+/// If Asterisk cannot be asked, or its stanzas lack the check.
+pub async fn try_loader(client: &AriClient) -> Result<bool, AriError> {
+    let id = UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos();
+    let dial = format!("Local/{id}@fed-standby-check/n");
+    client
+        .originate_into([&dial, "fed-standby-check", ""], json!({}))
+        .await?;
+    loop {
+        if let Some(status) = client.get_global(CHECKED).await?.strip_prefix(&format!("{id}~")) {
+            return Ok(status == "SUCCESS");
+        }
+        sleep(POLL / 10).await;
+    }
 }

@@ -35,7 +35,9 @@ const OPTIONAL: &[&str] = &["Timestamp", "SequenceNumber", "File", "Line", "Func
 pub(super) fn event(mut packet: Packet) -> Option<Packet> {
     let is_genuine = match packet.event() {
         // The rest may be cut off. Dropping the event would let a caller hide someone's hangup.
-        "Newchannel" | "Newstate" | "Hold" | "Unhold" | "Hangup" => begins_with(&packet, "call", "", CHANNEL_STATE),
+        "Newchannel" | "Newstate" | "Hold" | "Unhold" | "Hangup" | "MusicOnHoldStop" => {
+            begins_with(&packet, "call", "", CHANNEL_STATE)
+        }
         "ParkedCall" | "UnParkedCall" | "ParkedCallGiveUp" | "ParkedCallTimeOut" => {
             is_intact(&packet, "call", "Parkee", &["Parkinglot", "ParkingSpace"])
         }

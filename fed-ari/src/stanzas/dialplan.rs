@@ -24,6 +24,10 @@ pub const DIALPLAN_MODULES: &[&str] = &[
     "res_pjsip_header_funcs.so",
 ];
 
+/// Tells this release's stanzas from those of earlier ones. The first change of any stanza after a release raises it.
+#[doc(hidden)]
+pub const STAMP: &str = "; Stanzas, revision 4.";
+
 /// Replaces `@NAME@`: the dialled extension, without the characters that no number or name contains.
 pub(super) const NAME: &str = r"${FILTER(0-9A-Za-z+*#._\x2D,${EXTEN})}";
 
@@ -81,7 +85,7 @@ pub(super) fn contexts(options: &StanzaOptions, drivers: Drivers, file: &ConfigF
         Asking::FastAgi => "AGI(agi://@AGI@/call/${EXTEN})".to_owned(),
         Asking::Stasis => format!("Stasis({},call/${{EXTEN}})", options.app),
     };
-    Ok(expand(drivers).replace("@ASK@", &ask).replace("@AGI@", &options.agi))
+    Ok(format!("{STAMP}\n") + &expand(drivers).replace("@ASK@", &ask).replace("@AGI@", &options.agi))
 }
 
 fn expand(drivers: Drivers) -> String {

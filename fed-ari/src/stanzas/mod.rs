@@ -17,6 +17,8 @@ mod trunks;
 use std::net::SocketAddr;
 
 pub use classic::{add_driver_stanzas, ami_address};
+#[doc(hidden)]
+pub use dialplan::STAMP;
 pub use dialplan::{DIALPLAN_MODULES, context_names};
 pub use realtime::{REALTIME_FILES, REALTIME_MODULES, RealtimeConflict, add_realtime_stanzas};
 pub use refreshes::{REFRESH_OPTION, Refreshes};

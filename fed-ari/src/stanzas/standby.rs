@@ -3,12 +3,19 @@
 use std::path::Path;
 
 use super::{ConfigFile, Stanza, StanzaError, StanzaOptions, header};
+#[doc(hidden)]
+pub use crate::standby::try_loader;
 
 /// The file that [`add_stanzas`] extends in addition to [`FILES`](super::FILES).
 pub const FILE: &str = "cli.conf";
 
 /// The modules that loading needs.
-pub const MODULES: &[&str] = &["app_system.so", "app_verbose.so", "res_clioriginate.so"];
+pub const MODULES: &[&str] = &[
+    "app_originate.so",
+    "app_system.so",
+    "app_verbose.so",
+    "res_clioriginate.so",
+];
 
 /// The line in [`FILE`] that starts it.
 pub const COMMAND: &str = "channel originate Local/s@fed-standby/n application Wait 1 = yes";
@@ -37,11 +44,12 @@ pub fn add_stanzas(
     if read(FILE).ends_in_comment() {
         return Err(StanzaError::OpenComment { file: FILE });
     }
-    let context = include_str!("standby.conf")
-        .replace("@HOST@", &options.http.ip().to_string())
-        .replace("@PORT@", &options.http.port().to_string())
-        .replace("@HEX_PORT@", &format!("{:04X}", options.http.port()))
-        .replace("@FOLDER@", &path);
+    let (host, port) = (options.http.ip(), options.http.port());
+    let loader = format!(
+        "bash -c '{}' fed-standby {path} {host} {port}",
+        one_line(include_str!("standby.sh"))
+    );
+    let context = include_str!("standby.conf").replace("@LOADER@", &loader);
     for stanza in stanzas.iter_mut().filter(|stanza| stanza.file == "extensions.conf") {
         stanza.text.push_str(&format!("\n{context}"));
     }
@@ -52,4 +60,14 @@ pub fn add_stanzas(
         reload: Some("pbx_config.so"),
     });
     Ok(())
+}
+
+/// A shell script as it stands in a dialplan.
+fn one_line(script: &str) -> String {
+    let commands = script.lines().map(str::trim).filter(|line| !line.starts_with('#'));
+    let ended = commands.map(|line| match line.ends_with('{') || line.ends_with(" do") {
+        true => format!("{line} "),
+        false => format!("{line}; "),
+    });
+    String::from_iter(ended).trim_end_matches("; ").replace(';', "\\;")
 }

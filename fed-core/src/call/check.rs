@@ -7,7 +7,7 @@ use super::{Clock, Destination, Entry, Reach, destination};
 use crate::command::{Command, Reply};
 use crate::features::class::{EMERGENCY_NUMBERS, EMERGENCY_PROGRESS_TIMEOUT, emergency_numbers};
 use crate::features::mobile::Mobile;
-use crate::features::outbound::{Outbound, forward_context, is_internal};
+use crate::features::outbound::{Outbound, forward_context, hidden_numbers, is_internal};
 use crate::ids::{Number, Revision};
 use crate::kinds::{self, Class, Kind, Music, Owner, RecordCommand, RecordRef, Schema};
 use crate::kv::{Overlay, ReadStore, StoreError};
@@ -159,9 +159,10 @@ impl<'s> Checker<'s> {
         let why = match (command, &record) {
             (_, Some(delete)) if delete.json.is_none() => referrer(&before, outcome, &delete.record)?
                 .map(|holder| format!("{}: it is in use by {holder}", delete.record)),
-            (Command::PutSetting { key, value, .. }, None) => check_setting(key, value.as_str())
-                .err()
-                .map(|why| format!("value of setting {key}: {why}")),
+            (Command::PutSetting { key, value, .. }, None) => match check_setting(key, value.as_str()) {
+                Ok(()) if key == EMERGENCY_NUMBERS => newly_hidden(&before, outcome, value.as_str())?,
+                checked => checked.err().map(|why| format!("value of setting {key}: {why}")),
+            },
             (Command::DeleteUser { id, .. }, _) => sender_to(&before, outcome, &Owner::User.reference(id.as_str()))?
                 .map(|holder| format!("user {id} is in use by {holder}: change its overflow or destination first")),
             _ => renumbering(&before, outcome, command, record.as_ref())?,
@@ -234,6 +235,18 @@ fn check_setting(key: &str, value: &str) -> Result<(), &'static str> {
         }
         _ => crate::features::reconnect::check_setting(key, value),
     }
+}
+
+/// Refuses to add an extension to the emergency numbers, unless the same request takes its number away.
+fn newly_hidden(view: &MapView<'_>, outcome: Option<&MapView<'_>>, value: &str) -> Objection {
+    let listed = view.setting(EMERGENCY_NUMBERS)?.and(Some(emergency_numbers(view)?));
+    let mut hidden = hidden_numbers(outcome.unwrap_or(view), &Patterns::of(value.split(',')))?;
+    hidden.retain(|number| listed.as_ref().is_none_or(|listed| listed.find(number).is_none()));
+    Ok(hidden.first().map(|number| {
+        format!(
+            "{number} is an extension, which would get its emergency calls: give that extension another number first"
+        )
+    }))
 }
 
 /// The numbers and names that the command would make internal.

@@ -38,7 +38,7 @@ pub enum Destination {
     Record(RecordRef),
     /// `phone:DEVICE`, despite forwards and do-not-disturb. No record stores it.
     Phone(String),
-    /// `phones:USER`: the same for all devices of a user.
+    /// `phones:USER`: the same for all devices of a user. `phones:USER:DEVICE` leaves that one out.
     Phones(String),
 }
 

@@ -181,8 +181,12 @@ impl Planner<'_> {
             Destination::Announcement(sound) => Ok(self.enter(Service::Announcement, sound, follows)),
             Destination::Closed => Ok(self.enter(Service::Closed, "", follows)),
             Destination::Record(record) => self.record(record, &record.id, follows),
-            Destination::Phone(device) => self.device(&DeviceId::stored(device.clone()), follows),
-            Destination::Phones(user) => self.all_devices(&UserId::stored(user.clone()), follows),
+            Destination::Phone(device) => self.urgently([DeviceId::stored(device.clone())], follows),
+            Destination::Phones(user) => {
+                let (user, except) = user.split_once(':').unwrap_or((user, ""));
+                let phones = self.view.alerted_phones_of(&UserId::stored(user.to_owned()))?;
+                self.urgently(phones.into_iter().filter(|phone| phone.as_str() != except), follows)
+            }
         }
     }
 

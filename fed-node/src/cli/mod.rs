@@ -3,6 +3,7 @@
 
 mod access;
 pub(crate) mod args;
+mod bans;
 mod batches;
 mod bearer;
 mod change;

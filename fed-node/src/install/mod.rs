@@ -9,6 +9,7 @@ mod freepbx;
 pub(crate) mod modules;
 pub(crate) mod options;
 pub(crate) mod realtime;
+pub(crate) mod release;
 pub(crate) mod second_node;
 pub(crate) mod sounds;
 mod staged;

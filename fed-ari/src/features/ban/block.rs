@@ -16,11 +16,11 @@ use fed_core::{
 use ipnet::IpNet;
 use parking_lot::Mutex;
 
-use super::exempt::Exempt;
+use super::exempt::{Exempt, Known};
 use crate::{
     client::{AriClient, AriError, ObjectType},
     names::NO_MESSAGES,
-    runtime::{Fault, Follower, Services},
+    runtime::{Fault, Follower, Services, link},
 };
 
 const BANNED: &str = "fed-banned";
@@ -31,11 +31,22 @@ const RECHECK: Duration = Duration::from_secs(10);
 /// An identify cannot be changed in place, so the list of bans alternates between two.
 const LISTS: [&str; 2] = ["~fed-banned-0", "~fed-banned-1"];
 
+/// Addresses in one identify. Asterisk reads at most 40,960 bytes of a request.
+const PART: usize = 500;
+
 /// The addresses that this server blocks. It refuses even their right passwords, which must not count as failures.
 #[derive(Default)]
 pub(super) struct Blocked(pub(super) Mutex<BTreeSet<IpAddr>>);
 
-async fn put_list(ari: &AriClient, name: &str, addresses: &BTreeSet<IpAddr>) -> Result<(), AriError> {
+fn part_name(list: &str, part: usize) -> String {
+    if part == 0 {
+        list.to_owned()
+    } else {
+        format!("{list}-{part}")
+    }
+}
+
+async fn put_list(ari: &AriClient, list: &str, addresses: &BTreeSet<IpAddr>) -> Result<(), AriError> {
     if ari.get_object(ObjectType::Endpoint, BANNED).await?.is_none() {
         let fields = [
             ("identify_by", "ip"),
@@ -45,8 +56,28 @@ async fn put_list(ari: &AriClient, name: &str, addresses: &BTreeSet<IpAddr>) -> 
         ari.put_object(ObjectType::Endpoint, BANNED, &fields).await?;
     }
     let networks = Vec::from_iter(addresses.iter().map(|address| Ban::network(*address).to_string()));
-    let fields = [("endpoint", BANNED), ("match", &networks.join(","))];
-    ari.put_object(ObjectType::Identify, name, &fields).await.map(drop)
+    for (part, networks) in networks.chunks(PART).enumerate() {
+        let fields = [("endpoint", BANNED), ("match", &networks.join(","))];
+        ari.put_object(ObjectType::Identify, &part_name(list, part), &fields)
+            .await?;
+    }
+    Ok(())
+}
+
+/// From the last part to the first, so that an interruption leaves no gap.
+async fn delete_list(ari: &AriClient, list: &str) -> Result<(), AriError> {
+    let mut parts = 1;
+    while ari
+        .get_object(ObjectType::Identify, &part_name(list, parts))
+        .await?
+        .is_some()
+    {
+        parts += 1;
+    }
+    for part in (0..parts).rev() {
+        ari.delete_object(ObjectType::Identify, &part_name(list, part)).await?;
+    }
+    Ok(())
 }
 
 /// The networks that Asterisk attributes to providers, nodes and the administrator's own peers, with names resolved.
@@ -73,6 +104,7 @@ fn identified(listing: &str) -> Vec<IpNet> {
 pub(super) async fn enforce(services: &Services, ari: &AriClient) -> Result<(), Fault> {
     let ami = services.connected().await;
     let (mut follower, mut written, mut lists) = (Follower::new(services, &ami), None, LISTS);
+    let mut has_contacts = false;
     loop {
         let (exempt, now) = (Exempt::read(services).await?, SystemTime::now());
         let (mut addresses, mut wait) = (BTreeSet::new(), None);
@@ -83,6 +115,13 @@ pub(super) async fn enforce(services: &Services, ari: &AriClient) -> Result<(), 
                 addresses.extend(Some(address).filter(|address| !exempt.covers(*address)));
             }
         }
+        if !addresses.is_empty() && !has_contacts {
+            // On a connection of its own, because a long list holds back the events of calls.
+            let own = link::connect(ari).await?.ok_or("Asterisk lacks the service stanzas")?;
+            services.state::<Known>().read_contacts(&own).await?;
+            has_contacts = true;
+            continue;
+        }
         if !addresses.is_empty() {
             let peers = identified(&ami.command("pjsip show identifies").await?);
             let overlap = |one: IpNet, other: &IpNet| one.contains(other) || other.contains(&one);
@@ -91,11 +130,11 @@ pub(super) async fn enforce(services: &Services, ari: &AriClient) -> Result<(), 
         if written.as_ref() != Some(&addresses) {
             let blocked = services.state::<Blocked>();
             blocked.0.lock().extend(&addresses);
-            ari.delete_object(ObjectType::Identify, lists[0]).await?;
+            delete_list(ari, lists[0]).await?;
             if !addresses.is_empty() {
                 put_list(ari, lists[0], &addresses).await?;
             }
-            ari.delete_object(ObjectType::Identify, lists[1]).await?;
+            delete_list(ari, lists[1]).await?;
             lists.reverse();
             blocked.0.lock().clone_from(&addresses);
             written = Some(addresses);
@@ -109,7 +148,7 @@ pub(super) async fn enforce(services: &Services, ari: &AriClient) -> Result<(), 
 
 pub(crate) async fn withdraw(ari: &AriClient) -> Result<(), AriError> {
     for list in LISTS {
-        ari.delete_object(ObjectType::Identify, list).await?;
+        delete_list(ari, list).await?;
     }
     Ok(())
 }

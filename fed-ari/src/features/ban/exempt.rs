@@ -14,7 +14,6 @@ use fed_core::{
     },
     kv::StoreError,
     map::MapView,
-    records::Binding,
 };
 use ipnet::IpNet;
 use tokio::{
@@ -23,8 +22,9 @@ use tokio::{
 };
 
 use crate::{
+    ami::{Action, Ami, AmiError},
     port::MapEvent,
-    runtime::{Fault, Recent, Services},
+    runtime::{Fault, Recent, Services, config_file::unless_refused},
 };
 
 /// An office stays exempt over a weekend, or a power cut.
@@ -33,8 +33,8 @@ const REMEMBERED: Duration = Duration::from_secs(4 * 86_400);
 /// A registration that is only refreshed causes no event.
 const RESCAN: Duration = Duration::from_secs(3_600);
 
-/// The networks from which phones have registered.
-struct Known {
+/// The networks from which the federation's phones have registered, or that this Asterisk has authenticated.
+pub(super) struct Known {
     networks: Recent<IpNet>,
     is_read: watch::Sender<bool>,
 }
@@ -49,17 +49,34 @@ impl Default for Known {
 }
 
 impl Known {
-    fn note(&self, binding: &Binding) {
-        if let Some(address) = address_of(binding.contact.as_str()) {
-            self.networks.note(Ban::network(address));
-        }
+    pub(super) fn note(&self, address: IpAddr) {
+        self.networks.note(Ban::network(address));
+    }
+
+    pub(super) fn holds(&self, address: IpAddr) -> bool {
+        self.networks.holds(&Ban::network(address))
+    }
+
+    fn note_contact(&self, uri: &str) {
+        address_of(uri).into_iter().for_each(|address| self.note(address));
+    }
+
+    /// Notes the phones that have registered at this Asterisk while no fed-node received its events.
+    pub(super) async fn read_contacts(&self, ami: &Ami) -> Result<(), AmiError> {
+        // Refused if there are none.
+        let contacts = unless_refused(ami.list(Action::new("PJSIPShowContacts")).await)?;
+        contacts
+            .iter()
+            .flatten()
+            .for_each(|contact| self.note_contact(contact.get("Uri")));
+        Ok(())
     }
 
     fn read(&self, view: &MapView<'_>) -> Result<(), StoreError> {
         for node in view.nodes()? {
             view.bindings_at(node.value.id)?
                 .iter()
-                .for_each(|binding| self.note(&binding.value));
+                .for_each(|binding| self.note_contact(binding.value.contact.as_str()));
         }
         self.is_read.send_replace(true);
         Ok(())
@@ -74,7 +91,7 @@ pub(super) async fn follow(services: &Services) -> Result<(), Fault> {
     while let Ok(MapEvent::Changes { changes, .. }) = timeout_at(rescan, watch.next()).await {
         for change in changes {
             if let Change::Bound { binding } | Change::Unbound { binding, .. } = change {
-                known.note(&binding);
+                known.note_contact(binding.contact.as_str());
             }
         }
     }
@@ -116,7 +133,7 @@ impl Exempt {
         // The network of ::1 is ::/64.
         address.is_loopback()
             || address.is_unspecified()
-            || self.known.networks.holds(&network)
+            || self.known.holds(address)
             || self.nodes.contains(&network)
             || self.sites.at(address).is_some()
             || self.policy.allows(address)

@@ -15,11 +15,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use fed_core::{
-    command::Expect,
-    features::ban::Ban,
-    kinds::{RecordCommand, Schema},
-};
+use fed_core::{command::Expect, features::ban::Ban, kinds::RecordCommand};
 use tokio::sync::Mutex;
 
 pub(super) use self::block::withdraw;
@@ -60,11 +56,11 @@ const SERVICE: &str = "failed-authentications";
 /// Addresses in one report, besides as many proven ones.
 const MOST_REPORTED: usize = 500;
 
-/// This bounds what guessers can write into the log: two entries for each, in the length of a ban.
-const MOST_BANS: u64 = 500;
+/// Of automatic bans. This bounds what guessers can write into the log: two entries for each, in the length of a ban.
+const MOST_BANS: usize = 500;
 
 /// The list takes no further address that may be forged.
-const MOST_UNPROVEN: u64 = 250;
+const MOST_UNPROVEN: usize = 250;
 
 struct Counter {
     tally: Mutex<Tally>,
@@ -90,20 +86,30 @@ async fn count(services: &Services, batch: Vec<(IpAddr, Failures)>) -> Result<()
             tracing::warn!(address = ?about, "many failed authentications, but no ban: {why}");
         }
     };
+    let mut automatic = None;
     for (address, failures) in batch.into_iter().take(2 * MOST_REPORTED).filter(|_| limit > 0) {
         let (snapshot, id) = (services.port.local(), Ban::id(address));
         if snapshot.view().record::<Ban>(&id)?.is_some() {
             tally.forget(address);
             continue;
         }
-        let Failures { all, proven } = tally.add(address, failures, Instant::now());
+        let is_exempt = failures.is_exempt || exempt.covers(address);
+        let Failures { all, proven, .. } = tally.add(address, failures, Instant::now());
         let failures = if exempt.policy.ignore_udp { proven } else { all };
         let most = if proven < limit { MOST_UNPROVEN } else { MOST_BANS };
         if failures < limit {
             continue;
-        } else if exempt.covers(address) {
+        }
+        let automatic = match &mut automatic {
+            Some(count) => count,
+            none => {
+                let bans = snapshot.view().records::<Ban>()?;
+                none.insert(bans.iter().filter(|(_, ban)| ban.value.is_automatic()).count())
+            }
+        };
+        if is_exempt {
             warn(Some(address), "it is exempt; check its phones' passwords");
-        } else if snapshot.view().record_count(Schema::of::<Ban>())? >= most {
+        } else if *automatic >= most {
             warn(None, "the list is full");
         } else {
             let ban = Ban::after(failures, &exempt.policy, SystemTime::now());
@@ -111,6 +117,7 @@ async fn count(services: &Services, batch: Vec<(IpAddr, Failures)>) -> Result<()
             tokio::time::timeout(Duration::from_secs(3), services.port.propose(put.into())).await??;
             tracing::warn!(%address, failures, "address banned; see `fed-node ban list`");
             tally.forget(address);
+            *automatic += 1;
         }
     }
     Ok(())

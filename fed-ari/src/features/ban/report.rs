@@ -1,4 +1,4 @@
-//! Passes the failed authentications at this server to the member that counts them.
+//! Passes the failed authentications at this server to the member that counts them, and notes the successful ones.
 
 use std::{collections::HashMap, net::IpAddr, time::Duration};
 
@@ -6,14 +6,15 @@ use fed_core::features::ban::Ban;
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::sleep};
 
-use super::{MOST_REPORTED, SERVICE, block::Blocked, tally::Failures};
+use super::{MOST_REPORTED, SERVICE, block::Blocked, exempt::Known, tally::Failures};
 use crate::{
     ami::{Action, Packet},
     client::AriClient,
     runtime::{Fault, Services, link},
 };
 
-const EVENT: &str = "ChallengeResponseFailed";
+const FAILED: &str = "ChallengeResponseFailed";
+const SUCCEEDED: &str = "SuccessfulAuth";
 const BETWEEN_REPORTS: Duration = Duration::from_millis(200);
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -26,6 +27,7 @@ fn failure(event: &Packet) -> Option<(IpAddr, Failures)> {
     let failures = Failures {
         all: 1,
         proven: is_proven.into(),
+        is_exempt: false,
     };
     // The other drivers do not obey bans.
     (event.get("Service") == "PJSIP").then_some((Ban::network(address.parse().ok()?).addr(), failures))
@@ -35,20 +37,30 @@ fn failure(event: &Packet) -> Option<(IpAddr, Failures)> {
 pub(super) async fn run(services: &Services, ari: &AriClient) -> Result<(), Fault> {
     let main = services.connected().await;
     let ami = link::connect(ari).await?.ok_or("Asterisk lacks the service stanzas")?;
-    let mut events = ami.events(&[EVENT]);
+    let mut events = ami.events(&[FAILED, SUCCEEDED]);
     let filter = Action::new("Filter").with("Operation", "Add");
-    ami.send(filter.with("Filter", format!("^Event: {EVENT}"))).await?;
+    ami.send(filter.with("Filter", format!("^Event: ({FAILED}|{SUCCEEDED})")))
+        .await?;
     ami.send(Action::new("Events").with("EventMask", "security")).await?;
     let (unreported, arrived) = (Mutex::new(HashMap::<IpAddr, Failures>::new()), Notify::new());
-    let blocked = services.state::<Blocked>();
+    let (blocked, known) = (services.state::<Blocked>(), services.state::<Known>());
     let collect = async {
         while let Some(event) = events.recv().await {
             let mut unreported = unreported.lock();
-            if let Some((address, failures)) = failure(&event)
-                && !blocked.0.lock().contains(&address)
+            let Some((address, failures)) = failure(&event) else {
+                continue;
+            };
+            if event.event() == SUCCEEDED {
+                // Without a password, the source could be forged.
+                if event.get("UsingPassword") == "1" {
+                    known.note(address);
+                }
+            } else if !blocked.0.lock().contains(&address)
                 && (unreported.len() < MOST_REPORTED || failures.proven > 0 && unreported.len() < 2 * MOST_REPORTED)
             {
-                unreported.entry(address).or_default().add(failures);
+                let sum = unreported.entry(address).or_default();
+                sum.add(failures);
+                sum.is_exempt = known.holds(address);
                 arrived.notify_one();
             }
         }

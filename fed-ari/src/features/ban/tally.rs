@@ -19,6 +19,9 @@ pub(super) struct Failures {
     pub(super) all: u64,
     /// Those on a connection, whose address cannot be forged.
     pub(super) proven: u64,
+    /// Whether the reporting server has authenticated the address. Not added up.
+    #[serde(default)]
+    pub(super) is_exempt: bool,
 }
 
 impl Failures {
@@ -70,7 +73,11 @@ mod tests {
         let mut add = |address: u32, all, proven, after: Duration| {
             let sum = tally.add(
                 Ipv4Addr::from_bits(address).into(),
-                Failures { all, proven },
+                Failures {
+                    all,
+                    proven,
+                    is_exempt: false,
+                },
                 start + after,
             );
             assert!(tally.0.len() <= MOST);

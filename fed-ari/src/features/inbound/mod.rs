@@ -46,7 +46,7 @@ async fn receive(cx: &mut Context<'_>) -> Result<Step> {
     let decided = destination(cx.services, &cx.map().view(), &line, &did, &to)?;
     // A dispatcher's call back is counted, but not limited.
     let limit = match decided {
-        Ok((Destination::Phone(_), _)) => 0,
+        Ok((Destination::Phone(_), _)) => cx.set(site::IS_EMERGENCY, "1").await.map(|()| 0)?,
         _ => line.trunk.max_channels,
     };
     Ok(match decided {

@@ -28,16 +28,20 @@ use tokio::{
 use crate::{
     ami::{Action, Ami},
     call::Context,
-    runtime::{Fault, Recent, Services},
+    runtime::{Fault, Recent, Services, retry},
 };
 
 const SERVICE: &str = "daily-usage";
 const TIMEOUT: Duration = Duration::from_millis(700);
+/// Longer than a mail server may take.
+const MAIL_TIMEOUT: Duration = Duration::from_secs(40);
 const FAMILY: &str = "fed-usage";
 const DAY_S: u64 = 86_400;
 
-/// The category of a call's channel group. The group's name is `CATEGORY~trunk~user`.
+/// The category and the name of the channel group of the calls that are counted.
 const METERED: &str = "fed-metered";
+/// `trunk~user` on such a channel. Asterisk cuts the name of a group at 79 bytes.
+const ACCOUNTS: &str = "FED_METERED";
 
 /// Answered calls are sampled at this interval.
 const TICK: Duration = Duration::from_secs(5);
@@ -163,12 +167,16 @@ impl Cap {
         let text =
             format!("{subject}.\nIts outside calls are refused until midnight UTC, or until the cap is raised.\n");
         for to in &self.alert {
-            let (services, mail) = (Arc::clone(services), [to.clone(), subject.clone(), text.clone()]);
+            let (services, mail) = (Arc::downgrade(services), [to.clone(), subject.clone(), text.clone()]);
             tokio::spawn(async move {
-                let sent = services
-                    .peers
-                    .request_json::<_, ()>(services.port.here(), "mail", &mail, TIMEOUT);
-                if let Err(error) = sent.await {
+                let mail = &mail;
+                let send = |services: Arc<Services>| async move {
+                    let sent = services
+                        .peers
+                        .request_json(services.port.here(), "mail", mail, MAIL_TIMEOUT);
+                    sent.await.map_err(|error| error.to_string())
+                };
+                if let Err(error) = retry::deliver(services, retry::MAIL, send).await {
                     tracing::error!(to = mail[0], %error, "failed to send the alert of a daily cap");
                 }
             });
@@ -253,8 +261,8 @@ pub(super) async fn admit(cx: &mut Context<'_>, trunk: &str, user: &str) -> Resu
     if caps.is_empty() {
         return Ok(true);
     }
-    cx.set(&format!("GROUP({METERED})"), &format!("{METERED}~{trunk}~{user}"))
-        .await?;
+    cx.set(ACCOUNTS, &format!("{trunk}~{user}")).await?;
+    cx.set(&format!("GROUP({METERED})"), METERED).await?;
     let Some(ami) = early_ami(services).await else {
         return Ok(true);
     };
@@ -299,10 +307,12 @@ pub(super) async fn meter(services: &Arc<Services>) -> Result<(), Fault> {
             continue;
         }
         let mut calls = BTreeMap::<Account, (Cap, Vec<String>)>::new();
-        for line in ami.command(&format!("group show channels ^{METERED}~")).await?.lines() {
+        for line in ami.command(&format!("group show channels ^{METERED}")).await?.lines() {
             let mut words = line.split_whitespace();
             let (channel, group) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
-            if let [METERED, trunk, user] = Vec::from_iter(group.split('~'))[..]
+            if group == METERED
+                && let Ok(accounts) = ami.variable(channel, ACCOUNTS).await
+                && let Some((trunk, user)) = accounts.split_once('~')
                 && ami
                     .variable(channel, "CHANNEL(state)")
                     .await

@@ -218,12 +218,16 @@ impl Variables {
 pub(super) async fn keep(services: &Services, router: &Router) -> Result<(), Fault> {
     let ami = services.connected_for_cdr().await;
     let (mut follower, mut variables) = (Follower::new(services, &ami), Variables::default());
+    let mut is_first = true;
     while services.is_claimed() {
         let values = render(&*services.port, router).await?;
         variables.sync(&ami, values.clone()).await?;
         match &services.ari {
             None => store(&ami, &values).await?,
             Some(ari) => {
+                if std::mem::take(&mut is_first) {
+                    ari.set_global(Part::Routes.marker(), "1").await?;
+                }
                 if let Some(standby) = Standby::of(ari) {
                     let mut requests = Requests::new(ari);
                     values.iter().for_each(|(name, value)| requests.set_global(name, value));

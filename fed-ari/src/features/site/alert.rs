@@ -10,7 +10,6 @@ use fed_core::{
     records::Binding,
     services::CAPABILITY,
 };
-use futures::future::join_all;
 use jiff::{Timestamp, tz::TimeZone};
 use serde_json::json;
 
@@ -18,7 +17,7 @@ use super::{callback, emergency::Emergency};
 use crate::{
     features::texts,
     render::caller_id,
-    runtime::{Fault, Services},
+    runtime::{Fault, Services, retry},
 };
 
 const SERVICE: &str = "emergency-alert";
@@ -34,8 +33,6 @@ const DEPUTIES: usize = 2;
 
 /// What an alert says.
 struct Alert {
-    /// The user who has called, if it was one.
-    user: Option<UserId>,
     number: String,
     /// For a phone's display and a mail's subject.
     title: String,
@@ -84,36 +81,44 @@ impl Alert {
             number: number.to_owned(),
             title: format!("SOS {} {}: {name}", call.dialled, Vec::from_iter(place).join(", ")),
             text,
-            user: user.map(|user| user.id),
         })
     }
 }
 
-/// Alerts all recipients at once.
-pub(super) async fn raise(services: Arc<Services>, call: Emergency) {
+/// Alerts all recipients at once, in the background.
+pub(super) fn raise(services: &Arc<Services>, call: &Emergency) {
+    let site = services.port.local().view().record::<Site>(&call.site).ok().flatten();
+    for to in site.into_iter().flat_map(|site| site.value.alert) {
+        let (services, call) = (Arc::downgrade(services), call.clone());
+        tokio::spawn(async move {
+            let is_mail = matches!(Recipient::parse(&to), Some(Recipient::Mail(_)));
+            let pauses = if is_mail { retry::MAIL } else { retry::PHONE };
+            if let Err(errors) = retry::deliver(services, pauses, |services| ask_nodes(services, &call, &to)).await {
+                tracing::error!(
+                    site = call.site,
+                    to,
+                    errors,
+                    "failed to deliver the alert of an emergency call"
+                );
+            }
+        });
+    }
+}
+
+/// Has this node deliver the alert, or else one of its deputies.
+async fn ask_nodes(services: Arc<Services>, call: &Emergency, to: &str) -> Result<(), String> {
     let (snapshot, here) = (services.port.local(), services.port.here());
-    let site = snapshot.view().record::<Site>(&call.site).ok().flatten();
     let mut deputies = Vec::from_iter(services.members().into_iter().filter(|node| *node != here));
     let has_ari = |node: &_| matches!(snapshot.view().node(*node), Ok(Some(of)) if of.value.capabilities.iter().any(|name| name == CAPABILITY));
     deputies.sort_by_key(|node| !has_ari(node));
-    let nodes = Vec::from_iter([here].into_iter().chain(deputies.into_iter().take(DEPUTIES)));
-    let (services, call, nodes) = (&services, &call, &nodes);
-    let alert = |to: String| async move {
-        let mut errors = Vec::new();
-        for node in nodes {
-            match services.peers.request_json(*node, SERVICE, &(call, &to), TIMEOUT).await {
-                Ok(()) => return,
-                Err(error) => errors.push(error.to_string()),
-            }
+    let mut errors = Vec::new();
+    for node in [here].into_iter().chain(deputies.into_iter().take(DEPUTIES)) {
+        match services.peers.request_json(node, SERVICE, &(call, to), TIMEOUT).await {
+            Ok(()) => return Ok(()),
+            Err(error) => errors.push(error.to_string()),
         }
-        tracing::error!(
-            site = call.site,
-            to,
-            ?errors,
-            "failed to deliver the alert of an emergency call"
-        );
-    };
-    join_all(site.into_iter().flat_map(|site| site.value.alert).map(alert)).await;
+    }
+    Err(errors.join("; "))
 }
 
 pub(super) fn serve(services: &Arc<Services>) {
@@ -151,14 +156,17 @@ async fn deliver(services: &Services, call: &Emergency, to: &str) -> Result<(), 
             let from = Number::new(&alert.number).unwrap_or(dialled);
             texts::send(services, &from, bindings, &alert.text).await
         }
-        // It would disturb the emergency call itself.
-        Some(Recipient::Call(user)) if alert.user.as_ref().is_some_and(|caller| caller.as_str() == user) => Ok(()),
         Some(Recipient::Call(user)) => {
-            registrations(services, user).await?;
+            // Ringing the caller's phone would disturb the emergency call.
+            let (bindings, caller) = (registrations(services, user).await?, call.device.as_ref());
+            if bindings.iter().all(|binding| Some(&binding.device) == caller) {
+                return Ok(());
+            }
             let ari = services.ari.as_ref().ok_or("this node has no Asterisk with ARI")?;
             let number = Number::new(&alert.number).unwrap_or(dialled.clone());
             let variables = json!({
-                "FED_ALERTED": user,
+                "FED_ALERTED": caller.map_or(user.to_owned(), |device| format!("{user}:{device}")),
+                format!("__{}", super::IS_EMERGENCY): "1",
                 "FED_ORIGIN": "inbound",
                 "FED_DIALLED": dialled.as_str(),
                 "FED_CALLER": number.as_str(),
@@ -180,7 +188,7 @@ async fn registrations(services: &Services, user: &str) -> Result<Vec<Binding>, 
         .await
         .unwrap_or_else(|| services.port.local());
     let mut bindings = Vec::new();
-    for device in snapshot.view().phones_of(&UserId::new(user)?)? {
+    for device in snapshot.view().alerted_phones_of(&UserId::new(user)?)? {
         bindings.extend(snapshot.view().bindings_of(&device)?.into_iter().map(|of| of.value));
     }
     Ok(Some(bindings)

@@ -102,7 +102,7 @@ pub(crate) fn report(services: &Arc<Services>, call: Emergency) {
     if !alerted.0.holds(&caller) {
         alerted.0.note(caller);
         tracing::warn!(dialled = call.dialled, site = call.site, device = ?call.device, "emergency call");
-        tokio::spawn(alert::raise(Arc::clone(services), call));
+        alert::raise(services, &call);
     }
 }
 

@@ -13,14 +13,16 @@ use fed_core::{
     kinds::{Kind, Schema},
     kv::StoreError,
     map::MapView,
-    services::EMERGENCY_NUMBERS,
+    route::resolve,
+    services::{EMERGENCY_NUMBERS, emergency_numbers},
 };
 
 use self::emergency::Emergency;
 pub(super) use self::{callback::called_back, emergency::report};
 use crate::{
+    ami::Ami,
     call::Feature,
-    runtime::{Follower, link},
+    runtime::{Follower, Services, link},
 };
 
 pub(super) const FEATURE: Feature =
@@ -36,6 +38,20 @@ pub(super) const FEATURE: Feature =
                 );
             })
         });
+
+/// A variable on the channel of an alert, or of the dispatcher's call back.
+pub(super) const IS_EMERGENCY: &str = "FED_IS_EMERGENCY";
+
+/// Whether the channel has placed an emergency call, also through the administrator's dialplan, or is such an alert or
+/// call back.
+pub(super) async fn is_emergency(services: &Services, ami: &Ami, channel: &str) -> bool {
+    let read = async |name| ami.variable(channel, name).await.unwrap_or_default();
+    let (context, mark, dialled) = tokio::join!(read("CONTEXT"), read(IS_EMERGENCY), read("CALLERID(dnid)"));
+    let snapshot = services.port.local();
+    let view = snapshot.view();
+    let is_listed = emergency_numbers(&view).is_ok_and(|numbers| numbers.find(&dialled).is_some());
+    context == "fed-emergency" || !mark.is_empty() || is_listed && matches!(resolve(&view, &dialled), Ok(None))
+}
 
 /// Where a caller is, according to the map.
 pub(super) struct Place {

@@ -67,7 +67,7 @@ async fn keep(services: &Services, router: &Router) -> Result<(), Fault> {
     let ami = services.connected_for_cdr().await;
     let mut follower = Follower::new(services, &ami);
     let (mut objects, mut file) = (Objects::open(ari).await?, IaxFile::default());
-    let realtime = ari.is_realtime().await?;
+    let (realtime, mut is_first) = (ari.is_realtime().await?, true);
     while services.is_claimed() {
         let lines = Line::all_here(&*services.port)?
             .into_iter()
@@ -85,6 +85,9 @@ async fn keep(services: &Services, router: &Router) -> Result<(), Fault> {
         unregistered.retain(|trunk| !taken_over.contains(trunk));
         faults.extend(objects.faults());
         *services.state::<State>().faults.lock() = faults;
+        if std::mem::take(&mut is_first) {
+            ari.set_global(Part::Trunks.marker(), "1").await?;
+        }
         if let Some(standby) = Standby::of(ari) {
             let requests = sip::standby(Requests::new(ari), &sip, realtime);
             standby.save(Part::Trunks, requests).await;

@@ -13,7 +13,7 @@ use crate::kv::StoreError;
 use crate::records::{Forwards, RingStrategy, User};
 use crate::route::{Cause, Place, StageCondition, Target, places_of};
 
-/// Seconds for which [`Destination::Phones`](crate::call::Destination::Phones) rings.
+/// Seconds for which the alert of an emergency call, and the dispatcher's call back, ring.
 const ALERT_RING_S: u16 = 60;
 
 impl Planner<'_> {
@@ -195,9 +195,10 @@ impl Planner<'_> {
         Ok(Ok(()))
     }
 
-    pub(super) fn all_devices(&mut self, id: &UserId, follows: Follows) -> Decided {
+    /// Rings these devices, whatever their users have set.
+    pub(super) fn urgently(&mut self, devices: impl IntoIterator<Item = DeviceId>, follows: Follows) -> Decided {
         let mut targets = Vec::new();
-        for device in self.view.phones_of(id)? {
+        for device in devices {
             targets.extend(self.targets(&device)?);
         }
         if targets.is_empty() {

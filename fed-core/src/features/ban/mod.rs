@@ -9,7 +9,13 @@ use serde::{Deserialize, Serialize};
 use super::site::{LEVEL, description};
 use crate::call::{Check, Objection};
 use crate::kinds::FieldType::{Boolean, Integer, List, Text};
-use crate::kinds::{Access, Field, InvalidField, Kind, Provider, SetBy, deadline, rules};
+use crate::kinds::{Access, Field, InvalidField, Kind, Provider, Schema, SetBy, deadline, rules};
+
+/// How the reason of an automatic ban ends.
+const AUTOMATIC: &str = " failed authentications";
+
+/// Asterisk compares each request with every ban.
+const MOST: u64 = 10_000;
 
 /// A ban. The record's id is an IPv4 address, or an IPv6 /64 with hyphens for its colons.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,8 +34,15 @@ impl Ban {
     pub fn after(failures: u64, policy: &BanPolicy, now: SystemTime) -> Self {
         Self {
             until: Some(deadline::text(now + Duration::from_secs(60 * policy.minutes))),
-            reason: Some(format!("{failures} failed authentications")),
+            reason: Some(format!("{failures}{AUTOMATIC}")),
         }
+    }
+
+    /// Whether a node has made it, and not an administrator.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_automatic(&self) -> bool {
+        self.until.is_some() && self.reason.as_ref().is_some_and(|reason| reason.ends_with(AUTOMATIC))
     }
 
     /// When it ends by itself.
@@ -79,6 +92,11 @@ impl Kind for Ban {
     }
 
     fn objection(&self, check: &Check<'_>) -> Objection {
+        if !check.before.exists(check.record)? && check.before.record_count(Schema::of::<Self>())? >= MOST {
+            return Ok(Some(format!(
+                "there are {MOST} bans already: use a firewall for longer lists"
+            )));
+        }
         let why = || "name it by an IP address, such as 203.0.113.7".to_owned();
         Ok(Self::address(&check.record.id).is_none().then(why))
     }

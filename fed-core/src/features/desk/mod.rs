@@ -2,6 +2,7 @@
 //!
 //! Whatever concerns calls asks [`MapView::user_at`] and [`MapView::phones_of`]. Administration sees the owner.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
@@ -101,6 +102,19 @@ impl MapView<'_> {
         }
         phones.sort();
         Ok(phones)
+    }
+
+    /// The devices that the alert of an emergency call reaches: also a user's own at which a guest is logged in.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails.
+    #[doc(hidden)]
+    pub fn alerted_phones_of(&self, user: &UserId) -> Result<BTreeSet<DeviceId>, StoreError> {
+        Ok(self
+            .device_ids_of(user)?
+            .into_iter()
+            .chain(self.desk_of(user)?)
+            .collect())
     }
 
     pub(crate) fn guest_at(&self, device: &DeviceId) -> Result<Option<UserId>, StoreError> {

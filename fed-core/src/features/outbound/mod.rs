@@ -14,6 +14,8 @@ use super::class::emergency_numbers;
 use super::codes::Code;
 use super::site::{Site, Sites};
 use super::trunk::{Index, Servers, Shape, caller_id_key, fill, rewrite};
+use crate::call::Warnings;
+use crate::call::pattern::Patterns;
 use crate::ids::{NodeId, Number};
 use crate::kinds::{InboundRoute, Trunk, rules};
 use crate::kv::StoreError;
@@ -319,18 +321,43 @@ pub(crate) fn is_internal(view: &MapView<'_>, number: &str) -> Result<bool, Stor
 /// [`StoreError`] when the store fails.
 pub fn emergency_routes(view: &MapView<'_>) -> Result<BTreeMap<String, Outbound>, StoreError> {
     let mut routes = BTreeMap::new();
-    for pattern in emergency_numbers(view)?.iter() {
+    for number in lowest_numbers(&emergency_numbers(view)?) {
+        if let Some(outbound) = Outbound::find(view, &number)?
+            && !is_internal(view, &number)?
+        {
+            routes.insert(number, outbound);
+        }
+    }
+    Ok(routes)
+}
+
+fn lowest_numbers(patterns: &Patterns) -> Vec<String> {
+    let of_pattern = |pattern| {
         let mut shapes = vec![Shape::of(pattern)];
         while !shapes[0].split().is_empty() {
             shapes = shapes.iter().flat_map(Shape::split).take(NUMBERS_PER_PATTERN).collect();
         }
-        for number in shapes.iter().map(Shape::example) {
-            if let Some(outbound) = Outbound::find(view, &number)?
-                && !is_internal(view, &number)?
-            {
-                routes.insert(number, outbound);
-            }
-        }
-    }
-    Ok(routes)
+        Vec::from_iter(shapes.iter().map(Shape::example))
+    };
+    patterns.iter().flat_map(of_pattern).collect()
+}
+
+/// Those of these emergency numbers that lead to an extension instead.
+pub(crate) fn hidden_numbers(view: &MapView<'_>, patterns: &Patterns) -> Result<Vec<String>, StoreError> {
+    let hidden = |number: String| is_internal(view, &number).map(|is| is.then_some(number)).transpose();
+    lowest_numbers(patterns).into_iter().filter_map(hidden).collect()
+}
+
+/// The warnings of a record that carries emergency calls.
+pub(crate) fn hidden_warnings(view: &MapView<'_>) -> Warnings {
+    let warning = |number| {
+        format!(
+            "the emergency number {number} reaches an extension instead: give that extension another number, or list \
+             only your own numbers in the setting emergency_numbers"
+        )
+    };
+    Ok(hidden_numbers(view, &emergency_numbers(view)?)?
+        .into_iter()
+        .map(warning)
+        .collect())
 }

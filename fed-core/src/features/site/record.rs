@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use super::LEVEL;
 use crate::call::hours::Calendar;
-use crate::call::{Check, Objection};
+use crate::call::{Check, Objection, Warnings};
+use crate::features::outbound::hidden_warnings;
 use crate::features::voicemail::is_address;
 use crate::kinds::FieldType::{List, Text};
 use crate::kinds::{Access, Field, Input, InvalidField, Kind, Owner, Provider, RecordRef, Trunk, is_id, rules};
@@ -167,6 +168,13 @@ impl Kind for Site {
             }
         }
         Ok(self.calendar().objection(check.clock))
+    }
+
+    fn warnings(&self, check: &Check<'_>) -> Warnings {
+        match self.emergency_trunk.is_empty() {
+            true => Ok(Vec::new()),
+            false => hidden_warnings(check.view),
+        }
     }
 }
 

@@ -51,6 +51,9 @@ pub(super) struct StatusView {
     trunks: Vec<trunks::TrunkView>,
     #[serde(skip_serializing_if = "Option::is_none")]
     voicemail: Option<voicemail::VoicemailView>,
+    /// Automatically.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    banned: Vec<std::net::IpAddr>,
 }
 
 #[derive(Debug, Clone, Serialize)]
@@ -110,6 +113,7 @@ pub(super) async fn status(client: &Client, output: Output) -> Outcome {
         Ok(trunks) => view.trunks = trunks,
         Err(failure) => crate::talk!("warning: the state of the trunks is unknown: {}", failure.message),
     }
+    view.banned = crate::cli::bans::automatic(client).await;
     if view.quorum {
         match voicemail::VoicemailView::fetch(client).await {
             Ok(copies) => view.voicemail = copies,
@@ -166,6 +170,7 @@ impl From<pb::StatusReply> for StatusView {
             uptime_s: reply.uptime_s,
             trunks: Vec::new(),
             voicemail: None,
+            banned: Vec::new(),
         }
     }
 }

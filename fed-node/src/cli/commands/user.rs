@@ -285,7 +285,13 @@ async fn remove(client: &Client, id: String, intent: Intent) -> Outcome {
 }
 
 pub(super) async fn whereabouts(client: &Client, who: &str, output: Output) -> Outcome {
-    let (mut view, all) = (WhereView::from(place_of(client, who).await?), sites::all(client).await?);
+    let place = place_of(client, who).await?;
+    if place.devices.iter().any(|device| device.bindings.is_empty())
+        && let Some(banned) = crate::cli::bans::describe(&crate::cli::bans::automatic(client).await)
+    {
+        crate::talk!("note: {banned}");
+    }
+    let (mut view, all) = (WhereView::from(place), sites::all(client).await?);
     for device in view.devices.iter_mut().filter(|_| !all.is_empty()) {
         let location = sites::location(client, device.id()).await?;
         device.locate(&all, location.as_ref().map(|location| location.site.as_str()));

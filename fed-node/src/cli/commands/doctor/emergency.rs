@@ -3,46 +3,55 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use fed_core::kinds::{Kind, OutboundRoute};
+use fed_ari::client::AriClient;
+use fed_core::kinds::{Class, Kind, OutboundRoute, Trunk};
 use fed_core::services::{DEFAULT_EMERGENCY_NUMBERS, EMERGENCY_NUMBERS, Patterns, Service};
 use fed_proto::client as pb;
 use futures::future::try_join_all;
 use tokio::time::timeout;
 
-use super::{Facts, Finding, Row, ok, skipped, warn};
+use super::{Facts, Finding, Row, ok, records_exist, skipped, warn};
 use crate::cli::client::Client;
 use crate::cli::{Access, sites};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// Of those that match a pattern.
 const MOST_NUMBERS: usize = 30;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Fate {
     Routed,
     Unrouted,
+    WithoutTrunk,
+    NotInAsterisk,
     Internal,
 }
 
-/// `None` without outbound routes and sites with trunks: the administrator's own dialplan then has the lines.
+/// `None` without trunks and classes: the administrator's own dialplan then has the lines, and nothing here bars a call.
 pub(super) async fn row(facts: &Facts, access: &Access) -> Option<Row> {
     let mut settings = facts.node.as_ref().ok()?.settings.iter();
     let own = settings.find(|known| known.key == EMERGENCY_NUMBERS && known.set);
     let client = access.client(facts.config.as_ref().ok()).await.ok()?;
-    let request = pb::ListRecordsRequest {
-        kind: OutboundRoute::NAME.to_owned(),
-        limit: 1,
-        consistency: pb::Consistency::Local as i32,
-        ..Default::default()
-    };
-    let routes = timeout(TIMEOUT, client.records.clone().list_records(request)).await;
-    if routes.ok()?.ok()?.into_inner().records.is_empty() {
-        let sites = timeout(TIMEOUT, sites::all(&client)).await.ok()?.ok()?;
-        sites.iter().find(|(_, site)| !site.emergency_trunk.is_empty())?;
+    let has_trunks = records_exist(&client, Trunk::NAME).await;
+    if !has_trunks && (own.is_some() || !records_exist(&client, Class::NAME).await) {
+        return None;
     }
+    // Without routes, the administrator's own dialplan may dial the trunks.
+    let site_trunks = timeout(TIMEOUT, sites::all(&client)).await.ok().and_then(Result::ok);
+    let has_routes = records_exist(&client, OutboundRoute::NAME).await
+        || site_trunks.is_some_and(|sites| sites.iter().any(|(_, site)| !site.emergency_trunk.is_empty()));
+    let is_connected = facts
+        .asterisk
+        .as_ref()
+        .is_some_and(|asterisk| matches!(asterisk.modules, Some(Ok(_))));
+    let config = facts.config.as_ref().ok().filter(|_| is_connected);
+    let ari = config.and_then(|config| AriClient::new(config.asterisk.ari()).ok());
     let numbers = numbers(own.map_or(DEFAULT_EMERGENCY_NUMBERS, |known| &known.value));
-    let fates = try_join_all(numbers.into_iter().map(|number| fate(&client, number)));
+    let fates = try_join_all(numbers.into_iter().map(|number| fate(&client, ari.as_ref(), number)));
     let found = match timeout(TIMEOUT, fates).await {
-        Ok(Ok(fates)) => judge(&fates, own.is_none()),
+        Ok(Ok(fates)) if own.is_none() => not_chosen(&fates),
+        Ok(Ok(_)) if !has_routes => skipped("there is no outbound route, so your own dialplan must dial them"),
+        Ok(Ok(fates)) => judge(&fates),
         _ => skipped("the node does not answer"),
     };
     Some(Row {
@@ -58,52 +67,92 @@ pub(super) async fn row(facts: &Facts, access: &Access) -> Option<Row> {
 fn numbers(setting: &str) -> BTreeSet<String> {
     let patterns = Patterns::of(setting.split(','));
     let short = (2..=4).flat_map(|width| (0..10_u32.pow(width)).map(move |n| format!("{n:00$}", width as usize)));
-    let candidates = setting.split(',').map(|text| text.trim().to_owned()).chain(short);
     let is_number = |text: &str| text.chars().all(|c| c.is_ascii_digit() || "+*#".contains(c));
-    candidates
-        .filter(|text| is_number(text) && patterns.find(text).is_some())
-        .take(MOST_NUMBERS)
+    let is_listed = |text: &String| is_number(text) && patterns.find(text).is_some();
+    let named = setting.split(',').map(|text| text.trim().to_owned());
+    named
+        .filter(is_listed)
+        .chain(short.filter(is_listed).take(MOST_NUMBERS))
         .collect()
 }
 
-async fn fate(client: &Client, number: String) -> Result<(String, Fate), tonic::Status> {
+async fn fate(client: &Client, ari: Option<&AriClient>, number: String) -> Result<(String, Fate), tonic::Status> {
     let request = pb::RouteRequest {
         dialled: number.clone(),
         ..Default::default()
     };
     let reply = client.api.clone().route(request).await?.into_inner();
+    let has_attempt = reply.explanation.iter().any(|line| line.starts_with("attempt "));
     let fate = match (reply.stages.first(), reply.cause) {
-        (Some(stage), _) if Service::at(&stage.outside_context) == Some(Service::Outbound) => Fate::Routed,
+        (Some(stage), _) if Service::at(&stage.outside_context) == Some(Service::Outbound) => match ari {
+            _ if !has_attempt => Fate::WithoutTrunk,
+            Some(ari)
+                if ari
+                    .get_global(&format!("FED_SOS_{number}"))
+                    .await
+                    .is_ok_and(|legs| legs.is_empty()) =>
+            {
+                Fate::NotInAsterisk
+            }
+            _ => Fate::Routed,
+        },
         (None, Some(cause)) if cause.sip_status == 404 => Fate::Unrouted,
         _ => Fate::Internal,
     };
     Ok((number, fate))
 }
 
-/// The default setting has the numbers of several countries, so any one of them with a route is enough.
-fn judge(fates: &[(String, Fate)], is_default: bool) -> Finding {
-    let [routed, unrouted, internal] = [Fate::Routed, Fate::Unrouted, Fate::Internal].map(|wanted| {
-        let numbers = fates.iter().filter(|(_, fate)| *fate == wanted);
-        numbers
-            .map(|(number, _)| number.as_str())
-            .collect::<Vec<_>>()
-            .join(", ")
-    });
-    let otherwise = format!("or list only your own numbers: fed-node setting set {EMERGENCY_NUMBERS} NUMBER,NUMBER");
-    if !internal.is_empty() {
-        warn(
-            format!("emergency numbers that reach an extension instead: {internal}"),
-            format!("give that extension another number, {otherwise}"),
-        )
-    } else if !unrouted.is_empty() && (routed.is_empty() || !is_default) {
-        warn(
-            format!("emergency numbers without an outbound route: {unrouted}"),
-            format!("fed-node outbound-route add emergency --pattern NUMBER --trunk TRUNK, {otherwise}"),
-        )
-    } else if routed.is_empty() {
-        skipped("the setting has only patterns of long numbers")
-    } else {
-        ok(format!("routed: {routed}"))
+fn listed(fates: &[(String, Fate)], wanted: Fate) -> Option<String> {
+    let numbers = Vec::from_iter(
+        fates
+            .iter()
+            .filter(|(_, fate)| *fate == wanted)
+            .map(|(number, _)| number.as_str()),
+    );
+    (!numbers.is_empty()).then(|| numbers.join(", "))
+}
+
+/// The default has the numbers of several countries, so a route for one of them proves nothing.
+fn not_chosen(fates: &[(String, Fate)]) -> Finding {
+    let hidden = listed(fates, Fate::Internal).map(|numbers| format!("; {numbers} reach an extension instead"));
+    warn(
+        format!(
+            "the emergency numbers have not been chosen{}",
+            hidden.unwrap_or_default()
+        ),
+        format!("fed-node setting set {EMERGENCY_NUMBERS} NUMBER,NUMBER"),
+    )
+}
+
+fn judge(fates: &[(String, Fate)]) -> Finding {
+    let problems = [
+        (
+            Fate::Internal,
+            "that reach an extension instead",
+            "give that extension another number",
+        ),
+        (
+            Fate::Unrouted,
+            "without an outbound route",
+            "fed-node outbound-route add emergency --pattern NUMBER --trunk TRUNK",
+        ),
+        (
+            Fate::WithoutTrunk,
+            "whose trunks run at no live node",
+            "fed-node route NUMBER --explain",
+        ),
+        (
+            Fate::NotInAsterisk,
+            "that this Asterisk cannot dial without fed-node",
+            "see fed-node status; list numbers instead of a wide pattern",
+        ),
+    ];
+    let found = |(fate, what, remedy)| Some((format!("emergency numbers {what}: {}", listed(fates, fate)?), remedy));
+    let (seen, remedies): (Vec<_>, Vec<_>) = problems.into_iter().filter_map(found).unzip();
+    match listed(fates, Fate::Routed) {
+        _ if !seen.is_empty() => warn(seen.join("; "), remedies.join("; ")),
+        Some(routed) => ok(format!("routed: {routed}")),
+        None => skipped("the setting has only patterns of long numbers"),
     }
 }
 

@@ -10,6 +10,7 @@ mod emergency;
 mod facts;
 mod probe;
 mod provisioning;
+mod release;
 mod report;
 mod services;
 mod sites;
@@ -18,14 +19,20 @@ mod standby;
 mod voicemail;
 
 use std::path::Path;
+use std::time::Duration;
+
+use fed_proto::client as pb;
+use tokio::time::timeout;
 
 pub use checks::CHECKS;
 pub use facts::{AsteriskFacts, CertificateFacts, Facts, Folder, Host, Neighbour, NodeFacts, Port, SecretFile, Sip};
 pub use report::{Report, Row};
 
 use crate::base::Outcome;
-use crate::cli::{Access, Output, print};
+use crate::cli::{Access, Client, Output, bans, print};
 use crate::config::ConfigFlags;
+
+const REWRITE: &str = "fed-node asterisk-config --write, then the reload or restart that it prints";
 
 /// A judgement.
 pub struct Check {
@@ -113,15 +120,50 @@ pub async fn examine(config: Option<&Path>, flags: &ConfigFlags, access: &Access
     let mut report = Report::of(&facts);
     let (rows, emergency) = (services::rows(&facts).await, emergency::row(&facts, access).await);
     let is_routed = emergency.as_ref().is_some_and(|row| row.grade == Grade::Ok);
-    for row in rows
+    let rows = rows
         .into_iter()
         .chain(emergency)
         .chain(sites::rows(&facts, access, is_routed).await)
+        .chain(banned_addresses(&facts, access).await)
         .chain(sounds::row(&facts, access).await)
-        .chain(voicemail::row(&facts, access).await)
-    {
+        .chain(voicemail::row(&facts, access).await);
+    let mut rows = Vec::from_iter(rows);
+    release::amend(&mut rows, &facts, access).await;
+    for row in rows {
         report.worst = report.worst.max(row.grade);
         report.checks.push(row);
     }
     report
+}
+
+/// `None` without automatic bans.
+async fn banned_addresses(facts: &Facts, access: &Access) -> Option<Row> {
+    facts.node.as_ref().ok()?;
+    let addresses = bans::automatic(&access.client(facts.config.as_ref().ok()).await.ok()?).await;
+    let Finding { grade, seen, mend } = match (bans::describe(&addresses)?, addresses.first()?) {
+        (seen, address) if bans::is_private(address) => {
+            warn(seen, format!("correct that phone, then: fed-node ban remove {address}"))
+        }
+        (seen, _) => ok(seen),
+    };
+    let why = "a phone at a banned address cannot register or call, not even an emergency number";
+    Some(Row {
+        check: "bans",
+        why,
+        grade,
+        seen,
+        mend,
+    })
+}
+
+/// Whether the local replica has a record of this kind.
+async fn records_exist(client: &Client, kind: &str) -> bool {
+    let request = pb::ListRecordsRequest {
+        kind: kind.to_owned(),
+        limit: 1,
+        consistency: pb::Consistency::Local as i32,
+        ..Default::default()
+    };
+    let reply = timeout(Duration::from_secs(3), client.records.clone().list_records(request)).await;
+    matches!(reply, Ok(Ok(reply)) if !reply.get_ref().records.is_empty())
 }

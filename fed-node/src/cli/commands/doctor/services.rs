@@ -34,7 +34,7 @@ pub(super) async fn rows(facts: &Facts) -> Vec<Row> {
         row(
             "standby configuration",
             "an Asterisk that starts without its fed-node has no pushed devices, trunks or emergency routes",
-            super::standby::check(config, asterisk),
+            super::standby::check(config, asterisk).await,
         ),
         row(
             "service wiring",
@@ -71,7 +71,7 @@ async fn wiring(config: &Config, asterisk: &AsteriskFacts) -> Finding {
     if !outdated.is_empty() {
         return warn(
             format!("stanzas are missing or outdated in {}", outdated.join(", ")),
-            "fed-node asterisk-config --write, then the reload or restart that it prints",
+            super::REWRITE,
         );
     }
     let (Some(Ok(running)), Ok(client)) = (&asterisk.modules, AriClient::new(config.asterisk.ari())) else {

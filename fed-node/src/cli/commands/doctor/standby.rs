@@ -1,16 +1,21 @@
 //! Checks that an Asterisk that restarts without its fed-node still serves phones and emergency calls.
 
 use std::os::unix::fs::MetadataExt;
+use std::time::Duration;
 
-use fed_ari::stanzas::standby::MODULES;
+use fed_ari::client::AriClient;
+use fed_ari::stanzas::standby::{MODULES, try_loader};
+use tokio::time::timeout;
 
-use super::{AsteriskFacts, Finding, fail, ok, warn};
+use super::{AsteriskFacts, Finding, fail, ok, skipped, warn};
 use crate::config::{Config, asterisk_group};
-use crate::install::{drivers, realtime, standby};
+use crate::install::release::Release;
+use crate::install::{self, drivers, realtime, standby};
 
+const TIMEOUT: Duration = Duration::from_secs(10);
 const INSTALL: &str = "fed-node asterisk-config --write --standby on";
 
-pub(super) fn check(config: &Config, asterisk: &AsteriskFacts) -> Finding {
+pub(super) async fn check(config: &Config, asterisk: &AsteriskFacts) -> Finding {
     if matches!(drivers::read(config), Ok(Some((drivers, _))) if !drivers.has_pjsip()) {
         return ok("devices and emergency routes are on disk");
     }
@@ -44,6 +49,25 @@ pub(super) fn check(config: &Config, asterisk: &AsteriskFacts) -> Finding {
             format!("Asterisk's group cannot read {}", folder.display()),
             format!("chgrp -R {} {}", group.unwrap_or_default(), parent.display()),
         ),
-        None => ok("on"),
+        None if running.is_none() => skipped("on, but not tested: ARI does not answer"),
+        None if install::release::of(config) != Release::This => ok("on, with the loader of an earlier release"),
+        None => test(config).await,
+    }
+}
+
+/// Has Asterisk read the files and send their probes to itself, as it would at its start.
+async fn test(config: &Config) -> Finding {
+    let loaded = async { try_loader(&AriClient::new(config.asterisk.ari())?).await };
+    match timeout(TIMEOUT, loaded).await {
+        Ok(Ok(true)) => ok("on, and Asterisk can load it"),
+        Ok(Ok(false)) => warn(
+            format!(
+                "Asterisk cannot load {}, so emergency calls fail if it restarts without fed-node",
+                standby::folder(config).display()
+            ),
+            "let Asterisk's account see and read that folder, run bash and coreutils, and read /proc/net/tcp; start \
+             fed-node if the ARI password has changed; if Asterisk's HTTP address has: fed-node asterisk-config --write",
+        ),
+        _ => warn("Asterisk does not run the loader", "asterisk -rx 'dialplan reload'"),
     }
 }

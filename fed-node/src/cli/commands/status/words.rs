@@ -32,6 +32,7 @@ impl StatusView {
         if let Some(problem) = self.voicemail.as_ref().and_then(|copies| copies.problem()) {
             lines.push(format!("voicemail: {problem}; run `fed-node doctor`"));
         }
+        lines.extend(crate::cli::bans::describe(&self.banned));
         lines.join("\n")
     }
 

@@ -242,7 +242,7 @@ fn wiring(facts: &Facts, files: &[&str]) -> Finding {
     }
     fail(
         format!("required stanzas are missing or outdated in {}", missing.join(" and ")),
-        "fed-node asterisk-config --write, then the reload or restart that it prints",
+        super::super::REWRITE,
     )
 }
 

@@ -1,5 +1,6 @@
 // Tells an administrator what comes first.
 
+import { call, read } from "./api.js";
 import { badge, card, empty, h, link } from "./dom.js";
 import { titleOf } from "./navigation.js";
 import { listLink } from "./objects.js";
@@ -21,6 +22,7 @@ const SET_UP = [
   ["trunk", "Enter your account at the carrier"],
   ["outbound-route", "Choose which numbers are dialled over the trunk"],
   ["inbound-route", "Lead your DID to a person, a queue or a menu"],
+  ["feature-codes", "Add the standard codes, such as *97 for voicemail"],
 ];
 
 /**
@@ -53,15 +55,44 @@ export function firstSteps(kind, kinds) {
     : empty("There are none yet. Start with Add under ", link(listLink(kind.name), titleOf(kind.name)), ".");
 }
 
+/** Whether the emergency numbers have been chosen, and whether each leaves by a trunk. */
+async function emergencyState() {
+  /** @type {{settings: {key: string, value: string, set: boolean}[]}} */
+  const { settings } = await read("settings");
+  const chosen = settings.find(({ key, set }) => key === "emergency_numbers" && set);
+  // `doctor` also checks patterns.
+  const numbers = (chosen?.value.split(",") ?? []).map((text) => text.trim()).filter((text) => /^[\d+*#]+$/.test(text));
+  /** @type {{stages: {outside_context: string}[]}[]} */
+  const routes = await Promise.all(numbers.map((dialled) => call("rpc/Route", { dialled })));
+  const unrouted = numbers.filter((_, index) => !routes[index].stages[0]?.outside_context.startsWith("fed-out/"));
+  return { isChosen: Boolean(chosen), unrouted };
+}
+
 /**
  * The steps to a working phone system, until all are done.
  * @param {Kind[]} kinds
  */
-export function setUpCard(kinds) {
-  /** @param {string} name */
-  const isDone = (name) => kinds.some((kind) => kind.name === name && kind.count > 0);
-  const steps = SET_UP.map(([kind, task]) =>
-    h("li", {}, link(listLink(kind), titleOf(kind)), `: ${task}. `, isDone(kind) && badge("Done", "good")),
+export async function setUpCard(kinds) {
+  const { isChosen, unrouted } = await emergencyState();
+  const steps = SET_UP.map(([name, task]) => ({
+    to: link(listLink(name), titleOf(name)),
+    task,
+    isDone: kinds.some((kind) => kind.name === name && kind.count > 0),
+  }));
+  steps.splice(
+    4,
+    0,
+    {
+      to: link("#/settings", "Settings"),
+      task: "Enter your country's emergency numbers as emergency_numbers, such as 112 or 911",
+      isDone: isChosen,
+    },
+    {
+      to: link(listLink("outbound-route"), "Emergency route"),
+      task: `Add an outbound route whose patterns are ${unrouted.join(" and ") || "those numbers"}`,
+      isDone: isChosen && !unrouted.length,
+    },
   );
-  return !SET_UP.every(([kind]) => isDone(kind)) && card("First steps", h("ol", {}, ...steps));
+  const items = steps.map(({ to, task, isDone }) => h("li", {}, to, `: ${task}. `, isDone && badge("Done", "good")));
+  return !steps.every(({ isDone }) => isDone) && card("First steps", h("ol", {}, ...items));
 }

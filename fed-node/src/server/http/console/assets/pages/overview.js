@@ -69,6 +69,6 @@ export async function overviewPage({ root, signal }) {
     figures,
     h("div", { class: "split" }, card("Servers", map, missing), card("Recent events", events)),
   );
-  const steps = holds("admin") && setUpCard(await listKinds());
+  const steps = holds("admin") && (await setUpCard(await listKinds()));
   if (steps) figures.after(steps);
 }
