@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 
+#[doc(hidden)]
+pub use crate::runtime::disk::{DiskBudget, DiskUse, Space};
 use crate::{bridge::Bridge, call::Router, features};
 pub use crate::{
     features::{

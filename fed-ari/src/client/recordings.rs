@@ -11,17 +11,21 @@ impl AriClient {
     /// The names of all stored recordings, including those that are still being written.
     ///
     /// # Errors
-    /// If Asterisk cannot be asked.
+    /// If Asterisk cannot be asked. A folder that it cannot read counts as empty.
     pub async fn recordings(&self) -> Result<Vec<String>, AriError> {
+        Ok(self.list_recordings().await?.unwrap_or_default())
+    }
+
+    /// `None` if the folder does not exist yet, or Asterisk cannot read all of it.
+    pub(crate) async fn list_recordings(&self) -> Result<Option<Vec<String>>, AriError> {
         #[derive(Deserialize)]
         struct Stored {
             name: String,
         }
         let call = Call::new(Method::GET, "recordings/stored".to_owned(), "the list of recordings");
         match self.fetch::<Vec<Stored>>(call).await {
-            // The folder does not exist before the first recording.
-            Err(AriError::Refused { status: 500, .. }) => Ok(Vec::new()),
-            listed => Ok(listed?.into_iter().map(|stored| stored.name).collect()),
+            Err(AriError::Refused { status: 500, .. }) => Ok(None),
+            listed => Ok(Some(listed?.into_iter().map(|stored| stored.name).collect())),
         }
     }
 

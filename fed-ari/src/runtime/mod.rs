@@ -8,7 +8,9 @@ mod busy_lamps;
 mod channels;
 mod commit;
 pub(crate) mod config_file;
+mod dialplan_readers;
 mod dirty;
+pub(crate) mod disk;
 pub(crate) mod expiry;
 pub(crate) mod extensions;
 mod follower;
@@ -23,6 +25,8 @@ mod publisher;
 mod readers;
 mod recent;
 mod restart;
+pub(crate) mod retry;
+mod spool;
 mod turns;
 
 use std::{
@@ -99,6 +103,8 @@ pub struct Services {
     pub peers: Peers,
     /// This node's data folder.
     pub data_dir: PathBuf,
+    #[doc(hidden)]
+    pub disk: disk::DiskBudget,
     /// This node's Asterisk, with or without ARI.
     asterisk: Option<AriClient>,
     ami: watch::Sender<Option<Ami>>,
@@ -137,6 +143,7 @@ impl Services {
                 .map(|store| store.sound_folder()),
             asterisk: ari,
             data_dir,
+            disk: disk::DiskBudget::default(),
             turns: Turns::default(),
             overload: Overload::default(),
             restart: Restart::default(),

@@ -1,4 +1,4 @@
-//! Decodes a file packet by packet, so that memory use is bounded by the converted audio.
+//! Decodes a file packet by packet. Symphonia does not bound the memory or the stack that a file's tags take.
 
 use std::io::{Cursor, ErrorKind};
 use std::ops::RangeInclusive;

@@ -4,8 +4,11 @@ mod decode;
 mod resample;
 #[cfg(test)]
 mod tests;
+mod worker;
 
 use fed_core::kinds::Sound;
+
+pub(crate) use self::worker::{convert, serve_if_worker};
 
 const RATE: u32 = 8_000;
 const HEADER: usize = 44;
@@ -29,8 +32,8 @@ pub(crate) enum AudioError {
     Damaged(String),
 }
 
-/// Converts a file. Converting the result again does not change it. Takes up to several seconds of CPU time.
-pub(crate) fn convert(file: &[u8]) -> Result<Vec<u8>, AudioError> {
+/// [`convert`] in this process.
+fn transcode(file: &[u8]) -> Result<Vec<u8>, AudioError> {
     let samples = std::panic::catch_unwind(|| decode::decode(file));
     let samples = samples.map_err(|_| AudioError::Damaged("the decoder failed".to_owned()))??;
     Ok(wav(&samples))

@@ -51,7 +51,7 @@ fn every_format_keeps_its_pitch_level_and_length() {
     files.extend([6_000, 11_025, 16_000, 22_050, 44_100, 48_000, 96_000].map(|rate| tone(440, rate, 1, 16)));
     files.extend([8, 16, 24, 32].map(|bits| tone(440, 16_000, 2, bits)));
     for (index, file) in files.iter().enumerate() {
-        let converted = convert(file).unwrap();
+        let converted = transcode(file).unwrap();
         let (level, length) = (amplitude(&converted, 440), seconds(&converted));
         assert!((0.46..0.52).contains(&level), "file {index}: level {level}");
         assert!((0.499..0.56).contains(&length), "file {index}: {length} s");
@@ -61,7 +61,7 @@ fn every_format_keeps_its_pitch_level_and_length() {
 #[test]
 fn the_telephone_band_passes_and_higher_frequencies_do_not_alias() {
     for rate in [16_000, 44_100] {
-        let level = |input, output| amplitude(&convert(&tone(input, rate, 1, 16)).unwrap(), output);
+        let level = |input, output| amplitude(&transcode(&tone(input, rate, 1, 16)).unwrap(), output);
         assert!(level(3_400, 3_400) > 0.48, "{rate}");
         assert!(level(4_200, 3_800) < 0.0005, "{rate}");
         assert!(level(7_000, 1_000) < 0.0005, "{rate}");
@@ -71,22 +71,22 @@ fn the_telephone_band_passes_and_higher_frequencies_do_not_alias() {
 #[test]
 fn the_stored_format_is_unchanged_even_if_it_was_written_to_a_pipe() {
     let stored = wav(&(i16::MIN..=i16::MAX).collect::<Vec<_>>());
-    assert!(convert(&stored).unwrap() == stored);
+    assert!(transcode(&stored).unwrap() == stored);
     // The lengths that FFmpeg and SoX declare.
     for (riff, data) in [(u32::MAX, u32::MAX), (0x7fff_f024, 0x7fff_f000)] {
         let mut piped = stored.clone();
         piped[4..8].copy_from_slice(&riff.to_le_bytes());
         piped[40..44].copy_from_slice(&data.to_le_bytes());
-        assert!(convert(&piped).unwrap() == stored);
+        assert!(transcode(&piped).unwrap() == stored);
     }
 }
 
 #[test]
 fn the_length_limit_is_exact() {
     let mut samples = vec![0; Sound::MAX_SECONDS as usize * RATE as usize];
-    assert_eq!(convert(&wav(&samples)).unwrap().len() as u64, MAX_WAV_BYTES);
+    assert_eq!(transcode(&wav(&samples)).unwrap().len() as u64, MAX_WAV_BYTES);
     samples.push(0);
-    assert_eq!(convert(&wav(&samples)).err(), Some(AudioError::TooLong));
+    assert_eq!(transcode(&wav(&samples)).err(), Some(AudioError::TooLong));
 }
 
 #[test]
@@ -106,7 +106,7 @@ fn unusable_files_are_refused_with_the_reason() {
         (&OGG.repeat(2), "several streams"),
     ];
     for (index, (file, reason)) in cases.into_iter().enumerate() {
-        let refusal = convert(file).err().map(|why| why.to_string()).unwrap_or_default();
+        let refusal = transcode(file).err().map(|why| why.to_string()).unwrap_or_default();
         assert!(refusal.contains(reason), "case {index}: {refusal:?}");
     }
 }
@@ -119,9 +119,9 @@ mod fuzz {
     fn a_damaged_file_is_refused_or_becomes_a_valid_sound() {
         let corpus = [MP3, OGG, ADPCM, ALAW, &tone(440, 8_000, 1, 8)].map(<[u8]>::to_vec);
         fuzz("audio", &corpus, &["data", "fmt ", "LIST", "OggS", "ID3"], |file| {
-            let converted = convert(file);
+            let converted = transcode(file);
             converted
-                .inspect(|wav| assert!(convert(wav).as_ref() == Ok(wav)))
+                .inspect(|wav| assert!(transcode(wav).as_ref() == Ok(wav)))
                 .is_ok()
         });
     }

@@ -140,7 +140,12 @@ impl Verified {
         let folder = folder.ok_or_else(|| io::Error::other("the audio was not unpacked"))?;
         let restore = |store: AudioStore, id: &str, entry: String| {
             let file = folder.path().join(entry);
-            store.write(id, &fs::read(&file)?)?;
+            // No node runs yet, so there is no reserve to keep.
+            store.write(
+                id,
+                &fs::read(&file)?,
+                (&Default::default(), fed_ari::services::DiskUse::Backup),
+            )?;
             fs::remove_file(file)
         };
         for id in &self.present {

@@ -179,9 +179,7 @@ impl Schedule {
 
     async fn make(&self) -> Result<Saved, String> {
         let key = self.config.key()?;
-        if self.cluster.status().low_space {
-            return Err("not enough space in the data folder: it is below disk.min_free_mb".to_owned());
-        }
+        space::check(&self.source.staging(), 0, &self.source.disk).map_err(|error| error.to_string())?;
         let made = self.source.make().await?;
         let (config, source) = (self.config.clone(), self.source.clone());
         let saved = tokio::task::spawn_blocking(move || save(&made, &source, &config, &key));
@@ -198,13 +196,13 @@ fn save(made: &Making, source: &Source, config: &BackupConfig, key: &Secret) -> 
     std::fs::create_dir_all(dir).map_err(|error| error.to_string())?;
     sweep(dir, Duration::ZERO);
     // Verification unpacks the state again, perhaps on the same disk.
-    space::check(dir, made.most_bytes() + state, source.reserve)
-        .and_then(|()| space::check(&staging, state, source.reserve))
+    space::check(dir, made.most_bytes() + state, &source.disk)
+        .and_then(|()| space::check(&staging, state, &source.disk))
         .map_err(|error| error.to_string())?;
     let stem = format!("{PREFIX}{}-r{}", unix_now(), made.head().revision);
     let path = |mark: &str| dir.join(format!("{stem}{mark}{SUFFIX}"));
     let mut writing = Writing::begin(&path(""), key).map_err(|failure| failure.message)?;
-    let defect = match made.pack_counting(space::Guarded::new(&mut writing, dir, source.reserve)) {
+    let defect = match made.pack_counting(space::Guarded::new(&mut writing, dir, &source.disk)) {
         Ok(0) if made.head().complete => None,
         Ok(0) => Some("the node had no quorum".to_owned()),
         Ok(missing) => Some(format!(

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use fed_ari::services::DiskBudget;
 use fed_core::kinds::VoiceMessage;
 use fed_core::map::FederationMap;
 use fed_raft::{Cluster, Consistency};
@@ -36,8 +37,7 @@ pub struct Source {
     node_name: String,
     audio: FetchAudio,
     sounds: FetchSound,
-    /// Bytes that scheduled backups leave free.
-    pub(super) reserve: u64,
+    pub(super) disk: DiskBudget,
 }
 
 impl Source {
@@ -55,7 +55,7 @@ impl Source {
         Self {
             audio: Arc::new(move |id, message| store.read(id, message).map_or(Fetched::Unavailable, Fetched::Audio)),
             sounds: Arc::new(move |id| sounds.read_verified(id, id).ok()),
-            reserve: 0,
+            disk: DiskBudget::default(),
             cluster,
             data_dir: data_dir.to_owned(),
             node_name: node_name.to_owned(),
@@ -67,9 +67,9 @@ impl Source {
         Self { audio, sounds, ..self }
     }
 
-    /// Has scheduled backups leave this many bytes free.
-    pub(crate) fn with_reserve(self, reserve: u64) -> Self {
-        Self { reserve, ..self }
+    /// Has scheduled backups take their space from this budget.
+    pub(crate) fn with_budget(self, disk: DiskBudget) -> Self {
+        Self { disk, ..self }
     }
 
     /// The folder for unencrypted temporary files. It is emptied at each start.

@@ -3,40 +3,34 @@
 use std::io::{self, Write};
 use std::path::Path;
 
+use fed_ari::services::{DiskBudget, DiskUse};
+
 /// Bytes between two checks while a backup is written.
 const STEP: u64 = 4 << 20;
 
-/// Fails unless `bytes` fit into `folder` without touching the reserve.
-pub(super) fn check(folder: &Path, bytes: u64, reserve: u64) -> io::Result<()> {
-    let disk = rustix::fs::statvfs(folder)?;
-    let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-    if free >= bytes.saturating_add(reserve) {
-        return Ok(());
-    }
-    Err(io::Error::other(format!(
-        "not enough space in {}: {} MiB are free, the backup needs {} MiB, and disk.min_free_mb reserves {} MiB; \
-         delete old backups and lower backup.keep, or move backup.dir",
-        folder.display(),
-        free >> 20,
-        bytes.div_ceil(1 << 20),
-        reserve >> 20
-    )))
+/// Fails unless `bytes` fit into `folder`.
+pub(super) fn check(folder: &Path, bytes: u64, disk: &DiskBudget) -> io::Result<()> {
+    let remedy = "delete old backups and lower backup.keep, or move backup.dir";
+    let space = disk.take(DiskUse::Backup, folder, bytes);
+    space
+        .map(drop)
+        .map_err(|error| io::Error::other(format!("{error}; {remedy}")))
 }
 
 /// A writer that fails when other programs have used up the space meanwhile.
 pub(super) struct Guarded<'a, W> {
     out: W,
     folder: &'a Path,
-    reserve: u64,
+    disk: &'a DiskBudget,
     unchecked: u64,
 }
 
 impl<'a, W> Guarded<'a, W> {
-    pub(super) fn new(out: W, folder: &'a Path, reserve: u64) -> Self {
+    pub(super) fn new(out: W, folder: &'a Path, disk: &'a DiskBudget) -> Self {
         Self {
             out,
             folder,
-            reserve,
+            disk,
             unchecked: 0,
         }
     }
@@ -47,7 +41,7 @@ impl<W: Write> Write for Guarded<'_, W> {
         self.unchecked += bytes.len() as u64;
         if self.unchecked >= STEP {
             self.unchecked = 0;
-            check(self.folder, bytes.len() as u64, self.reserve)?;
+            check(self.folder, STEP + bytes.len() as u64, self.disk)?;
         }
         self.out.write(bytes)
     }
@@ -64,7 +58,11 @@ mod tests {
     #[test]
     fn writing_stops_when_the_reserve_is_reached() {
         let folder = tempfile::tempdir().unwrap();
-        let write = |reserve| Guarded::new(io::sink(), folder.path(), reserve).write_all(&vec![0; STEP as usize]);
+        let write = |reserve| {
+            let disk = DiskBudget::default();
+            disk.set_reserve(reserve);
+            Guarded::new(io::sink(), folder.path(), &disk).write_all(&vec![0; STEP as usize])
+        };
         write(0).unwrap();
         assert!(write(u64::MAX).unwrap_err().to_string().contains("not enough space"));
     }

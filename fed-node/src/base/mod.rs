@@ -2,6 +2,7 @@
 
 pub mod address;
 pub(crate) mod bucket;
+pub(crate) mod child;
 pub mod codes;
 pub(crate) mod colour;
 pub(crate) mod failure;

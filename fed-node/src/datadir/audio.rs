@@ -6,6 +6,7 @@ use std::os::unix::fs::{DirBuilderExt, FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use data_encoding::HEXLOWER;
+use fed_ari::services::{DiskBudget, DiskUse};
 use fed_core::kinds::{Schema, VoiceMessage};
 use sha2::{Digest, Sha256};
 
@@ -67,9 +68,14 @@ impl AudioStore {
         self.path(id).is_ok_and(|path| path.is_file())
     }
 
-    /// Stores audio durably. The file has its name only when it is whole.
-    pub(crate) fn write(&self, id: &str, audio: &[u8]) -> io::Result<()> {
-        let path = self.path(id)?;
+    /// 0 if it is missing.
+    pub(crate) fn size(&self, id: &str) -> u64 {
+        self.path(id).and_then(fs::metadata).map_or(0, |file| file.len())
+    }
+
+    /// Stores audio durably, within the budget. The file has its name only when it is whole.
+    pub(crate) fn write(&self, id: &str, audio: &[u8], (disk, purpose): (&DiskBudget, DiskUse)) -> io::Result<()> {
+        let (path, _space) = (self.path(id)?, disk.take(purpose, &self.folder, audio.len() as u64)?);
         let is_shared = self.contents == Contents::SharedSounds;
         if !is_shared && !self.folder.is_dir() {
             DirBuilder::new().recursive(true).mode(0o700).create(self.folder())?;

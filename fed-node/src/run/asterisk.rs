@@ -58,6 +58,7 @@ pub(super) fn start(
     tasks.spawn(tell(bridge.watch_status(), encryption.clone(), services.clone(), told));
     tasks.spawn(log(bridge.watch_status()));
     let side = Bridged {
+        services: Arc::downgrade(services),
         status: bridge.watch_status(),
         written: bridge.watch_written(),
         heard: bridge.heard(),
@@ -79,6 +80,7 @@ fn bridge_config(config: &Config, name: NodeName, redirect: &str) -> BridgeConfi
 
 /// An Asterisk with its bridge.
 pub(super) struct Bridged {
+    services: std::sync::Weak<Services>,
     pub(super) status: watch::Receiver<BridgeStatus>,
     /// Up to which revision everything is in Asterisk.
     pub(super) written: watch::Receiver<Option<Revision>>,
@@ -115,6 +117,12 @@ impl AsteriskSide for Bridged {
             }
             _ => {}
         }
+        trouble.extend(
+            self.services
+                .upgrade()
+                .iter()
+                .flat_map(|services| services.spool_faults()),
+        );
         trouble.extend(self.encryption.borrow().fault.clone());
         trouble.extend(waiting(
             &status.postponed.iter().map(|(_, id)| id.as_str()).collect::<Vec<_>>(),

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use fed_ari::services::Services;
 use fed_core::audit::Actor;
 use fed_core::command::{Command, Expect, Refusal, Reply};
 use fed_core::ids::NodeId;
@@ -16,6 +17,7 @@ use crate::base::codes::Code;
 use crate::compat::Leave;
 use crate::security::{self, Vault};
 use crate::service::diagnostics::node_info;
+use crate::service::sounds::Sounds;
 use crate::service::voicemail::Voicemail;
 use crate::service::{Removal, ServiceError, edge, error};
 
@@ -31,6 +33,8 @@ pub(super) struct Leaver {
     pub(super) cluster: Cluster<FederationMap>,
     pub(super) vault: Arc<Vault>,
     pub(super) voicemail: Arc<Voicemail>,
+    pub(super) sounds: Arc<Sounds>,
+    pub(super) services: Arc<Services>,
     /// Held by the one attempt of this node to leave.
     pub(super) turn: Arc<Mutex<()>>,
     /// True while this node is leaving, so that it does not write itself back into the map; false again when it was not let go.
@@ -84,7 +88,14 @@ impl Leaver {
             kept.map_err(|error| error::not_changed(&error))?;
         }
         if own {
-            return self.leave(who, how).await;
+            let _turn = self.turn.try_lock().map_err(|_| {
+                ServiceError::failed_precondition("this node is already leaving; it stops when it has finished")
+            })?;
+            self.services.set_leaving(true);
+            return self
+                .leave(who, how)
+                .await
+                .inspect_err(|_| self.services.set_leaving(false));
         }
         if how.cut_off {
             self.voicemail.rescue_from(node).await;
@@ -96,10 +107,24 @@ impl Leaver {
 
     /// Removes this node, once other nodes have its audio.
     async fn leave(&self, who: Actor, how: Removal) -> Result<u64, ServiceError> {
-        let _turn = self.turn.try_lock().map_err(|_| {
-            ServiceError::failed_precondition("this node is already leaving; it stops when it has finished")
-        })?;
-        let handover = self.voicemail.hand_over().await;
+        let stays = |what: &str, why, remedy: &str| {
+            ServiceError::failed_precondition(format!(
+                "this node has not left, because it cannot hand over its {what}: {why}. Retry when another node \
+                 {remedy}"
+            ))
+        };
+        let handover = async {
+            let moved = self.services.hand_over_recordings().await;
+            let remedy = "of this release is up and has free space, or move `recordings` out of the data folder";
+            moved.map_err(|why| stays("call recordings", why, remedy))?;
+            self.sounds
+                .hand_over()
+                .await
+                .map_err(|why| stays("sounds", why, "is up and has free space"))?;
+            // Last, because messages may arrive meanwhile.
+            self.voicemail.hand_over().await
+        };
+        let handover = handover.await;
         let handed_over = handover.inspect_err(|error| tracing::warn!("{}", error.message()))?;
         // Another node may have failed or left during the handover.
         if !how.lose_quorum {

@@ -64,6 +64,10 @@ impl Stamper for RouterStamper {
         self.0.forward(device, dial)
     }
 
+    fn rings_already(&self, device: &DeviceId) -> bool {
+        self.0.rings_already(device)
+    }
+
     async fn silent(&self, among: BTreeSet<NodeId>) -> BTreeSet<NodeId> {
         self.0.still_silent(among.into_iter()).await
     }

@@ -197,7 +197,7 @@ impl Running {
         let sounds = Sounds::start(config, Some(&cluster), &services, &mut tasks);
         let source = Source::new(cluster.clone(), &config.data_dir, &config.node.name)
             .with_audio(voicemail.audio_for_backups(), sounds.audio_for_backups())
-            .with_reserve(config.disk.min_free_mb << 20);
+            .with_budget(services.disk.clone());
         let view = NodeView {
             cluster: cluster.clone(),
             name: config.node.name.clone(),
@@ -214,6 +214,8 @@ impl Running {
                 cluster: cluster.clone(),
                 vault: vault.clone(),
                 voicemail: voicemail.clone(),
+                sounds: sounds.clone(),
+                services: services.clone(),
                 turn: Arc::default(),
                 leaving,
                 left: left.clone(),

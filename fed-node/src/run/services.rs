@@ -20,7 +20,9 @@ pub(super) fn new(
     ari: Option<AriClient>,
 ) -> Arc<Services> {
     let transport = Box::new(ClusterTransport(Arc::new(cluster.clone())));
-    Services::new(port.clone(), ari, transport, config.data_dir.clone())
+    let services = Services::new(port.clone(), ari, transport, config.data_dir.clone());
+    services.disk.set_reserve(config.disk.min_free_mb << 20);
+    services
 }
 
 /// Starts their background tasks.

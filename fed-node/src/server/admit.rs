@@ -1,6 +1,7 @@
 //! Authenticates and authorizes a gRPC or HTTP request from its headers, before its body is read.
 
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 
 use axum::http::{Extensions, HeaderMap};
 use fed_core::ids::Revision;
@@ -36,6 +37,9 @@ pub(crate) async fn admit(
         _ => {}
     }
     let mut caller = node.door.authorize(&caller?, path)?;
+    if path.ends_with("/UploadSound") {
+        caller.upload = Some(Arc::new(node.sounds.admit_upload()?));
+    }
     if let Some(id) = header(fed_client::REQUEST_ID) {
         caller.request_id = Some(RequestId::parse(
             id,

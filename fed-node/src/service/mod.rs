@@ -16,6 +16,7 @@ pub(crate) mod edge;
 pub(crate) mod error;
 #[cfg(test)]
 mod fuzz;
+mod holdings;
 pub(crate) mod mail;
 pub(crate) mod node;
 pub(crate) mod placement;

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::recorder::Recorder;
-use crate::{ami::other_half, call::Result, names::node_of_channel, render::trunk, runtime::Services};
+use crate::{ami::other_half, call::Result, features::site, names::node_of_channel, render::trunk, runtime::Services};
 
 const SERVICE: &str = "recording";
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -30,6 +30,8 @@ pub(super) enum Act {
     KeepOnly(String),
     /// Begins a new segment, unless the current one is younger than this. Stays at one server.
     Restart(Duration),
+    /// Finds out whether it is an emergency call.
+    Classify,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -41,6 +43,9 @@ pub(super) struct Found {
     pub(super) is_partial: bool,
     /// One of the recordings is paused.
     pub(super) is_paused: bool,
+    /// Only for [`Act::Classify`].
+    #[serde(default)]
+    pub(super) is_emergency: bool,
 }
 
 impl Found {
@@ -50,6 +55,7 @@ impl Found {
             is_open: self.is_open || more.is_open,
             is_partial: self.is_partial || more.is_partial,
             is_paused: self.is_paused || more.is_paused,
+            is_emergency: self.is_emergency || more.is_emergency,
             ..self
         }
     }
@@ -84,6 +90,7 @@ async fn follow(services: &Services, mut channel: String, mut is_bridge_next: bo
     let Some(ami) = services.ami() else { return found };
     for _ in 0..MOST_CHANNELS {
         recorder.act(services, &ami, &channel, act, &mut found).await;
+        found.is_emergency |= *act == Act::Classify && site::is_emergency(services, &ami, &channel).await;
         channel = if is_bridge_next {
             let peer = ami.variable(&channel, "BRIDGEPEER").await.unwrap_or_default();
             found.is_open = peer.is_empty();

@@ -2,6 +2,7 @@
 //! It then follows the call across the servers, and only the oldest recording on the way continues.
 
 mod call;
+mod handover;
 mod keys;
 mod name;
 mod recorder;
@@ -30,7 +31,7 @@ use self::{
 };
 use super::{page::BROADCAST, queue::QUEUED};
 use crate::{
-    ami::{Ami, Packet},
+    ami::{Action, Ami, Packet},
     call::{Feature, Result, Router, entry},
     runtime::{Services, link},
 };
@@ -43,6 +44,7 @@ pub(super) const FEATURE: Feature = Feature::new(&[
 .with_task(|services, router| {
     call::serve(&services);
     store::serve(&services);
+    handover::serve(&services);
     Box::pin(async move {
         let closed = Notify::new();
         tokio::join!(
@@ -56,6 +58,7 @@ pub(super) const FEATURE: Feature = Feature::new(&[
 /// Asterisk sets `BRIDGEPEER` just after its events, and the caller's server bridges a call after the callee's.
 const POLL: Duration = Duration::from_millis(50);
 const POLLS: usize = 10;
+const MUSIC_ENDED: &str = "MusicOnHoldStop";
 /// Between two checks whether a call has reached its second party.
 const UNTIL_CONNECTED: Duration = Duration::from_secs(1);
 const EXPIRE_EVERY: Duration = Duration::from_secs(600);
@@ -71,7 +74,10 @@ fn has_policy(services: &Services) -> bool {
 
 async fn follow_calls(services: &Arc<Services>, router: &Router, closed: &Notify) -> Result {
     let (ami, recorder) = (services.connected().await, services.state::<Recorder>());
-    let mut events = ami.events(&["BridgeEnter", "AttendedTransfer", "Hangup", "DTMFEnd"]);
+    let mut events = ami.events(&["BridgeEnter", "AttendedTransfer", "Hangup", "DTMFEnd", MUSIC_ENDED]);
+    let filter = Action::new("Filter").with("Operation", "Add");
+    ami.send(filter.with("Filter", format!("^Event: {MUSIC_ENDED}")))
+        .await?;
     recorder.adopt(&ami, store::folder(services).exists()).await?;
     closed.notify_one();
     let (mut keypads, mut tasks, mut ticks) = (
@@ -93,7 +99,7 @@ async fn follow_calls(services: &Arc<Services>, router: &Router, closed: &Notify
         let Some(event) = event else { return Ok(()) };
         let (channel, shared, ami) = (event.get("Channel").to_owned(), Arc::clone(services), ami.clone());
         let user = || {
-            let device = router.drivers().device_of_channel(&channel)?;
+            let device = router.device_of_channel(&channel)?;
             services.port.local().view().user_at_id(&device).ok()?
         };
         match event.event() {
@@ -105,6 +111,17 @@ async fn follow_calls(services: &Arc<Services>, router: &Router, closed: &Notify
             }
             "BridgeEnter" if recorder.entered(&channel, event.get("BridgeUniqueid")).await | has_policy(services) => {
                 tasks.spawn(bridged(shared, ami, user(), event));
+            }
+            // The music has passed through the translator that the voice uses again now.
+            MUSIC_ENDED if !recorder.is_idle().await => {
+                let ended = Instant::now();
+                tasks.spawn(async move {
+                    sleep(POLL).await;
+                    let (recorder, restart) = (shared.state::<Recorder>(), Act::Restart(ended.elapsed()));
+                    recorder
+                        .act(&shared, &ami, &channel, &restart, &mut Found::default())
+                        .await;
+                });
             }
             "AttendedTransfer" if has_policy(services) => {
                 tasks.spawn(async move {
@@ -214,12 +231,19 @@ async fn begin(
         let file = services.sound_file(&services.port.local().view(), sound)?;
         // The parties must know, even if this server lacks the audio.
         let file = file.unwrap_or_else(|| "conf-now-recording".to_owned());
-        play(services, channel, &file, "B").await;
+        announce(services, channel, &file).await;
         if found.is_open {
             tokio::spawn(announce_again(Arc::downgrade(services), channel.to_owned(), id, file));
         }
     }
     Ok(true)
+}
+
+/// Nothing may play over a dispatcher.
+async fn announce(services: &Services, channel: &str, file: &str) {
+    if !walk(services, channel, &Act::Classify).await.is_emergency {
+        play(services, channel, file, "B").await;
+    }
 }
 
 /// Repeats the announcement for a party who is connected later, such as the member of a queue at another server.
@@ -230,7 +254,7 @@ async fn announce_again(services: Weak<Services>, channel: String, id: String, f
         let found = walk(&services, &channel, &Act::List).await;
         match (found.ids.contains(&id), found.is_open) {
             (false, _) => return,
-            (true, false) => return play(&services, &channel, &file, "B").await,
+            (true, false) => return announce(&services, &channel, &file).await,
             (true, true) => {}
         }
     }
@@ -269,12 +293,24 @@ async fn play(services: &Services, channel: &str, sound: &str, mode: &str) {
 }
 
 async fn collect(services: &Services, closed: &Notify) -> Result {
+    let mut failures = 0;
     loop {
         // Listing a spool that was never used makes Asterisk log an error.
         if let Some(ari) = services.ari.as_ref().filter(|_| store::folder(services).exists()) {
-            store::collect(services, ari).await?;
+            let fault = store::collect(services, ari).await.err().map(|fault| fault.to_string());
+            if let Some(why) = fault.as_ref().filter(|_| failures == 0) {
+                tracing::warn!(why, "recordings stay in Asterisk's spool; retrying");
+            }
+            failures = if fault.is_some() { failures + 1 } else { 0 };
+            services.set_spool_fault("recordings", fault);
         }
-        let _ = timeout(EXPIRE_EVERY, closed.notified()).await;
+        // Asterisk logs each failure.
+        let pause = if failures == 0 {
+            EXPIRE_EVERY
+        } else {
+            Duration::from_secs(failures.min(30))
+        };
+        let _ = timeout(pause, closed.notified()).await;
     }
 }
 

@@ -12,6 +12,8 @@ pub struct Recording {
     pub started_ms: u64,
     /// The node that has its audio.
     pub node: NodeId,
+    /// The node that made it. It has handed the audio over if it has left.
+    pub(super) origin: NodeId,
     /// The id of the call.
     pub call_id: String,
     /// The id of the policy.
@@ -40,7 +42,7 @@ impl Recording {
     /// Identifies it in the federation. Older recordings sort first.
     #[must_use]
     pub fn id(&self) -> String {
-        format!("{:013}-{}", self.started_ms, self.node)
+        format!("{:013}-{}", self.started_ms, self.origin)
     }
 
     pub(super) fn node_of(id: &str) -> Option<NodeId> {
@@ -53,6 +55,7 @@ impl Recording {
         let recording = Self {
             started_ms: id.split_once('-')?.0.parse().ok()?,
             node: Self::node_of(&id)?,
+            origin: Self::node_of(&id)?,
             days: days.parse().ok()?,
             call_id,
             policy,

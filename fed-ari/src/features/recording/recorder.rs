@@ -26,7 +26,7 @@ use crate::{
 /// `name/segment/paused`, from which a restarted fed-node continues.
 const STATE: &str = "FED_RECORDING";
 const MONITOR: &str = "FED_MONITOR";
-const LONGEST: Duration = Duration::from_secs(4 * 3_600);
+pub(super) const LONGEST: Duration = Duration::from_secs(4 * 3_600);
 /// `MixMonitor` closes its file a moment after the hangup.
 const CLOSING: Duration = Duration::from_secs(1);
 
@@ -208,6 +208,7 @@ impl Recorder {
         let recording = Recording {
             started_ms,
             node,
+            origin: node,
             call_id: plain(&call_id, 70),
             policy: policy.clone(),
             days: rules.retention_days,

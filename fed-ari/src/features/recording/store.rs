@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::{Duration, UNIX_EPOCH},
 };
@@ -18,14 +18,22 @@ use serde::{Deserialize, Serialize};
 use tokio::{
     fs::{self, DirBuilder, File, OpenOptions},
     io::{AsyncReadExt, AsyncSeekExt, AsyncWriteExt},
+    sync::OwnedMutexGuard,
 };
 
-use super::{name::Recording, recorder::Recorder};
+use super::{
+    name::Recording,
+    recorder::{LONGEST, Recorder},
+};
 use crate::{
     ami::Ami,
     call::Result,
     client::AriClient,
-    runtime::{Services, peers::PeerError},
+    runtime::{
+        Services,
+        disk::{DiskUse, Space},
+        peers::PeerError,
+    },
 };
 
 /// The folder of the segments, among Asterisk's recordings.
@@ -41,10 +49,9 @@ const DAY_MS: u64 = 86_400_000;
 
 #[derive(Default)]
 struct Store {
-    /// The free bytes below which nothing is recorded.
-    floor: AtomicU64,
     has_warned: AtomicBool,
     discarded: Mutex<HashSet<String>>,
+    staging: Arc<tokio::sync::Mutex<()>>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -64,18 +71,8 @@ pub(super) fn folder(services: &Services) -> PathBuf {
     services.data_dir.join("recordings")
 }
 
-fn path(services: &Services, recording: &Recording) -> PathBuf {
+pub(super) fn path(services: &Services, recording: &Recording) -> PathBuf {
     folder(services).join(format!("{recording}.wav"))
-}
-
-/// Fails if a disk that can be measured has less than `floor` free.
-fn check_space(folder: &Path, floor: u64) -> Result {
-    match rustix::fs::statvfs(folder) {
-        Ok(disk) if disk.f_bavail.saturating_mul(disk.f_frsize) < floor => {
-            Err(format!("less than {} MiB is free for {}", floor >> 20, folder.display()).into())
-        }
-        _ => Ok(()),
-    }
 }
 
 /// Creates the folder, and checks its disk and that of Asterisk's spool.
@@ -85,14 +82,14 @@ pub(super) async fn prepare(services: &Services, ami: &Ami) -> Result {
         .mode(0o700)
         .create(folder(services))
         .await?;
-    let floor = services.state::<Store>().floor.load(Relaxed);
-    check_space(&folder(services), floor)?;
+    let check_space = |folder: &Path| Ok(services.disk.take(DiskUse::Recording, folder, 0).map(drop)?);
+    check_space(&folder(services))?;
     // This account may not be able to enter the spool, and Asterisk may have a file system of its own.
     let segments = Path::new(&ami.variable("", "ASTSPOOLDIR").await?)
         .join("recording")
         .join(SPOOL);
     match segments.ancestors().take(3).find(|folder| folder.exists()) {
-        Some(folder) => check_space(folder, floor),
+        Some(folder) => check_space(folder),
         None => {
             if !services.state::<Store>().has_warned.swap(true, Relaxed) {
                 tracing::warn!(folder = %segments.display(), "the free space for running recordings cannot be measured");
@@ -110,7 +107,7 @@ pub(super) fn discard(services: &Services, recording: &Recording) {
 /// Moves the closed recordings out of Asterisk's spool.
 pub(super) async fn collect(services: &Services, ari: &AriClient) -> Result {
     let mut spooled: BTreeMap<String, BTreeMap<u32, String>> = BTreeMap::new();
-    for file in ari.recordings().await? {
+    for file in services.spooled(true).await? {
         if let Some((name, segment)) = file.strip_prefix(SPOOL).and_then(|rest| rest.rsplit_once('~'))
             && let Ok(segment) = segment.parse()
         {
@@ -153,35 +150,63 @@ async fn join(
     recording: &Recording,
     segments: impl Iterator<Item = &String>,
 ) -> Result {
-    let staged = folder(services).join("staged");
-    DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(folder(services))
-        .await?;
-    check_space(&folder(services), services.state::<Store>().floor.load(Relaxed) / 2)?;
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(&staged)
-        .await?;
+    // Asterisk does not tell the size beforehand.
+    let mut staged = Staged::create(services, LONGEST.as_secs() * BYTES_A_SECOND).await?;
+    let file = &mut staged.file;
     file.write_all(&header(0)).await?;
     for segment in segments {
-        ari.copy_recording(segment, &mut file).await?;
+        ari.copy_recording(segment, file).await?;
     }
     let samples = file.stream_position().await? - HEADER;
     if samples < BYTES_A_SECOND {
-        return Ok(fs::remove_file(staged).await?);
+        return Ok(());
     }
     file.rewind().await?;
     file.write_all(&header(u32::try_from(samples + HEADER)? - HEADER as u32))
         .await?;
-    file.flush().await?;
-    file.sync_all().await?;
-    fs::rename(staged, path(services, recording)).await?;
-    Ok(File::open(folder(services)).await?.sync_all().await?)
+    staged.keep(services, recording).await
+}
+
+/// The file of a recording while it is written. There is one at a time, which is deleted unless it is kept.
+pub(super) struct Staged {
+    pub(super) file: File,
+    path: PathBuf,
+    _held: (Space, OwnedMutexGuard<()>),
+}
+
+impl Staged {
+    pub(super) async fn create(services: &Services, bytes: u64) -> Result<Self> {
+        let turn = Arc::clone(&services.state::<Store>().staging).lock_owned().await;
+        let (folder, mut options) = (folder(services), OpenOptions::new());
+        let space = services.disk.take(DiskUse::StoredRecording, &folder, bytes)?;
+        DirBuilder::new().recursive(true).mode(0o700).create(&folder).await?;
+        let path = folder.join("staged");
+        let file = options
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .mode(0o600)
+            .open(&path)
+            .await?;
+        Ok(Self {
+            file,
+            path,
+            _held: (space, turn),
+        })
+    }
+
+    pub(super) async fn keep(mut self, services: &Services, recording: &Recording) -> Result {
+        self.file.flush().await?;
+        self.file.sync_all().await?;
+        fs::rename(&self.path, path(services, recording)).await?;
+        Ok(File::open(folder(services)).await?.sync_all().await?)
+    }
+}
+
+impl Drop for Staged {
+    fn drop(&mut self) {
+        let _ = std::fs::remove_file(&self.path);
+    }
 }
 
 /// The start of a WAV file with this many samples of mu-law.
@@ -261,9 +286,9 @@ async fn answer(services: &Services, request: &[u8]) -> Result<Bytes> {
 type Answered<T> = std::result::Result<T, PeerError>;
 
 impl Services {
-    /// Makes recordings stop when a disk has less than this free.
+    /// Makes recordings stop when a disk has less than this free, or 64 MiB more than a quarter of it if that is more.
     pub fn keep_free_of_recordings(&self, mib: u64) {
-        self.state::<Store>().floor.store(mib << 20, Relaxed);
+        self.disk.set_reserve(mib.saturating_mul(1 << 20) / 4);
     }
 
     /// The finished recordings at this node, each with its length in seconds.
@@ -271,11 +296,11 @@ impl Services {
     /// # Errors
     /// If their folder cannot be read.
     pub async fn recordings(&self) -> io::Result<Vec<(Recording, u64)>> {
-        let folder = folder(self);
-        let describe = |file: std::fs::DirEntry| {
+        let (folder, node) = (folder(self), self.port.here());
+        let describe = move |file: std::fs::DirEntry| {
             let recording = Recording::parse(file.file_name().to_str()?.strip_suffix(".wav")?)?;
             Some((
-                recording,
+                Recording { node, ..recording },
                 file.metadata().ok()?.len().saturating_sub(HEADER) / BYTES_A_SECOND,
             ))
         };
@@ -286,17 +311,26 @@ impl Services {
         tokio::task::spawn_blocking(list).await?
     }
 
-    /// Asks the node that an id names for that recording.
+    /// Asks the node that an id names for that recording, and else the members, to which it may have handed it over.
     ///
     /// # Errors
-    /// If that node does not answer.
+    /// If none has it, and one does not answer.
     pub async fn find_recording(&self, id: &str) -> Answered<Option<Recording>> {
         let exists = |node: &_| matches!(self.port.local().view().node(*node), Ok(Some(_)));
-        let Some(node) = Recording::node_of(id).filter(exists) else {
-            return Ok(None);
-        };
-        let name = self.ask_about_file(node, &Request::Find(id.to_owned())).await?;
-        Ok(Recording::parse(&String::from_utf8_lossy(&name)).filter(|found| found.id() == id))
+        let origin = Recording::node_of(id).filter(exists);
+        let others = self.members().into_iter().filter(|node| Some(*node) != origin);
+        let mut result = Ok(None);
+        for node in origin.into_iter().chain(others) {
+            match self.ask_about_file(node, &Request::Find(id.to_owned())).await {
+                Ok(name) => {
+                    if let Some(found) = Recording::parse(&String::from_utf8_lossy(&name)).filter(|of| of.id() == id) {
+                        return Ok(Some(Recording { node, ..found }));
+                    }
+                }
+                Err(error) => result = result.and(Err(error)),
+            }
+        }
+        result
     }
 
     /// A part of a recording's WAV file; empty at its end.
@@ -373,6 +407,5 @@ mod tests {
             (2, 16_000)
         );
         assert!(answer(services, br#"{"Delete":{"name":"../cdr"}}"#).await.is_err());
-        assert!(check_space(&folder(services), u64::MAX).is_err());
     }
 }

@@ -102,10 +102,13 @@ pub(super) async fn leave(client: &Client, args: &LeaveArgs, intent: Intent) -> 
     if intent.dry_run {
         return plan::tell(client, Action::Leave(removal), intent).await;
     }
-    if args.node.is_some() && is_edge(client, id).await {
-        for warning in plan::planned(client, Action::Leave(removal)).await?.warnings {
-            crate::talk!("warning: {warning}");
-        }
+    // If the removal is refused, its own error says why.
+    for warning in plan::planned(client, Action::Leave(removal))
+        .await
+        .iter()
+        .flat_map(|plan| &plan.warnings)
+    {
+        crate::talk!("warning: {warning}");
     }
     intent.confirm(&format!(
         "Permanently remove {what} from the federation? Its data folder cannot be used again."
@@ -118,14 +121,6 @@ pub(super) async fn leave(client: &Client, args: &LeaveArgs, intent: Intent) -> 
             revision: reply.revision,
         },
     )
-}
-
-async fn is_edge(client: &Client, id: u64) -> bool {
-    let Ok(record) = named(client, &id.to_string()).await else {
-        return false;
-    };
-    let capabilities = record.node.unwrap_or_default().capabilities;
-    capabilities.iter().any(|name| name == fed_core::edge::CAPABILITY)
 }
 
 /// Id and name of the node that is to leave. One whose leaving was interrupted has no record any more, and is a member still.

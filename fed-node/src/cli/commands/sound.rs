@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use clap::{Arg, ArgMatches, Command, FromArgMatches, Subcommand, value_parser};
 use fed_core::kinds::{Body, Kind, Schema, Sound};
@@ -20,6 +21,7 @@ use crate::{audio, talk};
 /// The id of `--file`.
 pub(super) const FILE: &str = "audio-file";
 const AUDIO: &str = "audio";
+const BUSY_TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_FILE_BYTES: u64 = 100_000_000;
 
 #[derive(Debug, Subcommand)]
@@ -81,11 +83,16 @@ pub(super) async fn upload(client: &Client, path: &Path, body: &mut Body, intent
 
 /// Uploads converted audio, and returns its id.
 pub(super) async fn send(client: &Client, file: Vec<u8>) -> Outcome<String> {
-    let reply = client
-        .sounds
-        .clone()
-        .upload_sound(pb::UploadSoundRequest { file })
-        .await;
+    let (request, started) = (pb::UploadSoundRequest { file }, Instant::now());
+    let reply = loop {
+        match client.sounds.clone().upload_sound(request.clone()).await {
+            // The node takes only a few uploads at a time.
+            Err(status) if status.code() == Code::ResourceExhausted && started.elapsed() < BUSY_TIMEOUT => {
+                tokio::time::sleep(Duration::from_millis(500)).await;
+            }
+            reply => break reply,
+        }
+    };
     let reply = reply.map_err(|status| match status.code() {
         Code::Unimplemented => Failure::new(Exit::Refused, "this node has no sounds: upgrade every node first"),
         // An upload changes nothing in the map, so its outcome is never unknown.
@@ -97,7 +104,7 @@ pub(super) async fn send(client: &Client, file: Vec<u8>) -> Outcome<String> {
 /// The audio of a file, as nodes store it.
 pub(super) fn convert(path: &Path) -> Result<Vec<u8>, String> {
     let source = read(path).map_err(|error| error.to_string())?;
-    audio::convert(&source).map_err(|why| why.to_string())
+    audio::convert(&source).map_err(|error| error.to_string())?
 }
 
 pub(super) async fn download(client: &Client, audio: &str) -> Outcome<Vec<u8>> {

@@ -64,6 +64,7 @@ impl Sources {
             self.services.presence_metrics(),
             self.services.overload_metrics(),
             self.services.quality_metrics(),
+            self.services.spool_metrics(),
             self.backups.metrics(),
             self.voicemail.metrics(),
             self.certificate.as_ref().map(Validity::metrics).unwrap_or_default(),

@@ -246,6 +246,7 @@ impl Authenticator {
             request_id: None,
             permit: None,
             list: None,
+            upload: None,
         }
     }
 

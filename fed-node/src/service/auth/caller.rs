@@ -38,6 +38,8 @@ pub struct Caller {
     pub(crate) permit: Option<Arc<Permit>>,
     /// The same, of a call that is answered with a list.
     pub(crate) list: Option<Arc<Permit>>,
+    /// The same, of a call that uploads a file.
+    pub(crate) upload: Option<Arc<tokio::sync::OwnedSemaphorePermit>>,
 }
 
 impl Caller {

@@ -12,6 +12,7 @@ use fed_raft::{MembersChange, MembersOrder, Role};
 use crate::security::for_whom;
 use crate::service::cluster::membership::{Action, Basis, Federation, Member, Plan, PlanId, Shape, plan};
 use crate::service::error::{damaged, not_changed};
+use crate::service::holdings;
 use crate::service::node::Removal;
 use crate::service::{ApiService, ServiceError, edge};
 
@@ -119,14 +120,17 @@ impl ApiService {
         Ok(plan)
     }
 
-    /// Adds what becomes of the voicemail of a member that leaves, or of the forwards that an edge stored.
+    /// Adds what becomes of the data of a node that leaves, and of the forwards that an edge stored.
     async fn plan_data_of(&self, node: NodeId, cut_off: bool, plan: &mut Plan) -> Result<(), ServiceError> {
         let (cluster, voicemail) = (&self.0.cluster, &self.0.voicemail);
         if node == cluster.id() {
-            if let Some(step) = voicemail.plan_handover().await? {
-                plan.steps.insert(0, step);
-            }
-        } else if edge::exists(cluster, node) {
+            let [steps, warnings] = holdings::of_this_node(&self.0).await?;
+            plan.steps.splice(..0, steps);
+            plan.warnings.extend(warnings);
+            return Ok(());
+        }
+        plan.warnings.extend(holdings::of_another(&self.0, node));
+        if edge::exists(cluster, node) {
             let snapshot = cluster.local();
             let scan = tokio::task::spawn_blocking(move || edge::forwards::warnings(&MapView::new(&snapshot), node));
             let warnings = scan.await.map_err(|error| ServiceError::internal(error.to_string()))?;

@@ -13,6 +13,8 @@ use crate::service::{ApiService, Caller, ServiceError, ServiceResult};
 
 /// In base64, this fits into an HTTP request.
 const MAX_UPLOAD_BYTES: usize = 6_000_000;
+/// About 18 hours.
+const MAX_TOTAL_BYTES: u64 = 1 << 30;
 
 impl ApiService {
     pub(crate) async fn upload_sound(
@@ -81,7 +83,22 @@ impl ApiService {
         };
         let name = &put.record.id;
         let stored = Sound::audio_of(view, name).map_err(|error| damaged(&error))?;
-        if self.0.sounds.claim(&audio) || stored.as_ref() == Some(&audio) {
+        let sounds = &self.0.sounds;
+        if sounds.claim(&audio) && stored.as_ref() != Some(&audio) {
+            let mut all = crate::backup::audio_in(view).map_err(|error| ServiceError::internal(error.to_string()))?;
+            all.retain(|id, _| *id != audio && Some(id) != stored.as_ref());
+            let (others, size) = (
+                all.keys().map(|id| sounds.store.size(id)).sum::<u64>(),
+                sounds.store.size(&audio),
+            );
+            // A federation that is above the limit may still replace a sound.
+            if others + size > MAX_TOTAL_BYTES && size > stored.map_or(0, |id| sounds.store.size(&id)) {
+                return Err(ServiceError::failed_precondition(format!(
+                    "sound {name}: all sounds together may have 1 GiB, because every node stores them: remove some"
+                )));
+            }
+            return Ok(());
+        } else if stored.as_ref() == Some(&audio) {
             return Ok(());
         }
         Err(ServiceError::failed_precondition(format!(

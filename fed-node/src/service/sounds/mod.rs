@@ -10,18 +10,19 @@ mod transfer;
 mod upload;
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
 use fed_ari::port::MapSnapshot;
-use fed_ari::services::Services;
+use fed_ari::services::{DiskUse, Services};
 use fed_core::edge::is_edge;
 use fed_core::ids::NodeId;
 use fed_core::map::FederationMap;
 use fed_raft::Cluster;
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
+use crate::audio::MAX_WAV_BYTES;
 use crate::backup::FetchSound;
 use crate::config::Config;
 use crate::datadir::audio::AudioStore;
@@ -36,11 +37,10 @@ pub(crate) struct Sounds {
     store: AudioStore,
     /// The copies that Asterisk plays. Their folder exists only after `asterisk-config --write`.
     shared: AudioStore,
-    data_dir: PathBuf,
-    /// Bytes that must stay free for the Raft log.
-    reserve: u64,
     retention: retention::Retention,
-    /// Held during an upload.
+    /// A permit for each upload whose file this node holds.
+    uploads: Arc<Semaphore>,
+    /// Held while one is converted and stored.
     upload_turn: Arc<tokio::sync::Mutex<()>>,
     /// The current upload, which peers read before it is on this node's disk.
     staged: Mutex<Weak<upload::Staged>>,
@@ -59,8 +59,7 @@ impl Sounds {
             services: services.clone(),
             store: AudioStore::sounds(&config.data_dir),
             shared: AudioStore::shared(realtime::store(config).sound_folder()),
-            data_dir: config.data_dir.clone(),
-            reserve: config.disk.min_free_mb << 20,
+            uploads: Arc::new(Semaphore::new(upload::AT_ONCE)),
             retention: retention::Retention::default(),
             upload_turn: Arc::default(),
             staged: Mutex::default(),
@@ -110,19 +109,19 @@ impl Sounds {
         Ok(members)
     }
 
-    fn check_space(&self) -> Result {
-        let disk = rustix::fs::statvfs(&self.data_dir)?;
-        if disk.f_bavail.saturating_mul(disk.f_frsize) < self.reserve {
-            return Err("free disk space is below disk.min_free_mb".into());
-        }
-        Ok(())
+    /// Spares a transfer whose audio could not be stored.
+    fn check_space(&self, purpose: DiskUse) -> Result {
+        Ok(self
+            .services
+            .disk
+            .take(purpose, self.store.folder(), MAX_WAV_BYTES)
+            .map(drop)?)
     }
 
-    async fn write(&self, store: &AudioStore, id: &str, audio: Vec<u8>) -> Result {
-        self.check_space()?;
+    async fn write(&self, store: &AudioStore, id: &str, audio: Vec<u8>, purpose: DiskUse) -> Result {
         self.retention.touch(id);
-        let (store, id) = (store.clone(), id.to_owned());
-        Ok(tokio::task::spawn_blocking(move || store.write(&id, &audio)).await??)
+        let (store, id, disk) = (store.clone(), id.to_owned(), self.services.disk.clone());
+        Ok(tokio::task::spawn_blocking(move || store.write(&id, &audio, (&disk, purpose))).await??)
     }
 }
 

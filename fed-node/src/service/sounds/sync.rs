@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use fed_ari::port::{MapEvent, MapWatch};
+use fed_ari::services::DiskUse::SoundCopy;
 use fed_core::kinds::{Kind, RecordChange, Sound};
 
 use super::{Result, Sounds, read, referenced};
@@ -63,16 +64,16 @@ impl Sounds {
 
     async fn sync_file(&self, id: &str, verified: &mut Verified) -> Result {
         if !is_intact(&self.store, id, verified).await {
-            self.check_space()?;
+            self.check_space(SoundCopy)?;
             let audio = match read(&self.shared, id).await.ok() {
                 Some(audio) => audio,
                 None => self.fetch(id).await?,
             };
-            self.write(&self.store, id, audio).await?;
+            self.write(&self.store, id, audio, SoundCopy).await?;
         }
         if self.shared.folder().is_dir() && !is_intact(&self.shared, id, verified).await {
             let audio = read(&self.store, id).await?;
-            let written = self.write(&self.shared, id, audio).await;
+            let written = self.write(&self.shared, id, audio, SoundCopy).await;
             written.map_err(|error| format!("{}: {error}", self.shared.folder().display()))?;
         }
         Ok(())

@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use fed_ari::services::DiskUse::SoundUpload;
 use fed_core::ids::NodeId;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use serde::{Deserialize, Serialize};
 
-use super::{Result, Sounds, read};
+use super::{Result, Sounds, read, referenced};
 use crate::audio::MAX_WAV_BYTES;
 use crate::service::audio_transfer::{self, CHUNK, CHUNK_TIMEOUT, COPY_TIMEOUT, INVENTORY_TIMEOUT};
 
@@ -66,8 +67,9 @@ impl Sounds {
         if self.claim(id) && read(&self.store, id).await.is_ok() {
             return Ok(());
         }
-        self.check_space()?;
-        self.write(&self.store, id, self.download(from, id).await?).await
+        self.check_space(SoundUpload)?;
+        self.write(&self.store, id, self.download(from, id).await?, SoundUpload)
+            .await
     }
 
     /// Succeeds once `node` has a verified copy on disk.
@@ -77,6 +79,22 @@ impl Sounds {
             .peers
             .request(node, COPY_SERVICE, body, COPY_TIMEOUT)
             .await?;
+        Ok(())
+    }
+
+    /// Makes sure that another member has every sound that this node has.
+    pub(crate) async fn hand_over(&self) -> Result {
+        let mut members = self.services.members();
+        members.retain(|member| *member != self.services.port.here());
+        let mut why = "no other node is up".to_owned();
+        for id in referenced(&self.services.port.local())?
+            .iter()
+            .filter(|id| self.store.contains(id))
+        {
+            while let Err(error) = self.copy_to(*members.first().ok_or_else(|| why.clone())?, id).await {
+                why = format!("node {}: {error}", members.remove(0));
+            }
+        }
         Ok(())
     }
 

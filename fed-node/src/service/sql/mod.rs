@@ -4,7 +4,7 @@
 //! from the local replica, and has the nodes run statements over their own rows ([`gather`]).
 
 mod catalog;
-mod cdr;
+pub(super) mod cdr;
 mod channel;
 mod driver;
 mod features;
@@ -35,7 +35,6 @@ pub(crate) struct Sql {
     services: Arc<Services>,
     name: String,
     has_asterisk: bool,
-    min_free_mb: u64,
     /// Separate from `mappers`, because a coordinator waits for those.
     coordinators: Pool,
     mappers: Pool,
@@ -45,13 +44,10 @@ pub(crate) struct Sql {
 
 impl Sql {
     pub(crate) fn new(services: &Arc<Services>, config: &Config) -> Arc<Self> {
-        // Recordings stop before call records, and those before the Raft log.
-        services.keep_free_of_recordings(config.disk.min_free_mb.saturating_mul(4));
         Arc::new(Self {
             services: services.clone(),
             name: config.node.name.clone(),
             has_asterisk: config.asterisk.enabled,
-            min_free_mb: config.disk.min_free_mb,
             coordinators: Pool::default(),
             mappers: Pool::default(),
             listing: Arc::default(),
@@ -62,7 +58,7 @@ impl Sql {
     pub(crate) fn start(self: Arc<Self>, member: Weak<NodeView>, tasks: &mut JoinSet<()>) {
         gather::serve(&self, member);
         tasks.spawn(async move {
-            let records = cdr::run(&self.services, self.min_free_mb);
+            let records = cdr::run(&self.services);
             tokio::join!(records, self.coordinators.retire_idle(), self.mappers.retire_idle());
         });
     }

@@ -74,7 +74,7 @@ impl Worker {
         // Other variables can hold passwords.
         let environment =
             std::env::vars_os().filter(|(name, _)| matches!(name.to_str(), Some("PATH" | "TZ" | "LD_LIBRARY_PATH")));
-        let mut child = Command::new(worker::program())
+        let mut child = Command::new(crate::base::child::program())
             .arg0("fed-node")
             .arg(worker::ARGUMENT)
             .env_clear()

@@ -22,6 +22,7 @@ use tokio::time::timeout;
 use super::recording::{self, Recording};
 use super::{Result, Voicemail, messages};
 
+const CONTENT: &str = "voicemail";
 const RETRY: Duration = Duration::from_secs(3);
 /// After this many retries without a new recording, the interval becomes [`POLL`].
 const QUICK_RETRIES: u64 = 20;
@@ -43,6 +44,7 @@ struct Progress {
     size: Option<(usize, Instant)>,
     /// The last error that was logged.
     error: String,
+    is_stuck: bool,
 }
 
 impl Progress {
@@ -118,7 +120,17 @@ impl Voicemail {
     pub(super) async fn collect(&self) -> Result<usize> {
         let ari = self.services.ari.as_ref().ok_or("this node has no Asterisk")?;
         let mut spool = self.spool.lock().await;
-        let names = ari.recordings().await?;
+        let has_receipts = self
+            .services
+            .port
+            .local()
+            .view()
+            .record::<VoicemailReceipts>(&self.cluster.id().to_string())?;
+        let listed = self
+            .services
+            .spooled(has_receipts.is_some() || !spool.0.is_empty())
+            .await;
+        let names = listed.inspect_err(|error| self.services.set_spool_fault(CONTENT, Some(error.to_string())))?;
         let mut recordings: Vec<_> = names.iter().filter_map(|name| Recording::parse(name)).collect();
         recordings.sort_by_key(|recording| recording.received);
         let ids: HashSet<String> = recordings.iter().map(|recording| recording.id.clone()).collect();
@@ -126,13 +138,19 @@ impl Voicemail {
         for recording in &recordings {
             let snapshot = self.linearizable().await?;
             let progress = spool.0.entry(recording.id.clone()).or_default();
-            if let Err(error) = self.collect_one(ari, &snapshot.view(), recording, progress, &ids).await
+            let collected = self.collect_one(ari, &snapshot.view(), recording, progress, &ids).await;
+            // One failure can be a node that has just died.
+            progress.is_stuck = collected.is_err() && !progress.error.is_empty();
+            if let Err(error) = collected
                 && progress.error != error.to_string()
             {
                 tracing::warn!(recording = recording.name, %error, "a voicemail stays in Asterisk's spool; retrying");
                 progress.error = error.to_string();
             }
         }
+        let stuck = spool.0.values().find(|progress| progress.is_stuck);
+        self.services
+            .set_spool_fault(CONTENT, stuck.map(|progress| progress.error.clone()));
         self.resolve_vanished(&ids).await?;
         Ok(recordings.len())
     }

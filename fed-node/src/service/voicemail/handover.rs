@@ -127,7 +127,7 @@ impl Voicemail {
             for Counted { id, message, .. } in self.only_at(node).await? {
                 self.check_space()?;
                 match self.download(node, &id, &message).await {
-                    Ok(audio) => self.on_disk(move |store| Ok(store.write(&id, &audio)?)).await?,
+                    Ok(audio) => self.write(&id, audio).await?,
                     Err(error) => tracing::warn!(%node, id, user = message.user, %error, "voicemail audio may be lost"),
                 }
             }

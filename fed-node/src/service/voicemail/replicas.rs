@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use fed_ari::services::DiskUse;
 use fed_core::ids::NodeId;
 use fed_core::kinds::VoiceMessage;
 use futures::stream::FuturesUnordered;
@@ -14,6 +15,7 @@ use futures::{Stream, StreamExt};
 use serde::{Deserialize, Serialize};
 
 use super::{Result, Voicemail};
+use crate::audio::MAX_WAV_BYTES;
 use crate::service::audio_transfer::{self, CHUNK_TIMEOUT, COPY_TIMEOUT, INVENTORY_TIMEOUT};
 
 const SERVICE: &str = "voicemail";
@@ -75,7 +77,7 @@ impl Voicemail {
                 if self.read_here(&id, &message).await.is_err() {
                     self.check_space()?;
                     let audio = self.download(from, &id, &message).await?;
-                    self.on_disk(move |store| Ok(store.write(&id, &audio)?)).await?;
+                    self.write(&id, audio).await?;
                 }
                 // A handover that began meanwhile may have missed the file.
                 self.check_staying()?;
@@ -97,12 +99,19 @@ impl Voicemail {
         self.on_disk(move |store| Ok(store.read(&id, &message)?)).await
     }
 
-    /// Audio must not take the space that the Raft log needs.
+    /// Whether a further message would fit.
     pub(super) fn check_space(&self) -> Result {
-        if self.cluster.status().low_space {
-            return Err("free disk space is below disk.min_free_mb".into());
-        }
-        Ok(())
+        Ok(self
+            .services
+            .disk
+            .take(DiskUse::Voicemail, self.store.folder(), MAX_WAV_BYTES)
+            .map(drop)?)
+    }
+
+    pub(super) async fn write(&self, id: &str, audio: Vec<u8>) -> Result {
+        let (id, disk) = (id.to_owned(), self.services.disk.clone());
+        self.on_disk(move |store| Ok(store.write(&id, &audio, (&disk, DiskUse::Voicemail))?))
+            .await
     }
 
     pub(super) async fn ask(&self, node: NodeId, request: Request, timeout: Duration) -> Result<Bytes> {
@@ -168,8 +177,7 @@ impl Voicemail {
 
     /// Writes audio here and, unless this is the only member, at one more node.
     pub(super) async fn store_twice(&self, id: &str, message: &VoiceMessage, audio: Vec<u8>) -> Result {
-        let own_id = id.to_owned();
-        self.on_disk(move |store| Ok(store.write(&own_id, &audio)?)).await?;
+        self.write(id, audio).await?;
         self.copy_to_peer(id, message, &self.inventory(Vec::new()).await).await
     }
 

@@ -108,9 +108,12 @@ impl Recording {
     /// Its audio in our format, or `None` if it has no samples; or why it cannot be imported.
     pub(super) fn audio(&self) -> Result<Option<Vec<u8>>, String> {
         let file = self.file().ok_or(NO_WAV)?;
-        match audio::convert(&input::read(&file).map_err(|error| error.to_string())?) {
-            Err(AudioError::Empty) => Ok(None),
-            converted => converted.map(Some).map_err(|why| why.to_string()),
+        match input::read(&file)
+            .and_then(|bytes| audio::convert(&bytes))
+            .map_err(|error| error.to_string())?
+        {
+            Err(why) if why == AudioError::Empty.to_string() => Ok(None),
+            converted => converted.map(Some),
         }
     }
 

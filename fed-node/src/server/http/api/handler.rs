@@ -77,6 +77,7 @@ impl Api {
             json::request(&route, &rpc.input(), &parameters, &body, realm.as_deref())
         });
         let message = message.await.map_err(ServiceError::invalid_argument)?;
+        drop(body);
         let mut replies = invoke(self.grpc.clone(), path, caller.clone(), message).await?;
         if rpc.is_server_streaming() {
             let events = replies.map(move |reply| {

@@ -3,15 +3,17 @@
 //! The console thereby has the command line's formats and checks, the node enforces the session's role on every
 //! request of the child, and no uploaded file is parsed in the process that runs Raft.
 
+use std::os::unix::process::ExitStatusExt;
 use std::path::{Path as FilePath, PathBuf};
 use std::process::{Output, Stdio};
 use std::sync::OnceLock;
 use std::time::Duration;
 
 use axum::Json;
-use axum::body::Bytes;
+use axum::body::Body;
 use axum::extract::{Path, Query, Request, State};
-use rustix::process::{self, Pid, Resource, Rlimit};
+use futures::StreamExt;
+use rustix::process::Signal;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
@@ -19,17 +21,17 @@ use tokio::process::Command;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
+use crate::base::child;
 use crate::config::{CONSOLE_SESSION, ConfigFlags};
 use crate::server::admit::admit;
 use crate::service::auth::rules::path_of;
 use crate::service::records::shape::{DEVICE, SETTING, Shape, USER};
-use crate::service::sql::worker;
 use crate::service::{ApiService, ServiceError, ServiceResult};
 
 const MAX_UPLOAD: usize = 64 << 20;
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(60);
 const RUN_TIMEOUT: Duration = Duration::from_secs(3_600);
-const MAX_MEMORY: u64 = 4 << 30;
+const MAX_MEMORY: u64 = 2 << 30;
 /// In the place of a kind: the whole configuration.
 const CONFIG: &str = "config";
 
@@ -88,17 +90,9 @@ pub(super) async fn handle(
     let unavailable = || ServiceError::failed_precondition("this node was not started by `fed-node run`");
     let (file, flags) = STARTED_WITH.get().ok_or_else(unavailable)?;
     let permit = RUNNING.acquire().await;
-    let upload = match name.as_str() {
-        "import" => timeout(UPLOAD_TIMEOUT, axum::body::to_bytes(body, MAX_UPLOAD)).await,
-        _ => Ok(Ok(Bytes::new())),
-    };
-    let Ok(Ok(upload)) = upload else {
-        return Err(ServiceError::invalid_argument(
-            "the file must have at most 64 MiB, and arrive within a minute",
-        ));
-    };
+    let upload = if name == "import" { body } else { Body::empty() };
 
-    let mut command = Command::new(worker::program());
+    let mut command = Command::from(child::command());
     for name in [
         "FED_SERVER",
         "FED_SERVER_NAME",
@@ -109,7 +103,6 @@ pub(super) async fn handle(
         command.env_remove(name);
     }
     command
-        .arg0("fed-node")
         .args(arguments)
         .envs(file.iter().map(|file| ("FED_CONFIG", file)))
         .envs(flags.values().map(|(key, value)| (key.env(), value)))
@@ -121,10 +114,10 @@ pub(super) async fn handle(
     // In a task of its own, so that closing the browser does not interrupt an import.
     let task = tokio::spawn(async move {
         let _permit = permit;
-        timeout(RUN_TIMEOUT, run(command, upload)).await?
+        let output = timeout(RUN_TIMEOUT, run(command, upload)).await;
+        output.map_err(failed)?
     });
-    let output = task.await.unwrap_or_else(|error| Err(error.into()));
-    let output = output.map_err(|error| ServiceError::internal(format!("failed to run the command: {error}")))?;
+    let output = task.await.map_err(failed)??;
     Ok(Json(json!({
         "exit_code": output.status.code(),
         "output": String::from_utf8_lossy(&output.stdout),
@@ -132,24 +125,40 @@ pub(super) async fn handle(
     })))
 }
 
-async fn run(mut command: Command, upload: Bytes) -> std::io::Result<Output> {
-    let mut child = command.spawn()?;
-    if let Some(pid) = child.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
-        // Before the child has its input. A sandbox may forbid these.
-        let memory = Rlimit {
-            current: Some(MAX_MEMORY),
-            maximum: Some(MAX_MEMORY),
-        };
-        let _ = process::prlimit(Some(pid), Resource::Data, memory);
-        let _ = process::setpriority_process(Some(pid), worker::NICENESS);
-        let _ = std::fs::write(format!("/proc/{}/oom_score_adj", pid.as_raw_nonzero()), "1000");
-    }
-    let stdin = child.stdin.take();
-    let send = async move {
-        if let Some(mut stdin) = stdin {
+fn failed(error: impl std::fmt::Display) -> ServiceError {
+    ServiceError::internal(format!("failed to run the command: {error}"))
+}
+
+/// Passes the upload on as it arrives, so that the node does not hold it.
+async fn run(mut command: Command, upload: Body) -> ServiceResult<Output> {
+    let mut child = command.spawn().map_err(failed)?;
+    child::cap(child.id().unwrap_or_default(), MAX_MEMORY, RUN_TIMEOUT.as_secs());
+    let mut stdin = child.stdin.take().ok_or_else(|| failed("it has no input"))?;
+    let send = async {
+        let (mut chunks, mut left) = (upload.into_data_stream(), MAX_UPLOAD);
+        while let Some(chunk) = chunks.next().await {
+            let chunk = chunk.ok()?;
+            left = left.checked_sub(chunk.len())?;
             // A child that stops reading reports its own reason.
-            let _ = stdin.write_all(&upload).await;
+            let _ = stdin.write_all(&chunk).await;
         }
+        Some(())
     };
-    tokio::join!(send, child.wait_with_output()).1
+    if timeout(UPLOAD_TIMEOUT, send).await != Ok(Some(())) {
+        // Before it sees the end of its input, and imports a part.
+        let _ = child.kill().await;
+        return Err(ServiceError::invalid_argument(
+            "the file must have at most 64 MiB, and arrive within a minute",
+        ));
+    }
+    drop(stdin);
+    let output = child.wait_with_output().await.map_err(failed)?;
+    if output.status.signal() == Some(Signal::ABORT.as_raw()) {
+        let why = format!(
+            "the command needs more than {} GiB of memory: split the file",
+            MAX_MEMORY >> 30
+        );
+        return Err(ServiceError::invalid_argument(why));
+    }
+    Ok(output)
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use fed_ari::ami::Packet;
 use fed_ari::services::Services;
+use fed_ari::services::{DiskBudget, DiskUse};
 use fed_core::ids::NodeId;
 use fed_core::map::MapView;
 use fed_core::records::Role;
@@ -120,16 +121,26 @@ pub(super) fn tables() -> impl Iterator<Item = Table> {
         })
 }
 
-pub(super) fn path(data_dir: &Path) -> PathBuf {
+pub(crate) fn path(data_dir: &Path) -> PathBuf {
     data_dir.join("cdr.db")
 }
 
+/// A file that cannot be read counts as having some.
+pub(crate) async fn has_records(file: PathBuf) -> bool {
+    let read = move || {
+        let db = rusqlite::Connection::open_with_flags(&file, rusqlite::OpenFlags::SQLITE_OPEN_READ_ONLY);
+        let any = db.and_then(|db| db.query_row("SELECT EXISTS (SELECT 1 FROM cdr)", (), |row| row.get(0)));
+        any.unwrap_or(file.exists())
+    };
+    tokio::task::spawn_blocking(read).await.unwrap_or(true)
+}
+
 /// Records calls and deletes expired records, until it is dropped.
-pub(super) async fn run(services: &Services, min_free_mb: u64) {
+pub(super) async fn run(services: &Services) {
     let store = LazyStore {
         path: path(&services.data_dir),
         open: Arc::default(),
-        min_free_mb,
+        disk: services.disk.clone(),
     };
     let received = Notify::new();
     let (queue, backlog) = mpsc::channel(BACKLOG);
@@ -142,12 +153,15 @@ pub(super) async fn run(services: &Services, min_free_mb: u64) {
     );
 }
 
+/// More than an entry takes with its indexes.
+const ENTRY_BYTES: u64 = 2 << 10;
+
 /// The store, opened on first use and after each failure.
 #[derive(Clone)]
 struct LazyStore {
     path: PathBuf,
     open: Arc<Mutex<Option<Store>>>,
-    min_free_mb: u64,
+    disk: DiskBudget,
 }
 
 impl LazyStore {
@@ -172,13 +186,9 @@ impl LazyStore {
 
     /// Returns whether the entries were stored.
     async fn append(&self, batch: Arc<Vec<Entry>>) -> bool {
-        let Self { path, min_free_mb, .. } = self.clone();
+        let Self { path, disk, .. } = self.clone();
         let written = self.with(move |store| {
-            // Call records must not take the space that the Raft log needs.
-            let disk = rustix::fs::statvfs(&path)?;
-            if disk.f_bavail.saturating_mul(disk.f_frsize) >> 21 < min_free_mb {
-                return Err("less than twice disk.min_free_mb is free".into());
-            }
+            let _space = disk.take(DiskUse::CallRecords, &path, ENTRY_BYTES * batch.len() as u64)?;
             store.write(&batch)
         });
         written.await.is_some()

@@ -7,29 +7,18 @@ pub(super) mod value;
 mod vtab;
 
 use std::io::Write;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::protocol::{Fault, Message, Part};
+use crate::base::child::{self, NICENESS};
 
 pub(super) const ARGUMENT: &str = "--sql-worker";
-pub(crate) const NICENESS: i32 = 10;
 
-static CAN_BE_WORKER: AtomicBool = AtomicBool::new(false);
-
-/// The program to start as a worker. The link stays valid when an upgrade replaces the file.
-pub(crate) fn program() -> &'static str {
-    if CAN_BE_WORKER.load(Ordering::Relaxed) {
-        "/proc/self/exe"
-    } else {
-        "fed-node"
-    }
-}
-
-/// Runs SQL statements and exits, if a node started this process as its worker. Otherwise returns at once.
+/// Runs SQL statements or converts audio, and exits, if a node started this process as its worker. Otherwise returns at once.
 ///
 /// A program that embeds a node calls this first in `main`, or must have the same version of `fed-node` in its `PATH`.
 pub fn serve_if_sql_worker() {
-    CAN_BE_WORKER.store(true, Ordering::Relaxed);
+    child::enable();
+    crate::audio::serve_if_worker();
     if std::env::args_os().nth(1).is_none_or(|argument| argument != ARGUMENT) {
         return;
     }
