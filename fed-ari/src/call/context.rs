@@ -106,7 +106,7 @@ impl Context<'_> {
 
     /// The device on whose endpoint the channel runs.
     pub(crate) fn device(&self) -> Option<DeviceId> {
-        self.router.drivers().device_of_channel(self.channel.name())
+        self.router.device_of_channel(self.channel.name())
     }
 
     pub(crate) async fn source(&mut self) -> Result<Source> {
@@ -114,7 +114,7 @@ impl Context<'_> {
         Ok(Source::new(
             self.channel.name(),
             values.each_ref().map(String::as_str),
-            self.router.drivers(),
+            self.router,
         ))
     }
 

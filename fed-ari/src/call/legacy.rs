@@ -37,7 +37,7 @@ pub(super) fn request(
     let ask = Ask {
         question,
         dialled: dialled.unwrap_or_default().to_owned(),
-        device: router.drivers().device_of_channel(channel),
+        device: router.device_of_channel(channel),
         number: number
             .filter(|number| !["", "unknown"].contains(number))
             .map(str::to_owned),
@@ -46,11 +46,7 @@ pub(super) fn request(
     };
     let source = source.map(|text| {
         let mut values = text.split('|');
-        Source::new(
-            channel,
-            [(); 4].map(|()| values.next().unwrap_or_default()),
-            router.drivers(),
-        )
+        Source::new(channel, [(); 4].map(|()| values.next().unwrap_or_default()), router)
     });
     (
         ask,

@@ -50,6 +50,9 @@ pub const READ_BUDGET: Duration = Duration::from_millis(50);
 /// How long a call waits for another probe of an unresponsive server.
 const ONCE_MORE: Duration = Duration::from_millis(250);
 
+/// Longer than from `Dial`'s choice of a contact to the answer of the redirect server.
+const REGISTERING: Duration = Duration::from_millis(500);
+
 const LAST_REQUESTS: Duration = Duration::from_millis(250);
 
 /// The numbers of routing decisions.
@@ -80,6 +83,8 @@ pub struct Router {
     counters: Counters,
     /// Devices whose registrations here were dialled recently.
     recent: Recent<DeviceId>,
+    /// Devices whose binding here is just being added or removed, so that the map may disagree with Asterisk.
+    pub(crate) registering: Recent<DeviceId>,
     /// What was dialled by calls that were cancelled for rerouting.
     recalled: Recent<String>,
     /// Calls that the redirect server sent elsewhere, by Call-ID.
@@ -107,6 +112,14 @@ impl Router {
         router
     }
 
+    /// The device whose channel this is.
+    pub(crate) fn device_of_channel(&self, channel: &str) -> Option<DeviceId> {
+        let is_foreign = |device: &_| self.ari.get().is_some_and(|ari| ari.is_foreign(device));
+        self.drivers()
+            .device_of_channel(channel)
+            .filter(|device| !is_foreign(device))
+    }
+
     /// A router over this map that remembers in memory alone which capabilities were used.
     pub fn new(port: Arc<dyn MapPort>) -> Self {
         // Random, so that a restart does not repeat the nonce of a valid capability.
@@ -129,6 +142,7 @@ impl Router {
             ari: OnceLock::new(),
             classic: OnceLock::new(),
             services: OnceLock::new(),
+            registering: Recent::new(REGISTERING),
         }
     }
 

@@ -108,11 +108,7 @@ pub(super) async fn answer(
         presentation,
         label,
     ] = values;
-    let mut source = Source::new(
-        channel.name(),
-        [&blind, &forwarder, &transferrer, &origin],
-        router.drivers(),
-    );
+    let mut source = Source::new(channel.name(), [&blind, &forwarder, &transferrer, &origin], router);
     source.is_shared = shared == "1";
     source.is_withheld =
         presentation.starts_with("prohib") || NO_NUMBER.contains(&number.to_ascii_lowercase().as_str());
@@ -141,7 +137,7 @@ pub(super) async fn answer(
     let mut ask = Ask {
         question: first,
         dialled,
-        device: router.drivers().device_of_channel(channel.name()),
+        device: router.device_of_channel(channel.name()),
         number: Some(number).filter(|number| !number.is_empty()),
         rang: Turn::read(&rang),
         again: false,

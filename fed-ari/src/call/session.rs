@@ -79,7 +79,7 @@ impl Session<'_> {
 
     /// The device on whose endpoint the channel runs.
     pub fn device(&self) -> Option<DeviceId> {
-        self.router.drivers().device_of_channel(self.channel())
+        self.router.device_of_channel(self.channel())
     }
 
     /// The map.

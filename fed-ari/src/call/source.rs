@@ -10,7 +10,7 @@ use fed_core::{
 
 use super::Ask;
 use crate::{
-    classic::Drivers,
+    call::Router,
     runtime::{Services, local_time},
 };
 
@@ -40,11 +40,11 @@ impl Source {
     /// What [`Source::new`] takes the values of.
     pub(super) const VARIABLES: [&str; 4] = ["BLINDTRANSFER", "FORWARDERNAME", "TRANSFERERNAME", "FED_ORIGIN"];
 
-    pub(super) fn new(channel: &str, [blind, forwarder, transferrer, origin]: [&str; 4], drivers: Drivers) -> Self {
+    pub(super) fn new(channel: &str, [blind, forwarder, transferrer, origin]: [&str; 4], router: &Router) -> Self {
         let known = ORIGINS.into_iter().find(|(name, _)| *name == origin);
         let undiverted = known.map_or(Origin::Dialled, |(_, origin)| origin);
         let (origin, actor) = Diversions::new(channel, [blind, forwarder, transferrer]).actor(undiverted);
-        let device = actor.and_then(|actor| drivers.device_of_channel(actor));
+        let device = actor.and_then(|actor| router.device_of_channel(actor));
         Self {
             channel: channel.to_owned(),
             origin,

@@ -122,6 +122,14 @@ pub(super) struct Ticket {
 }
 
 impl Router {
+    /// Whether the caller's `Dial` has a leg to the device's contact here. `PJSIP_DIAL_CONTACTS` also lists the redirect
+    /// server, whereas `Dial(PJSIP/alice)` asks it only if there is no such contact.
+    #[doc(hidden)]
+    pub fn rings_already(&self, device: &DeviceId) -> bool {
+        let bindings = self.port.local().view().live_bindings_of(device).unwrap_or_default();
+        !self.registering.holds(device) && bindings.iter().any(|binding| binding.value.node == self.port.here())
+    }
+
     /// The dial string by which this node's Asterisk reaches `device`, once. `None` if the map has no capability key.
     pub fn forward(&self, device: &DeviceId, dial: &OwnDial) -> Option<String> {
         let snapshot = self.port.local();

@@ -22,6 +22,7 @@ mod patience;
 mod realtime;
 mod recordings;
 mod registrations;
+mod shadows;
 mod system;
 mod version;
 
@@ -67,6 +68,7 @@ struct Inner {
     places: Semaphore,
     call_places: Semaphore,
     scratch: tokio::sync::Mutex<()>,
+    shadows: shadows::Shadows,
 }
 
 /// REST calls about objects at the same time; further ones wait. Asterisk has a queue of ten for new connections (`main/tcptls.c`), a thread for each, and
@@ -116,6 +118,7 @@ impl AriClient {
             realtime: None,
             inner: Arc::new(Inner {
                 scratch: tokio::sync::Mutex::default(),
+                shadows: Mutex::default(),
                 password: Mutex::new(config.password.clone()),
                 config,
                 http,

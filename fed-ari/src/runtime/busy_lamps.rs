@@ -86,6 +86,7 @@ pub(super) enum Reader {
     Service,
     Hint,
     Queue,
+    Dialplan,
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]

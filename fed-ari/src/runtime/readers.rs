@@ -16,12 +16,13 @@ use super::{
     Fault, Services,
     busy_lamps::{Name, Reader},
     config_file::unless_refused,
+    dialplan_readers::Dialplan,
     extensions::{CHECK_EVERY, add_sentinel, was_reloaded},
 };
 use crate::{
     ami::{Action, Ami, AmiError, Packet},
     client::AsteriskVersion,
-    names::{ALL_DEVICE_STATES, HINTS_CONTEXT},
+    names::HINTS_CONTEXT,
 };
 
 /// Watched names that the map does not have. A key may be programmed before its user is added.
@@ -53,6 +54,7 @@ fn listing_interval(services: &Services) -> Result<Duration, Fault> {
 pub(super) struct Readers {
     /// Whether the dialplan asks for the state of every device.
     pub(super) reads_all: bool,
+    dialplan: Dialplan,
     hinted: BTreeSet<Name>,
     events: UnboundedReceiver<Packet>,
 }
@@ -63,8 +65,10 @@ impl Readers {
         // Creating a hint raises this event.
         let events = ami.events(&["ExtensionStatus"]);
         list_members(services, ami).await?;
+        let mut dialplan = Dialplan::default();
         Ok(Self {
-            reads_all: reads_all(ami).await?,
+            reads_all: dialplan.reads_all(services, ami).await?,
+            dialplan,
             hinted: list_hints(services, ami).await?,
             events,
         })
@@ -72,10 +76,11 @@ impl Readers {
 
     /// Follows them until the connection ends or `reads_all` changes.
     pub(super) async fn follow(self, services: &Services, ami: &Ami) -> Result<(), Fault> {
+        let mut dialplan = self.dialplan;
         let queues = async {
             loop {
                 sleep(QUEUES_EVERY).await;
-                if reads_all(ami).await? != self.reads_all {
+                if dialplan.reads_all(services, ami).await? != self.reads_all {
                     return Ok(());
                 }
                 list_members(services, ami).await?;
@@ -86,10 +91,6 @@ impl Readers {
             result = queues => result,
         }
     }
-}
-
-async fn reads_all(ami: &Ami) -> Result<bool, AmiError> {
-    Ok(ami.variable("", ALL_DEVICE_STATES).await? == "yes")
 }
 
 async fn list_members(services: &Services, ami: &Ami) -> Result<(), Fault> {
@@ -171,7 +172,7 @@ async fn watch(services: &Services, names: BTreeSet<Name>) -> Result<BTreeSet<Na
     Ok(kept)
 }
 
-fn set_watched(services: &Services, reader: Reader, names: &BTreeSet<Name>) {
+pub(super) fn set_watched(services: &Services, reader: Reader, names: &BTreeSet<Name>) {
     for forgotten in services.presence.set_watched(reader, names) {
         if let Name::Fed(name) = forgotten {
             services.port.unfollow(&name);

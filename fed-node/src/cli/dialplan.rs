@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use fed_ari::services::ALL_DEVICE_STATES;
 use fed_ari::stanzas::ConfigFile;
 
 pub(crate) const FILE: &str = "extensions.conf";
@@ -102,22 +101,7 @@ pub(crate) fn per_server(file: &ConfigFile) -> Vec<PerServer> {
     if !steps.iter().any(|step| !in_subroutine(step) && calls_subroutine(step)) {
         steps.retain(|step| !in_subroutine(step));
     }
-    let families = FAMILIES.iter().filter_map(|family| family.find(&steps));
-    families.chain(device_states(file, &steps)).collect()
-}
-
-/// A server does not know that `DEVICE_STATE()` reads a device, and so is not sent its calls.
-fn device_states(file: &ConfigFile, steps: &[Step<'_>]) -> Option<PerServer> {
-    let reads_state = |step: &&Step<'_>| {
-        let arguments = step.arguments.to_ascii_uppercase();
-        let mut devices = arguments.split("${DEVICE_STATE(").skip(1);
-        devices.any(|device| device.starts_with("PJSIP/") || device.starts_with('$'))
-    };
-    let step = steps.iter().find(reads_state)?;
-    (file.option("globals", ALL_DEVICE_STATES).as_deref() != Some("yes")).then(|| PerServer {
-        used: format!("DEVICE_STATE in [{:.80}]", step.context),
-        remedy: format!("{ALL_DEVICE_STATES}=yes in [globals], if it reads devices that have no hint"),
-    })
+    FAMILIES.iter().filter_map(|family| family.find(&steps)).collect()
 }
 
 impl Family {
@@ -149,14 +133,6 @@ mod tests {
     fn used(text: &str) -> Vec<String> {
         let found = per_server(&ConfigFile::parse(text, |_| Vec::new()));
         found.into_iter().map(|found| found.used).collect()
-    }
-
-    #[test]
-    fn reading_a_device_state_needs_the_global_variable() {
-        let text = "[a]\nexten => 1,1,GotoIf($[${DEVICE_STATE(PJSIP/ann)}=INUSE]?busy)\n";
-        assert_eq!(used(text), ["DEVICE_STATE in [a]"]);
-        assert_eq!(used(&format!("[globals]\nFED_ALL_DEVICE_STATES=yes\n{text}")), [""; 0]);
-        assert_eq!(used("[a]\nexten => 1,1,Set(DEVICE_STATE(Custom:x)=BUSY)\n"), [""; 0]);
     }
 
     #[test]

@@ -205,6 +205,11 @@ pub(crate) fn report(
         counts.written += applied.written;
         counts.deleted += applied.deleted;
     });
+    for fault in &applied.faults {
+        if let BridgeFault::NameTaken { id, .. } = fault {
+            registrations.name_taken(id);
+        }
+    }
     status.send_modify(|status| {
         let again = |kind: &str, id: &str| applied.covers(kind, id);
         status.postponed.retain(|(kind, id)| !again(kind.as_str(), id));

@@ -26,8 +26,19 @@ impl ContactSource for AriClient {
             .collect())
     }
 
-    async fn list(&self, _: &dyn MapPort, devices: &BTreeSet<String>) -> BackendResult<Listing> {
-        Ok(self.live_contacts(devices.clone()).await?)
+    async fn list(&self, port: &dyn MapPort, devices: &BTreeSet<String>) -> BackendResult<Listing> {
+        let (mut listing, mut foreign) = (self.live_contacts(devices.clone()).await?, BTreeSet::new());
+        for device in devices.iter().filter_map(|id| DeviceId::new(id.as_str()).ok()) {
+            match self.check_foreign(port, &device).await {
+                Ok(false) => continue,
+                Ok(true) => {}
+                Err(error) if error.concerns_one_object() => listing.unread.push((device.to_string(), error)),
+                Err(error) => return Err(error.into()),
+            }
+            foreign.insert(String::from(device));
+        }
+        listing.contacts.retain(|contact| !foreign.contains(&contact.aor));
+        Ok(listing)
     }
 
     async fn read(&self, device: &str, uri: &str) -> BackendResult<Option<Fields>> {

@@ -25,6 +25,7 @@ use crate::{
         backend::{BackendError, BackendResult, source_of},
         calls::Trigger,
     },
+    call::Router,
     client::{AriClient, AriError, ContactStatus, Ended},
     port::{MapPort, Proposed, Registration, SEEN_AT},
     render::is_redirect_aor,
@@ -64,6 +65,7 @@ pub(super) struct NodeState {
 pub(crate) struct Registrations {
     pub(super) client: AriClient,
     pub(super) port: Arc<dyn MapPort>,
+    router: Arc<Router>,
     pub(crate) heard: Arc<Heard>,
     /// Never held while the queue is being locked.
     pub(super) node: Mutex<NodeState>,
@@ -79,6 +81,7 @@ impl Registrations {
     pub(crate) fn new(
         client: AriClient,
         port: Arc<dyn MapPort>,
+        router: Arc<Router>,
         reroute: mpsc::UnboundedSender<Trigger>,
         background_delay: Duration,
     ) -> Arc<Self> {
@@ -86,6 +89,7 @@ impl Registrations {
         Arc::new(Self {
             client,
             port,
+            router,
             heard,
             node: Mutex::default(),
             wake: Notify::new(),
@@ -127,6 +131,16 @@ impl Registrations {
             self.check_now(device);
         } else {
             self.check_later(device);
+        }
+    }
+
+    /// Checks a device whose name Asterisk's own files use: its contacts may be another phone's.
+    pub(crate) fn name_taken(&self, name: &str) {
+        if let Some(device) = DeviceId::new(name)
+            .ok()
+            .filter(|device| self.client.note_shadow(device))
+        {
+            self.check_now(&device);
         }
     }
 
@@ -306,6 +320,10 @@ impl Registrations {
         let read = || source.read(aor, uri);
         Ok(match action {
             Action::Propose(command) => {
+                if matches!(*command, Command::Bind { .. }) && self.client.check_foreign(&*self.port, device).await? {
+                    return Ok(Outcome::Failed(Failure::Refused));
+                }
+                self.router.registering.note(device.clone());
                 let details = match &*command {
                     Command::Bind { user_agent, path, .. } => user_agent.is_some() || path.is_some(),
                     _ => false,

@@ -73,7 +73,13 @@ impl Supervisor {
         Self {
             writer: client.store().cloned().map(start_writer),
             owner: Owner::new(config.identity.clone()),
-            registrations: Registrations::new(client.clone(), Arc::clone(&port), reroute.clone(), config.rhythm.settle),
+            registrations: Registrations::new(
+                client.clone(),
+                Arc::clone(&port),
+                Arc::clone(&router),
+                reroute.clone(),
+                config.rhythm.settle,
+            ),
             watermark: Watermark::open(config.settled_file.clone(), &config.identity),
             peers: watch::Sender::default(),
             known: Arc::default(),

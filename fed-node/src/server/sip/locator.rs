@@ -127,6 +127,12 @@ pub trait Stamper: Send + Sync + 'static {
         None
     }
 
+    /// Whether a `Dial` of this node's own Asterisk that asks for `device` rings its contact here as well.
+    #[doc(hidden)]
+    fn rings_already(&self, _device: &DeviceId) -> bool {
+        false
+    }
+
     /// Those of these nodes that calls of this node's own Asterisk do not reach.
     fn silent(&self, among: BTreeSet<NodeId>) -> impl Future<Output = BTreeSet<NodeId>> + Send {
         let _ = among;

@@ -273,6 +273,12 @@ impl<L: Locator, S: Stamper> Core<L, S> {
             return None;
         };
         let target = targets.first().filter(|_| is_own(source.ip().to_canonical()))?;
+        if request.asked.as_deref() == Some(target.device.as_str()) && self.stamper.rings_already(&target.device) {
+            return Some(Reply::refusal(
+                Status::TemporarilyUnavailable,
+                "registered at the asking server",
+            ));
+        }
         Some(Reply::forward(
             &self.stamper.forward(&target.device, dial)?,
             located.stale,

@@ -205,6 +205,7 @@ impl Tracker {
         };
         let is_ours = fields.is_unreadable() || is_ours(id, &fields.joined("aors"));
         if !is_ours {
+            self.registrations.name_taken(id);
             let (object, id) = ("endpoint", id.to_owned());
             self.faults
                 .send_modify(|faults| faults.push(BridgeFault::NameTaken { object, id }));

@@ -1,0 +1,68 @@
+//! Endpoints from Asterisk's own files that have the name of a device.
+//!
+//! Such an endpoint is the device only if it has the device's credentials, as between an import and its cut-over.
+//! Otherwise it is another phone that happens to have the same extension.
+
+use std::collections::HashMap;
+
+use fed_core::{ids::DeviceId, map::MapView};
+use parking_lot::Mutex;
+
+use super::{AriClient, AriError, Fields, ObjectType};
+use crate::{digest::md5_hex, port::MapPort, render::is_ours};
+
+/// For each such name, whether the endpoint was last found to be another phone.
+pub(super) type Shadows = Mutex<HashMap<DeviceId, bool>>;
+
+fn is_auth_of(auth: &Fields, view: &MapView<'_>, id: &DeviceId) -> Option<bool> {
+    let device = view.device(id).ok()??.value;
+    let (digest, field) = (view.ha1(&device).ok()?, |name| auth.get(name).unwrap_or_default());
+    let of_password = md5_hex(&format!(
+        "{}:{}:{}",
+        field("username"),
+        device.credentials.realm,
+        field("password")
+    ));
+    let stored = [field("md5_cred"), field("password_digest").rsplit(':').next()?];
+    Some(of_password == digest || stored.iter().any(|stored| stored.eq_ignore_ascii_case(&digest)))
+}
+
+impl AriClient {
+    /// Notes that Asterisk's own files have an object with this name. Returns whether that is new.
+    pub(crate) fn note_shadow(&self, device: &DeviceId) -> bool {
+        let mut shadows = self.inner.shadows.lock();
+        !shadows.contains_key(device) && shadows.insert(device.clone(), false).is_none()
+    }
+
+    /// The result of the last [`AriClient::check_foreign`].
+    pub(crate) fn is_foreign(&self, device: &DeviceId) -> bool {
+        self.inner.shadows.lock().get(device) == Some(&true)
+    }
+
+    /// Whether the endpoint of this name is another phone. Asks Asterisk only about the names that were noted.
+    pub(crate) async fn check_foreign(&self, port: &dyn MapPort, device: &DeviceId) -> Result<bool, AriError> {
+        if !self.inner.shadows.lock().contains_key(device) {
+            return Ok(false);
+        }
+        let endpoint = self.get_object(ObjectType::Endpoint, device.as_str()).await?;
+        let Some(endpoint) = endpoint.filter(|fields| !is_ours(device.as_str(), &fields.joined("aors"))) else {
+            self.inner.shadows.lock().remove(device);
+            return Ok(false);
+        };
+        let mut is_foreign = true;
+        for name in endpoint
+            .joined("auth")
+            .split(',')
+            .map(str::trim)
+            .filter(|name| !name.is_empty())
+        {
+            if let Some(auth) = self.get_object(ObjectType::Auth, name).await? {
+                is_foreign &= is_auth_of(&auth, &port.local().view(), device) == Some(false);
+            }
+        }
+        if self.inner.shadows.lock().insert(device.clone(), is_foreign) == Some(false) && is_foreign {
+            tracing::warn!(%device, "an endpoint of Asterisk's own has this name and another password; it stays local");
+        }
+        Ok(is_foreign)
+    }
+}
