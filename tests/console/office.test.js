@@ -92,6 +92,24 @@ suite("setting up an office", {
     await user.submit();
   },
 
+  async "is asked for the emergency numbers and their route"(user) {
+    const step = (hasText) => user.page.locator("li", { hasText });
+    await user.visit("");
+    await step("emergency numbers").getByRole("link").click();
+    await user.click("Edit", user.row("emergency_numbers"));
+    await user.fill({ Value: "112" });
+    await user.submit();
+    await user.visit("");
+    await user.sees("Done", step("emergency numbers"));
+    assert.doesNotMatch(await step("patterns are 112").innerText(), /Done/);
+    await add(user, "Outside lines", "Outbound routes", { ID: "emergency", Patterns: "112" });
+    await user.pick("Trunks", "offi", /office/);
+    await user.submit();
+    await user.visit("");
+    await user.page.getByRole("heading", { name: "Overview" }).waitFor();
+    await step("patterns are 112").waitFor({ state: "detached" });
+  },
+
   async "draws the call flow and marks its dead ends"(user) {
     await add(user, "Call flow", "Ring groups", { ID: "nobody", Numbers: "7500" });
     await user.submit();

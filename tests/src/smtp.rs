@@ -38,10 +38,20 @@ impl MailServers {
     /// # Errors
     /// If none connects.
     pub fn next_session(&self) -> Result<String> {
-        eventually(TIMEOUT, || {
-            let accepted = self.0.iter().find_map(|listener| listener.accept().ok());
-            Ok(serve(&accepted.context("no SMTP client")?.0)?)
-        })
+        eventually(TIMEOUT, || Ok(serve(&self.accept()?)?))
+    }
+
+    /// Tells the next client to try again later.
+    ///
+    /// # Errors
+    /// If none connects.
+    pub fn defer_next_session(&self) -> Result<()> {
+        Ok(eventually(TIMEOUT, || self.accept())?.write_all(b"421 try again later\r\n")?)
+    }
+
+    fn accept(&self) -> Result<TcpStream> {
+        let accepted = self.0.iter().find_map(|listener| listener.accept().ok());
+        Ok(accepted.context("no SMTP client")?.0)
     }
 }
 

@@ -96,3 +96,61 @@ fn forbidden_imports_are_detected() {
         assert_eq!(violations(path, source), [expected], "{source}");
     }
 }
+
+/// Each file of a running node that writes to the disk, and what bounds it. What grows takes its space from the
+/// `DiskBudget`, and `service/holdings.rs` says what becomes of it when the node leaves.
+const WRITERS: &[(&str, &str)] = &[
+    ("fed-ari/src/bridge/provision/realtime/peers.rs", "the size of the map"),
+    ("fed-ari/src/bridge/registration/watermark.rs", "one line"),
+    ("fed-ari/src/call/used.rs", "the lifetime of capabilities"),
+    ("fed-ari/src/features/recording/store.rs", "the budget; handed over"),
+    ("fed-ari/src/realtime/store.rs", "the size of the map"),
+    (
+        "fed-ari/src/runtime/disk.rs",
+        "it is the budget, and the only one that measures free space",
+    ),
+    ("fed-ari/src/standby.rs", "the size of the map"),
+    ("fed-node/src/backup/audio.rs", "the budget, through backup/space.rs"),
+    ("fed-node/src/backup/file.rs", "the budget, through backup/space.rs"),
+    ("fed-node/src/datadir/audio.rs", "the budget; handed over"),
+    ("fed-node/src/run/edge/uplink.rs", "the list of members"),
+    ("fed-node/src/service/diagnostics/perf.rs", "one temporary file"),
+    ("fed-node/src/service/sql/cdr/store.rs", "the budget; named"),
+    ("fed-node/src/service/sql/worker/mod.rs", "it writes to /proc"),
+];
+
+#[test]
+fn whatever_writes_files_in_a_node_declares_what_bounds_it() {
+    const WRITES: [&str; 6] = [
+        "fs::write(",
+        "File::create",
+        "OpenOptions::new",
+        "Connection::open(",
+        "fs::copy(",
+        "statvfs(",
+    ];
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let folders = [
+        "fed-ari/src",
+        "fed-node/src/service",
+        "fed-node/src/server",
+        "fed-node/src/run",
+        "fed-node/src/datadir",
+        "fed-node/src/backup",
+    ];
+    let (mut pending, mut found) = (folders.map(|folder| root.join(folder)).to_vec(), Vec::new());
+    while let Some(path) = pending.pop() {
+        let name = path.strip_prefix(&root).unwrap().display().to_string();
+        match std::fs::read_dir(&path) {
+            _ if name.contains("test") || name.contains("fuzz") => {}
+            Ok(entries) => pending.extend(entries.map(|entry| entry.unwrap().path())),
+            Err(_) => {
+                let text = std::fs::read_to_string(&path).unwrap();
+                let product = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+                found.extend(WRITES.iter().any(|call| product.contains(call)).then_some(name));
+            }
+        }
+    }
+    found.sort();
+    assert_eq!(found, Vec::from_iter(WRITERS.iter().map(|(file, _)| *file)));
+}

@@ -201,3 +201,37 @@ fn one_that_was_let_in_and_never_came_is_shut_out_by_a_new_authority_as_leave_sa
         "{told:?}"
     );
 }
+
+#[test]
+fn a_node_hands_over_its_recordings_and_names_its_call_records() {
+    let mut federation = Federation::start(2);
+    let (first, second) = (&federation.nodes[0], &federation.nodes[1]);
+    let started = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis();
+    let id = format!("{started}-{}", second.json(&["status"])["node"]);
+    let (folder, audio) = (second.data_dir().join("recordings"), crate::sounds::wav(40, 0));
+    std::fs::create_dir(&folder).unwrap();
+    std::fs::write(folder.join(format!("{id}~2-7.1~all~30~user~ann~1001~1002.wav")), &audio).unwrap();
+    let records = until("the call records exist", || {
+        Some(second.data_dir().join("cdr.db")).filter(|file| file.exists())
+    });
+    let call = "INSERT INTO cdr (call_id, is_origin, started) VALUES ('2-7.1', 1, unixepoch())";
+    rusqlite::Connection::open(records).unwrap().execute(call, ()).unwrap();
+
+    let plan = second.asks(&["leave", "--dry-run"]).ok().out;
+    assert!(
+        plan.contains("1 call recording(s) move") && plan.contains("cdr.db"),
+        "{plan}"
+    );
+    // The other node cannot create its folder.
+    std::fs::write(first.data_dir().join("recordings"), "").unwrap();
+    crate::records::fails(second, "leave --yes", 3, "cannot hand over its call recordings");
+    std::fs::remove_file(first.data_dir().join("recordings")).unwrap();
+    assert!(second.asks(&["leave", "--yes"]).ok().err.contains("cdr.db"));
+    federation.nodes[1].ends();
+
+    let (first, saved) = (&federation.nodes[0], federation.nodes[0].dir.join("call.wav"));
+    crate::records::prints(first, "recording list", &id);
+    first.asks(&["recording", "save", &id, saved.to_str().unwrap()]).ok();
+    assert!(std::fs::read(saved).unwrap() == audio);
+    first.asks(&["recording", "erase", &id, "--yes"]).ok();
+}

@@ -163,16 +163,29 @@ fn doctor_names_emergency_numbers_that_do_not_leave_through_a_route() {
     for line in ["provider add p --host 127.0.0.1", "trunk add t --provider p"] {
         run(node, line).ok();
     }
-    assert_eq!(after("user add ann --number 110 --password-stdin"), "");
+    run(node, "user add ann --number 110 --password-stdin").ok();
+    assert!(
+        run(node, "site add s --emergency-trunk t")
+            .ok()
+            .err
+            .contains("110 reaches an extension")
+    );
+    run(node, "site remove s --yes").ok();
+    fails(node, "setting set emergency_numbers 11[02]", 3, "110 is an extension");
     for (line, grade, end) in [
         (
-            "outbound-route add a --pattern 0Z. --trunk t",
+            "outbound-route add a --pattern 0X. --trunk t",
             "warn",
-            "extension instead: 110",
+            "not been chosen; 110 reach an extension instead",
         ),
-        ("user set ann --number 1100", "warn", "route: 000, 110, 112, 911, 999"),
-        ("outbound-route add b --pattern 112 --trunk t", "ok", "routed: 112"),
-        ("setting set emergency_numbers 11[02]", "warn", "route: 110"),
+        ("user set ann --number 1100", "warn", "have not been chosen"),
+        ("setting set emergency_numbers 11[02]", "warn", "route: 110, 112"),
+        // This node has no Asterisk.
+        (
+            "outbound-route add b --pattern 112 --trunk t",
+            "warn",
+            "route: 110; emergency numbers whose trunks run at no live node: 112",
+        ),
     ] {
         let found = after(line);
         assert!(

@@ -163,6 +163,18 @@ fn expect_rewritten(stanzas: &str, options: &[&str]) {
     let (upgraded, mut new) = (install("upgraded", true), install("new", false));
     (new.agi, new.flags[2]) = (upgraded.agi, upgraded.flags[2].clone());
     let write = ["asterisk-config", "--write", "--asterisk-version", "22"];
+    // Until they are rewritten, they do not change the exit code of `doctor`.
+    let report = upgraded.setup(&["doctor", "-o", "json"]).json();
+    let is_complaint = |row: &&serde_json::Value| row["grade"] == "warn" || row["grade"] == "fail";
+    let mut complaints = report["checks"].as_array().unwrap().iter().filter(is_complaint);
+    assert!(
+        !complaints.any(|row| row["seen"].to_string().contains("outdated")),
+        "{report}"
+    );
+    assert!(
+        report.to_string().contains("an earlier release's, and keep working"),
+        "{report}"
+    );
     upgraded.setup(&write).ok();
     new.setup(&[&write[..], options].concat()).ok();
 

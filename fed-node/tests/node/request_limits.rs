@@ -1,7 +1,9 @@
 //! Requests that fit the size limit but would take far more memory when decoded.
 
+use std::collections::BTreeSet;
 use std::fs;
 
+use data_encoding::BASE64;
 use fed_node::api::RULES;
 use fed_proto::client as pb;
 use serde_json::{Value, json};
@@ -227,5 +229,67 @@ fn grpc_requests_are_refused_by_count_within_100_mb() {
         };
         let reply = runtime.block_on(async { client(node, &node.local_token()).await.write(request).await });
         assert_eq!(reply.unwrap().into_inner().would.unwrap().changes.len(), FULL_BATCH);
+    });
+}
+
+/// An MP3 file whose chapter tags are nested so deeply that the decoder's stack overflows.
+fn nested_chapters() -> Vec<u8> {
+    const DEPTH: u32 = 50_000;
+    let chapter = |inner: u32| {
+        [
+            b"CHAP".as_slice(),
+            &(18 + 28 * inner).to_be_bytes(),
+            b"\0\0a\0",
+            &[0; 16],
+        ]
+        .concat()
+    };
+    let size = [21, 14, 7, 0].map(|shift| ((28 * DEPTH) >> shift & 0x7f) as u8);
+    let audio = fs::read(format!("{}/tests/fixtures/sounds/tone.mp3", env!("CARGO_MANIFEST_DIR"))).unwrap();
+    [
+        b"ID3\x03\0\0".to_vec(),
+        size.into(),
+        (0..DEPTH).rev().flat_map(chapter).collect(),
+        audio,
+    ]
+    .concat()
+}
+
+#[test]
+fn every_upload_is_parsed_outside_the_node_and_few_wait() {
+    // Each request that carries a file needs its bad files below.
+    let pool = prost_reflect::DescriptorPool::decode(fed_proto::DESCRIPTORS).unwrap();
+    let rpcs = Vec::from_iter(pool.services().flat_map(|service| Vec::from_iter(service.methods())));
+    let with_file = rpcs.iter().filter(|rpc| {
+        rpc.input()
+            .fields()
+            .any(|field| field.kind() == prost_reflect::Kind::Bytes)
+    });
+    assert_eq!(Vec::from_iter(with_file.map(|rpc| rpc.name())), ["UploadSound"]);
+
+    let mut federation = Federation::start(1);
+    let node = &mut federation.nodes[0];
+    let api = Curl::tls(node, node.client).role(node, "admin");
+    let upload = |node: &Node, contents: &[u8]| file(node, &json!({"file": BASE64.encode(contents)}).to_string());
+    let huge_comment = [
+        b"ID3\x04\0\0\x7f\x7f\x7f\x7fCOMM\x7f\x7f\x7f\x00\0\0".as_slice(),
+        &[0; 64],
+    ]
+    .concat();
+    measure(node, "bad audio", |node| {
+        for contents in [nested_chapters(), huge_comment, b"Welcome".to_vec()] {
+            api.fails("POST /v1/sounds", &upload(node, &contents), 400, "the file");
+            let path = node.dir.join("bad.mp3");
+            fs::write(&path, contents).unwrap();
+            crate::records::fails(node, &format!("sound add bad --file {}", path.display()), 2, "the file");
+        }
+    });
+    measure(node, "30 uploads at once", |node| {
+        let body = upload(node, &crate::sounds::wav(300, 0));
+        let statuses: BTreeSet<u16> = std::thread::scope(|scope| {
+            let uploads = Vec::from_iter((0..30).map(|_| scope.spawn(|| api.send("POST /v1/sounds", &body).0)));
+            uploads.into_iter().map(|upload| upload.join().unwrap()).collect()
+        });
+        assert_eq!(statuses, [200, 429].into());
     });
 }

@@ -293,3 +293,34 @@ fn a_committed_backup_of_format_3_is_restored() {
     prints(&node, "schedule show office", "menu:main");
     prints(&node, "music show jazz", "hello");
 }
+
+#[test]
+fn sounds_leave_the_map_its_reserve_and_have_a_total_limit() {
+    let mut federation = Federation::start(1);
+    let node = &mut federation.nodes[0];
+    add(node, "small", &wav(1, 0));
+    let huge = fs::File::create(stored(node, b"huge")).unwrap();
+    huge.set_len(1 << 30).unwrap();
+    fails(
+        node,
+        &format!("sound add huge --audio {}", id(b"huge")),
+        3,
+        "together may have 1 GiB",
+    );
+
+    let disk = rustix::fs::statvfs(node.data_dir()).unwrap();
+    node.terminate();
+    node.flags.push(format!(
+        "--disk-min-free-mb={}",
+        (disk.f_bavail * disk.f_frsize / 3 * 2) >> 20
+    ));
+    node.run();
+    until("the node leads", || node.json_if_ok(&["user", "list"]));
+    fails(
+        node,
+        &format!("sound add more --file {}", file(node, &wav(1, 1))),
+        3,
+        "not enough space",
+    );
+    node.add_user("ann", "1001").ok();
+}

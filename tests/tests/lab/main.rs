@@ -30,6 +30,7 @@ mod mobiles;
 mod moves;
 mod music;
 mod overload;
+mod own_objects;
 mod paging;
 mod parity;
 mod parking;
@@ -106,6 +107,7 @@ fn cases() -> Vec<Case> {
         moves::cases,
         music::cases,
         overload::cases,
+        own_objects::cases,
         paging::cases,
         parity::cases,
         parking::cases,

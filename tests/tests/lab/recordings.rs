@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::os::unix::fs::DirBuilderExt;
 
 use anyhow::{Context, Result, ensure};
 use fed_tests::eventually;
@@ -12,7 +13,7 @@ use serde_json::json;
 use crate::runner::{Case, full, gate};
 use crate::support::carrier::{Scripted, applied, contains, route};
 use crate::support::office::add;
-use crate::support::parties::{hears_only, speak, speak_for};
+use crate::support::parties::{has_message, hears_only, speak, speak_for};
 use crate::support::sql::{expect, rows};
 use crate::support::{DEADLINE, Roles, User, restore};
 use crate::topologies::OFFICE;
@@ -21,6 +22,8 @@ pub(crate) fn cases() -> Vec<Case> {
     vec![
         gate(&OFFICE).both(a_call_between_recorded_users_has_one_recording_across_transfers),
         full(&OFFICE).both(a_trunks_call_stays_one_recording_after_an_attended_transfer),
+        full(&OFFICE).both(a_speaker_stays_in_a_trunks_recording_after_holding),
+        gate(&OFFICE).once(an_unreadable_spool_is_reported_and_collected_once_it_can_be_read),
         full(&OFFICE).both(a_pause_outlasts_an_attended_transfer_into_an_older_call),
         full(&OFFICE).both(both_parties_stay_in_a_queues_recording_after_its_members_attended_transfer),
         full(&OFFICE).both(a_call_that_a_users_mobile_accepts_is_recorded),
@@ -44,8 +47,8 @@ fn policy(t: &Roles<'_>, flags: &str) -> Result<String> {
     applied(t).map(|()| name)
 }
 
-/// Waits for the policy's only recording, and returns its id and the tones of its parts, fetched through another node.
-fn only_recording(t: &Roles<'_>, policy: &str) -> Result<(String, Vec<Vec<usize>>)> {
+/// Waits for the policy's only recording, and returns its id and the tones of its frames, fetched through another node.
+fn only_frames(t: &Roles<'_>, policy: &str) -> Result<(String, Vec<BTreeSet<Tone>>)> {
     let sql = format!("SELECT id FROM recordings WHERE policy = '{policy}'");
     let id = eventually(DEADLINE, || {
         Ok(rows(t, &sql)?[0][0].as_str().context("no recording")?.to_owned())
@@ -70,8 +73,13 @@ fn only_recording(t: &Roles<'_>, policy: &str) -> Result<(String, Vec<Vec<usize>
         })?;
     }
     expect(t, &sql, json!([[id]]))?;
+    Ok((id, wav[58..].chunks_exact(160).map(Tone::in_ulaw).collect()))
+}
+
+/// The same with the tones of its parts.
+fn only_recording(t: &Roles<'_>, policy: &str) -> Result<(String, Vec<Vec<usize>>)> {
+    let (id, frames) = only_frames(t, policy)?;
     // Pairs that last half a second: the others are the moments of a transfer.
-    let frames = Vec::from_iter(wav[58..].chunks_exact(160).map(Tone::in_ulaw));
     let runs = frames
         .chunk_by(|one, other| one == other)
         .filter(|run| run.len() >= 25 && run[0].len() == 2);
@@ -163,6 +171,87 @@ fn a_trunks_call_stays_one_recording_after_an_attended_transfer(t: &Roles<'_>) -
         "{whole:?} and {consulted:?}"
     );
     Ok(())
+}
+
+fn a_speaker_stays_in_a_trunks_recording_after_holding(t: &Roles<'_>) -> Result<()> {
+    for host in [t.near, t.far] {
+        let (ann, line) = (speaker(t, host, 0)?, Scripted::new(t, &[t.near], "")?);
+        line.phone.send_tone(Tone(1));
+        let number = route(t, &format!("--trunk {}", line.trunk))? + "30123";
+        let name = policy(t, &format!("--trunk {}", line.trunk))?;
+        let mut call = ann.connect(&number)?;
+        let outside = line.phone.incoming(DEADLINE)?;
+        // For Debian's Asterisk 22, the upper half of the sequence numbers is behind the music's. Each step is forward.
+        let step = 45_000_u16.wrapping_sub(call.rtp().sequence()) / 3;
+        for _ in 0..3 {
+            speak_for(call.rtp(), 10)?;
+            call.rtp().step_back(step.wrapping_neg());
+        }
+        converse(&call, &outside, [0, 1])?;
+        call.hold(true)?;
+        speak_for(outside.rtp(), 50)?;
+        call.hold(false)?;
+        converse(&call, &outside, [0, 1])?;
+        call.hang_up()?;
+        let (_, frames) = only_frames(t, &name)?;
+        let with_both = frames.iter().rev().take(75).filter(|tones| tones.len() == 2).count();
+        ensure!(
+            with_both >= 50,
+            "at {}: {with_both} of the last 75 frames have both voices",
+            host.name
+        );
+    }
+    Ok(())
+}
+
+fn an_unreadable_spool_is_reported_and_collected_once_it_can_be_read(lab: &mut Lab) -> Result<()> {
+    let t = &Roles::new(lab, 0, 1);
+    let (ann, bob, cat) = (
+        t.user("ann", t.near, "")?,
+        t.user("bob", t.far, "")?,
+        t.user("cat", t.near, "--mailbox 1")?,
+    );
+    let name = policy(t, &format!("--user {}", ann.id))?;
+    t.run(&format!("user set {} --do-not-disturb true", cat.id))?;
+    let mut call = ann.connect(&bob.number)?;
+    let spool = t.near.asterisk.spool().join("recording");
+    eventually(DEADLINE, || {
+        Ok(spool.join("fed-calls").read_dir()?.next().context("no segment")??)
+    })?;
+    fs::DirBuilder::new().mode(0o700).create(spool.join("lost+found"))?;
+    speak(&call)?;
+    call.hang_up()?;
+    let mut call = ann.connect(&cat.number)?;
+    call.rtp().wait_prompt("beep", DEADLINE)?;
+    speak(&call)?;
+    call.hang_up()?;
+
+    let shows = |is_stuck: bool| {
+        eventually(DEADLINE, || {
+            let (_, metrics) = http_request(&t.near.namespace, 7402, "GET", "/metrics", None)?;
+            let status = t.far.node()?.run(&["status"])?;
+            let doctor = String::from_utf8(t.near.node()?.try_run(&["doctor"])?.stdout)?;
+            for content in ["voicemail", "recordings"] {
+                contains(
+                    &metrics,
+                    &format!("fed_node_spool_stuck{{content=\"{content}\"}} {}", u8::from(is_stuck)),
+                )?;
+                for text in [&status, &doctor] {
+                    ensure!(
+                        text.contains(&format!("{content} cannot be collected")) == is_stuck,
+                        "{text}"
+                    );
+                }
+            }
+            Ok(())
+        })
+    };
+    let reported = shows(true);
+    fs::remove_dir(spool.join("lost+found"))?;
+    reported?;
+    has_message(&cat, &ann)?;
+    only_recording(t, &name)?;
+    shows(false)
 }
 
 fn a_pause_outlasts_an_attended_transfer_into_an_older_call(t: &Roles<'_>) -> Result<()> {

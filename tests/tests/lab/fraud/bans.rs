@@ -9,7 +9,7 @@ use fed_tests::lab::{Host, Lab, Namespace, password_of};
 use fed_tests::phone::{Phone, Transport};
 
 use crate::runner::{Case, gate};
-use crate::support::carrier::{Scripted, applied, did, talk};
+use crate::support::carrier::{Scripted, applied, contains, did, talk};
 use crate::support::{DEADLINE, Roles, User};
 use crate::topologies::OFFICE;
 
@@ -17,6 +17,10 @@ pub(crate) fn cases() -> Vec<Case> {
     vec![
         gate(&OFFICE).once(a_guesser_is_banned_everywhere_until_the_ban_is_lifted_or_ends),
         gate(&OFFICE).once(offices_providers_and_by_choice_udp_sources_are_not_banned),
+        gate(&OFFICE).both(a_phone_of_asterisks_own_files_is_not_cut_off_by_its_neighbour),
+        gate(&OFFICE)
+            .once(thousands_of_listed_addresses_are_blocked_and_leave_room_for_automatic_bans)
+            .consuming(),
     ]
 }
 
@@ -40,48 +44,74 @@ impl Place {
         Ok(t.run("ban list")?.contains(&format!("{} ", self.1)))
     }
 
-    /// Whether the right password gets anywhere. A subscription does not make the address that of a registered phone.
-    fn is_served(&self, user: &User, host: &Host) -> Result<bool> {
-        let phone = self.phone(user, &password_of(&user.id), Transport::Udp)?;
-        Ok(phone.subscribe(host.sip(), "dialog", &user.number).is_ok())
+    /// Waits until every server blocks the address, or none does.
+    fn wait_blocked(&self, t: &Roles<'_>, expected: bool) -> Result<()> {
+        t.lab.hosts.iter().try_for_each(|host| {
+            eventually(DEADLINE, || {
+                let is_listed = host
+                    .asterisk
+                    .cli("pjsip show identifies")?
+                    .contains(&format!(" {}/32", self.1));
+                ensure!(
+                    is_listed == expected,
+                    "{} at {}: expected blocked: {expected}",
+                    self.1,
+                    host.name
+                );
+                Ok(())
+            })
+        })
     }
 
+    /// Also checks what the right password achieves. Where it is accepted, the address is exempt from then on.
     fn wait_served(&self, t: &Roles<'_>, user: &User, expected: bool) -> Result<()> {
+        self.wait_blocked(t, !expected)?;
         for host in &t.lab.hosts {
-            let is_so = || anyhow::Ok(self.is_served(user, host)? == expected);
-            eventually(DEADLINE, || {
-                is_so()?
-                    .then_some(())
-                    .with_context(|| format!("{} at {}", self.1, host.name))
-            })
-            .with_context(|| format!("expected served: {expected}"))?;
+            let phone = self.phone(user, &password_of(&user.id), Transport::Udp)?;
+            let is_served = phone.subscribe(host.sip(), "dialog", &user.number).is_ok();
+            ensure!(
+                is_served == expected,
+                "{} at {}: expected served: {expected}",
+                self.1,
+                host.name
+            );
         }
-        anyhow::Ok(())
+        Ok(())
+    }
+
+    fn guess(&self, user: &User, host: &Host, transport: Transport) -> Result<()> {
+        let refused = self.phone(user, "guess", transport)?.register(host.sip());
+        refused.err().map(drop).context("a wrong password is accepted")
     }
 }
 
 fn a_guesser_is_banned_everywhere_until_the_ban_is_lifted_or_ends(lab: &mut Lab) -> Result<()> {
     let t = &Roles::new(lab, 0, 1);
-    let (ann, place) = (t.offline_user("ann", "")?, Place::new(t, 70)?);
-    let guess = |host: &Host, transport| {
-        let refused = place.phone(&ann, "guess", transport)?.register(host.sip());
-        refused.err().map(drop).context("a wrong password is accepted")
-    };
+    let (ann, place) = (t.user("ann", t.near, "")?, Place::new(t, 70)?);
     // No server sees more than a third of them.
     for host in lab.hosts.iter().cycle().take(LIMIT - 1) {
-        guess(host, Transport::Tcp)?;
+        place.guess(&ann, host, Transport::Tcp)?;
     }
-    place.wait_served(t, &ann, true)?;
+    place.wait_blocked(t, false)?;
     ensure!(!place.is_banned(t)?, "banned below the limit");
     let started = Instant::now();
-    guess(t.third, Transport::Tcp)?;
+    place.guess(&ann, t.third, Transport::Tcp)?;
     place.wait_served(t, &ann, false)?;
     println!("    banned at all servers after {:?}", started.elapsed());
+    let offline = t.offline_user("bob", "")?;
+    for command in [&["status"][..], &["doctor"], &["where", &offline.id]] {
+        let output = t.near.node()?.try_run(command)?;
+        contains(
+            &String::from_utf8([output.stdout, output.stderr].concat())?,
+            &format!("get 401: {}", place.1),
+        )?;
+    }
     t.run(&format!("ban remove {} --yes", place.1))?;
     place.wait_served(t, &ann, true)?;
 
-    for host in [t.near, t.far] {
-        (0..LIMIT + 5).try_for_each(|_| guess(host, Transport::Udp))?;
+    for (host, last) in [(t.near, 72), (t.far, 73)] {
+        let place = Place::new(t, last)?;
+        (0..LIMIT + 5).try_for_each(|_| place.guess(&ann, host, Transport::Udp))?;
         place.wait_served(t, &ann, false)?;
         t.run(&format!("ban set {} --until 1s", place.1))?;
         place.wait_served(t, &ann, true)?;
@@ -90,6 +120,35 @@ fn a_guesser_is_banned_everywhere_until_the_ban_is_lifted_or_ends(lab: &mut Lab)
         })?;
     }
     Ok(())
+}
+
+fn a_phone_of_asterisks_own_files_is_not_cut_off_by_its_neighbour(t: &Roles<'_>) -> Result<()> {
+    let number = t.near.name.trim_start_matches('h');
+    let (id, ann) = (format!("static{number}"), t.user("ann", t.near, "")?);
+    let (place, other) = (Place::new(t, t.lab.free_octet())?, Place::new(t, t.lab.free_octet())?);
+    let own = Phone::new(&place.0, place.1, &id, &password_of(&id), Transport::Udp)?;
+    own.register(t.near.sip())?;
+    for guesser in [&place, &other] {
+        (0..LIMIT + 5).try_for_each(|_| guesser.guess(&ann, t.near, Transport::Udp))?;
+    }
+    // The other address shows that the failures have been counted.
+    other.wait_blocked(t, true)?;
+    t.run(&format!("ban remove {} --yes", other.1))?;
+    ensure!(!place.is_banned(t)?, "the address of a working phone is banned");
+    own.register(t.near.sip()).map(drop)
+}
+
+fn thousands_of_listed_addresses_are_blocked_and_leave_room_for_automatic_bans(lab: &mut Lab) -> Result<()> {
+    let t = &Roles::new(lab, 0, 1);
+    let (ann, listed, guesser) = (t.user("ann", t.near, "")?, Place::new(t, 74)?, Place::new(t, 75)?);
+    let scanners =
+        String::from_iter((0..3_000).map(|n| format!("198.18.{}.{},scanner\n", 100 + n / 100, 100 + n % 100)));
+    let list = format!("id,reason\n{scanners}{},scanner\n", listed.1);
+    t.near.node()?.run_with_input(&["ban", "import", "-"], &list)?;
+    (0..LIMIT + 5).try_for_each(|_| guesser.guess(&ann, t.far, Transport::Udp))?;
+    [listed, guesser]
+        .iter()
+        .try_for_each(|place| place.wait_served(t, &ann, false))
 }
 
 fn offices_providers_and_by_choice_udp_sources_are_not_banned(lab: &mut Lab) -> Result<()> {

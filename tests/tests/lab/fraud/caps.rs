@@ -86,10 +86,11 @@ fn calls_are_counted_across_servers_and_restarts_but_not_in_an_emergency(lab: &m
 }
 
 fn a_call_ends_when_the_minutes_are_used_up(t: &Roles<'_>) -> Result<()> {
-    let (class, provider) = (t.name("class"), Scripted::new(t, &[t.far], "")?);
+    let (class, provider) = (t.name("class"), Scripted::named(t, &"s".repeat(35), &[t.far], "")?);
     t.run(&format!("class add {class} --daily-minutes 1"))?;
     let number = route(t, &format!("--trunk {}", provider.trunk))? + "123";
-    let ann = t.user("ann", t.near, &format!("--service-class {class}"))?;
+    // Together, the two ids are too long for the name of a channel group.
+    let ann = t.user(&"a".repeat(33), t.near, &format!("--service-class {class}"))?;
     // Earlier today, through a third server.
     let earlier = format!("database put fed-usage user/{} {}-1-50", ann.id, today()?);
     t.third.asterisk.cli(&earlier)?;

@@ -17,6 +17,7 @@ pub(crate) fn cases() -> Vec<Case> {
         full(&OFFICE).both(an_own_hint_or_queue_that_is_added_during_a_call_shows_it),
         full(&OFFICE).both(a_limit_that_is_set_during_a_call_holds_at_every_server),
         full(&OFFICE).both(a_dialplan_can_ask_for_the_state_of_every_device),
+        full(&OFFICE).both(a_dialplan_that_reads_a_device_state_gets_it_without_asking),
     ]
 }
 
@@ -103,6 +104,23 @@ fn a_dialplan_can_ask_for_the_state_of_every_device(t: &Roles<'_>) -> Result<()>
             .asterisk
             .cli(&format!("dialplan set global FED_ALL_DEVICE_STATES {value}"))?;
         state_is(t.near, &bob.id, state)?;
+    }
+    call.hang_up()
+}
+
+fn a_dialplan_that_reads_a_device_state_gets_it_without_asking(t: &Roles<'_>) -> Result<()> {
+    let (bob, cid) = (t.user("bob", t.far, "")?, t.user("cid", t.third, "")?);
+    let mut call = bob.connect(&cid.number)?;
+    t.near.asterisk.cli("dialplan set global FED_ALL_DEVICE_STATES \"\"")?;
+    for (device, of_cid) in [(bob.id.as_str(), "NOT_INUSE"), ("${EXTEN}", "INUSE")] {
+        let step = format!(
+            "[{}]\nexten => s,1,NoOp(${{DEVICE_STATE(PJSIP/{device})}})\n",
+            t.name("own")
+        );
+        append_config(t.lab, t.near, "extensions.conf", &step)?;
+        t.near.asterisk.cli("dialplan reload")?;
+        state_is(t.near, &bob.id, "INUSE")?;
+        state_is(t.near, &cid.id, of_cid)?;
     }
     call.hang_up()
 }

@@ -211,8 +211,12 @@ pub(crate) struct Scripted {
 impl Scripted {
     /// With a trunk at `hosts`.
     pub(crate) fn new(t: &Roles<'_>, hosts: &[&Host], flags: &str) -> Result<Self> {
-        let trunk = t.name("s");
-        let (place, ip) = t.lab.extra_place(&trunk, t.lab.free_octet())?;
+        Self::named(t, "s", hosts, flags)
+    }
+
+    pub(crate) fn named(t: &Roles<'_>, stem: &str, hosts: &[&Host], flags: &str) -> Result<Self> {
+        let trunk = t.name(stem);
+        let (place, ip) = t.lab.extra_place(&t.name("s"), t.lab.free_octet())?;
         let phone = Phone::new(&place, ip, &trunk, "none", Transport::Udp)?;
         let nodes: Vec<_> = hosts.iter().map(|host| format!("--node {}", host.name)).collect();
         let port = phone.address().port();

@@ -1,5 +1,10 @@
 //! An emergency call gets through if any trunk that could carry it works.
 
+mod effects;
+mod features;
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -10,7 +15,7 @@ use fed_tests::phone::{Behaviour, Call, Incoming};
 
 use crate::runner::{Case, gate};
 use crate::support::carrier::{PASSWORD, Public, Scripted, contains, has_global, password, reaches, refused, talk};
-use crate::support::{DEADLINE, Roles, User, append_config, kill_server, restore};
+use crate::support::{DEADLINE, Roles, User, append_config, kill_server, no_channels, restore};
 use crate::topologies::OFFICE;
 
 pub(crate) fn cases() -> Vec<Case> {
@@ -22,6 +27,10 @@ pub(crate) fn cases() -> Vec<Case> {
         gate(&OFFICE)
             .once(an_iax2_trunk_whose_probe_has_failed_is_still_called)
             .owning("mute-iax sos-iax"),
+        gate(&OFFICE)
+            .once(features::with_every_feature_on_the_call_its_alerts_and_the_call_back_get_through)
+            .consuming(),
+        gate(&OFFICE).both(doctor_has_asterisk_try_the_standby_configuration),
         gate(&OFFICE).once(a_dead_server_costs_two_seconds_and_then_none),
         gate(&OFFICE)
             .once(servers_that_restart_without_any_fed_node_carry_emergency_calls)
@@ -270,6 +279,14 @@ fn servers_that_restart_without_any_fed_node_carry_emergency_calls(lab: &mut Lab
         is_saved(&lab.hosts[host], text)?;
     }
 
+    // At one server the loader cannot pipeline. At another, fed-node seems to die just after it has connected.
+    append_config(lab, &lab.hosts[1], "http.conf", "[general](+)\nsession_keep_alive=0\n")?;
+    append_config(
+        lab,
+        &lab.hosts[2],
+        "extensions.conf",
+        "[globals](+)\nFED_NODE_OWNER=${EPOCH} died\n",
+    )?;
     lab.hosts[2].node_mut()?.kill()?;
     lab.hosts[0].node()?.run(&["user", "remove", &eve.id, "--yes"])?;
     for host in &mut lab.hosts {
@@ -286,6 +303,8 @@ fn servers_that_restart_without_any_fed_node_carry_emergency_calls(lab: &mut Lab
     }
     for host in &lab.hosts {
         has_global(host, "FED_STANDBY", r#""value":"""#)?;
+        // The loader ends.
+        no_channels(&[host])?;
     }
     let all_call = |when: &str| {
         for (user, site) in users.iter().zip([1, 2, 1]) {
@@ -318,14 +337,24 @@ fn servers_that_restart_without_any_fed_node_carry_emergency_calls(lab: &mut Lab
     eventually(DEADLINE, || lab.expect_no_drift(3))
 }
 
+fn doctor_has_asterisk_try_the_standby_configuration(t: &Roles<'_>) -> Result<()> {
+    let report = || anyhow::Ok(String::from_utf8(t.near.node()?.try_run(&["doctor"])?.stdout)?);
+    contains(&report()?, "Asterisk can load it")?;
+    let file = t.near.asterisk.realtime_folder().join("standby/2-trunks.http");
+    fs::set_permissions(&file, fs::Permissions::from_mode(0o600))?;
+    let unreadable = report();
+    fs::set_permissions(&file, fs::Permissions::from_mode(0o640))?;
+    contains(&unreadable?, "Asterisk cannot load")
+}
+
 /// Waits until the server's standby configuration contains `text`.
 fn is_saved(host: &Host, text: &str) -> Result<()> {
     let folder = host.asterisk.realtime_folder().join("standby");
     eventually(DEADLINE, || {
         // Not the file that is still being written, which Asterisk would not load.
-        let files = std::fs::read_dir(&folder)?.flatten().map(|file| file.path());
+        let files = fs::read_dir(&folder)?.flatten().map(|file| file.path());
         let loaded = files.filter(|path| path.extension().is_some_and(|extension| extension == "http"));
-        let mut texts = loaded.map(|path| std::fs::read_to_string(path).unwrap_or_default());
+        let mut texts = loaded.map(|path| fs::read_to_string(path).unwrap_or_default());
         ensure!(
             texts.any(|saved| saved.contains(text)),
             "{} has not saved {text}",
