@@ -154,7 +154,7 @@ fn captures(view: &MapView<'_>, provider: &Provider) -> Objection {
 }
 
 /// Checks a trunk, or the trunks of a provider.
-fn trunks(view: &MapView<'_>, record: &RecordRef) -> Objection {
+pub(super) fn trunks(view: &MapView<'_>, record: &RecordRef) -> Objection {
     let mut all = Vec::new();
     for (id, _) in view.record_bodies(Schema::of::<Trunk>(), "", usize::MAX)? {
         let trunk = view

@@ -176,6 +176,12 @@ impl Kind for Provider {
     }
 
     fn objection(&self, check: &Check<'_>) -> Objection {
-        crate::trunks::objection(check.view, check.record)
+        // Sources that an earlier release has accepted must not block other changes.
+        match check.before.record::<Self>(&check.record.id)? {
+            Some(old) if (old.value.sources(), old.value.is_iax2()) == (self.sources(), self.is_iax2()) => {
+                super::check::trunks(check.view, check.record)
+            }
+            _ => crate::trunks::objection(check.view, check.record),
+        }
     }
 }
