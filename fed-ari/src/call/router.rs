@@ -114,7 +114,8 @@ impl Router {
 
     /// The device whose channel this is.
     pub(crate) fn device_of_channel(&self, channel: &str) -> Option<DeviceId> {
-        let is_foreign = |device: &_| self.ari.get().is_some_and(|ari| ari.is_foreign(device));
+        let is_foreign =
+            |device: &_| channel.starts_with("PJSIP/") && self.ari.get().is_some_and(|ari| ari.is_foreign(device));
         self.drivers()
             .device_of_channel(channel)
             .filter(|device| !is_foreign(device))

@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeSet, net::IpAddr};
 
+use ipnet::IpNet;
+
 use super::Meaning;
 
 /// True where a wanted value and one read back mean the same.
@@ -62,14 +64,21 @@ fn shrunk(number: &str) -> String {
         .collect()
 }
 
-/// An address without the mask that names exactly one.
+/// An address, or a network with its prefix length. Asterisk returns a mask in the form of an address.
 fn host(text: &str) -> Option<String> {
-    let address = match text.split_once('/') {
-        Some((address, "255.255.255.255" | "32" | "128" | "ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff")) => address,
-        Some(_) => return Some(text.to_owned()),
-        None => text,
+    let (address, mask) = text.split_once('/').unwrap_or((text, ""));
+    let address: IpAddr = address.parse().ok()?;
+    let network = match mask.parse() {
+        Ok(mask) => IpNet::with_netmask(address, mask).ok()?,
+        Err(_) if mask.is_empty() => address.into(),
+        Err(_) => IpNet::new(address, mask.parse().ok()?).ok()?,
     };
-    address.parse::<IpAddr>().ok().map(|ip| ip.to_string())
+    let is_one = network.prefix_len() == network.max_prefix_len();
+    Some(if is_one {
+        address.to_string()
+    } else {
+        network.trunc().to_string()
+    })
 }
 
 /// The address that Asterisk writes as a network of one; none for any other network.
@@ -118,6 +127,9 @@ mod tests {
             (Meaning::Hosts, "2001:db8::1", "2001:db8:0::1/128", true),
             (Meaning::Hosts, "10.0.0.1", "10.0.0.2/255.255.255.255", false),
             (Meaning::Hosts, "10.0.0.0/24", "10.0.0.0/24", true),
+            (Meaning::Hosts, "10.0.0.0/24", "10.0.0.0/255.255.255.0", true),
+            (Meaning::Hosts, "10.0.0.0/24", "10.0.0.0/255.255.0.0", false),
+            (Meaning::Hosts, "2001:db8::/32", "2001:db8::/ffff:ffff::", true),
             (Meaning::Hosts, "pbx.example", "10.0.0.2/255.255.255.255", true),
             (Meaning::Hosts, "pbx.example", "", false),
         ] {

@@ -31,7 +31,7 @@ pub(super) async fn track(services: &Services, ami: &Ami, drivers: Drivers) -> R
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         if let Some((key, entry)) = entry_of(event, now.as_millis() as u64, drivers) {
             if let (Subject::Device(device), Some(_)) = (&key.0, entry) {
-                if services.ari.as_ref().is_some_and(|ari| ari.is_foreign(device)) {
+                if key.1.starts_with("PJSIP/") && services.ari.as_ref().is_some_and(|ari| ari.is_foreign(device)) {
                     return;
                 }
                 presence::follow_limit(services, device);

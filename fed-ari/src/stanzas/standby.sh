@@ -14,6 +14,7 @@ test -r "$1" || exit 2
 status=0
 for file in "$1"/["$4"]-*.http; do
   test -e "$file" || continue
+  test -r "$file" || exit 2
   # A request has six lines. With session_keep_alive=0, Asterisk answers only one on each connection.
   answered=$( (head -n 12 "$file" && tail -n 3 "$file") | send)
   test "0$answered" -gt 0 || exit 2

@@ -57,8 +57,12 @@ pub async fn wiring(config: &Config) -> Result<Wiring, String> {
         .plan(&config.asterisk.config_dir)
         .map_err(|error| error.to_string())?;
     let http = plan.read("http.conf");
+    let mut files = plan.missing();
+    for (file, is_missing) in &mut files {
+        *is_missing = *is_missing && !release::explains_difference(config, &plan, file);
+    }
     Ok(Wiring {
-        files: plan.missing(),
+        files,
         refreshes: plan.read("pjsip.conf").map(Refreshes::of),
         http_warning: http.and_then(|file| http_warning(&options.stanzas, file)),
         open_lines: plan.read("pjsip.conf").map_or_else(Vec::new, open_lines),

@@ -2,25 +2,26 @@
 
 use fed_ari::stanzas::{FILES, STAMP, installed};
 
-use super::files::{included_paths, read};
+use super::files::{Plan, read};
+use super::freepbx;
 use crate::config::Config;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Release {
     /// 8f4c0ed or 8137379, whose stanzas serve the features up to this level.
     UpToLevel(u32),
-    /// A later one, whose stanzas serve all features.
+    /// A later one, whose stanzas serve all features, and differ only in `extensions.conf`.
     Earlier,
     /// This one, or there are none.
     This,
 }
 
-/// The block in a file, or in what FreePBX keeps for it.
+/// The block in a file, or in the file that FreePBX leaves to the administrator.
 fn block(config: &Config, file: &str) -> Option<String> {
-    let paths = included_paths(&config.asterisk.config_dir, &file.replace(".conf", "*.conf")).ok()?;
-    paths
-        .iter()
-        .find_map(|path| Some(installed(&read(path).ok()??).ok()??.to_owned()))
+    let text = |name: &str| read(&config.asterisk.config_dir.join(name)).ok()?;
+    let block = |text: &str| Some(installed(text).ok()??.to_owned());
+    let main = text(file)?;
+    block(&main).or_else(|| block(&text(&freepbx::custom_file(file, &main)?)?))
 }
 
 pub(crate) fn of(config: &Config) -> Release {
@@ -32,7 +33,16 @@ pub(crate) fn of(config: &Config) -> Release {
     }
 }
 
-/// Whether a file differs from what this release would write only because an earlier one wrote it.
-pub(crate) fn explains_difference(config: &Config, file: &str) -> bool {
-    of(config) != Release::This && (!FILES.contains(&file) || block(config, file).is_some())
+/// Whether a file differs from the plan only because an earlier release wrote it.
+pub(super) fn explains_difference(config: &Config, plan: &Plan, file: &str) -> bool {
+    let release = of(config);
+    let agi = |text: &str| Some(text.split_once("agi://")?.1.split_once('/')?.0.to_owned());
+    match (release, block(config, file)) {
+        (Release::This, _) => false,
+        (_, Some(block)) if file == "extensions.conf" => {
+            agi(&block) == plan.shown().get(file).and_then(|text| agi(text))
+        }
+        (Release::UpToLevel(_), block) => block.is_some() || !FILES.contains(&file),
+        (Release::Earlier, _) => false,
+    }
 }

@@ -113,16 +113,22 @@ impl Leaver {
                  {remedy}"
             ))
         };
-        let handover = async {
-            let moved = self.services.hand_over_recordings().await;
+        let move_recordings = async || {
             let remedy = "of this release is up and has free space, or move `recordings` out of the data folder";
-            moved.map_err(|why| stays("call recordings", why, remedy))?;
+            self.services
+                .hand_over_recordings()
+                .await
+                .map_err(|why| stays("call recordings", why, remedy))
+        };
+        let handover = async {
+            move_recordings().await?;
             self.sounds
                 .hand_over()
                 .await
                 .map_err(|why| stays("sounds", why, "is up and has free space"))?;
-            // Last, because messages may arrive meanwhile.
-            self.voicemail.hand_over().await
+            // What takes long comes first, because messages and recordings keep arriving.
+            let voicemail = self.voicemail.hand_over().await?;
+            move_recordings().await.map(|()| voicemail)
         };
         let handover = handover.await;
         let handed_over = handover.inspect_err(|error| tracing::warn!("{}", error.message()))?;

@@ -20,8 +20,10 @@ pub(super) async fn of_this_node(node: &NodeView) -> Result<[Vec<String>; 2], Se
     }
     let mut warnings = services.spool_faults();
     if services.is_recording().await {
-        warnings
-            .push("calls are being recorded: unless they end first, their audio stays in Asterisk's spool".to_owned());
+        warnings.push(
+            "calls are being recorded: those that outlast the handover stay in Asterisk's spool; drain the node first"
+                .to_owned(),
+        );
     }
     let file = cdr::path(&node.data_dir);
     if cdr::has_records(file.clone()).await {

@@ -26,6 +26,7 @@ use crate::{
         calls::Trigger,
     },
     call::Router,
+    classic::Driver,
     client::{AriClient, AriError, ContactStatus, Ended},
     port::{MapPort, Proposed, Registration, SEEN_AT},
     render::is_redirect_aor,
@@ -320,7 +321,11 @@ impl Registrations {
         let read = || source.read(aor, uri);
         Ok(match action {
             Action::Propose(command) => {
-                if matches!(*command, Command::Bind { .. }) && self.client.check_foreign(&*self.port, device).await? {
+                let is_pjsip = Driver::of_contact(uri).is_none();
+                if matches!(*command, Command::Bind { .. })
+                    && is_pjsip
+                    && self.client.check_foreign(&*self.port, device).await?
+                {
                     return Ok(Outcome::Failed(Failure::Refused));
                 }
                 self.router.registering.note(device.clone());

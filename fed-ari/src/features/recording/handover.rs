@@ -41,6 +41,12 @@ pub(super) fn serve(services: &Arc<Services>) {
 async fn accept(services: &Services, from: NodeId, name: &str, size: u64) -> Result {
     let mut recording = Recording::parse(name).ok_or("invalid name")?;
     recording.node = from;
+    // A handover of this node may have missed the file, so the sender must keep it.
+    let check_staying = || match services.state::<IsLeaving>().0.load(SeqCst) {
+        true => Err("it is leaving".into()),
+        false => Ok(()),
+    };
+    check_staying()?;
     let (mut staged, mut offset) = (Staged::create(services, size).await?, 0);
     while offset < size {
         let chunk = services.read_recording(&recording, offset).await?;
@@ -51,12 +57,7 @@ async fn accept(services: &Services, from: NodeId, name: &str, size: u64) -> Res
         offset += chunk.len() as u64;
     }
     staged.keep(services, &recording).await?;
-    // A handover of this node that began meanwhile may have missed the file, so the sender must keep it.
-    if services.state::<IsLeaving>().0.load(SeqCst) {
-        let _ = fs::remove_file(store::path(services, &recording)).await;
-        return Err("it is leaving".into());
-    }
-    Ok(())
+    check_staying()
 }
 
 #[doc(hidden)]
@@ -79,7 +80,8 @@ impl Services {
         let mut members = self.members();
         members.retain(|member| *member != self.port.here());
         let mut why = "no other node is up".to_owned();
-        for (recording, _) in self.recordings().await? {
+        let mut held = self.recordings().await?;
+        while let Some((recording, _)) = held.pop() {
             let file = store::path(self, &recording);
             // It may have expired meanwhile.
             while let Ok(size) = fs::metadata(&file).await.map(|found| found.len()) {
@@ -95,6 +97,10 @@ impl Services {
                     }
                     Err(error) => why = format!("node {}: {error}", members.remove(0)),
                 }
+            }
+            // Calls go on meanwhile.
+            if held.is_empty() {
+                held = self.recordings().await?;
             }
         }
         Ok(())

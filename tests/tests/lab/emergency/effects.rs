@@ -25,7 +25,7 @@ pub(super) const EFFECTS: &[(&str, Effect)] = &[
     ("hop_limit", On(&["setting set hop_limit 1"])),
     ("reconnect", On(&["setting set reconnect off"])),
     ("reconnect_timeout", On(&["setting set reconnect_timeout 5"])),
-    ("trunk_codecs", On(&["setting set trunk_codecs alaw"])),
+    ("trunk_codecs", On(&["setting set trunk_codecs ulaw"])),
     ("trunk_encryption", On(&["setting set trunk_encryption on"])),
     ("qualify_frequency", On(&["setting set qualify_frequency 5"])),
     ("trunk_tls_port", None("it only moves the listener of trunk_encryption")),
@@ -37,7 +37,7 @@ pub(super) const EFFECTS: &[(&str, Effect)] = &[
     ("newcomers", MANAGED),
     ("capability_key", MANAGED),
 
-    ("sound", On(&["sound add notice --file {notice}", "! sound set notice --number {sos}"])),
+    ("sound", On(&["sound add notice --file {notice}", "! sound set notice --number {sos} {pin}"])),
     ("music", On(&["music add default --sound notice"])),
     ("profile", On(&["profile add strict --set device_state_busy_at=1"])),
     ("device-options", On(&["device-options add {user} --profile strict"])),

@@ -102,6 +102,7 @@ pub(super) fn with_every_feature_on_the_call_its_alerts_and_the_call_back_get_th
         ("temp", temp.id.clone()),
         ("sink", sink.number.clone()),
         ("password", password(t, "long-enough")?),
+        ("pin", password(t, "4711")?.replace("--password", "--pin")),
         ("trunk", line.trunk.clone()),
         ("notice", notice.display().to_string()),
         ("smtp", smtp::PORT.to_string()),

@@ -285,7 +285,7 @@ fn servers_that_restart_without_any_fed_node_carry_emergency_calls(lab: &mut Lab
         lab,
         &lab.hosts[2],
         "extensions.conf",
-        "[globals](+)\nFED_NODE_OWNER=${EPOCH} died\n",
+        "[globals]\nFED_NODE_OWNER=${EPOCH} died\n",
     )?;
     lab.hosts[2].node_mut()?.kill()?;
     lab.hosts[0].node()?.run(&["user", "remove", &eve.id, "--yes"])?;

@@ -54,12 +54,7 @@ pub(super) async fn look(config: &Config) -> Option<AsteriskFacts> {
             facts.own_trunks = wiring.own_trunks;
             facts.open_lines = wiring.open_lines;
             facts.contexts = wiring.contexts;
-            let is_wrong = |file: &str| !install::release::explains_difference(config, file);
-            let files = wiring
-                .files
-                .into_iter()
-                .map(|(file, differs)| (differs && is_wrong(&file), file));
-            facts.files = Some(Ok(files.map(|(differs, file)| (file, differs)).collect()));
+            facts.files = Some(Ok(wiring.files));
         }
         Err(why) => facts.files = Some(Err(why)),
     }
