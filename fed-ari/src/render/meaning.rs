@@ -69,9 +69,12 @@ fn host(text: &str) -> Option<String> {
     let (address, mask) = text.split_once('/').unwrap_or((text, ""));
     let address: IpAddr = address.parse().ok()?;
     let network = match mask.parse() {
-        Ok(mask) => IpNet::with_netmask(address, mask).ok()?,
-        Err(_) if mask.is_empty() => address.into(),
-        Err(_) => IpNet::new(address, mask.parse().ok()?).ok()?,
+        Ok(mask) => IpNet::with_netmask(address, mask).ok(),
+        Err(_) if mask.is_empty() => Some(address.into()),
+        Err(_) => text.parse().ok(),
+    };
+    let Some(network) = network else {
+        return Some(text.to_owned());
     };
     let is_one = network.prefix_len() == network.max_prefix_len();
     Some(if is_one {

@@ -37,7 +37,7 @@ impl DiskUse {
     fn floor(self, reserve: u64) -> u64 {
         let extra = match self {
             _ if reserve == 0 => return 0,
-            Self::Voicemail | Self::SoundCopy | Self::Backup => reserve / 4,
+            Self::Voicemail | Self::SoundCopy | Self::Backup => (reserve / 4).min(2 * SLACK),
             Self::CallRecords | Self::SoundUpload | Self::StoredRecording => reserve,
             Self::Recording => reserve.saturating_mul(3),
         };

@@ -431,11 +431,17 @@ fn the_commands_of_the_phone_and_ban_pages_work() {
     assert!(run_page("bans.md") >= 1);
 }
 
+#[test]
+fn the_commands_of_the_emergency_page_work() {
+    assert!(run_page("emergency-calls.md") >= 1);
+}
+
 /// The pages that are run.
 const RUN: &[&str] = &[
     "configuration-as-code.md",
     "phones.md",
     "bans.md",
+    "emergency-calls.md",
     "capacity.md",
     "migration.md",
     "services.md",

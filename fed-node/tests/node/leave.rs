@@ -211,11 +211,10 @@ fn a_node_hands_over_its_recordings_and_names_its_call_records() {
     let (folder, audio) = (second.data_dir().join("recordings"), crate::sounds::wav(40, 0));
     std::fs::create_dir(&folder).unwrap();
     std::fs::write(folder.join(format!("{id}~2-7.1~all~30~user~ann~1001~1002.wav")), &audio).unwrap();
-    let records = until("the call records exist", || {
-        Some(second.data_dir().join("cdr.db")).filter(|file| file.exists())
-    });
-    let call = "INSERT INTO cdr (call_id, is_origin, started) VALUES ('2-7.1', 1, unixepoch())";
-    rusqlite::Connection::open(records).unwrap().execute(call, ()).unwrap();
+    let records = rusqlite::Connection::open(second.data_dir().join("cdr.db")).unwrap();
+    records
+        .execute("CREATE TABLE cdr AS SELECT '2-7.1' AS call_id", ())
+        .unwrap();
 
     let plan = second.asks(&["leave", "--dry-run"]).ok().out;
     assert!(

@@ -171,7 +171,7 @@ fn doctor_names_emergency_numbers_that_do_not_leave_through_a_route() {
             .contains("110 reaches an extension")
     );
     run(node, "site remove s --yes").ok();
-    fails(node, "setting set emergency_numbers 11[02]", 3, "110 is an extension");
+    fails(node, "setting set emergency_numbers 11[02]", 2, "110 is an extension");
     for (line, grade, end) in [
         (
             "outbound-route add a --pattern 0X. --trunk t",

@@ -87,8 +87,8 @@ fn every_dialplan_context_is_documented() {
         .map(str::to_owned)
         .collect();
     let actual = fed_ari::stanzas::context_names()
-        // These two are installed apart from the call path.
-        .chain(["fed-edge", "fed-standby"])
+        // These are installed apart from the call path.
+        .chain(["fed-edge", "fed-readers", "fed-standby", "fed-standby-check"])
         .map(|name| match name.strip_prefix("fed-queue-key-") {
             Some(_) => "fed-queue-key-*".to_owned(),
             None => name.to_owned(),

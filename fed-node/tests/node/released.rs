@@ -144,6 +144,8 @@ fn expect_rewritten(stanzas: &str, options: &[&str]) {
             assert!(installed(&old).unwrap().is_some(), "{file:?}");
             let text = if with_old_stanzas {
                 format!("{OWN}{old}")
+                    .replace("agi://127.0.0.1:303/", &format!("agi://127.0.0.1:{}/", node.agi))
+                    .replace("bindport=8088", &format!("bindport={}", node.http))
             } else {
                 OWN.to_owned()
             };

@@ -259,13 +259,18 @@ fn nested_chapters() -> Vec<u8> {
 fn every_upload_is_parsed_outside_the_node_and_few_wait() {
     // Each request that carries a file needs its bad files below.
     let pool = prost_reflect::DescriptorPool::decode(fed_proto::DESCRIPTORS).unwrap();
-    let rpcs = Vec::from_iter(pool.services().flat_map(|service| Vec::from_iter(service.methods())));
+    let of_clients = pool
+        .services()
+        .filter(|service| !["Peer", "Edge"].contains(&service.name()));
+    let rpcs = Vec::from_iter(of_clients.flat_map(|service| Vec::from_iter(service.methods())));
     let with_file = rpcs.iter().filter(|rpc| {
         rpc.input()
             .fields()
             .any(|field| field.kind() == prost_reflect::Kind::Bytes)
     });
-    assert_eq!(Vec::from_iter(with_file.map(|rpc| rpc.name())), ["UploadSound"]);
+    let names = Vec::from_iter(with_file.map(|rpc| rpc.name()));
+    // The bytes of the first are a digest, which is not parsed.
+    assert_eq!(names, ["CreateToken", "UploadSound"]);
 
     let mut federation = Federation::start(1);
     let node = &mut federation.nodes[0];

@@ -327,6 +327,8 @@ impl Services {
                         return Ok(Some(Recording { node, ..found }));
                     }
                 }
+                // While its own node is a member, another has it only after an interrupted handover.
+                Err(_) if origin.is_some_and(|origin| origin != node) => {}
                 Err(error) => result = result.and(Err(error)),
             }
         }

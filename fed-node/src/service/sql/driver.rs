@@ -121,7 +121,8 @@ impl<'a> Driver<'a> {
         table.authorize(role)?;
         match table.source {
             Source::Replicated(source) => self.read_map(source, key).await,
-            Source::Live(lister) if self.sql.has_asterisk => Ok(vec![self.list(lister).await?]),
+            // A node without Asterisk can hold the recordings of one that has left.
+            Source::Live(lister) if self.sql.has_asterisk || name == "recordings" => Ok(vec![self.list(lister).await?]),
             Source::Catalog(describe) => {
                 let readable = TABLES.iter().filter(|table| role.holds(table.role));
                 Ok(vec![Part::of(readable.flat_map(describe).collect())])
