@@ -1,7 +1,7 @@
 //! Endpoints from Asterisk's own files that have the name of a device.
 //!
-//! Such an endpoint is the device only if it has the device's credentials, as between an import and its cut-over.
-//! Otherwise it is another phone that happens to have the same extension.
+//! Such an endpoint is the device, as between an import and its cut-over, unless it has another password. It is then
+//! another phone that happens to have the same extension.
 
 use std::collections::HashMap;
 
@@ -14,6 +14,7 @@ use crate::{digest::md5_hex, port::MapPort, render::is_ours};
 /// For each such name, whether the endpoint was last found to be another phone.
 pub(super) type Shadows = Mutex<HashMap<DeviceId, bool>>;
 
+/// `None` if that cannot be told, as of a digest for another realm.
 fn is_auth_of(auth: &Fields, view: &MapView<'_>, id: &DeviceId) -> Option<bool> {
     let device = view.device(id).ok()??.value;
     let (digest, field) = (view.ha1(&device).ok()?, |name| auth.get(name).unwrap_or_default());
@@ -24,7 +25,9 @@ fn is_auth_of(auth: &Fields, view: &MapView<'_>, id: &DeviceId) -> Option<bool> 
         field("password")
     ));
     let stored = [field("md5_cred"), field("password_digest").rsplit(':').next()?];
-    Some(of_password == digest || stored.iter().any(|stored| stored.eq_ignore_ascii_case(&digest)))
+    let is_same = of_password == digest || stored.iter().any(|stored| stored.eq_ignore_ascii_case(&digest));
+    let is_comparable = !field("password").is_empty() || field("realm") == device.credentials.realm.to_string();
+    (is_same || is_comparable).then_some(is_same)
 }
 
 impl AriClient {
@@ -49,16 +52,18 @@ impl AriClient {
             self.inner.shadows.lock().remove(device);
             return Ok(false);
         };
-        let mut is_foreign = true;
-        for name in endpoint
-            .joined("auth")
-            .split(',')
-            .map(str::trim)
-            .filter(|name| !name.is_empty())
-        {
+        let auths = endpoint.joined("auth");
+        let mut is_foreign = !auths.is_empty();
+        for name in auths.split(',').map(str::trim).filter(|name| !name.is_empty()) {
             if let Some(auth) = self.get_object(ObjectType::Auth, name).await? {
                 is_foreign &= is_auth_of(&auth, &port.local().view(), device) == Some(false);
             }
+        }
+        // For `fed-site`. The value stops matching once the endpoint is replaced by the device's.
+        if is_foreign || self.is_foreign(device) {
+            let mark = is_foreign.then(|| md5_hex(&format!("~{}", endpoint.joined("aors"))));
+            self.set_global(&format!("FED_FOREIGN_{device}"), &mark.unwrap_or_default())
+                .await?;
         }
         if self.inner.shadows.lock().insert(device.clone(), is_foreign) == Some(false) && is_foreign {
             tracing::warn!(%device, "an endpoint of Asterisk's own has this name and another password; it stays local");

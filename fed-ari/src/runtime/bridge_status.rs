@@ -80,7 +80,7 @@ pub enum BridgeFault {
     },
     /// An object of the same name stands in a file.
     #[error(
-        "PJSIP {object} {id:?} is defined in Asterisk's own configuration files and cannot be replaced; remove it there, or give the device another id"
+        "PJSIP {object} {id:?} is defined in Asterisk's own configuration files and cannot be replaced; remove it there, or give the device another id. With another password there, it is not that device"
     )]
     NameTaken {
         /// The object type.

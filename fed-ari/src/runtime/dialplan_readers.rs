@@ -17,6 +17,9 @@ use crate::{
 /// Holds nothing but the extension that a reload removes.
 const SENTINEL_CONTEXT: &str = "fed-readers";
 
+/// The arguments of `ChanIsAvail` in Asterisk's sample dialplan, which most servers have and few use.
+const SAMPLE: &str = "${ARG1},s";
+
 /// What the dialplan reads, as of its last reload.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Dialplan {
@@ -36,8 +39,11 @@ impl Dialplan {
             self.reads_any |= device.starts_with('$') || is_endpoint && device.contains('$');
             self.names.extend(Name::parse(device));
         }
-        // Only by name: Asterisk's sample dialplan has this application with a variable.
         if application.eq_ignore_ascii_case("ChanIsAvail") {
+            let devices = upper.split(',').next().unwrap_or_default().split('&');
+            let is_computed =
+                |device: &str| device.starts_with('$') || device.starts_with("PJSIP/") && device.contains('$');
+            self.reads_any |= arguments != SAMPLE && devices.into_iter().any(is_computed);
             self.names.extend(arguments.split([',', '&']).filter_map(Name::parse));
         }
     }
@@ -80,7 +86,9 @@ mod tests {
             ("Set", "X=${DEVICE_STATE(PJSIP/${EXTEN})}", "", true),
             ("NoOp", "${DEVICE_STATE(${DB(DEVICE/1/dial)})}", "", true),
             ("Set", "DEVICE_STATE(Custom:a)=${DEVICE_STATE(Custom:${X})}", "", false),
-            ("ChanIsAvail", "PJSIP/ann&${ARG1},s", "PJSIP/ann ", false),
+            ("ChanIsAvail", "PJSIP/ann&${D},s", "PJSIP/ann ", true),
+            ("ChanIsAvail", "${ARG1},s", "", false),
+            ("ChanIsAvail", "DAHDI/${N}", "", false),
             ("Dial", "PJSIP/ann", "", false),
         ] {
             let mut found = Dialplan::default();

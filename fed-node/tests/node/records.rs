@@ -180,6 +180,7 @@ fn doctor_names_emergency_numbers_that_do_not_leave_through_a_route() {
         ),
         ("user set ann --number 1100", "warn", "have not been chosen"),
         ("setting set emergency_numbers 11[02]", "warn", "route: 110, 112"),
+        ("outbound-route remove a --yes", "warn", "route: 110, 112"),
         // This node has no Asterisk.
         (
             "outbound-route add b --pattern 112 --trunk t",

@@ -140,8 +140,23 @@ fn emergency_calls(lab: &mut Lab, [near, far]: [usize; 2], company: &Company) ->
     let guest = t.offline_user("guest", "")?;
     t.run(&format!("location add {} --site far", guest.id))?;
     t.run(&format!("desk-login add {} --user {}", cat.id, guest.id))?;
+    // This server's own endpoint has the name of a device at the other site, and another password.
+    let id = format!("static{}", far + 1);
+    t.lab.own(&id);
+    let add = ["user", "add", &id, "--number", &t.number(), "--password-stdin"];
+    t.near.node()?.run_with_input(&add, "another-password")?;
+    t.run(&format!("location add {id} --site near --callback +15550498"))?;
+    let namesake = User {
+        phone: lab.phone(&id, &password_of(&id), Transport::Udp)?,
+        number: String::new(),
+        server: t.far.sip(),
+        id,
+    };
+    is_located(t.far, &namesake)?;
+    has_variable(t.far, &format!("FED_FOREIGN_{}", namesake.id))?;
     let all_call = |when: &str| {
         for (user, provider, shown) in [
+            (&namesake, &company.far, "+15550402"),
             (&ann, &company.near, "+15550401"),
             (&bob, &company.far, "+15550402"),
             (&cat, &company.near, "+15550499"),

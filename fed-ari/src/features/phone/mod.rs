@@ -1,23 +1,41 @@
-//! Tells a phone at this server to fetch its configuration again.
+//! Tells a phone at this server to fetch its configuration again, or ends its registration.
 
 use std::sync::Arc;
 
-use fed_core::ids::DeviceId;
+use fed_core::ids::{DeviceId, NodeId};
 
-use crate::{ami::Action, call::Feature};
+use crate::{
+    ami::Action,
+    call::Feature,
+    runtime::{Fault, Services},
+};
 
 pub(super) const FEATURE: Feature = Feature::new(&[]).with_task(|services, _| {
     let shared = Arc::clone(&services);
     services
         .peers
-        .serve_json("phone-resync", move |_, (device, event): (DeviceId, String)| {
-            let ami = shared.ami();
+        .serve_json("phone-resync", move |from, (device, event): (DeviceId, String)| {
+            let services = Arc::clone(&shared);
             async move {
-                let notify = Action::new("PJSIPNotify").with("Endpoint", device);
-                let ami = ami.ok_or("AMI is not connected")?;
-                let sent = ami.send(notify.with("Variable", format!("Event={event}"))).await;
-                sent.map(drop).map_err(|error| error.to_string())
+                tell(&services, from, device, &event)
+                    .await
+                    .map_err(|error| error.to_string())
             }
         });
     Box::pin(std::future::ready(()))
 });
+
+async fn tell(services: &Services, from: NodeId, device: DeviceId, event: &str) -> Result<(), Fault> {
+    if event != "unregister" {
+        let notify = Action::new("PJSIPNotify").with("Endpoint", device);
+        let ami = services.ami().ok_or("AMI is not connected")?;
+        ami.send(notify.with("Variable", format!("Event={event}"))).await?;
+    } else if from == services.port.here() || services.members().contains(&from) {
+        let ari = services.ari.as_ref().ok_or("no ARI")?;
+        for uri in ari.contact_uris(device.as_str()).await?.unwrap_or_default() {
+            ari.run_out(device.as_str(), &uri).await?;
+            ari.clear_away(device.as_str(), &uri).await?;
+        }
+    }
+    Ok(())
+}

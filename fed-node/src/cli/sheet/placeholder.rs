@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-const BRACKETS: [(&str, &str); 8] = [
+const BRACKETS: [(&str, &str); 9] = [
     ("${", "}"),
     ("{{", "}}"),
     ("{%", "%}"),
@@ -11,9 +11,10 @@ const BRACKETS: [(&str, &str); 8] = [
     ("((", "))"),
     ("#{", "}"),
     ("%{", "}"),
+    ("ENC[", "]"),
 ];
 /// These occur in random passwords, so the name between them must look like that of a secret.
-const MARKS: [(&str, &str); 5] = [("$", ""), ("%", "%"), ("<", ">"), ("{", "}"), ("__", "__")];
+const MARKS: [(&str, &str); 6] = [("$", ""), ("@", "@"), ("%", "%"), ("<", ">"), ("{", "}"), ("__", "__")];
 
 /// `${NAME}`, `{{ name }}`, `$ALICE_PASSWORD`, `<password>` and the like. Leading apostrophes do not count.
 pub(crate) fn is_placeholder(text: &str) -> bool {
@@ -24,9 +25,9 @@ pub(crate) fn is_placeholder(text: &str) -> bool {
     let names_secret = |name: &str| {
         let name = name.to_ascii_lowercase();
         is_name(&name)
-            && ["password", "secret", "token", "pin", "pass"]
+            && ["password", "secret", "token", "pin", "pass", "_pw", "_pwd"]
                 .iter()
-                .any(|word| name.ends_with(word))
+                .any(|word| name.ends_with(word) || name.starts_with(&format!("{word}_")))
     };
     let is_embedded = |&(open, close): &(&str, &str)| {
         let mut rests = text.split(open).skip(1);
@@ -65,7 +66,7 @@ mod tests {
     #[test]
     fn placeholders_are_told_from_passwords() {
         let placeholders = "${A}|${A:-b}|pre-${SITE}-1|{{ a }}|{{ lookup('env', 'A') }}|${{ secrets.A }}|<%= @a %>|$(A)|\
-            $ALICE_PASSWORD|%ALICE_PIN%|<password>|__SECRET__|((a))|'${A}";
+            $ALICE_PW|$PASSWORD_ALICE|@A_PASSWORD@|ENC[AES256_GCM,data:x]|$ALICE_PASSWORD|%ALICE_PIN%|<password>|__SECRET__|((a))|'${A}";
         for text in placeholders.split('|') {
             assert!(is_placeholder(text), "{text}");
             assert_eq!(secret(&escape_secret(text)), Ok(text));

@@ -24,6 +24,8 @@ use super::account::{self, Account};
 use super::{Fault, notify, template};
 
 const SERVICE: &str = "phone-resync";
+/// Sent in place of a NOTIFY's event, it ends the device's registrations.
+const UNREGISTER: &str = "unregister";
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Changes within this time cause one fetch.
@@ -92,6 +94,8 @@ impl Stale {
 pub(super) struct Known {
     hasher: RandomState,
     phones: HashMap<String, (u64, DeviceId)>,
+    /// The hashes of each phone's token and password.
+    secrets: HashMap<String, [u64; 2]>,
 }
 
 /// Where a phone is registered, as which device, its contact, and the event to send.
@@ -108,6 +112,7 @@ impl Known {
         let (view, mut notices) = (snapshot.view(), Vec::new());
         let Some(service) = account::service(&view)? else {
             self.phones.clear();
+            self.secrets.clear();
             return Ok(notices);
         };
         let deleted = std::mem::take(&mut stale.deleted);
@@ -121,6 +126,7 @@ impl Known {
         for mac in &stale.phones {
             if view.record::<Phone>(mac)?.is_none() {
                 self.phones.remove(mac);
+                self.secrets.remove(mac);
             }
         }
         for device in stale.devices(&view)? {
@@ -130,6 +136,15 @@ impl Known {
             let Some(phone) = view.record::<Phone>(&mac)? else {
                 continue;
             };
+            // Without its token, a phone cannot fetch a new password: it is locked out, and must get no more calls.
+            let secrets = [&phone.value.url_token, &phone.value.password].map(|secret| self.hasher.hash_one(secret));
+            let before = self.secrets.insert(mac.clone(), secrets);
+            if before.is_some_and(|[token, password]| token != secrets[0] && password != secrets[1]) {
+                let bindings = view.bindings_of(&device)?.into_iter().map(|binding| binding.value);
+                let own = bindings.filter(|binding| nodes.contains(&binding.node));
+                notices.extend(own.map(|of| (of.node, of.device, of.contact.to_string(), UNREGISTER)));
+                self.phones.remove(&mac);
+            }
             // A phone that has been given another device is still registered as the old one.
             let (hash, registered) = self.phones.get(&mac).cloned().unzip();
             let live = |device| {

@@ -144,7 +144,18 @@ fn access(lab: &mut Lab) -> Result<()> {
     lab.wait_healthy(DEADLINE)?;
     ensure!(without_quorum? == (200, expected));
 
+    let lost = lab.phone("pia", "canary-password", Transport::Udp)?;
+    lost.register(lab.hosts[1].sip())?;
+    let is_bound = |wanted: bool| {
+        eventually(DEADLINE, || {
+            let found = run(lab, "where pia")?.to_string();
+            ensure!(found.contains(&lost.address().to_string()) == wanted, "{found}");
+            Ok(())
+        })
+    };
+    is_bound(true)?;
     run(lab, &format!("phone lock-out {mac} --yes"))?;
+    is_bound(false).context("a lost phone still gets calls")?;
     eventually(DEADLINE, || {
         let old = lab.phone("pia", "canary-password", Transport::Udp)?;
         old.register(lab.hosts[1].sip()).err().context("the old password works")

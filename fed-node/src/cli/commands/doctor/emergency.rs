@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use fed_ari::client::AriClient;
-use fed_core::kinds::{Class, Kind, OutboundRoute, Trunk};
+use fed_core::kinds::{Class, Kind, Trunk};
 use fed_core::services::{DEFAULT_EMERGENCY_NUMBERS, EMERGENCY_NUMBERS, Patterns, Service};
 use fed_proto::client as pb;
 use futures::future::try_join_all;
 use tokio::time::timeout;
 
 use super::{Facts, Finding, Row, ok, records_exist, skipped, warn};
+use crate::cli::Access;
 use crate::cli::client::Client;
-use crate::cli::{Access, sites};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Of those that match a pattern.
@@ -36,10 +36,6 @@ pub(super) async fn row(facts: &Facts, access: &Access) -> Option<Row> {
     if !has_trunks && (own.is_some() || !records_exist(&client, Class::NAME).await) {
         return None;
     }
-    // Without routes, the administrator's own dialplan may dial the trunks.
-    let site_trunks = timeout(TIMEOUT, sites::all(&client)).await.ok().and_then(Result::ok);
-    let has_routes = records_exist(&client, OutboundRoute::NAME).await
-        || site_trunks.is_some_and(|sites| sites.iter().any(|(_, site)| !site.emergency_trunk.is_empty()));
     let is_connected = facts
         .asterisk
         .as_ref()
@@ -50,7 +46,6 @@ pub(super) async fn row(facts: &Facts, access: &Access) -> Option<Row> {
     let fates = try_join_all(numbers.into_iter().map(|number| fate(&client, ari.as_ref(), number)));
     let found = match timeout(TIMEOUT, fates).await {
         Ok(Ok(fates)) if own.is_none() => not_chosen(&fates),
-        Ok(Ok(_)) if !has_routes => skipped("there is no outbound route, so your own dialplan must dial them"),
         Ok(Ok(fates)) => judge(&fates),
         _ => skipped("the node does not answer"),
     };
@@ -134,7 +129,7 @@ fn judge(fates: &[(String, Fate)]) -> Finding {
         (
             Fate::Unrouted,
             "without an outbound route",
-            "fed-node outbound-route add emergency --pattern NUMBER --trunk TRUNK",
+            "fed-node outbound-route add emergency-NUMBER --pattern NUMBER [--strip DIGITS] --trunk TRUNK",
         ),
         (
             Fate::WithoutTrunk,
