@@ -10,6 +10,7 @@ use fed_tests::lab::{Host, Lab, http_request};
 use fed_tests::phone::{Call, Incoming, Leg, Tone};
 use serde_json::json;
 
+use crate::calls::audio::{MUSIC, install_music};
 use crate::runner::{Case, full, gate};
 use crate::support::carrier::{Scripted, applied, contains, route};
 use crate::support::office::add;
@@ -22,7 +23,7 @@ pub(crate) fn cases() -> Vec<Case> {
     vec![
         gate(&OFFICE).both(a_call_between_recorded_users_has_one_recording_across_transfers),
         full(&OFFICE).both(a_trunks_call_stays_one_recording_after_an_attended_transfer),
-        full(&OFFICE).both(a_speaker_stays_in_a_trunks_recording_after_holding),
+        full(&OFFICE).once(a_speaker_stays_in_a_trunks_recording_after_holding),
         gate(&OFFICE).once(an_unreadable_spool_is_reported_and_collected_once_it_can_be_read),
         full(&OFFICE).both(a_pause_outlasts_an_attended_transfer_into_an_older_call),
         full(&OFFICE).both(both_parties_stay_in_a_queues_recording_after_its_members_attended_transfer),
@@ -173,7 +174,16 @@ fn a_trunks_call_stays_one_recording_after_an_attended_transfer(t: &Roles<'_>) -
     Ok(())
 }
 
-fn a_speaker_stays_in_a_trunks_recording_after_holding(t: &Roles<'_>) -> Result<()> {
+fn a_speaker_stays_in_a_trunks_recording_after_holding(lab: &mut Lab) -> Result<()> {
+    // Only music in the call's codec passes through the translator of the voice.
+    lab.own("musiconhold.conf");
+    lab.hosts.iter().try_for_each(|host| install_music(host).map(drop))?;
+    [[0, 1], [1, 0]]
+        .into_iter()
+        .try_for_each(|[near, far]| hold_while_recorded(&Roles::new(lab, near, far)))
+}
+
+fn hold_while_recorded(t: &Roles<'_>) -> Result<()> {
     for host in [t.near, t.far] {
         let (ann, line) = (speaker(t, host, 0)?, Scripted::new(t, &[t.near], "")?);
         line.phone.send_tone(Tone(1));
@@ -189,7 +199,7 @@ fn a_speaker_stays_in_a_trunks_recording_after_holding(t: &Roles<'_>) -> Result<
         }
         converse(&call, &outside, [0, 1])?;
         call.hold(true)?;
-        speak_for(outside.rtp(), 50)?;
+        outside.rtp().wait_prompt(MUSIC, DEADLINE)?;
         call.hold(false)?;
         converse(&call, &outside, [0, 1])?;
         call.hang_up()?;

@@ -21,7 +21,7 @@ pub(crate) fn cases() -> Vec<Case> {
 }
 
 /// The labelled prompt that serves as hold music.
-const MUSIC: &str = "tt-weasels";
+pub(crate) const MUSIC: &str = "tt-weasels";
 
 /// An affected Asterisk drops this many packets, which is 200 s of audio.
 const STEP: u16 = 10_000;
@@ -80,7 +80,7 @@ fn a_server_without_func_frame_trace_keeps_every_voice(lab: &mut Lab) -> Result<
 }
 
 /// Returns the previous configuration.
-fn install_music(host: &Host) -> Result<String> {
+pub(crate) fn install_music(host: &Host) -> Result<String> {
     let etc = host.asterisk.etc();
     let (folder, file) = (etc.with_file_name("lib").join("music"), format!("{MUSIC}.ulaw"));
     fs::create_dir_all(&folder)?;
