@@ -26,7 +26,7 @@ fn is_auth_of(auth: &Fields, view: &MapView<'_>, id: &DeviceId) -> Option<bool> 
     ));
     let stored = [field("md5_cred"), field("password_digest").rsplit(':').next()?];
     let is_same = of_password == digest || stored.iter().any(|stored| stored.eq_ignore_ascii_case(&digest));
-    let is_comparable = !field("password").is_empty() || field("realm") == device.credentials.realm.to_string();
+    let is_comparable = !field("password").is_empty() || field("realm") == device.credentials.realm;
     (is_same || is_comparable).then_some(is_same)
 }
 
