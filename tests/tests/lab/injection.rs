@@ -225,7 +225,7 @@ fn no_field_steers_a_server_with_the_dialplan_of_8137379(lab: &mut Lab) -> Resul
         host.asterisk.cli("dialplan reload")?;
     }
     outcome?;
-    contains(&report, "outdated in extensions.conf")?;
+    contains(&report, "an earlier release's")?;
     contains(&report, "fed-node asterisk-config --write")?;
     contains(&doctor(&lab.hosts[0])?, "ok    dialplan wiring")
 }
