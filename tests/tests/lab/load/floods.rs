@@ -11,6 +11,7 @@ use fed_tests::flood::{Flood, Flooded, Kind};
 use fed_tests::lab::Lab;
 use fed_tests::machine::memory_kib;
 use fed_tests::phone::{Behaviour, Phone, Transport};
+use fed_tests::sampler::metric;
 use serde_json::Value;
 
 use crate::runner::{Case, Slot, stress};
@@ -129,6 +130,8 @@ fn floods(lab: &mut Lab) -> Result<()> {
 }
 
 /// By phones that send nothing a second time (TCP): what Asterisk drops is lost.
+///
+/// The first round fits into the allowance of overload control. Together, the rounds can exceed a small host's capacity.
 fn crowd(lab: &mut Lab) -> Result<()> {
     for host in &lab.hosts {
         let settings = host.asterisk.cli("pjsip show settings")?;
@@ -146,7 +149,14 @@ fn crowd(lab: &mut Lab) -> Result<()> {
         lab.add_user(0, &id, &[])?;
         callers.push((lab.registered(&id, Transport::Tcp, at)?, at));
     }
+    let refusals = || -> Result<u64> {
+        let hosts = lab.hosts.iter();
+        hosts
+            .map(|host| metric(&host.namespace, "fed_node_overload_refusals_total"))
+            .sum()
+    };
     for round in 1..=ROUNDS {
+        let before = refusals()?;
         let ring = |(caller, at): &(Phone, usize)| {
             let mut call = caller.call(lab.hosts[*at].sip(), "1003")?;
             call.wait_ringing(PATIENCE)?;
@@ -157,9 +167,12 @@ fn crowd(lab: &mut Lab) -> Result<()> {
             let ended = calls.into_iter().map(thread::ScopedJoinHandle::join);
             ended.map(|call| call.unwrap_or_else(|_| bail!("panicked"))).collect()
         });
-        for ended in rang {
-            ended.with_context(|| format!("one of {CROWD} calls at once, round {round}"))?;
-        }
+        let failed = Vec::from_iter(rang.into_iter().filter_map(Result::err).map(|why| format!("{why:#}")));
+        let refused = if round == 1 { 0 } else { refusals()? - before };
+        ensure!(
+            failed.len() as u64 == refused && failed.iter().all(|why| why.contains("SIP/2.0 503")),
+            "of {CROWD} calls at once in round {round}, {refused} were refused for overload; these failed: {failed:?}"
+        );
     }
     Ok(())
 }
