@@ -6,53 +6,36 @@
 //! [`Cluster`] is the handle; [`Config`] says how a node runs; `DESIGN.md` in the crate's folder says why it
 //! is built the way it is.
 
-mod ask;
-mod backup;
-mod batch;
+// The layers, lowest first. Each uses only those before it; `tests/cluster/layers.rs` checks that.
+mod platform;
+
+pub mod security;
+
+mod base;
+
+mod protocol;
+
+mod storage;
+
+mod transport;
+
+mod consensus;
+
+mod client;
+
+mod membership;
+
 mod cluster;
-mod config;
-mod disk;
-mod distance;
-mod doorkeeper;
-mod error;
+
+#[cfg(test)]
+mod fuzz;
 #[cfg(test)]
 #[path = "../../tests/fuzz/mod.rs"]
 mod fuzzing;
-mod health;
-mod identity;
-mod join;
-mod lag;
-mod lanes;
-mod log;
-mod members;
-mod metrics;
-mod node;
-mod placement;
 #[cfg(feature = "planted-bugs")]
 pub mod planted;
-mod platform;
-mod propose;
-mod raft;
-mod raise;
-mod reach;
-mod read;
-mod recover;
-mod scribe;
-pub mod security;
-mod session;
-mod shut_out;
 #[cfg(feature = "simulation")]
 pub mod simulation;
-mod start;
-mod state;
-mod status;
-mod timers;
-mod tolerance;
-mod transport;
-mod upkeep;
-mod watch;
-#[cfg(feature = "simulation")]
-mod witness;
 
 /// The example in the README, compiled and run.
 #[cfg(doctest)]
@@ -64,21 +47,24 @@ pub use fed_core::ids::{ClientId, NodeId, Revision, SessionId};
 pub use fed_core::kv::{ReadStore, StoreError, Table, WriteStore};
 pub use fed_core::machine::{Machine, Request};
 
-pub use ask::{Answerer, AskError, Relay};
-pub use backup::{Backup, BackupInfo, Restored, restore};
-pub use batch::Proposed;
+pub use base::config::{Config, OnFailure};
+pub use base::error::{BackupError, ConfigError, KeepAliveError, MembersError, ProposeError, ReadError, StartError};
+pub use base::faults::Faults;
+pub use client::ask::{Answerer, AskError, Relay};
+pub use client::read::Consistency;
 pub use cluster::Cluster;
-pub use config::{Config, OnFailure};
-pub use disk::Faults;
-pub use doorkeeper::{Doorkeeper, Turned};
-pub use error::{BackupError, ConfigError, KeepAliveError, MembersError, ProposeError, ReadError, StartError};
-pub use identity::{ClusterId, Identity, inspect};
-pub use join::Application;
-pub use placement::ZoneOf;
-pub use read::Consistency;
-pub use recover::{GivenUp, Recovery, plan_recovery, recover};
-pub use scribe::{Notice, Scribe};
-pub use state::Snapshot;
-pub use status::{Member, MembersChange, MembersOrder, Role, Status};
-pub use tolerance::can_lose;
-pub use watch::{Watch, WatchItem};
+pub use cluster::status::Status;
+pub use consensus::members::{Member, Role};
+pub use membership::audit::{Notice, Scribe};
+pub use membership::join::Application;
+pub use membership::join_policy::{Doorkeeper, Turned};
+pub use membership::order::{MembersChange, MembersOrder};
+pub use membership::placement::ZoneOf;
+pub use membership::tolerance::can_lose;
+pub use protocol::batch::Proposed;
+pub use security::ClusterId;
+pub use storage::backup::{Backup, BackupInfo, Restored, restore};
+pub use storage::identity::{Identity, inspect};
+pub use storage::recover::{GivenUp, Recovery, plan_recovery, recover};
+pub use storage::state::Snapshot;
+pub use storage::watch::{Watch, WatchItem};

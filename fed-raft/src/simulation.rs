@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use crate::platform::simulated;
-pub use crate::witness::{Ballot, Happened, Members, Note, Place, take};
+pub use crate::protocol::witness::{Ballot, Happened, Members, Note, Place, take};
 
 /// Begins a simulation: everything that is left to chance comes from the seed. Once in a process.
 pub fn begin(seed: u64) {
@@ -44,7 +44,8 @@ mod tests {
     use fed_core::ids::NodeId;
 
     use super::*;
-    use crate::identity::{self, ClusterId, Identity};
+    use crate::security::ClusterId;
+    use crate::storage::identity::{self, Identity};
 
     #[test]
     fn the_folder_of_a_new_node_survives_a_power_cut() {

@@ -13,7 +13,7 @@ use sha2::{Digest, Sha256};
 use webpki::EndEntityCert;
 
 use super::{CredentialsError, NodeName};
-use crate::identity::ClusterId;
+use crate::security::ClusterId;
 
 /// How long an authority lasts.
 const LIFETIME: Duration = Duration::from_secs(10 * 365 * 24 * 3600);

@@ -9,7 +9,7 @@ use rustls::pki_types::pem::PemObject;
 use super::validity::validity;
 use super::{Authority, Credentials, NodeName, Signing, name_in, request_key};
 use crate::fuzzing::fuzz;
-use crate::identity::ClusterId;
+use crate::security::ClusterId;
 
 /// Parts the texts of [`Credentials::from_pem`] in an input; no PEM has it.
 const BETWEEN: char = '\0';

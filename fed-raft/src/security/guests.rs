@@ -207,7 +207,7 @@ mod tests {
     use std::net::Ipv4Addr;
 
     use super::*;
-    use crate::identity::ClusterId;
+    use crate::security::ClusterId;
 
     fn limits() -> Limits {
         Limits {

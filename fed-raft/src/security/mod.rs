@@ -29,7 +29,7 @@ pub use connector::{Connector, Outgoing};
 pub use credentials::{Credentials, CredentialsError, NEWCOMER, fingerprint, name_in, name_in_pem};
 pub use door::{Door, Gone, Limits};
 pub use keyring::Keyring;
-pub use name::{BadName, NodeName};
+pub use name::{BadName, ClusterId, NodeName};
 pub use network::network_of;
 pub use trust::{NotBelieved, Trust};
 

@@ -5,7 +5,15 @@ use std::str::FromStr;
 
 use fed_core::ids::NodeId;
 
-use crate::identity::ClusterId;
+/// A cluster's name: drawn at random when it is made.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ClusterId(pub u128);
+
+impl fmt::Display for ClusterId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:032x}", self.0)
+    }
+}
 
 /// A node of a cluster; as text, and in certificates, `fed://<cluster>/node/<node>`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

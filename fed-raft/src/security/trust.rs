@@ -15,7 +15,7 @@ use sha2::{Digest, Sha256};
 
 use super::credentials::{certificates, judged_at, provider, root_store};
 use super::{ClientCertificate, CredentialsError, Keyring, NodeName, name_in};
-use crate::identity::ClusterId;
+use crate::security::ClusterId;
 
 /// Whom one who connects believes, and whom it expects: a node by the name in its certificate, or, where only the address is known,
 /// whoever's certificate holds the host that was dialled. A certificate alone proves too little: that of a node which was taken out is

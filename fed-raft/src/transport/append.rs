@@ -14,7 +14,7 @@ use tonic::{Status, Streaming};
 
 use super::channels::{Channels, Client};
 use super::confirmed::LOST;
-use crate::raft::{TypeConfig, Vote, wire};
+use crate::protocol::{TypeConfig, Vote, wire};
 
 /// A follower that has something to answer and does not for this long is given up; replication starts over.
 const SILENCE: Duration = Duration::from_secs(3);

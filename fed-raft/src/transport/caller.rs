@@ -6,7 +6,9 @@ use fed_core::ids::NodeId;
 use tonic::Status;
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 
-use crate::identity::{ClusterId, Identity};
+use crate::protocol::Vote;
+use crate::security::ClusterId;
+use crate::storage::identity::Identity;
 
 const KEY: &str = "fed-peer";
 /// Raised when nodes must understand something that older ones cannot ignore.
@@ -92,6 +94,21 @@ impl Badge {
         }
         Ok(())
     }
+}
+
+/// How the refusal of a node that was removed ends; this is by what that node knows it.
+pub(crate) const REMOVED: &str = "was removed from the cluster";
+
+/// A node stands for election, and leads, in its own name: whose vote is in the message is who sends it.
+pub(crate) fn check_vote(badge: &Badge, vote: &Vote) -> Result<(), Status> {
+    let named = vote.leader_id().node_id;
+    if named == badge.from {
+        return Ok(());
+    }
+    Err(Status::permission_denied(format!(
+        "node {} cannot act on behalf of node {named}",
+        badge.from
+    )))
 }
 
 fn parse(text: &str) -> Option<Badge> {

@@ -13,10 +13,10 @@ use tonic::{Request, Status};
 
 use super::confirmed::Confirmed;
 use super::{Badge, LARGEST_MESSAGE};
-use crate::identity::Identity;
-use crate::metrics::Metrics;
+use crate::base::metrics::Metrics;
 use crate::platform::net;
 use crate::security::{Connector, NodeName, Security, Trust};
+use crate::storage::identity::Identity;
 
 /// What a connection is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 
 use parking_lot::Mutex;
 
-use crate::raft::{LogId, Vote};
+use crate::protocol::{LogId, Vote};
 
 /// How the refusal of a node that has lost entries ends; this is by what that node knows it.
 pub(crate) const LOST: &str =
@@ -67,7 +67,7 @@ impl Confirmed {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::{log_id, vote};
+    use crate::protocol::{log_id, vote};
 
     #[test]
     fn what_was_confirmed_counts_under_its_vote_and_loss_stays() {

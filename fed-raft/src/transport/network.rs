@@ -18,9 +18,9 @@ use tokio_util::sync::CancellationToken;
 use super::append::{self, unreachable};
 use super::channels::{Channels, Client, Lane};
 use super::send;
-use crate::raft::wire;
-use crate::raft::{Peer, TypeConfig, Vote};
-use crate::state::SnapshotDir;
+use crate::protocol::wire;
+use crate::protocol::{Peer, TypeConfig, Vote};
+use crate::storage::state::SnapshotDir;
 
 /// Makes connections for openraft.
 #[derive(Clone)]
@@ -203,9 +203,10 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::identity::{ClusterId, Identity};
-    use crate::metrics::Metrics;
+    use crate::base::metrics::Metrics;
+    use crate::security::ClusterId;
     use crate::security::Security;
+    use crate::storage::identity::Identity;
 
     fn network() -> Network {
         let identity = Identity {

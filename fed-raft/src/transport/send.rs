@@ -18,8 +18,8 @@ use tonic::Status;
 
 use super::channels::{Channels, Client};
 use crate::platform::{fs, tasks};
-use crate::raft::{LogId, TypeConfig, Vote, wire};
-use crate::state::SnapshotDir;
+use crate::protocol::{LogId, TypeConfig, Vote, wire};
+use crate::storage::state::SnapshotDir;
 
 const CHUNK: usize = 256 << 10;
 /// The other side checks and installs the whole snapshot before it answers.

@@ -14,6 +14,7 @@ mod floods;
 mod folders;
 mod identities;
 mod lab;
+mod layers;
 mod machine;
 mod members;
 mod metrics;

@@ -1,0 +1,79 @@
+//! What is written down of the changes of the members: by the program around the leader, before each is made.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use fed_core::ids::NodeId;
+use fed_core::machine::Machine;
+use futures::future::BoxFuture;
+use tokio::time::Instant;
+
+use super::Members;
+use super::{Asked, Changed};
+
+/// Longest wait for a notice to be written down.
+const WITHIN: Duration = Duration::from_secs(3);
+/// Who does not know what became of a change asks for it again, no longer than this.
+const SAME_ATTEMPT: Duration = Duration::from_secs(15);
+
+/// A change of the members, or of who leads them, that is about to be made.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Notice {
+    /// What is changed, in words. All that a member can put into them is the address that it names as its own.
+    pub what: String,
+    /// The node that asked for it; the leader where it does it by itself.
+    pub asked_by: NodeId,
+    /// For whom that node says it asks ([`MembersOrder::for_whom`](crate::MembersOrder)); empty where it does not.
+    pub for_whom: Bytes,
+    /// Why it came to nothing, when this was written down before.
+    pub failed: Option<String>,
+}
+
+/// Writes changes of the members down. Asked at the leader only.
+pub trait Scribe: Send + Sync + 'static {
+    /// Writes it down; the change is made when this has returned, and not made when it fails.
+    fn write(&self, notice: Notice) -> BoxFuture<'_, Result<(), String>>;
+}
+
+/// What was written down last, and when, while it is not known what became of it.
+#[derive(Debug, Default)]
+pub(crate) struct Written(Option<(Notice, Instant)>);
+
+impl<M: Machine> Members<M> {
+    /// Has a change written down that is about to be made, once for all attempts at it.
+    pub(crate) async fn write_down(&self, written: &mut Written, what: String, asked: &Asked) -> Result<(), Changed> {
+        let Some(scribe) = self.scribe.get() else { return Ok(()) };
+        let notice = Notice {
+            what,
+            asked_by: NodeId(asked.by),
+            for_whom: asked.for_whom.clone(),
+            failed: None,
+        };
+        if matches!(&written.0, Some((last, at)) if *last == notice && at.elapsed() < SAME_ATTEMPT) {
+            return Ok(());
+        }
+        let why = match tokio::time::timeout(WITHIN, scribe.write(notice.clone())).await {
+            Ok(Ok(())) => {
+                written.0 = Some((notice, Instant::now()));
+                return Ok(());
+            }
+            Ok(Err(why)) => why,
+            Err(_) => "no majority confirmed it in time".to_owned(),
+        };
+        Err(Changed::Unknown(format!(
+            "the audit entry cannot be written yet: {why}"
+        )))
+    }
+
+    /// Tells the scribe what became of the change, where that is known and not what was written.
+    pub(crate) async fn settle(&self, written: &mut Written, made: &Changed) {
+        if matches!(made, Changed::Unknown(_)) {
+            return;
+        }
+        if let (Some((notice, _)), Changed::Refused(why), Some(scribe)) = (written.0.take(), made, self.scribe.get()) {
+            let failed = Some(why.clone());
+            // Written or not, whoever asked is told.
+            drop(tokio::time::timeout(WITHIN, scribe.write(Notice { failed, ..notice })).await);
+        }
+    }
+}
