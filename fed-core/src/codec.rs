@@ -136,6 +136,14 @@ pub fn size<T: Serialize>(value: &T) -> Option<usize> {
 /// # Errors
 /// [`CodecError`] naming what is wrong; no byte is left over when it succeeds.
 pub fn decode<T: DeserializeOwned>(kind: u8, version: u8, bytes: &[u8]) -> Result<T, CodecError> {
+    match decode_payload(kind, version, bytes)? {
+        (value, 0) => Ok(value),
+        (_, extra) => Err(CodecError::LeftOver { extra }),
+    }
+}
+
+/// The value, and the number of bytes after it.
+fn decode_payload<T: DeserializeOwned>(kind: u8, version: u8, bytes: &[u8]) -> Result<(T, usize), CodecError> {
     let found = version_of(kind, bytes)?;
     if found != version || bytes[4] != 0 {
         return Err(CodecError::Version {
@@ -149,10 +157,13 @@ pub fn decode<T: DeserializeOwned>(kind: u8, version: u8, bytes: &[u8]) -> Resul
             kind,
             why: e.to_string(),
         })?;
-    match bytes.len() - HEADER - used {
-        0 => Ok(value),
-        extra => Err(CodecError::LeftOver { extra }),
-    }
+    Ok((value, bytes.len() - HEADER - used))
+}
+
+/// The leading fields of the value in `bytes`, for a reader that does not know the type of the rest.
+#[doc(hidden)]
+pub fn decode_prefix<T: DeserializeOwned>(kind: u8, version: u8, bytes: &[u8]) -> Result<T, CodecError> {
+    decode_payload(kind, version, bytes).map(|(value, _)| value)
 }
 
 /// The version in which a value of this kind is stored, after its envelope was checked: what a reader of

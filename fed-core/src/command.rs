@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::audit::Origin;
 use crate::ids::{ContactUri, DeviceId, NodeId, Revision, SessionId, TokenId, UserId};
 use crate::kinds::RecordRef;
-use crate::records::{Binding, Device, Node, SettingValue, Token, User};
+use crate::records::{Binding, Device, DigestCredentials, Node, NodeState, SettingValue, Token, User};
 
 /// A change to the map.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -149,6 +149,58 @@ pub enum Command {
     /// many commands, since they share one place among the remembered requests and one entry of the audit log. None of them is a batch, has a
     /// name of its own, or is a note. From feature level 4 on.
     Each(Vec<Command>),
+}
+
+/// Shorthands for a program that embeds the map.
+impl Command {
+    /// Records a server, which has no Asterisk and is reached at `address`.
+    #[must_use]
+    pub fn put_node(id: NodeId, name: &str, address: &str) -> Self {
+        let node = Node {
+            id,
+            name: name.to_owned(),
+            peer_address: address.to_owned(),
+            client_address: address.to_owned(),
+            sip_address: address.to_owned(),
+            asterisk_version: None,
+            capabilities: Vec::new(),
+            state: NodeState::Up,
+            weight: 100,
+            zone: None,
+        };
+        Self::PutNode {
+            node,
+            expect: Expect::Any,
+        }
+    }
+
+    /// Adds a device, and a user with the same id. `md5_ha1` is the SIP digest, `MD5(id:realm:password)` in hex.
+    #[must_use]
+    pub fn add_user(id: &DeviceId, realm: &str, md5_ha1: &str) -> Self {
+        // Every device id is a valid user id.
+        let (user, expect) = (User::new(UserId::stored(id.to_string())), Expect::Absent);
+        let credentials = DigestCredentials {
+            realm: realm.to_owned(),
+            md5_ha1: md5_ha1.to_owned(),
+        };
+        let device = Device::new(id.clone(), user.id.clone(), credentials);
+        Self::Batch(vec![Self::PutUser { user, expect }, Self::PutDevice { device, expect }])
+    }
+
+    /// Binds a device that has just registered at `node`, which moves it from elsewhere. `seen` is a revision that
+    /// the node knew then; a binding that is newer wins.
+    #[must_use]
+    pub fn bind(device: &DeviceId, contact: ContactUri, node: NodeId, session: SessionId, seen: Revision) -> Self {
+        Self::Bind {
+            device: device.clone(),
+            contact,
+            node,
+            session,
+            basis: Some(seen),
+            user_agent: None,
+            path: None,
+        }
+    }
 }
 
 /// What must be in the map for a change to happen.

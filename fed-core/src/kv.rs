@@ -8,23 +8,22 @@ use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};
 
 use crate::codec::CodecError;
-use crate::sealing::SealError;
 
 mod overlay;
 
 pub use overlay::Overlay;
 
-/// A table. 16 and above belong to the machine, 0 to 7 to [`crate::machine`], 8 to 15 to what keeps the store.
+/// A table id. Ids from 16 belong to the state machine; 0 to 15 are reserved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Table(pub u8);
 
-/// Why a store could not answer. The map is then in doubt: the caller must not go on from half an answer.
+/// A failed store operation. The caller must not continue with a partial result.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
     /// The store itself failed (a disk, a closed database).
     #[error("the store failed: {0}")]
     Backend(String),
-    /// A value is there but cannot be read.
+    /// A stored value cannot be decoded.
     #[error(
         "the value under {key} in table {table} is damaged: {source}; restore this node from the others (leave, then join again)"
     )]
@@ -42,7 +41,7 @@ pub enum StoreError {
     /// A value could not be written.
     #[error("a value could not be encoded: {0}")]
     Encode(CodecError),
-    /// A secret is there, but this node cannot open it.
+    /// A stored secret cannot be decrypted on this node.
     #[error("the secret of {what} cannot be opened: {why}")]
     Sealed {
         /// What it belongs to.
@@ -50,12 +49,33 @@ pub enum StoreError {
         /// Why not, and what to do.
         why: SealError,
     },
-    /// A machine wrote to a table that is not its own.
+    /// The state machine wrote to a reserved table.
     #[error("the machine wrote to table {table}, which is reserved")]
     Reserved {
         /// The table.
         table: u8,
     },
+}
+
+/// Why a sealed text does not open.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum SealError {
+    /// There is no key here.
+    #[error("it is sealed with key {0}, and this node has no key: copy security/cluster.key from another node")]
+    NoKey(String),
+    /// Another key than the one here.
+    #[error(
+        "it is sealed with key {sealed}, and this node has key {here}: copy security/cluster.key from another node"
+    )]
+    OtherKey {
+        /// The id of the key it was sealed with.
+        sealed: String,
+        /// The id of the key here.
+        here: String,
+    },
+    /// It was changed, cut, or belongs elsewhere.
+    #[error("it was modified, or sealed for another record: set it again")]
+    Damaged,
 }
 
 /// What [`ReadStore::scan`] calls with each key and value.
@@ -69,8 +89,7 @@ pub trait ReadStore: Send + Sync {
     /// [`StoreError`] when the store fails.
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError>;
 
-    /// As [`ReadStore::get`], for a table whose rows never change once they are there, and are asked for in the order of
-    /// their keys, each once: the store may read ahead.
+    /// Like [`ReadStore::get`], for immutable rows that are read once and in key order. The store may read ahead.
     ///
     /// # Errors
     /// [`StoreError`] when the store fails.
@@ -86,13 +105,12 @@ pub trait ReadStore: Send + Sync {
     fn scan(&self, table: Table, start: Bound<&[u8]>, end: Bound<&[u8]>, visit: Visit<'_>) -> Result<(), StoreError>;
 }
 
-/// A store that takes changes into memory. Reads see them at once.
+/// A store that buffers changes in memory. Reads see them immediately.
 pub trait WriteStore: ReadStore {
     /// Puts `value` under `key`, in place of what was there.
     fn put(&mut self, table: Table, key: Vec<u8>, value: Vec<u8>);
 
-    /// Puts `value` under `key`, where the caller knows that there is nothing: who keeps sums over the rows need not look,
-    /// and who keeps rows at hand need not keep this one.
+    /// Like `put`, but faster. The caller guarantees that the key is absent.
     fn insert(&mut self, table: Table, key: Vec<u8>, value: Vec<u8>) {
         self.put(table, key, value);
     }
@@ -100,8 +118,7 @@ pub trait WriteStore: ReadStore {
     /// Removes what is under `key`, if anything.
     fn delete(&mut self, table: Table, key: Vec<u8>);
 
-    /// Removes what is under `key`, where the caller has just read that it is `was`: nobody else need look, or keep in mind that
-    /// it is gone.
+    /// Like `delete`, but faster. The caller guarantees that the current value is `was`.
     fn discard(&mut self, table: Table, key: Vec<u8>, was: Vec<u8>) {
         drop(was);
         self.delete(table, key);
@@ -137,10 +154,10 @@ pub struct Change {
     pub before: Before,
 }
 
-/// What whoever changes a row knows of what was there.
+/// What the writer knows about a row's previous value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Before {
-    /// Who wants to know must look.
+    /// The store must read it.
     Unknown,
     /// There was nothing: see [`WriteStore::insert`].
     Nothing,

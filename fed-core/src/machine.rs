@@ -16,33 +16,36 @@ mod apply;
 mod ledger;
 mod requests;
 
-pub use apply::apply_batch;
-pub use ledger::{recomputed_state_hash, revision, state_hash};
-pub use requests::{CLIENTS, WINDOW};
+pub use apply::{apply_batch, apply_hashed};
+pub use ledger::{recomputed_state_hash, replies_hash, revision, state_hash};
+pub use requests::{CLIENTS, LastRequest, WINDOW};
 
-/// What the cluster replicates.
+/// The replicated state machine: how a command changes tables of bytes.
 ///
-/// Commands, replies and events are written into logs and state with bincode: their types may only grow at the
-/// end (new variants), never change.
+/// Only [`apply`](Self::apply) and [`forgotten`](Self::forgotten) are required. The other methods add sessions, rolling
+/// upgrades and member permissions.
+///
+/// Commands and replies are stored with bincode, so their types may only gain enum variants at the end. bincode is not
+/// self-describing: it cannot represent `serde_json::Value`, `#[serde(flatten)]`, `skip_serializing_if`, or untagged and
+/// internally tagged enums. Such a command is refused before it reaches the log. Such a reply reaches only a proposer
+/// at the leader.
 pub trait Machine: Send + Sync + 'static {
-    /// A change asked for.
+    /// A request to change the state.
     type Command: Serialize + DeserializeOwned + Clone + Send + Sync + Debug + 'static;
-    /// What became of it. Refusals by the domain are replies, not errors.
+    /// The result of a command. A refusal is a reply, not an error.
     type Reply: Serialize + DeserializeOwned + Clone + Send + Sync + Debug + 'static;
-    /// A change that happened, for watchers.
+    /// A change, as watchers receive it.
     type Event: Serialize + DeserializeOwned + Clone + Send + Sync + Debug + 'static;
 
-    /// Applies `command` to `store`. A pure function of its arguments: no clock, no randomness, no order that a
-    /// hash map gives.
+    /// Applies `command` to `store`. It must be deterministic: no clock, randomness or hash map order. A replica whose
+    /// tables differ from the majority's is stopped.
     ///
-    /// `revision` is what this command gets if it writes anything, be it what was there before. Only tables from
-    /// 16 on may be written. Events of a command that wrote nothing are dropped.
-    ///
-    /// Every node applies every command: one with which this fails, or panics, stops each node that applies it, and again at its next start, until
-    /// a program whose machine can apply it runs there. Refuse what makes no sense by a reply.
+    /// `revision` is the state's revision after this command, if it writes anything. Only tables from 16 on may be
+    /// written. The events of a command that writes nothing are dropped.
     ///
     /// # Errors
-    /// [`StoreError`] when the store fails; nothing of the batch must then be kept.
+    /// Only pass on the store's errors, and refuse an invalid command with a reply. An error or a panic stops every
+    /// node, again at each start, until they run a program that can apply the command.
     fn apply(
         &self,
         revision: Revision,
@@ -51,18 +54,17 @@ pub trait Machine: Send + Sync + 'static {
         events: &mut Vec<Self::Event>,
     ) -> Result<Self::Reply, StoreError>;
 
-    /// The reply to a request so old that the applier no longer knows whether it was applied: it is not applied
-    /// (again).
+    /// The reply to a retried request whose first reply is no longer available: its client has sent [`WINDOW`] later
+    /// requests, or the reply could not be stored. The command is not applied again.
     fn forgotten(&self) -> Self::Reply;
 
-    /// Whether the command can only shrink the state, or leave it as it is: such commands are also taken when the
-    /// disk is nearly full. Unless a machine says otherwise, none.
+    /// Whether the command cannot grow the state, and is therefore accepted on a nearly full disk. Default: `false`.
     fn shrinks(&self, _command: &Self::Command) -> bool {
         false
     }
 
-    /// The feature level that all members must have for `command` to be understood by each of them. 1 is what the
-    /// first version knew; a new kind of command gets a higher one.
+    /// The feature level that `command` needs. Give a new kind of command a higher one: it is refused until every
+    /// member supports that level. Default: 1.
     fn level_of(&self, _command: &Self::Command) -> u32 {
         1
     }
@@ -81,11 +83,11 @@ pub trait Machine: Send + Sync + 'static {
         Ok(false)
     }
 
-    /// Whether the member `from` may propose `command`: asked by the leader of what another member sends it, with the feature level
-    /// of the cluster and the state as the leader has it. Unless a machine says otherwise, everything.
+    /// Authorizes a command that the member `from` forwards to the leader, given the leader's feature level and state.
+    /// By default, all are allowed.
     ///
     /// # Errors
-    /// Why not, in words.
+    /// The reason, which the proposer receives.
     fn may_propose(
         &self,
         _from: NodeId,
@@ -96,22 +98,23 @@ pub trait Machine: Send + Sync + 'static {
         Ok(())
     }
 
-    /// Whether the member `from` may keep `session` open: asked by the leader of what another member sends it. Unless a machine says otherwise, any.
+    /// Authorizes a keep-alive that the member `from` sends to the leader. By default, all are allowed.
     ///
     /// # Errors
-    /// Why not, in words.
+    /// The reason, which that member receives.
     fn may_keep(&self, _from: NodeId, _session: SessionId, _store: &dyn ReadStore) -> Result<(), String> {
         Ok(())
     }
 
-    /// The sessions open in `store`, which the cluster's leader times.
+    /// The sessions open in `store`, which the leader expires without keep-alives. By default there are none.
     ///
     /// # Errors
     /// [`StoreError`] when the store fails.
-    fn open_sessions(&self, store: &dyn ReadStore) -> Result<Vec<SessionId>, StoreError>;
+    fn open_sessions(&self, _store: &dyn ReadStore) -> Result<Vec<SessionId>, StoreError> {
+        Ok(Vec::new())
+    }
 
-    /// Whether `session` is open: asked with each keep-alive, many times a second where there are many sessions. Unless a machine has a
-    /// quicker way, all open sessions are read for it.
+    /// Whether `session` is open. Called for each keep-alive; the default reads all open sessions.
     ///
     /// # Errors
     /// [`StoreError`] when the store fails.
@@ -119,18 +122,24 @@ pub trait Machine: Send + Sync + 'static {
         Ok(self.open_sessions(store)?.contains(&session))
     }
 
-    /// The command that ends `session`; harmless when it has ended already.
-    fn end_session(&self, session: SessionId) -> Self::Command;
+    /// The command that ends an expired session. It must be harmless if the session has already ended.
+    ///
+    /// # Panics
+    /// The default does. It is only called for a session that [`open_sessions`](Self::open_sessions) returns, so
+    /// implement both or neither.
+    fn end_session(&self, session: SessionId) -> Self::Command {
+        panic!("session {session} has expired, but this Machine implements open_sessions without end_session")
+    }
 }
 
-/// A command with the name under which it may be sent again without a second effect.
+/// A command with its request id, under which it can be retried without a second effect.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Request<C> {
-    /// Who asks.
+    /// The client: one random id per process.
     pub client: ClientId,
     /// The number of this request among the client's: increasing, the same in every retry.
     pub sequence: u64,
-    /// What is asked.
+    /// The command.
     pub command: C,
 }
 

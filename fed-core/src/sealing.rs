@@ -13,6 +13,8 @@ use sha2::{Digest, Sha256};
 
 use crate::ids::DeviceId;
 
+pub use crate::kv::SealError;
+
 const MARK: &str = "sealed1.";
 const NONCE: usize = 24;
 /// Hexadecimal digits of a key's id.
@@ -39,27 +41,6 @@ pub enum Place<'a> {
     Digest(&'a DeviceId),
     /// The value of a setting, by its key.
     Setting(&'a str),
-}
-
-/// Why a sealed text does not open.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum SealError {
-    /// There is no key here.
-    #[error("it is sealed with key {0}, and this node has no key: copy security/cluster.key from another node")]
-    NoKey(String),
-    /// Another key than the one here.
-    #[error(
-        "it is sealed with key {sealed}, and this node has key {here}: copy security/cluster.key from another node"
-    )]
-    OtherKey {
-        /// The id of the key it was sealed with.
-        sealed: String,
-        /// The id of the key here.
-        here: String,
-    },
-    /// It was changed, cut, or belongs elsewhere.
-    #[error("it was modified, or sealed for another record: set it again")]
-    Damaged,
 }
 
 impl Key {

@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use fed_raft::{
-    Cluster, Config, Consistency, Machine, ReadStore, Revision, Role, SessionId, StoreError, Table, WatchItem,
-    WriteStore,
+    Cluster, Config, Consistency, Machine, ReadStore, Revision, Role, StoreError, Table, WatchItem, WriteStore,
 };
 
 /// The whole state machine: one number.
@@ -42,14 +41,6 @@ impl Machine for Counter {
     }
 
     fn forgotten(&self) -> u64 {
-        0
-    }
-
-    fn open_sessions(&self, _: &dyn ReadStore) -> Result<Vec<SessionId>, StoreError> {
-        Ok(Vec::new())
-    }
-
-    fn end_session(&self, _: SessionId) -> u64 {
         0
     }
 }
@@ -101,7 +92,7 @@ async fn main() -> Result<()> {
     println!("without node 1: {}", nodes[0].propose(1).await?.reply);
     ensure!(number(&nodes[1].read(Consistency::Linearizable, SOON).await?)? == 16);
 
-    // It comes back, at another port, and has what it missed.
+    // It comes back, and has what it missed.
     let back = Cluster::start(config("one"), Counter).await?;
     ensure!(number(&back.read(Consistency::Linearizable, SOON).await?)? == 16);
     println!("node 1 is back");

@@ -173,18 +173,8 @@ impl Worker {
     }
 
     /// Shows that it lives, three times per ttl, until dropped.
-    fn keep_alive(&self) -> tokio::task::JoinHandle<()> {
-        let (node, session) = (self.node.clone(), SessionId(self.session));
-        tokio::spawn(async move {
-            loop {
-                let pause = match node.keep_alive(session).await {
-                    Ok(ttl) => ttl / 3,
-                    Err(KeepAliveError::NoLeader(_)) => Duration::from_millis(50),
-                    Err(_) => return,
-                };
-                tokio::time::sleep(pause).await;
-            }
-        })
+    fn keep_alive(&self) -> tokio::task::JoinHandle<KeepAliveError> {
+        tokio::spawn(self.node.clone().hold_session(SessionId(self.session)))
     }
 
     async fn acquire(&self, lock: &str) -> Result<Reply> {

@@ -13,8 +13,8 @@ use fed_raft::security::{
     Authority, Connector, Credentials, Keyring, NodeName, Security, Signing, Trust, fingerprint, request_key,
 };
 use fed_raft::{
-    Application, Cluster, Config, Doorkeeper, Machine, NodeId, ReadStore, Revision, Role, SessionId, StoreError, Table,
-    Turned, WriteStore,
+    Application, Cluster, Config, Doorkeeper, Machine, NodeId, ReadStore, Revision, Role, StoreError, Table, Turned,
+    WriteStore,
 };
 use futures::future::BoxFuture;
 
@@ -41,14 +41,6 @@ impl Machine for Last {
     }
 
     fn forgotten(&self) {}
-
-    fn open_sessions(&self, _: &dyn ReadStore) -> Result<Vec<SessionId>, StoreError> {
-        Ok(Vec::new())
-    }
-
-    fn end_session(&self, _: SessionId) -> String {
-        String::new()
-    }
 }
 
 /// A certificate for a day; the node asks for another in time, and puts it into its [`Keyring`] without a restart.
@@ -103,11 +95,11 @@ async fn main() -> Result<()> {
     let certificate = certify(&authority, identity.name(), &made.public_key)?;
     let credentials = Credentials::from_pem(authority.certificate_pem(), &certificate, &made.key)?;
     config.security = Security::Tls(Keyring::new(credentials));
-    let one = Cluster::start(config, Last).await?;
-    one.admit_with(Arc::new(Porter {
+    let policy = Arc::new(Porter {
         authority: authority.clone(),
         cluster: identity.cluster,
-    }));
+    });
+    let one = Cluster::start_with(config, Last, |_, hooks| hooks.join_policy = Some(policy)).await?;
     one.leader_other_than(None, SOON).await;
     ensure!(one.status().leader.is_some(), "it leads alone");
 

@@ -9,13 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use fed_core::command::{Command, Expect, Reply};
+use fed_core::command::{Command, Reply};
 use fed_core::event::{Change, UnboundWhy};
-use fed_core::ids::{ContactUri, DeviceId, SessionId, UserId};
+use fed_core::ids::{ContactUri, DeviceId, SessionId};
 use fed_core::map::{FederationMap, MapView};
-use fed_core::records::{Device, DigestCredentials, Node, NodeState, User};
 use fed_core::route::{Located, locate};
-use fed_raft::{Cluster, Config, Consistency, KeepAliveError, WatchItem};
+use fed_raft::{Cluster, Config, Consistency, WatchItem};
 use tokio::sync::Mutex;
 
 const SOON: Duration = Duration::from_secs(20);
@@ -31,31 +30,13 @@ struct ChatServer {
 impl ChatServer {
     /// Makes this server known, opens its session, and follows the map.
     async fn start(cluster: Cluster<FederationMap>, name: &str) -> Result<Self> {
-        let record = Node {
-            id: cluster.id(),
-            name: name.to_owned(),
-            peer_address: cluster.address().to_string(),
-            client_address: "127.0.0.1:1".to_owned(),
-            sip_address: format!("{name}.example:5060"),
-            asterisk_version: None,
-            capabilities: Vec::new(),
-            state: NodeState::Up,
-            weight: 100,
-            zone: None,
-        };
-        done(
-            &cluster,
-            Command::PutNode {
-                node: record,
-                expect: Expect::Any,
-            },
-        )
-        .await?;
+        let address = format!("{name}.example:5060");
+        done(&cluster, Command::put_node(cluster.id(), name, &address)).await?;
         let opened = cluster.propose(Command::OpenSession { node: cluster.id() }).await?;
         let Reply::SessionOpened { session } = opened.reply else {
             bail!("no session: {:?}", opened.reply);
         };
-        tokio::spawn(keep_alive(cluster.clone(), session));
+        tokio::spawn(cluster.clone().hold_session(session));
         let connected = Arc::new(Mutex::new(BTreeSet::new()));
         tokio::spawn(drop_who_moved(cluster.clone(), connected.clone()));
         Ok(Self {
@@ -68,15 +49,14 @@ impl ChatServer {
     /// A user connects here; whoever is connected elsewhere under the name is disconnected there.
     async fn connect(&self, user: &str) -> Result<()> {
         let device = DeviceId::new(user)?;
-        let bind = Command::Bind {
-            device: device.clone(),
-            contact: ContactUri::new(format!("sip:{user}@{}", self.cluster.address()))?,
-            node: self.cluster.id(),
-            session: self.session,
-            basis: Some(self.cluster.local().revision()),
-            user_agent: Some("chat".to_owned()),
-            path: None,
-        };
+        let contact = ContactUri::new(format!("sip:{user}@{}", self.cluster.address()))?;
+        let bind = Command::bind(
+            &device,
+            contact,
+            self.cluster.id(),
+            self.session,
+            self.cluster.revision(),
+        );
         self.connected.lock().await.insert(device);
         match self.cluster.propose(bind).await?.reply {
             Reply::Bound { .. } => Ok(()),
@@ -92,18 +72,6 @@ impl ChatServer {
             self.cluster.id(),
             &DeviceId::new(user)?,
         )?)
-    }
-}
-
-/// A server that no longer does this counts as dead: its users are found nowhere until they connect elsewhere.
-async fn keep_alive(cluster: Cluster<FederationMap>, session: SessionId) {
-    loop {
-        let pause = match cluster.keep_alive(session).await {
-            Ok(ttl) => ttl / 3,
-            Err(KeepAliveError::NoLeader(_)) => Duration::from_millis(50),
-            Err(_) => return,
-        };
-        tokio::time::sleep(pause).await;
     }
 }
 
@@ -136,24 +104,9 @@ async fn done(cluster: &Cluster<FederationMap>, command: Command) -> Result<()> 
 
 /// A user who may connect under that name.
 async fn provision(cluster: &Cluster<FederationMap>, name: &str) -> Result<()> {
-    let user = User::new(UserId::new(name)?);
     // The integration checks who somebody is; the map keeps what SIP would need for it.
-    let credentials = DigestCredentials {
-        realm: "chat".to_owned(),
-        md5_ha1: "0123456789abcdef0123456789abcdef".to_owned(),
-    };
-    let device = Device::new(DeviceId::new(name)?, user.id.clone(), credentials);
-    let both = vec![
-        Command::PutUser {
-            user,
-            expect: Expect::Absent,
-        },
-        Command::PutDevice {
-            device,
-            expect: Expect::Absent,
-        },
-    ];
-    done(cluster, Command::Batch(both)).await
+    let digest = "0123456789abcdef0123456789abcdef";
+    done(cluster, Command::add_user(&DeviceId::new(name)?, "chat", digest)).await
 }
 
 async fn until(what: &str, mut condition: impl AsyncFnMut() -> Result<bool>) -> Result<()> {

@@ -24,7 +24,7 @@ use crate::protocol::wire::{
 use crate::protocol::{Batch, Entry, Membership, Payload, Peer, log_id, vote};
 use crate::storage::identity;
 use crate::storage::state::{Manifest, ManifestFile};
-use crate::transport::Badge;
+use crate::transport::{Badge, Report};
 
 /// Bytes of fed-core's envelope before the payload.
 const HEADER: usize = 13;
@@ -227,5 +227,19 @@ fn a_manifest_of_a_snapshot_that_is_damaged_is_refused() {
             assert!(safe.all(|file| !file.name.contains(['/', '\0'])));
             manifest.meta().is_ok()
         })
+    });
+}
+
+#[test]
+fn damaged_replica_reports_and_request_ids_are_refused() {
+    let fingerprint = ((3_u64, 1_u64, 9_u64), Some((5_u128, 2_u64, 0_u64)), Some(u128::MAX));
+    let report = fed_core::codec::encode(140, 1, &(fingerprint, Some(2_u32), true)).expect("encodes");
+    assert!(Report::decode(&report).is_some(), "the form is frozen");
+    fuzz("replica report", &[report], &[], |bytes| {
+        Report::decode(&resealed(bytes)).is_some()
+    });
+    assert_eq!(batch::last_request_id(&requests()), Some((ClientId(5), 2)));
+    fuzz("request id", &[requests().0.to_vec()], &[], |bytes| {
+        batch::last_request_id(&Batch(Bytes::copy_from_slice(bytes))).is_some()
     });
 }

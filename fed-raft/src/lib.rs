@@ -1,10 +1,21 @@
-//! An embedded Raft cluster library: a replicated state machine on RocksDB, with reads, watch and sessions.
+//! An embeddable Raft cluster: a replicated state machine on RocksDB, with linearizable reads, watches and sessions.
 //!
-//! Bring a [`Machine`]; this crate replicates it. Every node has the whole state on
-//! its own disk, takes commands and reads, and answers them as if there were one copy.
+//! Implement [`Machine`], create a data directory with [`Cluster::init`] or [`Cluster::join`], and call
+//! [`Cluster::start`]. Every node holds a full replica and accepts reads and writes. The page of [`Cluster`] groups its
+//! methods by task, with an example for each.
 //!
-//! [`Cluster`] is the handle; [`Config`] says how a node runs; `DESIGN.md` in the crate's folder says why it
-//! is built the way it is.
+//! | Task | Items |
+//! | --- | --- |
+//! | Define the state machine | [`Machine`], [`ReadStore`], [`WriteStore`], [`Table`] |
+//! | Start and stop | [`Config`], [`Hooks`], [`OnFailure`], [`StartError`] |
+//! | Write | [`Cluster::propose`], [`Request`], [`Proposed`], [`ProposeError`] |
+//! | Read and watch | [`Cluster::read`], [`Consistency`], [`Snapshot`], [`Watch`] |
+//! | Detect dead clients | [`Cluster::hold_session`], [`SessionId`] |
+//! | Change the membership | [`MembersChange`], [`Doorkeeper`] (join policy), [`Scribe`] (audit hook) |
+//! | Monitor | [`Cluster::status`], [`Cluster::metrics`] |
+//! | Back up | [`Cluster::backup`], [`Backup`], [`restore`] |
+//! | Repair a stopped node | [`set_peer_addresses`], [`divergence`], [`read_stopped`], [`recover`] |
+//! | Encrypt and authenticate | [`security`] |
 
 // The layers, lowest first. Each uses only those before it; `tests/cluster/layers.rs` checks that.
 mod platform;
@@ -42,7 +53,7 @@ pub mod simulation;
 #[doc = include_str!("../README.md")]
 struct Readme;
 
-/// What a machine is written against. The crate `fed-core` has them; a program needs no other crate than this one.
+// A program with its own state machine needs no dependency on `fed-core`.
 pub use fed_core::ids::{ClientId, NodeId, Revision, SessionId};
 pub use fed_core::kv::{ReadStore, StoreError, Table, WriteStore};
 pub use fed_core::machine::{Machine, Request};
@@ -50,9 +61,11 @@ pub use fed_core::machine::{Machine, Request};
 pub use base::config::{Config, OnFailure};
 pub use base::error::{BackupError, ConfigError, KeepAliveError, MembersError, ProposeError, ReadError, StartError};
 pub use base::faults::Faults;
+pub use base::lifecycle::BeforeExit;
 pub use client::ask::{Answerer, AskError, Relay};
 pub use client::read::Consistency;
 pub use cluster::Cluster;
+pub use cluster::hooks::Hooks;
 pub use cluster::status::Status;
 pub use consensus::members::{Member, Role};
 pub use membership::audit::{Notice, Scribe};
@@ -65,6 +78,7 @@ pub use protocol::batch::Proposed;
 pub use security::ClusterId;
 pub use storage::backup::{Backup, BackupInfo, Restored, restore};
 pub use storage::identity::{Identity, inspect};
+pub use storage::offline::{divergence, read_stopped, set_peer_addresses};
 pub use storage::recover::{GivenUp, Recovery, plan_recovery, recover};
 pub use storage::state::Snapshot;
 pub use storage::watch::{Watch, WatchItem};

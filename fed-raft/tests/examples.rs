@@ -23,6 +23,18 @@ fn runs(name: &str) -> String {
 }
 
 #[test]
+fn the_guide_starts_with_the_location_example_which_binds_moves_locates_and_watches() {
+    let program = include_str!("../examples/location.rs")
+        .split_once("\n\n")
+        .expect("a heading")
+        .1;
+    assert!(include_str!("../../docs/library.md").contains(program));
+    let out = runs("location");
+    let lines = ["Paris: Here", "192.0.2.2:5060", "\nbound alice", "\nunbound alice"];
+    assert!(lines.iter().all(|line| out.contains(line)), "{out}");
+}
+
+#[test]
 fn the_counter_counts() {
     assert!(runs("counter").contains("without node 1: 16"));
 }

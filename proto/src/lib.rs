@@ -12,12 +12,14 @@ pub mod peer {
 }
 
 /// How a node joins (`proto/security.proto`).
+#[cfg(feature = "federation")]
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::unwrap_used, clippy::pedantic)]
 pub mod security {
     tonic::include_proto!("federated.security.v1");
 }
 
 /// What clients ask any node (`proto/federation.proto`); the command line is one of them.
+#[cfg(feature = "federation")]
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::unwrap_used, clippy::pedantic)]
 pub mod client {
     tonic::include_proto!("federated.client.v1");

@@ -1,6 +1,6 @@
 //! The applier: a batch of requests, in order, each with one effect.
 
-use super::ledger::{FIRST_OF_MACHINE, Ledger};
+use super::ledger::{FIRST_OF_MACHINE, Ledger, with_revision};
 use super::requests::{self, Known};
 use super::{Machine, Outcome, Outcomes, Request};
 use crate::ids::Revision;
@@ -19,6 +19,16 @@ pub fn apply_batch<M: Machine>(
     store: &mut dyn WriteStore,
     requests: Vec<Request<M::Command>>,
 ) -> Result<Outcomes<M>, StoreError> {
+    apply_hashed(machine, store, requests).map(|(outcomes, _)| outcomes)
+}
+
+/// [`apply_batch`], which also returns the change of the state hash without that of the remembered replies.
+#[doc(hidden)]
+pub fn apply_hashed<M: Machine>(
+    machine: &M,
+    store: &mut dyn WriteStore,
+    requests: Vec<Request<M::Command>>,
+) -> Result<(Outcomes<M>, u128), StoreError> {
     let mut ledger = Ledger::load(store)?;
     let before = ledger;
     let mut outcomes = Vec::with_capacity(requests.len());
@@ -28,7 +38,8 @@ pub fn apply_batch<M: Machine>(
     if ledger != before {
         ledger.save(store)?;
     }
-    Ok(outcomes)
+    let [old, new] = [before, ledger].map(|ledger| with_revision(ledger.hash, ledger.revision));
+    Ok((outcomes, new.wrapping_sub(old).wrapping_sub(ledger.replies)))
 }
 
 fn apply_one<M: Machine>(
@@ -42,7 +53,7 @@ fn apply_one<M: Machine>(
         Known::New { slot } => slot,
         Known::Answered { reply, revision } => {
             return Ok(Outcome {
-                reply,
+                reply: reply.unwrap_or_else(|| machine.forgotten()),
                 revision,
                 events: Vec::new(),
                 duplicate: true,

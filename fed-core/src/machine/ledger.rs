@@ -5,6 +5,7 @@ use std::ops::{Bound, ControlFlow};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
+use super::requests::REPLIES;
 use crate::codec;
 use crate::ids::Revision;
 use crate::kv::{ReadStore, StoreError, Table, WriteStore};
@@ -28,6 +29,9 @@ pub(super) struct Ledger {
     /// Clients are numbered as they are first seen; those from `oldest_client` on are remembered.
     pub(super) oldest_client: u64,
     pub(super) next_client: u64,
+    /// The part of the change of `hash` since the load that is due to remembered replies.
+    #[serde(skip)]
+    pub(super) replies: u128,
 }
 
 impl Ledger {
@@ -54,13 +58,13 @@ impl Ledger {
         new: Vec<u8>,
     ) {
         self.forget(table, &key, old);
-        self.hash = self.hash.wrapping_add(row_hash(table, &key, &new));
+        self.add(table, row_hash(table, &key, &new));
         store.put(table, key, new);
     }
 
     /// Puts a row where there was none, keeping the hash right.
     pub(super) fn insert(&mut self, store: &mut dyn WriteStore, table: Table, key: Vec<u8>, new: Vec<u8>) {
-        self.hash = self.hash.wrapping_add(row_hash(table, &key, &new));
+        self.add(table, row_hash(table, &key, &new));
         store.insert(table, key, new);
     }
 
@@ -78,7 +82,14 @@ impl Ledger {
 
     fn forget(&mut self, table: Table, key: &[u8], old: Option<&[u8]>) {
         if let Some(old) = old {
-            self.hash = self.hash.wrapping_sub(row_hash(table, key, old));
+            self.add(table, row_hash(table, key, old).wrapping_neg());
+        }
+    }
+
+    fn add(&mut self, table: Table, hash: u128) {
+        self.hash = self.hash.wrapping_add(hash);
+        if table == REPLIES {
+            self.replies = self.replies.wrapping_add(hash);
         }
     }
 }
@@ -116,7 +127,20 @@ pub fn recomputed_state_hash(store: &dyn ReadStore) -> Result<u128, StoreError> 
     Ok(with_revision(hash, revision(store)?.0))
 }
 
-fn with_revision(hash: u128, revision: u64) -> u128 {
+/// The part of [`state_hash`] that is due to remembered replies; `None` if `cancelled` meanwhile. Reads them all.
+#[doc(hidden)]
+pub fn replies_hash(store: &dyn ReadStore, cancelled: &dyn Fn() -> bool) -> Result<Option<u128>, StoreError> {
+    let mut sum = Some(0u128);
+    store.scan(REPLIES, Bound::Unbounded, Bound::Unbounded, &mut |key, value| {
+        sum = sum
+            .filter(|_| !cancelled())
+            .map(|sum| sum.wrapping_add(row_hash(REPLIES, key, value)));
+        sum.map_or(ControlFlow::Break(()), |_| ControlFlow::Continue(()))
+    })?;
+    Ok(sum)
+}
+
+pub(super) fn with_revision(hash: u128, revision: u64) -> u128 {
     hash.wrapping_add(row_hash(META, b"revision", &revision.to_be_bytes()))
 }
 

@@ -20,7 +20,7 @@ pub const WINDOW: u64 = 4096;
 pub const CLIENTS: u64 = 10_000;
 
 /// (client, slot) -> the reply.
-const REPLIES: Table = Table(1);
+pub(super) const REPLIES: Table = Table(1);
 /// client -> its ordinal.
 const ORDINALS: Table = Table(2);
 /// ordinal -> client.
@@ -31,7 +31,7 @@ const KIND_ORDINAL: u8 = 34;
 const KIND_CLIENT: u8 = 35;
 
 /// Frozen: version 1 of the stored row.
-#[derive(Serialize, Deserialize)]
+#[derive(Deserialize)]
 struct Answered<R> {
     sequence: u64,
     revision: u64,
@@ -41,8 +41,8 @@ struct Answered<R> {
 pub(super) enum Known<R> {
     /// Never seen; what its slot holds now.
     New { slot: Option<Vec<u8>> },
-    /// Applied before, with this reply at this revision.
-    Answered { reply: R, revision: Revision },
+    /// Applied before, at this revision. There is no reply if bincode cannot represent it.
+    Answered { reply: Option<R>, revision: Revision },
     /// A later request has its slot.
     Forgotten,
 }
@@ -56,15 +56,54 @@ pub(super) fn look_up<R: DeserializeOwned>(
     let Some(bytes) = store.get(REPLIES, &key)? else {
         return Ok(Known::New { slot: None });
     };
-    let row: Answered<R> = codec::decode(KIND, 1, &bytes).map_err(|source| damaged(REPLIES, &key, source))?;
+    let row = without_reply(&key, &bytes)?;
     Ok(match row.sequence.cmp(&sequence) {
         std::cmp::Ordering::Less => Known::New { slot: Some(bytes) },
         std::cmp::Ordering::Equal => Known::Answered {
-            reply: row.reply,
+            reply: codec::decode(KIND, 1, &bytes).ok().map(|row: Answered<R>| row.reply),
             revision: Revision(row.revision),
         },
         std::cmp::Ordering::Greater => Known::Forgotten,
     })
+}
+
+fn without_reply(key: &[u8], row: &[u8]) -> Result<Answered<()>, StoreError> {
+    codec::decode_prefix(KIND, 1, row).map_err(|source| damaged(REPLIES, key, source))
+}
+
+/// Identifies a history by its last request. Client ids are random, so only a state that applied it can know it.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastRequest {
+    client: ClientId,
+    sequence: u64,
+    /// The client's ordinal, which shows whether a later state has evicted it.
+    ordinal: u64,
+}
+
+impl LastRequest {
+    /// `store` must have applied no later request.
+    pub fn of(store: &dyn ReadStore, client: ClientId, sequence: u64) -> Result<Option<Self>, StoreError> {
+        let key = client.0.to_be_bytes();
+        let Some(bytes) = store.get(ORDINALS, &key)? else {
+            return Ok(None);
+        };
+        let ordinal = codec::decode(KIND_ORDINAL, 1, &bytes).map_err(|source| damaged(ORDINALS, &key, source))?;
+        Ok(Some(Self {
+            client,
+            sequence,
+            ordinal,
+        }))
+    }
+
+    /// Whether `store` has certainly not applied this request.
+    pub fn is_missing_in(&self, store: &dyn ReadStore) -> Result<bool, StoreError> {
+        if self.ordinal < Ledger::load(store)?.oldest_client {
+            return Ok(false);
+        }
+        let known = look_up::<()>(store, self.client, self.sequence)?;
+        Ok(matches!(known, Known::New { .. }))
+    }
 }
 
 /// Remembers the reply to a new request. `slot` is what [`look_up`] found in its place.
@@ -78,12 +117,10 @@ pub(super) fn remember<R: Serialize>(
     if slot.is_none() {
         admit(store, ledger, client)?;
     }
-    let row = Answered {
-        sequence,
-        revision: ledger.revision,
-        reply,
-    };
-    let bytes = codec::encode(KIND, 1, &row).map_err(StoreError::Encode)?;
+    // A tuple is encoded like `Answered`. The request stays known even if its reply cannot be encoded.
+    let bytes = codec::encode(KIND, 1, &(sequence, ledger.revision, reply));
+    let bytes = bytes.or_else(|_| codec::encode(KIND, 1, &(sequence, ledger.revision)));
+    let bytes = bytes.map_err(StoreError::Encode)?;
     ledger.put(store, REPLIES, slot_key(client, sequence), slot, bytes);
     Ok(())
 }

@@ -9,103 +9,96 @@ use crate::base::error::ConfigError;
 use crate::base::faults::Faults;
 use crate::security::Security;
 
-/// How one node of a cluster runs. [`Config::new`] gives the defaults; change fields before starting.
+/// The settings of one node. Start from [`Config::new`] and change fields before the start.
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// The folder with everything this node knows. One process at a time.
+    /// The data directory: identity, log, state and snapshot. Only one process can open it.
     pub data_dir: PathBuf,
-    /// `host:port` to serve peers on; port 0 picks a free one.
+    /// The `host:port` of the peer listener. Port 0 picks a free port, and reuses it after a restart if it is free.
     pub listen: String,
-    /// `host:port` under which the other nodes reach this one (name, IPv4 or `[IPv6]`). Empty: as `listen`, with
-    /// the port really bound.
+    /// The `host:port` that peers dial (name, IPv4 or `[IPv6]`). If empty, `listen` with the bound port.
     pub advertise: String,
-    /// How the peers' connections are protected. Default [`Security::Plaintext`].
+    /// Transport security between peers. Default [`Security::Plaintext`].
     pub security: Security,
-    /// When set, the folder must belong to this node, or the start is refused.
+    /// If set, the start fails unless the data directory belongs to this node.
     pub expect_node: Option<NodeId>,
 
-    /// How often the leader lets the others hear from it. Default 150 ms.
+    /// The heartbeat interval. Default 150 ms.
     pub heartbeat: Duration,
-    /// A follower that heard nothing for a random time between these two starts an election. Defaults 600 and
-    /// 1,000 ms: ordinary VM disks stall for 100 ms and more. At least three heartbeats and more than `election_min`.
-    /// Beyond a LAN, [`Cluster::margin`](crate::Cluster::margin) is added to both, and to `session_ttl`.
+    /// The lower bound of the randomized election timeout: at least three heartbeats. Default 600 ms, because VM disks
+    /// often stall for 100 ms. Beyond a LAN, [`Cluster::margin`](crate::Cluster::margin) is added to both bounds and to
+    /// `session_ttl`.
     pub election_min: Duration,
-    /// See [`Config::election_min`].
+    /// The upper bound of the election timeout, above `election_min`. Default 1,000 ms.
     pub election_max: Duration,
-    /// How many voters the leader aims at: it promotes learners that have caught up while there are fewer.
-    /// 1, 3, 5 or 7; default 3.
+    /// The leader promotes up-to-date learners until there are this many voters: 1, 3, 5 or 7. Default 3.
     pub target_voters: usize,
-    /// A voter that has not answered the leader for this long is replaced by a learner that has caught up, when there
-    /// is one: it then is a learner itself, and may come back. Zero = never. Default 5 min.
+    /// A voter that is unresponsive for this long swaps roles with an up-to-date learner, if there is one. Zero
+    /// disables it. Default 5 min.
     pub replace_dead_after: Duration,
-    /// A session without a keep-alive for this long is ended. Default 1.5 s.
+    /// A session expires after this time without a keep-alive. Default 1.5 s.
     pub session_ttl: Duration,
 
-    /// How long [`Cluster::propose`](crate::Cluster::propose) tries before it answers. Default 5 s.
+    /// The timeout of [`Cluster::propose`](crate::Cluster::propose), retries included. Default 5 s.
     pub propose_timeout: Duration,
-    /// Requests waiting to be proposed at this node, and linearizable reads waiting to be confirmed; one more is
-    /// [`ProposeError::Overloaded`](crate::ProposeError::Overloaded) or [`ReadError::Overloaded`](crate::ReadError::Overloaded).
-    /// Default 16,384.
+    /// The most queued proposals, and the most pending linearizable reads. Further ones fail with
+    /// [`ProposeError::Overloaded`](crate::ProposeError::Overloaded) or
+    /// [`ReadError::Overloaded`](crate::ReadError::Overloaded). Default 16,384.
     pub queue_requests: usize,
-    /// Bytes of requests waiting to be proposed at this node; one that does not fit any more is overloaded as well. Default 64 MiB.
+    /// The most bytes of queued proposals. Default 64 MiB.
     pub queue_bytes: usize,
     /// Most requests in one log entry. Default 1,024.
     pub batch_requests: usize,
     /// Most bytes of requests in one log entry; also the largest single request. Default 256 KiB.
     pub batch_bytes: usize,
 
-    /// A snapshot is made when this many bytes were logged since the last one. Default 64 MiB.
+    /// A snapshot is built after this many bytes of log since the last one. Default 64 MiB.
     pub snapshot_bytes: u64,
-    /// A snapshot is also made when this many entries were logged since the last one. 0, the default: by bytes alone.
+    /// A snapshot is also built after this many entries. Default 0: by bytes only.
     pub snapshot_entries: u64,
-    /// Log entries kept after a snapshot, so that a node that was away for a while needs no snapshot.
-    /// Default 20,000.
+    /// Log entries retained after a snapshot, so that a lagging follower can catch up from the log. Default 20,000.
     pub keep_entries: u64,
-    /// Bytes of log kept after a snapshot, whichever is less. A node that has none of it, or lacks more, gets a
-    /// snapshot, which it takes over faster than it applies the log. Default 32 MiB.
+    /// Limits the retained log in bytes too. A follower that lacks more receives a snapshot. Default 32 MiB.
     pub keep_bytes: u64,
-    /// Revisions whose events are kept for watchers that resume. Default 65,536.
+    /// The number of revisions whose events are retained for watches that resume. Default 65,536.
     pub watch_events: usize,
-    /// Bytes of events kept for them, whichever is less. Default 64 MiB.
+    /// Limits the retained events in bytes too. Default 64 MiB.
     pub watch_bytes: usize,
 
-    /// With less free space than this in the data folder's file system, commands are refused unless they shrink the
-    /// state ([`Machine::shrinks`](fed_core::machine::Machine::shrinks)). 0 = never. Default 512 MiB: room for the
-    /// log and snapshots that the node writes to get out of it.
+    /// Below this free space in the data directory, only commands that [shrink](fed_core::machine::Machine::shrinks)
+    /// the state are accepted. Zero disables it. Default 512 MiB.
     pub min_free_bytes: u64,
-    /// How often a small file is written and synced in the data folder. Default 1 s.
+    /// The interval of the disk probe, which writes and syncs a small file. Default 1 s.
     pub disk_probe_every: Duration,
-    /// A probe that takes longer makes this node give up leading. Default 2 s.
+    /// A leader whose disk probe takes longer transfers leadership. Default 2 s.
     pub disk_late: Duration,
-    /// A probe that takes longer stops this node, as [`Config::on_failure`] says. Default 10 s.
+    /// A disk probe that takes longer is a fatal error. Default 10 s.
     pub disk_dead: Duration,
 
-    /// What to do when the log can no longer be written, or the state no longer be trusted. Default
-    /// [`OnFailure::ExitProcess`].
+    /// The reaction to a fatal error. Default [`OnFailure::ExitProcess`].
     pub on_failure: OnFailure,
-    /// For tests: disk trouble to order; only read with the feature `testing`.
+    /// Injected disk faults. Only effective with the feature `testing`.
     pub faults: Faults,
 }
 
-/// What follows when a node must not go on (a failed fsync, a damaged state).
+/// The reaction to a fatal error: a failed fsync, a corrupt state or a diverged replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OnFailure {
-    /// Log the reason and end the process: with [`OnFailure::STATUS`], so that its supervisor starts it anew, or with
-    /// [`OnFailure::STATUS_DAMAGED`], after which it should not.
+    /// Print and log the reason, then exit with [`OnFailure::STATUS`] or [`OnFailure::STATUS_DAMAGED`].
     ExitProcess,
-    /// Stop this node only; every call answers that it stopped, with the reason.
+    /// Stop the node and leave the process running. Each later call returns the reason.
     StopNode,
 }
 
 impl OnFailure {
-    /// The disk or the log failed: the process's status (`EX_SOFTWARE` of sysexits.h).
+    /// The exit status after an I/O failure (`EX_SOFTWARE`). A supervisor should restart the process.
     pub const STATUS: i32 = 70;
-    /// The data on the disk is damaged, which no other start mends: the process's status (`EX_DATAERR` of sysexits.h).
+    /// The exit status for corrupt or diverged data (`EX_DATAERR`). A restart does not help.
     pub const STATUS_DAMAGED: i32 = 65;
 }
 
 impl Config {
-    /// The defaults, for the folder and the address given.
+    /// The default settings, with this data directory and listen address.
     #[must_use]
     pub fn new(data_dir: impl Into<PathBuf>, listen: impl Into<String>) -> Self {
         Self {
@@ -140,10 +133,10 @@ impl Config {
         }
     }
 
-    /// Checks what the fields promise each other.
+    /// Validates the settings.
     ///
     /// # Errors
-    /// [`ConfigError`] naming the first field that is wrong, and the rule.
+    /// [`ConfigError`] for the first invalid field.
     pub fn check(&self) -> Result<(), ConfigError> {
         let wrong = |field: &'static str, rule: &'static str| Err(ConfigError { field, rule });
         if self.data_dir.as_os_str().is_empty() {
@@ -206,7 +199,7 @@ impl Config {
     }
 }
 
-fn has_port(address: &str) -> bool {
+pub(crate) fn has_port(address: &str) -> bool {
     address.rsplit_once(':').is_some_and(|(host, port)| {
         !host.is_empty()
             && port.parse::<u16>().is_ok()

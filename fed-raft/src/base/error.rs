@@ -8,23 +8,23 @@ use fed_core::kv::StoreError;
 
 use crate::security::NodeName;
 
-/// A field of [`Config`](crate::Config) with a value that cannot be.
+/// An invalid field of [`Config`](crate::Config).
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the setting {field} is invalid: {rule}")]
 pub struct ConfigError {
     /// The field.
     pub field: &'static str,
-    /// What it must be.
+    /// The constraint that it violates.
     pub rule: &'static str,
 }
 
-/// Why a data folder could not be made, read or opened, or a node not started.
+/// A failure to create or open a data directory, or to start a node.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// A setting is wrong.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// There is nothing in the folder.
+    /// The directory is empty: call `init` or `join` first.
     #[error("{} is not initialized: create a cluster with `init`, or join one with `join`", .0.display())]
     Empty(PathBuf),
     /// The folder holds a node already.
@@ -35,7 +35,7 @@ pub enum StartError {
         /// Whose it is.
         node: NodeId,
     },
-    /// The folder belongs to somebody else.
+    /// The directory belongs to another node than [`Config::expect_node`](crate::Config::expect_node).
     #[error("{} belongs to node {found}, this is node {expected}: check the data folder", .path.display())]
     OtherNode {
         /// The folder.
@@ -54,7 +54,7 @@ pub enum StartError {
         /// Which part does not belong.
         part: &'static str,
     },
-    /// The identity is there, the data is not: a wiped node must not come back under its old id.
+    /// The identity exists, but the log or state is missing. The node must join again under a new id.
     #[error("{} belongs to node {node} but its {part} is missing: a node without its data cannot reuse its id \
         (acknowledged changes could be lost). Remove node {node} from the cluster, then join with an empty folder", .path.display())]
     Wiped {
@@ -65,8 +65,8 @@ pub enum StartError {
         /// What is missing.
         part: &'static str,
     },
-    /// Another process has the folder open.
-    #[error("{} is in use by another process: stop it first", .0.display())]
+    /// The directory is open in another process, or through a handle, `Snapshot` or `Watch` of a stopped node.
+    #[error("{} is in use by another process, or by a `Cluster` handle or `Snapshot` in this one: stop or drop it first", .0.display())]
     InUse(PathBuf),
     /// Written by a newer program.
     #[error("{} is in format {found}; this program reads up to {known}: use version {needs} or later", .path.display())]
@@ -80,7 +80,7 @@ pub enum StartError {
         /// The program version that can read it.
         needs: String,
     },
-    /// The state holds what only newer programs understand.
+    /// The state has a higher feature level than this program supports.
     #[error("{} uses feature level {found}; this version supports up to {known}: use the version that wrote it, or a later one", .path.display())]
     NewerLevel {
         /// The folder of the state.
@@ -90,7 +90,7 @@ pub enum StartError {
         /// The highest one known here.
         known: u32,
     },
-    /// A file is damaged where no crash can have damaged it.
+    /// A file is corrupt in a way that a crash cannot cause.
     #[error("{}: {what}. Either remove the node from the cluster and let it join again with an empty folder, or, where it is the only one left, restore the state from a backup into a new cluster; an older copy of this folder must not be put back", .path.display())]
     Damaged {
         /// The file or folder.
@@ -98,7 +98,7 @@ pub enum StartError {
         /// What was found.
         what: String,
     },
-    /// The address to serve peers on cannot be had.
+    /// The peer listener could not bind its address.
     #[error("cannot serve peers on {address}: {source}; choose another address or stop the process that uses it")]
     Listen {
         /// The address.
@@ -114,7 +114,7 @@ pub enum StartError {
         /// Why.
         source: std::io::Error,
     },
-    /// The certificate is not this node's.
+    /// The certificate names another node or cluster.
     #[error("the certificate belongs to {found}, this is {expected}: use the certificate issued for this folder")]
     OtherName {
         /// Whose it should be.
@@ -122,20 +122,20 @@ pub enum StartError {
         /// Whose it is.
         found: NodeName,
     },
-    /// The cluster did not take this node in.
+    /// The join request failed.
     #[error("joining through {seed} failed: {why}")]
     Join {
         /// The address asked.
         seed: String,
         /// Why.
         why: String,
-        /// The cluster said no, and will again.
+        /// Whether the cluster rejected it, so that a retry is pointless.
         refused: bool,
     },
-    /// A recovery from a lost quorum was begun in the folder and not finished.
+    /// An interrupted [`recover`](crate::recover) must be completed first.
     #[error("{}: a recovery was interrupted: run it again to resume", .0.display())]
     Unfinished(PathBuf),
-    /// The node never got anything from its cluster.
+    /// The node has never received a log entry.
     #[error("{} contains no replicated data, so there is nothing to recover. Choose the folder of another survivor", .0.display())]
     NothingToRecover(PathBuf),
     /// The consensus core did not start.
@@ -146,7 +146,7 @@ pub enum StartError {
 /// Why a backup could not be made, read or restored.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    /// Something of the backup is missing or not what was saved.
+    /// A file of the backup is missing or fails its checksum.
     #[error("{}: the backup is damaged: {what}; use another one", .path.display())]
     Damaged {
         /// The folder of the backup.
@@ -165,10 +165,10 @@ pub enum BackupError {
     Stopped(String),
 }
 
-/// What became of a proposal that was not answered.
+/// A proposal that returned no reply. Only after `OutcomeUnknown` can the command have been applied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// It may have been applied, or may be later. Ask again with the same request to know.
+    /// The command may have been applied, or may be applied later. Repeat the same request id to find out.
     #[error("the outcome is unknown: {why}; it may have been applied, check before retrying")]
     OutcomeUnknown {
         /// What happened last.
@@ -177,14 +177,14 @@ pub enum ProposeError {
     /// Certainly not applied: no leader was found in time.
     #[error("no leader was found in time, nothing was changed; is a majority of the nodes up and reachable?")]
     NoLeader,
-    /// Certainly not applied: too much is waiting already.
+    /// Certainly not applied: the proposal queue is full.
     #[error("too many requests are waiting, nothing was changed; try again after {} ms", .retry_after.as_millis())]
     Overloaded {
         /// When to try again.
         retry_after: Duration,
     },
-    /// Certainly not applied: little space is left where it would have to be written, and it does not shrink the
-    /// state. It passes by itself when there is space again.
+    /// Certainly not applied: free space is below [`Config::min_free_bytes`](crate::Config::min_free_bytes), and the
+    /// command does not shrink the state.
     #[error("only {free} bytes are free for {}, and writes need {needed}; nothing was changed. Free some space \
         there, or delete unused records", .path.display())]
     LowSpace {
@@ -203,8 +203,8 @@ pub enum ProposeError {
         /// The limit.
         limit: usize,
     },
-    /// Certainly not applied: not all members understand it yet. The level rises by itself once all of them run a
-    /// version that knows it.
+    /// Certainly not applied: the command's feature level is above the cluster's. That rises automatically once all
+    /// members support it.
     #[error(
         "the command needs feature level {needed}, the cluster is at {current}; nothing was changed. Upgrade all \
          nodes: the level then rises automatically"
@@ -215,7 +215,7 @@ pub enum ProposeError {
         /// The cluster's level, as this node knows it.
         current: u32,
     },
-    /// Certainly not applied: it could not be encoded, or the leader could not read it.
+    /// Certainly not applied: the command does not survive encoding and decoding, or the leader rejected it.
     #[error("the command was refused, nothing was changed: {0}")]
     Refused(String),
     /// Certainly not applied: this node is stopping or has stopped.
@@ -223,17 +223,17 @@ pub enum ProposeError {
     Stopped(String),
 }
 
-/// Why a read could not be answered with what was asked for.
+/// A read that could not reach the requested consistency.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    /// No leader confirmed the read in time. [`Consistency::Local`](crate::Consistency::Local) still answers.
+    /// No quorum confirmed the read in time. [`Consistency::Local`](crate::Consistency::Local) still works.
     #[error("no majority confirmed the read in time; a local read still works, but may be stale")]
     NoQuorum,
-    /// A majority confirmed the read, but this node did not apply everything that it has to see in time: it is catching up, or its disk is slow.
-    /// [`Consistency::Local`](crate::Consistency::Local) still answers.
+    /// A quorum confirmed the read, but this replica did not apply the required entries in time.
+    /// [`Consistency::Local`](crate::Consistency::Local) still works.
     #[error("this node did not catch up in time; a local read still works, but is stale")]
     CatchingUp,
-    /// Too many reads wait here already.
+    /// Too many reads are pending.
     #[error("too many reads are waiting here; try again after {} ms", .retry_after.as_millis())]
     Overloaded {
         /// When to try again.
@@ -255,7 +255,7 @@ pub enum ReadError {
     Stopped(String),
 }
 
-/// Why a session could not be kept.
+/// A failed keep-alive.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum KeepAliveError {
     /// It has ended; open a new one.
@@ -269,7 +269,7 @@ pub enum KeepAliveError {
     Stopped(String),
 }
 
-/// Why the members were not changed.
+/// A failed membership change.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MembersError {
     /// The change was refused; the text says why and what to do.
@@ -278,7 +278,8 @@ pub enum MembersError {
     /// No leader was found in time.
     #[error("no leader was found in time; is a majority of the nodes up and reachable?")]
     NoLeader,
-    /// It may have happened, or may be later: look at the members.
+    /// The change may have been committed, or may be committed later. Check
+    /// [`Status::members`](crate::Status::members).
     #[error("the outcome is unknown: {0}; check the members before retrying")]
     OutcomeUnknown(String),
     /// This node is stopping or has stopped.

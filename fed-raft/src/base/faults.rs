@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Trouble that a test makes for a running node. Does nothing unless the crate is built with the feature `testing`.
-/// Clones share it.
+/// Injects disk faults into a running node. Only effective with the feature `testing`. Clones share their state.
 #[derive(Debug, Clone, Default)]
 pub struct Faults {
     inner: Arc<Inner>,
@@ -26,12 +25,12 @@ struct Inner {
 const LOOK: Duration = Duration::from_millis(10);
 
 impl Faults {
-    /// While `true`, the disk takes what is written and does not answer: neither the probe nor the log.
+    /// While `true`, neither the disk probe nor a log sync completes.
     pub fn stall(&self, stalled: bool) {
         self.inner.stalled.store(stalled, Ordering::Release);
     }
 
-    /// From now on every sync of the log is acknowledged this much later, in whole milliseconds.
+    /// Delays each log sync by this time, in whole milliseconds.
     pub fn delay_sync(&self, late: Duration) {
         let late = u64::try_from(late.as_millis()).unwrap_or(u64::MAX);
         self.inner.late.store(late, Ordering::Release);
@@ -42,12 +41,12 @@ impl Faults {
         self.inner.failing.store(failing, Ordering::Release);
     }
 
-    /// While `true`, a database seems to have given up.
+    /// While `true`, the databases report a background error.
     pub fn latch_error(&self, latched: bool) {
         self.inner.latched.store(latched, Ordering::Release);
     }
 
-    /// So much seems to be free; `None` = what really is.
+    /// Overrides the free space. `None` restores the real value.
     pub fn pretend_free(&self, bytes: Option<u64>) {
         let stored = bytes.map_or(0, |bytes| bytes.saturating_add(1));
         self.inner.free.store(stored, Ordering::Release);

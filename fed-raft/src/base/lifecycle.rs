@@ -1,5 +1,6 @@
 //! Whether a node runs, is stopping or has stopped, and why.
 
+use std::io::Write;
 use std::sync::{Arc, OnceLock};
 
 use tokio_util::sync::CancellationToken;
@@ -7,6 +8,10 @@ use tokio_util::task::TaskTracker;
 
 use super::config::OnFailure;
 use super::error::StartError;
+use super::hook::Hook;
+
+/// Receives the reason just before a fatal error ends the process.
+pub type BeforeExit = Arc<dyn Fn(&str) + Send + Sync>;
 
 /// Running, stopping, stopped.
 #[derive(Clone, Default)]
@@ -17,6 +22,7 @@ pub(crate) struct Life {
     pub(crate) stop: CancellationToken,
     pub(crate) tasks: TaskTracker,
     why: Arc<OnceLock<String>>,
+    pub(crate) before_exit: Arc<Hook<BeforeExit>>,
 }
 
 impl Life {
@@ -38,8 +44,8 @@ impl Life {
         self.fail_with(&damage.to_string(), then, OnFailure::STATUS_DAMAGED);
     }
 
-    /// Somebody else is this node. That is no better after another start.
-    pub(crate) fn fail_copied(&self, why: &str, then: OnFailure) {
+    /// A failure that a restart does not fix.
+    pub(crate) fn fail_for_good(&self, why: &str, then: OnFailure) {
         self.fail_with(why, then, OnFailure::STATUS_DAMAGED);
     }
 
@@ -47,6 +53,11 @@ impl Life {
         tracing::error!(why, "fatal error: this node is stopping");
         self.end(why);
         if then == OnFailure::ExitProcess {
+            match self.before_exit.get() {
+                Some(hook) => hook(why),
+                // Not `eprintln!`, which panics on a closed pipe.
+                None => drop(writeln!(std::io::stderr(), "fed-raft: fatal error: {why}")),
+            }
             std::process::exit(status);
         }
     }

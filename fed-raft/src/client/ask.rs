@@ -1,7 +1,7 @@
 //! Questions that the program around one member asks of the program around another, over the members' own connections: these
 //! are there and know who speaks, where an address for clients may be nobody's but the other host's.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,36 +11,38 @@ use fed_proto::peer as proto;
 use futures::future::BoxFuture;
 use tonic::{Code, Status};
 
+use crate::base::hook::Hook;
 use crate::consensus::Engine;
-use crate::transport::{LOST, Lane, REMOVED};
+use crate::transport::{LOST, Lane, REMOVED, describe_failure};
 
-/// Answers the questions of other members' programs, told who asks. What it fails with is told to the one who asked.
+/// Handles requests from [`Cluster::ask`](crate::Cluster::ask), given the sender's id. An error is returned to the
+/// sender.
 pub type Answerer = Arc<dyn Fn(NodeId, Bytes) -> BoxFuture<'static, Result<Bytes, String>> + Send + Sync>;
 
-/// Delivers a question to a node that is not a member, within the given time.
+/// Delivers a request to a node that is not a member, within the given timeout.
 pub type Relay = Arc<dyn Fn(NodeId, Bytes, Duration) -> BoxFuture<'static, Result<Bytes, AskError>> + Send + Sync>;
 
-/// Why a question has no answer.
+/// A failed [`Cluster::ask`](crate::Cluster::ask).
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum AskError {
-    /// It is no member.
+    /// The target is not a member.
     #[error("node {0} is not a member of the cluster")]
     NotAMember(NodeId),
-    /// It could not be asked.
+    /// The target is unreachable.
     #[error("it cannot be reached: {0}")]
     Unreachable(String),
-    /// It says that this node was removed from the cluster, for good.
+    /// The target reports that this node was removed from the cluster.
     #[error("{0}: empty its data folder and join again, it gets a new id")]
     Removed(String),
-    /// It says that this node has lost entries which it had confirmed: its folder is an older copy, or there are two of it.
+    /// The target reports that this node has lost acknowledged entries: it was rolled back or cloned.
     #[error(
         "{0}; stop the other process if there is one, remove this node from the cluster at another one, empty its data folder and join again"
     )]
     Lost(String),
-    /// It does not take questions.
+    /// The target has no [`Answerer`].
     #[error("it does not support this request: upgrade the nodes to the same version")]
     NotUnderstood,
-    /// It was asked, and could not answer.
+    /// The target's [`Answerer`] returned this error.
     #[error("{0}")]
     Failed(String),
 }
@@ -48,19 +50,19 @@ pub enum AskError {
 /// Carries the program's own requests between members.
 pub(crate) struct Requests<M: Machine> {
     engine: Arc<Engine<M>>,
-    pub(crate) answerer: OnceLock<Answerer>,
+    pub(crate) answerer: Hook<Answerer>,
     /// Answers learners whose certificates have expired.
-    pub(crate) renewer: OnceLock<Answerer>,
-    pub(crate) relay: OnceLock<Relay>,
+    pub(crate) renewer: Hook<Answerer>,
+    pub(crate) relay: Hook<Relay>,
 }
 
 impl<M: Machine> Requests<M> {
     pub(crate) fn new(engine: &Arc<Engine<M>>) -> Self {
         Self {
             engine: engine.clone(),
-            answerer: OnceLock::new(),
-            renewer: OnceLock::new(),
-            relay: OnceLock::new(),
+            answerer: Hook::default(),
+            renewer: Hook::default(),
+            relay: Hook::default(),
         }
     }
 
@@ -71,7 +73,7 @@ impl<M: Machine> Requests<M> {
             let relay = self.relay.get().ok_or(AskError::NotAMember(node))?;
             return relay(node, question, within).await;
         };
-        let unreachable = |status: Status| AskError::Unreachable(status.message().to_owned());
+        let unreachable = |status: Status| AskError::Unreachable(describe_failure(&status));
         let client = self.engine.channels.client(node.0, &member.address, Lane::Client);
         let mut client = client.map_err(unreachable)?;
         let request = self.engine.channels.request(node.0, proto::AskRequest { question });

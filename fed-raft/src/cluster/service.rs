@@ -24,7 +24,7 @@ use crate::membership::{Change, Changed, Order};
 use crate::protocol::batch;
 use crate::protocol::wire::{self, Malformed};
 use crate::security::{Caller, Visit};
-use crate::transport::{Badge, Lane, PROTOCOL, check_vote, core_stopped};
+use crate::transport::{Badge, LARGEST_REPLIES, Lane, PROTOCOL, check_vote, core_stopped};
 
 pub(super) struct Service<M: Machine> {
     /// Weak: connections that linger must not keep the databases open.
@@ -81,11 +81,16 @@ impl<M: Machine> Peer for Service<M> {
         // A leader leaves its stream open while it has nothing to send: one that only the leader could end would hold up the stop.
         let stop = node.engine.life.stop.clone();
         let messages = request.into_inner().take_until(stop.cancelled_owned()).boxed();
-        let input = stream::unfold(messages, move |mut messages| async move {
+        let engine = Arc::downgrade(&node.engine);
+        let input = stream::unfold((messages, engine), move |(mut messages, engine)| async move {
             let message = messages.next().await?.ok()?;
             let append = wire::from_append(message).map_err(Status::from);
             match append.and_then(|append| check_vote(&badge, &append.vote).map(|()| append)) {
-                Ok(append) => Some((append, messages)),
+                Ok(append) => {
+                    // The engine logs a conflict once, not for each heartbeat.
+                    engine.upgrade()?.check_append(&append).await.ok()?;
+                    Some((append, (messages, engine)))
+                }
                 Err(refused) => {
                     tracing::warn!(from = badge.from, why = refused.message(), "an append was dropped");
                     None
@@ -108,7 +113,7 @@ impl<M: Machine> Peer for Service<M> {
 
     async fn vote(&self, request: Request<proto::VoteRequest>) -> Result<Response<proto::VoteReply>, Status> {
         let (node, badge) = self.admit(&request)?;
-        let message = request.into_inner();
+        let (metadata, _, message) = request.into_parts();
         let pre_vote = message.pre_vote;
         let own = node.engine.raft.with_raft_state(|raft| *raft.vote_ref()).await;
         let message = wire::from_vote_request(message, own.map_err(core_stopped)?)?;
@@ -119,7 +124,9 @@ impl<M: Machine> Peer for Service<M> {
             node.engine.raft.vote(message).await
         };
         let reply = reply.map_err(core_stopped)?;
-        Ok(Response::new(wire::to_vote_reply(&reply)))
+        let mut reply = Response::new(wire::to_vote_reply(&reply));
+        node.engine.answer_comparison(&metadata, reply.metadata_mut());
+        Ok(reply)
     }
 
     async fn transfer_leader(
@@ -171,15 +178,20 @@ impl<M: Machine> Peer for Service<M> {
             .await
         {
             Ok(answers) => {
+                // The rest of the message is far below half of the limit.
+                let mut room = LARGEST_REPLIES / 2;
                 let answers = answers.into_iter().map(|answer| {
-                    let reply = batch::encode_reply::<M>(&answer.reply).map_err(|e| Status::internal(e.to_string()))?;
-                    Ok(proto::Answer {
+                    // An empty reply fails only its own request.
+                    let reply = batch::encode_reply::<M>(&answer.reply).ok();
+                    let reply = reply.filter(|reply| reply.len() <= room).unwrap_or_default();
+                    room -= reply.len();
+                    proto::Answer {
                         revision: answer.revision.0,
                         duplicate: answer.duplicate,
                         reply,
-                    })
+                    }
                 });
-                let answers = answers.collect::<Result<Vec<_>, Status>>()?;
+                let answers = answers.collect();
                 Reply::Answers(Answers { answers })
             }
             Err(ProposeError::Overloaded { retry_after }) => Reply::Overloaded(proto::Overloaded {
@@ -221,6 +233,7 @@ impl<M: Machine> Peer for Service<M> {
             index: node.engine.newest(),
         });
         node.engine.answer_probe(request.metadata(), reply.metadata_mut());
+        node.engine.answer_comparison(request.metadata(), reply.metadata_mut());
         Ok(reply)
     }
 
@@ -339,6 +352,7 @@ impl<M: Machine> Peer for Service<M> {
         node.members.check_caller(&badge)?;
         // Only a member has others work for it.
         let known = !badge.is_stranger() && node.members.check_has_come(&badge, caller(&request)).is_ok();
+        node.members.note_address(badge.from, request.metadata());
         let reach = request.into_inner().reach;
         let reached = if known {
             node.members.try_to_reach(&reach).await

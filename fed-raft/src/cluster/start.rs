@@ -1,6 +1,6 @@
 //! Starts the parts of a node and connects them.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use fed_core::ids::NodeId;
@@ -15,7 +15,7 @@ use crate::client::propose::Proposer;
 use crate::client::read::Reads;
 use crate::client::session::Sessions;
 use crate::consensus::{Engine, disk, start};
-use crate::membership::{Members, exclusion};
+use crate::membership::{Members, discovery, exclusion};
 use crate::platform::net::Listener;
 use crate::security::{Door, Limits, Security};
 use crate::transport::serve;
@@ -32,13 +32,35 @@ pub(super) struct Parts<M: Machine> {
     pub(super) bound: SocketAddr,
 }
 
-pub(super) async fn start<M: Machine>(config: Config, machine: M) -> Result<Arc<Parts<M>>, StartError> {
+/// With port 0 on an unchanged host, the address to try first: the peers know only that port.
+fn previous_address(config: &Config, recorded: Option<String>) -> Option<String> {
+    let listen = config.listen.strip_suffix(":0")?;
+    let advertised = if config.advertise.is_empty() {
+        listen
+    } else {
+        config.advertise.strip_suffix(":0")?
+    };
+    let (host, port) = recorded.as_deref()?.rsplit_once(':')?;
+    // Without `advertise`, a name is recorded as the IP address that it was bound to.
+    let is_name = advertised.trim_matches(['[', ']']).parse::<IpAddr>().is_err();
+    (host == advertised || is_name && config.advertise.is_empty()).then(|| format!("{listen}:{port}"))
+}
+
+/// Builds the parts. The node neither serves its peers nor campaigns until [`run`].
+pub(super) async fn assemble<M: Machine>(config: Config, machine: M) -> Result<(Arc<Parts<M>>, Door), StartError> {
     let opened = start::open(&config, machine).await?;
     let listen = |source| StartError::Listen {
         address: config.listen.clone(),
         source,
     };
-    let listener = Listener::bind(&config.listen).await.map_err(listen)?;
+    let mut listener = None;
+    if let Some(address) = previous_address(&config, opened.state.address_of(opened.identity.node.0)) {
+        listener = Listener::bind(&address).await.ok();
+    }
+    let listener = match listener {
+        Some(listener) => listener,
+        None => Listener::bind(&config.listen).await.map_err(listen)?,
+    };
     let bound = listener.local_addr().map_err(listen)?;
     let advertise = match config.advertise.rsplit_once(':') {
         None => bound.to_string(),
@@ -68,16 +90,22 @@ pub(super) async fn start<M: Machine>(config: Config, machine: M) -> Result<Arc<
         reads,
         bound,
     });
+    Ok((parts, door))
+}
+
+pub(super) fn run<M: Machine>(parts: &Arc<Parts<M>>, door: Door) -> Result<(), StartError> {
+    let engine = &parts.engine;
     let tasks = &engine.life.tasks;
-    tasks.spawn(serve(Service::new(&parts), door, engine.life.stop.clone()));
-    start::spawn_tasks(&engine);
+    tasks.spawn(serve(Service::new(parts), door, engine.life.stop.clone()));
+    start::spawn_tasks(engine);
     tasks.spawn(upkeep::run(engine.clone(), parts.members.clone()));
+    tasks.spawn(discovery::run(parts.members.clone()));
     tasks.close();
     // A simulated disk has no threads beside it, and nobody restarts a simulated node that has been removed.
     if !cfg!(feature = "simulation") {
         tasks.spawn(exclusion::run(engine.clone(), parts.requests.clone()));
-        disk::start(&engine).map_err(|e| core(&e))?;
+        disk::start(engine).map_err(|e| start::not_started(&e, &engine.config.data_dir))?;
     }
-    tracing::info!(node = %engine.id(), address = %bound, "the node is up");
-    Ok(parts)
+    tracing::info!(node = %engine.id(), address = %parts.bound, "the node is up");
+    Ok(())
 }

@@ -11,7 +11,7 @@ use crate::base::metrics::Gauges;
 use crate::consensus::members::Member;
 use crate::protocol::LogId;
 
-/// A node's own view at one moment.
+/// A node's current view of itself and of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Status {
     /// This node.
@@ -20,17 +20,17 @@ pub struct Status {
     pub cluster: crate::security::ClusterId,
     /// The leader, if this node knows of one.
     pub leader: Option<NodeId>,
-    /// Whether a majority was heard from (as leader) or a leader was (as another) within an election timeout.
+    /// Whether, within an election timeout, the leader heard from a quorum, or a follower from the leader.
     pub quorum: bool,
     /// The term.
     pub term: u64,
-    /// The last log entry here.
+    /// The index of the last entry in the local log.
     pub last_index: u64,
-    /// The last one known to be committed and applied here.
+    /// The index of the last applied entry.
     pub applied_index: u64,
-    /// The last one in a snapshot here.
+    /// The index of the last entry in the local snapshot.
     pub snapshot_index: u64,
-    /// The last one no longer in the log here.
+    /// The index of the last purged entry.
     pub purged_index: u64,
     /// The revision of the state here.
     pub revision: Revision,
@@ -40,14 +40,13 @@ pub struct Status {
     pub feature_level: u32,
     /// Requests waiting at this node to be proposed.
     pub queued: usize,
-    /// The log entry that named the members: it changes whenever they do.
+    /// The index of the latest membership entry.
     pub members_index: u64,
-    /// Everybody, as far as this node knows, by id.
+    /// All members, ordered by id.
     pub members: Vec<Member>,
-    /// Ids of the voters: one group, or the old and the new one while a change of voters is under way, each of which needs a majority of its
-    /// own. [`can_lose`](crate::can_lose) says what that bears.
+    /// The voters: one set, or two during joint consensus. See [`can_lose`](crate::can_lose).
     pub voters: Vec<BTreeSet<NodeId>>,
-    /// Little space is left on the disk of this node's data folder: as leader it takes deletions only.
+    /// Whether free space is below [`Config::min_free_bytes`](crate::Config::min_free_bytes).
     pub low_space: bool,
     /// Why this node stopped, if it did.
     pub stopped: Option<String>,
@@ -102,6 +101,7 @@ impl<M: Machine> Parts<M> {
             set.purged_index.set(index(raft.purged));
             set.voters.set(raft.membership_config.voter_ids().count() as u64);
         }
+        set.differing_peers.set(self.engine.differing_peers() as u64);
         set.quorum.set(u64::from(!self.engine.is_cut_off()));
         let view = self.engine.state.view();
         set.applied_index.set(view.index());

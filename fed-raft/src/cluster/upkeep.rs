@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use fed_core::machine::Machine;
 
-use crate::consensus::compaction::Logged;
 use crate::consensus::{Engine, Leader};
 use crate::membership::{Led, Members};
 
@@ -13,7 +12,7 @@ const EVERY: Duration = Duration::from_millis(250);
 
 /// Runs until the node stops.
 pub(super) async fn run<M: Machine>(engine: Arc<Engine<M>>, members: Arc<Members<M>>) {
-    let mut logged = Logged::default();
+    let mut logged = engine.logged_at_start();
     let mut led = Led::default();
     let (mut entered, mut addresses_of) = (None, None);
     // Closed when the engine ends, even by a panic.
@@ -27,6 +26,10 @@ pub(super) async fn run<M: Machine>(engine: Arc<Engine<M>>, members: Arc<Members
             () = &mut ended => true,
             () = tokio::time::sleep(EVERY) => false,
         };
+        // A runtime that shuts down cancels the engine's task, and accepts no new one. That is no failure.
+        if ended && tokio::spawn(async {}).await.is_err() {
+            return;
+        }
         if engine.stop_if_failed(ended) {
             return;
         }

@@ -9,17 +9,30 @@ use tokio::time::Instant;
 use super::Engine;
 
 /// Where the last snapshot was asked for.
-#[derive(Default)]
 pub(crate) struct Logged {
     bytes: u64,
+    /// What was logged after the last snapshot by earlier processes.
+    inherited: u64,
     purged_at: Option<Instant>,
 }
 
 impl<M: Machine> Engine<M> {
+    pub(crate) fn logged_at_start(&self) -> Logged {
+        let snapshot = self
+            .state
+            .last_snapshot()
+            .map_or(0, |snapshot| snapshot.manifest.index());
+        Logged {
+            bytes: self.log.appended_bytes(),
+            inherited: self.log.bytes_between(snapshot + 1, self.log.newest()),
+            purged_at: None,
+        }
+    }
+
     pub(crate) async fn keep_log_short(&self, logged: &mut Logged) {
         let bytes = self.log.appended_bytes();
-        if bytes - logged.bytes >= self.config.snapshot_bytes || self.many_entries() {
-            logged.bytes = bytes;
+        if logged.inherited + bytes - logged.bytes >= self.config.snapshot_bytes || self.many_entries() {
+            (logged.bytes, logged.inherited) = (bytes, 0);
             // When openraft has stopped, the next look sees it.
             drop(self.raft.trigger().snapshot().await);
         }

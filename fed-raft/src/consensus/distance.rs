@@ -16,7 +16,7 @@ use tonic::metadata::MetadataMap;
 
 use crate::consensus::members::{Member, Role};
 use crate::consensus::{Engine, Leader};
-use crate::transport::Lane;
+use crate::transport::{Lane, Report};
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// In one of this many rounds, a node probes one of the members that it does not probe regularly.
@@ -202,14 +202,14 @@ impl<M: Machine> Engine<M> {
         let mut client = self.channels.client(member.id.0, &member.address, lane).ok()?;
         let mut request = self.channels.request(member.id.0, proto::NewestRequest {});
         request.metadata_mut().insert(PROBE_KEY, 0_u32.into());
+        Report::ask(&self.state.history, request.metadata_mut());
         let sent = Instant::now();
         let reply = timeout(PROBE_TIMEOUT, client.newest(request)).await.ok()?.ok()?;
+        let time = sent.elapsed();
+        self.conclude_comparison(member.id.0, reply.metadata());
         let offer = reply.metadata().get(PROBE_KEY);
         let micros = offer.and_then(|value| value.to_str().ok()?.parse::<u32>().ok());
-        Some((
-            sent.elapsed(),
-            micros.map(|micros| Duration::from_micros(micros.into())),
-        ))
+        Some((time, micros.map(|micros| Duration::from_micros(micros.into()))))
     }
 
     /// An `occasional` probe replaces the whole estimate, and may need a new connection.

@@ -10,14 +10,14 @@ use openraft::async_runtime::watch::WatchReceiver;
 
 use super::Engine;
 
-/// What a member does.
+/// A member's role in Raft.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
     /// A voter, and the leader.
     Leader,
     /// A voter.
     Voter,
-    /// Has everything, votes on nothing.
+    /// Replicates the log, but does not vote.
     Learner,
 }
 
@@ -26,15 +26,15 @@ pub enum Role {
 pub struct Member {
     /// Its id.
     pub id: NodeId,
-    /// `host:port` under which it serves its peers.
+    /// The `host:port` at which this node dials it. Just after a move, the membership may still record the old one.
     pub address: String,
-    /// Which life of its data folder was admitted.
+    /// The [incarnation](crate::Identity::incarnation) of the data directory that joined.
     pub incarnation: u64,
-    /// What it does.
+    /// Its role.
     pub role: Role,
     /// Log entries it lacks. Known to the leader only.
     pub lag: Option<u64>,
-    /// How long ago it last answered the leader. Known to the leader only.
+    /// The time since its last reply to the leader. Known to the leader only.
     pub silent: Option<Duration>,
 }
 
@@ -61,7 +61,7 @@ impl<M: Machine> Engine<M> {
                 let leads = metrics.state.is_leader();
                 Member {
                     id: NodeId(id),
-                    address: peer.address.clone(),
+                    address: self.channels.address_of(id, &peer.address),
                     incarnation: peer.incarnation,
                     role,
                     lag: matched.map(|at| last.saturating_sub(at.map_or(0, |id| id.index))),
@@ -73,6 +73,13 @@ impl<M: Machine> Engine<M> {
                 }
             })
             .collect()
+    }
+
+    /// The member's address in the membership. [`Member::address`] is where it is dialled.
+    pub(crate) fn recorded_address(&self, id: u64) -> Option<String> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        Some(metrics.membership_config.membership().get_node(&id)?.address.clone())
     }
 
     /// Whether the member answered the leader lately.

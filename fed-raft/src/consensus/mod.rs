@@ -4,6 +4,7 @@ pub(crate) mod changes;
 pub(crate) mod compaction;
 pub(crate) mod disk;
 pub(crate) mod distance;
+mod divergence;
 mod handover;
 pub(crate) mod leaders;
 pub(crate) mod members;
@@ -50,6 +51,7 @@ pub(crate) struct Engine<M: Machine> {
     pub(crate) channels: Arc<Channels>,
     pub(crate) distances: Distances,
     pub(crate) disk: Arc<Disk>,
+    comparisons: Mutex<divergence::Comparisons>,
     /// When this node last heard from a leader.
     heard: Mutex<Option<Instant>>,
     /// Held while a snapshot comes in.

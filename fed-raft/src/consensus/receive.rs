@@ -16,7 +16,7 @@ use crate::platform::{fs, tasks};
 use crate::protocol::stored::StoredMembers;
 use crate::protocol::wire::{self, Malformed};
 use crate::protocol::{LogId, SnapshotMeta, Vote};
-use crate::storage::state::{Manifest, ManifestFile, SnapshotDir};
+use crate::storage::state::{Manifest, ManifestFile, SnapshotDir, conflicts};
 use crate::transport::{Badge, check_vote, core_stopped};
 
 /// Receives one snapshot and has it installed.
@@ -52,6 +52,12 @@ pub(crate) async fn receive<M: Machine>(
     incoming.take(&mut parts).await?;
     let vote = incoming.vote;
     let (meta, snapshot) = incoming.complete().await?;
+    if let Some(own) = node.state.history.fingerprint() {
+        let received = snapshot.clone();
+        if tasks::blocking(move || conflicts(&received, &own)).await? {
+            return Err(node.reject(from.from));
+        }
+    }
     let snapshot = openraft::Snapshot { meta, snapshot };
     let installed = node.raft.install_full_snapshot(vote, snapshot).await;
     let response = installed.map_err(core_stopped)?;

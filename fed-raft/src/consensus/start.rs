@@ -8,7 +8,7 @@ use fed_core::machine::Machine;
 use openraft::{Config as RaftConfig, SnapshotPolicy};
 
 use super::timers::{self, Timeouts};
-use super::{Engine, changes, distance, leaders, supervision};
+use super::{Engine, changes, distance, divergence, leaders, supervision};
 use crate::base::config::Config;
 use crate::base::error::StartError;
 use crate::base::lifecycle::Life;
@@ -20,18 +20,18 @@ use crate::protocol::Peer;
 use crate::security::Security;
 use crate::storage::identity::{self, Identity};
 use crate::storage::log::LogStore;
-use crate::storage::recover;
 use crate::storage::state::{State, StateMachine};
 use crate::storage::watch::Capacity;
+use crate::storage::{offline, recover};
 use crate::transport::{Channels, Network};
 
 /// A data folder that is locked, open and consistent.
 pub(crate) struct Opened<M: Machine> {
-    identity: Identity,
+    pub(crate) identity: Identity,
     life: Life,
     metrics: Arc<Metrics>,
     log: LogStore,
-    state: Arc<State<M>>,
+    pub(crate) state: Arc<State<M>>,
     lock: fs::Lock,
 }
 
@@ -41,15 +41,20 @@ pub(crate) async fn open<M: Machine>(config: &Config, machine: M) -> Result<Open
     check_name(config, &identity)?;
     let lock = identity::lock(&config.data_dir)?;
     recover::check_finished(&config.data_dir)?;
+    offline::refuse_diverged(&config.data_dir)?;
     let life = Life::default();
     let metrics = Arc::new(Metrics::new());
 
-    let (failing, then) = (life.clone(), config.on_failure);
+    let (failing, settings) = (life.clone(), config.clone());
+    let on_failure = move |why: String| match why.starts_with(offline::DIVERGED) {
+        true => divergence::stop(&failing, &settings, &why),
+        false => failing.fail(&why, settings.on_failure),
+    };
     let log = LogStore::open(
         &config.data_dir.join("log"),
         &identity,
         config.faults.clone(),
-        Arc::new(move |why: String| failing.fail(&why, then)),
+        Arc::new(on_failure),
         &metrics,
     )?;
     let state = State::open(
@@ -68,6 +73,12 @@ pub(crate) async fn open<M: Machine>(config: &Config, machine: M) -> Result<Open
     state.check_snapshot_ahead()?;
     check_vote(&log, &state, config)?;
 
+    if let Some(applied) = state.view().applied() {
+        let last = log
+            .last_request_id(applied)
+            .map_err(|e| not_started(&e, &config.data_dir))?;
+        state.history.set_last_request(last);
+    }
     fit_log_to_state(&log, &state)
         .await
         .map_err(|e| identity::at(&config.data_dir, e))?;
@@ -98,7 +109,7 @@ pub(crate) async fn start<M: Machine>(config: Config, opened: Opened<M>) -> Resu
     let raft = openraft::Raft::new(
         identity.node.0,
         Arc::new(raft_config(&config, &identity).validate().map_err(|e| core(&e))?),
-        Network::new(channels.clone(), life.stop.clone()),
+        Network::new(channels.clone(), Arc::downgrade(&state.history), life.stop.clone()),
         log.clone(),
         StateMachine::new(state.clone()),
     )
@@ -123,6 +134,7 @@ pub(crate) async fn start<M: Machine>(config: Config, opened: Opened<M>) -> Resu
         state,
         channels,
         heard: Default::default(),
+        comparisons: Default::default(),
         receiving: Default::default(),
         _lock: lock,
     })
@@ -132,6 +144,7 @@ pub(crate) fn spawn_tasks<M: Machine>(engine: &Arc<Engine<M>>) {
     let tasks = &engine.life.tasks;
     tasks.spawn(timers::run(engine.clone()));
     tasks.spawn(distance::run(engine.clone()));
+    tasks.spawn(divergence::run(engine.clone()));
     tasks.spawn(supervision::check_what_is_there(engine.clone()));
     tasks.spawn(leaders::count_leaders(engine.clone()));
     tasks.spawn(supervision::end_with(engine.clone()));
@@ -192,7 +205,7 @@ async fn fit_log_to_state<M: Machine>(log: &LogStore, state: &Arc<State<M>>) -> 
 }
 
 fn owner(config: &Config) -> Result<Identity, StartError> {
-    let identity = identity::inspect(&config.data_dir)?.ok_or_else(|| StartError::Empty(config.data_dir.clone()))?;
+    let identity = identity::owner(&config.data_dir)?;
     match config.expect_node {
         Some(expected) if expected != identity.node => Err(StartError::OtherNode {
             path: config.data_dir.clone(),

@@ -90,12 +90,24 @@ pub(crate) async fn check_what_is_there<M: Machine>(node: Arc<Engine<M>>) {
     }
 }
 
-/// Whatever ends the node ends its part in the cluster: a leader that has failed would go on keeping the others from electing.
-pub(super) async fn end_with<M: Machine>(node: Arc<Engine<M>>) {
-    node.life.stop.cancelled().await;
-    node.state.hub.close();
-    if let Err(error) = node.raft.shutdown().await {
-        tracing::debug!(%error, "the consensus core had already failed");
+/// Ends the engine with the node: a failed leader must not keep the others from electing. Also ends the node with its
+/// runtime, which drops this task.
+pub(super) fn end_with<M: Machine>(engine: Arc<Engine<M>>) -> impl Future<Output = ()> {
+    struct Guard<M: Machine>(Arc<Engine<M>>);
+    impl<M: Machine> Drop for Guard<M> {
+        fn drop(&mut self) {
+            self.0.life.end("its tokio runtime was shut down");
+            self.0.state.hub.close();
+        }
+    }
+    let guard = Guard(engine);
+    async move {
+        let engine = guard.0.clone();
+        engine.life.stop.cancelled().await;
+        drop(guard);
+        if let Err(error) = engine.raft.shutdown().await {
+            tracing::debug!(%error, "the consensus core had already failed");
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! Gets this node, and its current address, into the membership.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use fed_core::machine::Machine;
@@ -24,6 +25,8 @@ impl<M: Machine> Members<M> {
             *metrics.membership_config.log_id(),
             metrics.membership_config.membership(),
         );
+        let is_recorded = |id, address: &str| membership.get_node(&id).is_some_and(|peer| peer.address == address);
+        self.engine.channels.retain_redirections(is_recorded);
         let learners = (std::mem::replace(known, version) != version).then(|| membership.non_write_voter_ids());
         for id in membership.voter_ids().chain(learners.into_iter().flatten()) {
             if let Some(peer) = membership.get_node(&id) {
@@ -46,7 +49,9 @@ impl<M: Machine> Members<M> {
             address: self.advertise.clone(),
             incarnation: self.engine.identity.incarnation,
         };
-        if known.as_ref() == Some(&peer) || self.engine.identity.founder && known.is_none() {
+        // Its own membership may be outdated: a clone can have entered another address meanwhile.
+        let is_displaced = self.is_displaced.swap(false, Ordering::Relaxed);
+        if known.as_ref() == Some(&peer) && !is_displaced || self.engine.identity.founder && known.is_none() {
             return;
         }
         if entered.is_some_and(|at| at.elapsed() < ENTER_AGAIN) {
@@ -76,7 +81,8 @@ impl<M: Machine> Members<M> {
                 *entered = Some(Instant::now());
             }
             Changed::Refused(why) if why.ends_with(COPIED) => {
-                self.engine.life.fail_copied(&why, self.engine.config.on_failure)
+                let why = format!("{why}. If this is the original, stop the copy, then start this node again");
+                self.engine.life.fail_for_good(&why, self.engine.config.on_failure);
             }
             Changed::Refused(why) => {
                 match old {

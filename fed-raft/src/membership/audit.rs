@@ -16,22 +16,22 @@ const WITHIN: Duration = Duration::from_secs(3);
 /// Who does not know what became of a change asks for it again, no longer than this.
 const SAME_ATTEMPT: Duration = Duration::from_secs(15);
 
-/// A change of the members, or of who leads them, that is about to be made.
+/// A membership change or leadership transfer that is about to be made.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Notice {
-    /// What is changed, in words. All that a member can put into them is the address that it names as its own.
+    /// A description. The only text in it that a member controls is its own address.
     pub what: String,
-    /// The node that asked for it; the leader where it does it by itself.
+    /// The requesting node, or the leader for an automatic change.
     pub asked_by: NodeId,
-    /// For whom that node says it asks ([`MembersOrder::for_whom`](crate::MembersOrder)); empty where it does not.
+    /// The requester's [`MembersOrder::for_whom`](crate::MembersOrder::for_whom), or empty.
     pub for_whom: Bytes,
-    /// Why it came to nothing, when this was written down before.
+    /// Set if this notice reports that a change announced earlier has failed.
     pub failed: Option<String>,
 }
 
-/// Writes changes of the members down. Asked at the leader only.
+/// The membership audit hook. It runs on the leader only.
 pub trait Scribe: Send + Sync + 'static {
-    /// Writes it down; the change is made when this has returned, and not made when it fails.
+    /// Records the notice. The change waits for this, and is abandoned if it fails.
     fn write(&self, notice: Notice) -> BoxFuture<'_, Result<(), String>>;
 }
 

@@ -122,27 +122,36 @@ impl<M: Machine> Members<M> {
             ));
         }
         let members = self.engine.members();
-        if let Some(other) = members.iter().find(|m| m.address == peer.address && m.id.0 != id) {
+        let (holders, others): (Vec<_>, Vec<_>) = members
+            .iter()
+            .filter(|m| m.address == peer.address)
+            .partition(|m| m.id.0 == id);
+        // A member that has answered at this address keeps it, whoever had it before.
+        if let ([], [other, ..]) = (&holders[..], &others[..]) {
             return refused(format!(
                 "the address {} belongs to node {}: remove that node first, or use another address",
                 peer.address, other.id
             ));
         }
+        let recorded = self.engine.recorded_address(id).unwrap_or_default();
         match members.iter().find(|m| m.id.0 == id) {
             Some(known) if known.incarnation != peer.incarnation => refused(format!(
                 "node {id} uses a different data folder than the one it joined with: remove node {id}, empty the folder and join again"
             )),
-            Some(known) if known.address == peer.address => Ok(self.done()),
-            Some(known) if self.is_twice(id, [&known.address, &peer.address]).await => {
+            Some(_) if recorded == peer.address => Ok(self.done()),
+            Some(_) if self.is_twice(id, [&recorded, &peer.address]).await => {
                 tracing::error!(
                     node = id,
-                    at = known.address,
+                    at = recorded,
                     copy_at = peer.address,
                     "duplicate node detected"
                 );
-                refused(format!("node {id} runs at {} {COPIED}", known.address))
+                refused(format!("node {id} runs at {recorded} {COPIED}"))
             }
-            Some(_) => {
+            Some(known) => {
+                if known.address != peer.address {
+                    self.relocate(id, &recorded, &peer.address).await;
+                }
                 let what = format!("member {id} is at {} now", peer.address);
                 let nodes = BTreeMap::from([(id, peer)]);
                 self.change_raft(ChangeMembers::SetNodes(nodes), what, asked).await

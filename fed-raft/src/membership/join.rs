@@ -9,18 +9,18 @@ use fed_core::machine::Machine;
 use fed_proto::peer as proto;
 use tonic::{Code, Request, Status};
 
+use super::Change;
 use super::Members;
-use super::{Change, Changed};
 use crate::base::config::Config;
 use crate::base::error::StartError;
 use crate::consensus::members::Member;
 use crate::membership::join_policy::Turned;
 use crate::platform::chance;
 use crate::security::ClusterId;
-use crate::security::{Connector, NotBelieved, Security};
+use crate::security::{Connector, Security};
 use crate::storage::identity::{self, Identity};
 use crate::storage::{log, state};
-use crate::transport::{Badge, Lane, PROTOCOL, dial};
+use crate::transport::{Badge, PROTOCOL, describe_failure, dial};
 
 const PATIENCE: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(100);
@@ -40,14 +40,14 @@ pub(crate) fn found(config: &Config) -> Result<Identity, StartError> {
     Ok(identity)
 }
 
-/// How a node asks to be let in.
+/// A request to join a cluster.
 #[derive(Debug, Clone)]
 pub struct Application {
     /// `host:port` of a member.
     pub seed: String,
-    /// How the connection to it is made.
+    /// The connector for that address.
     pub connector: Connector,
-    /// What convinces the [`Doorkeeper`](crate::Doorkeeper) there.
+    /// Credentials for the cluster's [join policy](crate::Doorkeeper), such as a token.
     pub payload: Bytes,
 }
 
@@ -95,7 +95,7 @@ pub(crate) async fn enroll(application: &Application, address: &str) -> Result<(
     let reply = tokio::time::timeout(PATIENCE, ask(application, incarnation, address))
         .await
         .map_err(|_| failed("timed out".to_owned()))?
-        .map_err(|status| not_joined(told(&status), status.code() == Code::PermissionDenied))?;
+        .map_err(|status| not_joined(describe_failure(&status), status.code() == Code::PermissionDenied))?;
     let cluster =
         <[u8; 16]>::try_from(&*reply.cluster).map_err(|_| failed("the reply has no cluster id".to_owned()))?;
     let mut seeds: Vec<String> = reply.members.into_iter().map(|m| m.address).collect();
@@ -132,15 +132,6 @@ async fn ask(application: &Application, incarnation: u64, address: &str) -> Resu
             Err(status) => return Err(status),
         }
     }
-}
-
-/// What a refusal says, or what is behind a connection that could not be made.
-fn told(status: &Status) -> String {
-    if let Some(not_believed) = NotBelieved::behind(status) {
-        return not_believed.to_string();
-    }
-    let innermost = std::iter::successors(std::error::Error::source(status), |error| error.source()).last();
-    innermost.map_or_else(|| status.message().to_owned(), ToString::to_string)
 }
 
 fn make_folder(config: &Config, identity: &Identity) -> Result<(), StartError> {
@@ -185,8 +176,7 @@ impl<M: Machine> Members<M> {
         let (Change::Enter(id, peer), Some(doorkeeper)) = (change, self.doorkeeper.get()) else {
             return Ok(());
         };
-        let known = |member: &Member| member.id.0 == *id && member.address == peer.address;
-        if self.engine.members().iter().any(known) {
+        if self.engine.recorded_address(*id).as_ref() == Some(&peer.address) {
             return Ok(());
         }
         doorkeeper.place(NodeId(*id), certificate).await
@@ -204,43 +194,6 @@ impl<M: Machine> Members<M> {
             Ok(Ok(response)) => Ok(response.log_id.index),
             Ok(Err(error)) => Err(error.to_string()),
             Err(_) => Err("no majority confirmed it in time".to_owned()),
-        }
-    }
-
-    /// Who leads, as the node at `seed` sees it; refused when that does not believe that this node is one.
-    pub(crate) async fn leader_according_to(&self, seed: &str) -> Result<(u64, String), Changed> {
-        let reply = self.describe_at(seed).await?;
-        let leader = reply.members.into_iter().find(|m| m.id == reply.leader);
-        leader.map(|m| (m.id, m.address)).ok_or(Changed::NotLeader)
-    }
-
-    /// Whether both addresses lead to this member, and to two processes: then one of them has a copy of the other's data folder.
-    pub(crate) async fn is_twice(&self, id: u64, addresses: [&str; 2]) -> bool {
-        let mut found = Vec::new();
-        for address in addresses {
-            match self.describe_at(address).await {
-                Ok(reply) if reply.id == id && reply.process != 0 => found.push(reply.process),
-                _ => return false,
-            }
-        }
-        found[0] != found[1]
-    }
-
-    /// What whoever is at an address says of itself.
-    async fn describe_at(&self, seed: &str) -> Result<proto::DescribeReply, Changed> {
-        // Whose address it is, is not known: the badge's `to` stays 0, which only `describe` takes.
-        let mut request = Request::new(proto::DescribeRequest::default());
-        Badge::of(&self.engine.identity, 0).write(request.metadata_mut());
-        let client = self.engine.channels.client(0, seed, Lane::Client);
-        let mut client = client.map_err(|_| Changed::NotLeader)?;
-        // The distance is unknown, and the connection is new: allow for three long round trips.
-        let call = tokio::time::timeout(Duration::from_secs(2), client.describe(request));
-        match call.await {
-            Ok(Ok(reply)) => Ok(reply.into_inner()),
-            Ok(Err(status)) if status.code() == Code::Unauthenticated => {
-                Err(Changed::Refused(status.message().to_owned()))
-            }
-            _ => Err(Changed::NotLeader),
         }
     }
 }

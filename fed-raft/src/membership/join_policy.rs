@@ -6,29 +6,29 @@ use bytes::Bytes;
 use fed_core::ids::NodeId;
 use futures::future::BoxFuture;
 
-/// Why somebody was not let in.
+/// A rejection by the join policy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Turned {
-    /// For good, with the words for whoever asked.
+    /// Permanent. The text is returned to the joining node.
     Away(String),
-    /// It is asked again a moment later.
+    /// Temporary. The joining node retries.
     Later(String),
 }
 
-/// Decides who may join, and what a new member gets. Asked at the leader only.
+/// The join policy: decides which nodes may join, and what they receive. `admit` and `equip` run on the leader.
 pub trait Doorkeeper: Send + Sync + 'static {
-    /// Whether whoever applies with this, and says that the others will find it at `address` (perhaps empty), may come in. Only looks:
-    /// an id is drawn for nobody else. `from` is where the application came from: of one that a member passed on, that member.
+    /// Validates a join request without side effects, before an id is assigned. `address` is the node's advertised
+    /// address, and may be empty. `from` is the request's source, or the member that forwarded it.
     fn admit(&self, from: IpAddr, address: String, application: Bytes) -> BoxFuture<'_, Result<(), Turned>>;
 
-    /// What the node gets that is let in under this id. What may be used once is used up here.
+    /// Returns the payload for an admitted node, such as its certificate. Consume single-use tokens here.
     fn equip(&self, node: NodeId, address: String, application: Bytes) -> BoxFuture<'_, Result<Bytes, Turned>>;
 
-    /// Whether a node may say now where the others find it: one that was admitted and comes for the first time, or a member that has moved. It asks again
-    /// every second. `certificate` is the SHA-256 of the one that it shows. Default: always.
+    /// Decides whether a new or moved node may announce its address. It runs on any member that the node contacts, and
+    /// the node retries every second. `certificate` is the SHA-256 of the node's certificate. The default accepts.
     ///
     /// # Errors
-    /// Why not, in words for that node's log.
+    /// The reason, for that node's log.
     fn place(&self, _node: NodeId, _certificate: Option<[u8; 32]>) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async { Ok(()) })
     }

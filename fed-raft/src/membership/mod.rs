@@ -4,6 +4,7 @@ mod address;
 mod admission;
 pub(crate) mod audit;
 mod change;
+pub(crate) mod discovery;
 pub(crate) mod exclusion;
 mod feature_level;
 pub(crate) mod join;
@@ -15,10 +16,13 @@ pub(crate) mod placement;
 mod reach;
 pub(crate) mod tolerance;
 
-use std::sync::{Arc, OnceLock};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use fed_core::machine::Machine;
 
+use crate::base::hook::Hook;
 use crate::client::read::Reads;
 use crate::consensus::Engine;
 use crate::platform::chance;
@@ -37,11 +41,15 @@ pub(crate) struct Members<M: Machine> {
     advertise: String,
     /// Random for each start, so that two processes on copies of one folder differ.
     pub(crate) process: u64,
+    /// The addresses that members have named since the last search.
+    announced: parking_lot::Mutex<BTreeMap<u64, String>>,
+    /// A peer knows this node under another address.
+    is_displaced: AtomicBool,
     /// Held while this node changes the membership as the leader.
     changing: tokio::sync::Mutex<Written>,
-    pub(crate) doorkeeper: OnceLock<Arc<dyn Doorkeeper>>,
-    pub(crate) scribe: OnceLock<Arc<dyn Scribe>>,
-    pub(crate) zone_of: OnceLock<ZoneOf>,
+    pub(crate) doorkeeper: Hook<Arc<dyn Doorkeeper>>,
+    pub(crate) scribe: Hook<Arc<dyn Scribe>>,
+    pub(crate) zone_of: Hook<ZoneOf>,
 }
 
 impl<M: Machine> Members<M> {
@@ -51,10 +59,12 @@ impl<M: Machine> Members<M> {
             reads: reads.clone(),
             advertise,
             process: chance::draw_u64() | 1,
+            announced: Default::default(),
+            is_displaced: AtomicBool::new(false),
             changing: Default::default(),
-            doorkeeper: OnceLock::new(),
-            scribe: OnceLock::new(),
-            zone_of: OnceLock::new(),
+            doorkeeper: Hook::default(),
+            scribe: Hook::default(),
+            zone_of: Hook::default(),
         }
     }
 }

@@ -7,28 +7,28 @@ use proto::change_members_request::Change as Sent;
 
 use crate::protocol::{Peer, wire};
 
-/// A change of the members, or of who leads them.
+/// A membership change or leadership transfer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MembersChange {
-    /// A learner votes.
+    /// Promotes a learner to voter.
     Promote(NodeId),
-    /// A member goes for good.
+    /// Removes a member permanently. Refused if the remaining live voters are no quorum.
     Remove(NodeId),
-    /// The same although the rest has no majority up.
+    /// Removes a member even if the remaining live voters are no quorum.
     RemoveLosingQuorum(NodeId),
-    /// A voter leads.
+    /// Transfers leadership to a voter.
     TransferLeadership(NodeId),
 }
 
-/// A change of the members, as somebody orders it.
+/// A [`MembersChange`] with a precondition and audit data.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MembersOrder {
     /// What is to change.
     pub change: MembersChange,
-    /// Only when the members are still those that this log entry named ([`Status::members_index`]); none: whoever they are. A leader of a version
-    /// that does not know this yet makes the change in any case.
+    /// If set, the change is refused unless [`Status::members_index`] has this value. A leader of a version without
+    /// this field ignores it.
     pub if_members_at: Option<u64>,
-    /// Who ordered it, for the [`Scribe`](crate::Scribe) at the leader; what is in it is the programs' affair.
+    /// Opaque data for the leader's [audit hook](crate::Scribe), such as the user's name.
     pub for_whom: bytes::Bytes,
 }
 

@@ -65,7 +65,8 @@ impl<M: Machine> Members<M> {
 
     fn zoned(&self, members: &[Member], wanted: impl Fn(&Member) -> bool) -> Vec<Zoned> {
         let view = self.engine.state.view();
-        let zone = |id| self.zone_of.get().and_then(|zone_of| zone_of(&*view, id));
+        let zone_of = self.zone_of.get();
+        let zone = |id| zone_of.and_then(|zone_of| zone_of(&*view, id));
         members
             .iter()
             .filter(|m| wanted(m))

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use fed_core::ids::NodeId;
 
-/// How many more voters may be lost, whichever they are, before there is no quorum; `None`: there is none already.
+/// The number of further voter failures that the quorum is certain to survive, or `None` if it is already lost.
 ///
-/// `groups` are those of [`Status::voters`](crate::Status): two while a change of voters is under way, and then each needs a majority of
-/// its own, so that the weaker one counts. `up` says of a voter whether it is up.
+/// `groups` is [`Status::voters`](crate::Status::voters); during joint consensus the weaker set counts. `up` tells
+/// whether a voter is alive.
 pub fn can_lose(groups: &[BTreeSet<NodeId>], up: impl Fn(NodeId) -> bool) -> Option<usize> {
     let of_group = |group: &BTreeSet<NodeId>| {
         let up = group.iter().filter(|id| up(**id)).count();

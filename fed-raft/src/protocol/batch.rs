@@ -14,14 +14,14 @@ const KIND_REPLY: u8 = 133;
 /// Bytes that a request takes in a batch besides its own.
 pub(crate) const OVERHEAD: usize = 4;
 
-/// What became of a command.
+/// The result of an applied command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Proposed<R> {
     /// The machine's reply. A refusal by the machine is a reply.
     pub reply: R,
     /// The revision of the state after the command.
     pub revision: Revision,
-    /// Whether the request had been applied before; the reply is the one given then.
+    /// Whether this request id had already been applied. The reply is then the original one.
     pub duplicate: bool,
 }
 
@@ -55,8 +55,8 @@ pub(crate) fn decode_reply<M: Machine>(bytes: &[u8]) -> Result<M::Reply, CodecEr
 const RAISE: u32 = u32::MAX;
 
 /// What a log entry asks for.
-pub(crate) enum Content<M: Machine> {
-    Requests(Vec<Request<M::Command>>),
+pub(crate) enum Content<R> {
+    Requests(Vec<R>),
     /// From now on commands of this feature level are taken.
     RaiseLevel(u32),
 }
@@ -88,7 +88,19 @@ fn length(n: usize) -> u32 {
 ///
 /// # Errors
 /// What cannot be read, in words.
-pub(crate) fn split<M: Machine>(batch: &Batch) -> Result<Content<M>, String> {
+pub(crate) fn split<M: Machine>(batch: &Batch) -> Result<Content<Request<M::Command>>, String> {
+    split_with(batch, decode_request::<M>)
+}
+
+/// The client and sequence number of the batch's last request.
+pub(crate) fn last_request_id(batch: &Batch) -> Option<(ClientId, u64)> {
+    match split_with(batch, |bytes| codec::decode_prefix(KIND_REQUEST, 1, bytes)).ok()? {
+        Content::Requests(mut ids) => ids.pop(),
+        Content::RaiseLevel(_) => None,
+    }
+}
+
+fn split_with<T>(batch: &Batch, decode: impl Fn(&[u8]) -> Result<T, CodecError>) -> Result<Content<T>, String> {
     let mut rest = batch.0.clone();
     let take_number = |rest: &mut Bytes| rest.try_get_u32().map_err(|_| "truncated batch".to_owned());
     let count = take_number(&mut rest)?;
@@ -103,7 +115,7 @@ pub(crate) fn split<M: Machine>(batch: &Batch) -> Result<Content<M>, String> {
             return Err("truncated batch".to_owned());
         }
         let bytes = rest.split_to(length);
-        requests.push(codec::decode(KIND_REQUEST, 1, &bytes).map_err(|e| e.to_string())?);
+        requests.push(decode(&bytes).map_err(|e| e.to_string())?);
     }
     if rest.is_empty() {
         Ok(Content::Requests(requests))

@@ -15,14 +15,10 @@ use webpki::EndEntityCert;
 use super::{CredentialsError, NodeName};
 use crate::security::ClusterId;
 
-/// How long an authority lasts.
-const LIFETIME: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
-/// Certificates are good from this long before they were made: clocks differ.
-const EARLIER: Duration = Duration::from_secs(24 * 3600);
 /// Of so many authorities before it a new one goes on to be believed where only they are known: verifiers follow six steps.
 const REMEMBERED: usize = 4;
 
-/// An authority with its key: whoever has it can be any node.
+/// A certificate authority (CA) with its private key, which can impersonate any node.
 pub struct Authority {
     certificate: String,
     key: String,
@@ -38,24 +34,24 @@ impl fmt::Debug for Authority {
     }
 }
 
-/// What a certificate shall say.
+/// The contents of a certificate to issue.
 #[derive(Debug, Clone)]
 pub struct Signing<'a> {
     /// The node.
     pub name: NodeName,
-    /// Names and IP addresses of its host, for clients that compare those.
+    /// DNS names and IP addresses, for clients that verify the host.
     pub hosts: &'a [String],
-    /// How long it is good from now on.
+    /// Its validity period, from now.
     pub lifetime: Duration,
 }
 
-/// A new private key, and what is needed to have it certified; all PEM.
+/// A new private key with its public key and certificate request, in PEM.
 pub struct KeyRequest {
     /// The key; secret.
     pub key: String,
     /// What [`Authority::sign`] takes.
     pub public_key: String,
-    /// What other authorities take (PKCS #10).
+    /// A PKCS #10 request, for an external CA.
     pub request: String,
 }
 
@@ -72,30 +68,35 @@ pub(super) fn failed(what: &'static str) -> impl Fn(rcgen::Error) -> Credentials
     }
 }
 
+/// A P-256 key. rcgen's default curve differs between its versions.
+pub(super) fn new_key() -> Result<KeyPair, CredentialsError> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(failed("key"))
+}
+
 impl Authority {
-    /// A new one for this cluster. Good for ten years.
+    /// Creates a CA for this cluster. It does not expire, so a wrong clock cannot invalidate it.
     ///
     /// # Errors
-    /// When the machine gives no randomness.
+    /// If the system's random source fails.
     pub fn make(cluster: ClusterId) -> Result<Self, CredentialsError> {
         Self::after(None, cluster)
     }
 
-    /// A new one that is to take this one's place. What it signs is believed also by those who know this one alone, or one of a few before it: they
-    /// cannot tell it from what a thief of the old key signs.
+    /// Creates the next CA of a rotation, cross-signed by this one. Peers that trust only this CA, or one of a few
+    /// predecessors, accept its certificates.
     ///
     /// # Errors
-    /// When the machine gives no randomness.
+    /// If the system's random source fails.
     pub fn successor(&self, cluster: ClusterId) -> Result<Self, CredentialsError> {
         Self::after(Some(self), cluster)
     }
 
     fn after(last: Option<&Self>, cluster: ClusterId) -> Result<Self, CredentialsError> {
-        let key = KeyPair::generate().map_err(failed("key"))?;
+        let key = new_key()?;
         let mut params = authority_params(&called(&name_with_key(cluster, &key)));
-        let now = SystemTime::now();
-        params.not_before = rcgen::date_time_ymd(1970, 1, 1) + since_1970(now - EARLIER);
-        params.not_after = rcgen::date_time_ymd(1970, 1, 1) + since_1970(now + LIFETIME);
+        // Independent of this host's clock. The date is RFC 5280's value for no expiry.
+        params.not_before = rcgen::date_time_ymd(1970, 1, 1);
+        params.not_after = rcgen::date_time_ymd(9999, 12, 31);
         let certificate = params.self_signed(&key).map_err(failed("authority"))?;
         let before = match last {
             None => String::new(),
@@ -113,10 +114,10 @@ impl Authority {
         })
     }
 
-    /// That of this cluster, made before, from PEM texts: its certificate, perhaps among those of others, and what [`key_pem`](Self::key_pem) gave.
+    /// Loads a CA from its certificate, which may be part of a bundle, and the text of [`key_pem`](Self::key_pem).
     ///
     /// # Errors
-    /// When they are no authority and its key.
+    /// If the certificate or key is invalid, or they do not match.
     pub fn from_pem(cluster: ClusterId, certificates: &str, key: &str) -> Result<Self, CredentialsError> {
         let pair = KeyPair::from_pem(key).map_err(failed("key"))?;
         let mut certificate = Err(CredentialsError::OtherKey);
@@ -142,23 +143,23 @@ impl Authority {
         })
     }
 
-    /// What others believe it by.
+    /// The CA certificate, which peers trust.
     #[must_use]
     pub fn certificate_pem(&self) -> &str {
         &self.certificate
     }
 
-    /// What must stay secret, and with it what leads to the authorities before this one.
+    /// The private key, followed by the cross-certificates from earlier CAs.
     #[must_use]
     pub fn key_pem(&self) -> &str {
         &self.key
     }
 
-    /// Certifies a public key (PEM, as [`request_key`] gives it); the authority's own certificate follows, after those that lead to the ones before it. That whoever asks has the
-    /// private key is not checked: a certificate without it is of no use.
+    /// Issues a certificate for a public key from [`request_key`], followed by its chain. Possession of the private key
+    /// is not checked.
     ///
     /// # Errors
-    /// When the key is of another kind, or a host no name.
+    /// If the key type is unsupported or a host is invalid.
     pub fn sign(&self, public_key: &str, signing: &Signing<'_>) -> Result<String, CredentialsError> {
         self.sign_at(SystemTime::now(), public_key, signing)
     }
@@ -171,7 +172,8 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         params.use_authority_key_identifier_extension = true;
-        params.not_before = rcgen::date_time_ymd(1970, 1, 1) + since_1970(now - EARLIER);
+        // A start date protects nothing, and one from a clock that is ahead would lock out every client.
+        params.not_before = rcgen::date_time_ymd(1970, 1, 1);
         params.not_after = rcgen::date_time_ymd(1970, 1, 1) + since_1970(now + signing.lifetime);
         let certificate = params.signed_by(&public_key, &self.issuer);
         let certificate = certificate.map_err(failed("certificate"))?;
@@ -179,12 +181,12 @@ impl Authority {
     }
 }
 
-/// Makes a key, and the request for a certificate that names the node and its hosts, where they are known already.
+/// Generates a key and a certificate request, which names the node and its hosts if `owner` is given.
 ///
 /// # Errors
-/// When the machine gives no randomness, or a host is no name.
+/// If the system's random source fails or a host is invalid.
 pub fn request_key(owner: Option<(NodeName, &[String])>) -> Result<KeyRequest, CredentialsError> {
-    let key = KeyPair::generate().map_err(failed("key"))?;
+    let key = new_key()?;
     let mut params = CertificateParams::default();
     params.distinguished_name = match owner {
         Some((name, _)) => called(&format!("node {}", name.node)),
@@ -358,6 +360,20 @@ mod tests {
             let chain = certificates(&certificate, "certificate").expect("certificates");
             let by_the_door = keyring.current().standing_for(&chain, UnixTime::now()).is_some();
             assert_eq!([by_the_door, shake_hands(&keyring)], [good; 2], "signed at {at:?}");
+        }
+    }
+
+    #[test]
+    fn a_ca_that_an_earlier_release_made_on_a_clock_years_ahead_signs_valid_certificates() {
+        let key = new_key().expect("a key");
+        let mut params = authority_params(&called(&name_with_key(CLUSTER, &key)));
+        params.not_before = rcgen::date_time_ymd(2200, 1, 1);
+        let pem = params.self_signed(&key).expect("a CA").pem();
+        let ahead = Authority::from_pem(CLUSTER, &pem, &key.serialize_pem()).expect("its own texts");
+        for signer in [&ahead, &ahead.successor(CLUSTER).expect("a CA")] {
+            let (certificate, key) = signed(signer);
+            let credentials = Credentials::from_pem(signer.certificate_pem(), &certificate, &key);
+            assert!(shake_hands(&Keyring::new(credentials.expect("its own"))));
         }
     }
 

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, KeyPair, KeyUsagePurpose};
+use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, KeyUsagePurpose};
 use rustls::SignatureScheme;
 use rustls::client::ResolvesClientCert;
 use rustls::pki_types::PrivateKeyDer;
@@ -13,14 +13,15 @@ use rustls::sign::CertifiedKey;
 use sha2::{Digest, Sha256};
 
 use super::CredentialsError;
-use super::authority::{called, failed};
+use super::authority::{called, failed, new_key};
 use super::credentials::{certificates, provider};
 
 /// How long one says that it lasts. Nobody asks it: what it is good for is known by its fingerprint, and taken away there.
 const LIFETIME: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
-/// A self-signed certificate with its key. A [`Door`](super::Door) that takes such ones ([`Limits::self_signed`](super::Limits)) tells who
-/// shows it by the [fingerprint](Self::fingerprint), as RFC 8705 binds tokens to certificates. Clones are the same one.
+/// A self-signed client certificate with its key. A [listener](super::Door) with
+/// [`Limits::self_signed`](super::Limits::self_signed) identifies the client by its [fingerprint](Self::fingerprint),
+/// as in RFC 8705.
 #[derive(Clone)]
 pub struct ClientCertificate(Arc<CertifiedKey>);
 
@@ -31,12 +32,12 @@ impl fmt::Debug for ClientCertificate {
 }
 
 impl ClientCertificate {
-    /// A new one, as PEM text with its key: secret. `owner` is for people who look at it.
+    /// Generates a certificate and its private key, as PEM. `owner` is only a label.
     ///
     /// # Errors
-    /// When the machine gives no randomness.
+    /// If the system's random source fails.
     pub fn make(owner: &str) -> Result<String, CredentialsError> {
-        let key = KeyPair::generate().map_err(failed("key"))?;
+        let key = new_key()?;
         let mut params = CertificateParams::default();
         params.distinguished_name = called(owner);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -48,10 +49,10 @@ impl ClientCertificate {
         Ok(certificate.pem() + &key.serialize_pem())
     }
 
-    /// That of a text in which there are a certificate and its key as PEM, among whatever else.
+    /// Loads the certificate and key from PEM, ignoring other text.
     ///
     /// # Errors
-    /// When one of them is missing or broken, or the key is another's.
+    /// If one is missing or invalid, or they do not match.
     pub fn from_pem(text: &str) -> Result<Self, CredentialsError> {
         let unreadable = |why: String| CredentialsError::Unreadable { what: "key", why };
         let chain = certificates(text, "certificate")?;
@@ -62,7 +63,7 @@ impl ClientCertificate {
         Ok(Self(Arc::new(certified)))
     }
 
-    /// SHA-256 of the certificate (DER), by which others know it.
+    /// The SHA-256 of the certificate in DER.
     #[must_use]
     pub fn fingerprint(&self) -> [u8; 32] {
         fingerprint_of(&self.0.cert[0])

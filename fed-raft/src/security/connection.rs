@@ -18,27 +18,27 @@ use super::NodeName;
 use super::guests::{Known, Seat};
 use crate::platform::net::Stream;
 
-/// Who is at the other end of a connection.
+/// The remote end of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Caller {
-    /// The node that its certificate names; none when it showed none, or none of an authority.
+    /// The node that its certificate names, if a trusted CA issued it.
     pub name: Option<NodeName>,
-    /// The authority that stood for that name when it came, as SHA-256 ([`fingerprint`](super::fingerprint)).
+    /// The [fingerprint](super::fingerprint) of that CA.
     pub authority: Option<[u8; 32]>,
-    /// SHA-256 of the certificate that it showed, of which it has the key; none when it showed none.
+    /// The SHA-256 of the certificate that it presented, if any.
     pub certificate: Option<[u8; 32]>,
-    /// Whether that certificate is a [`NEWCOMER`](super::NEWCOMER)'s.
+    /// Whether that certificate is marked with [`NEWCOMER`](super::NEWCOMER).
     pub newcomer: bool,
-    /// Whether nobody else can read along.
+    /// Whether the connection is encrypted.
     pub secure: bool,
-    /// Where it calls from.
+    /// The remote address.
     pub address: SocketAddr,
 }
 
-/// The connection that a request came over; in the extensions of each.
+/// The connection of a request, found in the request's extensions.
 #[derive(Debug, Clone)]
 pub struct Visit {
-    /// Who is at the other end.
+    /// The remote end.
     pub caller: Caller,
     /// The node and CA of a recently expired certificate. It authenticates nothing but a request for a new one.
     pub(crate) renewable: Option<(NodeName, [u8; 32])>,
@@ -51,14 +51,13 @@ pub struct Visit {
 const REFUSALS: u32 = 64;
 
 impl Visit {
-    /// The service knows whose connection this is: it may stay, and nobody takes its place. Without it a stranger stays no longer than
-    /// [`Limits::stranger`](super::Limits) says.
+    /// Marks the connection as authenticated, which exempts it from eviction and from
+    /// [`Limits::stranger`](super::Limits::stranger).
     pub fn make_known(&self) {
         self.known.set();
     }
 
-    /// A call was refused because nobody knows whose it is. After 64 of them a connection that is not known is cut off: a handshake is work for the
-    /// other end as well, a further call hardly any.
+    /// Counts a request that failed authentication. An unauthenticated connection is closed after 64.
     pub fn refused(&self) {
         if !self.known.is_set() && self.refused.fetch_add(1, Ordering::Relaxed) + 1 >= REFUSALS {
             self.cut.cancel();
@@ -66,7 +65,7 @@ impl Visit {
     }
 }
 
-/// A connection that a [`Door`](super::Door) let in.
+/// A connection accepted by a [listener](super::Door).
 pub struct Connection {
     stream: Bytes,
     caller: Caller,
@@ -133,7 +132,7 @@ impl Connection {
         self.allowance = Some(Allowance { bytes, until });
     }
 
-    /// Who is at the other end.
+    /// The remote end.
     #[must_use]
     pub fn caller(&self) -> Caller {
         self.caller

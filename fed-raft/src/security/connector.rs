@@ -20,8 +20,7 @@ use tonic::codegen::http::Uri;
 use super::Trust;
 use crate::platform::net;
 
-/// Makes the connections of a tonic or hyper client to `http://host:port`; with [`Connector::tls`] there is TLS inside, whatever
-/// the address says.
+/// A connector for tonic or hyper clients. The URI is always `http://host:port`, also with [`Connector::tls`].
 #[derive(Debug, Clone)]
 pub struct Connector {
     tls: Option<Arc<ClientConfig>>,
@@ -29,7 +28,7 @@ pub struct Connector {
 }
 
 impl Connector {
-    /// Unprotected connections.
+    /// Connects without TLS.
     #[must_use]
     pub fn plain() -> Self {
         Self {
@@ -38,7 +37,7 @@ impl Connector {
         }
     }
 
-    /// Connections to whoever can prove what is expected.
+    /// Connects with TLS, and verifies the server against `trust`.
     ///
     /// # Errors
     /// When TLS cannot be set up.
@@ -98,7 +97,7 @@ impl Service<Uri> for Connector {
     }
 }
 
-/// A connection that was made.
+/// An established outgoing connection.
 #[derive(Debug)]
 pub enum Outgoing {
     /// Unprotected.

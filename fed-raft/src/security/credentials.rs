@@ -20,10 +20,10 @@ use super::validity::validity;
 /// How long after its expiry a certificate can still be exchanged for a new one.
 const RENEWAL_GRACE: Duration = Duration::from_secs(90 * 24 * 3600);
 
-/// Why certificates or keys cannot be used.
+/// An unusable certificate or key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CredentialsError {
-    /// The text holds nothing of that kind, or something broken.
+    /// The PEM text is malformed or lacks the item.
     #[error("there is no usable {what} in it: {why}")]
     Unreadable {
         /// "certificate", "authority" or "key".
@@ -31,7 +31,7 @@ pub enum CredentialsError {
         /// What is wrong.
         why: String,
     },
-    /// None of the keys is the certificate's.
+    /// No key matches the certificate.
     #[error("the key does not match the certificate")]
     OtherKey,
     /// The certificate names no node.
@@ -39,12 +39,12 @@ pub enum CredentialsError {
         "the certificate does not name a node: it needs the URI fed://<cluster>/node/<node> among its subject alternative names"
     )]
     Nameless,
-    /// No authority signed it, or it cannot be used here.
+    /// The certificate does not chain to a trusted CA, or is unsuitable.
     #[error("the certificate is not valid for the CA: {0}")]
     NotSigned(String),
 }
 
-/// Certificate, key and authorities of one node, checked to belong together.
+/// A node's certificate, private key and trusted CAs, verified to match.
 pub struct Credentials {
     pub(super) certified: Arc<CertifiedKey>,
     pub(super) authorities: Arc<RootCertStore>,
@@ -71,13 +71,11 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
 }
 
 impl Credentials {
-    /// From PEM texts: the authorities that are believed; the node's certificate, perhaps followed by those between it and its
-    /// authority; its private key. Of several keys the one that belongs to the certificate is taken.
-    ///
-    /// An expired certificate is taken too: whether it is any good is for the other side to say.
+    /// Loads the trusted CAs, the node's certificate chain and its private key from PEM. Of several keys, the matching
+    /// one is used. An expired certificate is accepted here, and rejected by peers.
     ///
     /// # Errors
-    /// [`CredentialsError`] saying what does not fit.
+    /// [`CredentialsError`] names the mismatch.
     pub fn from_pem(authorities: &str, certificate: &str, key: &str) -> Result<Self, CredentialsError> {
         let roots = certificates(authorities, "authority")?;
         let mut chain = certificates(certificate, "certificate")?;
@@ -125,19 +123,19 @@ impl Credentials {
         Err(CredentialsError::OtherKey)
     }
 
-    /// Whose they are.
+    /// The node that the certificate names.
     #[must_use]
     pub fn name(&self) -> NodeName {
         self.name
     }
 
-    /// From when on the certificate is good.
+    /// The start of the certificate's validity.
     #[must_use]
     pub fn begins(&self) -> SystemTime {
         self.valid.0
     }
 
-    /// Until when the certificate is good.
+    /// The end of the certificate's validity.
     #[must_use]
     pub fn expires(&self) -> SystemTime {
         self.valid.1
@@ -165,13 +163,13 @@ impl Credentials {
         Some((name_in(leaf)?, self.standing_for(chain, last_valid)?))
     }
 
-    /// The authority of the certificate itself, as SHA-256 ([`fingerprint`]).
+    /// The [`fingerprint`] of the issuing CA.
     #[must_use]
     pub fn authority(&self) -> Option<[u8; 32]> {
         self.authority
     }
 
-    /// Whether the authority with this SHA-256 ([`fingerprint`]) is believed.
+    /// Whether the CA with this [`fingerprint`] is trusted.
     #[must_use]
     pub fn believes(&self, authority: [u8; 32]) -> bool {
         self.fingerprints.contains(&authority)
@@ -199,9 +197,9 @@ pub fn name_in(certificate: &[u8]) -> Option<NodeName> {
     nodes.next().is_none().then_some(first)
 }
 
-/// A certificate that holds this host as well is for a node that was let in and has not come yet. Members that do not know the node take nothing from it
-/// but the wish to come in: it must not lead those who cannot see it, and whom nobody can remove. Once it is a member it needs another certificate. No
-/// real host has such a name (RFC 2606).
+/// A reserved host name (RFC 2606) that marks the provisional certificate of a joining node. Members that do not know
+/// the node accept only its join requests, so it cannot act as their leader. It needs a regular certificate once it is
+/// a member.
 pub const NEWCOMER: &str = "newcomer.invalid";
 
 /// Whether the certificate holds this host.
@@ -278,12 +276,16 @@ fn standing_for(
     fingerprints.get(at).copied()
 }
 
-/// The time by which a chain of certificates is judged: now, or, where one was made by a clock that ran ahead, the moment in which that begins. That it
-/// ends protects from whoever stole its key; when it began does not, and whoever was made to wait for that would be locked out for as long.
+/// The time at which a chain, leaf first, is verified: now, or the start of a certificate from a clock that was ahead.
+/// A start after the leaf's expiry is ignored: such a certificate, usually the root itself, cannot be part of the path.
 pub(super) fn judged_at<'a>(chain: impl IntoIterator<Item = &'a CertificateDer<'a>>, now: UnixTime) -> UnixTime {
-    let begin = |der: &CertificateDer<'_>| validity(der)?.0.duration_since(UNIX_EPOCH).ok();
-    let latest = chain.into_iter().filter_map(begin).map(UnixTime::since_unix_epoch);
-    latest.fold(now, |at, begin| if begin.as_secs() > at.as_secs() { begin } else { at })
+    let periods: Vec<_> = chain.into_iter().filter_map(|der| validity(der)).collect();
+    let starts = periods
+        .iter()
+        .map(|period| period.0)
+        .filter(|start| *start <= periods[0].1);
+    let latest = starts.max().and_then(|start| start.duration_since(UNIX_EPOCH).ok());
+    latest.map_or(now, UnixTime::since_unix_epoch).max(now)
 }
 
 /// Now, or the nearest time at which it is good.

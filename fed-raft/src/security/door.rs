@@ -26,33 +26,32 @@ const SWEEP: Duration = Duration::from_millis(500);
 /// Pause after the system could not accept, which is mostly for want of file descriptors.
 const BREATH: Duration = Duration::from_millis(50);
 
-/// Whether a node is no member any more, and shall be cut off.
+/// Tells whether a node was removed, so that its connections are closed.
 pub type Gone = Arc<dyn Fn(NodeId) -> bool + Send + Sync>;
 
-/// What a [`Door`] takes at most. [`Limits::default`] suits the peers' side.
+/// The connection limits of a [listener](Door). The defaults suit peer traffic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     /// Connections in all. Default 2,048.
     pub connections: usize,
     /// Connections of one node. Default 64.
     pub connections_per_node: usize,
-    /// Connections from one network without a certificate. Default 8. A network is an IPv4 address, or the /64 of an IPv6 address:
-    /// see [`network_of`](super::network_of).
+    /// Connections without a certificate from one [network](super::network_of). Default 8.
     pub strangers_per_network: usize,
-    /// Of those, connections that are not known yet ([`Visit::make_known`](super::Visit::make_known)): a further one takes the place
-    /// of the oldest. Default 8.
+    /// Of those, connections not yet [authenticated](super::Visit::make_known). A further one evicts the oldest.
+    /// Default 8.
     pub unknown_per_network: usize,
-    /// Handshakes under way: a further one takes the place of the oldest of the network that has the most. Default 256.
+    /// Handshakes in progress. A further one evicts the oldest of the busiest network. Default 256.
     pub arriving: usize,
-    /// Handshakes under way from one network: a further one takes the place of the oldest. Default 128.
+    /// Handshakes in progress from one network. A further one evicts the oldest. Default 128.
     pub arriving_per_network: usize,
-    /// Longest handshake. Default 3 s.
+    /// The handshake timeout. Default 3 s.
     pub arrive_within: Duration,
-    /// What somebody without a certificate may send, in bytes of all its calls together, and how long it may stay, until it is known.
-    /// None: as much and as long as it likes; it counts as known at once. Default 64 KiB and 30 s: enough to join.
+    /// The bytes and the time allowed to an unauthenticated connection without a certificate. `None` treats it as
+    /// authenticated. Default 64 KiB and 30 s, which suffices to join.
     pub stranger: Option<(usize, Duration)>,
-    /// Whether somebody may come with a certificate of no authority ([`ClientCertificate`](super::ClientCertificate)). It proves a key and no
-    /// name, so whoever shows one is a stranger all the same. Default: no.
+    /// Whether [self-signed certificates](super::ClientCertificate) are accepted. Such a connection still counts as
+    /// unauthenticated. Default `false`.
     pub self_signed: bool,
 }
 
@@ -84,7 +83,7 @@ impl Default for Limits {
     }
 }
 
-/// A listener for one service.
+/// A TLS listener with client authentication and connection limits.
 pub struct Door {
     listener: Listener,
     limits: Limits,
@@ -104,11 +103,11 @@ impl std::fmt::Debug for Door {
 }
 
 impl Door {
-    /// Listens on `host:port`. `protocols` are those offered inside TLS (ALPN), such as `h2`; `gone` tells whose connections are to be
-    /// cut off, at most a second after it becomes true.
+    /// Listens on `host:port`, and offers `protocols` through ALPN. The connections of a node are closed within a
+    /// second after `gone` becomes true for it.
     ///
     /// # Errors
-    /// When the address cannot be had.
+    /// If the address cannot be bound.
     pub async fn open(
         address: &str,
         security: &Security,
@@ -148,15 +147,15 @@ impl Door {
         })
     }
 
-    /// The address really listened on.
+    /// The bound address.
     ///
     /// # Errors
-    /// When the system does not say.
+    /// If the system call fails.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.listener.local_addr()
     }
 
-    /// The next connection that was let in. Nothing is lost when the future is dropped.
+    /// Waits for the next connection. Cancel-safe.
     pub async fn accept(&mut self) -> Connection {
         loop {
             tokio::select! {
@@ -181,7 +180,7 @@ impl Door {
         }
     }
 
-    /// The connections as they come in.
+    /// The stream of accepted connections.
     pub fn incoming(self) -> impl Stream<Item = io::Result<Connection>> {
         stream::unfold(self, |mut door| async {
             let connection = door.accept().await;

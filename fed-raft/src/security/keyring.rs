@@ -15,7 +15,7 @@ use rustls::{CertificateError, DigitallySignedStruct, Error, ServerConfig, Signa
 use super::credentials::{judged_at, provider};
 use super::{Credentials, NodeName, name_in};
 
-/// A node's [`Credentials`], looked up at every handshake. Clones are the same keyring.
+/// A node's replaceable [`Credentials`], read at each handshake. Clones share them.
 #[derive(Debug, Clone)]
 pub struct Keyring {
     current: Arc<RwLock<Arc<Credentials>>>,
@@ -30,19 +30,19 @@ impl Keyring {
         }
     }
 
-    /// Uses others from the next handshake on; open connections stay, but for those that were let in by an authority that is believed no more: on these
-    /// nothing is heard from now on, and within a second they end.
+    /// Uses these credentials from the next handshake on. Open connections continue, unless their CA is no longer
+    /// trusted: those receive nothing more and close within a second.
     pub fn replace(&self, credentials: Credentials) {
         *self.current.write() = Arc::new(credentials);
     }
 
-    /// Those in use.
+    /// The current credentials.
     #[must_use]
     pub fn current(&self) -> Arc<Credentials> {
         self.current.read().clone()
     }
 
-    /// Whose they are.
+    /// The node that they name.
     #[must_use]
     pub fn name(&self) -> NodeName {
         self.current().name()
@@ -115,7 +115,7 @@ impl ClientCertVerifier for Guests {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let current = self.keyring.current();
-        let now = judged_at(intermediates.iter().chain([end_entity]), now);
+        let now = judged_at([end_entity].into_iter().chain(intermediates), now);
         match current.guests.verify_client_cert(end_entity, intermediates, now) {
             // That its owner has the key is checked all the same. What names a node is believed from an authority alone.
             Err(_) if self.self_signed && name_in(end_entity).is_none() => Ok(ClientCertVerified::assertion()),

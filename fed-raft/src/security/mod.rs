@@ -1,11 +1,9 @@
-//! Who is who on the wire: certificates that name a cluster and a node, an authority that signs them, and listeners and
-//! connections that check them.
+//! Mutual TLS for peers and clients: certificates, a built-in CA, a listener and a connector.
 //!
-//! A node proves itself with a certificate that holds the URI `fed://<cluster>/node/<node>` ([`NodeName`]), signed by an authority
-//! that all nodes trust: the built-in [`Authority`], or one of the embedding program's own. Certificates are looked up at each
-//! handshake in a [`Keyring`], so a new one is used from the next connection on and no stream is dropped for it.
-//!
-//! The same [`Door`] that fed-raft listens with for the peers is there for the program's own services.
+//! A node's certificate contains the URI `fed://<cluster>/node/<node>` ([`NodeName`]). It is issued by the built-in
+//! [`Authority`] or by the program's own CA. Each handshake reads the [`Keyring`], so a certificate can be renewed
+//! without dropping a connection. The peer listener, [`Door`], can also serve the program's own services.
+//! `examples/secured.rs` is a complete program.
 
 mod authority;
 mod client_certificate;
@@ -33,12 +31,12 @@ pub use name::{BadName, ClusterId, NodeName};
 pub use network::network_of;
 pub use trust::{NotBelieved, Trust};
 
-/// How the connections between the nodes are protected.
+/// Transport security between peers.
 #[derive(Debug, Clone, Default)]
 pub enum Security {
-    /// Not at all: everybody who reaches the address can read and write everything. For loopback.
+    /// None: any client that reaches the address has full access. Use it on loopback only.
     #[default]
     Plaintext,
-    /// TLS 1.3, both sides with a certificate; each call is checked against the certificate of the connection it comes over.
+    /// Mutual TLS 1.3. Each request's sender is checked against the connection's certificate.
     Tls(Keyring),
 }

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use fed_core::ids::NodeId;
 
-/// A cluster's name: drawn at random when it is made.
+/// A cluster's id, chosen at random by `init`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterId(pub u128);
 
@@ -30,7 +30,7 @@ impl fmt::Display for NodeName {
     }
 }
 
-/// A text that names no node.
+/// A text that is not a valid [`NodeName`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a node URI: expected fed://<cluster>/node/<node>")]
 pub struct BadName(String);

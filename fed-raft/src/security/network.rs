@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv6Addr};
 
-/// The network that an address is counted with: a host owns a whole /64 of IPv6, and an IPv4 address stays one however it is written.
+/// The network that limits count an address in: its /64 for IPv6, and the address itself for IPv4, mapped or not.
 #[must_use]
 pub fn network_of(source: IpAddr) -> IpAddr {
     match source.to_canonical() {

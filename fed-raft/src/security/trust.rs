@@ -17,9 +17,8 @@ use super::credentials::{certificates, judged_at, provider, root_store};
 use super::{ClientCertificate, CredentialsError, Keyring, NodeName, name_in};
 use crate::security::ClusterId;
 
-/// Whom one who connects believes, and whom it expects: a node by the name in its certificate, or, where only the address is known,
-/// whoever's certificate holds the host that was dialled. A certificate alone proves too little: that of a node which was taken out is
-/// good until it expires.
+/// A client's verification policy: the trusted CAs and the expected node or host. A valid chain alone is not enough,
+/// because a removed node's certificate stays valid until it expires.
 #[derive(Debug, Clone)]
 pub struct Trust {
     believed: Believed,
@@ -51,7 +50,7 @@ enum Expected {
 }
 
 impl Trust {
-    /// A member's: its own certificate is shown, and the other side must be that node.
+    /// Mutual TLS between members: expects exactly that node.
     #[must_use]
     pub fn node(keyring: &Keyring, expected: NodeName) -> Self {
         Self {
@@ -62,7 +61,7 @@ impl Trust {
         }
     }
 
-    /// A member's: its own certificate is shown, and the other side must be some node of its cluster.
+    /// Mutual TLS between members: expects any node of the cluster.
     #[must_use]
     pub fn cluster(keyring: &Keyring) -> Self {
         Self {
@@ -73,10 +72,10 @@ impl Trust {
         }
     }
 
-    /// A client's: a node with a certificate from one of these authorities (PEM) that holds the host which is dialled. Shows nothing.
+    /// For clients: expects a node certificate for the dialled host from one of these CAs (PEM). Presents none.
     ///
     /// # Errors
-    /// When there is no authority in the text.
+    /// If the text contains no CA certificate.
     pub fn authorities(pem: &str) -> Result<Self, CredentialsError> {
         Ok(Self {
             believed: Believed::Authorities(root_store(&certificates(pem, "authority")?)?),
@@ -86,10 +85,10 @@ impl Trust {
         })
     }
 
-    /// The same, the certificate holding this host instead of the one that is dialled: through a tunnel.
+    /// Expects this host instead of the dialled one, as through a tunnel.
     ///
     /// # Errors
-    /// When it is neither an IP address nor a possible name; the text says so.
+    /// If it is neither an IP address nor a DNS name.
     pub fn at(mut self, host: &str) -> Result<Self, String> {
         let name =
             ServerName::try_from(host).map_err(|_| format!("{host:?} is not a valid host name for a certificate"))?;
@@ -97,21 +96,22 @@ impl Trust {
         Ok(self)
     }
 
-    /// The same, the other side being that very node, wherever it is.
+    /// Expects this node, at any host.
     #[must_use]
     pub fn of(mut self, node: NodeName) -> Self {
         self.expected = Expected::Node(node);
         self
     }
 
-    /// The same, and this certificate is shown.
+    /// Presents this client certificate.
     #[must_use]
     pub fn showing(mut self, certificate: ClientCertificate) -> Self {
         self.shown = Some(Arc::new(certificate));
         self
     }
 
-    /// A newcomer's: that node, whose authority is known by its SHA-256 ([`fingerprint`](super::fingerprint)) alone. Shows nothing.
+    /// For a joining node: expects that node, under the CA with this [`fingerprint`](super::fingerprint). Presents no
+    /// certificate.
     #[must_use]
     pub fn pinned(authority: [u8; 32], expected: NodeName) -> Self {
         Self {
@@ -122,7 +122,7 @@ impl Trust {
         }
     }
 
-    /// The same for another protocol inside TLS (ALPN) than `h2`, such as `http/1.1`.
+    /// Negotiates this ALPN protocol instead of `h2`.
     #[must_use]
     pub fn over(mut self, protocol: &'static [u8]) -> Self {
         self.protocol = protocol;
@@ -151,18 +151,18 @@ impl Trust {
     }
 }
 
-/// Why the other side is not believed.
+/// A rejected server certificate.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("peer certificate rejected: {why}")]
 pub struct NotBelieved {
-    /// In words.
+    /// The reason.
     pub why: String,
-    /// It is a node, and not the one that was meant.
+    /// Whether it is valid, but names another node than the expected one.
     pub another: bool,
 }
 
 impl NotBelieved {
-    /// What is behind the error of a connection, if this is.
+    /// Finds this error in the source chain of a connection error.
     #[must_use]
     pub fn behind<'e>(error: &'e (dyn std::error::Error + 'static)) -> Option<&'e Self> {
         std::iter::successors(Some(error), |error| error.source()).find_map(|error| {
@@ -216,7 +216,7 @@ impl Hosts {
         let leaf = chain[0];
         let parsed = ParsedCertificate::try_from(leaf).map_err(|why| why.to_string())?;
         let between: Vec<CertificateDer<'_>> = chain[1..].iter().map(|der| (*der).clone()).collect();
-        let now = judged_at(between.iter().chain([leaf]), now);
+        let now = judged_at([leaf].into_iter().chain(&between), now);
         verify_server_cert_signed_by_trust_anchor(&parsed, &store, &between, now, self.algorithms.all).map_err(
             |why| match why {
                 Error::InvalidCertificate(CertificateError::Expired | CertificateError::ExpiredContext { .. }) => {

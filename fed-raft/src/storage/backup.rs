@@ -27,7 +27,7 @@ use crate::storage::identity::{self, Identity, at};
 use crate::storage::log::LogStore;
 use crate::storage::state::{Beginning, Kept, State};
 
-/// What a backup holds.
+/// The metadata of a backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BackupInfo {
     /// The cluster it was made of.
@@ -44,11 +44,11 @@ pub struct BackupInfo {
     pub term: u64,
     /// The feature level that a program must know to use it.
     pub feature_level: u32,
-    /// The names and sizes of its files, in bytes; all that is to be carried away.
+    /// The names and sizes in bytes of all its files.
     pub files: Vec<(String, u64)>,
 }
 
-/// A backup's folder, whole, open for reading as a [`ReadStore`]. Nothing in the folder is changed.
+/// A verified backup directory, open as a read-only [`ReadStore`].
 pub struct Backup {
     folder: PathBuf,
     kept: Kept,
@@ -65,10 +65,10 @@ impl std::fmt::Debug for Backup {
 }
 
 impl Backup {
-    /// Opens a folder that [`Cluster::backup`](crate::Cluster::backup) made, here or on another machine. Reads every file once.
+    /// Opens a directory that [`Cluster::backup`](crate::Cluster::backup) wrote, and verifies each file's checksum.
     ///
     /// # Errors
-    /// [`BackupError::Damaged`] when a file is missing or is not what was saved.
+    /// [`BackupError::Damaged`] if a file is missing or corrupt.
     pub fn open(folder: &Path) -> Result<Self, BackupError> {
         let kept = Kept::open(folder)?;
         let applied = kept.meta.applied.map(LogId::from);
@@ -95,7 +95,7 @@ impl Backup {
         &self.info
     }
 
-    /// Reads every row and compares the hash of all of them with the one that the cluster kept.
+    /// Recomputes the state hash from all rows and compares it with the stored one.
     ///
     /// # Errors
     /// [`BackupError::Damaged`] when they differ.
@@ -129,7 +129,7 @@ impl ReadStore for Backup {
 pub struct Restored<R> {
     /// Its first node.
     pub identity: Identity,
-    /// What became of the commands applied first, in their order.
+    /// The replies to the commands in `first`, in order.
     pub replies: Vec<R>,
 }
 
@@ -137,15 +137,15 @@ pub struct Restored<R> {
 /// log at a round number at least this much later.
 const APART: u64 = 1_000_000;
 
-/// Makes, in the empty folder of `config`, the first node of a *new* cluster that begins with the state of a backup. `first` is
-/// applied to it before anybody sees it: what must not outlive the old cluster goes there. [`Cluster::start`](crate::Cluster::start)
-/// brings the node up; others join it.
+/// Creates the first node of a *new* cluster from a backup, in the empty data directory of `config`. The commands in
+/// `first` are applied before the state becomes visible, for example to end old sessions. Then call
+/// [`Cluster::start`](crate::Cluster::start), and let the other nodes join.
 ///
-/// The old cluster, should it still run, and the new one cannot speak to each other. No id that the old one had given when the
-/// backup was made is given again, nor, as long as it wrote less than a million log entries since, any later one.
+/// The old and the new cluster reject each other's requests. No node id is reused, provided that the old cluster wrote
+/// fewer than a million entries after the backup.
 ///
 /// # Errors
-/// [`BackupError`]. What was written by then is taken away again, as far as the disk allows.
+/// [`BackupError`]. Partial output is removed.
 pub fn restore<M: Machine>(
     config: &Config,
     backup: &Backup,

@@ -27,23 +27,23 @@ pub(crate) const FORMAT: u32 = 1;
 /// The first program version that reads [`FORMAT`].
 const FORMAT_NEEDS: &str = "0.1.0";
 
-/// Who a data folder belongs to.
+/// The identity of a data directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
     /// The cluster.
     pub cluster: ClusterId,
-    /// The node, given by the cluster and never given again.
+    /// The node id, which the cluster assigns and never reuses.
     pub node: NodeId,
-    /// Drawn when the folder was made: tells two folders of one id apart.
+    /// A random number that distinguishes two directories created for one id.
     pub incarnation: u64,
-    /// Whether this node made the cluster.
+    /// Whether this node bootstrapped the cluster.
     pub founder: bool,
-    /// Where the other nodes were when this one joined.
+    /// The members' addresses at the time of the join.
     pub seeds: Vec<String>,
 }
 
 impl Identity {
-    /// What the node's certificate must say.
+    /// The name that the node's certificate must contain.
     #[must_use]
     pub fn name(&self) -> NodeName {
         NodeName {
@@ -53,7 +53,8 @@ impl Identity {
     }
 }
 
-/// Who the folder belongs to; `None` when it is missing, empty, or was never finished. Opens no database and takes no lock.
+/// Reads the identity without opening a database or taking a lock. Returns `None` for a missing, empty or incomplete
+/// directory.
 ///
 /// # Errors
 /// [`StartError`] when the folder is of a newer format, or holds something else.
@@ -77,6 +78,10 @@ pub fn inspect(data_dir: &Path) -> Result<Option<Identity>, StartError> {
         path,
         what: "the identity cannot be read".to_owned(),
     })
+}
+
+pub(crate) fn owner(data_dir: &Path) -> Result<Identity, StartError> {
+    inspect(data_dir)?.ok_or_else(|| StartError::Empty(data_dir.to_owned()))
 }
 
 /// Stands in a folder that is being made. What lies beside it is nobody's yet, and goes with the next attempt.

@@ -3,6 +3,7 @@
 pub(crate) mod backup;
 pub(crate) mod identity;
 pub(crate) mod log;
+pub(crate) mod offline;
 pub(crate) mod recover;
 pub(crate) mod state;
 #[cfg(test)]

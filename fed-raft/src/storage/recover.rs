@@ -20,7 +20,7 @@ use crate::storage::identity::{self, Identity};
 use crate::storage::log::LogStore;
 use crate::storage::state;
 
-/// A member that is given up.
+/// A member that a recovery removes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GivenUp {
     /// Its id, which is never used again.
@@ -31,28 +31,27 @@ pub struct GivenUp {
     pub voter: bool,
 }
 
-/// What a recovery does, or did.
+/// The plan or result of a recovery from a lost quorum.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Recovery {
     /// The survivor. It keeps its id.
     pub node: NodeId,
     /// The cluster it belonged to.
     pub old_cluster: ClusterId,
-    /// The cluster it is the only member of afterwards. `None`: not carried out.
+    /// The id of the new single-node cluster, or `None` in a plan.
     pub new_cluster: Option<ClusterId>,
-    /// The last log entry it has. What the others acknowledged after it is given up. Of several survivors, the one
-    /// with the highest `(last_term, last_index)` gives up least.
+    /// The index of its last log entry; later acknowledged writes are lost. Among several survivors, choose the highest
+    /// `(last_term, last_index)`.
     pub last_index: u64,
     /// The term of that entry.
     pub last_term: u64,
-    /// The last entry applied to its state; those after it up to `last_index` are applied with the next start, even
-    /// if the old cluster had never acknowledged them.
+    /// The index of its last applied entry. The next start applies all entries up to `last_index`, committed or not.
     pub applied_index: u64,
     /// The revision of its state.
     pub revision: Revision,
-    /// All other members: their folders must be emptied before those machines join again.
+    /// All other members. They must join again with empty data directories.
     pub given_up: Vec<GivenUp>,
-    /// Whether an earlier recovery of this folder was interrupted, and this one goes on with it.
+    /// Whether this continues an interrupted recovery.
     pub resumed: bool,
 }
 
@@ -61,18 +60,19 @@ pub struct Recovery {
 /// # Errors
 /// As [`recover`].
 pub fn plan_recovery(data_dir: &Path) -> Result<Recovery, StartError> {
-    let old = owner(data_dir)?;
+    let old = identity::owner(data_dir)?;
     let _lock = identity::lock(data_dir)?;
     Ok(look(data_dir, &old)?.0)
 }
 
-/// Makes the node of this folder the only member of a new cluster.
+/// Makes a stopped node the only member of a new cluster. Use it only if the quorum is lost permanently; after a change
+/// of addresses use [`set_peer_addresses`](crate::set_peer_addresses).
 ///
 /// # Errors
-/// [`StartError::InUse`] while a process runs in the folder; others as they say. After an error in between, the folder
-/// does not start until the recovery is run again.
+/// [`StartError::InUse`] while the node runs. After any other error the node may refuse to start until the recovery is
+/// repeated.
 pub fn recover(data_dir: &Path) -> Result<Recovery, StartError> {
-    let old = owner(data_dir)?;
+    let old = identity::owner(data_dir)?;
     let _lock = identity::lock(data_dir)?;
     let (mut recovery, last, own_address) = look(data_dir, &old)?;
     let new = match begun(data_dir)? {
@@ -97,6 +97,7 @@ pub fn recover(data_dir: &Path) -> Result<Recovery, StartError> {
     LogStore::begin_anew(&log, &old, &new, &entry, vote(term, new.node.0, false))?;
     state::change_owner(data_dir, &old, &new)?;
     identity::replace(data_dir, &new)?;
+    super::offline::clear_divergence(data_dir)?;
     let mark = mark(data_dir);
     fs::remove_file(&mark).map_err(|e| identity::at(&mark, e))?;
     fs::sync(data_dir).map_err(|e| identity::at(data_dir, e))?;
@@ -161,10 +162,6 @@ fn alone(new: &Identity, address: String) -> Result<Membership, StartError> {
         incarnation: new.incarnation,
     };
     Membership::new(vec![[id].into()], BTreeMap::from([(id, peer)])).map_err(|e| StartError::Core(e.to_string()))
-}
-
-fn owner(data_dir: &Path) -> Result<Identity, StartError> {
-    identity::inspect(data_dir)?.ok_or_else(|| StartError::Empty(data_dir.to_owned()))
 }
 
 /// The file that is there from the first change to the last; it holds who the folder will belong to.

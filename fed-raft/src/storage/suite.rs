@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use fed_core::ids::{NodeId, Revision, SessionId};
-use fed_core::kv::{ReadStore, StoreError, WriteStore};
+use fed_core::ids::{NodeId, Revision};
+use fed_core::kv::{StoreError, WriteStore};
 use fed_core::machine::Machine;
 use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
@@ -33,12 +33,6 @@ impl Machine for Idle {
     }
 
     fn forgotten(&self) {}
-
-    fn open_sessions(&self, _: &dyn ReadStore) -> Result<Vec<SessionId>, StoreError> {
-        Ok(Vec::new())
-    }
-
-    fn end_session(&self, _: SessionId) {}
 }
 
 struct Stores {

@@ -20,25 +20,25 @@ const PROGRESS: Duration = Duration::from_secs(1);
 /// Revisions taken out of the ring at once.
 const TAKE: usize = 256;
 
-/// What a watcher gets.
+/// An item of a [`Watch`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WatchItem<E> {
-    /// What happened at one revision, the next one at which something happened.
+    /// The events of the next revision that has any.
     Events {
         /// The revision.
         revision: Revision,
-        /// What happened, in order.
+        /// Its events, in order.
         events: Vec<E>,
     },
-    /// Nothing is missing up to this revision. Comes when the watcher is idle.
+    /// All events up to this revision were delivered. Sent while the watch is idle.
     Progress(Revision),
-    /// Events between the watcher's revision and this one are gone. Read a snapshot, then watch from its
-    /// revision; this watch ends.
+    /// The requested events are no longer retained, and the watch ends. Read a [`Snapshot`](crate::Snapshot), then
+    /// watch from its revision.
     Compacted {
         /// Events after this revision are still there.
         oldest: Revision,
     },
-    /// The node stops. Everything up to this revision was delivered: watch on from it, here or elsewhere.
+    /// The node is stopping. Resume from `at` on any node.
     Stopped {
         /// The last revision delivered.
         at: Revision,

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use fed_core::ids::NodeId;
 use fed_proto::peer::peer_client::PeerClient;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use tokio::time::Instant;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
@@ -15,7 +15,7 @@ use super::confirmed::Confirmed;
 use super::{Badge, LARGEST_MESSAGE};
 use crate::base::metrics::Metrics;
 use crate::platform::net;
-use crate::security::{Connector, NodeName, Security, Trust};
+use crate::security::{Connector, NodeName, NotBelieved, Security, Trust};
 use crate::storage::identity::Identity;
 
 /// What a connection is for.
@@ -52,6 +52,12 @@ struct Place {
     looked_up: Instant,
 }
 
+/// Where a member is until the membership records a new address.
+struct Found {
+    address: String,
+    recorded: String,
+}
+
 /// A connection, made when it is used.
 struct Open {
     address: String,
@@ -70,6 +76,8 @@ pub(crate) struct Channels {
     open: Mutex<BTreeMap<(u64, Lane), Open>>,
     /// The address that was last resolved for each member.
     book: Mutex<HashMap<u64, Place>>,
+    /// Members that were found at another address than the recorded one.
+    found: RwLock<HashMap<u64, Found>>,
 }
 
 impl Channels {
@@ -81,6 +89,7 @@ impl Channels {
             confirmed: Confirmed::default(),
             open: Mutex::default(),
             book: Mutex::new(HashMap::new()),
+            found: RwLock::default(),
         }
     }
 
@@ -98,6 +107,37 @@ impl Channels {
         book.insert(node, Place { address, looked_up });
     }
 
+    /// Where `node` is dialled.
+    pub(crate) fn address_of(&self, node: u64, recorded: &str) -> String {
+        self.found
+            .read()
+            .get(&node)
+            .map_or(recorded, |found| &found.address)
+            .to_owned()
+    }
+
+    /// Dials `node` at `address` from now on.
+    pub(crate) fn redirect(&self, node: u64, recorded: &str, address: &str) {
+        let mut found = self.found.write();
+        found.remove(&node);
+        if address != recorded {
+            found.insert(
+                node,
+                Found {
+                    address: address.to_owned(),
+                    recorded: recorded.to_owned(),
+                },
+            );
+        }
+    }
+
+    /// Ends the redirections of members whose recorded address has changed, or that have left.
+    pub(crate) fn retain_redirections(&self, is_recorded: impl Fn(u64, &str) -> bool) {
+        self.found
+            .write()
+            .retain(|node, found| is_recorded(*node, &found.recorded));
+    }
+
     /// A client for `node` at `address`. Connecting happens with the first call, again after a failure, and when this node has a certificate of another
     /// authority: the one before may soon be forgotten, with what it let in.
     pub(crate) fn client(&self, node: u64, address: &str, lane: Lane) -> Result<Client, Status> {
@@ -108,6 +148,8 @@ impl Channels {
             }
             Security::Plaintext => None,
         };
+        let found = self.found.read().get(&node).map(|found| found.address.clone());
+        let address = found.as_deref().unwrap_or(address);
         let mut open = self.open.lock();
         if let Some(open) = open.get_mut(&(node, lane))
             && open.address == address
@@ -126,6 +168,12 @@ impl Channels {
         };
         open.insert((node, lane), new);
         Ok(client(channel))
+    }
+
+    /// A client for `node` at `address`, or with 0 for any member there, on a connection of its own.
+    pub(crate) fn member_at(&self, node: u64, address: &str) -> Result<Client, Status> {
+        let connector = self.connector(node)?.with_timeout(CONNECT_TIMEOUT);
+        Ok(client(endpoint(address)?.connect_with_connector_lazy(connector)))
     }
 
     /// Closes unused connections once their requests have ended. A leader keeps those for entries, so that a write does
@@ -163,6 +211,15 @@ impl Channels {
 pub(crate) fn never_sent(status: &Status) -> bool {
     let source = std::error::Error::source(status);
     std::iter::successors(source, |error| error.source()).any(|error| error.is::<tonic::ConnectError>())
+}
+
+/// What a refusal says, or what is behind a connection that could not be made.
+pub(crate) fn describe_failure(status: &Status) -> String {
+    if let Some(not_believed) = NotBelieved::behind(status) {
+        return not_believed.to_string();
+    }
+    let innermost = std::iter::successors(std::error::Error::source(status), |error| error.source()).last();
+    innermost.map_or_else(|| status.message().to_owned(), ToString::to_string)
 }
 
 /// A client for whoever is at the address.

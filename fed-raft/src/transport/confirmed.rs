@@ -58,6 +58,11 @@ impl Confirmed {
             .is_some_and(|known| !std::mem::replace(&mut known.lost, true))
     }
 
+    /// Another process serves as this node now.
+    pub(crate) fn forget(&self, node: u64) {
+        self.by_node.lock().remove(&node);
+    }
+
     /// Whether the node has lost what it had confirmed to this one.
     pub(crate) fn has_lost(&self, node: u64) -> bool {
         self.by_node.lock().get(&node).is_some_and(|known| known.lost)

@@ -1,7 +1,7 @@
 //! How openraft reaches the other nodes.
 
 use std::future::Future;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use futures::future::{BoxFuture, TryFutureExt};
 use futures::stream::{self, BoxStream, Stream, StreamExt};
@@ -17,26 +17,32 @@ use tokio_util::sync::CancellationToken;
 
 use super::append::{self, unreachable};
 use super::channels::{Channels, Client, Lane};
-use super::send;
+use super::{Report, send};
 use crate::protocol::wire;
 use crate::protocol::{Peer, TypeConfig, Vote};
-use crate::storage::state::SnapshotDir;
+use crate::storage::state::{History, SnapshotDir, Verdict};
 
 /// Makes connections for openraft.
 #[derive(Clone)]
 pub(crate) struct Network {
     channels: Arc<Channels>,
+    history: Weak<History>,
     stop: CancellationToken,
 }
 
 impl Network {
-    pub(crate) fn new(channels: Arc<Channels>, stop: CancellationToken) -> Self {
-        Self { channels, stop }
+    pub(crate) fn new(channels: Arc<Channels>, history: Weak<History>, stop: CancellationToken) -> Self {
+        Self {
+            channels,
+            history,
+            stop,
+        }
     }
 
     fn peer(&self, target: u64, node: &Peer, lane: Lane) -> PeerNetwork {
         PeerNetwork {
             channels: self.channels.clone(),
+            history: self.history.clone(),
             stop: self.stop.clone(),
             target,
             address: node.address.clone(),
@@ -64,6 +70,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 /// One node, over one lane. Votes and transfers go over the control lane whatever it is for.
 pub(crate) struct PeerNetwork {
     channels: Arc<Channels>,
+    history: Weak<History>,
     stop: CancellationToken,
     target: u64,
     address: String,
@@ -89,9 +96,8 @@ impl PeerNetwork {
         &self,
         option: &RPCOption,
         call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
-    ) -> RpcResult<T> {
-        let reply = self.within(option, call.map_err(|status| unreachable(&status)));
-        Ok(reply.await?.into_inner())
+    ) -> RpcResult<tonic::Response<T>> {
+        self.within(option, call.map_err(|status| unreachable(&status))).await
     }
 
     async fn ask_vote(
@@ -102,8 +108,19 @@ impl PeerNetwork {
     ) -> RpcResult<VoteResponse<TypeConfig>> {
         let mut client = self.client(Lane::Control)?;
         let message = wire::to_vote_request(&request, pre_vote);
-        let request = self.channels.request(self.target, message);
-        let reply = self.unary(option, client.vote(request)).await?;
+        let mut request = self.channels.request(self.target, message);
+        if let Some(history) = self.history.upgrade() {
+            Report::ask(&history, request.metadata_mut());
+        }
+        let (metadata, reply, _) = self.unary(option, client.vote(request)).await?.into_parts();
+        // A diverged node may have the longer log. It must not win with the votes of those that it differs from.
+        let compared = self
+            .history
+            .upgrade()
+            .and_then(|history| Report::conclude(&history, &metadata));
+        if compared.is_some_and(|found| found.verdict == Verdict::OtherHistory) {
+            return Err(Unreachable::from_string(format!("node {} has another history", self.target)).into());
+        }
         wire::from_vote_reply(reply).map_err(|e| Unreachable::new(&e).into())
     }
 }
@@ -193,7 +210,7 @@ impl NetTransferLeader<TypeConfig> for PeerNetwork {
         let mut client = self.client(Lane::Control)?;
         let message = self.channels.request(self.target, wire::to_transfer(&request));
         let reply = self.unary(&option, client.transfer_leader(message)).await?;
-        wire::from_transfer_reply(reply, &request).map_err(|e| Unreachable::new(&e).into())
+        wire::from_transfer_reply(reply.into_inner(), &request).map_err(|e| Unreachable::new(&e).into())
     }
 }
 
@@ -217,7 +234,7 @@ mod tests {
             seeds: Vec::new(),
         };
         let channels = Channels::new(identity, Security::Plaintext, Arc::new(Metrics::new()));
-        Network::new(Arc::new(channels), CancellationToken::new())
+        Network::new(Arc::new(channels), Weak::new(), CancellationToken::new())
     }
 
     /// Accepts connections and never answers.

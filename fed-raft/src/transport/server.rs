@@ -6,14 +6,14 @@ use fed_proto::peer::peer_server::{Peer, PeerServer};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use super::LARGEST_MESSAGE;
+use super::{LARGEST_MESSAGE, LARGEST_REPLIES};
 use crate::security::Door;
 
 /// Serves until `stop`, then ends gracefully.
 pub(crate) async fn serve(service: impl Peer, door: Door, stop: CancellationToken) {
     let service = PeerServer::new(service)
         .max_decoding_message_size(LARGEST_MESSAGE)
-        .max_encoding_message_size(LARGEST_MESSAGE);
+        .max_encoding_message_size(LARGEST_REPLIES);
     let served = tonic::transport::Server::builder()
         .http2_keepalive_interval(Some(Duration::from_secs(2)))
         .http2_keepalive_timeout(Some(Duration::from_secs(4)))

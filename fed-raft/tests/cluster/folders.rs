@@ -72,10 +72,7 @@ async fn an_older_copy_of_a_folder_stops_nobody_else_and_its_node_is_told() {
     lab.put(leader, "a", "1").await;
     lab.agree().await;
     lab.stop(old).await;
-    freed(&lab, old).await;
-    let data = lab.hosts[old].config.data_dir.clone();
-    let copied = tempfile::tempdir().expect("a folder");
-    copy(&data, copied.path());
+    let copied = lab.copy_folder(old).await;
     lab.start(old).await;
     for n in 0..5 {
         lab.put(leader, "a", &n.to_string()).await;
@@ -86,9 +83,7 @@ async fn an_older_copy_of_a_folder_stops_nobody_else_and_its_node_is_told() {
     })
     .await;
     lab.stop(old).await;
-    freed(&lab, old).await;
-    std::fs::remove_dir_all(&data).expect("removed");
-    copy(copied.path(), &data);
+    lab.roll_back(old, &copied).await;
     let before = lab.node(leader).status();
     lab.start(old).await;
     let (node, leads) = (lab.node(old).clone(), lab.id(leader));

@@ -9,6 +9,7 @@ use tokio::runtime::Runtime;
 use tokio::time::Instant;
 
 use crate::machine::{self, Command, Reply, Values};
+use crate::recovery::{copy, freed};
 
 /// Long enough for a loaded machine; nothing waits this long when all is well.
 pub const PATIENCE: Duration = Duration::from_secs(30);
@@ -185,6 +186,28 @@ impl Lab {
         };
         self.hosts[number].cluster = Some(cluster);
         self.hosts[number].runtime = Some(runtime);
+    }
+
+    /// Copies the folder of a stopped node, like a VM snapshot.
+    pub async fn copy_folder(&self, number: usize) -> TempDir {
+        freed(self, number).await;
+        let folder = tempfile::tempdir().expect("a folder");
+        copy(&self.hosts[number].config.data_dir, folder.path());
+        folder
+    }
+
+    /// Replaces the folder of a stopped node with a copy.
+    pub async fn roll_back(&self, number: usize, to: &TempDir) {
+        freed(self, number).await;
+        let data = &self.hosts[number].config.data_dir;
+        std::fs::remove_dir_all(data).expect("removed");
+        copy(to.path(), data);
+    }
+
+    /// Why the node stops by itself.
+    pub async fn stopped(&self, number: usize) -> String {
+        let stopped = tokio::time::timeout(PATIENCE, self.node(number).stopped());
+        stopped.await.expect("the node stops")
     }
 
     /// The number of the host that leads, as all that are up see it.

@@ -42,6 +42,28 @@ pub enum Command {
     Slow {
         millis: u64,
     },
+    /// Is not deterministic: stores the program's own feature level.
+    StoreVersion,
+    /// Changes nothing. Its reply depends on the program, like a reworded message.
+    AskVersion,
+    /// bincode can write this and cannot read it.
+    Json(serde_json::Value),
+    Answer(Form),
+}
+
+/// The kind of reply that a command asks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Form {
+    Json,
+    Flattened,
+    Text(usize),
+}
+
+/// bincode cannot write this.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Flattened {
+    #[serde(flatten)]
+    fields: std::collections::BTreeMap<String, u8>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,6 +72,9 @@ pub enum Reply {
     Counted(u64),
     Opened(u64),
     Forgotten,
+    Json(serde_json::Value),
+    Flattened(Flattened),
+    Text(String),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -94,6 +119,15 @@ impl Machine for Values {
                 std::thread::sleep(std::time::Duration::from_millis(millis));
                 Reply::Done
             }
+            Command::StoreVersion => {
+                put(store, events, "version".to_owned(), self.more.to_string());
+                Reply::Done
+            }
+            Command::AskVersion => Reply::Counted(self.more.into()),
+            Command::Json(_) => Reply::Done,
+            Command::Answer(Form::Json) => Reply::Json(serde_json::json!({"a": 1})),
+            Command::Answer(Form::Flattened) => Reply::Flattened(Flattened::default()),
+            Command::Answer(Form::Text(bytes)) => Reply::Text("x".repeat(bytes)),
             Command::Open => {
                 store.put(SESSIONS, revision.0.to_be_bytes().to_vec(), Vec::new());
                 events.push(Event::Opened(revision.0));

@@ -1,11 +1,14 @@
 //! Whole clusters in one process, over real sockets and folders.
 #![allow(missing_docs, unreachable_pub, reason = "a test binary")]
 
+mod addresses;
 mod backups;
 mod basics;
 mod damaged_snapshots;
 mod disk;
 mod distance;
+mod divergence;
+mod embedding;
 mod engine;
 mod faults;
 mod features;

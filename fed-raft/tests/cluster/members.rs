@@ -419,7 +419,7 @@ async fn a_node_with_a_new_address_is_found_there() {
     let mut lab = Lab::of(3).await;
     let moved = lab.followers().await[0];
     lab.stop(moved).await;
-    lab.hosts[moved].config.listen = "127.0.0.1:0".to_owned();
+    lab.hosts[moved].config.listen = "127.0.0.2:0".to_owned();
     lab.start(moved).await;
     let (id, address) = (lab.id(moved), lab.node(moved).address().to_string());
     let other = lab.node((moved + 1) % 3).clone();
@@ -438,7 +438,7 @@ async fn who_was_away_while_another_came_to_lead_tells_its_new_address() {
     const FOUNDER: usize = 0;
     let mut lab = Lab::tuned(5, |config| config.target_voters = 5).await;
     let found_again = async |lab: &mut Lab, moved: usize| {
-        lab.hosts[moved].config.listen = "127.0.0.1:0".to_owned();
+        lab.hosts[moved].config.listen = "127.0.0.2:0".to_owned();
         lab.start(moved).await;
         let (id, address) = (lab.id(moved), lab.node(moved).address().to_string());
         let leader = lab.node(lab.leader().await).clone();

@@ -63,6 +63,7 @@ gauges! {
     members: "Members of the cluster",
     voters: "Voting members",
     quorum: "Whether this node has a quorum",
+    differing_peers: "Peers whose replica is known to differ from this one",
     low_space: "Whether this node refuses to grow because its disk is nearly full",
     free_bytes: "Bytes free in the data folder's file system",
 }

@@ -15,7 +15,7 @@ use crate::base::error::ProposeError;
 use crate::consensus::{Engine, Leader};
 use crate::protocol::Applied;
 use crate::protocol::batch::{self, Proposed};
-use crate::transport::{Lane, never_sent};
+use crate::transport::{LARGEST_REPLIES, Lane, never_sent};
 
 /// Between two looks for a leader.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -25,6 +25,8 @@ const ATTEMPT: Duration = Duration::from_secs(2);
 /// What one attempt gave.
 enum Attempt<M: Machine> {
     Answered(Vec<Proposed<M::Reply>>),
+    /// By another node, with the replies still encoded.
+    Forwarded(Vec<proto::Answer>),
     /// Nothing was proposed.
     Certainly(Why),
     /// It may have been.
@@ -77,11 +79,10 @@ pub(super) async fn deliver<M: Machine>(node: &Engine<M>, mut groups: Vec<Group<
             }
         };
         match attempt {
-            Attempt::Answered(answers) => return hand_out(groups, answers),
+            Attempt::Answered(answers) => return hand_out(groups, answers, Ok),
+            Attempt::Forwarded(answers) => return hand_out(groups, answers, decode::<M>),
             // One of them is refused, and the others have nothing to do with it: each goes alone.
-            Attempt::Refused(ref error)
-                if groups.len() > 1 && perhaps.is_none() && !matches!(error, ProposeError::OutcomeUnknown { .. }) =>
-            {
+            Attempt::Refused(_) if groups.len() > 1 && perhaps.is_none() => {
                 groups.iter().for_each(|group| group.fate.came_back());
                 let alone = groups.into_iter().map(|group| Box::pin(deliver(node, vec![group])));
                 join_all(alone).await;
@@ -149,7 +150,7 @@ async fn forward<M: Machine>(node: &Engine<M>, leader: u64, address: &str, group
         return Attempt::Answered(Vec::new());
     }
     let mut client = match node.channels.client(leader, address, Lane::Client) {
-        Ok(client) => client,
+        Ok(client) => client.max_decoding_message_size(LARGEST_REPLIES),
         Err(_) => return Attempt::Certainly(Why::NotLeader),
     };
     let message = proto::ProposeRequest { requests };
@@ -170,7 +171,7 @@ async fn forward<M: Machine>(node: &Engine<M>, leader: u64, address: &str, group
         Err(_) => return Attempt::Perhaps(format!("leader {leader} did not answer")),
     };
     match reply {
-        Some(Reply::Answers(answers)) => decode::<M>(answers),
+        Some(Reply::Answers(answers)) => Attempt::Forwarded(answers.answers),
         Some(Reply::NotLeader(_)) => Attempt::Certainly(Why::NotLeader),
         Some(Reply::Overloaded(overloaded)) => Attempt::Certainly(Why::Overloaded(Duration::from_millis(u64::from(
             overloaded.retry_after_ms,
@@ -186,34 +187,35 @@ async fn forward<M: Machine>(node: &Engine<M>, leader: u64, address: &str, group
     }
 }
 
-fn decode<M: Machine>(answers: proto::propose_reply::Answers) -> Attempt<M> {
-    let decoded = answers
-        .answers
-        .into_iter()
-        .map(|answer| {
-            let reply = batch::decode_reply::<M>(&answer.reply)?;
-            Ok(Proposed {
-                reply,
-                revision: Revision(answer.revision),
-                duplicate: answer.duplicate,
-            })
-        })
-        .collect::<Result<Vec<_>, fed_core::codec::CodecError>>();
-    match decoded {
-        Ok(answers) => Attempt::Answered(answers),
-        // The command was applied; only its answer is lost on this version.
-        Err(error) => Attempt::Refused(ProposeError::OutcomeUnknown {
-            why: format!("the leader's reply cannot be read here: {error}"),
-        }),
+fn decode<M: Machine>(answer: proto::Answer) -> Result<Proposed<M::Reply>, ProposeError> {
+    let lost = |cause| ProposeError::OutcomeUnknown {
+        why: format!(
+            "the command was applied at revision {}, but its reply is lost: {cause}",
+            answer.revision
+        ),
+    };
+    if answer.reply.is_empty() {
+        return Err(lost("it is too large, or bincode cannot encode it".to_owned()));
     }
+    Ok(Proposed {
+        reply: batch::decode_reply::<M>(&answer.reply).map_err(|error| lost(error.to_string()))?,
+        revision: Revision(answer.revision),
+        duplicate: answer.duplicate,
+    })
 }
 
 /// Gives each group its part of the answers, in order.
-fn hand_out<M: Machine>(groups: Vec<Group<M>>, answers: Vec<Proposed<M::Reply>>) {
+fn hand_out<M: Machine, A>(
+    groups: Vec<Group<M>>,
+    answers: Vec<A>,
+    decode: impl Fn(A) -> Result<Proposed<M::Reply>, ProposeError>,
+) {
     let mut answers = answers.into_iter();
     for group in groups {
-        let part = answers.by_ref().take(group.requests.len()).collect();
-        group.answer(Ok(part));
+        let mut part = answers.by_ref().take(group.requests.len());
+        let decoded = part.by_ref().map(&decode).collect();
+        part.for_each(drop);
+        group.answer(decoded);
     }
 }
 

@@ -207,7 +207,11 @@ impl<M: Machine> Proposer<M> {
                 limit,
             });
         }
-        Ok(request)
+        // A command that can be written but not read would stop every node that applies it.
+        match batch::decode_request::<M>(&request) {
+            Ok(_) => Ok(request),
+            Err(error) => Err(ProposeError::Refused(format!("bincode cannot decode it: {error}"))),
+        }
     }
 
     async fn submit(&self, requests: Vec<Bytes>, deadline: Instant, forwarded: bool) -> Answers<M> {

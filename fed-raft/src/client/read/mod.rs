@@ -25,14 +25,14 @@ use crate::consensus::{Engine, Leader};
 use crate::storage::state::{Snapshot, View};
 use crate::transport::Lane;
 
-/// What a read must have seen.
+/// The consistency level of a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Consistency {
-    /// Everything that was acknowledged to anybody before the read began. Needs a majority.
+    /// Includes every write that any node acknowledged before the read began. Needs a quorum.
     Linearizable,
-    /// At least this revision; waits for it, needs nobody else.
+    /// Waits until the local replica has this revision. Sends no request.
     AtLeast(Revision),
-    /// Whatever this node has. Always answers.
+    /// The local replica as it is, which may be stale.
     Local,
 }
 

@@ -7,7 +7,12 @@ use std::thread::JoinHandle;
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
-    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
+    match tokio::task::spawn_blocking(work).await {
+        Ok(result) => result,
+        // The runtime is shutting down, and drops the caller next. An error would pass for a disk failure.
+        Err(error) if error.is_cancelled() => std::future::pending().await,
+        Err(panic) => Err(io::Error::other(panic)),
+    }
 }
 
 /// A thread of its own for one kind of work.

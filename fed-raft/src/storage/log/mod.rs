@@ -6,6 +6,7 @@
 //! - A torn tail is dropped at the start; damage anywhere else refuses the start.
 //! - The newest entries are also in memory, so replication and apply do not read the disk.
 
+mod committed;
 mod db;
 mod fit;
 mod recover;

@@ -14,6 +14,7 @@ use crate::platform::{Database, ENTRIES, META, Reads};
 #[cfg(feature = "simulation")]
 use crate::protocol::witness::{Ballot, Happened, Note, Place, saw};
 use crate::protocol::{Entry, LogId, TypeConfig, Vote, stored};
+use crate::storage::offline::DIVERGED;
 
 /// Replication sends no more than about this much in one message.
 const LARGEST_READ: usize = 2 << 20;
@@ -216,11 +217,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             #[cfg(feature = "simulation")]
             saw(inner.node, Happened::Truncated(from));
             let why = format!(
-                "the leader's log conflicts with entry {from}, although this node has committed up to {}: other \
-                 nodes have lost acknowledged entries through an outdated or incomplete data folder. This node \
-                 keeps its data and stops. Either stop the others and continue from this node (`recover`), or \
-                 discard the entries that only it has: remove it from the cluster and let it join again with an \
-                 empty folder",
+                "{DIVERGED}: the leader's log conflicts with entry {from}, although this node has committed up to {}",
                 settled.index
             );
             (inner.on_failure)(why.clone());

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use fed_core::kv::Overlay;
-use fed_core::machine::{Machine, Outcome, apply_batch};
+use fed_core::machine::{Machine, Outcome, apply_hashed};
 use openraft::storage::ApplyResponder;
 
 use super::{State, View};
@@ -24,6 +24,7 @@ impl<M: Machine> State<M> {
         let mut new_meta = self.meta.lock().clone();
         let mut overlay = Overlay::new(&*generation);
         let mut happened = Vec::new();
+        let (mut digests, mut last_request) = (Vec::with_capacity(items.len()), None);
         let mut answers = Vec::with_capacity(items.len());
         #[cfg(feature = "simulation")]
         let seen = items
@@ -52,8 +53,13 @@ impl<M: Machine> State<M> {
                     };
                     #[cfg(feature = "planted-bugs")]
                     let requests = renamed(index, requests);
-                    let outcomes = apply_batch(&*self.machine, &mut overlay, requests)
+                    last_request = requests
+                        .last()
+                        .map(|last| (last.client, last.sequence))
+                        .or(last_request);
+                    let (outcomes, digest) = apply_hashed(&*self.machine, &mut overlay, requests)
                         .map_err(|e| failed(format!("applying log entry {index}: {e}")))?;
+                    digests.push((index, digest));
                     let mut replies = Vec::with_capacity(outcomes.len());
                     for outcome in outcomes {
                         let Outcome {
@@ -83,6 +89,7 @@ impl<M: Machine> State<M> {
         generation.write(changes, &new_meta).map_err(failed)?;
         *self.meta.lock() = new_meta.clone();
         self.publish(generation, &new_meta)?;
+        self.history.advance(self.view(), &digests, last_request);
         #[cfg(feature = "simulation")]
         self.tell_applied(seen)?;
         self.hub.push(happened, self.revision());
@@ -144,8 +151,8 @@ mod tests {
     use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
     use std::time::Duration;
 
-    use fed_core::ids::{ClientId, NodeId, Revision, SessionId};
-    use fed_core::kv::{ReadStore, StoreError, WriteStore};
+    use fed_core::ids::{ClientId, NodeId, Revision};
+    use fed_core::kv::{StoreError, WriteStore};
     use parking_lot::Mutex;
 
     use super::*;
@@ -173,12 +180,6 @@ mod tests {
         }
 
         fn forgotten(&self) {}
-
-        fn open_sessions(&self, _: &dyn ReadStore) -> Result<Vec<SessionId>, StoreError> {
-            Ok(Vec::new())
-        }
-
-        fn end_session(&self, _: SessionId) {}
     }
 
     #[test]

@@ -70,6 +70,20 @@ impl Kept {
     }
 }
 
+/// Whether a received snapshot belongs to another history than `own`. Blocks.
+pub(crate) fn conflicts(snapshot: &super::SnapshotDir, own: &super::Fingerprint) -> io::Result<bool> {
+    let kept = Kept {
+        manifest: snapshot.manifest.clone(),
+        meta: db::peek_meta(&snapshot.path).map_err(io::Error::other)?,
+        db: Db::peek(&snapshot.path, Kind::State).map_err(io::Error::other)?,
+    };
+    let conflicts = kept
+        .meta
+        .applied
+        .map(|applied| own.conflicts_with(applied.into(), &kept));
+    conflicts.unwrap_or(Ok(false)).map_err(io::Error::other)
+}
+
 impl ReadStore for Kept {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
         db::get(&self.db, table, key)

@@ -58,6 +58,7 @@ impl<M: Machine> State<M> {
         *self.generation.write() = generation.clone();
         *self.meta.lock() = meta.clone();
         self.publish(generation, &meta)?;
+        self.history.reset(self.view());
         #[cfg(feature = "simulation")]
         self.tell_installed()?;
         self.hub.jump(self.revision());

@@ -9,6 +9,7 @@ mod ahead;
 mod apply;
 mod backup;
 mod db;
+mod history;
 mod install;
 mod machine;
 mod manifest;
@@ -31,11 +32,12 @@ use crate::platform::{Database, DatabaseError, fs};
 use crate::protocol::stored::StoredMeta;
 use crate::storage::identity::{Identity, at, write_durably};
 use crate::storage::watch::{Capacity, Hub};
-pub(crate) use backup::{Beginning, Kept, restore};
+pub(crate) use backup::{Beginning, Kept, conflicts, restore};
 use db::Generation;
+pub(crate) use history::{Fingerprint, History, Verdict};
 pub(crate) use machine::StateMachine;
 pub(crate) use manifest::{Manifest, ManifestFile};
-pub(crate) use recover::{change_owner, inspect};
+pub(crate) use recover::{change_owner, inspect, open_view};
 pub(crate) use snapshot::SnapshotDir;
 pub use view::Snapshot;
 pub(crate) use view::View;
@@ -44,6 +46,7 @@ pub(crate) use view::View;
 pub(crate) struct State<M: Machine> {
     pub(crate) machine: Arc<M>,
     pub(crate) hub: Arc<Hub<M::Event>>,
+    pub(crate) history: Arc<History>,
     metrics: Arc<Metrics>,
     folders: Folders,
     identity: Identity,
@@ -127,18 +130,20 @@ impl<M: Machine> State<M> {
         };
         let generation = Arc::new(generation);
         let view = View::take(generation.clone(), &meta).map_err(|e| damaged(e.to_string()))?;
+        let view = Arc::new(view);
         let hub = Arc::new(Hub::new(view.revision(), capacity));
         let last_snapshot = snapshot::find(&folders.snapshots)?;
         Ok(Arc::new(Self {
             machine: Arc::new(machine),
             hub,
+            history: Arc::new(History::new(view.clone())),
             metrics,
             folders,
             identity: identity.clone(),
             generation: RwLock::new(generation),
             turn: Mutex::new(()),
             meta: Mutex::new(meta),
-            view: watch::Sender::new(Arc::new(view)),
+            view: watch::Sender::new(view),
             last_snapshot: Mutex::new(last_snapshot),
         }))
     }
@@ -179,6 +184,12 @@ impl<M: Machine> State<M> {
     /// Commands up to this feature level may be proposed.
     pub(crate) fn feature_level(&self) -> u32 {
         self.meta.lock().feature_level.max(1)
+    }
+
+    /// The member's address in the applied membership.
+    pub(crate) fn address_of(&self, node: u64) -> Option<String> {
+        let members = self.meta.lock().members.clone()?.membership().ok()?;
+        Some(members.get_node(&node)?.address.clone())
     }
 
     /// Refuses a feature level that this program does not know, in words.

@@ -33,6 +33,15 @@ pub(crate) fn inspect(data_dir: &Path, old: &Identity, new: Option<&Identity>) -
     })
 }
 
+/// The state of a node that does not run.
+pub(crate) fn open_view(data_dir: &Path, identity: &Identity) -> Result<super::View, StartError> {
+    let (generation, meta, path) = open(data_dir, identity, None)?;
+    super::View::take(generation.into(), &meta).map_err(|error| StartError::Damaged {
+        path,
+        what: error.to_string(),
+    })
+}
+
 /// Gives the state to `new`, durably. Snapshots still belong to the old cluster: they go, and the next start makes
 /// one when it needs one.
 pub(crate) fn change_owner(data_dir: &Path, old: &Identity, new: &Identity) -> Result<(), StartError> {

@@ -65,9 +65,9 @@ impl ReadStore for View {
     }
 }
 
-/// The state as it was at one revision. Cheap to clone; does not change while it is held.
+/// An immutable view of the state at one revision. Cloning is cheap.
 ///
-/// Holding it long keeps old data on disk: take a new one for every piece of work.
+/// It keeps old data on disk and the data directory open, so hold it briefly.
 #[derive(Clone)]
 pub struct Snapshot {
     view: Arc<View>,
@@ -92,16 +92,14 @@ impl Snapshot {
         self.view.index()
     }
 
-    /// When this node last knew, before the snapshot was taken, that it heard from a majority (as leader) or from
-    /// the leader (as any other): what is missing here is at most what happened since. Zero for a linearizable
-    /// read.
+    /// An upper bound on staleness: the time since this node last heard from the leader, or as leader from a quorum.
+    /// Zero for a linearizable read.
     #[must_use]
     pub fn age(&self) -> Duration {
         self.age
     }
 
-    /// Whether this node had been out of touch for longer than an election takes, so that the rest of the cluster
-    /// may have gone on without it. Never for a linearizable read.
+    /// Whether [`age`](Self::age) exceeds an election timeout, so that the cluster may have advanced without this node.
     #[must_use]
     pub fn stale(&self) -> bool {
         self.stale
