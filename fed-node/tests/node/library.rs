@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use fed_client::{Client, Error, Watch, pb};
-use tokio::io::copy;
+use fed_client::{Client, Error, Event, UnboundReason, Watch, pb};
+use tokio::io::{AsyncWriteExt, BufReader, copy};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
@@ -14,6 +14,9 @@ use crate::support::{Federation, Node, PATIENCE, free_port, until};
 #[allow(dead_code, reason = "its main reads the process's arguments")]
 #[path = "../../../proto/client/examples/add_user.rs"]
 mod example;
+#[allow(dead_code, reason = "its main reads the process's environment")]
+#[path = "../../../proto/client/examples/registrar.rs"]
+mod registrar;
 
 fn address(port: u16) -> String {
     format!("127.0.0.1:{port}")
@@ -104,6 +107,95 @@ fn the_example_adds_a_user_past_a_dead_node() {
         let client = runtime.block_on(Client::builder(unusable.iter().copied()).connect());
         assert!(matches!(client, Err(Error::Invalid(_))), "{unusable:?}: {client:?}");
     }
+}
+
+#[test]
+fn typed_methods_and_events_work_with_credentials_from_memory() {
+    #[derive(Debug, PartialEq, serde::Serialize, serde::Deserialize)]
+    struct Pickup {
+        member: Vec<String>,
+    }
+    let federation = Federation::start(1);
+    let node = &federation.nodes[0];
+    let [ca, token] = [node.authority(), node.token("typed", &["--role", "admin"])]
+        .map(|path| std::fs::read_to_string(path).unwrap());
+    let builder = Client::builder([address(node.client)]).ca(ca).token(token);
+    assert!(!format!("{builder:?}").contains("fed1"));
+    Runtime::new().unwrap().block_on(async {
+        let client = builder.connect().await.unwrap();
+        let mut watch = client.watch(None).await.unwrap();
+        assert!(client.status().await.unwrap().quorum);
+        let ann = pb::User { id: "ann".into(), ..Default::default() };
+        client.add_user(ann, "correct horse").await.unwrap();
+        client.update_user("ann", |ann| ann.numbers.push("1001".into())).await.unwrap();
+        assert_eq!(client.user("ann").await.unwrap().unwrap().numbers, ["1001"]);
+        assert_eq!(client.users().await.unwrap().len(), 1);
+        client.set_setting("x-crm", "on").await.unwrap();
+        assert_eq!(client.setting("x-crm").await.unwrap().as_deref(), Some("on"));
+        client.bind("ann", "sip:ann@192.0.2.1").await.unwrap();
+        client.unbind("ann", "sip:ann@192.0.2.1").await.unwrap();
+        let group = Pickup { member: vec!["ann".into()] };
+        client.put_record("pickup-group", "lobby", &group).await.unwrap();
+        assert_eq!(client.record("pickup-group", "lobby").await.unwrap().as_ref(), Some(&group));
+        assert_eq!(client.records("pickup-group").await.unwrap(), [("lobby".to_owned(), group)]);
+        client.delete_record("pickup-group", "lobby").await.unwrap();
+        let last = client.delete_user("ann").await.unwrap();
+        assert_eq!(client.user("ann").await.unwrap(), None);
+        assert_eq!(client.record::<Pickup>("pickup-group", "lobby").await.unwrap(), None);
+
+        let mut events = Vec::new();
+        while watch.revision() < last {
+            events.extend(watch.next_events().await.unwrap());
+        }
+        events.retain(|event| !matches!(event, Event::Other(_)));
+        assert!(
+            matches!(&events[..], [
+                Event::UserPut(_), Event::DevicePut(_), Event::UserPut(_), Event::SettingPut(key), Event::Bound(_),
+                Event::Unbound(_, UnboundReason::Unregistered), Event::RecordPut { kind, id, .. }, Event::RecordDeleted { .. },
+                Event::DeviceDeleted(_), Event::UserDeleted(_),
+            ] if key == "x-crm" && kind == "pickup-group" && id == "lobby"),
+            "{events:?}"
+        );
+    });
+}
+
+#[test]
+fn the_example_registrar_binds_a_device_and_hears_that_it_has_moved() {
+    let federation = Federation::start(2);
+    let [own, other] = &federation.nodes[..] else {
+        unreachable!()
+    };
+    own.add_user("alice", "1001").ok();
+    Runtime::new().unwrap().block_on(async {
+        let client = connect(own, "registrar", &[own.client]).await;
+        let elsewhere = connect(other, "elsewhere", &[other.client]).await;
+        let ((mut phone, input), (report, mut reports)) =
+            (tokio::io::duplex(256), tokio::sync::mpsc::unbounded_channel());
+        let serving = registrar::serve(&client, BufReader::new(input), move |line| report.send(line).unwrap());
+        let using = async move {
+            phone
+                .write_all(b"mallory sip:m@192.0.2.9\nalice sip:alice@192.0.2.1\n")
+                .await
+                .unwrap();
+            assert!(reports.recv().await.unwrap().starts_with("mallory is refused"));
+            assert_eq!(reports.recv().await.unwrap(), "alice is registered");
+            assert_eq!(
+                elsewhere.locate("1001").await.unwrap().devices[0].bindings[0].node_name,
+                "n1"
+            );
+            elsewhere.bind("alice", "sip:alice@192.0.2.2").await.unwrap();
+            assert_eq!(reports.recv().await.unwrap(), "alice is no longer here");
+        };
+        let (served, ()) = tokio::time::timeout(PATIENCE, async { tokio::join!(serving, using) })
+            .await
+            .unwrap();
+        served.unwrap();
+        let both = connect(own, "both", &[own.client, other.client]).await;
+        assert!(matches!(
+            both.bind("alice", "sip:a@192.0.2.3").await,
+            Err(Error::Invalid(_))
+        ));
+    });
 }
 
 #[test]

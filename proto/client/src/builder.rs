@@ -1,7 +1,7 @@
 //! Addresses, TLS and the token.
 
 use std::net::IpAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
@@ -33,8 +33,36 @@ pub fn endpoint(address: &str) -> Result<Endpoint> {
 #[must_use]
 pub struct Builder {
     addresses: Vec<String>,
-    ca_file: Option<PathBuf>,
-    token_file: Option<PathBuf>,
+    ca: Option<Source>,
+    token: Option<Source>,
+}
+
+#[derive(Clone)]
+enum Source {
+    File(PathBuf),
+    Text(String),
+}
+
+impl Source {
+    fn read(&self) -> Result<String> {
+        let text = match self {
+            Self::File(path) => {
+                std::fs::read_to_string(path).map_err(|why| Error::Invalid(format!("{}: {why}", path.display())))?
+            }
+            Self::Text(text) => text.clone(),
+        };
+        Ok(text.trim_start_matches('\u{feff}').trim_start().to_owned())
+    }
+}
+
+impl std::fmt::Debug for Source {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::File(path) => path.fmt(f),
+            // It may be a secret.
+            Self::Text(_) => f.write_str("(in memory)"),
+        }
+    }
 }
 
 impl Client {
@@ -42,8 +70,8 @@ impl Client {
     pub fn builder(addresses: impl IntoIterator<Item = impl Into<String>>) -> Builder {
         Builder {
             addresses: addresses.into_iter().map(Into::into).collect(),
-            ca_file: None,
-            token_file: None,
+            ca: None,
+            token: None,
         }
     }
 }
@@ -51,13 +79,25 @@ impl Client {
 impl Builder {
     /// The federation's CA certificate: a copy of `security/ca.crt` from a node's data directory.
     pub fn ca_file(mut self, path: impl Into<PathBuf>) -> Self {
-        self.ca_file = Some(path.into());
+        self.ca = Some(Source::File(path.into()));
         self
     }
 
     /// A file with the output of `fed-node token create`.
     pub fn token_file(mut self, path: impl Into<PathBuf>) -> Self {
-        self.token_file = Some(path.into());
+        self.token = Some(Source::File(path.into()));
+        self
+    }
+
+    /// The content of [`ca_file`](Self::ca_file), from memory.
+    pub fn ca(mut self, pem: impl Into<String>) -> Self {
+        self.ca = Some(Source::Text(pem.into()));
+        self
+    }
+
+    /// The whole content of [`token_file`](Self::token_file), from memory.
+    pub fn token(mut self, text: impl Into<String>) -> Self {
+        self.token = Some(Source::Text(text.into()));
         self
     }
 
@@ -66,13 +106,13 @@ impl Builder {
     /// # Errors
     /// If an address or file is unusable, no node answers, or the token is refused.
     pub async fn connect(self) -> Result<Client> {
-        let credentials = self.token_file.as_deref().map(read).transpose()?;
+        let credentials = self.token.as_ref().map(Source::read).transpose()?;
         let token = credentials
             .as_deref()
             .map(|text| text.lines().next().unwrap_or_default().trim());
         let mut tls = ClientTlsConfig::new().timeout(CONNECT_TIMEOUT);
-        if let Some(path) = &self.ca_file {
-            tls = tls.ca_certificate(Certificate::from_pem(read(path)?));
+        if let Some(ca) = &self.ca {
+            tls = tls.ca_certificate(Certificate::from_pem(ca.read()?));
         }
         if let Some(pem) = credentials.as_deref().filter(|text| text.contains("-----BEGIN")) {
             tls = tls.identity(Identity::from_pem(pem, pem));
@@ -98,16 +138,11 @@ impl Builder {
         let loopback = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
         match uri.scheme_str() {
             Some("http") if loopback => Ok(endpoint),
-            Some("https") if self.ca_file.is_none() => Err(invalid("TLS needs the CA certificate: set ca_file")),
+            Some("https") if self.ca.is_none() => Err(invalid("TLS needs the CA certificate: set ca_file or ca")),
             Some("https") => endpoint
                 .tls_config(tls.domain_name(host))
                 .map_err(|why| invalid(&format!("unusable CA or token file: {why:?}"))),
             _ => Err(invalid("use https; plaintext is allowed only on loopback")),
         }
     }
-}
-
-fn read(path: &Path) -> Result<String> {
-    let text = std::fs::read_to_string(path).map_err(|why| Error::Invalid(format!("{}: {why}", path.display())))?;
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
 }

@@ -124,6 +124,10 @@ impl Client {
         Ok(reply.await?.freshness.unwrap_or_default().revision)
     }
 
+    pub(crate) fn has_one_node(&self) -> bool {
+        self.shared.nodes.len() == 1
+    }
+
     /// Makes the next request start at another node.
     pub(crate) fn rotate(&self) {
         let Shared { nodes, current, .. } = &*self.shared;

@@ -34,6 +34,14 @@ pub enum Error {
     WatchClosed,
 }
 
+/// Turns the refusal `NotFound` into `None`.
+pub(crate) fn found<T>(result: Result<T>) -> Result<Option<T>> {
+    match result {
+        Err(Error::Refused(status)) if status.code() == Code::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
 /// What a failed attempt implies.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Attempt {
