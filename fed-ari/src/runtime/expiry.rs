@@ -22,10 +22,13 @@ pub(crate) async fn run<K: Kind>(services: &Services, end: fn(&K) -> Option<Syst
         let (now, mut wait, mut due) = (SystemTime::now(), RECHECK, Vec::new());
         if services.members().first() == Some(&port.here()) {
             for (id, record) in port.local().view().records::<K>()? {
-                match end(&record.value).map(|end| end.duration_since(now)) {
-                    Some(Ok(left)) => wait = wait.min(left),
-                    Some(Err(_)) => due.push(RecordCommand::delete::<K>(&id, Expect::Revision(record.modified)).into()),
-                    None => {}
+                let Some(end) = end(&record.value) else { continue };
+                match end.duration_since(now) {
+                    Ok(left) => wait = wait.min(left),
+                    Err(_) if services.clock.has_reached(end) => {
+                        due.push(RecordCommand::delete::<K>(&id, Expect::Revision(record.modified)).into());
+                    }
+                    Err(_) => {}
                 }
             }
         }

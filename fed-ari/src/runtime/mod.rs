@@ -6,6 +6,7 @@ mod arbiter;
 pub(crate) mod bridge_status;
 mod busy_lamps;
 mod channels;
+mod clock;
 mod commit;
 pub(crate) mod config_file;
 mod dialplan_readers;
@@ -105,6 +106,8 @@ pub struct Services {
     pub data_dir: PathBuf,
     #[doc(hidden)]
     pub disk: disk::DiskBudget,
+    #[doc(hidden)]
+    pub clock: clock::RetentionClock,
     /// This node's Asterisk, with or without ARI.
     asterisk: Option<AriClient>,
     ami: watch::Sender<Option<Ami>>,
@@ -142,6 +145,7 @@ impl Services {
                 .and_then(AriClient::store)
                 .map(|store| store.sound_folder()),
             asterisk: ari,
+            clock: clock::RetentionClock::open(&data_dir),
             data_dir,
             disk: disk::DiskBudget::default(),
             turns: Turns::default(),
@@ -175,7 +179,10 @@ impl Services {
                 }
                 services.set_resumed();
             };
-            tokio::join!(presence::follow_map(services), link);
+            tokio::select! {
+                _ = async { tokio::join!(presence::follow_map(services), link) } => {}
+                () = services.clock.run() => {}
+            }
         }
     }
 

@@ -8,7 +8,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
-    time::{Duration, UNIX_EPOCH},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -45,7 +45,6 @@ const CHUNK: u64 = 256 << 10;
 const HEADER: u64 = 58;
 /// Of G.711.
 const BYTES_A_SECOND: u64 = 8_000;
-const DAY_MS: u64 = 86_400_000;
 
 #[derive(Default)]
 struct Store {
@@ -230,7 +229,7 @@ fn is_expired(services: &Services, recording: &Recording) -> Result<bool> {
         .view()
         .record::<RecordingPolicy>(&recording.policy)?;
     let days = policy.map_or(recording.days, |policy| policy.value.retention_days);
-    Ok((UNIX_EPOCH.elapsed()?.as_millis() as u64).saturating_sub(recording.started_ms) / DAY_MS >= days)
+    Ok(((recording.started_ms / 1_000) as i64) < services.clock.cutoff(days))
 }
 
 pub(super) async fn expire(services: &Services) -> Result {
@@ -376,12 +375,14 @@ mod tests {
     use super::*;
     use crate::call::testing::Office;
 
+    const DAY_MS: u64 = 86_400_000;
+
     #[tokio::test]
     async fn the_current_retention_applies_and_that_of_the_recording_after_its_policy_is_gone() {
         let office = Office::new();
         let (services, now) = (
             &office.services,
-            UNIX_EPOCH.elapsed().expect("a time").as_millis() as u64,
+            std::time::UNIX_EPOCH.elapsed().expect("a time").as_millis() as u64,
         );
         office.put("recording-policy", "short", r#"{"user":["ann"],"retention_days":2}"#);
         serve(services);

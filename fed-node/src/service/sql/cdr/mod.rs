@@ -30,6 +30,7 @@ const BACKLOG: usize = 50_000;
 const RETRY: Duration = Duration::from_secs(10);
 const COLLECT_AFTER: Duration = Duration::from_secs(5);
 const PRUNE_EVERY: Duration = Duration::from_secs(60);
+const ARRIVAL_DAYS: u64 = 7;
 
 /// After `node`, in the order of `schema.sql`.
 const COLUMNS: &[Column] = &[
@@ -327,7 +328,8 @@ async fn prune(services: &Services, store: &LazyStore) {
             match snapshot.and_then(|snapshot| RETENTION_DAYS.read(&snapshot.view()).ok()) {
                 None => pause = Duration::from_secs(1),
                 Some(days) => {
-                    if store.with(move |store| store.prune(days)).await == Some(true) {
+                    let [records, arrivals] = [days.into(), ARRIVAL_DAYS].map(|days| services.clock.cutoff(days));
+                    if store.with(move |store| store.prune(records, arrivals)).await == Some(true) {
                         pause = Duration::from_millis(200);
                     }
                 }

@@ -115,16 +115,17 @@ impl Store {
         Ok(db.commit()?)
     }
 
-    /// Deletes a batch of the records that are older than `days`. Returns whether there were any.
-    pub(super) fn prune(&mut self, days: u32) -> StoreResult<bool> {
+    /// Deletes a batch of the records that started before `cutoff`, and the arrivals before `arrivals_cutoff`. Returns
+    /// whether there were any records.
+    pub(super) fn prune(&mut self, cutoff: i64, arrivals_cutoff: i64) -> StoreResult<bool> {
         self.0
-            .execute("DELETE FROM arrivals WHERE arrived < unixepoch('now', '-7 days')", [])?;
+            .execute("DELETE FROM arrivals WHERE arrived < ?", (arrivals_cutoff,))?;
         let mut deleted = 0;
         for table in super::tables().map(|table| table.name) {
-            let old = format!("SELECT id FROM {table} WHERE started < unixepoch() - ? * 86400 LIMIT 2000");
+            let old = format!("SELECT id FROM {table} WHERE started < ? LIMIT 2000");
             deleted += self
                 .0
-                .execute(&format!("DELETE FROM {table} WHERE id IN ({old})"), (days,))?;
+                .execute(&format!("DELETE FROM {table} WHERE id IN ({old})"), (cutoff,))?;
         }
         Ok(deleted > 0)
     }
