@@ -45,11 +45,12 @@ test: ## `test-fast`, and on real Asterisk each feature, each kind of failure, a
 test-fast: test-programs ## everything that needs no Asterisk
 	@scripts/steps test-units test-docs
 
-# The benchmarks' feature and `traces` come last, because they replace programs that the other steps run.
+# The benchmarks' feature, `traces` and `chaos-unchecked` come last, because they replace programs that the other steps run.
 test-full: ## all that `test` leaves out: the other cases in the order of SEED=, package, upgrades, API, simulation, stress
 	@scripts/with-downloads lab $(MAKE) --no-print-directory test-programs
 	@CI=true scripts/steps upgrade-test 'test-lab TIER=full SEED=$(or $(SEED),$(shell date +%Y%m%d))' test-stress test-package \
-	  chaos-ci 'chaos-calls SEED=1 SEQUENCES=12' test-benchmarks traces --meanwhile 'sim-seeds SEED=1 SEEDS=10' semver
+	  chaos-ci 'chaos-calls SEED=1 SEQUENCES=12' test-outside test-benchmarks traces chaos-unchecked \
+	  --meanwhile 'sim-seeds SEED=1 SEEDS=10' semver
 
 test-programs: prerequisites
 	$(ENV); cargo test --workspace --locked --no-run --quiet
@@ -177,6 +178,18 @@ storm: lab-prerequisites ## thousands of registrations at once, under faults (ST
 chaos-ci: prerequisites chaos-prerequisites ## the core of it in four minutes: partitions, kill -9, power cuts with their control (PLANS=)
 	$(ENV); $(BUILD) --bin fed-node --bin chaos
 	$(ENV); "$$CARGO_TARGET_DIR/debug/chaos" run --quiet $(if $(OUT),--out $(OUT)) $(or $(PLANS),chaos/plans/ci/*.toml)
+
+# A debug assertion in openraft can hide what a release does instead. Only what depends on these crates is rebuilt.
+UNCHECKED := $(foreach crate,openraft fed-raft,--config profile.dev.package.$(crate).debug-assertions=false)
+
+.PHONY: chaos-unchecked test-outside
+chaos-unchecked: prerequisites chaos-prerequisites ## the plans with operators' mishaps, with and without Raft's debug assertions
+	$(MAKE) --no-print-directory chaos-ci PLANS='chaos/plans/17-*.toml'
+	$(ENV); $(BUILD) $(UNCHECKED) --bin fed-node --bin chaos
+	$(ENV); "$$CARGO_TARGET_DIR/debug/chaos" run --quiet chaos/plans/17-*.toml
+
+test-outside: prerequisites ## the examples as an outside project with fresh dependencies, and `cargo package`
+	scripts/outside
 
 .PHONY: chaos-calls
 chaos-calls: lab-prerequisites ## offices on real Asterisks against a model of what users expect (SEED=1, SEQUENCES=20, PLANS=, OUT=, FLAGS=--help)

@@ -4,6 +4,7 @@
 mod action;
 mod bars;
 mod generate;
+mod mishap;
 mod scenario;
 
 use std::path::{Path, PathBuf};
@@ -13,6 +14,7 @@ use serde::{Deserialize, Serialize};
 pub use action::{Action, Clock, Damage, Selector, Shape, Step};
 pub use bars::{Bars, Cover};
 pub use generate::{ROWS, Row, generate};
+pub(crate) use mishap::Mishap;
 pub use scenario::Scenario;
 
 use crate::network::Backend;

@@ -1,10 +1,10 @@
-//! A plan whose nodes are at different sites.
+//! A plan with distances between its nodes, and with mishaps.
 
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Plan, PlanError};
+use super::{Mishap, Plan, PlanError};
 use crate::network::{Wire, Wires};
 
 /// A `[[link]]` table: the distance between two nodes. It holds from the first start, and `heal` does not remove it.
@@ -29,7 +29,7 @@ impl Link {
     }
 }
 
-/// A plan file: a [`Plan`] and its `[[link]]` tables.
+/// A plan file: a [`Plan`] and its `[[link]]` and `[[mishap]]` tables.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Scenario {
     /// The load and the faults.
@@ -37,6 +37,8 @@ pub struct Scenario {
     pub plan: Plan,
     #[serde(rename = "link", skip_serializing_if = "Vec::is_empty")]
     links: Vec<Link>,
+    #[serde(rename = "mishap", skip_serializing_if = "Vec::is_empty")]
+    pub(crate) mishaps: Vec<Mishap>,
 }
 
 impl From<Plan> for Scenario {
@@ -44,6 +46,7 @@ impl From<Plan> for Scenario {
         Self {
             plan,
             links: Vec::new(),
+            mishaps: Vec::new(),
         }
     }
 }
@@ -63,10 +66,12 @@ impl Scenario {
     /// A message that names the key or the rule.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut table: toml::Table = toml::from_str(text).map_err(|error| error.to_string())?;
-        let Some(links) = table.remove("link") else {
-            return Plan::parse(text).map(Self::from);
+        let [links, mishaps] = match ["link", "mishap"].map(|name| table.remove(name)) {
+            [None, None] => return Plan::parse(text).map(Self::from),
+            found => found.map(|tables| tables.unwrap_or(toml::Value::Array(Vec::new()))),
         };
         let links = Vec::<Link>::deserialize(links).map_err(|error| format!("link: {error}"))?;
+        let mishaps = Vec::<Mishap>::deserialize(mishaps).map_err(|error| format!("mishap: {error}"))?;
         let plan = Plan::deserialize(table).map_err(|error| error.to_string())?;
         plan.check()?;
         for link in &links {
@@ -78,7 +83,8 @@ impl Scenario {
             }
             link.wire().check().map_err(|why| format!("link [{a}, {b}]: {why}"))?;
         }
-        Ok(Self { plan, links })
+        mishaps.iter().try_for_each(|mishap| mishap.check(&plan))?;
+        Ok(Self { plan, links, mishaps })
     }
 
     pub(crate) fn to_toml(&self) -> String {
@@ -115,6 +121,22 @@ mod tests {
         ] {
             let error = Scenario::parse(&text.replace(good, bad)).expect_err(bad);
             assert!(error.starts_with("link"), "{error}");
+        }
+    }
+
+    #[test]
+    fn mishaps_are_kept_and_validated() {
+        let text = include_str!("../../plans/17-mishaps.toml");
+        let scenario = Scenario::parse(text).expect("valid");
+        assert_eq!(scenario.mishaps.last(), Some(&Mishap::Rollback {}));
+        assert_eq!(Scenario::parse(&scenario.to_toml()), Ok(scenario));
+        for (good, bad) in [
+            ("\"clone\"", "\"copy\""),
+            ("at = 3\n", "at = 300\n"),
+            ("nodes = 3", "nodes = 1"),
+        ] {
+            let error = Scenario::parse(&text.replace(good, bad)).expect_err(bad);
+            assert!(error.contains("mishap"), "{error}");
         }
     }
 }

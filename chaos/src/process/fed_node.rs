@@ -114,6 +114,20 @@ impl FedNode {
         self.addresses
     }
 
+    /// Changes its peer address, from the next start on.
+    pub(crate) fn set_peer_address(&mut self, address: std::net::SocketAddr) {
+        self.addresses.peer.set_port(address.port());
+        self.flags.retain(|flag| !flag.starts_with("--peer-advertise="));
+        self.flags.push(format!("--peer-advertise={address}"));
+        self.run = self.program("run", &[]);
+    }
+
+    /// Runs `node set-addresses` on the stopped node.
+    pub(crate) fn set_addresses(&self, others: impl Iterator<Item = String>) -> Result<(), ProcessError> {
+        let arguments = Vec::from_iter(["set-addresses".to_owned()].into_iter().chain(others));
+        self.program("node", &arguments).finish().map(drop)
+    }
+
     /// Its data folder.
     #[must_use]
     pub fn data_dir(&self) -> PathBuf {

@@ -23,7 +23,7 @@ const AHEAD: Duration = Duration::from_millis(50);
 
 /// The clock of one node.
 #[derive(Debug)]
-pub(super) struct ClockFile {
+pub struct ClockFile {
     path: PathBuf,
     library: PathBuf,
     clocks: Clock,
@@ -63,7 +63,7 @@ impl Order {
 
 impl ClockFile {
     /// Makes the file, with the true time in it, and the library beside it.
-    pub(super) fn make(path: &Path, clocks: Clock) -> Result<Self, RunFailure> {
+    pub fn make(path: &Path, clocks: Clock) -> Result<Self, RunFailure> {
         let (source, library) = (path.with_extension("c"), path.with_extension("so"));
         std::fs::write(&source, SOURCE).map_err(|error| at(&source, error))?;
         let made = Command::new("cc")
@@ -97,7 +97,7 @@ impl ClockFile {
     }
 
     /// In a moment the wall clock is so many seconds off, and from then on the clocks that may be changed are so many times as fast.
-    pub(super) fn set(&self, offset_s: i64, rate: f64) -> Result<(), RunFailure> {
+    pub fn set(&self, offset_s: i64, rate: f64) -> Result<(), RunFailure> {
         let mut given = self.given.lock().unwrap_or_else(PoisonError::into_inner);
         let ahead = i64::try_from(AHEAD.as_nanos()).unwrap_or(i64::MAX);
         // Orders hold in the order in which they are given.
@@ -134,7 +134,7 @@ impl ClockFile {
     }
 
     /// Words before a command that give it this clock.
-    pub(super) fn through(&self) -> Vec<String> {
+    pub fn through(&self) -> Vec<String> {
         vec![
             "env".to_owned(),
             format!("LD_PRELOAD={}", self.library.display()),

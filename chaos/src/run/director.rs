@@ -16,7 +16,7 @@ use super::journal::{Entry, Journal};
 use super::observers::{Watcher, look};
 use super::roles::Roles;
 use super::{RunFailure, at, storm};
-use crate::plan::{Action, Plan, Selector};
+use crate::plan::{Action, Scenario, Selector};
 use crate::seeded::Seeded;
 use crate::watch::WatchReport;
 
@@ -92,20 +92,29 @@ impl<'a> Director<'a> {
     /// Carries out every step at its time.
     pub(super) fn play(
         &mut self,
-        plan: &Plan,
+        Scenario { plan, mishaps, .. }: &Scenario,
         clients: &Arc<Clients>,
         watchers: &[Arc<Watcher>],
     ) -> Result<(), RunFailure> {
         self.clients = Some(clients.clone());
         let begin = Instant::now();
+        let mut mishaps = Vec::from_iter(mishaps.iter().filter_map(|mishap| Some((mishap.at()?, *mishap))));
+        mishaps.sort_by(|a, b| b.0.total_cmp(&a.0));
+        let mut suffer_until = |director: &mut Self, seconds: f64| {
+            while let Some((at, mishap)) = mishaps.pop_if(|(at, _)| *at <= seconds) {
+                director.wait_until(begin + Duration::from_secs_f64(at))?;
+                director.suffer(mishap)?;
+            }
+            director.wait_until(begin + Duration::from_secs_f64(seconds))
+        };
         for (number, step) in plan.steps.iter().enumerate() {
-            self.wait_until(begin + Duration::from_secs_f64(step.at))?;
+            suffer_until(self, step.at)?;
             let next = plan.steps.get(number + 1).map_or(plan.seconds, |next| next.at);
             self.act(&step.action, next - step.at)?;
             self.look_at_new();
             self.tell_addresses(clients, watchers);
         }
-        self.wait_until(begin + Duration::from_secs_f64(plan.seconds))?;
+        suffer_until(self, plan.seconds)?;
         self.tell_clocks();
         Ok(())
     }
@@ -262,6 +271,11 @@ impl<'a> Director<'a> {
                 done
             }
         };
+        self.record(done);
+        Ok(())
+    }
+
+    pub(super) fn record(&self, done: Done) {
         (self.said)(&done.words);
         self.journal.write(Entry::Fault {
             at_ns: done.at_ns.unwrap_or_else(|| self.journal.now_ns()),
@@ -269,7 +283,6 @@ impl<'a> Director<'a> {
             lost_leader: done.lost_leader,
             cover: done.cover,
         });
-        Ok(())
     }
 
     /// Who is meant. A step that is done to nobody would prove nothing and look as if it did.

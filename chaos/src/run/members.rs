@@ -172,7 +172,7 @@ impl Director<'_> {
             .map_or(0, |sample| sample.id)
     }
 
-    fn broken(&self, words: String) {
+    pub(super) fn broken(&self, words: String) {
         self.journal.write(Entry::Broken {
             at_ns: self.journal.now_ns(),
             words,

@@ -16,6 +16,7 @@ pub mod journal;
 mod judge;
 pub mod lab;
 mod members;
+mod mishaps;
 mod observers;
 mod probe;
 mod processes;
@@ -30,6 +31,8 @@ use std::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 
 pub use arena::{Arena, Setup};
+#[doc(hidden)]
+pub use clock_file::ClockFile;
 pub use judge::{Finding, Judgement};
 
 use crate::disk::DiskError;
@@ -152,7 +155,7 @@ fn carry_out(scenario: &Scenario, binary: &Path, folder: &Path, said: &dyn Fn(&s
     said(&format!("starting {} nodes", plan.nodes));
     let nodes_folder = network.folder().to_owned();
     let result =
-        Arena::start(network, setup, &runtime).and_then(|arena| under_load(plan, arena, &runtime, folder, said));
+        Arena::start(network, setup, &runtime).and_then(|arena| under_load(scenario, arena, &runtime, folder, said));
     // The logs are of use when something went wrong, the data are not.
     keep_logs(&nodes_folder, folder);
     let _ = std::fs::remove_dir_all(&nodes_folder);
@@ -160,13 +163,13 @@ fn carry_out(scenario: &Scenario, binary: &Path, folder: &Path, said: &dyn Fn(&s
 }
 
 fn under_load(
-    plan: &Plan,
+    scenario: &Scenario,
     arena: Arena,
     runtime: &tokio::runtime::Runtime,
     folder: &Path,
     said: &dyn Fn(&str),
 ) -> Result<(), RunFailure> {
-    let origin = Instant::now();
+    let (plan, origin) = (&scenario.plan, Instant::now());
     let journal = Journal::create(&folder.join(JOURNAL), origin).map_err(|error| at(&folder.join(JOURNAL), error))?;
     let recorder = Recorder::with_clock(&folder.join(HISTORY), move || {
         i64::try_from(origin.elapsed().as_nanos()).unwrap_or(i64::MAX)
@@ -192,7 +195,7 @@ fn under_load(
         .map(|watcher| runtime.spawn(watcher.clone().run(seeds.bits(), stop_looking.clone())))
         .collect();
 
-    let played = director.play(plan, &clients, &watchers);
+    let played = director.play(scenario, &clients, &watchers);
     stop.cancel();
     for client in working {
         runtime
@@ -224,6 +227,9 @@ fn under_load(
         .map(|revision| (revision, None))
         .collect();
     let watched = crate::watch::check(&logs, &acknowledged);
+    for mishap in scenario.mishaps.iter().filter(|mishap| mishap.at().is_none()) {
+        director.suffer(*mishap)?;
+    }
     director.finish(watched, clients.refused())
 }
 
