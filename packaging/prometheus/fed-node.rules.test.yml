@@ -182,3 +182,17 @@ tests:
             exp_annotations:
               summary: "The certificate of n3 ends in 4d 14h 46m 40s"
               description: "When it has ended, neither the other nodes nor clients believe that node. The built-in authority's renew themselves, and this one should have: is the clock right, and a voter reachable? `fed-node doctor` there. With an authority of your own: have a new one signed (tls.cert)."
+
+  - name: two replicas differ while the third voter is absent
+    interval: 15s
+    input_series:
+      - { series: 'fed_raft_differing_peers{instance="n1"}', values: "0x4 1x8" }
+    alert_rule_test:
+      - { eval_time: 1m, alertname: FedReplicasDiffer, exp_alerts: [] }
+      - eval_time: 2m
+        alertname: FedReplicasDiffer
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: n1 }
+            exp_annotations:
+              summary: "The replica of n1 differs from a peer's"
+              description: "No majority has decided which replica continues. Start the absent voters, then run `fed-node doctor`."

@@ -19,6 +19,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is without a quorum"
           description: "It hears no majority: no changes and no registrations are taken there, calls are located from the last map. Look at the network, then at `fed-node status` on both sides."
+      - alert: FedReplicasDiffer
+        expr: fed_raft_differing_peers > 0
+        for: 15s
+        labels: { severity: critical }
+        annotations:
+          summary: "The replica of {{ $labels.instance }} differs from a peer's"
+          description: "No majority has decided which replica continues. Start the absent voters, then run `fed-node doctor`."
       - alert: FedNoLeader
         expr: sum(fed_raft_is_leader) == 0
         for: 15s

@@ -14,8 +14,8 @@ use bytes::Bytes;
 use fed_core::command::{Command, Reply};
 use fed_core::map::FederationMap;
 use fed_raft::{
-    AskError, Cluster, Config, Consistency, KeepAliveError, NodeId, ProposeError, Proposed, ReadError, SessionId,
-    Snapshot, StartError,
+    AskError, Cluster, Config, Consistency, Hooks, KeepAliveError, NodeId, ProposeError, Proposed, ReadError,
+    SessionId, Snapshot, StartError,
 };
 use futures::future::BoxFuture;
 use tokio::runtime::{Builder, Runtime};
@@ -27,10 +27,10 @@ static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
     runtime.expect("the process has started one runtime already")
 });
 
-/// [`Cluster::start`], with the member's tasks and its peer listener on the consensus runtime.
-pub fn start(config: Config) -> BoxFuture<'static, Result<Member, StartError>> {
-    Box::pin(async {
-        let started = RUNTIME.spawn(Cluster::start(config, FederationMap)).await;
+/// [`Cluster::start_with`], with the member's tasks and its peer listener on the consensus runtime.
+pub fn start(config: Config, hooks: fn(&Member, &mut Hooks)) -> BoxFuture<'static, Result<Member, StartError>> {
+    Box::pin(async move {
+        let started = RUNTIME.spawn(Cluster::start_with(config, FederationMap, hooks)).await;
         started.unwrap_or_else(|panic| resume_unwind(panic.into_panic()))
     })
 }

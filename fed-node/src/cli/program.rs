@@ -12,8 +12,8 @@ use super::commands::capacity;
 use super::commands::migration::{self, DrainCommand, MoveCommand};
 use super::commands::roster::{self, ExportFlags, ImportFlags};
 use super::commands::{
-    applications, asterisk_config, backup, configuration, connect, dispatch, health, phone, record, recording, room,
-    sound, sql, version, voicemail, web,
+    addresses, applications, asterisk_config, backup, configuration, connect, dispatch, health, phone, record,
+    recording, room, sound, sql, version, voicemail, web,
 };
 use super::{Access, Cli, Client, Intent, Output, help};
 use crate::base::{Exit, Failure, Outcome};
@@ -68,7 +68,7 @@ fn syntax(needed: impl Fn(&str) -> bool) -> Command {
 fn add_flags(command: Command) -> Command {
     match command.get_name() {
         "user" => MoveCommand::augment_subcommands(command.mut_subcommands(add_flags)),
-        "node" => DrainCommand::augment_subcommands(command),
+        "node" => addresses::AddressCommand::augment_subcommands(DrainCommand::augment_subcommands(command)),
         "backup" => command.mut_subcommands(add_flags),
         "restore" => command.arg(
             Arg::new("rehearsal")
@@ -151,6 +151,9 @@ pub async fn execute(matches: &ArgMatches) -> Outcome {
     if let Some(command) = sound::parse(matches) {
         return sound::run(&client(matches).await?, command, intent).await;
     }
+    if let Some(args) = addresses::parse(matches) {
+        return addresses::run(&load(matches, &args.flags)?, &args, intent);
+    }
     if let Some(command) = migration::parse(matches, "node") {
         return migration::drain(&client(matches).await?, command, intent).await;
     }
@@ -195,6 +198,9 @@ pub async fn execute(matches: &ArgMatches) -> Outcome {
         }
         Some(("config", own)) => match parse(own)? {
             configuration::ConfigCommand::Schema => configuration::print_schema(),
+            configuration::ConfigCommand::AtNode(configuration::NodeCommand::Export(args)) if args.offline => {
+                configuration::export_offline(&load(matches, &ConfigFlags::default())?, &args, intent)
+            }
             configuration::ConfigCommand::AtNode(command) => {
                 configuration::run(&client(matches).await?, command, intent).await
             }

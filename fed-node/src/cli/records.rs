@@ -24,7 +24,7 @@ impl Fetched {
         serde_json::from_value(self.body.into_iter().collect()).map_err(Failure::failed)
     }
 
-    fn parse(record: pb::Record) -> Outcome<Self> {
+    pub(crate) fn parse(record: pb::Record) -> Outcome<Self> {
         Ok(Self {
             body: serde_json::from_str(&record.body).map_err(Failure::failed)?,
             revision: record.stamp.unwrap_or_default().modified,

@@ -10,6 +10,16 @@ use std::path::{Path, PathBuf};
 use crate::config::Config;
 pub use crate::config::paths::cluster_dir;
 
+/// What to do with a replica that differs from the others.
+pub(crate) const SALVAGE: &str = "save what only the diverged node has: stop it, run `fed-node config export --offline \
+    --with-secrets` there, and `fed-node config diff` with that file on another node. Then `fed-node leave NODE`, move its \
+    data folder aside, and join again";
+
+/// Why this folder's node has stopped as diverged, if it has.
+pub(crate) fn divergence(data_dir: &Path) -> Option<String> {
+    fed_raft::divergence(&cluster_dir(data_dir)).ok()?
+}
+
 /// The capabilities that were used at this node and are still good.
 pub(crate) fn used_capabilities(data_dir: &Path) -> PathBuf {
     data_dir.join("used-capabilities")

@@ -45,6 +45,10 @@ pub async fn run(config: Config) -> Outcome {
     if crate::datadir::is_edge(&config.data_dir) {
         return edge::run(&config, [terminate, interrupt, restart]).await;
     }
+    if let Some(why) = crate::datadir::divergence(&config.data_dir) {
+        let text = format!("{why}; {}", crate::datadir::SALVAGE);
+        return Err(Failure::new(Exit::Refused, text).coded(Code::FolderOutOfDate));
+    }
     let mut running = Running::start(config).await.map_err(|error| not_started(&error))?;
     let watched = service_manager::serving(&running);
     let ended = tokio::select! {

@@ -12,7 +12,7 @@ use fed_core::map::{FederationMap, MapView};
 use fed_core::records::{Node, NodeState};
 use fed_node_cluster::consensus;
 use fed_raft::security::Security;
-use fed_raft::{Cluster, StartError};
+use fed_raft::{Cluster, Hooks, StartError};
 use tokio::sync::{Mutex, oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
@@ -95,7 +95,7 @@ impl Running {
         let mut raft = datadir::raft_config(&config);
         raft.security = security::security(&config)?;
         let protection = raft.security.clone();
-        let cluster = consensus::start(raft).await?;
+        let cluster = consensus::start(raft, hooks).await?;
         let started = Self::around(&config, client, realm, cluster.clone(), vault, &protection).await;
         if started.is_err() {
             cluster.shutdown().await;
@@ -112,9 +112,6 @@ impl Running {
         vault: Arc<Vault>,
         protection: &Security,
     ) -> Result<Self, RunError> {
-        // Before this node can have changed anything as the leader.
-        cluster.write_with(Arc::new(security::MembersLog(cluster.clone())));
-        cluster.spread_over(|state, id| MapView::new(state).node(id).ok()??.value.zone);
         let port: Arc<dyn MapPort> = Arc::new(RaftPort::new(cluster.clone(), vault.clone()));
         #[cfg(feature = "otel")]
         let port = crate::telemetry::traces::around(port, &cluster, &config.node.name);
@@ -364,6 +361,18 @@ impl Running {
         self.cluster.shutdown().await;
         tracing::info!("stopped");
     }
+}
+
+/// The hooks that must be in place before this node can lead.
+fn hooks(cluster: &Cluster<FederationMap>, hooks: &mut Hooks) {
+    hooks.membership_audit = Some(Arc::new(security::MembersLog(cluster.clone())));
+    hooks.zone_of = Some(|state, id| MapView::new(state).node(id).ok()??.value.zone);
+    // The reason is in the log already, and a plain line would break its format.
+    hooks.before_exit = Some(Arc::new(|why| {
+        if why.contains("has diverged") {
+            tracing::error!("{}", datadir::SALVAGE);
+        }
+    }));
 }
 
 /// Starts the bootstrap and the migration, and waits for those that are due: clients and the bridge must not act on

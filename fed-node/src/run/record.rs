@@ -114,7 +114,7 @@ pub(super) fn warn_of_another_address(members: &[Member], wanted: &Node) {
         tracing::warn!(
             known = known.address,
             now = wanted.peer_address,
-            "this node's address has changed: other nodes cannot reach it until a leader records the new one"
+            "this node's address has changed; if it reaches no other node, see `fed-node node set-addresses`"
         );
     }
 }

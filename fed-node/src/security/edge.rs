@@ -194,6 +194,14 @@ impl EdgeIdentity {
         !core.voters.is_empty()
     }
 
+    /// Saves these addresses for every voter. The certificate shows which one answers where.
+    pub(crate) fn set_addresses(mut self, addresses: &[String]) -> Result<(), FileError> {
+        let ids = std::collections::BTreeSet::from_iter(self.voters.iter().map(|(id, _)| *id));
+        let each = |id| addresses.iter().map(move |address| (id, address.clone()));
+        self.saved.voters = ids.into_iter().flat_map(each).collect();
+        save(&self.data_dir, self.name, &self.saved)
+    }
+
     /// Adopts and saves what the leader reports.
     pub(crate) fn update(&mut self, core: Core) {
         self.voters.clone_from(&core.voters);

@@ -37,6 +37,7 @@ mod library;
 mod logging;
 mod metrics;
 mod migrate;
+mod mishaps;
 mod monitoring;
 mod operations;
 mod paused;

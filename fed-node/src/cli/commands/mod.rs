@@ -1,5 +1,6 @@
 //! The commands, one file each by the object they are about.
 
+pub(super) mod addresses;
 pub(super) mod applications;
 pub(crate) mod asterisk_config;
 mod audit;

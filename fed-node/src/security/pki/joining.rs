@@ -60,11 +60,13 @@ pub(crate) async fn join(config: &Config, raft: &fed_raft::Config, token: &JoinT
                 return write_request(&folder, config, identity.name());
             }
             // By the token the node was believed; there may be a new authority since.
-            Credentials::from_pem(&equipment.authority, &equipment.certificate, &made.key).map_err(|error| {
-                FileError(format!(
-                    "the node did not return a certificate ({error}): does it use an external CA (tls.ca)?"
-                ))
-            })?;
+            let credentials =
+                Credentials::from_pem(&equipment.authority, &equipment.certificate, &made.key).map_err(|error| {
+                    FileError(format!(
+                        "the node did not return a certificate ({error}): does it use an external CA (tls.ca)?"
+                    ))
+                })?;
+            super::lifetime::check_fresh(&credentials)?;
             // An `init` that broke off in this folder may have left another authority's: a voter asks only where there is none.
             set_aside(&folder.authority_key())?;
             write(&folder.key(), &made.key)?;

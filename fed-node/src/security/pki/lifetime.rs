@@ -2,12 +2,30 @@
 
 use std::time::{Duration, SystemTime};
 
+use fed_raft::security::Credentials;
+
+use crate::security::folder::FileError;
+
 /// A week, renewed after two thirds of it. Removal of a node does not depend on expiry, so less would gain little.
 pub(crate) const DEFAULT: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// Whether it is time for a new certificate: two thirds of the time between its making and its end are over.
 pub(crate) fn is_due(expires: SystemTime, lifetime: Duration, now: SystemTime) -> bool {
     expires.duration_since(now).unwrap_or_default() < lifetime / 3
+}
+
+/// Whether the certificate was issued by a clock that was more than a day ahead of this one.
+pub(crate) fn is_from_the_future(expires: SystemTime, now: SystemTime) -> bool {
+    expires > now + DEFAULT + Duration::from_secs(24 * 3600)
+}
+
+/// Refuses a new certificate that has already expired. Installing it could lock this node out for good.
+pub(crate) fn check_fresh(credentials: &Credentials) -> Result<(), FileError> {
+    if credentials.expires() > SystemTime::now() {
+        return Ok(());
+    }
+    let why = "the new certificate has already expired: the clock of this server or of the issuing node is wrong";
+    Err(FileError(why.to_owned()))
 }
 
 #[cfg(test)]

@@ -98,7 +98,8 @@ impl CertificateKeeper {
             }
             let lacks_hosts = !self.hosts.1.iter().all(|host| current.holds(host));
             // Made by a clock that ran ahead, or looked at by one that is behind: another node's clock decides. Members believe it all the same.
-            let early = current.begins() > SystemTime::now() && self.cluster.members().len() > 1;
+            let early =
+                lifetime::is_from_the_future(current.expires(), SystemTime::now()) && self.cluster.members().len() > 1;
             // With the one by which it was let in, members that do not know it yet let it do nothing.
             let here = self.cluster.id();
             let has_come = current.holds(NEWCOMER) && self.cluster.members().iter().any(|member| member.id == here);
@@ -145,11 +146,18 @@ impl CertificateKeeper {
 
     async fn renew(&mut self, folder: &SecurityFolder, by_another: bool) -> Result<(), FileError> {
         let made = request_key(None).map_err(|error| FileError(error.to_string()))?;
-        let certificate = match self.source.signer(self.keyring.name().cluster)? {
-            Some(authority) if !by_another => self.sign(&authority, &made.public_key)?,
-            _ => self.have_signed(&made.public_key).await?,
-        };
-        self.install(folder, &made.key, &certificate)
+        if let Some(authority) = self.source.signer(self.keyring.name().cluster)?.filter(|_| !by_another) {
+            let certificate = self.sign(&authority, &made.public_key)?;
+            return self.install(folder, &made.key, &certificate);
+        }
+        let question = What::Certificate(pb::CertificateRequest {
+            public_key: made.public_key,
+        });
+        self.ask_voters(question, |keeper, answer| {
+            let reply = pb::CertificateReply::decode(answer).map_err(|error| FileError(error.to_string()))?;
+            keeper.install(folder, &made.key, &reply.certificate)
+        })
+        .await
     }
 
     /// Puts a new certificate and its key in the place of the old ones, if they are good.
@@ -162,6 +170,7 @@ impl CertificateKeeper {
                 credentials.name()
             )));
         }
+        lifetime::check_fresh(&credentials)?;
         // Until the certificate is there the file holds both keys: the one that fits is taken.
         let before = read_secret(&folder.key())?;
         write(&folder.key(), &format!("{key}{before}"))?;
@@ -191,22 +200,14 @@ impl CertificateKeeper {
             .map_err(|error| FileError(error.to_string()))
     }
 
-    async fn have_signed(&self, public_key: &str) -> Result<String, FileError> {
-        let question = What::Certificate(pb::CertificateRequest {
-            public_key: public_key.to_owned(),
-        });
-        let answer = self.ask_voters(question).await?;
-        let reply = pb::CertificateReply::decode(answer).map_err(|error| FileError(error.to_string()))?;
-        Ok(reply.certificate)
-    }
-
-    async fn get_authority_key(&self, folder: &SecurityFolder) -> Result<(), FileError> {
-        let question = What::AuthorityKey(pb::AuthorityKeyRequest {});
-        let answer = self.ask_voters(question).await?;
-        let reply = pb::AuthorityKeyReply::decode(answer).map_err(|error| FileError(error.to_string()))?;
-        let authority = Authority::from_pem(self.keyring.name().cluster, &read(&folder.authority())?, &reply.key);
-        authority.map_err(|error| FileError(format!("invalid reply from another node: {error}")))?;
-        write(&folder.authority_key(), &reply.key)?;
+    async fn get_authority_key(&mut self, folder: &SecurityFolder) -> Result<(), FileError> {
+        self.ask_voters(What::AuthorityKey(pb::AuthorityKeyRequest {}), |keeper, answer| {
+            let reply = pb::AuthorityKeyReply::decode(answer).map_err(|error| FileError(error.to_string()))?;
+            let authority = Authority::from_pem(keeper.keyring.name().cluster, &read(&folder.authority())?, &reply.key);
+            authority.map_err(|error| FileError(format!("invalid reply from another node: {error}")))?;
+            write(&folder.authority_key(), &reply.key)
+        })
+        .await?;
         tracing::info!("received the CA key as a voter");
         Ok(())
     }
@@ -218,8 +219,12 @@ impl CertificateKeeper {
             .any(|member| member.id == node && member.role != Role::Learner)
     }
 
-    /// The first answer that is none of "I have not got it".
-    async fn ask_voters(&self, what: What) -> Result<bytes::Bytes, FileError> {
+    /// Asks one voter after the other, until `accept` takes an answer.
+    async fn ask_voters(
+        &mut self,
+        what: What,
+        accept: impl Fn(&mut Self, bytes::Bytes) -> Result<(), FileError>,
+    ) -> Result<(), FileError> {
         let question = pb::MemberQuestion { what: Some(what) }.encode_to_vec();
         let me = self.cluster.id();
         let mut last = "there is no other voter".to_owned();
@@ -227,8 +232,12 @@ impl CertificateKeeper {
             if member.id == me || member.role == Role::Learner {
                 continue;
             }
-            match self.cluster.ask(member.id, question.clone().into(), WITHIN).await {
-                Ok(answer) => return Ok(answer),
+            let answer = self.cluster.ask(member.id, question.clone().into(), WITHIN).await;
+            match answer
+                .map_err(|error| FileError(error.to_string()))
+                .and_then(|answer| accept(self, answer))
+            {
+                Ok(()) => return Ok(()),
                 Err(error) => last = format!("node {}: {error}", member.id),
             }
         }

@@ -54,10 +54,10 @@ impl TrunkCa {
             .push(DnType::CommonName, "Federated Asterisk trunk");
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        // Backdated, because clocks differ.
-        params.not_before = now - DAY;
+        // This host's clock may be far ahead.
+        params.not_before = rcgen::date_time_ymd(1970, 1, 1);
         params.not_after = now + LIFETIME;
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         Ok(params.signed_by(&key, &self.0)?.pem() + &key.serialize_pem())
     }
 }

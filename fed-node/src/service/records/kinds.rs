@@ -62,13 +62,10 @@ impl ApiService {
             let schema = self.readable(caller, &request.kind, request.with_secrets)?;
             let limit = page(request.limit);
             let reply = self.read_many(request.consistency, request.with_secrets, |reader| {
-                let stored = reader.view.record_bodies(schema, &request.after, limit)?;
-                let next = stored.get(limit - 1).map(|(id, _)| id.clone()).unwrap_or_default();
-                let records = stored
-                    .into_iter()
-                    .map(|(id, stored)| record_out(reader, schema, id, stored));
+                let records = reader.records(schema, &request.after, limit)?;
+                let next = records.get(limit - 1).map(|last| last.id.clone()).unwrap_or_default();
                 Ok(pb::ListRecordsReply {
-                    records: records.collect::<Result<_, _>>()?,
+                    records,
                     next,
                     freshness: Some(reader.freshness),
                 })
@@ -178,6 +175,15 @@ pub(super) fn command(caller: &Caller, write: Option<What>) -> ServiceResult<Com
         }
     };
     command.map(Into::into).map_err(|why| refused(&why))
+}
+
+impl Reader<'_> {
+    pub(crate) fn records(&self, schema: &Schema, after: &str, limit: usize) -> Result<Vec<pb::Record>, StoreError> {
+        let stored = self.view.record_bodies(schema, after, limit)?.into_iter();
+        stored
+            .map(|(id, stored)| record_out(self, schema, id, stored))
+            .collect()
+    }
 }
 
 fn record_out(

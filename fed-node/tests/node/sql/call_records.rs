@@ -14,7 +14,7 @@ use crate::records::{fails, run};
 use crate::support::{Federation, Node, until};
 
 /// Gives the node a store of format 1, as a node of the lab wrote it.
-fn install_fixture(node: &Node) -> Connection {
+pub(crate) fn install_fixture(node: &Node) -> Connection {
     run(node, "setting set cdr_retention_days 36500").ok();
     let path = node.data_dir().join("cdr.db");
     let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/cdr-1.db.gz");

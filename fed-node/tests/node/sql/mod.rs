@@ -3,6 +3,8 @@
 mod call_records;
 mod limits;
 
+pub(crate) use call_records::install_fixture;
+
 use serde_json::{Value, json};
 
 use crate::records::{import, run};

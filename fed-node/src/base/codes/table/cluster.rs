@@ -12,7 +12,7 @@ pub(super) static ROWS: &[Explanation] = &[
         ],
         &[
             "fed-node status",
-            "start a majority of the voters; if they are permanently lost: fed-node recover",
+            "start a majority of the voters; `fed-node doctor` tells what else can help",
         ],
     ),
     row(

@@ -262,16 +262,18 @@ pub(super) static ROWS: &[Explanation] = &[
     ),
     row(
         Code::FolderOutOfDate,
-        "This node has lost log entries that it had acknowledged.",
+        "This node has lost log entries that it had acknowledged, or its replica has diverged from the others.",
         &[
             "its data folder, or the whole machine, was restored from an older copy",
             "another process runs on a copy of the folder",
             "a disk that loses synced writes",
+            "a majority of the other nodes was restored from older copies",
         ],
         &[
             "stop the other process, if there is one",
+            "fed-node config export --offline --with-secrets   (saves what only this node has)",
             "fed-node leave NODE   (at another node)",
-            "empty the data folder",
+            "move the data folder aside",
             "fed-node join TOKEN   (it gets a new id)",
         ],
     ),

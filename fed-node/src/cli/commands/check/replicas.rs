@@ -9,6 +9,7 @@ use crate::base::{Exit, Failure, Outcome};
 use crate::cli::args::Output;
 use crate::cli::client::Client;
 use crate::cli::output::{Show, print, table};
+use crate::datadir::SALVAGE;
 
 /// Looks until all nodes have been seen at one revision.
 const TRIES: usize = 5;
@@ -50,17 +51,17 @@ pub(crate) enum Verdict {
 /// Compares what the nodes said. The newest state that the most of them went through decides. A state is what a log entry left: what
 /// changes no revision, such as a change that was refused, leaves its trace in the state too.
 pub(crate) fn compare(replicas: &[pb::Replica]) -> Compared {
-    let mut at: BTreeMap<(u64, u64), BTreeMap<u64, &str>> = BTreeMap::new();
+    let mut at: BTreeMap<u64, BTreeMap<u64, &pb::HashAt>> = BTreeMap::new();
     for replica in replicas.iter().filter(|replica| replica.why.is_empty()) {
         for kept in &replica.kept {
-            let state = (kept.revision, kept.index);
-            at.entry(state).or_default().insert(replica.node, &kept.hash);
+            // By index alone: diverged replicas also have different revisions there.
+            at.entry(kept.index).or_default().insert(replica.node, kept);
         }
     }
-    let best = at.iter().max_by_key(|(state, nodes)| (nodes.len(), **state));
-    let (revision, hashes) = best.map_or((None, BTreeMap::new()), |((revision, _), nodes)| {
-        (Some(*revision), nodes.clone())
-    });
+    let best = at.into_iter().max_by_key(|(index, nodes)| (nodes.len(), *index));
+    let best = best.map(|(_, nodes)| nodes).unwrap_or_default();
+    let revision = best.values().map(|kept| kept.revision).max();
+    let hashes = BTreeMap::from_iter(best.iter().map(|(node, kept)| (*node, kept.hash.as_str())));
     let alone = hashes.len() == 1 && replicas.len() > 1;
     let most = most_frequent(&hashes);
     let nodes = replicas.iter().map(|replica| {
@@ -142,6 +143,14 @@ impl Compared {
         self.nodes.iter().filter(wrong).collect()
     }
 
+    /// The nodes that could not be compared.
+    pub(crate) fn skipped(&self) -> Vec<&NodeCompared> {
+        self.nodes
+            .iter()
+            .filter(|node| matches!(node.verdict, Verdict::Skipped(_)))
+            .collect()
+    }
+
     fn outcome(&self) -> Outcome {
         let names = |nodes: &[&NodeCompared]| {
             let names: Vec<&str> = nodes.iter().map(|node| node.node_name.as_str()).collect();
@@ -149,15 +158,10 @@ impl Compared {
         };
         let wrong = self.wrong();
         if !wrong.is_empty() {
-            let text = format!(
-                "divergent or damaged replicas: {}; stop each such node, run `fed-node leave NODE` on another, \
-                 empty its folder, then `fed-node join`",
-                names(&wrong)
-            );
+            let text = format!("divergent or damaged replicas: {}; {SALVAGE}", names(&wrong));
             return Err(Failure::new(Exit::Broken, text));
         }
-        let skipped = |node: &&NodeCompared| matches!(node.verdict, Verdict::Skipped(_));
-        let skipped: Vec<&NodeCompared> = self.nodes.iter().filter(skipped).collect();
+        let skipped = self.skipped();
         if !skipped.is_empty() {
             return Err(Failure::new(
                 Exit::Incomplete,
@@ -243,6 +247,17 @@ mod tests {
         let failure = compare(&all).outcome().unwrap_err();
         assert_eq!(failure.exit.code(), 10);
         assert!(failure.message.contains("damaged replicas: n2;"), "{failure}");
+    }
+
+    #[test]
+    fn another_revision_at_the_same_index_is_a_difference() {
+        let mut all = [
+            replica(1, &[(7, "a")]),
+            replica(2, &[(7, "a")]),
+            replica(3, &[(7, "b")]),
+        ];
+        all[2].kept[0].revision += 2;
+        assert_eq!(verdicts(&all), [Verdict::Same, Verdict::Same, Verdict::Differs]);
     }
 
     #[test]

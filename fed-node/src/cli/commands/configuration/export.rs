@@ -15,6 +15,8 @@ use crate::cli::commands::sound;
 use crate::cli::output::Rendered;
 use crate::cli::sheet::is_placeholder;
 use crate::cli::{Client, Intent, print};
+use crate::config::Config;
+use crate::datadir::owner;
 use crate::service::records::shape::{SETTING, text};
 use crate::talk;
 
@@ -29,6 +31,9 @@ pub(crate) struct ExportArgs {
     /// Leave out what changes in daily use: forwards, do-not-disturb, night switches, logins, bans
     #[arg(long)]
     omit_live_state: bool,
+    /// Read the data folder of this host's stopped node, such as one that has diverged
+    #[arg(long, conflicts_with = "sounds")]
+    pub(crate) offline: bool,
 }
 
 /// The sections that have entries, each with its ids and values.
@@ -39,6 +44,15 @@ pub(super) async fn run(client: &Client, args: &ExportArgs, intent: Intent) -> O
     if let Some(folder) = &args.sounds {
         save_sounds(client, &mut state, folder, intent).await?;
     }
+    show(state, args, intent)
+}
+
+pub(crate) fn offline(config: &Config, args: &ExportArgs, intent: Intent) -> Outcome {
+    owner::act_as_owner(&config.data_dir)?;
+    show(state::read_stopped(&config.data_dir, args.with_secrets)?, args, intent)
+}
+
+fn show(state: State, args: &ExportArgs, intent: Intent) -> Outcome {
     if args.with_secrets {
         talk!("the output contains secrets in clear text: keep it private");
     }

@@ -21,6 +21,7 @@ use fed_proto::client as pb;
 use serde_json::json;
 
 use self::document::{Document, Source};
+pub(crate) use self::export::offline as export_offline;
 use super::{record, sound};
 use crate::base::{Exit, Failure, Outcome};
 use crate::cli::batches::{self, Change};

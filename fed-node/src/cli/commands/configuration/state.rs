@@ -1,17 +1,23 @@
 //! Reads the map in the form of a configuration file.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use fed_core::kinds::{Body, DeviceOptions, Iax2Secret, Kind};
+use fed_core::map::MapView;
 use fed_core::records::setting;
 use fed_proto::client as pb;
 
 use super::document::{Document, sections};
-use crate::base::Outcome;
+use crate::base::{Failure, Outcome};
 use crate::cli::batches::Context;
+use crate::cli::commands::init::start_failure;
 use crate::cli::commands::phone::admitting;
 use crate::cli::records::{self, Fetched};
 use crate::cli::{Api, Client, all_devices, all_nodes, all_users, name_of_node, realm};
+use crate::datadir::cluster_dir;
+use crate::security::Vault;
+use crate::service::records::read::Reader;
 use crate::service::records::shape::{self, DEVICE, SETTING, Shape, USER};
 
 #[derive(Default)]
@@ -69,18 +75,39 @@ pub(super) async fn read(client: &Client, wanted: Vec<(&'static Shape, bool)>) -
     };
     let mut sections = BTreeMap::new();
     for (shape, with_secrets) in wanted {
-        let objects = objects(client, shape, with_secrets, &context).await?.into_iter();
-        sections.insert(shape.name, objects.map(|object| (object.id.clone(), object)).collect());
+        sections.insert(shape.name, by_id(objects(client, shape, with_secrets, &context).await?));
     }
     Ok(State { sections, context })
 }
 
-async fn objects(client: &Client, shape: &Shape, with_secrets: bool, context: &Context) -> Outcome<Vec<Fetched>> {
-    let fetched = |id, body, stamp: Option<pb::Stamp>| Fetched {
-        id,
-        body,
-        revision: stamp.unwrap_or_default().modified,
+/// Reads every section from the data folder of a stopped node.
+pub(super) fn read_stopped(data_dir: &Path, with_secrets: bool) -> Outcome<State> {
+    let snapshot = fed_raft::read_stopped(&cluster_dir(data_dir)).map_err(|error| start_failure(&error))?;
+    let key = Vault::open(data_dir).map_err(Failure::failed)?.key();
+    let reader = Reader {
+        view: MapView::new(&snapshot).with_key(key.as_deref()),
+        freshness: pb::Freshness::default(),
+        with_credentials: with_secrets,
     };
+    let nodes = reader.nodes().map_err(Failure::failed)?.nodes;
+    let nodes = Vec::from_iter(nodes.into_iter().filter_map(|record| record.node));
+    let mut state = State::default();
+    for shape in sections() {
+        let objects = match (shape.schema, shape.name) {
+            (Some(schema), _) => {
+                let records = reader.records(schema, "", usize::MAX).map_err(Failure::failed)?;
+                records.into_iter().map(Fetched::parse).collect::<Outcome<_>>()?
+            }
+            (None, SETTING) => settings(reader.settings().map_err(Failure::failed)?.settings),
+            (None, USER) => users(reader.users(None, usize::MAX).map_err(Failure::failed)?.users, &nodes),
+            (None, _) => devices(reader.devices(None, usize::MAX).map_err(Failure::failed)?.devices),
+        };
+        state.sections.insert(shape.name, by_id(objects));
+    }
+    Ok(state)
+}
+
+async fn objects(client: &Client, shape: &Shape, with_secrets: bool, context: &Context) -> Outcome<Vec<Fetched>> {
     Ok(match (shape.schema, shape.name) {
         (Some(schema), _) => records::list(client, schema, with_secrets).await?,
         (None, SETTING) => {
@@ -91,35 +118,44 @@ async fn objects(client: &Client, shape: &Shape, with_secrets: bool, context: &C
                 })
                 .await
             };
-            let settings = client.read(list).await?.settings.into_iter();
-            let own = settings.filter(|setting| setting.set && !is_managed(&setting.key));
-            own.map(|setting| {
-                fetched(
-                    setting.key,
-                    Body::from_iter([("value".to_owned(), setting.value.into())]),
-                    setting.stamp,
-                )
-            })
-            .collect()
+            settings(client.read(list).await?.settings)
         }
-        (None, USER) => {
-            let users = all_users(client)
-                .await?
-                .into_iter()
-                .filter_map(|record| Some((record.user?, record.stamp)));
-            let body = |user: &pb::User| shape::user_body(user, |node| name_of_node(&context.nodes, node));
-            users
-                .map(|(user, stamp)| fetched(user.id.clone(), body(&user), stamp))
-                .collect()
-        }
-        (None, _) => {
-            let devices = all_devices(client, "", with_secrets)
-                .await?
-                .into_iter()
-                .filter_map(|record| Some((record.device?, record.stamp)));
-            devices
-                .map(|(device, stamp)| fetched(device.id.clone(), shape::device_body(&device), stamp))
-                .collect()
-        }
+        (None, USER) => users(all_users(client).await?, &context.nodes),
+        (None, _) => devices(all_devices(client, "", with_secrets).await?),
     })
+}
+
+fn by_id(objects: Vec<Fetched>) -> BTreeMap<String, Fetched> {
+    objects.into_iter().map(|object| (object.id.clone(), object)).collect()
+}
+
+fn fetched(id: String, body: Body, stamp: Option<pb::Stamp>) -> Fetched {
+    let revision = stamp.unwrap_or_default().modified;
+    Fetched { id, body, revision }
+}
+
+fn settings(all: Vec<pb::SettingRecord>) -> Vec<Fetched> {
+    let own = all
+        .into_iter()
+        .filter(|setting| setting.set && !is_managed(&setting.key));
+    let body = |value: String| Body::from_iter([("value".to_owned(), value.into())]);
+    own.map(|setting| fetched(setting.key, body(setting.value), setting.stamp))
+        .collect()
+}
+
+fn users(all: Vec<pb::UserRecord>, nodes: &[pb::Node]) -> Vec<Fetched> {
+    let users = all.into_iter().filter_map(|record| Some((record.user?, record.stamp)));
+    let body = |user: &pb::User| shape::user_body(user, |node| name_of_node(nodes, node));
+    users
+        .map(|(user, stamp)| fetched(user.id.clone(), body(&user), stamp))
+        .collect()
+}
+
+fn devices(all: Vec<pb::DeviceRecord>) -> Vec<Fetched> {
+    let devices = all
+        .into_iter()
+        .filter_map(|record| Some((record.device?, record.stamp)));
+    devices
+        .map(|(device, stamp)| fetched(device.id.clone(), shape::device_body(&device), stamp))
+        .collect()
 }

@@ -4,7 +4,8 @@ use fed_core::ids::NodeId;
 use fed_core::records::setting;
 use fed_proto::client as pb;
 
-use super::super::{Check, Facts, Finding, NodeFacts, Subject, fail, ok, skipped, warn};
+use super::super::{Check, Facts, Finding, Grade, NodeFacts, Subject, fail, ok, skipped, warn};
+use crate::datadir::SALVAGE;
 use crate::service::diagnostics::node_info::round_trip_ms;
 
 /// The supported 300 ms, and some room for jitter.
@@ -39,7 +40,7 @@ pub(super) static CHECKS: &[Check] = &[
         name: "lag",
         on: Subject::Federation,
         why: "a lagging node serves stale reads and cannot become leader",
-        judge: lag,
+        judge: |facts| of_all(facts, lag),
     },
     Check {
         name: "elections",
@@ -51,25 +52,25 @@ pub(super) static CHECKS: &[Check] = &[
         name: "round trips",
         on: Subject::Federation,
         why: "the default timeouts support round trips of up to 300 ms between nodes",
-        judge: round_trips,
+        judge: |facts| of_all(facts, round_trips),
     },
     Check {
         name: "clocks of the nodes",
         on: Subject::Federation,
         why: "tokens and certificates expire by each node's own clock, and logs are hard to compare when clocks differ",
-        judge: clocks,
+        judge: |facts| of_all(facts, clocks),
     },
     Check {
         name: "versions of fed-node",
         on: Subject::Federation,
         why: "mixed versions are meant only for rolling upgrades",
-        judge: versions,
+        judge: |facts| of_all(facts, versions),
     },
     Check {
         name: "feature level",
         on: Subject::Federation,
         why: "new kinds of changes are refused until every node supports them",
-        judge: level,
+        judge: |facts| of_all(facts, level),
     },
     Check {
         name: "authority",
@@ -117,12 +118,6 @@ fn quorum(facts: &Facts) -> Finding {
     };
     let (voters, heard) = (voting(node).count(), voting(node).filter(|member| member.heard).count());
     let seen = format!("{heard} of {voters} voters answer");
-    if !node.status.quorum {
-        return fail(
-            format!("no quorum at this node; {seen}"),
-            "restart the unreachable nodes (see fed-node status); if they are permanently lost: fed-node recover",
-        );
-    }
     let heard = |id: NodeId| {
         node.status
             .members
@@ -130,6 +125,10 @@ fn quorum(facts: &Facts) -> Finding {
             .any(|member| member.id == id.0 && member.heard)
     };
     let groups = crate::service::cluster::membership::voters(&node.status);
+    if !node.status.quorum {
+        let remedy = without_quorum(node, fed_raft::can_lose(&groups, heard).is_some());
+        return fail(format!("no quorum at this node; {seen}"), remedy);
+    }
     if groups.len() > 1 {
         return ok(format!("{seen}; a change of voters is in progress"));
     }
@@ -140,6 +139,40 @@ fn quorum(facts: &Facts) -> Finding {
         );
     }
     ok(seen)
+}
+
+/// The mildest remedy that fits what the other nodes answer.
+fn without_quorum(node: &NodeFacts, majority_answers: bool) -> &'static str {
+    let reports = |words: &[&str]| {
+        node.nodes
+            .iter()
+            .any(|answer| words.iter().any(|word| answer.why.contains(word)))
+    };
+    if majority_answers {
+        "a majority answers, so nothing is lost: if an election does not end within a minute, allow the peer port in \
+         both directions, and read `fed-node logs --level warn` on each node"
+    } else if reports(&["another federation", "belongs to cluster", "not of cluster"]) {
+        "another federation now runs at the other nodes' addresses, as after a recovery or a restore there: stop this \
+         node, save what only it has with `fed-node config export --offline`, move its data folder aside, and join again"
+    } else if reports(&["has expired"]) {
+        "certificates are rejected as expired: set the clocks of all nodes (timedatectl set-ntp true); voters then \
+         renew theirs"
+    } else {
+        "start the unreachable nodes and open their peer port; if all addresses have changed: fed-node node \
+         set-addresses; only if the data of a majority is permanently lost: fed-node recover"
+    }
+}
+
+/// Runs a check that compares the nodes. It is not ok unless it covers all of them.
+fn of_all(facts: &Facts, judge: fn(&Facts) -> Finding) -> Finding {
+    let finding = judge(facts);
+    let answers = facts.node.iter().flat_map(|node| &node.nodes);
+    let missing = answers.filter(|answer| answer.about.is_none());
+    let missing = Vec::from_iter(missing.map(|answer| answer.name.as_str()));
+    match finding.grade {
+        Grade::Ok if !missing.is_empty() => skipped(format!("not compared: {}", missing.join(", "))),
+        _ => finding,
+    }
 }
 
 fn members(facts: &Facts) -> Finding {
@@ -214,6 +247,7 @@ fn sessions(facts: &Facts) -> Finding {
 fn lag(facts: &Facts) -> Finding {
     match node(facts) {
         Err(why) => why,
+        Ok(node) if !node.status.quorum => skipped("unknown without a quorum"),
         Ok(node) => {
             let behind = |member: &&pb::Member| member.heard && member.lag > 1_000;
             let slow: Vec<String> = node
@@ -381,13 +415,17 @@ fn replicas(facts: &Facts) -> Finding {
     };
     let wrong: Vec<&str> = compared.wrong().iter().map(|node| node.node_name.as_str()).collect();
     if !wrong.is_empty() {
-        return fail(
-            format!("divergent or damaged replicas: {}", wrong.join(", ")),
-            "fed-node check replicas; then remove each such node and rejoin it with an empty folder",
-        );
+        return fail(format!("divergent or damaged replicas: {}", wrong.join(", ")), SALVAGE);
+    }
+    let missing = Vec::from_iter(compared.skipped().iter().map(|node| node.node_name.as_str()));
+    if !missing.is_empty() {
+        return skipped(format!(
+            "not compared: {}; `fed-node check replicas` tells why",
+            missing.join(", ")
+        ));
     }
     match compared.revision {
-        Some(revision) => ok(format!("all reachable replicas match at revision {revision}")),
+        Some(revision) => ok(format!("all replicas match at revision {revision}")),
         None => skipped("no two nodes were at the same revision"),
     }
 }

@@ -2,6 +2,7 @@
 
 use super::super::{CertificateFacts, Check, Facts, Finding, NodeFacts, Port, Subject, fail, ok, skipped, warn};
 use super::{bytes, is_edge, no_answer};
+use crate::datadir;
 
 pub(super) static CHECKS: &[Check] = &[
     Check {
@@ -89,9 +90,29 @@ fn node(facts: &Facts) -> Result<&NodeFacts, Finding> {
     node.map_err(|_| no_answer(facts))
 }
 
+/// Whether the node runs, but its certificate is rejected as expired.
+fn is_expired(facts: &Facts) -> bool {
+    facts
+        .node
+        .as_ref()
+        .is_err_and(|why| why.contains("certificate has expired"))
+}
+
 fn running(facts: &Facts) -> Finding {
     let serves = |port: &Port| port.key == "agi.listen" && port.answers;
+    let data_dir = facts
+        .config
+        .iter()
+        .find(|_| facts.node.is_err())
+        .map(|config| &config.data_dir);
+    if let Some(why) = data_dir.and_then(|data_dir| datadir::divergence(data_dir)) {
+        return fail(why, datadir::SALVAGE);
+    }
     match &facts.node {
+        Err(why) if is_expired(facts) => fail(
+            why,
+            "set this server's clock; if it is right, read the node's log for why the certificate is not renewed",
+        ),
         Ok(node) => ok(format!(
             "{} (id {}) answers, version {}",
             node.status.node_name, node.status.node, node.status.version
@@ -117,7 +138,11 @@ fn port(facts: &Facts, key: &str) -> Finding {
     let Port {
         address, answers, free, ..
     } = port;
-    match (facts.node.is_ok() || is_edge(facts) && *answers, answers, free) {
+    match (
+        facts.node.is_ok() || is_expired(facts) || is_edge(facts) && *answers,
+        answers,
+        free,
+    ) {
         (true, true, _) => ok(format!("{address} answers")),
         (true, false, _) => fail(
             format!("fed-node is running, but nothing answers at {address}"),
@@ -319,6 +344,9 @@ mod tests {
                 "by somebody else"
             );
         }
+        set(&mut facts, true, false);
+        facts.node = Err("peer certificate rejected: its certificate has expired".to_owned());
+        assert_eq!(port(&facts, "agi.listen").grade, Grade::Ok, "it is the node's");
     }
 
     #[test]

@@ -40,9 +40,23 @@ fn a_silent_member_is_named_and_a_lost_quorum_is_worse() {
     change(&mut facts, |node| node.status.quorum = false);
     let found = quorum(&facts);
     assert!(
-        found.grade == Grade::Fail && found.mend.contains("recover"),
-        "{found:?}"
+        found.grade == Grade::Fail && !found.mend.contains("fed-node recover"),
+        "a majority answers: {found:?}"
     );
+    change(&mut facts, |node| node.status.members[1].heard = false);
+    for (why, remedy) in [
+        ("connection refused", "fed-node recover"),
+        (
+            "its certificate is from another CA: it belongs to another federation",
+            "join again",
+        ),
+        ("its certificate has expired", "set the clocks"),
+    ] {
+        change(&mut facts, |node| node.nodes[1].why = why.to_owned());
+        let found = quorum(&facts);
+        assert!(found.grade == Grade::Fail && found.mend.contains(remedy), "{found:?}");
+        assert_eq!(found.mend.contains("fed-node recover"), why == "connection refused");
+    }
     assert_eq!(sessions(&facts).grade, Grade::Skipped);
 }
 
@@ -133,4 +147,38 @@ fn replicas_that_differ_are_broken() {
         found.grade == Grade::Fail && found.seen.ends_with("replicas: n2"),
         "{found:?}"
     );
+}
+
+#[test]
+fn nothing_that_was_not_compared_is_ok() {
+    let mut facts = facts();
+    change(&mut facts, |node| {
+        node.nodes[1].about = None;
+        let replica = |node, why: &str| pb::Replica {
+            node,
+            why: why.to_owned(),
+            kept: vec![pb::HashAt {
+                revision: 7,
+                index: 9,
+                hash: "a".to_owned(),
+            }],
+            ..pb::Replica::default()
+        };
+        node.replicas = Ok(crate::cli::compare(&[
+            replica(1, ""),
+            replica(2, "no answer"),
+            replica(3, ""),
+        ]));
+    });
+    for name in [
+        "lag",
+        "round trips",
+        "clocks of the nodes",
+        "versions of fed-node",
+        "feature level",
+        "replicas",
+    ] {
+        let check = CHECKS.iter().find(|check| check.name == name).unwrap();
+        assert_eq!((check.judge)(&facts).grade, Grade::Skipped, "{name}");
+    }
 }

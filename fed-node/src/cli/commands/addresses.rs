@@ -1,0 +1,55 @@
+//! `node set-addresses`: tells a stopped node where the others are.
+
+use clap::{ArgMatches, Args, FromArgMatches, Subcommand};
+use serde_json::json;
+
+use super::init::start_failure;
+use crate::base::address::Address;
+use crate::base::{Exit, Failure, Outcome};
+use crate::cli::output::Rendered;
+use crate::cli::{Intent, print};
+use crate::config::{Config, ConfigFlags};
+use crate::datadir::{self, owner};
+use crate::security::edge::EdgeIdentity;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum AddressCommand {
+    /// Tell this stopped node where the others are, after all addresses have changed
+    SetAddresses(AddressArgs),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct AddressArgs {
+    /// Peer addresses of the other nodes, in any order; on an edge node, client addresses of the voters
+    #[arg(required = true, value_name = "HOST:PORT")]
+    addresses: Vec<Address>,
+    #[command(flatten)]
+    pub(crate) flags: ConfigFlags,
+}
+
+pub(crate) fn parse(matches: &ArgMatches) -> Option<AddressArgs> {
+    let AddressCommand::SetAddresses(args) =
+        AddressCommand::from_arg_matches(matches.subcommand_matches("node")?).ok()?;
+    Some(args)
+}
+
+pub(crate) fn run(config: &Config, args: &AddressArgs, intent: Intent) -> Outcome {
+    owner::act_as_owner(&config.data_dir)?;
+    let addresses = Vec::from_iter(args.addresses.iter().map(ToString::to_string));
+    if intent.dry_run {
+        // Nothing is written.
+    } else if datadir::is_edge(&config.data_dir) {
+        let saved = EdgeIdentity::read(&config.data_dir).and_then(|identity| identity.set_addresses(&addresses));
+        saved.map_err(|error| Failure::of(Exit::Failed, &error))?;
+    } else {
+        let saved = fed_raft::set_peer_addresses(&datadir::cluster_dir(&config.data_dir), &addresses);
+        saved.map_err(|error| start_failure(&error))?;
+    }
+    let verb = if intent.dry_run { "would" } else { "will" };
+    let text = format!(
+        "from its next start, this node {verb} look for the others at {}",
+        addresses.join(", ")
+    );
+    let data = json!({"addresses": addresses, "dry_run": intent.dry_run});
+    print(intent.output, &Rendered { text, data })
+}
