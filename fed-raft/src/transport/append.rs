@@ -92,7 +92,8 @@ where
         let go_on = matches!(answer, Ok(Ok(_)));
         Some((answer, go_on.then_some((replies, follower))))
     });
-    Ok(answers.boxed())
+    // A heartbeat polls again after a stream that ended without an answer.
+    Ok(answers.fuse().boxed())
 }
 
 /// Who answers.
