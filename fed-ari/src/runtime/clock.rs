@@ -105,10 +105,16 @@ impl RetentionClock {
         let (timeline, read_at) = &mut *self.timeline.lock();
         let elapsed = std::mem::replace(read_at, Instant::now()).elapsed().as_secs() as i64;
         if let Some(jump) = timeline.observe(unix(SystemTime::now()), elapsed) {
-            tracing::warn!(
-                days = jump / DAY_S,
-                "the clock has jumped, or this node was off: that time does not count towards retention periods"
-            );
+            let text = match jump > 0 {
+                true => {
+                    "the clock has jumped, or this node was off: that time does not count towards retention periods"
+                }
+                false => {
+                    "the clock was set back: tokens and bans that were made while it was ahead last too long; see \
+                          `fed-node token list` and `fed-node ban list`"
+                }
+            };
+            tracing::warn!(days = jump / DAY_S, "{text}");
         }
         read(timeline)
     }

@@ -199,7 +199,8 @@ pub async fn execute(matches: &ArgMatches) -> Outcome {
         Some(("config", own)) => match parse(own)? {
             configuration::ConfigCommand::Schema => configuration::print_schema(),
             configuration::ConfigCommand::AtNode(configuration::NodeCommand::Export(args)) if args.offline => {
-                configuration::export_offline(&load(matches, &ConfigFlags::default())?, &args, intent)
+                let flags = ConfigFlags::from_pairs(args.data_dir.as_deref().map(|folder| ("data_dir", folder)));
+                configuration::export_offline(&load(matches, &flags)?, &args, intent).await
             }
             configuration::ConfigCommand::AtNode(command) => {
                 configuration::run(&client(matches).await?, command, intent).await

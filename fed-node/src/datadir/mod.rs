@@ -12,7 +12,7 @@ pub use crate::config::paths::cluster_dir;
 
 /// What to do with a replica that differs from the others.
 pub(crate) const SALVAGE: &str = "save what only the diverged node has: stop it, run `fed-node config export --offline \
-    --with-secrets` there, and `fed-node config diff` with that file on another node. Then `fed-node leave NODE`, move its \
+    --with-secrets --sounds FOLDER` there, and `fed-node config diff` with that file on another node. Then `fed-node leave NODE`, move its \
     data folder aside, and join again";
 
 /// Why this folder's node has stopped as diverged, if it has.

@@ -59,9 +59,11 @@ impl Observer {
         tokio::pin!(moves);
         let (begun, mut poll_at) = (Instant::now(), Instant::now());
         let (mut states, mut current, mut read_for) = (States::new(), None, None);
+        let mut addresses = BTreeMap::new();
         loop {
             let status = self.cluster.status();
             let (leader, asterisk) = (status.leader, self.asterisk.status());
+            self.report_new_addresses(&mut addresses, &status.members);
             let inputs = Some((
                 status.revision,
                 status.members_index,
@@ -98,6 +100,27 @@ impl Observer {
             tokio::select! {
                 () = self.cluster.leader_other_than(leader, LOOK_EVERY) => {}
                 () = &mut moves => return,
+            }
+        }
+    }
+
+    /// A clone that starts before its original looks like a move.
+    fn report_new_addresses(&self, known: &mut BTreeMap<NodeId, String>, members: &[fed_raft::Member]) {
+        for member in members {
+            if known.get(&member.id) != Some(&member.address)
+                && let Some(old) = known.insert(member.id, member.address.clone())
+            {
+                let name = self
+                    .diary
+                    .now()
+                    .map_or_else(|| nameless(member.id), |(sight, _)| sight.name(member.id));
+                let event = ClusterEvent::new(
+                    "address_changed",
+                    &name,
+                    format!("{name} has moved to {}", member.address),
+                );
+                self.diary
+                    .moved(event.because(format!("it was at {old}; if it has not moved, this is a clone")));
             }
         }
     }

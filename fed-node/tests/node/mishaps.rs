@@ -1,6 +1,6 @@
 //! What operators do to whole servers: rollbacks, new addresses and wrong clocks.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -8,6 +8,7 @@ use fed_chaos::plan::Clock;
 use fed_chaos::run::ClockFile;
 use serde_json::{Value, json};
 
+use crate::sounds;
 use crate::sql::install_fixture;
 use crate::support::{Federation, Node, Said, fed_node, free_port, until, write_private};
 
@@ -45,6 +46,8 @@ fn after_a_rollback_the_diverged_node_stops_and_its_users_are_saved() {
     );
     n2.run();
     add_user(n1, "only-here", "1001");
+    let (audio, sounds) = (sounds::wav(1, 7), n1.dir.join("saved"));
+    sounds::add(n1, "welcome", &audio);
     n1.kill();
     n2.kill();
     std::fs::remove_dir_all(n2.data_dir()).unwrap();
@@ -68,14 +71,24 @@ fn after_a_rollback_the_diverged_node_stops_and_its_users_are_saved() {
 
     let mut export = fed_node();
     export
-        .args(["config", "export", "--offline", "--with-secrets"])
-        .env("FED_DATA_DIR", n1.data_dir());
+        .args(["config", "export", "--offline", "--with-secrets", "--sounds"])
+        .args([&sounds, Path::new("--data-dir"), &n1.data_dir()]);
     let (saved, file) = (Said::of(export.output().unwrap()).ok().out, n1.dir.join("saved.yaml"));
     write_private(&file, &saved);
     let difference = n2.asks(&["config", "diff", file.to_str().unwrap()]).out;
-    assert!(difference.contains("2 to add, 0 to change"), "{difference}");
+    assert!(difference.contains("3 to add, 0 to change"), "{difference}");
     n2.asks(&["config", "apply", file.to_str().unwrap()]).ok();
-    let merged = n3.asks(&["config", "export", "--with-secrets"]).ok().out;
+    assert_eq!(sounds::saved(n3, "welcome"), audio);
+    let merged = n3
+        .asks(&[
+            "config",
+            "export",
+            "--with-secrets",
+            "--sounds",
+            sounds.to_str().unwrap(),
+        ])
+        .ok()
+        .out;
     assert!(
         merged.contains("later") && saved.lines().all(|line| merged.contains(line)),
         "{merged}"
@@ -108,6 +121,19 @@ fn all_servers_move_and_one_command_reunites_them() {
     federation.settle(3);
     add_user(&federation.nodes[2], "bob", "1002");
     federation.nodes[1].asks(&["user", "show", "alice"]).ok();
+    let moved = &mut federation.nodes[2];
+    moved.terminate();
+    moved.peer = free_port();
+    moved.run();
+    let event = format!("n3 has moved to {}", moved.peer_address());
+    until("the move is an event", || {
+        federation.nodes[0]
+            .asks(&["events"])
+            .ok()
+            .out
+            .contains(&event)
+            .then_some(())
+    });
 }
 
 #[test]

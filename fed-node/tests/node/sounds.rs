@@ -43,11 +43,11 @@ fn file(node: &Node, contents: &[u8]) -> String {
     path.display().to_string()
 }
 
-fn add(node: &Node, name: &str, wav: &[u8]) {
+pub(crate) fn add(node: &Node, name: &str, wav: &[u8]) {
     run(node, &format!("sound add {name} --file {}", file(node, wav))).ok();
 }
 
-fn saved(node: &Node, name: &str) -> Vec<u8> {
+pub(crate) fn saved(node: &Node, name: &str) -> Vec<u8> {
     let path = node.dir.join("saved.wav");
     run(node, &format!("sound save {name} {}", path.display())).ok();
     let wav = fs::read(&path).unwrap();

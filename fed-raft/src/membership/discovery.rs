@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Request};
 
+use super::change::COPIED;
 use super::{Changed, Members};
 use crate::consensus::members::Member;
 use crate::security::Security;
@@ -88,7 +89,7 @@ impl<M: Machine> Members<M> {
             }
         }
         if is_cut_off {
-            candidates.extend(seeds.iter().chain(given).cloned());
+            candidates.extend(seeds.iter().chain(given).chain([&self.advertise]).cloned());
         }
         let ask = async |address: &String| Some((address.clone(), self.identify(address).await?));
         let replies: Replies = join_all(candidates.iter().map(ask))
@@ -96,6 +97,11 @@ impl<M: Machine> Members<M> {
             .into_iter()
             .flatten()
             .collect();
+        let at_own_address = replies.get(&self.advertise);
+        if at_own_address.is_some_and(|reply| reply.id == here.0 && ![0, self.process].contains(&reply.process)) {
+            let why = format!("node {here} runs at {} {COPIED}", self.advertise);
+            self.engine.life.fail_for_good(&why, self.engine.config.on_failure);
+        }
         for (member, recorded) in &sought {
             let Some(address) = new_address(member, recorded, &replies) else {
                 continue;

@@ -114,6 +114,23 @@ async fn the_original_returns_after_a_clone_has_run_in_its_place() {
     lab.agree().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_clone_that_advertises_the_address_of_its_original_stops() {
+    let mut lab = Lab::of(3).await;
+    let number = lab.followers().await[0];
+    lab.stop(number).await;
+    let folder = lab.copy_folder(number).await;
+    lab.start(number).await;
+    let mut config = lab.hosts[number].config.clone();
+    config.advertise = lab.node(number).address().to_string();
+    (config.data_dir, config.listen) = (folder.path().to_owned(), elsewhere(&lab, number));
+    let clone = Cluster::start(config, Values::default()).await.expect("starts");
+    until("the clone has stopped", async || clone.status().stopped.is_some()).await;
+    assert!(clone.stopped().await.contains("is a copy"));
+    clone.shutdown().await;
+    lab.put(number, "after", "1").await;
+}
+
 /// Refuses every new address, and counts the requests.
 #[derive(Default)]
 struct NoMoves(AtomicUsize);

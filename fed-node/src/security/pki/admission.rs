@@ -33,6 +33,10 @@ const READ_WITHIN: Duration = Duration::from_secs(2);
 const REMEDY: &str = "get a new one with `fed-node token join` on a running node";
 const UNKNOWN: &str =
     "the token is unknown, already used or revoked; get a new one with `fed-node token join` on a running node";
+const FROM_THE_FUTURE: &str =
+    "the token would be valid for more than a week, so a clock is or was wrong; correct it, and get a new token";
+/// The longest lifetime of a join token, and a day for clocks that differ.
+const LONGEST_S: u64 = 8 * 24 * 3600;
 const EXPIRED: &str = "the token has expired; get a new one with `fed-node token join` on a running node";
 
 /// Decides who may join.
@@ -233,6 +237,9 @@ pub(crate) fn lets_in(token: &Token, secret: &str, now_unix: u64) -> Result<(), 
     if token.expires_at_unix <= now_unix {
         return Err(EXPIRED);
     }
+    if token.expires_at_unix - now_unix > LONGEST_S {
+        return Err(FROM_THE_FUTURE);
+    }
     Ok(())
 }
 
@@ -306,6 +313,11 @@ mod tests {
         };
         assert_eq!(lets_in(&token, "secret", 999), Ok(()));
         assert_eq!(lets_in(&token, "secret", 1_000), Err(EXPIRED));
+        let made_ahead = Token {
+            expires_at_unix: 100 * 86_400,
+            ..token.clone()
+        };
+        assert_eq!(lets_in(&made_ahead, "secret", 1), Err(FROM_THE_FUTURE));
         for guess in ["", "secret ", "other"] {
             assert_eq!(lets_in(&token, guess, 1), Err(UNKNOWN));
             assert_eq!(lets_in(&token, guess, 2_000), Err(UNKNOWN), "nor that it has expired");

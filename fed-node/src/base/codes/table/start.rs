@@ -271,7 +271,8 @@ pub(super) static ROWS: &[Explanation] = &[
         ],
         &[
             "stop the other process, if there is one",
-            "fed-node config export --offline --with-secrets   (saves what only this node has)",
+            "fed-node config export --offline --with-secrets --sounds FOLDER   (saves what only this node has)",
+            "if no quorum remains without it, as with two voters: fed-node recover   (at the other node)",
             "fed-node leave NODE   (at another node)",
             "move the data folder aside",
             "fed-node join TOKEN   (it gets a new id)",

@@ -16,7 +16,7 @@ use crate::cli::output::Rendered;
 use crate::cli::sheet::is_placeholder;
 use crate::cli::{Client, Intent, print};
 use crate::config::Config;
-use crate::datadir::owner;
+use crate::datadir::{audio::AudioStore, owner};
 use crate::service::records::shape::{SETTING, text};
 use crate::talk;
 
@@ -32,8 +32,11 @@ pub(crate) struct ExportArgs {
     #[arg(long)]
     omit_live_state: bool,
     /// Read the data folder of this host's stopped node, such as one that has diverged
-    #[arg(long, conflicts_with = "sounds")]
+    #[arg(long)]
     pub(crate) offline: bool,
+    /// The data folder for --offline, if it is not the configured one
+    #[arg(long, value_name = "DIR", requires = "offline")]
+    pub(crate) data_dir: Option<String>,
 }
 
 /// The sections that have entries, each with its ids and values.
@@ -42,14 +45,26 @@ type Exported = Vec<(&'static str, Vec<(String, Value)>)>;
 pub(super) async fn run(client: &Client, args: &ExportArgs, intent: Intent) -> Outcome {
     let mut state = state::read(client, sections().map(|shape| (shape, args.with_secrets)).collect()).await?;
     if let Some(folder) = &args.sounds {
-        save_sounds(client, &mut state, folder, intent).await?;
+        save_sounds(&mut state, folder, intent, async |audio| {
+            sound::download(client, audio).await
+        })
+        .await?;
     }
     show(state, args, intent)
 }
 
-pub(crate) fn offline(config: &Config, args: &ExportArgs, intent: Intent) -> Outcome {
+pub(crate) async fn offline(config: &Config, args: &ExportArgs, intent: Intent) -> Outcome {
     owner::act_as_owner(&config.data_dir)?;
-    show(state::read_stopped(&config.data_dir, args.with_secrets)?, args, intent)
+    let mut state = state::read_stopped(&config.data_dir, args.with_secrets)?;
+    if let Some(folder) = &args.sounds {
+        let store = AudioStore::sounds(&config.data_dir);
+        let read = async |audio: &str| {
+            let wav = store.path(audio).and_then(std::fs::read);
+            wav.map_err(|error| Failure::failed(format!("the audio {audio} is not in this data folder: {error}")))
+        };
+        save_sounds(&mut state, folder, intent, read).await?;
+    }
+    show(state, args, intent)
 }
 
 fn show(state: State, args: &ExportArgs, intent: Intent) -> Outcome {
@@ -66,14 +81,19 @@ fn show(state: State, args: &ExportArgs, intent: Intent) -> Outcome {
     print(intent.output, &Rendered { text, data })
 }
 
-async fn save_sounds(client: &Client, state: &mut State, folder: &Path, intent: Intent) -> Outcome {
+async fn save_sounds(
+    state: &mut State,
+    folder: &Path,
+    intent: Intent,
+    read: impl AsyncFn(&str) -> Outcome<Vec<u8>>,
+) -> Outcome {
     for (id, stored) in state.sections.get_mut(Sound::NAME).into_iter().flatten() {
         let (audio, path) = (text(&stored.body, "audio"), folder.join(format!("{id}.wav")));
         if audio.is_empty() {
             continue;
         }
         if !intent.dry_run {
-            let wav = sound::download(client, audio).await?;
+            let wav = read(audio).await?;
             let saved = std::fs::create_dir_all(folder).and_then(|()| std::fs::write(&path, wav));
             saved.map_err(|error| Failure::failed(format!("{}: {error}", path.display())))?;
         }

@@ -129,6 +129,10 @@ fn quorum(facts: &Facts) -> Finding {
         let remedy = without_quorum(node, fed_raft::can_lose(&groups, heard).is_some());
         return fail(format!("no quorum at this node; {seen}"), remedy);
     }
+    // It still hears the leader, but the others reject its requests.
+    if fed_raft::can_lose(&groups, heard).is_none() {
+        return fail(seen, without_quorum(node, false));
+    }
     if groups.len() > 1 {
         return ok(format!("{seen}; a change of voters is in progress"));
     }
@@ -155,8 +159,9 @@ fn without_quorum(node: &NodeFacts, majority_answers: bool) -> &'static str {
         "another federation now runs at the other nodes' addresses, as after a recovery or a restore there: stop this \
          node, save what only it has with `fed-node config export --offline`, move its data folder aside, and join again"
     } else if reports(&["has expired"]) {
-        "certificates are rejected as expired: set the clocks of all nodes (timedatectl set-ntp true); voters then \
-         renew theirs"
+        "certificates are rejected: set the clocks of all nodes (timedatectl set-ntp true), and voters renew theirs. If \
+         the clocks are right, this node has missed a CA rotation, as after a rollback: `fed-node leave` it at another \
+         node, move its data folder aside, and join again"
     } else {
         "start the unreachable nodes and open their peer port; if all addresses have changed: fed-node node \
          set-addresses; only if the data of a majority is permanently lost: fed-node recover"
@@ -316,15 +321,17 @@ fn clocks(facts: &Facts) -> Finding {
         .nodes
         .iter()
         .filter(|answer| answer.about.is_some() && answer.id != node.status.node);
-    let Some(worst) = others.max_by_key(|answer| off(answer)) else {
+    let Some(worst) = others.clone().max_by_key(|answer| off(answer)) else {
         return skipped("no other node answers");
     };
     let seconds = worst.clock_ahead_ms as f64 / 1_000.0;
-    let seen = format!("the clock of {} differs most, by {seconds:+.2} s", worst.name);
-    let mend = format!(
-        "enable time synchronization on {}: timedatectl set-ntp true",
-        worst.name
-    );
+    let agrees = |answer: &pb::NodeAnswer| answer.clock_ahead_ms.abs_diff(worst.clock_ahead_ms) < off(worst) / 2;
+    let (name, seconds) = match others.clone().count() > 1 && others.clone().all(agrees) {
+        true => (&node.status.node_name, -seconds),
+        false => (&worst.name, seconds),
+    };
+    let seen = format!("the clock of {name} differs most, by {seconds:+.2} s");
+    let mend = format!("enable time synchronization on {name}: timedatectl set-ntp true");
     match off(worst) {
         0..=1_000 => ok(seen),
         1_001..=5_000 => warn(seen, mend),

@@ -51,6 +51,7 @@ fn a_silent_member_is_named_and_a_lost_quorum_is_worse() {
             "join again",
         ),
         ("its certificate has expired", "set the clocks"),
+        ("has expired or is from an untrusted CA", "missed a CA rotation"),
     ] {
         change(&mut facts, |node| node.nodes[1].why = why.to_owned());
         let found = quorum(&facts);
@@ -58,6 +59,8 @@ fn a_silent_member_is_named_and_a_lost_quorum_is_worse() {
         assert_eq!(found.mend.contains("fed-node recover"), why == "connection refused");
     }
     assert_eq!(sessions(&facts).grade, Grade::Skipped);
+    change(&mut facts, |node| node.status.quorum = true);
+    assert_eq!(quorum(&facts).grade, Grade::Fail, "it only hears the leader");
 }
 
 #[test]
@@ -99,6 +102,13 @@ fn clocks_are_judged_beyond_what_the_answer_took() {
         assert_eq!(found.grade, grade, "{found:?}");
         assert!(found.seen.contains("n2") || grade == Grade::Ok, "{found:?}");
     }
+    let mut facts = facts();
+    change(&mut facts, |node| {
+        node.nodes[1..]
+            .iter_mut()
+            .for_each(|other| other.clock_ahead_ms = 60_000)
+    });
+    assert_eq!(clocks(&facts).seen, "the clock of n1 differs most, by -60.00 s");
 }
 
 #[test]
