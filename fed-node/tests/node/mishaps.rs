@@ -117,8 +117,17 @@ fn all_servers_move_and_one_command_reunites_them() {
     assert_eq!(n1.setup(&command).code, 2, "it runs");
     n1.terminate();
     n1.setup(&command).ok();
-    federation.nodes.iter_mut().for_each(Node::run);
+    let given = n1.data_dir().join("cluster/addresses");
+    assert!(given.exists());
+    // The third server starts only when the others have a quorum without it.
+    n1.run();
+    n2.run();
+    add_user(n1, "carol", "1003");
+    n3.run();
     federation.settle(3);
+    until("the given addresses are no longer trusted", || {
+        (!given.exists()).then_some(())
+    });
     add_user(&federation.nodes[2], "bob", "1002");
     federation.nodes[1].asks(&["user", "show", "alice"]).ok();
     let moved = &mut federation.nodes[2];

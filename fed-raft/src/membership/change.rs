@@ -149,7 +149,7 @@ impl<M: Machine> Members<M> {
                 refused(format!("node {id} runs at {recorded} {COPIED}"))
             }
             Some(known) => {
-                if known.address != peer.address {
+                if known.address != peer.address && id != self.engine.id().0 {
                     self.relocate(id, &recorded, &peer.address).await;
                 }
                 let what = format!("member {id} is at {} now", peer.address);

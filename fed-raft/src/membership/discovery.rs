@@ -73,8 +73,9 @@ impl<M: Machine> Members<M> {
     }
 
     /// One round. `hints` holds the addresses that peers have passed on, and `given` those from the administrator.
-    /// Returns the number of addresses tried.
-    async fn search(&self, hints: &mut BTreeSet<String>, given: &[String], is_cut_off: bool) -> usize {
+    /// Returns the number of addresses tried. `given` is cleared once every member answers where it is recorded: servers
+    /// that start late must still be found.
+    async fn search(&self, hints: &mut BTreeSet<String>, given: &mut Vec<String>, is_cut_off: bool) -> usize {
         let announced = std::mem::take(&mut *self.announced.lock());
         let (here, seeds) = (self.engine.id(), &self.engine.identity.seeds);
         let (mut candidates, mut sought) = (std::mem::take(hints), Vec::new());
@@ -83,13 +84,14 @@ impl<M: Machine> Members<M> {
                 continue;
             };
             let named = announced.get(&member.id.0).filter(|named| **named != member.address);
-            if is_cut_off || named.is_some() || recorded != member.address {
+            if is_cut_off || !given.is_empty() || named.is_some() || recorded != member.address {
                 candidates.extend([&recorded, &member.address].into_iter().chain(named).cloned());
                 sought.push((member, recorded));
             }
         }
+        candidates.extend(given.iter().cloned());
         if is_cut_off {
-            candidates.extend(seeds.iter().chain(given).chain([&self.advertise]).cloned());
+            candidates.extend(seeds.iter().chain([&self.advertise]).cloned());
         }
         let ask = async |address: &String| Some((address.clone(), self.identify(address).await?));
         let replies: Replies = join_all(candidates.iter().map(ask))
@@ -114,6 +116,15 @@ impl<M: Machine> Members<M> {
                 continue;
             }
             self.relocate(member.id.0, recorded, address).await;
+        }
+        let is_in_place =
+            |(member, recorded): &(Member, String)| replies.get(recorded).is_some_and(|reply| reply.id == member.id.0);
+        if !is_cut_off
+            && !given.is_empty()
+            && sought.iter().all(is_in_place)
+            && offline::forget_peer_addresses(&self.engine.config.data_dir).is_ok()
+        {
+            given.clear();
         }
         let dialled = BTreeSet::from_iter(sought.iter().map(|(member, _)| &member.address));
         for reply in replies.values().filter(|reply| is_cut_off && reply.id != here.0) {
@@ -202,8 +213,7 @@ impl<M: Machine> Members<M> {
 pub(crate) async fn run<M: Machine>(members: Arc<Members<M>>) {
     let searching = async {
         let (mut hints, mut tried, mut warned) = (BTreeSet::new(), 0, None);
-        let data_dir = &members.engine.config.data_dir;
-        let mut given = offline::peer_addresses(data_dir);
+        let mut given = offline::peer_addresses(&members.engine.config.data_dir);
         loop {
             sleep(EVERY + PER_ADDRESS * tried as u32).await;
             let is_cut_off = members.engine.is_cut_off();
@@ -213,10 +223,7 @@ pub(crate) async fn run<M: Machine>(members: Arc<Members<M>>) {
                 members.warn_of_no_quorum();
                 *due = Instant::now() + WARN_EVERY;
             }
-            tried = members.search(&mut hints, &given, is_cut_off).await;
-            if tried == 0 && !is_cut_off && !given.is_empty() && offline::forget_peer_addresses(data_dir).is_ok() {
-                given.clear();
-            }
+            tried = members.search(&mut hints, &mut given, is_cut_off).await;
         }
     };
     members.engine.life.closing.run_until_cancelled(searching).await;

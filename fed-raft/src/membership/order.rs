@@ -25,8 +25,8 @@ pub enum MembersChange {
 pub struct MembersOrder {
     /// What is to change.
     pub change: MembersChange,
-    /// If set, the change is refused unless [`Status::members_index`] has this value. A leader of a version without
-    /// this field ignores it.
+    /// If set, the change is refused unless [`Status::members_index`](crate::Status::members_index) has this value. A
+    /// leader of a version without this field ignores it.
     pub if_members_at: Option<u64>,
     /// Opaque data for the leader's [audit hook](crate::Scribe), such as the user's name.
     pub for_whom: bytes::Bytes,

@@ -83,7 +83,7 @@ pub fn read_stopped(data_dir: &Path) -> Result<Snapshot, StartError> {
 ///
 /// This is needed only if no member can reach another at a known address, and only on one node. It identifies whoever
 /// answers there, and passes the addresses on. A wrong address does no harm. They bypass the join policy, and are
-/// forgotten once the node has a quorum and the membership records where the others are.
+/// forgotten once every member answers at the address that the membership records.
 ///
 /// # Errors
 /// [`StartError::Config`] for a malformed address; [`StartError::InUse`] while the node runs.
