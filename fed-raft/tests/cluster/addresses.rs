@@ -154,7 +154,14 @@ impl Doorkeeper for NoMoves {
 async fn the_former_address_of_another_member_needs_the_join_policy_too() {
     let mut lab = Lab::of(3).await;
     let former = lab.hosts[0].config.listen.clone();
-    relocate(&mut lab, &[(1, former.clone())]).await;
+    // It misses a write and so cannot be elected: the follower of a leader would not search.
+    lab.stop(1).await;
+    lab.put(2, "missed", "1").await;
+    for number in [0, 2] {
+        lab.stop(number).await;
+        freed(&lab, number).await;
+    }
+    lab.hosts[1].config.listen.clone_from(&former);
     let policy = Arc::new(NoMoves::default());
     lab.start(2).await;
     lab.node(2).admit_with(policy.clone());
