@@ -15,7 +15,6 @@ const DAY_S: i64 = 86_400;
 /// An older jump no longer holds back a deadline.
 const DEADLINE_MEMORY_S: i64 = 30 * DAY_S;
 const MOST_JUMPS: usize = 1_000;
-/// Shorter than anything that is dated by a wrong clock and worth keeping.
 const OBSERVE_EVERY: Duration = Duration::from_secs(2);
 const SAVE_EVERY: Duration = Duration::from_secs(3_600);
 const FILE: &str = "clock.json";
@@ -38,6 +37,15 @@ impl Timeline {
         self.jumps.drain(..self.jumps.len().saturating_sub(MOST_JUMPS - 1));
         self.jumps.push((expected, now));
         Some(jump)
+    }
+
+    /// Adds a visit to `time`, if the clock went back that far between two observations.
+    fn has_shown(&mut self, time: i64) {
+        if time < self.cutoff(DAY_S) {
+            let now = self.now;
+            self.observe(time, 0);
+            self.observe(now, 0);
+        }
     }
 
     /// The periods between the jumps, newest first: start, end, and the time that has passed since the end.
@@ -101,7 +109,7 @@ impl RetentionClock {
         clock
     }
 
-    fn read<T>(&self, read: impl FnOnce(&Timeline) -> T) -> T {
+    fn read<T>(&self, read: impl FnOnce(&mut Timeline) -> T) -> T {
         let (timeline, read_at) = &mut *self.timeline.lock();
         let elapsed = std::mem::replace(read_at, Instant::now()).elapsed().as_secs() as i64;
         if let Some(jump) = timeline.observe(unix(SystemTime::now()), elapsed) {
@@ -124,6 +132,11 @@ impl RetentionClock {
         self.read(|timeline| timeline.cutoff(i64::try_from(days).unwrap_or(i64::MAX).saturating_mul(DAY_S)))
     }
 
+    /// Keeps something new with this date for its whole retention period, also if the clock was wrong only for a moment.
+    pub fn protect(&self, unix_s: i64) {
+        self.read(|timeline| timeline.has_shown(unix_s));
+    }
+
     pub(crate) fn has_reached(&self, deadline: SystemTime) -> bool {
         self.read(|timeline| timeline.has_reached(unix(deadline)))
     }
@@ -134,7 +147,7 @@ impl RetentionClock {
         loop {
             let last_jump = self.read(|timeline| timeline.jumps.last().copied());
             if saved.is_none_or(|(jump, at)| jump != last_jump || at.elapsed() > SAVE_EVERY) {
-                let (path, timeline) = (self.path.clone(), self.read(Timeline::clone));
+                let (path, timeline) = (self.path.clone(), self.read(|timeline| timeline.clone()));
                 if let Ok(Err(error)) = tokio::task::spawn_blocking(move || save(&path, &timeline)).await {
                     tracing::warn!(file = %self.path.display(), %error, "failed to save the clock's history");
                 }
@@ -209,6 +222,23 @@ mod tests {
         timeline.observe(TODAY + YEAR + 600, 600);
         assert!(timeline.has_reached(TODAY + 600) && timeline.has_reached(TODAY + YEAR + 60));
         assert!(!timeline.has_reached(TODAY + 601) && !timeline.has_reached(TODAY + YEAR + 601));
+    }
+
+    #[test]
+    fn what_was_dated_between_two_observations_is_kept_for_its_retention_period() {
+        let mut timeline = Timeline {
+            now: TODAY,
+            jumps: Vec::new(),
+        };
+        timeline.has_shown(TODAY - 3_600);
+        assert_eq!(timeline.cutoff(30 * DAY_S), TODAY - 30 * DAY_S);
+        timeline.has_shown(TODAY - 25 * YEAR);
+        timeline.has_shown(TODAY - 25 * YEAR + 1);
+        assert_eq!((timeline.now, timeline.jumps.len()), (TODAY, 2));
+        timeline.observe(TODAY + 30 * DAY_S, 30 * DAY_S);
+        assert!(timeline.cutoff(30 * DAY_S) <= TODAY - 25 * YEAR);
+        timeline.observe(TODAY + 30 * DAY_S + 1, 1);
+        assert_eq!(timeline.cutoff(30 * DAY_S), TODAY + 1);
     }
 
     #[test]

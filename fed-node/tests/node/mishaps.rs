@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use fed_chaos::plan::Clock;
 use fed_chaos::run::ClockFile;
@@ -169,10 +169,12 @@ fn own_clock(node: &mut Node) -> ClockFile {
     clock
 }
 
-/// Waits for the node to show the new time, and then for longer than it takes to notice.
-fn set(clock: &ClockFile, offset_s: i64) {
+/// Sets the clock of a running node, and waits for its warning.
+fn set_running(node: &Node, clock: &ClockFile, offset_s: i64) {
+    let warnings = || ["the clock has jumped", "the clock was set back"].map(|text| node.log().matches(text).count());
+    let before = warnings();
     clock.set(offset_s, 1.0).unwrap();
-    std::thread::sleep(Duration::from_secs(3));
+    until("the node warns of the jump", || (warnings() != before).then_some(()));
 }
 
 /// Stores a call record and a recording of this age. Returns the recording's file.
@@ -206,8 +208,10 @@ fn a_clock_that_is_years_off_deletes_nothing_that_is_not_due() {
     for (offset_s, is_set_at_boot) in [(5 * YEAR, false), (9 * YEAR, true), (-25 * YEAR, false), (0, false)] {
         if is_set_at_boot {
             node.terminate();
+            clock.set(offset_s, 1.0).unwrap();
+        } else {
+            set_running(node, &clock, offset_s);
         }
-        set(&clock, offset_s);
         kept.push(store(node, &records, kept.len() as i64 + 1, -offset_s));
         let due = store(node, &records, 99, 40 * YEAR);
         if !is_set_at_boot {
@@ -234,13 +238,13 @@ fn a_federation_founded_on_a_wrong_clock_grows_and_rotates_its_ca_once_the_clock
         let root = tempfile::tempdir().unwrap();
         let (mut first, mut second) = (Node::new(root.path(), "n1"), Node::new(root.path(), "n2"));
         let clock = own_clock(&mut first);
-        set(&clock, offset_s);
+        clock.set(offset_s, 1.0).unwrap();
         let mut init = fed_node();
         init.arg("init").args(first.config()).envs(first.environment.clone());
         Said::of(init.output().unwrap()).ok();
         first.spawn();
         until("it serves", || first.log().contains("serving").then_some(()));
-        set(&clock, 0);
+        clock.set(0, 1.0).unwrap();
         second.setup(&["join", &first.invitation()]).ok();
         second.run();
         add_user(&second, "alice", "1001");

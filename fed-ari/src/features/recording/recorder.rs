@@ -204,6 +204,7 @@ impl Recorder {
         };
         let started_ms = (UNIX_EPOCH.elapsed()?.as_millis() as u64).max(self.last_ms.load(Relaxed) + 1);
         self.last_ms.store(started_ms, Relaxed);
+        services.clock.protect((started_ms / 1_000) as i64);
         // A file name holds 255 bytes.
         let recording = Recording {
             started_ms,

@@ -201,8 +201,7 @@ async fn collect(services: &Services, store: &LazyStore, received: &Notify) {
     loop {
         let ami = services.connected_for_cdr().await;
         let append = |events: Vec<Packet>| {
-            let (here, snapshot) = (services.port.here(), services.port.local());
-            let entries = events.iter().filter_map(|event| record(here, &snapshot.view(), event));
+            let entries = events.iter().filter_map(|event| new_record(services, event));
             store.append(Arc::new(entries.collect()))
         };
         let here = services.port.here();
@@ -244,10 +243,9 @@ async fn receive(services: &Services, queue: mpsc::Sender<Entry>, received: &Not
         let mut events = services.connected_for_cdr().await.events(&["Cdr", "UserEvent"]);
         while let Some(event) = events.recv().await {
             received.notify_one();
-            let here = services.port.here();
             let entry = match (event.event(), event.get("UserEvent")) {
-                ("Cdr", _) => record(here, &services.port.local().view(), &event),
-                (_, "FedCall") => arrival(here, &event),
+                ("Cdr", _) => new_record(services, &event),
+                (_, "FedCall") => arrival(services.port.here(), &event),
                 _ => continue,
             };
             match entry.map(|entry| queue.try_send(entry)) {
@@ -274,6 +272,15 @@ fn arrival(here: NodeId, event: &Packet) -> Option<Entry> {
         local_id: channel::call_id(here, only(event, "Uniqueid")?),
         call_id: present(only(event, "FedCall")?)?.to_owned(),
     })
+}
+
+/// The record of a call that has ended. Asterisk dated it, possibly by a wrong clock that this node never read.
+fn new_record(services: &Services, event: &Packet) -> Option<Entry> {
+    let entry = record(services.port.here(), &services.port.local().view(), event)?;
+    if let Entry::Record { started, .. } = entry {
+        services.clock.protect(started);
+    }
+    Some(entry)
 }
 
 fn record(here: NodeId, view: &MapView<'_>, event: &Packet) -> Option<Entry> {
