@@ -16,9 +16,6 @@ fn main() -> Result<(), Box<dyn Error>> {
             files.push(path);
         }
     }
-    if std::env::var_os("CARGO_FEATURE_FEDERATION").is_none() {
-        files.retain(|path| path.ends_with("peer.proto"));
-    }
     files.sort();
     let descriptors = protox::compile(&files, ["proto"])?;
     let out = PathBuf::from(std::env::var("OUT_DIR")?);

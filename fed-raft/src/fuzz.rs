@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use fed_core::command::Command;
-use fed_core::ids::{ClientId, NodeId};
 use fed_core::map::FederationMap;
-use fed_proto::peer as proto;
+use fed_machine::ids::{ClientId, NodeId};
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest, VoteResponse};
 use prost::Message;
 use proto::change_members_request::Change as Sent;
@@ -15,6 +14,7 @@ use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use crate::fuzzing::fuzz;
 use crate::membership::Order;
 use crate::protocol::batch::{self, split};
+use crate::protocol::proto;
 use crate::protocol::stored::{self, StoredMembers, StoredMeta};
 use crate::protocol::wire::{
     from_append, from_append_reply, from_snapshot_header, from_transfer, from_transfer_reply, from_vote_reply,
@@ -233,7 +233,7 @@ fn a_manifest_of_a_snapshot_that_is_damaged_is_refused() {
 #[test]
 fn damaged_replica_reports_and_request_ids_are_refused() {
     let fingerprint = ((3_u64, 1_u64, 9_u64), Some((5_u128, 2_u64, 0_u64)), Some(u128::MAX));
-    let report = fed_core::codec::encode(140, 1, &(fingerprint, Some(2_u32), true)).expect("encodes");
+    let report = fed_machine::codec::encode(140, 1, &(fingerprint, Some(2_u32), true)).expect("encodes");
     assert!(Report::decode(&report).is_some(), "the form is frozen");
     fuzz("replica report", &[report], &[], |bytes| {
         Report::decode(&resealed(bytes)).is_some()

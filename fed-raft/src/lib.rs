@@ -54,9 +54,9 @@ pub mod simulation;
 struct Readme;
 
 // A program with its own state machine needs no dependency on `fed-core`.
-pub use fed_core::ids::{ClientId, NodeId, Revision, SessionId};
-pub use fed_core::kv::{ReadStore, StoreError, Table, WriteStore};
-pub use fed_core::machine::{Machine, Request};
+pub use fed_machine::ids::{ClientId, NodeId, Revision, SessionId};
+pub use fed_machine::kv::{ReadStore, StoreError, Table, WriteStore};
+pub use fed_machine::machine::{Machine, Request};
 
 pub use base::config::{Config, OnFailure};
 pub use base::error::{BackupError, ConfigError, KeepAliveError, MembersError, ProposeError, ReadError, StartError};

@@ -41,7 +41,7 @@ pub fn set_sync_time(disk: &str, most: Duration) {
 mod tests {
     use std::path::Path;
 
-    use fed_core::ids::NodeId;
+    use fed_machine::ids::NodeId;
 
     use super::*;
     use crate::security::ClusterId;

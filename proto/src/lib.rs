@@ -5,21 +5,19 @@
 /// The .proto files as a `google.protobuf.FileDescriptorSet`: tests walk every call there is.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
 
-/// What the nodes of one cluster say to each other (`proto/peer.proto`); spoken by fed-raft only.
+/// What the nodes of one cluster say to each other (`proto/peer.proto`). fed-raft compiles that file itself.
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::unwrap_used, clippy::pedantic)]
 pub mod peer {
     tonic::include_proto!("federated.peer.v1");
 }
 
 /// How a node joins (`proto/security.proto`).
-#[cfg(feature = "federation")]
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::unwrap_used, clippy::pedantic)]
 pub mod security {
     tonic::include_proto!("federated.security.v1");
 }
 
 /// What clients ask any node (`proto/federation.proto`); the command line is one of them.
-#[cfg(feature = "federation")]
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::unwrap_used, clippy::pedantic)]
 pub mod client {
     tonic::include_proto!("federated.client.v1");

@@ -116,6 +116,7 @@ fn every_design_says_why_each_dependency_is_there_and_names_no_other() {
             "fed-node-cluster",
             "fed-chaos",
             "fed-client",
+            "fed-machine",
             "fed-proto",
             "fed-tests",
         ];

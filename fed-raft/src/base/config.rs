@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use fed_core::ids::NodeId;
+use fed_machine::ids::NodeId;
 
 use crate::base::error::ConfigError;
 use crate::base::faults::Faults;
@@ -65,7 +65,7 @@ pub struct Config {
     /// Limits the retained events in bytes too. Default 64 MiB.
     pub watch_bytes: usize,
 
-    /// Below this free space in the data directory, only commands that [shrink](fed_core::machine::Machine::shrinks)
+    /// Below this free space in the data directory, only commands that [shrink](fed_machine::machine::Machine::shrinks)
     /// the state are accepted. Zero disables it. Default 512 MiB.
     pub min_free_bytes: u64,
     /// The interval of the disk probe, which writes and syncs a small file. Default 1 s.

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use fed_core::ids::{NodeId, Revision, SessionId};
-use fed_core::kv::StoreError;
+use fed_machine::ids::{NodeId, Revision, SessionId};
+use fed_machine::kv::StoreError;
 
 use crate::security::NodeName;
 

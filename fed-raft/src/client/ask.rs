@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fed_core::ids::NodeId;
-use fed_core::machine::Machine;
-use fed_proto::peer as proto;
+use fed_machine::ids::NodeId;
+use fed_machine::machine::Machine;
 use futures::future::BoxFuture;
 use tonic::{Code, Status};
 
 use crate::base::hook::Hook;
 use crate::consensus::Engine;
+use crate::protocol::proto;
 use crate::transport::{LOST, Lane, REMOVED, describe_failure};
 
 /// Handles requests from [`Cluster::ask`](crate::Cluster::ask), given the sender's id. An error is returned to the

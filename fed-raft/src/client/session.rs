@@ -8,9 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fed_core::ids::SessionId;
-use fed_core::machine::Machine;
-use fed_proto::peer as proto;
+use fed_machine::ids::SessionId;
+use fed_machine::machine::Machine;
 use parking_lot::Mutex;
 use proto::keep_alive_reply::Result as Reply;
 use tokio::time::Instant;
@@ -19,6 +18,7 @@ use super::propose::Proposer;
 use crate::base::error::KeepAliveError;
 use crate::consensus::{Engine, Leader};
 use crate::protocol::LogId;
+use crate::protocol::proto;
 use crate::transport::Lane;
 
 /// How often the leader looks, in parts of the ttl.

@@ -8,7 +8,7 @@ mod upkeep;
 
 use std::sync::Arc;
 
-use fed_core::machine::Machine;
+use fed_machine::machine::Machine;
 
 use crate::base::lifecycle::Life;
 use start::Parts;

@@ -5,9 +5,8 @@ use std::net::Ipv4Addr;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use fed_core::ids::{NodeId, SessionId};
-use fed_core::machine::{self, Machine};
-use fed_proto::peer as proto;
+use fed_machine::ids::{NodeId, SessionId};
+use fed_machine::machine::{self, Machine};
 use futures::stream::{self, BoxStream, StreamExt};
 use proto::peer_server::Peer;
 use tokio::sync::mpsc;
@@ -22,6 +21,7 @@ use crate::consensus::read_index::NotConfirmed;
 use crate::consensus::receive::receive;
 use crate::membership::{Change, Changed, Order};
 use crate::protocol::batch;
+use crate::protocol::proto;
 use crate::protocol::wire::{self, Malformed};
 use crate::security::{Caller, Visit};
 use crate::transport::{Badge, LARGEST_REPLIES, Lane, PROTOCOL, check_vote, core_stopped};
@@ -171,7 +171,7 @@ impl<M: Machine> Peer for Service<M> {
             let result = Some(Reply::NotLeader(node.members.not_leader()));
             return Ok(Response::new(proto::ProposeReply { result }));
         }
-        let from = fed_core::ids::NodeId(badge.from);
+        let from = fed_machine::ids::NodeId(badge.from);
         let result = match node
             .proposer
             .propose_forwarded(from, request.into_inner().requests)

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use fed_core::ids::{NodeId, Revision};
-use fed_core::machine::{self, Machine};
+use fed_machine::ids::{NodeId, Revision};
+use fed_machine::machine::{self, Machine};
 use openraft::async_runtime::watch::WatchReceiver;
 
 use super::start::Parts;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fed_core::machine::Machine;
+use fed_machine::machine::Machine;
 
 use crate::consensus::{Engine, Leader};
 use crate::membership::{Led, Members};

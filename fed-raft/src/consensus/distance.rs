@@ -7,8 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fed_core::machine::Machine;
-use fed_proto::peer as proto;
+use fed_machine::machine::Machine;
 use futures::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
 use tokio::time::{Instant, MissedTickBehavior, timeout};
@@ -16,6 +15,7 @@ use tonic::metadata::MetadataMap;
 
 use crate::consensus::members::{Member, Role};
 use crate::consensus::{Engine, Leader};
+use crate::protocol::proto;
 use crate::transport::{Lane, Report};
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);

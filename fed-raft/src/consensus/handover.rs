@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fed_core::machine::Machine;
+use fed_machine::machine::Machine;
 use openraft::async_runtime::watch::WatchReceiver;
 
 use super::members::{Member, Role};

@@ -17,8 +17,8 @@ mod timers;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fed_core::ids::NodeId;
-use fed_core::machine::Machine;
+use fed_machine::ids::NodeId;
+use fed_machine::machine::Machine;
 use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;

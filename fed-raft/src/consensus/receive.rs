@@ -5,14 +5,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use fed_core::machine::Machine;
-use fed_proto::peer as proto;
+use fed_machine::machine::Machine;
 use proto::snapshot_part::Part;
 use tokio::sync::mpsc;
 use tonic::{Status, Streaming};
 
 use crate::consensus::Engine;
 use crate::platform::{fs, tasks};
+use crate::protocol::proto;
 use crate::protocol::stored::StoredMembers;
 use crate::protocol::wire::{self, Malformed};
 use crate::protocol::{LogId, SnapshotMeta, Vote};

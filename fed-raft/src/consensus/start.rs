@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fed_core::machine::Machine;
+use fed_machine::machine::Machine;
 use openraft::{Config as RaftConfig, SnapshotPolicy};
 
 use super::timers::{self, Timeouts};
@@ -228,8 +228,8 @@ fn check_name(config: &Config, identity: &Identity) -> Result<(), StartError> {
     Err(StartError::OtherName { expected, found })
 }
 
-/// The first start of the first node makes the cluster. The question is asked of every node: once the core answers, the members it had
-/// before are known to whoever asks for them.
+/// Initializes the cluster at the founder's first start. Every node calls it, because the stored membership is available
+/// once it returns.
 pub(crate) async fn found_cluster<M: Machine>(node: &Engine<M>, address: &str) -> Result<(), String> {
     let initialized = node.raft.is_initialized().await.map_err(|e| e.to_string())?;
     if !node.identity.founder || initialized {

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use fed_core::machine::Machine;
+use fed_machine::machine::Machine;
 use openraft::async_runtime::watch::WatchReceiver;
 
 use super::Engine;

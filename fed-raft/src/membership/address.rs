@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use fed_core::machine::Machine;
+use fed_machine::machine::Machine;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::Instant;
 

@@ -1,12 +1,12 @@
 //! Who may speak to this node.
 
-use fed_core::machine::Machine;
-use fed_proto::peer as proto;
+use fed_machine::machine::Machine;
 use openraft::async_runtime::watch::WatchReceiver;
 use tonic::Status;
 
 use super::Members;
 use crate::consensus::members::Role;
+use crate::protocol::proto;
 use crate::protocol::wire;
 use crate::security::{Caller, NodeName, Security};
 use crate::transport::{Badge, LOST, REMOVED};

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use fed_core::ids::NodeId;
-use fed_core::machine::Machine;
+use fed_machine::ids::NodeId;
+use fed_machine::machine::Machine;
 use futures::future::BoxFuture;
 use tokio::time::Instant;
 

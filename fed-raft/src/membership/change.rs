@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use fed_core::machine::Machine;
-use fed_proto::peer as proto;
+use fed_machine::machine::Machine;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::membership::RaftMembershipEdit as _;
@@ -19,6 +18,7 @@ use crate::consensus::Leader;
 use crate::consensus::members::{Member, Role};
 use crate::consensus::supervision::cause;
 use crate::membership::audit::Written;
+use crate::protocol::proto;
 use crate::protocol::{Membership, Payload, Peer, TypeConfig};
 use crate::transport::{Lane, REMOVED, never_sent};
 
@@ -126,7 +126,7 @@ impl<M: Machine> Members<M> {
             .iter()
             .filter(|m| m.address == peer.address)
             .partition(|m| m.id.0 == id);
-        // A member that has answered at this address keeps it, whoever had it before.
+        // A member that has answered at this address keeps it, even if another member had it before.
         if let ([], [other, ..]) = (&holders[..], &others[..]) {
             return refused(format!(
                 "the address {} belongs to node {}: remove that node first, or use another address",

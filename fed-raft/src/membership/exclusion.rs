@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fed_core::machine::Machine;
+use fed_machine::machine::Machine;
 
 use crate::client::ask::{AskError, Requests};
 use crate::consensus::Engine;

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use fed_core::machine::Machine;
-use fed_proto::peer as proto;
+use fed_machine::machine::Machine;
 
 use super::Members;
 use crate::client::read::Consistency;
 use crate::protocol::batch;
+use crate::protocol::proto;
 use crate::transport::Lane;
 
 /// How long a member may take to say what it understands.

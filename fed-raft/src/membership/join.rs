@@ -4,9 +4,8 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fed_core::ids::NodeId;
-use fed_core::machine::Machine;
-use fed_proto::peer as proto;
+use fed_machine::ids::NodeId;
+use fed_machine::machine::Machine;
 use tonic::{Code, Request, Status};
 
 use super::Change;
@@ -16,6 +15,7 @@ use crate::base::error::StartError;
 use crate::consensus::members::Member;
 use crate::membership::join_policy::Turned;
 use crate::platform::chance;
+use crate::protocol::proto;
 use crate::security::ClusterId;
 use crate::security::{Connector, Security};
 use crate::storage::identity::{self, Identity};

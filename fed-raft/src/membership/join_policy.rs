@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use bytes::Bytes;
-use fed_core::ids::NodeId;
+use fed_machine::ids::NodeId;
 use futures::future::BoxFuture;
 
 /// A rejection by the join policy.

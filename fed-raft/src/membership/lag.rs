@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use fed_core::ids::NodeId;
-use fed_core::machine::Machine;
-use fed_proto::peer as proto;
+use fed_machine::ids::NodeId;
+use fed_machine::machine::Machine;
 
 use super::Members;
 use crate::consensus::Leader;
+use crate::protocol::proto;
 use crate::transport::Lane;
 
 impl<M: Machine> Members<M> {

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use fed_core::machine::Machine;
+use fed_machine::machine::Machine;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::Instant;
 
@@ -11,7 +11,7 @@ use super::{Change, Changed, Members, Order};
 use crate::consensus::members::Role;
 use crate::protocol::LogId;
 
-/// Whoever makes a change of voters has given up by then.
+/// The requester of a change of voters has timed out by then.
 const HALF_MADE: Duration = Duration::from_secs(6);
 /// How often the leader asks whether everybody understands more.
 const ASK_LEVELS: Duration = Duration::from_secs(5);
@@ -62,7 +62,7 @@ impl<M: Machine> Members<M> {
         }
     }
 
-    /// A change of voters takes two steps. When whoever made it stopped waiting, or led and died, after the first, the
+    /// A change of voters takes two steps. If the requester timed out or the leader failed after the first, the
     /// second is made here: members that no longer vote stay as learners.
     async fn finish_change(&self, led: &mut Led) {
         let (at, groups) = {

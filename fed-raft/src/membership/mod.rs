@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use fed_core::machine::Machine;
+use fed_machine::machine::Machine;
 
 use crate::base::hook::Hook;
 use crate::client::read::Reads;

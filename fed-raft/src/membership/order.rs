@@ -1,10 +1,10 @@
 //! A change of the members as it is asked for, here or by another node.
 
 use bytes::Bytes;
-use fed_core::ids::NodeId;
-use fed_proto::peer as proto;
+use fed_machine::ids::NodeId;
 use proto::change_members_request::Change as Sent;
 
+use crate::protocol::proto;
 use crate::protocol::{Peer, wire};
 
 /// A membership change or leadership transfer.

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use fed_core::ids::NodeId;
-use fed_core::kv::ReadStore;
-use fed_core::machine::Machine;
+use fed_machine::ids::NodeId;
+use fed_machine::kv::ReadStore;
+use fed_machine::machine::Machine;
 use tokio::time::{Instant, timeout};
 
 use super::Members;

@@ -6,13 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use fed_core::machine::Machine;
-use fed_proto::peer as proto;
+use fed_machine::machine::Machine;
 use futures::future::join_all;
 use tokio::time::{Instant, timeout};
 
 use super::Members;
 use crate::consensus::members::{Member, Role};
+use crate::protocol::proto;
 use crate::transport::Lane;
 
 /// A member that is asked whether it is there answers within this time, or is not reached.

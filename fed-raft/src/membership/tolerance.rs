@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use fed_core::ids::NodeId;
+use fed_machine::ids::NodeId;
 
 /// The number of further voter failures that the quorum is certain to survive, or `None` if it is already lost.
 ///

@@ -3,9 +3,9 @@
 //! nodes without decoding them.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use fed_core::codec::{self, CodecError};
-use fed_core::ids::{ClientId, Revision};
-use fed_core::machine::{Machine, Request};
+use fed_machine::codec::{self, CodecError};
+use fed_machine::ids::{ClientId, Revision};
+use fed_machine::machine::{Machine, Request};
 
 use crate::protocol::Batch;
 

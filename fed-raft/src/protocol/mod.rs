@@ -7,6 +7,10 @@ use std::fmt;
 use bytes::Bytes;
 
 pub(crate) mod batch;
+#[allow(dead_code, unreachable_pub, clippy::all, clippy::unwrap_used, reason = "generated")]
+pub(crate) mod proto {
+    tonic::include_proto!("federated.peer.v1");
+}
 pub(crate) mod stored;
 pub(crate) mod wire;
 #[cfg(feature = "simulation")]

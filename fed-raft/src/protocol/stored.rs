@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use fed_core::codec::{self, CodecError};
+use fed_machine::codec::{self, CodecError};
 use serde::{Deserialize, Serialize};
 
 use super::{Batch, Entry, LogId, Membership, Payload, Peer, Vote, log_id, vote};

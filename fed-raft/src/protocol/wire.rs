@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fed_proto::peer as proto;
 use openraft::raft::{
     AppendEntriesRequest, AppendError, AppendResult, TransferLeaderError, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
@@ -11,6 +10,7 @@ use openraft::raft::{
 use super::{
     Batch, Entry, LogId, Membership, Payload, Peer, SnapshotMeta, StoredMembership, TypeConfig, Vote, log_id, vote,
 };
+use crate::protocol::proto;
 
 /// A message lacks what it must have, or says what cannot be.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -418,7 +418,7 @@ mod tests {
         let day = Duration::from_secs(24 * 3600);
         let name = NodeName {
             cluster: ClusterId(7),
-            node: fed_core::ids::NodeId(2),
+            node: fed_machine::ids::NodeId(2),
         };
         let signing = Signing {
             name,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fed_core::ids::NodeId;
+use fed_machine::ids::NodeId;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 

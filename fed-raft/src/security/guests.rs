@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use fed_core::ids::NodeId;
+use fed_machine::ids::NodeId;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use fed_core::ids::NodeId;
+use fed_machine::ids::NodeId;
 
 /// A cluster's id, chosen at random by `init`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

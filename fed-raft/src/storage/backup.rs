@@ -14,9 +14,9 @@ use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use fed_core::ids::{NodeId, Revision};
-use fed_core::kv::{ReadStore, StoreError, Table, Visit};
-use fed_core::machine::{self, Machine};
+use fed_machine::ids::{NodeId, Revision};
+use fed_machine::kv::{ReadStore, StoreError, Table, Visit};
+use fed_machine::machine::{self, Machine};
 
 use crate::base::config::Config;
 use crate::base::error::{BackupError, StartError};

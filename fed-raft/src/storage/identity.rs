@@ -16,7 +16,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use fed_core::ids::NodeId;
+use fed_machine::ids::NodeId;
 
 use crate::base::error::StartError;
 use crate::platform::fs;

@@ -81,8 +81,8 @@ pub fn read_stopped(data_dir: &Path) -> Result<Snapshot, StartError> {
 
 /// Tells a stopped node at which `host:port` addresses to look for the other members, in any order.
 ///
-/// This is needed only if no member can reach another at a known address, and only on one node. It identifies whoever
-/// answers there, and passes the addresses on. A wrong address does no harm. They bypass the join policy, and are
+/// This is needed only if no member can reach another at a known address, and only on one node. It identifies the node
+/// that answers there, and passes the addresses on. A wrong address does no harm. They bypass the join policy, and are
 /// forgotten once every member answers at the address that the membership records.
 ///
 /// # Errors

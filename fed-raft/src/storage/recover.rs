@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use fed_core::ids::{NodeId, Revision};
+use fed_machine::ids::{NodeId, Revision};
 
 use crate::base::error::StartError;
 use crate::platform::{chance, fs};

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use fed_core::ids::{NodeId, Revision};
-use fed_core::kv::{StoreError, WriteStore};
-use fed_core::machine::Machine;
+use fed_machine::ids::{NodeId, Revision};
+use fed_machine::kv::{StoreError, WriteStore};
+use fed_machine::machine::Machine;
 use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
 use std::sync::Arc;

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use fed_core::codec;
-use fed_core::ids::Revision;
+use fed_machine::codec;
+use fed_machine::ids::Revision;
 use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::watch;

@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fed_proto::peer as proto;
 use futures::stream::{self, BoxStream, Stream, StreamExt};
 use openraft::errors::{NetworkError, RPCError, Unreachable};
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
@@ -14,6 +13,7 @@ use tonic::{Status, Streaming};
 
 use super::channels::{Channels, Client};
 use super::confirmed::LOST;
+use crate::protocol::proto;
 use crate::protocol::{TypeConfig, Vote, wire};
 
 /// A follower that has something to answer and does not for this long is given up; replication starts over.

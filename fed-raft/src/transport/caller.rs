@@ -2,7 +2,7 @@
 //!
 //! `fed-peer: <protocol>/<cluster>/<from>/<incarnation>/<to>`; zeros stand for "not known yet" (joining).
 
-use fed_core::ids::NodeId;
+use fed_machine::ids::NodeId;
 use tonic::Status;
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 

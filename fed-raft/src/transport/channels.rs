@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use fed_core::ids::NodeId;
-use fed_proto::peer::peer_client::PeerClient;
+use fed_machine::ids::NodeId;
 use parking_lot::{Mutex, RwLock};
 use tokio::time::Instant;
 use tonic::transport::{Channel, Endpoint};
@@ -15,6 +14,7 @@ use super::confirmed::Confirmed;
 use super::{Badge, LARGEST_MESSAGE};
 use crate::base::metrics::Metrics;
 use crate::platform::net;
+use crate::protocol::proto::peer_client::PeerClient;
 use crate::security::{Connector, NodeName, NotBelieved, Security, Trust};
 use crate::storage::identity::Identity;
 
@@ -249,7 +249,7 @@ fn endpoint(address: &str) -> Result<Endpoint, Status> {
 mod tests {
     use std::net::{Ipv4Addr, TcpListener};
 
-    use fed_proto::peer as proto;
+    use crate::protocol::proto;
 
     use super::*;
 

@@ -228,7 +228,7 @@ mod tests {
     fn network() -> Network {
         let identity = Identity {
             cluster: ClusterId(7),
-            node: fed_core::ids::NodeId(1),
+            node: fed_machine::ids::NodeId(1),
             incarnation: 5,
             founder: true,
             seeds: Vec::new(),

@@ -1,6 +1,6 @@
 //! A replica's fingerprint, as metadata on probes and votes. Older releases neither send nor read it.
 
-use fed_core::codec;
+use fed_machine::codec;
 use serde::{Deserialize, Serialize};
 use tonic::metadata::{MetadataMap, MetadataValue};
 

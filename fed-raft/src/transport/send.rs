@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fed_proto::peer as proto;
 use openraft::errors::{NetworkError, StreamingError, Unreachable};
 use openraft::raft::SnapshotResponse;
 use prometheus_client::metrics::counter::Counter;
@@ -18,6 +17,7 @@ use tonic::Status;
 
 use super::channels::{Channels, Client};
 use crate::platform::{fs, tasks};
+use crate::protocol::proto;
 use crate::protocol::{LogId, TypeConfig, Vote, wire};
 use crate::storage::state::SnapshotDir;
 

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use fed_proto::peer::peer_server::{Peer, PeerServer};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use super::{LARGEST_MESSAGE, LARGEST_REPLIES};
+use crate::protocol::proto::peer_server::{Peer, PeerServer};
 use crate::security::Door;
 
 /// Serves until `stop`, then ends gracefully.

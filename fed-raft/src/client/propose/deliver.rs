@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use fed_core::ids::Revision;
-use fed_core::machine::Machine;
-use fed_proto::peer as proto;
+use fed_machine::ids::Revision;
+use fed_machine::machine::Machine;
 use futures::future::join_all;
 use openraft::errors::{ClientWriteError, RaftError};
 use proto::propose_reply::Result as Reply;
@@ -15,6 +14,7 @@ use crate::base::error::ProposeError;
 use crate::consensus::{Engine, Leader};
 use crate::protocol::Applied;
 use crate::protocol::batch::{self, Proposed};
+use crate::protocol::proto;
 use crate::transport::{LARGEST_REPLIES, Lane, never_sent};
 
 /// Between two looks for a leader.

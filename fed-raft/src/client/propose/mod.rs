@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fed_core::ids::{ClientId, NodeId};
-use fed_core::machine::{Machine, Request};
+use fed_machine::ids::{ClientId, NodeId};
+use fed_machine::machine::{Machine, Request};
 use futures::stream::{FuturesUnordered, StreamExt};
 use tokio::time::Instant;
 
@@ -86,12 +86,7 @@ impl<M: Machine> Proposer<M> {
         rest: &mut std::iter::Peekable<std::vec::IntoIter<M::Command>>,
         deadline: Instant,
     ) -> Answers<M> {
-        let names = self
-            .lanes
-            .take(rest.len().min(self.engine.config.batch_requests).min(AT_ONCE));
-        let names = names.ok_or(ProposeError::Overloaded {
-            retry_after: RETRY_AFTER,
-        })?;
+        let names = self.request_ids(rest.len().min(self.engine.config.batch_requests).min(AT_ONCE))?;
         let mut requests = Vec::new();
         let mut bytes = 0;
         for sequence in names.sequences.clone() {
@@ -106,14 +101,18 @@ impl<M: Machine> Proposer<M> {
         self.submit(requests, deadline, false).await
     }
 
+    fn request_ids(&self, count: usize) -> Result<request_ids::Names, ProposeError> {
+        self.lanes.take(count).ok_or(ProposeError::Overloaded {
+            retry_after: RETRY_AFTER,
+        })
+    }
+
     pub(crate) async fn propose(
         &self,
         command: M::Command,
         within: Duration,
     ) -> Result<Proposed<M::Reply>, ProposeError> {
-        let names = self.lanes.take(1).ok_or(ProposeError::Overloaded {
-            retry_after: RETRY_AFTER,
-        })?;
+        let names = self.request_ids(1)?;
         let request = Request {
             client: names.client,
             sequence: names.sequences.start,
@@ -153,9 +152,7 @@ impl<M: Machine> Proposer<M> {
         command: M::Command,
         within: Duration,
     ) -> Result<Proposed<M::Reply>, ProposeError> {
-        let names = self.lanes.take(1).ok_or(ProposeError::Overloaded {
-            retry_after: RETRY_AFTER,
-        })?;
+        let names = self.request_ids(1)?;
         let request = self.encode(names.client, names.sequences.start, command)?;
         let mut answers = self.submit(vec![request], Instant::now() + within, true).await?;
         answers.pop().ok_or_else(|| ProposeError::OutcomeUnknown {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use fed_core::machine::Machine;
+use fed_machine::machine::Machine;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 

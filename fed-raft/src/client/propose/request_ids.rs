@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use fed_core::ids::ClientId;
-use fed_core::machine::WINDOW;
+use fed_machine::ids::ClientId;
+use fed_machine::machine::WINDOW;
 use parking_lot::Mutex;
 
 use crate::platform::chance;

@@ -10,14 +10,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use fed_core::machine::Machine;
-use fed_proto::peer as proto;
+use fed_machine::machine::Machine;
 use futures::stream::{FuturesUnordered, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::consensus::Engine;
 use crate::protocol::LogId;
+use crate::protocol::proto;
 use crate::storage::state::View;
 use crate::transport::Lane;
 

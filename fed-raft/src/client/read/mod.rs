@@ -10,9 +10,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use fed_core::ids::Revision;
-use fed_core::machine::Machine;
-use fed_proto::peer as proto;
+use fed_machine::ids::Revision;
+use fed_machine::machine::Machine;
 use openraft::async_runtime::watch::WatchReceiver;
 use proto::read_index_reply::Result as Reply;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
@@ -22,6 +21,7 @@ use self::majority::{Majority, Newest};
 use crate::base::error::ReadError;
 use crate::consensus::read_index::NotConfirmed;
 use crate::consensus::{Engine, Leader};
+use crate::protocol::proto;
 use crate::storage::state::{Snapshot, View};
 use crate::transport::Lane;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use fed_core::ids::{Revision, SessionId};
-use fed_core::machine::{Machine, Request};
+use fed_machine::ids::{Revision, SessionId};
+use fed_machine::machine::{Machine, Request};
 
 use crate::base::error::{BackupError, KeepAliveError, ProposeError, ReadError};
 use crate::client::read::Consistency;

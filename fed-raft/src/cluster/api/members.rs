@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use fed_core::ids::NodeId;
-use fed_core::machine::Machine;
+use fed_machine::ids::NodeId;
+use fed_machine::machine::Machine;
 
 use crate::base::error::MembersError;
 use crate::cluster::Cluster;

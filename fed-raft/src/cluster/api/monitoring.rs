@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use fed_core::ids::NodeId;
-use fed_core::machine::Machine;
+use fed_machine::ids::NodeId;
+use fed_machine::machine::Machine;
 
 use crate::cluster::Cluster;
 use crate::cluster::status::Status;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fed_core::ids::NodeId;
-use fed_core::machine::Machine;
+use fed_machine::ids::NodeId;
+use fed_machine::machine::Machine;
 
 use crate::client::ask::{Answerer, AskError, Relay};
 use crate::cluster::Cluster;

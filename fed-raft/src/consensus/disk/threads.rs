@@ -10,7 +10,7 @@ use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use fed_core::machine::Machine;
+use fed_machine::machine::Machine;
 use tokio::runtime::Handle;
 
 use super::Disk;

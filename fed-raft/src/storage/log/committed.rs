@@ -2,7 +2,7 @@
 
 use std::io;
 
-use fed_core::ids::ClientId;
+use fed_machine::ids::ClientId;
 
 use super::LogStore;
 use crate::protocol::{Entry, LogId, Payload, batch};

@@ -47,7 +47,7 @@ impl LogStore {
 mod tests {
     use std::sync::Arc;
 
-    use fed_core::ids::NodeId;
+    use fed_machine::ids::NodeId;
     use openraft::storage::IOFlushed;
     use parking_lot::Mutex;
 

@@ -86,7 +86,7 @@ impl LogStore {
             Err(StartError::Mixed { .. }) => db::open(folder, old)?,
             Err(error) => return Err(error),
         };
-        let encoded = |e: fed_core::codec::CodecError| StartError::Core(e.to_string());
+        let encoded = |e: fed_machine::codec::CodecError| StartError::Core(e.to_string());
         let bytes = stored::encode_entry(entry).map_err(encoded)?;
         let voted = stored::encode_vote(&vote).map_err(encoded)?;
         db.write(|changes| {

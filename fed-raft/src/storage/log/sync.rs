@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use fed_core::ids::NodeId;
+use fed_machine::ids::NodeId;
 use openraft::storage::IOFlushed;
 use prometheus_client::metrics::histogram::Histogram;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};

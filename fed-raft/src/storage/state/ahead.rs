@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use fed_core::kv::Table;
+use fed_machine::kv::Table;
 
 /// So many rows, or bytes, are read at a time.
 pub(super) const ROWS: usize = 256;

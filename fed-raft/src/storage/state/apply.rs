@@ -3,8 +3,8 @@
 use std::io;
 use std::sync::Arc;
 
-use fed_core::kv::Overlay;
-use fed_core::machine::{Machine, Outcome, apply_hashed};
+use fed_machine::kv::Overlay;
+use fed_machine::machine::{Machine, Outcome, apply_hashed};
 use openraft::storage::ApplyResponder;
 
 use super::{State, View};
@@ -102,7 +102,7 @@ impl<M: Machine> State<M> {
     #[cfg(feature = "simulation")]
     fn tell_applied(&self, entries: Vec<crate::protocol::witness::Note>) -> io::Result<()> {
         let view = self.view();
-        let hash = fed_core::machine::state_hash(&*view).map_err(io::Error::other)?;
+        let hash = fed_machine::machine::state_hash(&*view).map_err(io::Error::other)?;
         let revision = view.revision().0;
         let applied = crate::protocol::witness::Happened::Applied {
             entries,
@@ -123,10 +123,13 @@ impl<M: Machine> State<M> {
 
 /// The planted bug: no request has the name of another, not even of itself.
 #[cfg(feature = "planted-bugs")]
-fn renamed<C>(index: u64, mut requests: Vec<fed_core::machine::Request<C>>) -> Vec<fed_core::machine::Request<C>> {
+fn renamed<C>(
+    index: u64,
+    mut requests: Vec<fed_machine::machine::Request<C>>,
+) -> Vec<fed_machine::machine::Request<C>> {
     if crate::planted::is("no-dedup") {
         for (number, request) in requests.iter_mut().enumerate() {
-            request.client = fed_core::ids::ClientId(u128::from(index));
+            request.client = fed_machine::ids::ClientId(u128::from(index));
             request.sequence = number as u64 + 1;
         }
     }
@@ -151,8 +154,8 @@ mod tests {
     use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
     use std::time::Duration;
 
-    use fed_core::ids::{ClientId, NodeId, Revision};
-    use fed_core::kv::{StoreError, WriteStore};
+    use fed_machine::ids::{ClientId, NodeId, Revision};
+    use fed_machine::kv::{StoreError, WriteStore};
     use parking_lot::Mutex;
 
     use super::*;

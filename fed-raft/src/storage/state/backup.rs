@@ -4,9 +4,9 @@ use std::io;
 use std::ops::Bound;
 use std::path::Path;
 
-use fed_core::ids::ClientId;
-use fed_core::kv::{Overlay, ReadStore, StoreError, Table, Visit};
-use fed_core::machine::{Machine, Request, apply_batch};
+use fed_machine::ids::ClientId;
+use fed_machine::kv::{Overlay, ReadStore, StoreError, Table, Visit};
+use fed_machine::machine::{Machine, Request, apply_batch};
 
 use super::manifest::{self, Manifest};
 use super::snapshot::clone_files;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use fed_core::kv::{Before, Change, ReadStore, StoreError, Table, Visit};
+use fed_machine::kv::{Before, Change, ReadStore, StoreError, Table, Visit};
 use parking_lot::Mutex;
 
 use super::ahead::{self, Ahead};

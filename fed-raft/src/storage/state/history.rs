@@ -11,9 +11,9 @@ use std::cmp::Ordering;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use fed_core::ids::ClientId;
-use fed_core::kv::{ReadStore, StoreError};
-use fed_core::machine::{self, LastRequest};
+use fed_machine::ids::ClientId;
+use fed_machine::kv::{ReadStore, StoreError};
+use fed_machine::machine::{self, LastRequest};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 

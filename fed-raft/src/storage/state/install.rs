@@ -4,7 +4,7 @@
 use std::io;
 use std::sync::Arc;
 
-use fed_core::machine::Machine;
+use fed_machine::machine::Machine;
 
 use super::manifest::Manifest;
 use super::snapshot::{SnapshotDir, clone_files};
@@ -74,8 +74,8 @@ impl<M: Machine> State<M> {
         let installed = crate::protocol::witness::Happened::Installed {
             at: crate::protocol::witness::Place::of(at),
             revision: view.revision().0,
-            hash: fed_core::machine::state_hash(&*view).map_err(io::Error::other)?,
-            recomputed: fed_core::machine::recomputed_state_hash(&*view).map_err(io::Error::other)?,
+            hash: fed_machine::machine::state_hash(&*view).map_err(io::Error::other)?,
+            recomputed: fed_machine::machine::recomputed_state_hash(&*view).map_err(io::Error::other)?,
         };
         crate::protocol::witness::saw(self.identity.node.0, installed);
         Ok(())
@@ -87,10 +87,10 @@ impl<M: Machine> State<M> {
 fn keep_deleted(
     old: &db::Generation,
     new: &db::Generation,
-) -> Result<Vec<fed_core::kv::Change>, fed_core::kv::StoreError> {
+) -> Result<Vec<fed_machine::kv::Change>, fed_machine::kv::StoreError> {
     use std::ops::{Bound, ControlFlow};
 
-    use fed_core::kv::{Before, Change, ReadStore, Table};
+    use fed_machine::kv::{Before, Change, ReadStore, Table};
     let mut kept = Vec::new();
     for table in (16..32).map(Table) {
         old.scan(table, Bound::Unbounded, Bound::Unbounded, &mut |key, value| {

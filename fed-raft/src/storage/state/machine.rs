@@ -4,7 +4,7 @@
 use std::io;
 use std::sync::Arc;
 
-use fed_core::machine::Machine;
+use fed_machine::machine::Machine;
 use futures::{FutureExt, Stream, StreamExt};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 

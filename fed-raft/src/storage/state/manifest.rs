@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use fed_core::codec;
+use fed_machine::codec;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3;
 

@@ -21,8 +21,8 @@ mod view;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use fed_core::ids::Revision;
-use fed_core::machine::Machine;
+use fed_machine::ids::Revision;
+use fed_machine::machine::Machine;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 

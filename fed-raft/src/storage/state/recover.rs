@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use fed_core::ids::Revision;
-use fed_core::machine;
+use fed_machine::ids::Revision;
+use fed_machine::machine;
 
 use super::{Folders, current_generation, db, owned_by};
 use crate::base::error::StartError;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use fed_core::machine::Machine;
+use fed_machine::machine::Machine;
 
 use super::manifest::{self, Manifest, ManifestFile};
 use super::{State, db};

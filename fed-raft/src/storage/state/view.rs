@@ -4,9 +4,9 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fed_core::ids::Revision;
-use fed_core::kv::{ReadStore, StoreError, Table, Visit};
-use fed_core::machine;
+use fed_machine::ids::Revision;
+use fed_machine::kv::{ReadStore, StoreError, Table, Visit};
+use fed_machine::machine;
 
 use super::db::{self, Generation};
 use crate::platform::{Database, Db};
@@ -139,7 +139,7 @@ impl ReadStore for Snapshot {
 mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
 
-    use fed_core::kv::{Before, Change};
+    use fed_machine::kv::{Before, Change};
     use parking_lot::RwLock;
 
     use super::*;
