@@ -136,8 +136,11 @@ impl Arena {
             .through(through)
             .flag(format!("--peer-advertise={}", place.advertised))
             .flag(format!("--raft-voters={}", self.setup.nodes))
-            .flag("--raft-snapshot-entries=100")
             .flag("--raft-keep-entries=100");
+        let snapshots = "--raft-snapshot-entries=";
+        if !self.setup.flags.iter().any(|flag| flag.starts_with(snapshots)) {
+            process = process.flag(format!("{snapshots}100"));
+        }
         for flag in &self.setup.flags {
             process = process.flag(flag);
         }

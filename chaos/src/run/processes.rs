@@ -9,8 +9,8 @@ use super::done::{Done, lost, names};
 use super::roles::Roles;
 use crate::plan::{Cover, Selector};
 
-/// Entries that a node has to lack to get a snapshot for certain: the nodes of a run make one each 100, and keep as many after it ([`super::arena`]).
-const LACKING: u64 = 250;
+/// A node that lacks this many entries needs a snapshot: the plans build one at least every 300, and keep 100 more.
+const LACKING: u64 = 450;
 /// How long it may take until a node that was started is sent a snapshot.
 const SNAPSHOT: Duration = Duration::from_secs(20);
 /// How often it is looked whether a part of it has come.

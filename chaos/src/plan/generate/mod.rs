@@ -107,7 +107,12 @@ pub fn generate(number: u8, seed: u64) -> Option<Plan> {
         9 => disks::power_cuts(&mut script, &mut plan.bars),
         10 => disks::damages(&mut script),
         11 => disks::bad_disks(&mut script, &mut plan.bars),
-        12 => bad_wires(&mut script, &mut plan.bars),
+        12 => {
+            // A transfer resumes only files that the newest snapshot still has, and RocksDB rewrites them at every
+            // fourth snapshot. At the default of 100 entries, that can happen between any two attempts.
+            plan.flags.push("--raft-snapshot-entries=300".to_owned());
+            bad_wires(&mut script, &mut plan.bars);
+        }
         14 => storm(&mut script, &mut plan.bars),
         _ => {
             plan.clocks = Clock::Wall;
