@@ -28,7 +28,7 @@ fn the_guide_starts_with_the_location_example_which_binds_moves_locates_and_watc
         .split_once("\n\n")
         .expect("a heading")
         .1;
-    assert!(include_str!("../../docs/library.md").contains(program));
+    assert!(include_str!("../../docs/integration/libraries.md").contains(program));
     let out = runs("location");
     let lines = ["Paris: Here", "192.0.2.2:5060", "\nbound alice", "\nunbound alice"];
     assert!(lines.iter().all(|line| out.contains(line)), "{out}");

@@ -1,5 +1,5 @@
 # Alerts for a federation. Every node is scraped under the job "fed-node" (metrics.listen, port 7402), with a token and its certificate:
-# docs/monitoring.md has the configuration.
+# docs/administration/monitoring.md has the configuration.
 #
 # Checked by `promtool check rules` and `promtool test rules fed-node.rules.test.yml`. severity: critical wakes somebody, warning can wait.
 groups:

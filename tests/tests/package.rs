@@ -108,19 +108,22 @@ fn capabilities(names: &str) -> Result<String> {
     Ok(set)
 }
 
-/// What docs/installing.md says of the unit, in tenths: `systemd-analyze security` finds no more to be had, but for the ports below 1024
-/// and `setpriority`.
+/// What docs/getting-started/installation.md says of the unit, in tenths: `systemd-analyze security` finds no more to
+/// be had, but for the ports below 1024 and `setpriority`.
 const EXPOSURE: u32 = 17;
 
 /// The sandbox as systemd itself judges it.
 fn is_sandboxed(server: &Server) -> Result<()> {
-    let documented = fs::read_to_string(checkout().join("docs/installing.md"))?;
+    let documented = fs::read_to_string(checkout().join("docs/getting-started/installation.md"))?;
     let words = format!(
         "`systemd-analyze security fed-node`: {}.{}",
         EXPOSURE / 10,
         EXPOSURE % 10
     );
-    ensure!(documented.contains(&words), "docs/installing.md says another figure");
+    ensure!(
+        documented.contains(&words),
+        "docs/getting-started/installation.md says another figure"
+    );
     let unit = "/usr/lib/systemd/system/fed-node.service";
     let threshold = format!("--threshold={EXPOSURE}");
     let flags = ["security", "--offline=true", "--no-pager", &threshold];

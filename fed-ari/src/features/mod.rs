@@ -1,6 +1,6 @@
 //! The call features, one folder each: its handlers, what it provisions, and the dialplan that it needs without fed-node.
 //!
-//! `docs/adding-a-feature.md` describes how to add one.
+//! `docs/internals/adding-a-feature.md` describes how to add one.
 
 mod ban;
 mod blocklist;

@@ -1,6 +1,6 @@
 //! The call features, one folder each: its records, and its part of a call's plan.
 //!
-//! `docs/adding-a-feature.md` describes how to add one.
+//! `docs/internals/adding-a-feature.md` describes how to add one.
 
 pub mod ban;
 pub mod blocklist;

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 
+use crate::documents::{book, pages};
 use crate::support::{PATIENCE, Program, free_port};
 use fed_ari::sim::{SimAsterisk, SimConfig, SimVersion};
 use rustix::process::{Pid, Signal, kill_process};
@@ -285,12 +286,7 @@ const TOKEN: &str = "fed1j.TOKEN";
 
 /// Runs a page from its top to its end; how many blocks that were.
 fn run_page(name: &str) -> usize {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .parent()
-        .unwrap()
-        .join("docs")
-        .join(name);
-    let blocks = blocks(&std::fs::read_to_string(path).unwrap());
+    let blocks = blocks(&std::fs::read_to_string(book().join(name)).unwrap());
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let root = tempfile::tempdir().unwrap();
     let (mut dev, mut token): (Option<Dev>, String) = (None, String::new());
@@ -355,123 +351,121 @@ fn what_goes_on_until_it_is_stopped_may_be_only_shown() {
 
 #[test]
 fn the_first_federation_comes_up_as_its_page_says() {
-    assert!(run_page("first-federation.md") >= 7);
+    assert!(run_page("getting-started/first-federation.md") >= 7);
 }
 
 #[test]
 fn the_commands_of_the_operations_page_work() {
-    assert!(run_page("operations.md") >= 15);
+    assert!(run_page("administration/operations.md") >= 15);
 }
 
 #[test]
 fn the_commands_of_the_security_page_work() {
-    assert!(run_page("security.md") >= 6);
+    assert!(run_page("security/security.md") >= 6);
 }
 
 #[test]
 fn the_commands_of_the_console_page_work() {
-    assert!(run_page("console.md") >= 2);
+    assert!(run_page("getting-started/console.md") >= 2);
 }
 
 #[test]
 fn the_curl_commands_of_the_api_page_work() {
-    assert!(run_page("api.md") >= 5);
+    assert!(run_page("integration/api.md") >= 5);
 }
 
 #[test]
 fn the_commands_of_the_monitoring_page_work() {
-    assert!(run_page("monitoring.md") >= 1);
+    assert!(run_page("administration/monitoring.md") >= 1);
 }
 
 #[test]
 fn the_commands_of_the_troubleshooting_page_work() {
-    assert!(run_page("troubleshooting.md") >= 1);
+    assert!(run_page("administration/troubleshooting.md") >= 1);
 }
 
 #[test]
 fn a_federation_is_saved_and_restored_as_its_page_says() {
-    assert!(run_page("backup.md") >= 4);
+    assert!(run_page("administration/backups.md") >= 4);
 }
 
 #[test]
 fn the_commands_of_the_sql_page_work() {
-    assert!(run_page("sql.md") >= 3);
+    assert!(run_page("integration/sql.md") >= 3);
 }
 
 #[test]
 fn the_commands_of_the_profiles_page_work() {
-    assert!(run_page("profiles.md") >= 3);
+    assert!(run_page("telephony/profiles.md") >= 3);
 }
 
 #[test]
 fn the_commands_of_the_configuration_page_work() {
-    assert!(run_page("configuration-as-code.md") >= 1);
+    assert!(run_page("administration/configuration-as-code.md") >= 1);
 }
 
 #[test]
 fn the_commands_of_the_service_pages_work() {
-    assert!(run_page("services.md") >= 8);
-    assert!(run_page("queues.md") >= 2);
-    assert!(run_page("recording.md") >= 1);
-    assert!(run_page("voicemail.md") >= 2);
-    assert!(run_page("sounds.md") >= 1);
-    assert!(run_page("menus.md") >= 2);
-    assert!(run_page("trunks.md") >= 1);
+    assert!(run_page("telephony/services.md") >= 8);
+    assert!(run_page("telephony/queues.md") >= 2);
+    assert!(run_page("telephony/recording.md") >= 1);
+    assert!(run_page("telephony/voicemail.md") >= 2);
+    assert!(run_page("telephony/sounds.md") >= 1);
+    assert!(run_page("telephony/menus.md") >= 2);
+    assert!(run_page("telephony/trunks.md") >= 1);
 }
 
 #[test]
 fn the_commands_of_the_capacity_pages_work() {
-    assert!(run_page("capacity.md") >= 1);
-    assert!(run_page("migration.md") >= 1);
+    assert!(run_page("growth/capacity.md") >= 1);
+    assert!(run_page("administration/dns-and-drains.md") >= 1);
 }
 
 #[test]
 fn the_commands_of_the_phone_and_ban_pages_work() {
-    assert!(run_page("phones.md") >= 1);
-    assert!(run_page("bans.md") >= 1);
+    assert!(run_page("telephony/phones.md") >= 1);
+    assert!(run_page("security/bans.md") >= 1);
 }
 
 #[test]
 fn the_commands_of_the_emergency_page_work() {
-    assert!(run_page("emergency-calls.md") >= 1);
+    assert!(run_page("telephony/emergency-calls.md") >= 1);
 }
 
 /// The pages that are run.
 const RUN: &[&str] = &[
-    "configuration-as-code.md",
-    "phones.md",
-    "bans.md",
-    "emergency-calls.md",
-    "capacity.md",
-    "migration.md",
-    "services.md",
-    "queues.md",
-    "recording.md",
-    "voicemail.md",
-    "sounds.md",
-    "menus.md",
-    "trunks.md",
-    "profiles.md",
-    "sql.md",
-    "first-federation.md",
-    "operations.md",
-    "security.md",
-    "backup.md",
-    "api.md",
-    "console.md",
-    "troubleshooting.md",
-    "monitoring.md",
+    "administration/configuration-as-code.md",
+    "telephony/phones.md",
+    "security/bans.md",
+    "telephony/emergency-calls.md",
+    "growth/capacity.md",
+    "administration/dns-and-drains.md",
+    "telephony/services.md",
+    "telephony/queues.md",
+    "telephony/recording.md",
+    "telephony/voicemail.md",
+    "telephony/sounds.md",
+    "telephony/menus.md",
+    "telephony/trunks.md",
+    "telephony/profiles.md",
+    "integration/sql.md",
+    "getting-started/first-federation.md",
+    "administration/operations.md",
+    "security/security.md",
+    "administration/backups.md",
+    "integration/api.md",
+    "getting-started/console.md",
+    "administration/troubleshooting.md",
+    "administration/monitoring.md",
 ];
 
 #[test]
 fn no_other_page_has_blocks_that_nobody_runs() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("docs");
-    for entry in std::fs::read_dir(folder).unwrap().flatten() {
-        let name = entry.file_name().to_string_lossy().into_owned();
+    for name in pages() {
         // The lab runs this page on real Asterisks.
-        if name.ends_with(".md") && name != "existing-servers.md" && !RUN.contains(&name.as_str()) {
+        if name != "getting-started/existing-servers.md" && !RUN.contains(&name.as_str()) {
             assert_eq!(
-                blocks(&std::fs::read_to_string(entry.path()).unwrap()),
+                blocks(&std::fs::read_to_string(book().join(&name)).unwrap()),
                 [],
                 "{name}: run it in a test"
             );
@@ -481,11 +475,9 @@ fn no_other_page_has_blocks_that_nobody_runs() {
 
 #[test]
 fn every_page_is_in_the_table_of_contents() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("docs");
-    let contents = std::fs::read_to_string(folder.join("SUMMARY.md")).unwrap();
-    for entry in std::fs::read_dir(folder).unwrap().flatten() {
-        let name = entry.file_name().to_string_lossy().into_owned();
-        if name.ends_with(".md") && name != "SUMMARY.md" {
+    let contents = std::fs::read_to_string(book().join("SUMMARY.md")).unwrap();
+    for name in pages() {
+        if name != "SUMMARY.md" {
             assert!(contents.contains(&format!("({name})")), "{name} is not in SUMMARY.md");
         }
     }

@@ -8,11 +8,35 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
 }
 
-/// Every Markdown file of the repository's own folders.
-fn documents() -> Vec<PathBuf> {
+/// The folder of the book.
+pub(crate) fn book() -> PathBuf {
+    root().join("docs")
+}
+
+/// Every Markdown file of the book at any depth, as its path from the book's folder.
+pub(crate) fn pages() -> Vec<String> {
+    let book = book();
     let mut found = Vec::new();
+    let mut folders = vec![book.clone()];
+    while let Some(folder) = folders.pop() {
+        for entry in std::fs::read_dir(folder).unwrap() {
+            let path = entry.unwrap().path();
+            if path.is_dir() {
+                folders.push(path);
+            } else if path.extension().is_some_and(|extension| extension == "md") {
+                found.push(path.strip_prefix(&book).unwrap().to_string_lossy().into_owned());
+            }
+        }
+    }
+    assert!(found.len() > 50, "only {} pages were found", found.len());
+    found
+}
+
+/// Every page of the book, and every Markdown file of the repository's own folders.
+fn documents() -> Vec<PathBuf> {
+    let mut found: Vec<PathBuf> = pages().iter().map(|page| book().join(page)).collect();
     for folder in [
-        "", "docs", "fed-core", "fed-raft", "fed-ari", "fed-node", "proto", "tests", "chaos",
+        "", "fed-core", "fed-raft", "fed-ari", "fed-node", "proto", "tests", "chaos",
     ] {
         for entry in std::fs::read_dir(root().join(folder)).into_iter().flatten().flatten() {
             if entry.path().extension().is_some_and(|extension| extension == "md") {
@@ -58,6 +82,7 @@ fn sources(text: &str) -> Vec<&str> {
 #[test]
 fn every_link_of_every_document_leads_somewhere() {
     let documents = documents();
+    let book = book().canonicalize().unwrap();
     for must in ["README.md", "ARCHITECTURE.md", "fed-node/DESIGN.md"] {
         assert!(documents.contains(&root().join(must)), "{must} is looked at");
     }
@@ -77,7 +102,7 @@ fn every_link_of_every_document_leads_somewhere() {
                 document.display()
             );
             // The book is read without the repository around it.
-            let in_book = |path: &Path| path.parent().is_some_and(|folder| folder.ends_with("docs"));
+            let in_book = |path: &Path| path.canonicalize().unwrap().starts_with(&book);
             assert!(
                 !in_book(&document) || in_book(&target),
                 "{}: {link} leads out of the book",
@@ -173,7 +198,7 @@ fn the_drop_in_for_another_data_directory_has_each_folder_of_the_unit() {
                 .map(|path| path.trim_start_matches('-').to_owned()),
         )
     };
-    let drop_in = writable("docs/installing.md");
+    let drop_in = writable("docs/getting-started/installation.md");
     for path in writable("packaging/systemd/fed-node.service") {
         if let Some(suffix) = path.strip_prefix("/var/lib/fed-node") {
             assert!(drop_in.contains(&format!("/srv/fed-node{suffix}")), "{path}");

@@ -67,6 +67,6 @@ fn the_reference_pages_of_the_book_are_current() {
     crate::support::says(&["generate", "reference", &folder.path().display().to_string()]).ok();
     for page in ["commands.md", "keys.md"] {
         let now = std::fs::read_to_string(folder.path().join(page)).unwrap();
-        is_committed(&format!("../docs/{page}"), &now);
+        is_committed(&format!("../docs/reference/{page}"), &now);
     }
 }

@@ -141,7 +141,8 @@ fn the_dashboards_expressions_are_sound() {
 
 /// The configuration of the guide, for these targets.
 fn guide(targets: &[String]) -> String {
-    let guide = std::fs::read_to_string(packaging().parent().unwrap().join("docs/monitoring.md")).unwrap();
+    let guide =
+        std::fs::read_to_string(packaging().parent().unwrap().join("docs/administration/monitoring.md")).unwrap();
     let (_, yaml) = guide.split_once("```yaml\n").unwrap();
     let (yaml, _) = yaml.split_once("```").unwrap();
     let theirs = r#"["pbx1:7402", "pbx2:7402", "pbx3:7402"]"#;

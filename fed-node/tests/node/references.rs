@@ -28,7 +28,7 @@ fn assert_agree(page: &str, documented: &BTreeSet<String>, actual: &BTreeSet<Str
 
 #[test]
 fn every_setting_is_documented_with_its_default() {
-    let documented = rows(include_str!("../../../docs/settings.md"))
+    let documented = rows(include_str!("../../../docs/reference/settings.md"))
         .iter()
         .map(|row| format!("{}={}", row[0], row[1]).replace('`', ""))
         .collect();
@@ -36,13 +36,13 @@ fn every_setting_is_documented_with_its_default() {
         .iter()
         .map(|known| format!("{}={}", known.key, known.default))
         .collect();
-    assert_agree("settings.md", &documented, &actual);
+    assert_agree("reference/settings.md", &documented, &actual);
 }
 
 #[test]
 fn every_metric_is_documented_with_its_type() {
     let mut documented = BTreeSet::new();
-    for row in rows(include_str!("../../../docs/metrics.md")) {
+    for row in rows(include_str!("../../../docs/reference/metrics.md")) {
         let name = row[0].trim_matches('`').split('{').next().unwrap();
         // OpenMetrics declares a counter without the suffix of its samples.
         documented.insert(format!("{} {}", name.trim_end_matches("_total"), row[1]));
@@ -58,12 +58,12 @@ fn every_metric_is_documented_with_its_type() {
         }
         actual.contains("fed_raft_peer_silent_seconds gauge").then_some(())
     });
-    assert_agree("metrics.md", &documented, &actual);
+    assert_agree("reference/metrics.md", &documented, &actual);
 }
 
 #[test]
 fn every_record_kind_is_documented_with_its_roles() {
-    let page = include_str!("../../../docs/profiles.md");
+    let page = include_str!("../../../docs/telephony/profiles.md");
     let (_, section) = page.split_once("\n## Record kinds\n").unwrap();
     let mut documented = BTreeSet::new();
     for row in rows(section) {
@@ -75,12 +75,12 @@ fn every_record_kind_is_documented_with_its_roles() {
         .filter(|kind| !kind.internal)
         .map(|kind| format!("{} {} {}", kind.name, kind.access.read, kind.access.write))
         .collect();
-    assert_agree("profiles.md", &documented, &actual);
+    assert_agree("telephony/profiles.md", &documented, &actual);
 }
 
 #[test]
 fn every_dialplan_context_is_documented() {
-    let rows = rows(include_str!("../../../docs/dialplan.md"));
+    let rows = rows(include_str!("../../../docs/reference/dialplan.md"));
     let names = rows.iter().flat_map(|row| spans(row[0]));
     let documented = names
         .filter(|name| name.starts_with("fed-"))
@@ -94,5 +94,5 @@ fn every_dialplan_context_is_documented() {
             None => name.to_owned(),
         })
         .collect();
-    assert_agree("dialplan.md", &documented, &actual);
+    assert_agree("reference/dialplan.md", &documented, &actual);
 }

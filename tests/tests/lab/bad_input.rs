@@ -253,7 +253,7 @@ fn wrong_ari_password(lab: &mut Lab) -> Result<()> {
     lab.wait_healthy(NOTICED)
 }
 
-/// As docs/security.md says for a password that got out.
+/// As docs/security/security.md says for a password that got out.
 fn changed_ari_password(lab: &mut Lab) -> Result<()> {
     let (host, node) = (&lab.hosts[0], lab.hosts[0].node()?);
     let losses = |said: &str| said.matches("lost the link to Asterisk").count();

@@ -1,5 +1,5 @@
-//! Two stand-alone Asterisks with registered phones follow `docs/existing-servers.md`, into a federation and back.
-//! The first also has a mailbox of `app_voicemail` and a queue of `app_queue`.
+//! Two stand-alone Asterisks with registered phones follow `docs/getting-started/existing-servers.md`, into a
+//! federation and back. The first also has a mailbox of `app_voicemail` and a queue of `app_queue`.
 
 use std::fs;
 use std::process::Command;
@@ -14,7 +14,7 @@ use md5::{Digest, Md5};
 use crate::runner::{Case, gate};
 use crate::topologies::{EMPTY, Topology};
 
-const PAGE: &str = include_str!("../../../docs/existing-servers.md");
+const PAGE: &str = include_str!("../../../docs/getting-started/existing-servers.md");
 const TIMEOUT: Duration = Duration::from_secs(40);
 /// What a small stand-alone server with `autoload=no` loads.
 const MODULES: &str = "res_pjproject res_sorcery_config res_sorcery_memory res_sorcery_astdb res_pjsip chan_pjsip \

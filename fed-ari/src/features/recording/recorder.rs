@@ -111,7 +111,8 @@ impl Active {
         self.save(ami).await
     }
 
-    /// Asterisk 22 can drop a new party's audio in the translator of a running `MixMonitor`; see `docs/asterisk.md`.
+    /// Asterisk 22 can drop a new party's audio in the translator of a running `MixMonitor`; see
+    /// `docs/internals/asterisk-behaviour.md`.
     async fn restart(&mut self, ami: &Ami) -> Result {
         self.pause(ami).await?;
         sleep(DETACHING).await;

@@ -295,7 +295,8 @@ pub(crate) fn has_features(lab: &Lab) -> Result<bool> {
 }
 
 /// Makes a tone the default hold music, and turns call records on. The file is a WAV, as uploaded sounds are; G.711
-/// music can share the voice's translator, with which Debian's Asterisk 22 loses audio (`docs/asterisk.md`).
+/// music can share the voice's translator, with which Debian's Asterisk 22 loses audio
+/// (`docs/internals/asterisk-behaviour.md`).
 pub(crate) fn prepare(host: &Host) -> Result<()> {
     let etc = host.asterisk.etc();
     let folder = etc.with_file_name("lib").join("music");

@@ -1,4 +1,4 @@
-//! What users expect of their calls when a server fails; see `docs/failures.md`.
+//! What users expect of their calls when a server fails; see `docs/administration/server-failures.md`.
 
 use crate::action::{Fault, Party, SERVERS};
 use crate::model::{LineId, Model, State};
