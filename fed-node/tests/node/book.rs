@@ -406,13 +406,21 @@ fn the_commands_of_the_configuration_page_work() {
 
 #[test]
 fn the_commands_of_the_service_pages_work() {
-    assert!(run_page("telephony/services.md") >= 8);
     assert!(run_page("telephony/queues.md") >= 2);
     assert!(run_page("telephony/recording.md") >= 1);
     assert!(run_page("telephony/voicemail.md") >= 2);
     assert!(run_page("telephony/sounds.md") >= 1);
     assert!(run_page("telephony/menus.md") >= 2);
     assert!(run_page("telephony/trunks.md") >= 1);
+}
+
+#[test]
+fn the_commands_of_the_group_room_and_lamp_pages_work() {
+    assert!(run_page("telephony/groups.md") >= 4);
+    assert!(run_page("telephony/conference-rooms.md") >= 3);
+    assert!(run_page("telephony/pickup-and-parking.md") >= 4);
+    assert!(run_page("telephony/lamps.md") >= 3);
+    assert!(run_page("telephony/blocklists.md") >= 3);
 }
 
 #[test]
@@ -440,7 +448,11 @@ const RUN: &[&str] = &[
     "telephony/emergency-calls.md",
     "growth/capacity.md",
     "administration/dns-and-drains.md",
-    "telephony/services.md",
+    "telephony/groups.md",
+    "telephony/conference-rooms.md",
+    "telephony/pickup-and-parking.md",
+    "telephony/lamps.md",
+    "telephony/blocklists.md",
     "telephony/queues.md",
     "telephony/recording.md",
     "telephony/voicemail.md",
