@@ -1,10 +1,7 @@
-//! The node of a federation: configuration, wiring, client API and command line.
+//! The `fed-node` program: its command line, and the released public paths.
 //!
-//! One `fed-node` runs beside each Asterisk. [`run`] connects the cluster (fed-raft), the bridge and router (fed-ari)
-//! and the listeners; [`cli`] is the command line, a client of the API.
-//!
-//! Modules form layers, and each imports only from those after it: `cli`, `run`, `server`, `service`, `backup` and
-//! `install`, `security`, `datadir` and `telemetry`, `config`, `base`. `compat` keeps the released public paths.
+//! One `fed-node` runs beside each Asterisk. The work is done in four private crates, which `DESIGN.md` describes;
+//! [`cli`] parses, calls them and prints.
 
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "a test that cannot go on fails"))]
 #![deny(
@@ -12,36 +9,23 @@
     reason = "a stderr that cannot be written would be a panic: talk! bears it"
 )]
 
-mod audio;
-pub mod backup;
-mod base;
 pub mod cli;
 mod compat;
-pub mod config;
-mod datadir;
-pub mod install;
-pub mod run;
-pub mod security;
-mod server;
-mod service;
-mod telemetry;
 
 #[doc(hidden)]
 pub use cli::process::main;
 pub use compat::{
-    address, api, dev, diary, doctor, explain, founding, membership, metrics, owner, recovery, redirect, roster, talk,
+    address, api, backup, config, dev, diary, doctor, explain, founding, install, membership, metrics, owner, recovery,
+    redirect, roster, run, security, talk,
 };
-pub use datadir::temporary::give_way_to_an_interruption;
-pub use service::sql::worker::serve_if_sql_worker;
+pub use fed_node_base::datadir::temporary::give_way_to_an_interruption;
+pub use fed_node_base::talk;
+pub use fed_node_daemon::service::sql::worker::serve_if_sql_worker;
 
 #[cfg(test)]
 #[allow(clippy::print_stderr, reason = "how much was tried is for whoever runs them")]
 #[path = "../../tests/fuzz/mod.rs"]
 mod fuzzing;
-
-#[cfg(test)]
-#[path = "../../tests/skip.rs"]
-mod skip;
 
 #[cfg(test)]
 #[path = "../tests/texts/mod.rs"]

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 
-import { formatWeek, parseWeek } from "../../fed-node/src/server/http/console/assets/week-editor.js";
+import { formatWeek, parseWeek } from "../../fed-node/daemon/src/server/http/console/assets/week-editor.js";
 import { fed, suite } from "./browser.js";
 
 const STAFF = 230;

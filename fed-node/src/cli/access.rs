@@ -4,15 +4,15 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 use clap::Args;
+use fed_node_base::address::Address;
+use fed_node_base::config::Config;
+use fed_node_base::identity::SecurityFolder;
+use fed_node_base::{Failure, Outcome, codes};
 use fed_raft::security::{Connector, NodeName, Trust, name_in_pem};
 use tokio::net::TcpStream;
 
 use super::bearer::Bearer;
 use super::client::{CONNECT_WITHIN, Client};
-use crate::base::address::Address;
-use crate::base::{Failure, Outcome, codes};
-use crate::config::Config;
-use crate::security::SecurityFolder;
 
 /// Where the client API of a node on this machine is, when nothing says otherwise.
 const PORT: u16 = 7400;
@@ -76,7 +76,7 @@ impl FromStr for Server {
         let address: Address = rest
             .trim_end_matches('/')
             .parse()
-            .map_err(|error: crate::base::address::BadAddress| error.to_string())?;
+            .map_err(|error: fed_node_base::address::BadAddress| error.to_string())?;
         if plain && !address.is_loopback() {
             return Err(format!(
                 "{address} is remote, and plaintext is allowed only on loopback: omit http://"
@@ -106,7 +106,7 @@ impl Access {
     /// # Errors
     /// When nobody answers there, it cannot prove that it is a node, or there is nothing to tell that by; the text says what to do.
     pub async fn client(&self, config: Option<&Config>) -> Outcome<Client> {
-        if self.server.is_none() && config.is_some_and(|config| crate::datadir::is_edge(&config.data_dir)) {
+        if self.server.is_none() && config.is_some_and(|config| fed_node_base::datadir::is_edge(&config.data_dir)) {
             return Err(Failure::usage(Self::AT_EDGE));
         }
         let address = self.address(config);
@@ -228,7 +228,9 @@ mod tests {
     /// The configuration of a node with a certificate, as `init` leaves it.
     fn node(data_dir: &std::path::Path) -> (Config, NodeName) {
         let environment = [("FED_DATA_DIR".to_owned(), data_dir.display().to_string())];
-        let config = crate::config::load_with(None, environment, &crate::config::ConfigFlags::default()).unwrap();
+        let config =
+            fed_node_base::config::load_with(None, environment, &fed_node_base::config::ConfigFlags::default())
+                .unwrap();
         let name: NodeName = format!("fed://{}/node/7", "a".repeat(32)).parse().unwrap();
         let authority = fed_raft::security::Authority::make(name.cluster).unwrap();
         let made = fed_raft::security::request_key(None).unwrap();

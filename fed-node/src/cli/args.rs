@@ -29,7 +29,7 @@ pub(super) use user::{PasswordArgs, UserAddArgs, UserCommand, UserFields, UserSe
 
 /// Run many Asterisk servers as one phone system
 #[derive(Debug, Parser)]
-#[command(name = "fed-node", version, after_help = crate::base::EXIT_CODES)]
+#[command(name = "fed-node", version, after_help = fed_node_base::EXIT_CODES)]
 pub struct Cli {
     /// Configuration file [default: /etc/fed-node/fed-node.toml]
     #[arg(long, global = true, env = "FED_CONFIG", hide_env_values = true, value_name = "FILE")]

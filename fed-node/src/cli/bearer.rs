@@ -2,16 +2,16 @@
 
 use std::path::Path;
 
+use fed_node_base::address::Address;
+use fed_node_base::config::{CONSOLE_SESSION, Config};
+use fed_node_base::identity::{LocalToken, TokenFile};
+use fed_node_base::{Failure, Outcome};
 use fed_raft::security::ClientCertificate;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
 
 use super::access::is_here;
-use crate::base::address::Address;
-use crate::base::{Failure, Outcome};
-use crate::config::{CONSOLE_SESSION, Config};
-use crate::security::{LocalToken, TokenFile};
 
 /// Shows a token with every call, or none.
 #[derive(Debug, Clone, Default)]
@@ -82,8 +82,8 @@ impl Interceptor for Bearer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{ConfigFlags, load_with};
-    use crate::security::TokenText;
+    use fed_node_base::config::{ConfigFlags, load_with};
+    use fed_node_base::identity::TokenText;
 
     #[test]
     fn the_nodes_own_token_goes_to_no_other_machine() {

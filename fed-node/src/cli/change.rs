@@ -3,6 +3,8 @@
 use std::io::{BufRead, IsTerminal};
 use std::time::Duration;
 
+use fed_node_base::codes::Code;
+use fed_node_base::{Failure, Outcome, talk};
 use fed_proto::client as pb;
 use pb::change::What;
 use serde::Serialize;
@@ -13,9 +15,6 @@ use super::notes::Notes;
 use super::output::{Show, print};
 use super::ready::{changed, reaches_asterisk, wait_for_asterisks};
 use super::views::Done;
-use crate::base::codes::Code;
-use crate::base::{Failure, Outcome};
-use crate::talk;
 
 /// How a command that changes something goes about it.
 #[derive(Debug, Clone, Copy)]
@@ -42,7 +41,7 @@ impl Intent {
                 "this cannot be undone: repeat the command with --yes to confirm, or with --dry-run to preview it";
             return Err(Failure::usage(text).coded(Code::ConfirmationMissing));
         }
-        crate::base::terminal::ask(format_args!("{question} [y/N] "));
+        fed_node_base::terminal::ask(format_args!("{question} [y/N] "));
         let mut answer = String::new();
         std::io::stdin().lock().read_line(&mut answer)?;
         if matches!(answer.trim(), "y" | "Y" | "yes") {

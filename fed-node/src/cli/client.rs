@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use fed_client::LARGEST_REPLY as LARGEST_ANSWER;
+use fed_node_base::address::Address;
+use fed_node_base::{Exit, Failure, Outcome, codes, talk};
 use fed_node_cluster::transport;
 use fed_proto::client as pb;
 use fed_proto::client::batches_client::BatchesClient;
@@ -27,9 +29,6 @@ use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
 use super::bearer::Bearer;
-use crate::base::address::Address;
-use crate::base::{Exit, Failure, Outcome, codes};
-use crate::talk;
 
 /// The calls of a node.
 pub type Api = FederationClient<InterceptedService<Channel, Bearer>>;
@@ -63,18 +62,6 @@ pub struct Client {
 
 /// Longest wait for a connection.
 pub(super) const CONNECT_WITHIN: Duration = Duration::from_secs(3);
-
-impl From<fed_client::Error> for Failure {
-    fn from(error: fed_client::Error) -> Self {
-        use fed_client::Error;
-        match error {
-            Error::Refused(status) | Error::Unavailable(status) => Self::of_read(status),
-            Error::OutcomeUnknown(status) => status.into(),
-            Error::Invalid(why) => Self::usage(why),
-            error => Self::failed(error),
-        }
-    }
-}
 
 /// What to say of somebody who is not whom the command line meant.
 fn not_believed(address: &Address, NotBelieved { why, another }: &NotBelieved) -> String {

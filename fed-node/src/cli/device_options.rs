@@ -3,13 +3,13 @@
 use std::collections::HashMap;
 
 use fed_core::kinds::{Body, DeviceOptions, Schema};
+use fed_node_base::records::diff;
+use fed_node_base::{Exit, Outcome};
 use fed_proto::client as pb;
 use serde_json::Value;
 
 use super::client::Client;
 use super::records::{self, Fetched};
-use crate::base::{Exit, Outcome};
-use crate::service::records::diff;
 
 /// The options of devices as they were read, by device id.
 #[derive(Debug, Default)]

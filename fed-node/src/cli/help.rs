@@ -3,9 +3,8 @@
 //! A command's help shows its own options, an example, and the names of the global options. `-h` fits 40 lines.
 
 use clap::{Arg, ArgAction, Command};
-
-use crate::base::EXIT_CODES;
-use crate::config::FLAGS_HEADING;
+use fed_node_base::EXIT_CODES;
+use fed_node_base::config::FLAGS_HEADING;
 
 /// A command shows the first example that begins with its name, unless it sets `after_help` itself.
 const EXAMPLES: &[&str] = &[

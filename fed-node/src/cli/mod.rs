@@ -26,7 +26,6 @@ mod sheet;
 mod sites;
 mod views;
 
-pub use crate::compat::in_cli::*;
 pub(crate) use access::default_server;
 pub use access::{Access, Server};
 pub use args::{
@@ -41,6 +40,7 @@ pub use client::{Api, Client};
 pub(crate) use commands::status_fixture;
 pub use commands::{Compared, dispatch};
 pub(crate) use commands::{all_devices, all_nodes, all_users, compare, leads_somewhere, realm};
+pub use fed_node_base::{EXIT_CODES, Exit, Failure, Outcome};
 #[cfg(test)]
 pub(crate) use nodes::tests as testing;
 pub(crate) use nodes::{id_of_node, name_of_node};

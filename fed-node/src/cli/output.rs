@@ -1,10 +1,10 @@
 //! Data on stdout: a table for people, JSON for scripts. Talk goes to stderr.
 
 use comfy_table::{ColumnConstraint, ContentArrangement, Table, Width, presets};
+use fed_node_base::{Failure, Outcome, colour};
 use serde::Serialize;
 
 use super::args::Output;
-use crate::base::{Failure, Outcome, colour};
 
 /// Something that can be shown both ways.
 pub trait Show: Serialize {

@@ -2,11 +2,11 @@
 
 use std::future::Future;
 
+use fed_node_base::Outcome;
 use fed_proto::client as pb;
 use tonic::{Response, Status};
 
 use super::client::{Api, Client};
-use crate::base::Outcome;
 
 /// One page.
 pub(super) trait Page {

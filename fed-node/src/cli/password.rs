@@ -2,10 +2,11 @@
 
 use std::io::{BufRead, IsTerminal, Write};
 
+use fed_node_base::codes::Code;
+use fed_node_base::config::{Secret, read_secret_file};
+use fed_node_base::{Failure, Outcome};
+
 use super::args::PasswordArgs;
-use crate::base::codes::Code;
-use crate::base::{Failure, Outcome};
-use crate::config::{Secret, read_secret_file};
 
 /// The SIP digest HA1: `MD5(device:realm:password)`, 32 lower-case hex digits.
 #[must_use]

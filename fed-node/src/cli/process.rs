@@ -3,11 +3,11 @@
 use std::io::IsTerminal;
 use std::process::ExitCode;
 
+use fed_node_base::datadir::temporary::give_way_to_an_interruption;
+use fed_node_base::{Failure, talk};
+use fed_node_daemon::service::sql::worker::serve_if_sql_worker;
+
 use super::program::{execute, parse_arguments};
-use crate::base::Failure;
-use crate::datadir::temporary::give_way_to_an_interruption;
-use crate::service::sql::worker::serve_if_sql_worker;
-use crate::talk;
 
 /// Runs the `fed-node` program. A binary that awaited [`execute`] itself would compile all of its futures again.
 #[must_use]

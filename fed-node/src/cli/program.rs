@@ -7,6 +7,9 @@ use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, CommandFactory, FromArgMatches, Subcommand};
 use fed_core::features::phone::Phone;
 use fed_core::kinds::{Kind, Mailbox, Room, Schema, Sound};
+use fed_node_base::config::{self, Config, ConfigFlags};
+use fed_node_base::install::realtime::Provisioning;
+use fed_node_base::{Exit, Failure, Outcome};
 
 use super::commands::capacity;
 use super::commands::migration::{self, DrainCommand, MoveCommand};
@@ -16,9 +19,6 @@ use super::commands::{
     recording, room, sound, sql, version, voicemail, web,
 };
 use super::{Access, Cli, Client, Intent, Output, help};
-use crate::base::{Exit, Failure, Outcome};
-use crate::config::{self, Config, ConfigFlags};
-use crate::install::realtime::Provisioning;
 
 /// The parser for every command, with aliases and help.
 #[must_use]
@@ -167,7 +167,7 @@ pub async fn execute(matches: &ArgMatches) -> Outcome {
         && own.get_flag("rehearsal")
     {
         let args: backup::RestoreArgs = parse(own)?;
-        crate::datadir::temporary::clear_when_interrupted()?;
+        fed_node_base::datadir::temporary::clear_when_interrupted()?;
         return backup::restore_command(backup::Purpose::Rehearsal, &load(matches, &args.flags)?, &args, intent);
     }
     match matches.subcommand_matches("user").and_then(ArgMatches::subcommand) {
@@ -188,7 +188,7 @@ pub async fn execute(matches: &ArgMatches) -> Outcome {
             asterisk_config::remove(&load(matches, &parse(own)?)?, intent)
         }
         Some(("asterisk-config", own)) => {
-            let choices = crate::install::options::Request {
+            let choices = fed_node_base::install::options::Request {
                 provisioning: own.get_one("provisioning").copied(),
                 drivers: own.get_one("drivers").copied(),
                 standby: own.get_one::<String>("standby").map(|state| state == "on"),

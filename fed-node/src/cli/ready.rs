@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use fed_node_base::talk;
 use fed_proto::client as pb;
 use pb::change::What;
 use tonic::Code;
 
 use super::client::Client;
-use crate::talk;
 
 /// Whether Asterisks are written to because of it.
 pub(super) fn reaches_asterisk(change: &What) -> bool {

@@ -2,13 +2,13 @@
 
 use fed_core::command::Expect;
 use fed_core::kinds::{Body, Kind, Schema};
+use fed_node_base::{Exit, Failure, Outcome};
 use fed_proto::client as pb;
 use serde::Serialize;
 use tonic::{Code, Response, Status};
 
 use super::client::Client;
 use super::pages;
-use crate::base::{Exit, Failure, Outcome};
 
 /// A record as a node returned it.
 #[derive(Debug, Clone, Serialize)]

@@ -6,10 +6,10 @@ use std::path::Path;
 
 use clap::{Args, ValueEnum};
 use clap_complete::Shell;
+use fed_node_base::Outcome;
+use fed_node_base::config::{FLAGS_HEADING, KEYS, Key};
 
 use super::command;
-use crate::base::Outcome;
-use crate::config::{FLAGS_HEADING, KEYS, Key};
 
 /// `generate`
 #[derive(Debug, Args)]

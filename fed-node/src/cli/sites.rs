@@ -2,10 +2,10 @@
 
 use fed_core::features::site::{Location, Site, Sites};
 use fed_core::kinds::Schema;
+use fed_node_base::{Exit, Outcome};
 
 use super::client::Client;
 use super::records::{self, Fetched};
-use crate::base::{Exit, Outcome};
 
 /// None at a node of a release that lacks the kind.
 pub(crate) async fn all(client: &Client) -> Outcome<Sites> {

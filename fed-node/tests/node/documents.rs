@@ -133,23 +133,11 @@ fn every_design_says_why_each_dependency_is_there_and_names_no_other() {
                 .cloned()
                 .unwrap_or_default()
         };
-        let ours = [
-            "fed-core",
-            "fed-raft",
-            "fed-ari",
-            "fed-node",
-            "fed-node-cluster",
-            "fed-chaos",
-            "fed-client",
-            "fed-machine",
-            "fed-proto",
-            "fed-tests",
-        ];
         let mut used: Vec<String> = of("dependencies").keys().cloned().collect();
         if part == "proto" {
             used.extend(of("build-dependencies").keys().cloned());
         }
-        used.retain(|name| !ours.contains(&name.as_str()));
+        used.retain(|name| !name.starts_with("fed-"));
         used.sort();
         used.dedup();
         let design = read("DESIGN.md");

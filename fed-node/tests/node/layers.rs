@@ -1,26 +1,21 @@
-//! Guards the import direction of `src/`, and keeps gRPC out of the service layer.
+//! Guards the import direction within the crates, and keeps gRPC out of the service layer.
 
 use std::path::Path;
 
-/// A module may import only from itself and from later rows.
-const LAYERS: &[&[&str]] = &[
-    &["cli"],
-    &["run"],
-    &["server"],
-    &["service"],
-    &["backup", "install"],
-    &["security"],
-    &["audio", "datadir", "telemetry"],
+/// The layers of a crate's sources. A module may import only from itself and from later rows.
+type Layers = &'static [&'static [&'static str]];
+
+const DAEMON: Layers = &[&["run"], &["server"], &["service"], &["backup"], &["security"], &["telemetry"]];
+
+const BASE: Layers = &[
+    &["install"],
+    &["identity"],
+    &["audio", "datadir", "records"],
     &["config"],
-    &["base"],
+    &["address", "bucket", "child", "codes", "colour", "failure", "latency", "terminal", "text", "time", "voters"],
 ];
 
-/// Imports that exist only to keep released paths and signatures.
-const COMPATIBILITY: [&str; 2] = ["pub use crate::compat::in_", "use crate::compat::Leave;"];
-
-fn layer(module: &str) -> Option<usize> {
-    LAYERS.iter().position(|row| row.contains(&module))
-}
+const CRATES: &[(&str, Layers)] = &[("daemon/src", DAEMON), ("base/src", BASE)];
 
 /// The first segment of each path in the use tree that `text` begins with.
 fn first_segments(text: &str) -> Vec<&str> {
@@ -43,20 +38,21 @@ fn first_segments(text: &str) -> Vec<&str> {
     found
 }
 
-/// What the file at `path`, relative to `src/`, imports against the rules.
-fn violations(path: &str, source: &str) -> Vec<String> {
-    let module = path.split('/').next().unwrap();
+/// What the file at `path`, relative to its crate's sources, imports against the rules.
+fn violations(layers: Layers, path: &str, source: &str) -> Vec<String> {
+    let layer = |module: &str| layers.iter().position(|row| row.contains(&module));
+    let module = path.trim_end_matches(".rs").split('/').next().unwrap();
     let own = layer(module).unwrap_or_else(|| panic!("{module} is in no layer"));
     let code: Vec<&str> = source
         .lines()
         .take_while(|line| !line.ends_with("mod tests {") && *line != "mod fuzz {")
-        .filter(|line| !line.trim_start().starts_with("//") && !COMPATIBILITY.iter().any(|text| line.starts_with(text)))
+        .filter(|line| !line.trim_start().starts_with("//"))
         .collect();
     let to_root = "super::".repeat(path.trim_end_matches("/mod.rs").split('/').count());
     let code = code.join("\n").replace(&to_root, "crate::");
     let imported = code.split("crate::").skip(1).flat_map(first_segments);
-    // `talk` is a macro of `base`, exported at the crate root.
-    let allowed = |name: &str| name == module || name == "talk" || layer(name) > Some(own);
+    // The modules of the last row may use each other. A name in no row is an item at the crate's root.
+    let allowed = |name: &str| name == module || layer(name).is_none_or(|other| other > own || other + 1 == layers.len());
     let mut found: Vec<String> = imported.filter(|name| !allowed(name)).map(str::to_owned).collect();
     if module == "service" && code.split(|c: char| !c.is_alphanumeric()).any(|word| word == "tonic") {
         found.push("tonic".to_owned());
@@ -66,34 +62,33 @@ fn violations(path: &str, source: &str) -> Vec<String> {
 
 #[test]
 fn modules_import_only_from_lower_layers() {
-    let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let mut checked = 0;
-    for file in glob::glob(&format!("{}/**/*.rs", src.display())).unwrap() {
-        let file = file.unwrap();
-        let path = file.strip_prefix(&src).unwrap().to_str().unwrap();
-        let is_test = ["tests.rs", "/tests/", "/fuzz.rs"]
-            .iter()
-            .any(|part| path.contains(part));
-        if is_test || path.starts_with("bin/") || ["lib.rs", "main.rs", "compat.rs"].contains(&path) {
-            continue;
+    for (folder, layers) in CRATES {
+        let src = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder).canonicalize().unwrap();
+        let (mut checked, mut found) = (0, Vec::new());
+        for file in glob::glob(&format!("{}/**/*.rs", src.display())).unwrap() {
+            let file = file.unwrap();
+            let path = file.strip_prefix(&src).unwrap().to_str().unwrap();
+            let is_test = ["tests.rs", "/tests/", "/fuzz.rs", "testing.rs"].iter().any(|part| path.contains(part));
+            if !is_test && !["lib.rs", "compat.rs"].contains(&path) {
+                let imports = violations(layers, path, &std::fs::read_to_string(&file).unwrap());
+                found.extend(imports.into_iter().map(|name| format!("{path} must not import {name}")));
+                checked += 1;
+            }
         }
-        let found = violations(path, &std::fs::read_to_string(&file).unwrap());
-        assert!(found.is_empty(), "{path} must not import {found:?}");
-        checked += 1;
+        assert!(found.is_empty(), "in {folder}: {found:#?}");
+        assert!(checked > 40, "only {checked} files were found in {folder}");
     }
-    assert!(checked > 100, "only {checked} files were found");
 }
 
 #[test]
 fn forbidden_imports_are_detected() {
-    for (path, source, expected) in [
-        ("base/a.rs", "fn f() { crate::cli::emit() }", "cli"),
-        ("backup/a.rs", "use crate::{base::{a, b},\n install};", "install"),
-        ("run/a.rs", "use crate::api::Door;", "api"),
-        ("run/mod.rs", "use super::cli;", "cli"),
-        ("service/a/b.rs", "use tonic::Status;", "tonic"),
+    for (layers, path, source, expected) in [
+        (BASE, "time.rs", "fn f() { crate::config::load() }", "config"),
+        (BASE, "audio/a.rs", "use crate::{codes::{a, b},\n datadir};", "datadir"),
+        (DAEMON, "server/mod.rs", "use super::run;", "run"),
+        (DAEMON, "service/a/b.rs", "use tonic::Status;", "tonic"),
     ] {
-        assert_eq!(violations(path, source), [expected], "{source}");
+        assert_eq!(violations(layers, path, source), [expected], "{source}");
     }
 }
 
@@ -110,13 +105,13 @@ const WRITERS: &[(&str, &str)] = &[
         "it is the budget, and the only one that measures free space",
     ),
     ("fed-ari/src/standby.rs", "the size of the map"),
-    ("fed-node/src/backup/audio.rs", "the budget, through backup/space.rs"),
-    ("fed-node/src/backup/file.rs", "the budget, through backup/space.rs"),
-    ("fed-node/src/datadir/audio.rs", "the budget; handed over"),
-    ("fed-node/src/run/edge/uplink.rs", "the list of members"),
-    ("fed-node/src/service/diagnostics/perf.rs", "one temporary file"),
-    ("fed-node/src/service/sql/cdr/store.rs", "the budget; named"),
-    ("fed-node/src/service/sql/worker/mod.rs", "it writes to /proc"),
+    ("fed-node/base/src/datadir/audio.rs", "the budget; handed over"),
+    ("fed-node/base/src/latency.rs", "one temporary file"),
+    ("fed-node/daemon/src/backup/audio.rs", "the budget, through backup/space.rs"),
+    ("fed-node/daemon/src/backup/file.rs", "the budget, through backup/space.rs"),
+    ("fed-node/daemon/src/run/edge/uplink.rs", "the list of members"),
+    ("fed-node/daemon/src/service/sql/cdr/store.rs", "the budget; named"),
+    ("fed-node/daemon/src/service/sql/worker/mod.rs", "it writes to /proc"),
 ];
 
 #[test]
@@ -132,11 +127,12 @@ fn whatever_writes_files_in_a_node_declares_what_bounds_it() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let folders = [
         "fed-ari/src",
-        "fed-node/src/service",
-        "fed-node/src/server",
-        "fed-node/src/run",
-        "fed-node/src/datadir",
-        "fed-node/src/backup",
+        "fed-node/daemon/src/service",
+        "fed-node/daemon/src/server",
+        "fed-node/daemon/src/run",
+        "fed-node/base/src/datadir",
+        "fed-node/base/src/latency.rs",
+        "fed-node/daemon/src/backup",
     ];
     let (mut pending, mut found) = (folders.map(|folder| root.join(folder)).to_vec(), Vec::new());
     while let Some(path) = pending.pop() {

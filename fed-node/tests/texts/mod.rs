@@ -26,3 +26,21 @@ pub(crate) fn are_committed(file: &str, texts: &[(impl std::fmt::Display, String
         &sections.collect::<Vec<_>>().join("\n"),
     );
 }
+
+/// The text with each time of day and date of it as zeros, to be compared with one of another day.
+#[allow(dead_code, reason = "not every crate that includes this file prints times")]
+pub(crate) fn timeless(text: &str) -> String {
+    const SHAPES: [&str; 3] = ["00:00", "00:00:00.000", "0000-00-00"];
+    let zeros = |word: &str| word.replace(|c: char| c.is_ascii_digit(), "0");
+    let words = text.split_inclusive(|c: char| c.is_whitespace() || ",;)".contains(c));
+    words
+        .map(|word| {
+            let core = word.trim_end_matches(|c: char| !c.is_ascii_digit());
+            if SHAPES.contains(&zeros(core).as_str()) {
+                zeros(word)
+            } else {
+                word.to_owned()
+            }
+        })
+        .collect()
+}

@@ -2,8 +2,7 @@
 
 use clap::{Args, ValueEnum};
 use fed_ari::client::AsteriskVersion;
-
-use crate::config::ConfigFlags;
+use fed_node_base::config::ConfigFlags;
 
 /// `init`
 #[derive(Debug, Args)]

@@ -3,9 +3,8 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
-
-use crate::base::codes::Code;
-use crate::config::ConfigFlags;
+use fed_node_base::codes::Code;
+use fed_node_base::config::ConfigFlags;
 
 /// `explain`
 #[derive(Debug, Args)]

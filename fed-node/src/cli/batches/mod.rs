@@ -9,6 +9,9 @@ use std::time::Duration;
 
 use fed_core::features::phone::Phone;
 use fed_core::kinds::{Body, Kind};
+use fed_node_base::records::shape::{self, DEVICE, SETTING, Shape, USER};
+use fed_node_base::records::{MOST_CHANGES, diff};
+use fed_node_base::{Exit, Failure, Outcome, codes};
 use fed_proto::client as pb;
 use pb::change::What as Plain;
 use pb::record_write::What;
@@ -18,9 +21,6 @@ use tonic::Code;
 use super::client::Client;
 use super::records::Fetched;
 use super::{id_of_node, wait_for_asterisks};
-use crate::base::{Exit, Failure, Outcome, codes};
-use crate::service::records::shape::{self, DEVICE, SETTING, Shape, USER};
-use crate::service::records::{diff, write::MOST_CHANGES};
 
 /// A batch is one entry of the Raft log, which holds 256 KiB.
 const MAX_BYTES: usize = 240 << 10;

@@ -11,10 +11,10 @@ use fed_core::call::Destination;
 use fed_core::features::phone::Phone;
 use fed_core::features::site::Site;
 use fed_core::kinds::{Body, DeviceOptions, Iax2Secret, InboundRoute, Kind, Music, OutboundRoute, Profile};
+use fed_node_base::records::shape::{DEVICE, SETTING, Shape, USER, text};
 use serde_json::Value;
 
 use super::Change;
-use crate::service::records::shape::{DEVICE, SETTING, Shape, USER, text};
 
 /// Steps that are further apart than this are not kept in one batch.
 const LONGEST_JOIN: usize = 500;

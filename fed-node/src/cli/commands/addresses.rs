@@ -1,16 +1,16 @@
 //! `node set-addresses`: tells a stopped node where the others are.
 
 use clap::{ArgMatches, Args, FromArgMatches, Subcommand};
+use fed_node_base::address::Address;
+use fed_node_base::config::{Config, ConfigFlags};
+use fed_node_base::datadir::{self, owner};
+use fed_node_base::identity::edge::EdgeIdentity;
+use fed_node_base::{Exit, Failure, Outcome};
 use serde_json::json;
 
 use super::init::start_failure;
-use crate::base::address::Address;
-use crate::base::{Exit, Failure, Outcome};
 use crate::cli::output::Rendered;
 use crate::cli::{Intent, print};
-use crate::config::{Config, ConfigFlags};
-use crate::datadir::{self, owner};
-use crate::security::edge::EdgeIdentity;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AddressCommand {

@@ -5,17 +5,15 @@ use std::path::Path;
 
 use fed_ari::classic::Drivers;
 use fed_ari::stanzas::{ami_address, http_warning};
-use serde::Serialize;
-
-use crate::base::{Exit, Failure, Outcome};
-use crate::cli::{AsteriskConfigArgs, Intent, Output, Show, emit, print};
-use crate::config::{Config, RedirectTransport};
-use crate::install::realtime;
-use crate::install::{
-    Installed, Plan, TlsFolder, drivers, has_transport, modules, options, plan_removal, redirect_transport,
+use fed_node_base::config::{Config, RedirectTransport};
+use fed_node_base::install::{
+    Installed, Plan, TlsFolder, drivers, has_transport, modules, options, plan_removal, realtime, redirect_transport,
     second_node, sounds, standby,
 };
-use crate::talk;
+use fed_node_base::{Exit, Failure, Outcome, talk};
+use serde::Serialize;
+
+use crate::cli::{AsteriskConfigArgs, Intent, Output, Show, emit, print};
 
 /// `asterisk-config`
 ///

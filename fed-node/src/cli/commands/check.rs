@@ -6,9 +6,10 @@ mod replicas;
 pub use replicas::Compared;
 pub(crate) use replicas::compare;
 
+use fed_node_base::Outcome;
+
 use super::super::args::{CheckCommand, Output};
 use super::super::client::Client;
-use crate::base::Outcome;
 
 pub(super) async fn check(client: &Client, command: &CheckCommand, output: Output) -> Outcome {
     match command {

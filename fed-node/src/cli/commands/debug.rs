@@ -7,6 +7,10 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use axum::body::{Body, to_bytes};
+use fed_node_base::address::Address;
+use fed_node_base::codes::Code;
+use fed_node_base::config::{self, Config};
+use fed_node_base::{Failure, Outcome, talk, time};
 use fed_proto::client as pb;
 use fed_raft::security::Connector;
 use flate2::Compression;
@@ -17,9 +21,6 @@ use tonic::codegen::Service;
 use super::events::EventView;
 use super::logs::LineView;
 use super::status::StatusView;
-use crate::base::address::Address;
-use crate::base::codes::Code;
-use crate::base::{Failure, Outcome, time};
 use crate::cli::access::Access;
 use crate::cli::args::BundleArgs;
 use crate::cli::bearer::Bearer;
@@ -28,8 +29,6 @@ use crate::cli::client::Client;
 use crate::cli::commands::doctor;
 use crate::cli::default_server;
 use crate::cli::output::{Show, print};
-use crate::config::{self, Config};
-use crate::talk;
 
 /// Longest wait for one part.
 const WITHIN: Duration = Duration::from_secs(30);

@@ -1,11 +1,13 @@
 //! `device add|set|show|list|remove`.
 
 use fed_core::kinds::{Body, DeviceOptions, Iax2Secret, Kind, Schema};
+use fed_node_base::config::Secret;
+use fed_node_base::records::reserved;
+use fed_node_base::{Exit, Failure, Outcome, talk};
 use fed_proto::client as pb;
 use pb::change::What;
 
 use super::{edit, user};
-use crate::base::{Exit, Failure, Outcome};
 use crate::cli::args::{DeviceAddArgs, DeviceCommand, DeviceFields, DeviceSetArgs, PasswordArgs};
 use crate::cli::change::{Intent, change, change_with_records};
 use crate::cli::client::{Api, Client};
@@ -13,9 +15,6 @@ use crate::cli::device_options::StoredOptions;
 use crate::cli::output::print;
 use crate::cli::views::{DeviceView, Devices};
 use crate::cli::{pages, password, records};
-use crate::config::Secret;
-use crate::service::records::reserved;
-use crate::talk;
 
 const IAX2: &str = "iax2";
 

@@ -1,10 +1,10 @@
 //! `drift`: every node's bindings against its Asterisk.
 
+use fed_node_base::{Exit, Failure, Outcome};
 use fed_proto::client as pb;
 use serde::Serialize;
 
 use super::node::all_nodes;
-use crate::base::{Exit, Failure, Outcome};
 use crate::cli::args::{DriftArgs, Output};
 use crate::cli::client::Client;
 use crate::cli::output::{Show, print, table};

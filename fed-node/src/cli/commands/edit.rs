@@ -1,9 +1,9 @@
 //! Fields named on the command line, written over a record; what is not named stays.
 
 use clap::CommandFactory;
+use fed_node_base::Failure;
 use fed_proto::client as pb;
 
-use crate::base::Failure;
 use crate::cli::args::{Cli, DeviceFields, UserFields};
 
 /// An empty text clears an optional field.

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use fed_node_base::codes::Code;
+use fed_node_base::{Exit, Failure, Outcome, time};
 use fed_proto::client as pb;
 use serde::Serialize;
 
 use super::node::id_of;
-use crate::base::codes::Code;
-use crate::base::{Exit, Failure, Outcome, time};
 use crate::cli::args::{EventsArgs, Output};
 use crate::cli::client::Client;
 use crate::cli::output::{emit, print_line};

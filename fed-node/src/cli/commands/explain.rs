@@ -1,9 +1,9 @@
 //! `explain`: what an error code means.
 
+use fed_node_base::Outcome;
+use fed_node_base::codes::{Explanation, explanations};
 use serde::Serialize;
 
-use crate::base::Outcome;
-use crate::base::codes::{Explanation, explanations};
 use crate::cli::args::{ExplainArgs, Output};
 use crate::cli::output::{Show, print, table};
 
@@ -64,8 +64,8 @@ impl Show for Views {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::codes::Code;
     use crate::texts::are_committed;
+    use fed_node_base::codes::Code;
 
     #[test]
     fn what_each_code_means_is_the_committed_text() {

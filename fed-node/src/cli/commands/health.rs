@@ -1,11 +1,11 @@
 //! `health`: one line and an exit code, for monitoring and container health checks.
 
+use fed_node_base::{Exit, Failure, Outcome};
+use fed_node_daemon::service::diagnostics::node_info::asterisk_seen;
 use fed_proto::client as pb;
 use serde::Serialize;
 
-use crate::base::{Exit, Failure, Outcome};
 use crate::cli::{Client, Output, Show, print};
-use crate::service::diagnostics::node_info::asterisk_seen;
 
 pub(crate) fn command() -> clap::Command {
     clap::Command::new("health")

@@ -3,33 +3,34 @@
 use std::path::{Path, PathBuf};
 
 use fed_core::map::FederationMap;
+use fed_node_base::address::Address;
+use fed_node_base::codes::Code;
+use fed_node_base::config::Config;
+use fed_node_base::config::paths::made_by;
+use fed_node_base::datadir::staging::StagingDir;
+use fed_node_base::datadir::{self, cluster_dir, raft_config, realm_file};
+use fed_node_base::identity;
+use fed_node_base::{Exit, Failure, Outcome, talk};
+use fed_node_daemon::security;
 use fed_raft::{Cluster, Identity, StartError};
 use serde::Serialize;
 
-use crate::base::address::Address;
-use crate::base::codes::Code;
-use crate::base::{Exit, Failure, Outcome};
 use crate::cli::{Intent, Output, emit, tell_made};
-use crate::config::Config;
-use crate::config::paths::made_by;
-use crate::datadir::staging::StagingDir;
-use crate::datadir::{self, cluster_dir, raft_config, realm_file};
-use crate::{security, talk};
 
 /// `init`
 ///
 /// # Errors
 /// When the folder is taken, cannot be written, or the realm cannot be one.
 pub fn init(config: &Config, realm: &str, output: Output) -> Outcome {
-    crate::service::check_realm(realm).map_err(Failure::usage)?;
+    fed_node_base::records::settings::check_realm(realm).map_err(Failure::usage)?;
     refuse_occupied(config)?;
     refuse_expected_id(config)?;
     let folder_made = NewFolder::make(&config.data_dir)?;
     let workplace = begin(&config.data_dir)?;
     let identity = Cluster::<FederationMap>::init(&workplace.raft_config(config));
     let identity = identity.map_err(|error| start_failure(&error))?;
-    let key = security::make_cluster_key(&config.data_dir).map_err(Failure::usage)?;
-    security::found(config, &identity).map_err(|error| Failure::of(Exit::Usage, &error))?;
+    let key = identity::make_cluster_key(&config.data_dir).map_err(Failure::usage)?;
+    identity::found(config, &identity).map_err(|error| Failure::of(Exit::Usage, &error))?;
     let file = realm_file(&config.data_dir);
     write_durably(&file, &format!("{realm}\n")).map_err(|error| folder(&file, &error))?;
     finish(workplace, &config.data_dir)?;
@@ -69,7 +70,7 @@ pub async fn join(config: &Config, with: &str, output: Output) -> Outcome {
             let joined = Cluster::<FederationMap>::join(&raft, &seed.to_string()).await;
             joined.map_err(|error| start_failure(&error))?
         }
-        Invitation::Token(token) => security::join(config, &raft, &token).await.map_err(not_joined)?,
+        Invitation::Token(token) => identity::join(config, &raft, &token).await.map_err(not_joined)?,
     };
     folder_made.stays()?;
     talk!(
@@ -106,7 +107,7 @@ pub(crate) async fn join_edge(config: &Config, with: &str, intent: Intent) -> Ou
     refuse_occupied(config)?;
     refuse_expected_id(config)?;
     let folder_made = NewFolder::make(&config.data_dir)?;
-    let identity = security::edge::join(config, &token).await.map_err(not_joined)?;
+    let identity = identity::edge::join(config, &token).await.map_err(not_joined)?;
     folder_made.stays()?;
     talk!(
         "this is edge node {} of federation {}, in {}; run `fed-node asterisk-config --write`, restart Asterisk, then \
@@ -118,10 +119,10 @@ pub(crate) async fn join_edge(config: &Config, with: &str, intent: Intent) -> Ou
     made(config, &identity, intent.output)
 }
 
-fn not_joined(error: security::JoinError) -> Failure {
+fn not_joined(error: identity::JoinError) -> Failure {
     match error {
-        security::JoinError::File(error) => Failure::of(Exit::Usage, &error),
-        security::JoinError::Refused(error) => start_failure(&error),
+        identity::JoinError::File(error) => Failure::of(Exit::Usage, &error),
+        identity::JoinError::Refused(error) => start_failure(&error),
     }
 }
 
@@ -130,7 +131,7 @@ fn refuse_edge(config: &Config) -> Outcome {
         return Ok(());
     }
     let edge =
-        security::edge::EdgeIdentity::read(&config.data_dir).map_err(|error| Failure::of(Exit::Usage, &error))?;
+        identity::edge::EdgeIdentity::read(&config.data_dir).map_err(|error| Failure::of(Exit::Usage, &error))?;
     Err(start_failure(&StartError::Occupied {
         path: config.data_dir.clone(),
         node: edge.name.node,
@@ -141,7 +142,7 @@ fn refuse_edge(config: &Config) -> Outcome {
 enum Invitation {
     /// Where a node is, with security.plaintext.
     Seed(Address),
-    Token(security::JoinToken),
+    Token(identity::JoinToken),
 }
 
 impl Invitation {
@@ -155,7 +156,7 @@ impl Invitation {
             return with.trim().parse().map(Self::Seed).map_err(Failure::usage);
         }
         let token = with.parse().map(Self::Token);
-        token.map_err(|error: security::BadToken| Failure::of(Exit::Usage, &error))
+        token.map_err(|error: identity::BadToken| Failure::of(Exit::Usage, &error))
     }
 }
 

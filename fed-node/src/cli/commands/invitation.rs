@@ -1,18 +1,17 @@
 //! `token join`.
 
+use fed_node_base::codes::Code;
+use fed_node_base::{Failure, Outcome, talk};
+use fed_node_daemon::service::check_join_ttl;
 use fed_proto::client as pb;
 use pb::plan_members_request::Action;
 use serde::Serialize;
 
 use super::plan::{PlanView, planned};
 use super::token::all_tokens;
-use crate::base::codes::Code;
-use crate::base::{Failure, Outcome};
 use crate::cli::change::{Intent, Would, made};
 use crate::cli::client::Client;
 use crate::cli::output::{Show, print};
-use crate::service::check_join_ttl;
-use crate::talk;
 
 #[derive(Serialize)]
 struct Invitation {

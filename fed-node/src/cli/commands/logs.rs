@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use fed_node_base::{Failure, Outcome, time};
 use fed_proto::client as pb;
 use serde::Serialize;
 
 use super::events::ended;
 use super::node::id_of;
-use crate::base::{Failure, Outcome, time};
 use crate::cli::args::{LogsArgs, Output};
 use crate::cli::client::Client;
 use crate::cli::output::{emit, print_line};

@@ -52,15 +52,16 @@ pub(crate) use status::fixture as status_fixture;
 pub(super) use token::Ttl;
 pub(crate) use user::{all_users, leads_somewhere, realm};
 
+use fed_node_base::config::{self, Config, ConfigFlags, Secret};
+use fed_node_base::datadir::{owner, temporary};
+use fed_node_base::{Exit, Failure, Outcome};
+use fed_node_daemon::run;
+
 use super::access::Access;
 use super::args::{CheckCommand, Cli, Command, DebugCommand, Output};
 use super::change::Intent;
 use super::client::Client;
 use super::output::emit;
-use crate::base::{Exit, Failure, Outcome};
-use crate::config::{self, Config, ConfigFlags, Secret};
-use crate::datadir::{owner, temporary};
-use crate::run;
 use backup::{BackupArgs, BackupCommand};
 
 /// Does what was asked.
@@ -96,7 +97,7 @@ pub async fn dispatch(cli: Cli) -> Outcome {
         )),
         Command::ExampleConfig => emit(config::example().trim_end()),
         Command::Init(args) if intent.dry_run => {
-            crate::service::check_realm(&args.realm).map_err(Failure::usage)?;
+            fed_node_base::records::settings::check_realm(&args.realm).map_err(Failure::usage)?;
             init::would_make(&config(&args.flags)?, "a new federation, with its first node,", output)
         }
         Command::Join(args) if intent.dry_run => {
@@ -112,7 +113,7 @@ pub async fn dispatch(cli: Cli) -> Outcome {
         Command::Run(args) => {
             let config = config(&args.flags)?;
             owner::refuse_root(&config.data_dir)?;
-            crate::server::http::console::commands::enable(cli.config.as_deref(), &args.flags);
+            fed_node_daemon::server::http::console::commands::enable(cli.config.as_deref(), &args.flags);
             run::run(config).await
         }
         Command::Recover(args) => recover::recover(&owned(&args.flags)?, intent),

@@ -1,10 +1,10 @@
 //! `node list|show` and `leave`.
 
+use fed_node_base::{Exit, Failure, Outcome};
 use fed_proto::client as pb;
 use pb::plan_members_request::Action;
 
 use super::plan;
-use crate::base::{Exit, Failure, Outcome};
 use crate::cli::args::{LeaveArgs, NodeCommand};
 use crate::cli::change::Intent;
 use crate::cli::client::{Api, Client};
@@ -108,7 +108,7 @@ pub(super) async fn leave(client: &Client, args: &LeaveArgs, intent: Intent) -> 
         .iter()
         .flat_map(|plan| &plan.warnings)
     {
-        crate::talk!("warning: {warning}");
+        fed_node_base::talk!("warning: {warning}");
     }
     intent.confirm(&format!(
         "Permanently remove {what} from the federation? Its data folder cannot be used again."

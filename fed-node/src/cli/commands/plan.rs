@@ -1,19 +1,18 @@
 //! `plan` and `apply`: changes of the members, shown before they are made.
 
+use fed_node_base::codes::Code;
+use fed_node_base::{Exit, Failure, Outcome, talk};
 use fed_proto::client as pb;
 use pb::plan_members_request::Action;
 use serde::Serialize;
 use tonic::Status;
 
 use super::node::{leaving, named};
-use crate::base::codes::Code;
-use crate::base::{Exit, Failure, Outcome};
 use crate::cli::args::{Output, PlanCommand};
 use crate::cli::change::Intent;
 use crate::cli::client::Client;
 use crate::cli::output::{Show, print, table};
 use crate::cli::views::Done;
-use crate::talk;
 
 pub(super) async fn plan(client: &Client, command: PlanCommand, output: Output) -> Outcome {
     let action = match command {

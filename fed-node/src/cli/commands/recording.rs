@@ -6,11 +6,11 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 
 use clap::{ArgMatches, Command, FromArgMatches, Subcommand};
+use fed_node_base::{Exit, Failure, Outcome};
 use fed_proto::client as pb;
 use serde_json::json;
 
 use super::sql::Rows;
-use crate::base::{Exit, Failure, Outcome};
 use crate::cli::change::{Intent, tell};
 use crate::cli::client::Client;
 use crate::cli::output::{Rendered, print};
@@ -69,7 +69,7 @@ pub(crate) async fn run(client: &Client, command: RecordingCommand, intent: Inte
             return preview(client, intent, &id, format!("recording {id}"), "deleted").await;
         }
         RecordingCommand::Save { id, file } => {
-            crate::backup::file::Writing::may_begin(&file)?;
+            fed_node_daemon::backup::file::Writing::may_begin(&file)?;
             let created = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&file);
             let out = created.map_err(|error| Failure::failed(format!("{}: {error}", file.display())))?;
             let bytes = download(client, id, out)

@@ -3,17 +3,17 @@
 use std::fmt::Write;
 use std::io::IsTerminal;
 
+use fed_node_base::codes::Coded;
+use fed_node_base::config::Config;
+use fed_node_base::datadir::cluster_dir;
+use fed_node_base::identity::found;
+use fed_node_base::{Exit, Failure, Outcome, talk};
+use fed_node_daemon::security::note_at_start;
 use fed_raft::{GivenUp, Recovery};
 use serde::Serialize;
 
-use crate::base::codes::Coded;
-use crate::base::{Exit, Failure, Outcome};
 use crate::cli::commands::init::start_failure;
 use crate::cli::{Intent, Show, print};
-use crate::config::Config;
-use crate::datadir::cluster_dir;
-use crate::security::{found, note_at_start};
-use crate::talk;
 
 /// `recover`: says what would happen, and does it with `--yes` or when somebody at a terminal says so.
 ///

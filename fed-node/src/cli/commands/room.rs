@@ -2,10 +2,10 @@
 
 use clap::{ArgMatches, Args, FromArgMatches, Subcommand};
 use fed_core::kinds::{Kind, Room, Schema};
+use fed_node_base::{Failure, Outcome};
 use fed_proto::client as pb;
 
 use super::sql::Rows;
-use crate::base::{Failure, Outcome};
 use crate::cli::change::Intent;
 use crate::cli::client::Client;
 use crate::cli::output::{Rendered, print};

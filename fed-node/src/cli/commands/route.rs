@@ -3,10 +3,10 @@
 use std::fmt::Write;
 
 use fed_core::services::ServiceCall;
+use fed_node_base::{Failure, Outcome};
 use fed_proto::client as pb;
 use serde::Serialize;
 
-use crate::base::{Failure, Outcome};
 use crate::cli::args::{Output, RouteArgs};
 use crate::cli::client::Client;
 use crate::cli::output::{Show, print};

@@ -4,17 +4,17 @@ use std::io::BufRead;
 use std::path::Path;
 
 use fed_core::records::setting;
+use fed_node_base::config::read_secret_file;
+use fed_node_base::records::settings::known;
+use fed_node_base::{Failure, Outcome};
 use fed_proto::client as pb;
 use pb::change::What;
 
-use crate::base::{Failure, Outcome};
 use crate::cli::args::SettingCommand;
 use crate::cli::change::{Intent, change};
 use crate::cli::client::{Api, Client};
 use crate::cli::output::print;
 use crate::cli::views::{SettingView, Settings};
-use crate::config::read_secret_file;
-use crate::service::records::settings::known;
 
 pub(super) async fn setting(client: &Client, command: SettingCommand, intent: Intent) -> Outcome {
     let output = intent.output;
@@ -109,7 +109,7 @@ mod tests {
     fn a_secret_is_taken_from_a_file_and_never_from_an_argument() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("key");
-        crate::security::write_private(&file, "canary\n").unwrap();
+        fed_node_base::identity::write_private(&file, "canary\n").unwrap();
         assert_eq!(given("capability_key", None, Some(&file)).unwrap(), "canary");
         let refused = given("capability_key", Some("canary".to_owned()), None).unwrap_err();
         assert!(refused.message.contains("setting set capability_key -") && !refused.message.contains("canary"));

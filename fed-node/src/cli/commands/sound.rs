@@ -7,16 +7,15 @@ use std::time::{Duration, Instant};
 
 use clap::{Arg, ArgMatches, Command, FromArgMatches, Subcommand, value_parser};
 use fed_core::kinds::{Body, Kind, Schema, Sound};
+use fed_node_base::datadir::audio::checksum;
+use fed_node_base::{Exit, Failure, Outcome, audio, talk};
 use fed_proto::client as pb;
 use tonic::Code;
 
 use super::voicemail::save_wav;
-use crate::base::{Exit, Failure, Outcome};
 use crate::cli::change::Intent;
 use crate::cli::client::Client;
 use crate::cli::records;
-use crate::datadir::audio::checksum;
-use crate::{audio, talk};
 
 /// The id of `--file`.
 pub(super) const FILE: &str = "audio-file";
@@ -58,7 +57,7 @@ pub(crate) fn parse(matches: &ArgMatches) -> Option<SoundCommand> {
 }
 
 pub(crate) async fn run(client: &Client, SoundCommand::Save { name, file }: SoundCommand, intent: Intent) -> Outcome {
-    crate::backup::file::Writing::may_begin(&file)?;
+    fed_node_daemon::backup::file::Writing::may_begin(&file)?;
     let sound = records::get(client, Schema::of::<Sound>(), &name).await?;
     let audio = sound.body.get(AUDIO).and_then(|audio| audio.as_str());
     let audio = audio.ok_or_else(|| Failure::new(Exit::Refused, format!("sound {name} has not been recorded yet")))?;

@@ -3,10 +3,10 @@
 use std::io::Read;
 
 use clap::{Args, Command, ValueEnum};
+use fed_node_base::{Exit, Failure, Outcome, time};
 use fed_proto::client as pb;
 use serde_json::{Value, json};
 
-use crate::base::{Exit, Failure, Outcome, time};
 use crate::cli::output::{Rendered, dynamic_table, emit, print, print_line};
 use crate::cli::{Client, Output, sheet};
 

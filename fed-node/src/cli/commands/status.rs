@@ -10,14 +10,14 @@ use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use fed_core::ids::NodeId;
+use fed_node_base::latency::round_trip_ms;
+use fed_node_base::{Failure, Outcome, time};
 use fed_proto::client as pb;
 use serde::Serialize;
 
-use crate::base::{Failure, Outcome, time};
 use crate::cli::args::Output;
 use crate::cli::client::Client;
 use crate::cli::output::{Show, print, table};
-use crate::service::diagnostics::node_info::round_trip_ms;
 
 #[derive(Debug, Clone, Serialize)]
 pub(super) struct StatusView {
@@ -111,13 +111,13 @@ pub(super) async fn status(client: &Client, output: Output) -> Outcome {
     }
     match trunks::fetch(client).await {
         Ok(trunks) => view.trunks = trunks,
-        Err(failure) => crate::talk!("warning: the state of the trunks is unknown: {}", failure.message),
+        Err(failure) => fed_node_base::talk!("warning: the state of the trunks is unknown: {}", failure.message),
     }
     view.banned = crate::cli::bans::automatic(client).await;
     if view.quorum {
         match voicemail::VoicemailView::fetch(client).await {
             Ok(copies) => view.voicemail = copies,
-            Err(failure) => crate::talk!("warning: {}", failure.message),
+            Err(failure) => fed_node_base::talk!("warning: {}", failure.message),
         }
     }
     print(output, &view)
@@ -125,7 +125,7 @@ pub(super) async fn status(client: &Client, output: Output) -> Outcome {
 
 impl From<pb::StatusReply> for StatusView {
     fn from(reply: pb::StatusReply) -> Self {
-        let voter_groups = crate::service::cluster::membership::voters(&reply);
+        let voter_groups = fed_node_base::voters::voters(&reply);
         let counts = reply.counts.unwrap_or_default();
         let member = |member: pb::Member| MemberView {
             id: member.id,

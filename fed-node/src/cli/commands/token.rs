@@ -1,21 +1,20 @@
 //! `token create|join|list|revoke`.
 
+use fed_node_base::codes::Code;
+use fed_node_base::{Exit, Failure, Outcome, talk, time};
+use fed_node_daemon::service::check_token;
 use fed_proto::client as pb;
 use fed_raft::security::ClientCertificate;
 use serde::Serialize;
 
 use super::invitation;
 use super::node::named;
-use crate::base::codes::Code;
-use crate::base::{Exit, Failure, Outcome, time};
 use crate::cli::args::{TokenCommand, TokenCreateArgs};
 use crate::cli::change::{Intent, tell, tell_made};
 use crate::cli::client::Client;
 use crate::cli::output::{Show, print, table};
 use crate::cli::pages;
 use crate::cli::views::Done;
-use crate::service::check_token;
-use crate::talk;
 
 pub(super) async fn token(client: &Client, command: TokenCommand, intent: Intent) -> Outcome {
     let output = intent.output;

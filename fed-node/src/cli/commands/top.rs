@@ -5,12 +5,12 @@ mod page;
 use std::time::{Duration, Instant};
 
 use console::{Key, Term};
+use fed_node_base::{Exit, Failure, Outcome, colour};
 use fed_proto::client as pb;
 use serde::Serialize;
 
 use super::events::EventView;
 use super::status::StatusView;
-use crate::base::{Exit, Failure, Outcome, colour};
 use crate::cli::args::{Output, TopArgs};
 use crate::cli::client::Client;
 use crate::cli::output::{Show, print};

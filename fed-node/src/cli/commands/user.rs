@@ -2,11 +2,12 @@
 
 use fed_core::kinds::{Class, Schema};
 use fed_core::records::setting;
+use fed_node_base::records::{convert, reserved};
+use fed_node_base::{Exit, Failure, Outcome, talk};
 use fed_proto::client as pb;
 
 use super::edit;
 use super::node::all_nodes;
-use crate::base::{Exit, Failure, Outcome};
 use crate::cli::args::{DeviceFields, Output, PasswordArgs, UserAddArgs, UserCommand, UserFields, UserSetArgs};
 use crate::cli::change::{Intent, change, change_with_records};
 use crate::cli::client::{Api, Client};
@@ -14,8 +15,6 @@ use crate::cli::nodes::{id_of_node, name_of_node};
 use crate::cli::output::print;
 use crate::cli::views::{UserDetail, UserView, Users, WhereView};
 use crate::cli::{pages, records, sites};
-use crate::service::records::{convert, reserved};
-use crate::talk;
 
 pub(super) async fn user(client: &Client, command: UserCommand, intent: Intent) -> Outcome {
     let output = intent.output;
@@ -289,7 +288,7 @@ pub(super) async fn whereabouts(client: &Client, who: &str, output: Output) -> O
     if place.devices.iter().any(|device| device.bindings.is_empty())
         && let Some(banned) = crate::cli::bans::describe(&crate::cli::bans::automatic(client).await)
     {
-        crate::talk!("note: {banned}");
+        fed_node_base::talk!("note: {banned}");
     }
     let (mut view, all) = (WhereView::from(place), sites::all(client).await?);
     for device in view.devices.iter_mut().filter(|_| !all.is_empty()) {

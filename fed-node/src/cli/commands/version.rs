@@ -1,8 +1,8 @@
 //! `version`: needs neither a configuration nor a running node.
 
+use fed_node_base::Outcome;
 use serde::Serialize;
 
-use crate::base::Outcome;
 use crate::cli::{Output, Show, print};
 
 #[derive(Serialize)]

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 
 use clap::{ArgMatches, FromArgMatches, Subcommand};
 use fed_core::kinds::{Kind, Mailbox, VoiceMessage};
+use fed_node_base::{Exit, Failure, Outcome, time};
 use fed_proto::client as pb;
 use serde::Serialize;
 
-use crate::base::{Exit, Failure, Outcome, time};
 use crate::cli::change::{Intent, change_with_records, tell_made};
 use crate::cli::client::Client;
 use crate::cli::output::{Show, print, table};
@@ -152,7 +152,7 @@ async fn save(client: &Client, id: &str, path: &Path, intent: Intent) -> Outcome
         };
         client.voicemail.clone().get_audio(request).await
     };
-    crate::backup::file::Writing::may_begin(path)?;
+    fed_node_daemon::backup::file::Writing::may_begin(path)?;
     save_wav(path, &client.read(call).await?.wav, intent)
 }
 

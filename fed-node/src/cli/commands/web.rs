@@ -2,13 +2,12 @@
 
 use axum::http::Uri;
 use clap::{Args, Command};
+use fed_node_base::address::Address;
+use fed_node_base::{Outcome, talk, time};
 use fed_proto::client as pb;
 use serde::Serialize;
 
-use crate::base::address::Address;
-use crate::base::{Outcome, time};
 use crate::cli::{Client, Intent, Show, print, tell_made};
-use crate::talk;
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct WebArgs {

@@ -4,9 +4,9 @@ use std::path::Path;
 
 use encoding_rs::Encoding;
 use fed_ari::stanzas::ConfigFile;
+use fed_node_base::install::included_paths;
 
 use super::{input, is_json};
-use crate::install::included_paths;
 
 /// Whether the text has a section with an option, or only directives, or is a `.conf` file that sets nothing.
 pub(crate) fn is_config(name: &str, text: &str) -> bool {

@@ -31,7 +31,7 @@ pub(crate) fn refuse_upload(what: &str) -> Result<(), String> {
             "{what} can be used only on the server's command line, not in an upload"
         ))
     };
-    std::env::var_os(crate::config::CONSOLE_SESSION).map_or(Ok(()), refusal)
+    std::env::var_os(fed_node_base::config::CONSOLE_SESSION).map_or(Ok(()), refusal)
 }
 
 /// The bytes of a file, or of stdin for `-`.

@@ -4,6 +4,9 @@ use std::path::{Path, PathBuf};
 
 use fed_ari::stanzas::ConfigFile;
 use fed_core::kinds::{Kind, Mailbox, Queue, Schema};
+use fed_node_base::codes::Code;
+use fed_node_base::config::refuse_open_file;
+use fed_node_base::{Exit, Failure, Outcome, install, talk};
 use fed_proto::client as pb;
 
 use super::directory::Directory;
@@ -13,14 +16,10 @@ use super::recordings::{Counts, Uploader};
 use super::report::Imported;
 use super::spool::Spool;
 use super::{Flags, mailboxes, queues};
-use crate::base::codes::Code;
-use crate::base::{Exit, Failure, Outcome};
 use crate::cli::notes::Notes;
 use crate::cli::records::{self, Fetched};
 use crate::cli::sheet::{config, input};
 use crate::cli::{ChangeView, Client, Intent, all_devices, all_users, dialplan, print, wait_for_asterisks};
-use crate::config::refuse_open_file;
-use crate::{install, talk};
 
 /// So many of the largest records fit into a log entry.
 const BATCH: usize = 16;

@@ -6,12 +6,12 @@ use std::collections::HashMap;
 
 use fed_core::ids::UserId;
 use fed_core::kinds::{Kind, VoiceMessage};
+use fed_node_base::{Failure, Outcome};
 use fed_proto::client as pb;
 use serde::Serialize;
 
 use super::found::Entry;
 use super::spool::{Place, Recording, Spool};
-use crate::base::{Failure, Outcome};
 use crate::cli::commands::{sound, voicemail};
 use crate::cli::notes::Notes;
 use crate::cli::{Client, records};

@@ -3,8 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-
-use crate::config::ConfigFlags;
+use fed_node_base::config::ConfigFlags;
 
 /// `backup ...`
 #[derive(Debug, Subcommand)]

@@ -3,16 +3,15 @@
 use std::io::Write;
 use std::path::Path;
 
+use fed_node_base::config::Secret;
+use fed_node_base::{Failure, Outcome, talk};
+use fed_node_daemon::backup::file::{Writing, at, folder_of};
+use fed_node_daemon::backup::head::Head;
 use fed_proto::client as pb;
 use serde::Serialize;
 
 use super::read::warn_of_missing;
-use crate::backup::file::{Writing, at, folder_of};
-use crate::backup::head::Head;
-use crate::base::{Failure, Outcome};
 use crate::cli::{Client, Intent, Show, print, tell_made};
-use crate::config::Secret;
-use crate::talk;
 
 #[derive(Debug, Serialize)]
 struct Saved {

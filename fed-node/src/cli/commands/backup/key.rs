@@ -3,9 +3,10 @@
 use std::io::IsTerminal;
 use std::path::Path;
 
-use crate::base::{Failure, Outcome};
+use fed_node_base::config::{Secret, read_secret_file};
+use fed_node_base::{Failure, Outcome};
+
 use crate::cli::prompt;
-use crate::config::{Secret, read_secret_file};
 
 /// Shorter secrets are guessed too easily.
 const SHORTEST: usize = 12;

@@ -2,14 +2,13 @@
 
 use std::path::Path;
 
+use fed_node_base::config::Secret;
+use fed_node_base::{Exit, Failure, Outcome, talk};
+use fed_node_daemon::backup::file::{Opened, at_path, head_of};
+use fed_node_daemon::backup::head::{Head, grouped};
 use serde::Serialize;
 
-use crate::backup::file::{Opened, at_path, head_of};
-use crate::backup::head::{Head, grouped};
-use crate::base::{Exit, Failure, Outcome};
 use crate::cli::{Output, Show, print};
-use crate::config::Secret;
-use crate::talk;
 
 #[derive(Debug, Serialize)]
 struct Verified {

@@ -10,20 +10,21 @@ use fed_core::kinds::{RecordCommand, Schema, SmtpServer, Trunk, VoiceMessage};
 use fed_core::kv::StoreError;
 use fed_core::map::{FederationMap, MapView};
 use fed_core::records::setting;
+use fed_node_base::config::{Config, Secret};
+use fed_node_base::datadir::owner;
+use fed_node_base::identity;
+use fed_node_base::{Exit, Failure, Outcome, talk};
+use fed_node_daemon::backup::file::{Opened, at, at_path};
+use fed_node_daemon::backup::head::Head;
+use fed_node_daemon::backup::rehearsal;
+use fed_node_daemon::security;
 use fed_raft::{Backup, BackupError};
 use serde::Serialize;
 
 use super::read::warn_of_missing;
 use super::{RestoreArgs, key_of};
-use crate::backup::file::{Opened, at, at_path};
-use crate::backup::head::Head;
-use crate::backup::rehearsal;
-use crate::base::{Exit, Failure, Outcome};
 use crate::cli::commands::init;
 use crate::cli::{Intent, Show, print, tell_made};
-use crate::config::{Config, Secret};
-use crate::datadir::owner;
-use crate::{security, talk};
 
 /// What a restored federation is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -125,7 +126,7 @@ pub(crate) fn restore_command(purpose: Purpose, config: &Config, args: &RestoreA
 }
 
 fn restore_for(purpose: Purpose, config: &Config, file: File, path: &Path, key: &Secret, intent: Intent) -> Outcome {
-    let cluster = crate::datadir::cluster_dir(&config.data_dir);
+    let cluster = fed_node_base::datadir::cluster_dir(&config.data_dir);
     if let Some(owner) = fed_raft::inspect(&cluster).map_err(|error| init::start_failure(&error))? {
         return Err(Failure::usage(format!(
             "{} already belongs to node {}: a backup is restored into an empty data folder; choose one with --data-dir",
@@ -187,7 +188,7 @@ fn restore_for(purpose: Purpose, config: &Config, file: File, path: &Path, key: 
         .restore(&config.data_dir)
         .map_err(|error| at(&config.data_dir, &error))?;
     init::adopt_cluster_key(&config.data_dir, opened.cluster_key.as_deref())?;
-    security::found(config, &restored.identity).map_err(|error| Failure::of(Exit::Usage, &error))?;
+    identity::found(config, &restored.identity).map_err(|error| Failure::of(Exit::Usage, &error))?;
     let note = format!(
         "restored a backup of federation {}, revision {}; {tokens} tokens revoked",
         opened.head.federation, opened.head.revision

@@ -9,10 +9,10 @@ use serde::Serialize;
 
 use self::model::{Assumptions, Costs};
 pub(crate) use self::plan::plan;
-use crate::base::Outcome;
 use crate::cli::args::Output;
 use crate::cli::client::Client;
 use crate::cli::output::{Show, print, table};
+use fed_node_base::Outcome;
 
 #[derive(Debug, Args)]
 pub(crate) struct CapacityArgs {

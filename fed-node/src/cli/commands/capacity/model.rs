@@ -4,9 +4,8 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, value_parser};
+use fed_node_base::{Failure, Outcome};
 use serde::{Deserialize, Serialize};
-
-use crate::base::{Failure, Outcome};
 
 const BUILT_IN: &[u8] = include_bytes!("costs.json");
 const MAX_FILE: u64 = 64 << 10;

@@ -1,10 +1,10 @@
 //! `capacity plan`: the servers that a workload needs, with the arithmetic. It needs no running node.
 
 use clap::{Args, value_parser};
+use fed_node_base::{Failure, Outcome};
 use serde::Serialize;
 
 use super::model::{Assumptions, Costs, Term, Workload, quantity, rounded};
-use crate::base::{Failure, Outcome};
 use crate::cli::args::Output;
 use crate::cli::output::{Show, fields, print, table};
 

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use fed_node_base::{Exit, Failure, Outcome};
 use fed_proto::client as pb;
 use serde::Serialize;
 
-use crate::base::{Exit, Failure, Outcome};
 use crate::cli::args::{Output, PerfArgs};
 use crate::cli::client::Client;
 use crate::cli::output::{Show, print, table};

@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use fed_node_base::datadir::SALVAGE;
+use fed_node_base::{Exit, Failure, Outcome};
 use fed_proto::client as pb;
 use serde::Serialize;
 
-use crate::base::{Exit, Failure, Outcome};
 use crate::cli::args::Output;
 use crate::cli::client::Client;
 use crate::cli::output::{Show, print, table};
-use crate::datadir::SALVAGE;
 
 /// Looks until all nodes have been seen at one revision.
 const TRIES: usize = 5;

@@ -4,21 +4,21 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use fed_core::kinds::{Body, Input, Kind, REDACTED, SetBy, Sound};
+use fed_node_base::config::Config;
+use fed_node_base::datadir::audio::AudioStore;
+use fed_node_base::datadir::owner;
+use fed_node_base::records::shape::{SETTING, text};
+use fed_node_base::{Failure, Outcome, talk};
 use serde_json::{Value, json};
 
 use super::document::{LITERAL, sections};
 use super::plan::is_live_state;
 use super::state::{self, State};
 use super::yaml::quote;
-use crate::base::{Failure, Outcome};
 use crate::cli::commands::sound;
 use crate::cli::output::Rendered;
 use crate::cli::sheet::is_placeholder;
 use crate::cli::{Client, Intent, print};
-use crate::config::Config;
-use crate::datadir::{audio::AudioStore, owner};
-use crate::service::records::shape::{SETTING, text};
-use crate::talk;
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct ExportArgs {

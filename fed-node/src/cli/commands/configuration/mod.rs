@@ -23,16 +23,17 @@ use serde_json::json;
 use self::document::{Document, Source};
 pub(crate) use self::export::offline as export_offline;
 use super::{record, sound};
-use crate::base::{Exit, Failure, Outcome};
 use crate::cli::batches::{self, Change};
 use crate::cli::output::Rendered;
 use crate::cli::sheet::input;
 use crate::cli::{ChangeView, Client, Intent, Output, emit, print};
-use crate::config::{read_secret_file, refuse_open_file};
-use crate::datadir::audio::checksum;
-use crate::service::records::shape::text;
-use crate::service::records::{diff, phones};
-use crate::talk;
+use fed_node_base::config::{read_secret_file, refuse_open_file};
+use fed_node_base::datadir::audio::checksum;
+use fed_node_base::records::diff;
+use fed_node_base::records::shape::text;
+use fed_node_base::talk;
+use fed_node_base::{Exit, Failure, Outcome};
+use fed_node_daemon::service::records::phones;
 
 /// Lines of a file, each with what is wrong there.
 type Errors = Vec<(u64, String)>;
@@ -109,7 +110,7 @@ async fn apply(client: &Client, args: &FileArgs, intent: Intent, must_check: boo
     let options = plan::Options {
         prune: args.prune,
         now: SystemTime::now(),
-        random: phones::random(),
+        random: fed_node_base::text::random(),
     };
     let plan = plan::plan(document, &mut state, &options, &mut errors);
     let uploads = uploads(client, &plan.changes, &files, &mut errors).await?;
@@ -119,7 +120,7 @@ async fn apply(client: &Client, args: &FileArgs, intent: Intent, must_check: boo
     let planned = batches::plan(&plan.changes, &state.context);
     if !planned.is_empty() {
         match batches::check(client, &name, &planned).await {
-            Err(failure) if !must_check && failure.code == crate::base::codes::Code::RoleTooSmall => {
+            Err(failure) if !must_check && failure.code == fed_node_base::codes::Code::RoleTooSmall => {
                 talk!("the changes were not checked against the map: that needs the role operator");
             }
             checked => checked?,

@@ -6,6 +6,7 @@ use std::time::SystemTime;
 use fed_core::features::phone::Phone;
 use fed_core::kinds::{Body, DeviceOptions, Iax2Secret, Kind, REDACTED, SetBy};
 use fed_core::records::setting;
+use fed_node_base::records::shape::{DEVICE, Problem, SETTING, Shape, text};
 use serde_json::{Value, json};
 
 use super::Errors;
@@ -14,7 +15,6 @@ use super::state::{State, is_managed};
 use crate::cli::batches::Change;
 use crate::cli::commands::phone;
 use crate::cli::name_of_node;
-use crate::service::records::shape::{DEVICE, Problem, SETTING, Shape, text};
 
 const DIGEST: &str = "md5_ha1";
 const PASSWORD: &str = "password";

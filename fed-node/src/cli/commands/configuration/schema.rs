@@ -1,12 +1,12 @@
 //! The JSON Schema of a configuration file, for editors and linters.
 
 use fed_core::kinds::{Field, FieldType, Input, Need};
+use fed_node_base::records::settings::{KNOWN, NOTE};
+use fed_node_base::records::shape::{SETTING, Shape};
 use serde_json::{Value, json};
 
 use super::document::{EXTENSION, sections};
 use super::state::is_managed;
-use crate::service::records::settings::{KNOWN, NOTE};
-use crate::service::records::shape::{SETTING, Shape};
 
 pub(super) fn schema() -> Value {
     let reference = |keys: &[&str]| {

@@ -6,19 +6,19 @@ use std::path::Path;
 use fed_core::kinds::{Body, DeviceOptions, Iax2Secret, Kind};
 use fed_core::map::MapView;
 use fed_core::records::setting;
+use fed_node_base::datadir::cluster_dir;
+use fed_node_base::records::shape::{self, DEVICE, SETTING, Shape, USER};
+use fed_node_base::{Failure, Outcome};
+use fed_node_daemon::security::Vault;
+use fed_node_daemon::service::records::read::Reader;
 use fed_proto::client as pb;
 
 use super::document::{Document, sections};
-use crate::base::{Failure, Outcome};
 use crate::cli::batches::Context;
 use crate::cli::commands::init::start_failure;
 use crate::cli::commands::phone::admitting;
 use crate::cli::records::{self, Fetched};
 use crate::cli::{Api, Client, all_devices, all_nodes, all_users, name_of_node, realm};
-use crate::datadir::cluster_dir;
-use crate::security::Vault;
-use crate::service::records::read::Reader;
-use crate::service::records::shape::{self, DEVICE, SETTING, Shape, USER};
 
 #[derive(Default)]
 pub(super) struct State {

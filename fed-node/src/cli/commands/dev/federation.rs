@@ -5,15 +5,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use fed_ari::sim::{CallOutcome, RegisterOutcome, SimVersion};
+use fed_node_base::config::Secret;
+use fed_node_base::{Failure, Outcome};
 use fed_proto::client as pb;
 use fed_raft::security::Connector;
 
 use super::console::{HELP, Line};
 use super::node::DevNode;
-use crate::base::{Failure, Outcome};
 use crate::cli::commands::web::{WebArgs, create_link};
 use crate::cli::{Bearer, Client, ha1, realm};
-use crate::config::Secret;
 
 /// Users of a fresh `dev` federation, each with a device of the same name.
 const USERS: [(&str, &str); 3] = [("alice", "1001"), ("bob", "1002"), ("carol", "1003")];

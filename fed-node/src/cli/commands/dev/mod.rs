@@ -10,12 +10,11 @@ mod node;
 
 use std::io::IsTerminal;
 
+use fed_node_base::{Failure, Outcome, talk};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
-use crate::base::{Failure, Outcome};
 use crate::cli::DevArgs;
-use crate::talk;
 use federation::DevFederation;
 
 /// `dev`
@@ -50,7 +49,7 @@ async fn converse(federation: &mut DevFederation) -> Outcome<usize> {
     let mut failed = 0;
     loop {
         if interactive {
-            crate::base::terminal::ask(format_args!("dev> "));
+            fed_node_base::terminal::ask(format_args!("dev> "));
         }
         let line = tokio::select! {
             Some(line) = lines.recv() => line,

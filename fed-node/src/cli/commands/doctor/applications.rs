@@ -1,9 +1,10 @@
 //! Checks the administrator's dialplan for applications that stay separate at each server.
 
+use fed_node_base::config::Config;
+use fed_node_base::install;
+
 use super::{Finding, ok, skipped, warn};
 use crate::cli::dialplan;
-use crate::config::Config;
-use crate::install;
 
 pub(super) fn check(config: &Config) -> Finding {
     let Ok(file) = install::parsed(&config.asterisk.config_dir, dialplan::FILE) else {

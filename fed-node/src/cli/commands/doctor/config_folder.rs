@@ -4,9 +4,9 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use fed_ari::trunk_encryption::{FOLDER, IDENTITY_FILE};
+use fed_node_base::install;
 
 use super::{Finding, ok, warn};
-use crate::install;
 
 const IAX_TRUNKS: &str = "fed-iax-trunks.conf";
 

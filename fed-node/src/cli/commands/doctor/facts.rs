@@ -4,10 +4,10 @@ use std::net::IpAddr;
 
 use fed_ari::client::AsteriskVersion;
 use fed_ari::stanzas::{OpenLine, OwnTrunk, Refreshes};
+use fed_node_base::config::Config;
 use fed_proto::client as pb;
 
 use crate::cli::Compared;
-use crate::config::Config;
 
 /// Everything that was found.
 #[derive(Debug)]
@@ -209,7 +209,7 @@ pub(super) mod testing {
 
     use super::*;
     use crate::cli::status_fixture;
-    use crate::config::{ConfigFlags, load_with};
+    use fed_node_base::config::{ConfigFlags, load_with};
 
     /// Everything is well: node 1 of three.
     pub(crate) fn facts() -> Facts {

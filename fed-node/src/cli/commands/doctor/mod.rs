@@ -28,9 +28,9 @@ pub use checks::CHECKS;
 pub use facts::{AsteriskFacts, CertificateFacts, Facts, Folder, Host, Neighbour, NodeFacts, Port, SecretFile, Sip};
 pub use report::{Report, Row};
 
-use crate::base::Outcome;
 use crate::cli::{Access, Client, Output, bans, print};
-use crate::config::ConfigFlags;
+use fed_node_base::Outcome;
+use fed_node_base::config::ConfigFlags;
 
 const REWRITE: &str = "fed-node asterisk-config --write, then the reload or restart that it prints";
 

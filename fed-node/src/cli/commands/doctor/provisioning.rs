@@ -3,10 +3,10 @@
 use std::os::unix::fs::MetadataExt;
 
 use fed_ari::client::AriClient;
+use fed_node_base::config::Config;
+use fed_node_base::install::realtime::{self, Provisioning};
 
 use super::{Facts, Finding, fail, ok, skipped, warn};
-use crate::config::Config;
-use crate::install::realtime::{self, Provisioning};
 
 /// With more pushed devices than this, adding users and restarting Asterisk take many seconds.
 const PUSH_LIMIT: u64 = 2_000;

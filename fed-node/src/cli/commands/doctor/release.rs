@@ -1,10 +1,10 @@
 //! Reports the stanzas of an earlier release. An upgrade alone must not change the exit code.
 
 use fed_core::kinds;
+use fed_node_base::install::release::{self, Release};
 
 use super::{Facts, Grade, REWRITE, Row, records_exist};
 use crate::cli::Access;
-use crate::install::release::{self, Release};
 
 /// Advice that is newer than those stanzas. It counts once they have been rewritten.
 const NEWER_ADVICE: [&str; 3] = ["standby configuration", "dialplan applications", "service wiring"];

@@ -1,9 +1,9 @@
 //! Formats the findings as text and JSON.
 
+use fed_node_base::{Exit, Failure, Outcome};
 use serde::Serialize;
 
 use super::{CHECKS, Check, Facts, Grade, Subject, skipped};
-use crate::base::{Exit, Failure, Outcome};
 use crate::cli::Show;
 
 /// All findings.

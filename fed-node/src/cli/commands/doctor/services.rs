@@ -5,10 +5,10 @@
 use fed_ari::client::AriClient;
 use fed_ari::stanzas::{ConfigFile, SERVICE_FILES, SERVICE_MODULES};
 use fed_core::records::setting;
+use fed_node_base::config::Config;
+use fed_node_base::install;
 
 use super::{AsteriskFacts, Facts, Finding, Row, ok, skipped, warn};
-use crate::config::Config;
-use crate::install;
 
 const INSTALL: &str = "fed-node asterisk-config --write, then: systemctl restart asterisk";
 const HINTS: &str = "fed-hints";

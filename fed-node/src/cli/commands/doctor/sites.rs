@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use fed_core::features::site::Site;
 use fed_core::kinds::{Schema, Trunk};
+use fed_node_base::{Failure, Outcome};
 use fed_proto::client as pb;
 use tokio::time::timeout;
 
 use super::{Facts, Finding, Row, ok, skipped, warn};
-use crate::base::{Failure, Outcome};
 use crate::cli::client::Client;
 use crate::cli::{Access, records, sites};
 

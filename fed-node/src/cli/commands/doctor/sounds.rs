@@ -5,14 +5,14 @@ use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
 use fed_core::kinds::{self, Schema, Sound};
+use fed_node_base::Outcome;
+use fed_node_base::config::{Config, asterisk_group};
+use fed_node_base::datadir::audio::AudioStore;
+use fed_node_base::install::realtime;
 use tokio::time::timeout;
 
 use super::{Facts, Finding, Row, ok, skipped, warn};
-use crate::base::Outcome;
 use crate::cli::{Access, records};
-use crate::config::{Config, asterisk_group};
-use crate::datadir::audio::AudioStore;
-use crate::install::realtime;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 

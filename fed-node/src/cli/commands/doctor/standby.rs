@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use fed_ari::client::AriClient;
 use fed_ari::stanzas::standby::{MODULES, try_loader};
+use fed_node_base::config::{Config, asterisk_group};
+use fed_node_base::install::release::Release;
+use fed_node_base::install::{self, drivers, realtime, standby};
 use tokio::time::timeout;
 
 use super::{AsteriskFacts, Finding, fail, ok, skipped, warn};
-use crate::config::{Config, asterisk_group};
-use crate::install::release::Release;
-use crate::install::{self, drivers, realtime, standby};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const INSTALL: &str = "fed-node asterisk-config --write --standby on";

@@ -7,18 +7,17 @@ use std::time::Duration;
 
 use clap::{ArgMatches, Args, Subcommand};
 use fed_core::kinds::{Assignment, Domain, Kind, Schema};
+use fed_node_base::{Exit, Failure, Outcome, talk, time};
 use fed_proto::client as pb;
 use serde_json::{Value, json};
 
 use self::progress::{Goal, Progress};
 use super::node::named;
-use crate::base::{Exit, Failure, Outcome, time};
 use crate::cli::change::{Intent, tell};
 use crate::cli::client::Client;
 use crate::cli::output::print;
 use crate::cli::records;
 use crate::cli::views::Done;
-use crate::talk;
 
 /// Assignments in one transaction.
 const BATCH: usize = 1_000;

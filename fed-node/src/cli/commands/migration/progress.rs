@@ -3,14 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use fed_node_base::{Failure, Outcome, talk};
 use fed_proto::client as pb;
 use serde::Serialize;
 
-use crate::base::{Failure, Outcome};
 use crate::cli::args::Output;
 use crate::cli::client::Client;
 use crate::cli::output::{Show, print, table};
-use crate::talk;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 
 use fed_core::command::Expect;
 use fed_core::kinds::{Body, FeatureCodes, Kind, RecordCommand, Schema};
+use fed_node_base::{Failure, Outcome, talk};
 use fed_proto::client as pb;
 
-use crate::base::{Failure, Outcome};
 use crate::cli::batches::Change;
 use crate::cli::client::Client;
 use crate::cli::records;
-use crate::talk;
 
 const CODES: &str = "codes";
 

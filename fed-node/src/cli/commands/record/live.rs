@@ -5,18 +5,17 @@ use std::time::Duration;
 
 use fed_core::kinds::{Kind, Provider, Queue, Schema};
 use fed_core::records::setting;
+use fed_node_base::address::Address;
+use fed_node_base::{Outcome, talk};
 use fed_proto::client as pb;
 use ipnet::IpNet;
 use serde_json::Value;
 
-use crate::base::Outcome;
-use crate::base::address::Address;
 use crate::cli::client::Client;
 use crate::cli::commands::sql::Rows;
 use crate::cli::commands::user::value_of;
 use crate::cli::output::Rendered;
 use crate::cli::{all_nodes, records};
-use crate::talk;
 
 const RESOLVE_WITHIN: Duration = Duration::from_secs(2);
 

@@ -17,8 +17,6 @@ pub(crate) use args::{command, parse};
 pub(super) use live::warn;
 
 use super::{applications, phone, sound};
-use crate::base::codes::Code;
-use crate::base::{Failure, Outcome};
 use crate::cli::batches::{self, Change};
 use crate::cli::change::{Intent, change_with_records, tell};
 use crate::cli::client::Client;
@@ -26,10 +24,12 @@ use crate::cli::output::{Rendered, dynamic_table, fields, print};
 use crate::cli::records::{self, Fetched};
 use crate::cli::sheet::input;
 use crate::cli::views::Done;
-use crate::config::refuse_open_file;
-use crate::service::records::shape::Shape;
-use crate::service::records::write::MOST_CHANGES;
-use crate::talk;
+use fed_node_base::codes::Code;
+use fed_node_base::config::refuse_open_file;
+use fed_node_base::records::MOST_CHANGES;
+use fed_node_base::records::shape::Shape;
+use fed_node_base::talk;
+use fed_node_base::{Failure, Outcome};
 
 pub(crate) async fn record(client: &Client, args: RecordArgs, intent: Intent) -> Outcome {
     let RecordArgs { schema, verb } = args;

@@ -4,11 +4,11 @@ use std::collections::HashSet;
 use std::path::Path;
 
 use fed_ari::stanzas::{ConfigFile, WIZARD_FILE};
+use fed_node_base::install;
 use fed_proto::client as pb;
 use serde::Serialize;
 
 use super::source::asterisk::{kind, references, sip_user};
-use crate::install;
 
 /// A section to disable.
 #[derive(Debug, Serialize, PartialEq, Eq, PartialOrd, Ord)]

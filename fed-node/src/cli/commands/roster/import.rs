@@ -7,6 +7,9 @@ use std::time::Instant;
 use encoding_rs::Encoding;
 use fed_core::kinds::{Body, Profile, Schema};
 use fed_core::services::{EMERGENCY_NUMBERS, Patterns};
+use fed_node_base::config::refuse_open_file;
+use fed_node_base::records::diff;
+use fed_node_base::{Exit, Failure, Outcome, install, talk};
 use fed_proto::client as pb;
 
 use super::check::{LineError, Roster, check_against};
@@ -16,12 +19,8 @@ use super::report::{Imported, failure, save_errors, wrong_lines};
 use super::source::{Format, Origin, Source};
 use super::write::{wait, write_all, write_profiles};
 use super::{adopt, cutover, lookup, prefix};
-use crate::base::{Exit, Failure, Outcome};
 use crate::cli::sheet::input;
 use crate::cli::{Client, ImportArgs, Intent, all_nodes, changed, dialplan, print, realm, records, sites};
-use crate::config::refuse_open_file;
-use crate::service::records::diff;
-use crate::{install, talk};
 
 // The flags that the frozen `ImportArgs` cannot hold. A doc comment would replace the command's help.
 #[derive(Debug, Default, clap::Args)]

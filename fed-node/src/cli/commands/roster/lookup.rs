@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use fed_core::kinds::{self, FeatureCodes, Kind, ParkingLot, Schema};
+use fed_node_base::{Exit, Outcome};
 use fed_proto::client as pb;
 use futures::{StreamExt, TryStreamExt, stream};
 use pb::change::What;
@@ -10,7 +11,6 @@ use pb::change::What;
 use super::numbers;
 use super::plan::Present;
 use super::source::Source;
-use crate::base::{Exit, Outcome};
 use crate::cli::device_options::StoredOptions;
 use crate::cli::{Api, Client, all_devices, all_users, records};
 

@@ -3,15 +3,15 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use fed_core::kinds::DeviceOptions;
+use fed_node_base::Outcome;
+use fed_node_base::records::convert::BadRequest;
+use fed_node_base::records::{diff, reserved};
 use fed_proto::client as pb;
 use pb::change::What;
 
 use super::check::{LineError, Options, Roster};
 use super::row::Row;
-use crate::base::Outcome;
 use crate::cli::device_options::StoredOptions;
-use crate::service::BadRequest;
-use crate::service::records::{diff, reserved};
 
 /// What must be written.
 #[derive(Debug, Default, PartialEq)]

@@ -3,13 +3,13 @@
 use std::collections::{HashMap, HashSet};
 use std::path::Path;
 
+use fed_node_base::codes::Code;
+use fed_node_base::{Exit, Failure, Outcome};
 use serde::Serialize;
 
 use super::check::LineError;
 use super::cutover::OldStanza;
 use super::source::Files;
-use crate::base::codes::Code;
-use crate::base::{Exit, Failure, Outcome};
 use crate::cli::{ChangeView, Show, change_summary, sheet};
 
 /// Errors shown for each kind, and kinds shown.

@@ -3,6 +3,8 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
+use fed_node_base::codes::Code;
+use fed_node_base::{Exit, Failure, Outcome, talk};
 use fed_proto::client as pb;
 use futures::{StreamExt, TryStreamExt, stream};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
@@ -10,10 +12,7 @@ use pb::change::What;
 
 use super::batches::batches;
 use super::plan::{Plan, device_of};
-use crate::base::codes::Code;
-use crate::base::{Exit, Failure, Outcome};
 use crate::cli::{Client, records, wait_for_asterisks};
-use crate::talk;
 
 /// Changes in one call.
 const BATCH: usize = 500;

@@ -1,10 +1,10 @@
 //! The trunks in `status`.
 
 use fed_core::kinds::{Kind, Trunk};
+use fed_node_base::{Failure, Outcome};
 use fed_proto::client as pb;
 use serde::{Deserialize, Serialize};
 
-use crate::base::{Failure, Outcome};
 use crate::cli::client::Client;
 use crate::cli::output::table;
 

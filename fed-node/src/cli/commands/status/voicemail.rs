@@ -1,9 +1,9 @@
 //! Voicemail with too few copies, in `status` and `doctor`.
 
+use fed_node_base::{Failure, Outcome};
 use fed_proto::client as pb;
 use serde::Serialize;
 
-use crate::base::{Failure, Outcome};
 use crate::cli::client::Client;
 
 #[derive(Debug, Clone, Serialize)]

@@ -3,9 +3,9 @@
 use std::time::SystemTime;
 
 use fed_core::ids::NodeId;
+use fed_node_base::time;
 
 use super::{MemberView, SinceView, StatusView};
-use crate::base::time;
 
 impl StatusView {
     /// How the federation is, in words.
@@ -290,7 +290,7 @@ mod tests {
     fn the_whole_text_is_the_committed_one() {
         let shown = |reply: pb::StatusReply| {
             let cluster = "0123456789abcdef".to_owned();
-            time::timeless(&StatusView::from(pb::StatusReply { cluster, ..reply }).text())
+            crate::texts::timeless(&StatusView::from(pb::StatusReply { cluster, ..reply }).text())
         };
         let lost = pb::StatusReply {
             quorum: false,

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use fed_node_base::time;
+
 use super::{Look, NodeLook};
-use crate::base::time;
 
 const HEAD: [&str; 10] = [
     "NODE",
@@ -210,6 +211,6 @@ mod tests {
     #[test]
     fn the_page_is_the_committed_one() {
         let page = page(&look(2), 100, 20).join("\n");
-        are_committed("top", &[("top", time::timeless(&page))]);
+        are_committed("top", &[("top", crate::texts::timeless(&page))]);
     }
 }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use fed_node_base::codes::Code;
 use fed_proto::client as pb;
 
 use super::super::{Check, Facts, Finding, Subject, fail, ok, skipped, warn};
-use crate::base::codes::Code;
 
 pub(super) static CHECKS: &[Check] = &[
     Check {

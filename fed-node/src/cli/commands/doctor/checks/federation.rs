@@ -2,11 +2,11 @@
 
 use fed_core::ids::NodeId;
 use fed_core::records::setting;
+use fed_node_base::datadir::SALVAGE;
+use fed_node_base::latency::round_trip_ms;
 use fed_proto::client as pb;
 
 use super::super::{Check, Facts, Finding, Grade, NodeFacts, Subject, fail, ok, skipped, warn};
-use crate::datadir::SALVAGE;
-use crate::service::diagnostics::node_info::round_trip_ms;
 
 /// The supported 300 ms, and some room for jitter.
 const LONGEST_ROUND_TRIP_MS: u64 = 400;
@@ -124,7 +124,7 @@ fn quorum(facts: &Facts) -> Finding {
             .iter()
             .any(|member| member.id == id.0 && member.heard)
     };
-    let groups = crate::service::cluster::membership::voters(&node.status);
+    let groups = fed_node_base::voters::voters(&node.status);
     if !node.status.quorum {
         let remedy = without_quorum(node, fed_raft::can_lose(&groups, heard).is_some());
         return fail(format!("no quorum at this node; {seen}"), remedy);

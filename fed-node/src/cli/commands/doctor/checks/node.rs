@@ -1,8 +1,9 @@
 //! The fed-node of this host: its ports, its state, its limits.
 
+use fed_node_base::datadir;
+
 use super::super::{CertificateFacts, Check, Facts, Finding, NodeFacts, Port, Subject, fail, ok, skipped, warn};
 use super::{bytes, is_edge, no_answer};
-use crate::datadir;
 
 pub(super) static CHECKS: &[Check] = &[
     Check {

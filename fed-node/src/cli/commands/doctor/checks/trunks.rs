@@ -3,10 +3,10 @@
 use fed_ari::render::LOCATE_DIRECTLY;
 use fed_ari::stanzas::{OpenLine, OwnTrunk};
 use fed_core::records::setting;
+use fed_node_base::address::Address;
 
 use super::super::{Facts, Finding, fail, ok, warn};
 use super::asterisk::asterisk;
-use crate::base::address::Address;
 
 /// Whether one of them takes the federation's calls.
 pub(super) fn own(facts: &Facts) -> Finding {

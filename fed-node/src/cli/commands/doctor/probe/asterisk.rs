@@ -1,12 +1,12 @@
 //! The Asterisk beside this node: over ARI, and in its files.
 
 use fed_ari::client::{AriClient, AriError};
+use fed_node_base::codes::Coded;
+use fed_node_base::config::{Config, RedirectTransport};
+use fed_node_base::install;
 
 use super::ports;
-use crate::base::codes::Coded;
 use crate::cli::commands::doctor::{AsteriskFacts, Sip};
-use crate::config::{Config, RedirectTransport};
-use crate::install;
 
 /// A global variable of the dialplan that nothing reads: setting it shows that the user may change something.
 const HARMLESS: &str = "FED_DOCTOR";

@@ -6,15 +6,15 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use fed_node_base::config::{Config, GENERATED_PASSWORD};
+use fed_node_base::datadir::{cluster_dir, is_edge};
+use fed_node_base::identity;
+use fed_node_base::identity::edge::EdgeIdentity;
+use fed_node_base::latency;
 use fed_raft::Identity;
 
 use super::ports;
 use crate::cli::commands::doctor::{CertificateFacts, Folder, Host, SecretFile};
-use crate::config::{Config, GENERATED_PASSWORD};
-use crate::datadir::{cluster_dir, is_edge};
-use crate::security;
-use crate::security::edge::EdgeIdentity;
-use crate::service::diagnostics::perf;
 
 /// Longest wait for a program of the system, or for a name.
 const WITHIN: Duration = Duration::from_secs(2);
@@ -27,9 +27,11 @@ pub(super) async fn look(config: &Config) -> Host {
             return None;
         }
         let folder = folder.clone();
-        let measured = tokio::task::spawn_blocking(move || perf::fsync(&folder)).await.ok()?;
+        let measured = tokio::task::spawn_blocking(move || latency::fsync(&folder))
+            .await
+            .ok()?;
         Some(match measured {
-            Ok(times) => perf::latency(times).ok_or_else(|| "nothing could be measured".to_owned()),
+            Ok(times) => latency::latency(times).ok_or_else(|| "nothing could be measured".to_owned()),
             Err(error) => Err(format!("{}: {error}", config.data_dir.display())),
         })
     };
@@ -92,7 +94,7 @@ fn mode(path: &Path) -> Option<u32> {
 
 /// The node's certificate as it is on the disk.
 fn certificate(config: &Config) -> Option<Result<CertificateFacts, String>> {
-    let expires = security::certificate_expires(config)?;
+    let expires = identity::certificate_expires(config)?;
     let now = SystemTime::now();
     Some(expires.map_err(|error| error.to_string()).map(|expires| {
         let seconds = |time: Duration| i64::try_from(time.as_secs()).unwrap_or(i64::MAX);

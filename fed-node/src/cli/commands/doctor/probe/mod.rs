@@ -11,9 +11,10 @@ mod server;
 
 use std::path::Path;
 
+use fed_node_base::config::{self, ConfigFlags};
+
 use super::{Facts, Host};
 use crate::cli::Access;
-use crate::config::{self, ConfigFlags};
 
 /// Looks at everything that can be looked at.
 pub(super) async fn gather(config: Option<&Path>, flags: &ConfigFlags, access: &Access) -> Facts {

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use fed_node_base::Failure;
+use fed_node_base::records::reserved::RESERVED;
 use fed_proto::client as pb;
 use tonic::{Code, Response, Status};
 
-use crate::base::Failure;
 use crate::cli::Client;
-use crate::service::records::reserved::RESERVED;
 
 /// Each in words, or why it was not looked for.
 pub(super) async fn reserved(client: &Client) -> Result<Vec<String>, String> {

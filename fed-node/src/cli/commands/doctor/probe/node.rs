@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use fed_core::records::setting;
+use fed_node_base::Failure;
+use fed_node_base::config::Config;
 use fed_proto::client as pb;
 
 use super::{names, neighbours, references};
-use crate::base::Failure;
 use crate::cli::commands::doctor::NodeFacts;
 use crate::cli::{Access, compare};
-use crate::config::Config;
 
 /// Longest wait for one answer.
 const WITHIN: Duration = Duration::from_secs(10);

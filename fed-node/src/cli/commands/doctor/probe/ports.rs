@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use fed_ari::sip;
+use fed_node_base::address::Address;
+use fed_node_base::config::Config;
 use futures::future::join_all;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
-use crate::base::address::Address;
 use crate::cli::commands::doctor::{Neighbour, NodeFacts, Port};
 use crate::cli::default_server;
-use crate::config::Config;
 
 /// Longest wait for an answer on this host.
 const WITHIN: Duration = Duration::from_secs(1);

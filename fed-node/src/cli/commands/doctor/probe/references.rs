@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fed_core::kinds::{Assignment, Class, Domain, Queue, Room, Schema, Trunk};
+use fed_node_base::Outcome;
 use fed_proto::client as pb;
 use serde_json::Value;
 
-use crate::base::Outcome;
 use crate::cli::{Client, all_nodes, all_users, leads_somewhere, records};
 
 /// More users than this are not gone through.

@@ -2,12 +2,12 @@
 
 use std::net::IpAddr;
 
+use fed_node_base::config::Config;
 use fed_raft::Identity;
 use tokio::net::UdpSocket;
 
 use crate::cli::Access;
 use crate::cli::commands::doctor::NodeFacts;
-use crate::config::Config;
 
 /// The node that `--server` names, where it is not the one of this host's configuration: it is at another address, or is not the node that
 /// the data folder here belongs to.

@@ -1,0 +1,7 @@
+//! HTTP listeners.
+
+pub(crate) mod api;
+pub mod console;
+mod error;
+pub(crate) mod listener;
+pub mod metrics;

@@ -1,7 +1,0 @@
-//! HTTP listeners.
-
-pub(crate) mod api;
-pub(crate) mod console;
-mod error;
-pub(crate) mod listener;
-pub mod metrics;

@@ -1,5 +1,0 @@
-//! The in-memory event log and OpenTelemetry traces.
-
-pub(crate) mod event_log;
-#[cfg(feature = "otel")]
-pub(crate) mod traces;
