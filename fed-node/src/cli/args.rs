@@ -11,8 +11,8 @@ mod user;
 use std::path::PathBuf;
 
 use clap::{Parser, Subcommand, ValueEnum};
+use fed_node_admin::client::access::Access;
 
-use super::access::Access;
 use crate::cli::commands::backup::BackupCommand;
 
 pub(super) use device::{DeviceAddArgs, DeviceCommand, DeviceFields, DeviceSetArgs};

@@ -3,6 +3,9 @@
 use std::io::{BufRead, IsTerminal};
 use std::time::Duration;
 
+use fed_node_admin::client::Client;
+use fed_node_admin::client::ready::{changed, reaches_asterisk, wait_for_asterisks};
+use fed_node_admin::notes::Notes;
 use fed_node_base::codes::Code;
 use fed_node_base::{Failure, Outcome, talk};
 use fed_proto::client as pb;
@@ -10,10 +13,7 @@ use pb::change::What;
 use serde::Serialize;
 
 use super::args::Output;
-use super::client::Client;
-use super::notes::Notes;
 use super::output::{Show, print};
-use super::ready::{changed, reaches_asterisk, wait_for_asterisks};
 use super::views::Done;
 
 /// How a command that changes something goes about it.
@@ -83,7 +83,9 @@ pub(crate) async fn change_with_records(
         all_or_nothing: true,
         dry_run: intent.dry_run,
     };
-    let reply = super::records::write(client, request, records).await?.into_inner();
+    let reply = fed_node_admin::client::records::write(client, request, records)
+        .await?
+        .into_inner();
     if intent.dry_run {
         return tell(intent.output, reply.would.unwrap_or_default().changes);
     }

@@ -7,6 +7,8 @@ use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, CommandFactory, FromArgMatches, Subcommand};
 use fed_core::features::phone::Phone;
 use fed_core::kinds::{Kind, Mailbox, Room, Schema, Sound};
+use fed_node_admin::client::Client;
+use fed_node_admin::client::access::Access;
 use fed_node_base::config::{self, Config, ConfigFlags};
 use fed_node_base::install::realtime::Provisioning;
 use fed_node_base::{Exit, Failure, Outcome};
@@ -18,7 +20,7 @@ use super::commands::{
     addresses, applications, asterisk_config, backup, configuration, connect, dispatch, health, phone, record,
     recording, room, sound, sql, version, voicemail, web,
 };
-use super::{Access, Cli, Client, Intent, Output, help};
+use super::{Cli, Intent, Output, help};
 
 /// The parser for every command, with aliases and help.
 #[must_use]

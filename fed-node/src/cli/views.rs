@@ -1,10 +1,10 @@
 //! What commands print: JSON with stable names, tables in the same order. No digest is in any of it.
 
 use fed_core::features::site::Sites;
+use fed_node_admin::client::device_options::StoredOptions;
 use fed_proto::client as pb;
 use serde::Serialize;
 
-use super::device_options::StoredOptions;
 use super::output::{Show, dynamic_table, fields, table};
 
 /// A user.

@@ -134,6 +134,12 @@ fn every_design_says_why_each_dependency_is_there_and_names_no_other() {
                 .unwrap_or_default()
         };
         let mut used: Vec<String> = of("dependencies").keys().cloned().collect();
+        if part == "fed-node" {
+            for private in ["admin", "base", "daemon"] {
+                let manifest: toml::Table = read(&format!("{private}/Cargo.toml")).parse().unwrap();
+                used.extend(manifest["dependencies"].as_table().unwrap().keys().cloned());
+            }
+        }
         if part == "proto" {
             used.extend(of("build-dependencies").keys().cloned());
         }

@@ -5,14 +5,23 @@ use std::path::Path;
 /// The layers of a crate's sources. A module may import only from itself and from later rows.
 type Layers = &'static [&'static [&'static str]];
 
-const DAEMON: Layers = &[&["run"], &["server"], &["service"], &["backup"], &["security"], &["telemetry"]];
+const DAEMON: Layers = &[
+    &["run"],
+    &["server"],
+    &["service"],
+    &["backup"],
+    &["security"],
+    &["telemetry"],
+];
 
 const BASE: Layers = &[
     &["install"],
     &["identity"],
     &["audio", "datadir", "records"],
     &["config"],
-    &["address", "bucket", "child", "codes", "colour", "failure", "latency", "terminal", "text", "time", "voters"],
+    &[
+        "address", "bucket", "child", "codes", "colour", "failure", "latency", "terminal", "text", "time", "voters",
+    ],
 ];
 
 const CRATES: &[(&str, Layers)] = &[("daemon/src", DAEMON), ("base/src", BASE)];
@@ -52,7 +61,8 @@ fn violations(layers: Layers, path: &str, source: &str) -> Vec<String> {
     let code = code.join("\n").replace(&to_root, "crate::");
     let imported = code.split("crate::").skip(1).flat_map(first_segments);
     // The modules of the last row may use each other. A name in no row is an item at the crate's root.
-    let allowed = |name: &str| name == module || layer(name).is_none_or(|other| other > own || other + 1 == layers.len());
+    let allowed =
+        |name: &str| name == module || layer(name).is_none_or(|other| other > own || other + 1 == layers.len());
     let mut found: Vec<String> = imported.filter(|name| !allowed(name)).map(str::to_owned).collect();
     if module == "service" && code.split(|c: char| !c.is_alphanumeric()).any(|word| word == "tonic") {
         found.push("tonic".to_owned());
@@ -63,12 +73,17 @@ fn violations(layers: Layers, path: &str, source: &str) -> Vec<String> {
 #[test]
 fn modules_import_only_from_lower_layers() {
     for (folder, layers) in CRATES {
-        let src = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder).canonicalize().unwrap();
+        let src = Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join(folder)
+            .canonicalize()
+            .unwrap();
         let (mut checked, mut found) = (0, Vec::new());
         for file in glob::glob(&format!("{}/**/*.rs", src.display())).unwrap() {
             let file = file.unwrap();
             let path = file.strip_prefix(&src).unwrap().to_str().unwrap();
-            let is_test = ["tests.rs", "/tests/", "/fuzz.rs", "testing.rs"].iter().any(|part| path.contains(part));
+            let is_test = ["tests.rs", "/tests/", "/fuzz.rs", "testing.rs"]
+                .iter()
+                .any(|part| path.contains(part));
             if !is_test && !["lib.rs", "compat.rs"].contains(&path) {
                 let imports = violations(layers, path, &std::fs::read_to_string(&file).unwrap());
                 found.extend(imports.into_iter().map(|name| format!("{path} must not import {name}")));
@@ -107,8 +122,14 @@ const WRITERS: &[(&str, &str)] = &[
     ("fed-ari/src/standby.rs", "the size of the map"),
     ("fed-node/base/src/datadir/audio.rs", "the budget; handed over"),
     ("fed-node/base/src/latency.rs", "one temporary file"),
-    ("fed-node/daemon/src/backup/audio.rs", "the budget, through backup/space.rs"),
-    ("fed-node/daemon/src/backup/file.rs", "the budget, through backup/space.rs"),
+    (
+        "fed-node/daemon/src/backup/audio.rs",
+        "the budget, through backup/space.rs",
+    ),
+    (
+        "fed-node/daemon/src/backup/file.rs",
+        "the budget, through backup/space.rs",
+    ),
     ("fed-node/daemon/src/run/edge/uplink.rs", "the list of members"),
     ("fed-node/daemon/src/service/sql/cdr/store.rs", "the budget; named"),
     ("fed-node/daemon/src/service/sql/worker/mod.rs", "it writes to /proc"),

@@ -1,10 +1,13 @@
 //! Texts of the program that are committed: a change of what people read is seen in review. `UPDATE_HELP=1` writes them anew.
 
+#[allow(dead_code, reason = "not every crate that includes this file uses all of it")]
+pub(crate) mod status;
+
 use std::path::Path;
 
-/// Fails unless the file, named from this crate's folder, holds this text.
+/// Fails unless the file, named from fed-node's folder, holds this text.
 pub(crate) fn is_committed(file: &str, now: &str) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(file);
+    let path = Path::new(env!("CARGO_MANIFEST_DIR").trim_end_matches("/admin")).join(file);
     if std::env::var_os("UPDATE_HELP").is_some() {
         std::fs::create_dir_all(path.parent().expect("it is in a folder")).unwrap();
         std::fs::write(&path, now).unwrap();

@@ -4,12 +4,12 @@ use std::str::FromStr;
 
 use fed_core::audit::{Actor, Entry, Hash, Origin, verify};
 use fed_core::ids::{NodeId, Revision, TokenId};
+use fed_node_admin::client::{Api, Client};
 use fed_node_base::{Exit, Failure, Outcome, time};
 use fed_proto::client as pb;
 use serde::Serialize;
 
 use crate::cli::args::{AuditCommand, Output};
-use crate::cli::client::{Api, Client};
 use crate::cli::output::{Show, print, table};
 
 pub(super) async fn audit(client: &Client, command: AuditCommand, output: Output) -> Outcome {

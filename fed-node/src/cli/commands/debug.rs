@@ -7,6 +7,10 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use axum::body::{Body, to_bytes};
+use fed_node_admin::client::Client;
+use fed_node_admin::client::access::{Access, default_server};
+use fed_node_admin::client::bearer::Bearer;
+use fed_node_admin::doctor;
 use fed_node_base::address::Address;
 use fed_node_base::codes::Code;
 use fed_node_base::config::{self, Config};
@@ -21,13 +25,8 @@ use tonic::codegen::Service;
 use super::events::EventView;
 use super::logs::LineView;
 use super::status::StatusView;
-use crate::cli::access::Access;
 use crate::cli::args::BundleArgs;
-use crate::cli::bearer::Bearer;
 use crate::cli::change::{Intent, tell_made};
-use crate::cli::client::Client;
-use crate::cli::commands::doctor;
-use crate::cli::default_server;
 use crate::cli::output::{Show, print};
 
 /// Longest wait for one part.

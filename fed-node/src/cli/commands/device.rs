@@ -1,6 +1,9 @@
 //! `device add|set|show|list|remove`.
 
 use fed_core::kinds::{Body, DeviceOptions, Iax2Secret, Kind, Schema};
+use fed_node_admin::client::device_options::StoredOptions;
+use fed_node_admin::client::reads::{all_devices, realm};
+use fed_node_admin::client::{Api, Client, pages, records};
 use fed_node_base::config::Secret;
 use fed_node_base::records::reserved;
 use fed_node_base::{Exit, Failure, Outcome, talk};
@@ -10,11 +13,9 @@ use pb::change::What;
 use super::{edit, user};
 use crate::cli::args::{DeviceAddArgs, DeviceCommand, DeviceFields, DeviceSetArgs, PasswordArgs};
 use crate::cli::change::{Intent, change, change_with_records};
-use crate::cli::client::{Api, Client};
-use crate::cli::device_options::StoredOptions;
 use crate::cli::output::print;
+use crate::cli::password;
 use crate::cli::views::{DeviceView, Devices};
-use crate::cli::{pages, password, records};
 
 const IAX2: &str = "iax2";
 
@@ -126,7 +127,7 @@ async fn update_iax2_secret(
 
 /// Computes the digest here, so that the password of a SIP device never leaves this process.
 async fn set_digest(client: &Client, device: &mut pb::Device, options: &DeviceOptions, secret: &Secret) -> Outcome {
-    device.realm = user::realm(client).await?;
+    device.realm = realm(client).await?;
     device.md5_ha1 = password::ha1(options.auth_name_or(&device.id), &device.realm, secret);
     Ok(())
 }
@@ -176,20 +177,4 @@ async fn set(client: &Client, args: DeviceSetArgs, intent: Intent) -> Outcome {
     });
     let done = format!("device {id} changed");
     change_with_records(client, intent, vec![put], writes, done).await
-}
-
-/// Every device, or those of one user, page by page.
-///
-/// # Errors
-/// When the node cannot be asked.
-pub(crate) async fn all_devices(client: &Client, user: &str, with_credentials: bool) -> Outcome<Vec<pb::DeviceRecord>> {
-    let request = pb::ListRequest {
-        user: user.to_owned(),
-        with_credentials,
-        ..pb::ListRequest::default()
-    };
-    pages::all(client, request, |mut api, request| async move {
-        api.list_devices(request).await
-    })
-    .await
 }

@@ -1,12 +1,12 @@
 //! `drift`: every node's bindings against its Asterisk.
 
+use fed_node_admin::client::Client;
+use fed_node_admin::client::reads::all_nodes;
 use fed_node_base::{Exit, Failure, Outcome};
 use fed_proto::client as pb;
 use serde::Serialize;
 
-use super::node::all_nodes;
 use crate::cli::args::{DriftArgs, Output};
-use crate::cli::client::Client;
 use crate::cli::output::{Show, print, table};
 
 #[derive(Serialize)]

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use fed_node_admin::client::Client;
 use fed_node_base::codes::Code;
 use fed_node_base::{Exit, Failure, Outcome, time};
 use fed_proto::client as pb;
@@ -9,7 +10,6 @@ use serde::Serialize;
 
 use super::node::id_of;
 use crate::cli::args::{EventsArgs, Output};
-use crate::cli::client::Client;
 use crate::cli::output::{emit, print_line};
 
 /// One thing that happened.

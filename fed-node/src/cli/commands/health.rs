@@ -1,11 +1,12 @@
 //! `health`: one line and an exit code, for monitoring and container health checks.
 
+use fed_node_admin::client::Client;
 use fed_node_base::{Exit, Failure, Outcome};
 use fed_node_daemon::service::diagnostics::node_info::asterisk_seen;
 use fed_proto::client as pb;
 use serde::Serialize;
 
-use crate::cli::{Client, Output, Show, print};
+use crate::cli::{Output, Show, print};
 
 pub(crate) fn command() -> clap::Command {
     clap::Command::new("health")

@@ -1,5 +1,6 @@
 //! `token join`.
 
+use fed_node_admin::client::Client;
 use fed_node_base::codes::Code;
 use fed_node_base::{Failure, Outcome, talk};
 use fed_node_daemon::service::check_join_ttl;
@@ -10,7 +11,6 @@ use serde::Serialize;
 use super::plan::{PlanView, planned};
 use super::token::all_tokens;
 use crate::cli::change::{Intent, Would, made};
-use crate::cli::client::Client;
 use crate::cli::output::{Show, print};
 
 #[derive(Serialize)]

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use fed_node_admin::client::Client;
 use fed_node_base::{Failure, Outcome, time};
 use fed_proto::client as pb;
 use serde::Serialize;
@@ -9,7 +10,6 @@ use serde::Serialize;
 use super::events::ended;
 use super::node::id_of;
 use crate::cli::args::{LogsArgs, Output};
-use crate::cli::client::Client;
 use crate::cli::output::{emit, print_line};
 
 /// One log line.

@@ -43,24 +43,17 @@ mod watch;
 pub(super) mod web;
 
 pub(super) use audit::Noted;
-pub use check::Compared;
-pub(crate) use check::compare;
-pub(crate) use device::all_devices;
-pub(crate) use node::all_nodes;
-#[cfg(test)]
-pub(crate) use status::fixture as status_fixture;
 pub(super) use token::Ttl;
-pub(crate) use user::{all_users, leads_somewhere, realm};
 
+use fed_node_admin::client::Client;
+use fed_node_admin::client::access::Access;
 use fed_node_base::config::{self, Config, ConfigFlags, Secret};
 use fed_node_base::datadir::{owner, temporary};
 use fed_node_base::{Exit, Failure, Outcome};
 use fed_node_daemon::run;
 
-use super::access::Access;
 use super::args::{CheckCommand, Cli, Command, DebugCommand, Output};
 use super::change::Intent;
-use super::client::Client;
 use super::output::emit;
 use backup::{BackupArgs, BackupCommand};
 

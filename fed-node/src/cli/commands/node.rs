@@ -1,5 +1,7 @@
 //! `node list|show` and `leave`.
 
+use fed_node_admin::client::reads::all_nodes;
+use fed_node_admin::client::{Api, Client};
 use fed_node_base::{Exit, Failure, Outcome};
 use fed_proto::client as pb;
 use pb::plan_members_request::Action;
@@ -7,7 +9,6 @@ use pb::plan_members_request::Action;
 use super::plan;
 use crate::cli::args::{LeaveArgs, NodeCommand};
 use crate::cli::change::Intent;
-use crate::cli::client::{Api, Client};
 use crate::cli::output::print;
 use crate::cli::views::{Done, NodeView, Nodes};
 
@@ -37,21 +38,6 @@ async fn lead(client: &Client, node: &str, intent: Intent) -> Outcome {
             revision: reply.revision,
         },
     )
-}
-
-/// Every node.
-///
-/// # Errors
-/// When the node cannot be asked.
-pub(crate) async fn all_nodes(client: &Client) -> Outcome<Vec<pb::NodeRecord>> {
-    let list = |mut api: Api, consistency| async move {
-        api.list_nodes(pb::ListRequest {
-            consistency,
-            ..pb::ListRequest::default()
-        })
-        .await
-    };
-    Ok(client.read(list).await?.nodes)
 }
 
 pub(super) async fn named(client: &Client, node: &str) -> Outcome<pb::NodeRecord> {

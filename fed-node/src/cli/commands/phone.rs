@@ -6,15 +6,15 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgMatches, Command, FromArgMatches, Subcommand};
 use fed_core::features::phone::{Phone, Provisioning};
 use fed_core::kinds::{Body, Kind, REDACTED, Schema};
+use fed_node_admin::client::{Client, records};
 use fed_node_base::records::shape::text;
 use fed_node_base::text::random;
 use fed_node_base::{Exit, Failure, Outcome};
 use serde::Serialize;
 
+use crate::cli::Output;
 use crate::cli::change::{Intent, change_with_records};
-use crate::cli::client::Client;
 use crate::cli::output::{Show, print};
-use crate::cli::{Output, records};
 
 /// Begins the secrets that `lock-out` generates. Files do not replace those, since they may hold the lost phone's.
 const LOCKED: &str = "Locked";

@@ -1,5 +1,6 @@
 //! `plan` and `apply`: changes of the members, shown before they are made.
 
+use fed_node_admin::client::Client;
 use fed_node_base::codes::Code;
 use fed_node_base::{Exit, Failure, Outcome, talk};
 use fed_proto::client as pb;
@@ -10,7 +11,6 @@ use tonic::Status;
 use super::node::{leaving, named};
 use crate::cli::args::{Output, PlanCommand};
 use crate::cli::change::Intent;
-use crate::cli::client::Client;
 use crate::cli::output::{Show, print, table};
 use crate::cli::views::Done;
 

@@ -6,13 +6,14 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 
 use clap::{ArgMatches, Command, FromArgMatches, Subcommand};
+use fed_node_admin::client::Client;
 use fed_node_base::{Exit, Failure, Outcome};
 use fed_proto::client as pb;
+use fed_proto::client::recordings_client::RecordingsClient;
 use serde_json::json;
 
 use super::sql::Rows;
 use crate::cli::change::{Intent, tell};
-use crate::cli::client::Client;
 use crate::cli::output::{Rendered, print};
 
 const NAME: &str = "recording";
@@ -83,9 +84,7 @@ pub(crate) async fn run(client: &Client, command: RecordingCommand, intent: Inte
         }
         RecordingCommand::Erase { id } => {
             intent.confirm(&format!("Delete the recording {id}?"))?;
-            client
-                .recordings
-                .clone()
+            RecordingsClient::new(client.channel())
                 .delete_recording(pb::DeleteRecordingRequest { id: id.clone() })
                 .await?;
             (format!("recording {id} deleted"), json!({ "id": id }))
@@ -116,9 +115,7 @@ async fn download(client: &Client, id: String, mut out: File) -> Outcome<u64> {
     let mut offset = 0;
     loop {
         let request = pb::GetRecordingRequest { id: id.clone(), offset };
-        let part = client
-            .recordings
-            .clone()
+        let part = RecordingsClient::new(client.channel())
             .get_recording(request)
             .await
             .map_err(Failure::of_read)?

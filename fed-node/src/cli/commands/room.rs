@@ -2,14 +2,14 @@
 
 use clap::{ArgMatches, Args, FromArgMatches, Subcommand};
 use fed_core::kinds::{Kind, Room, Schema};
+use fed_node_admin::client::{Client, records};
 use fed_node_base::{Failure, Outcome};
 use fed_proto::client as pb;
+use fed_proto::client::rooms_client::RoomsClient;
 
 use super::sql::Rows;
 use crate::cli::change::Intent;
-use crate::cli::client::Client;
 use crate::cli::output::{Rendered, print};
-use crate::cli::records;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RoomCommand {
@@ -65,9 +65,7 @@ pub(crate) async fn run(client: &Client, command: RoomCommand, intent: Intent) -
         action: action.to_owned(),
         participant,
     };
-    let count = client
-        .rooms
-        .clone()
+    let count = RoomsClient::new(client.channel())
         .control_room(request)
         .await?
         .into_inner()

@@ -3,12 +3,12 @@
 use std::fmt::Write;
 
 use fed_core::services::ServiceCall;
+use fed_node_admin::client::Client;
 use fed_node_base::{Failure, Outcome};
 use fed_proto::client as pb;
 use serde::Serialize;
 
 use crate::cli::args::{Output, RouteArgs};
-use crate::cli::client::Client;
 use crate::cli::output::{Show, print};
 
 #[derive(Serialize)]

@@ -4,6 +4,7 @@ use std::io::BufRead;
 use std::path::Path;
 
 use fed_core::records::setting;
+use fed_node_admin::client::{Api, Client};
 use fed_node_base::config::read_secret_file;
 use fed_node_base::records::settings::known;
 use fed_node_base::{Failure, Outcome};
@@ -12,7 +13,6 @@ use pb::change::What;
 
 use crate::cli::args::SettingCommand;
 use crate::cli::change::{Intent, change};
-use crate::cli::client::{Api, Client};
 use crate::cli::output::print;
 use crate::cli::views::{SettingView, Settings};
 

@@ -7,6 +7,8 @@ use std::time::{Duration, Instant};
 
 use clap::{Arg, ArgMatches, Command, FromArgMatches, Subcommand, value_parser};
 use fed_core::kinds::{Body, Kind, Schema, Sound};
+use fed_node_admin::client::sounds::{convert, download, send};
+use fed_node_admin::client::{Client, records};
 use fed_node_base::datadir::audio::checksum;
 use fed_node_base::{Exit, Failure, Outcome, audio, talk};
 use fed_proto::client as pb;
@@ -14,15 +16,10 @@ use tonic::Code;
 
 use super::voicemail::save_wav;
 use crate::cli::change::Intent;
-use crate::cli::client::Client;
-use crate::cli::records;
 
 /// The id of `--file`.
 pub(super) const FILE: &str = "audio-file";
 const AUDIO: &str = "audio";
-const BUSY_TIMEOUT: Duration = Duration::from_secs(60);
-const MAX_FILE_BYTES: u64 = 100_000_000;
-
 #[derive(Debug, Subcommand)]
 pub(crate) enum SoundCommand {
     /// Save a sound's audio as a WAV file
@@ -78,46 +75,4 @@ pub(super) async fn upload(client: &Client, path: &Path, body: &mut Body, intent
     };
     body.insert(AUDIO.to_owned(), id.into());
     Ok(())
-}
-
-/// Uploads converted audio, and returns its id.
-pub(super) async fn send(client: &Client, file: Vec<u8>) -> Outcome<String> {
-    let (request, started) = (pb::UploadSoundRequest { file }, Instant::now());
-    let reply = loop {
-        match client.sounds.clone().upload_sound(request.clone()).await {
-            // The node takes only a few uploads at a time.
-            Err(status) if status.code() == Code::ResourceExhausted && started.elapsed() < BUSY_TIMEOUT => {
-                tokio::time::sleep(Duration::from_millis(500)).await;
-            }
-            reply => break reply,
-        }
-    };
-    let reply = reply.map_err(|status| match status.code() {
-        Code::Unimplemented => Failure::new(Exit::Refused, "this node has no sounds: upgrade every node first"),
-        // An upload changes nothing in the map, so its outcome is never unknown.
-        _ => Failure::of_read(status),
-    });
-    Ok(reply?.into_inner().audio)
-}
-
-/// The audio of a file, as nodes store it.
-pub(super) fn convert(path: &Path) -> Result<Vec<u8>, String> {
-    let source = read(path).map_err(|error| error.to_string())?;
-    audio::convert(&source).map_err(|error| error.to_string())?
-}
-
-pub(super) async fn download(client: &Client, audio: &str) -> Outcome<Vec<u8>> {
-    let request = pb::DownloadSoundRequest {
-        audio: audio.to_owned(),
-    };
-    let reply = client.sounds.clone().download_sound(request).await;
-    Ok(reply.map_err(Failure::of_read)?.into_inner().wav)
-}
-
-fn read(path: &Path) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    if File::open(path)?.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)? as u64 > MAX_FILE_BYTES {
-        return Err(io::Error::other("the file is larger than the limit of 100 MB"));
-    }
-    Ok(bytes)
 }

@@ -3,12 +3,15 @@
 use std::io::Read;
 
 use clap::{Args, Command, ValueEnum};
+use fed_node_admin::client::Client;
+use fed_node_admin::sheet;
 use fed_node_base::{Exit, Failure, Outcome, time};
 use fed_proto::client as pb;
+use fed_proto::client::sql_client::SqlClient;
 use serde_json::{Value, json};
 
+use crate::cli::Output;
 use crate::cli::output::{Rendered, dynamic_table, emit, print, print_line};
-use crate::cli::{Client, Output, sheet};
 
 const EXAMPLES: &str = r#"Example:
   fed-node sql "SELECT node, count(*) FROM channels GROUP BY node"
@@ -112,7 +115,7 @@ impl Rows {
                 consistency,
                 ..request.clone()
             };
-            client.sql.clone().query(request).await
+            SqlClient::new(client.channel()).query(request).await
         };
         let reply = client.read(call).await?;
         let rows = serde_json::from_str(&reply.rows).map_err(Failure::failed)?;

@@ -1,22 +1,19 @@
 //! `status`: in words first, then a table.
 
-#[cfg(test)]
-pub(crate) mod fixture;
 mod trunks;
-pub(super) mod voicemail;
 mod words;
 
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use fed_core::ids::NodeId;
+use fed_node_admin::client::{Client, voicemail};
 use fed_node_base::latency::round_trip_ms;
 use fed_node_base::{Failure, Outcome, time};
 use fed_proto::client as pb;
 use serde::Serialize;
 
 use crate::cli::args::Output;
-use crate::cli::client::Client;
 use crate::cli::output::{Show, print, table};
 
 #[derive(Debug, Clone, Serialize)]
@@ -113,7 +110,7 @@ pub(super) async fn status(client: &Client, output: Output) -> Outcome {
         Ok(trunks) => view.trunks = trunks,
         Err(failure) => fed_node_base::talk!("warning: the state of the trunks is unknown: {}", failure.message),
     }
-    view.banned = crate::cli::bans::automatic(client).await;
+    view.banned = fed_node_admin::client::bans::automatic(client).await;
     if view.quorum {
         match voicemail::VoicemailView::fetch(client).await {
             Ok(copies) => view.voicemail = copies,

@@ -1,5 +1,6 @@
 //! `token create|join|list|revoke`.
 
+use fed_node_admin::client::{Client, pages};
 use fed_node_base::codes::Code;
 use fed_node_base::{Exit, Failure, Outcome, talk, time};
 use fed_node_daemon::service::check_token;
@@ -11,9 +12,7 @@ use super::invitation;
 use super::node::named;
 use crate::cli::args::{TokenCommand, TokenCreateArgs};
 use crate::cli::change::{Intent, tell, tell_made};
-use crate::cli::client::Client;
 use crate::cli::output::{Show, print, table};
-use crate::cli::pages;
 use crate::cli::views::Done;
 
 pub(super) async fn token(client: &Client, command: TokenCommand, intent: Intent) -> Outcome {

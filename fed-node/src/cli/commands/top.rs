@@ -5,6 +5,7 @@ mod page;
 use std::time::{Duration, Instant};
 
 use console::{Key, Term};
+use fed_node_admin::client::Client;
 use fed_node_base::{Exit, Failure, Outcome, colour};
 use fed_proto::client as pb;
 use serde::Serialize;
@@ -12,7 +13,6 @@ use serde::Serialize;
 use super::events::EventView;
 use super::status::StatusView;
 use crate::cli::args::{Output, TopArgs};
-use crate::cli::client::Client;
 use crate::cli::output::{Show, print};
 
 /// Events that are asked for; the page shows as many as fit.

@@ -2,19 +2,18 @@
 
 use fed_core::kinds::{Class, Schema};
 use fed_core::records::setting;
+use fed_node_admin::client::nodes::{id_of_node, name_of_node};
+use fed_node_admin::client::reads::{all_nodes, all_users, leads_somewhere, outside_context, place_of, realm};
+use fed_node_admin::client::{Api, Client, pages, records, sites};
 use fed_node_base::records::{convert, reserved};
 use fed_node_base::{Exit, Failure, Outcome, talk};
 use fed_proto::client as pb;
 
 use super::edit;
-use super::node::all_nodes;
 use crate::cli::args::{DeviceFields, Output, PasswordArgs, UserAddArgs, UserCommand, UserFields, UserSetArgs};
 use crate::cli::change::{Intent, change, change_with_records};
-use crate::cli::client::{Api, Client};
-use crate::cli::nodes::{id_of_node, name_of_node};
 use crate::cli::output::print;
 use crate::cli::views::{UserDetail, UserView, Users, WhereView};
-use crate::cli::{pages, records, sites};
 
 pub(super) async fn user(client: &Client, command: UserCommand, intent: Intent) -> Outcome {
     let output = intent.output;
@@ -122,56 +121,6 @@ async fn warn_of_loose_ends(client: &Client, user: &str, fields: &UserFields) {
     }
 }
 
-/// Whether there is somebody for a call that is forwarded to `dialled`: a number, an alias, a user or a device, or the world outside.
-///
-/// # Errors
-/// When the node cannot be asked.
-pub(crate) async fn leads_somewhere(client: &Client, dialled: &str) -> Outcome<bool> {
-    match place_of(client, dialled).await {
-        Ok(_) => Ok(true),
-        Err(failure) if failure.exit == Exit::NotFound => {
-            // Groups, queues and rooms have no location, but a route.
-            let request = pb::RouteRequest {
-                dialled: dialled.to_owned(),
-                ..pb::RouteRequest::default()
-            };
-            let route = client
-                .api
-                .clone()
-                .route(request)
-                .await
-                .map_err(Failure::of_read)?
-                .into_inner();
-            let known = route.cause.is_some_and(|cause| cause.sip_status != 404);
-            Ok(known || !outside_context(client).await?.is_empty())
-        }
-        Err(failure) => Err(failure),
-    }
-}
-
-/// The realm of the federation.
-///
-/// # Errors
-/// When the node cannot be asked.
-pub(crate) async fn realm(client: &Client) -> Outcome<String> {
-    value_of(client, setting::REALM).await
-}
-
-/// The dialplan context that dials numbers of the world outside; empty where there is none.
-async fn outside_context(client: &Client) -> Outcome<String> {
-    value_of(client, setting::OUTSIDE_CONTEXT).await
-}
-
-/// What applies of a setting.
-pub(super) async fn value_of(client: &Client, key: &str) -> Outcome<String> {
-    let request = pb::GetRequest {
-        id: key.to_owned(),
-        ..pb::GetRequest::default()
-    };
-    let read = |mut api: Api| async move { api.get_setting(request).await };
-    Ok(client.read_to_change(read).await?.value)
-}
-
 async fn set(client: &Client, args: UserSetArgs, intent: Intent) -> Outcome {
     if args.fields == UserFields::default() {
         return Err(edit::nothing_named(&["user", "set"]));
@@ -243,21 +192,9 @@ async fn list(client: &Client, output: Output) -> Outcome {
     print(output, &Users(users))
 }
 
-/// Every user, page by page.
-///
-/// # Errors
-/// When the node cannot be asked.
-pub(crate) async fn all_users(client: &Client) -> Outcome<Vec<pb::UserRecord>> {
-    let request = pb::ListRequest::default();
-    pages::all(client, request, |mut api, request| async move {
-        api.list_users(request).await
-    })
-    .await
-}
-
 async fn remove(client: &Client, id: String, intent: Intent) -> Outcome {
     if !intent.yes && !intent.dry_run {
-        let devices = super::device::all_devices(client, &id, false).await?;
+        let devices = fed_node_admin::client::reads::all_devices(client, &id, false).await?;
         let ids: Vec<&str> = devices
             .iter()
             .flat_map(|record| &record.device)
@@ -286,7 +223,8 @@ async fn remove(client: &Client, id: String, intent: Intent) -> Outcome {
 pub(super) async fn whereabouts(client: &Client, who: &str, output: Output) -> Outcome {
     let place = place_of(client, who).await?;
     if place.devices.iter().any(|device| device.bindings.is_empty())
-        && let Some(banned) = crate::cli::bans::describe(&crate::cli::bans::automatic(client).await)
+        && let Some(banned) =
+            fed_node_admin::client::bans::describe(&fed_node_admin::client::bans::automatic(client).await)
     {
         fed_node_base::talk!("note: {banned}");
     }
@@ -296,16 +234,4 @@ pub(super) async fn whereabouts(client: &Client, who: &str, output: Output) -> O
         device.locate(&all, location.as_ref().map(|location| location.site.as_str()));
     }
     print(output, &view)
-}
-
-async fn place_of(client: &Client, who: &str) -> Outcome<pb::WhereReply> {
-    let ask = |mut api: Api, consistency| {
-        let request = pb::GetRequest {
-            id: who.to_owned(),
-            consistency,
-            ..pb::GetRequest::default()
-        };
-        async move { api.r#where(request).await }
-    };
-    client.read(ask).await
 }

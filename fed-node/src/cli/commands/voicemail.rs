@@ -7,12 +7,14 @@ use std::path::{Path, PathBuf};
 
 use clap::{ArgMatches, FromArgMatches, Subcommand};
 use fed_core::kinds::{Kind, Mailbox, VoiceMessage};
+use fed_node_admin::client::Client;
+use fed_node_admin::client::reads::messages;
 use fed_node_base::{Exit, Failure, Outcome, time};
 use fed_proto::client as pb;
+use fed_proto::client::voicemail_client::VoicemailClient;
 use serde::Serialize;
 
 use crate::cli::change::{Intent, change_with_records, tell_made};
-use crate::cli::client::Client;
 use crate::cli::output::{Show, print, table};
 
 #[derive(Debug, Subcommand)]
@@ -107,18 +109,6 @@ impl Show for Listing {
     }
 }
 
-/// A user's messages and greetings, oldest first.
-pub(super) async fn messages(client: &Client, user: &str) -> Outcome<Vec<pb::VoicemailMessage>> {
-    let call = |_, consistency| async move {
-        let request = pb::ListMessagesRequest {
-            user: user.to_owned(),
-            consistency,
-        };
-        client.voicemail.clone().list_messages(request).await
-    };
-    Ok(client.read(call).await?.messages)
-}
-
 async fn list(client: &Client, user: &str) -> Outcome<Listing> {
     let messages = messages(client, user).await?.into_iter().map(|message| Listed {
         id: message.id,
@@ -150,7 +140,10 @@ async fn save(client: &Client, id: &str, path: &Path, intent: Intent) -> Outcome
             id: id.to_owned(),
             consistency,
         };
-        client.voicemail.clone().get_audio(request).await
+        VoicemailClient::new(client.channel())
+            .max_decoding_message_size(fed_client::LARGEST_REPLY)
+            .get_audio(request)
+            .await
     };
     fed_node_daemon::backup::file::Writing::may_begin(path)?;
     save_wav(path, &client.read(call).await?.wav, intent)

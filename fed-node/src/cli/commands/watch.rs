@@ -1,13 +1,13 @@
 //! `watch`: changes as they happen.
 
 use fed_client::Error;
+use fed_node_admin::client::Client;
 use fed_node_base::codes::Code;
 use fed_node_base::{Exit, Failure, Outcome, talk};
 use fed_proto::client as pb;
 use serde::Serialize;
 
 use crate::cli::args::{Output, WatchArgs};
-use crate::cli::client::Client;
 use crate::cli::output::{emit, print_line};
 use crate::cli::views::BindingView;
 

@@ -2,12 +2,14 @@
 
 use axum::http::Uri;
 use clap::{Args, Command};
+use fed_node_admin::client::Client;
 use fed_node_base::address::Address;
 use fed_node_base::{Outcome, talk, time};
 use fed_proto::client as pb;
+use fed_proto::client::console_client::ConsoleClient;
 use serde::Serialize;
 
-use crate::cli::{Client, Intent, Show, print, tell_made};
+use crate::cli::{Intent, Show, print, tell_made};
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct WebArgs {
@@ -66,7 +68,10 @@ pub(super) async fn create_link(client: &Client, args: WebArgs) -> Outcome<Link>
     let request = pb::CreateLoginRequest {
         role: args.role.unwrap_or_default(),
     };
-    let login = client.console.clone().create_login(request).await?.into_inner();
+    let login = ConsoleClient::new(client.channel())
+        .create_login(request)
+        .await?
+        .into_inner();
     let origin = match (args.url, address_of(&login.url)) {
         (Some(url), _) => url,
         (None, Some(bound)) if bound.is_wildcard() => format!("https://{}", client.address.with_port(bound.port())),

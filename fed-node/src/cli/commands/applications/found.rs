@@ -3,8 +3,7 @@
 use std::ops::RangeInclusive;
 
 use fed_core::kinds::Body;
-
-use crate::cli::notes::Notes;
+use fed_node_admin::notes::Notes;
 
 #[derive(Default)]
 pub(super) struct Found {

@@ -4,6 +4,13 @@ use std::path::{Path, PathBuf};
 
 use fed_ari::stanzas::ConfigFile;
 use fed_core::kinds::{Kind, Mailbox, Queue, Schema};
+use fed_node_admin::client::Client;
+use fed_node_admin::client::reads::{all_devices, all_users};
+use fed_node_admin::client::ready::wait_for_asterisks;
+use fed_node_admin::client::records::{self, Fetched};
+use fed_node_admin::dialplan;
+use fed_node_admin::notes::Notes;
+use fed_node_admin::sheet::{config, input};
 use fed_node_base::codes::Code;
 use fed_node_base::config::refuse_open_file;
 use fed_node_base::{Exit, Failure, Outcome, install, talk};
@@ -16,10 +23,7 @@ use super::recordings::{Counts, Uploader};
 use super::report::Imported;
 use super::spool::Spool;
 use super::{Flags, mailboxes, queues};
-use crate::cli::notes::Notes;
-use crate::cli::records::{self, Fetched};
-use crate::cli::sheet::{config, input};
-use crate::cli::{ChangeView, Client, Intent, all_devices, all_users, dialplan, print, wait_for_asterisks};
+use crate::cli::{ChangeView, Intent, print};
 
 /// So many of the largest records fit into a log entry.
 const BATCH: usize = 16;

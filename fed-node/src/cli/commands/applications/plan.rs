@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 
 use fed_core::kinds::Schema;
+use fed_node_admin::client::records::{self, Fetched};
 use fed_proto::client as pb;
 
 use super::found::Entry;
-use crate::cli::records::{self, Fetched};
 
 #[derive(Default)]
 pub(super) struct Plan {

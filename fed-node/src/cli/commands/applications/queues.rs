@@ -5,10 +5,10 @@ use std::collections::{HashMap, HashSet};
 use fed_ari::stanzas::{ConfigFile, ConfigObject};
 use fed_core::ids::Number;
 use fed_core::kinds::Body;
+use fed_node_admin::dialplan::Step;
 
 use super::directory::Directory;
 use super::found::{Entry, Found};
-use crate::cli::dialplan::Step;
 
 /// Each option with its field, its default in Asterisk, and our range.
 const NUMERIC: [(&str, &str, &str, u64, u64); 3] = [

@@ -6,6 +6,8 @@ use std::collections::HashMap;
 
 use fed_core::ids::UserId;
 use fed_core::kinds::{Kind, VoiceMessage};
+use fed_node_admin::client::{Client, reads, records, sounds};
+use fed_node_admin::notes::Notes;
 use fed_node_base::{Failure, Outcome};
 use fed_proto::client as pb;
 use serde::Serialize;
@@ -13,8 +15,6 @@ use serde::Serialize;
 use super::found::Entry;
 use super::spool::{Place, Recording, Spool};
 use crate::cli::commands::{sound, voicemail};
-use crate::cli::notes::Notes;
-use crate::cli::{Client, records};
 
 const PENDING: &str = "pending";
 
@@ -87,13 +87,13 @@ impl Uploader<'_> {
 
     /// The state of each of a user's recordings, by id.
     async fn states(&self, user: &UserId) -> Outcome<HashMap<String, String>> {
-        let messages = voicemail::messages(self.client, user.as_str()).await?.into_iter();
+        let messages = reads::messages(self.client, user.as_str()).await?.into_iter();
         Ok(messages.map(|message| (message.id, message.state)).collect())
     }
 
     /// The node that gets the pending record delivers the uploaded audio before it replies.
     async fn upload(&self, id: &str, message: &VoiceMessage, audio: Vec<u8>) -> Outcome {
-        sound::send(self.client, audio).await?;
+        sounds::send(self.client, audio).await?;
         let put = pb::record_write::What::Put(pb::PutRecordRequest {
             kind: VoiceMessage::NAME.to_owned(),
             id: id.to_owned(),

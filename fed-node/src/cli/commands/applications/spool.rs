@@ -7,9 +7,8 @@ use std::time::UNIX_EPOCH;
 
 use fed_ari::stanzas::ConfigFile;
 use fed_core::kinds::Greeting;
+use fed_node_admin::sheet::input;
 use fed_node_base::audio::{self, AudioError};
-
-use crate::cli::sheet::input;
 
 const GREETINGS: [(&str, Greeting); 4] = [
     ("unavail", Greeting::Unavailable),

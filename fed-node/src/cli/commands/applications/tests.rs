@@ -2,6 +2,7 @@
 
 use fed_ari::stanzas::ConfigFile;
 use fed_core::kinds::{Mailbox, Queue, Schema};
+use fed_node_admin::dialplan;
 use fed_proto::client as pb;
 use rand::prelude::*;
 use serde_json::{Value, json};
@@ -11,7 +12,6 @@ use super::found::Found;
 use super::plan::plan;
 use super::spool::Envelope;
 use super::{mailboxes, queues};
-use crate::cli::dialplan;
 
 const VOICEMAIL: &str = "[general]\nformat=wav\nmaxmsg=50\nattach=yes\n[zonemessages]\neu=Europe/Rome|'vm-received'\n\
     [default]\n101 => -0717,Ann,ann@example.com|b@example.com,,maxsecs=900|tz=eu\n\

@@ -3,6 +3,7 @@
 use std::io::Write;
 use std::path::Path;
 
+use fed_node_admin::client::Client;
 use fed_node_base::config::Secret;
 use fed_node_base::{Failure, Outcome, talk};
 use fed_node_daemon::backup::file::{Writing, at, folder_of};
@@ -11,7 +12,7 @@ use fed_proto::client as pb;
 use serde::Serialize;
 
 use super::read::warn_of_missing;
-use crate::cli::{Client, Intent, Show, print, tell_made};
+use crate::cli::{Intent, Show, print, tell_made};
 
 #[derive(Debug, Serialize)]
 struct Saved {

@@ -5,13 +5,14 @@ mod plan;
 
 use clap::{Args, Command, value_parser};
 use fed_proto::client as pb;
+use fed_proto::client::placement_client::PlacementClient;
 use serde::Serialize;
 
 use self::model::{Assumptions, Costs};
 pub(crate) use self::plan::plan;
 use crate::cli::args::Output;
-use crate::cli::client::Client;
 use crate::cli::output::{Show, print, table};
+use fed_node_admin::client::Client;
 use fed_node_base::Outcome;
 
 #[derive(Debug, Args)]
@@ -71,7 +72,10 @@ pub(crate) async fn capacity(client: &Client, args: &CapacityArgs, output: Outpu
             seconds: args.seconds,
             consistency,
         };
-        client.placement.clone().get_capacity(request).await
+        PlacementClient::new(client.channel())
+            .max_decoding_message_size(fed_client::LARGEST_REPLY)
+            .get_capacity(request)
+            .await
     };
     let loads = client.read(call).await?.servers;
     let per_call = costs.per_call(call_seconds, loads.len().max(1) as u32);

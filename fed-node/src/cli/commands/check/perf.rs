@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use fed_node_admin::client::Client;
 use fed_node_base::{Exit, Failure, Outcome};
 use fed_proto::client as pb;
 use serde::Serialize;
 
 use crate::cli::args::{Output, PerfArgs};
-use crate::cli::client::Client;
 use crate::cli::output::{Show, print, table};
 
 #[derive(Serialize)]

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use fed_core::kinds::{Body, Field, FieldType, Input, REDACTED};
+use fed_node_admin::sheet;
 use fed_node_base::records::shape::{SETTING, Shape};
 use serde_json::Value;
 
 use super::Errors;
 use super::yaml::{Content, Node};
-use crate::cli::sheet;
 
 /// Top-level keys with this prefix are ignored, so that they can hold anchors.
 pub(super) const EXTENSION: &str = "x-";

@@ -4,6 +4,8 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use fed_core::kinds::{Body, Input, Kind, REDACTED, SetBy, Sound};
+use fed_node_admin::client::{Client, sounds};
+use fed_node_admin::sheet::is_placeholder;
 use fed_node_base::config::Config;
 use fed_node_base::datadir::audio::AudioStore;
 use fed_node_base::datadir::owner;
@@ -17,8 +19,7 @@ use super::state::{self, State};
 use super::yaml::quote;
 use crate::cli::commands::sound;
 use crate::cli::output::Rendered;
-use crate::cli::sheet::is_placeholder;
-use crate::cli::{Client, Intent, print};
+use crate::cli::{Intent, print};
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct ExportArgs {
@@ -46,7 +47,7 @@ pub(super) async fn run(client: &Client, args: &ExportArgs, intent: Intent) -> O
     let mut state = state::read(client, sections().map(|shape| (shape, args.with_secrets)).collect()).await?;
     if let Some(folder) = &args.sounds {
         save_sounds(&mut state, folder, intent, async |audio| {
-            sound::download(client, audio).await
+            sounds::download(client, audio).await
         })
         .await?;
     }

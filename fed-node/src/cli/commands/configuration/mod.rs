@@ -17,16 +17,19 @@ use std::time::SystemTime;
 
 use clap::{Args, Command, Subcommand};
 use fed_core::kinds::{Field, Input, Kind, Sound};
+use fed_node_admin::client::sounds;
 use fed_proto::client as pb;
 use serde_json::json;
 
 use self::document::{Document, Source};
 pub(crate) use self::export::offline as export_offline;
 use super::{record, sound};
-use crate::cli::batches::{self, Change};
 use crate::cli::output::Rendered;
-use crate::cli::sheet::input;
-use crate::cli::{ChangeView, Client, Intent, Output, emit, print};
+use crate::cli::{ChangeView, Intent, Output, emit, print};
+use fed_node_admin::client::Client;
+use fed_node_admin::engine as batches;
+use fed_node_admin::engine::Change;
+use fed_node_admin::sheet::input;
 use fed_node_base::config::{read_secret_file, refuse_open_file};
 use fed_node_base::datadir::audio::checksum;
 use fed_node_base::records::diff;
@@ -156,7 +159,7 @@ async fn apply(client: &Client, args: &FileArgs, intent: Intent, must_check: boo
     let mut revision = None;
     if !intent.dry_run && count > 0 {
         for upload in uploads {
-            sound::send(client, upload.audio(client).await?).await?;
+            sounds::send(client, upload.audio(client).await?).await?;
         }
         revision = Some(batches::write(client, &planned).await?);
         record::warn(client, "", "").await;
@@ -194,7 +197,7 @@ fn load(path: &Path, sounds: &mut HashMap<String, PathBuf>) -> Result<(Document,
         match source {
             Source::File(name) if field.input == Input::Audio => {
                 let file = folder.join(name);
-                let id = checksum(&sound::convert(&file).map_err(|why| format!("{}: {why}", file.display()))?);
+                let id = checksum(&sounds::convert(&file).map_err(|why| format!("{}: {why}", file.display()))?);
                 sounds.insert(id.clone(), file);
                 Ok(id)
             }
@@ -225,9 +228,9 @@ impl Upload {
     async fn audio(&self, client: &Client) -> Outcome<Vec<u8>> {
         match self {
             Self::File(path) => {
-                sound::convert(path).map_err(|why| Failure::usage(format!("{}: {why}", path.display())))
+                sounds::convert(path).map_err(|why| Failure::usage(format!("{}: {why}", path.display())))
             }
-            Self::Stored(id) => sound::download(client, id).await,
+            Self::Stored(id) => sounds::download(client, id).await,
         }
     }
 }
@@ -251,7 +254,7 @@ async fn uploads(
         }
         match files.get(audio) {
             Some(path) => uploads.push(Upload::File(path.clone())),
-            None => match sound::download(client, audio).await {
+            None => match sounds::download(client, audio).await {
                 Ok(_) => uploads.push(Upload::Stored(audio.to_owned())),
                 Err(failure) if failure.exit == Exit::NotFound => {
                     let why = "no node has this audio: write {file: PATH}, or export with --sounds";

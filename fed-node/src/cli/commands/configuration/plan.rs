@@ -6,15 +6,15 @@ use std::time::SystemTime;
 use fed_core::features::phone::Phone;
 use fed_core::kinds::{Body, DeviceOptions, Iax2Secret, Kind, REDACTED, SetBy};
 use fed_core::records::setting;
+use fed_node_admin::client::nodes::name_of_node;
+use fed_node_admin::engine::Change;
 use fed_node_base::records::shape::{DEVICE, Problem, SETTING, Shape, text};
 use serde_json::{Value, json};
 
 use super::Errors;
 use super::document::{Document, Entry, sections};
 use super::state::{State, is_managed};
-use crate::cli::batches::Change;
 use crate::cli::commands::phone;
-use crate::cli::name_of_node;
 
 const DIGEST: &str = "md5_ha1";
 const PASSWORD: &str = "password";

@@ -6,6 +6,11 @@ use std::path::Path;
 use fed_core::kinds::{Body, DeviceOptions, Iax2Secret, Kind};
 use fed_core::map::MapView;
 use fed_core::records::setting;
+use fed_node_admin::client::nodes::name_of_node;
+use fed_node_admin::client::reads::{all_devices, all_nodes, all_users, realm};
+use fed_node_admin::client::records::{self, Fetched};
+use fed_node_admin::client::{Api, Client};
+use fed_node_admin::engine::Context;
 use fed_node_base::datadir::cluster_dir;
 use fed_node_base::records::shape::{self, DEVICE, SETTING, Shape, USER};
 use fed_node_base::{Failure, Outcome};
@@ -14,11 +19,8 @@ use fed_node_daemon::service::records::read::Reader;
 use fed_proto::client as pb;
 
 use super::document::{Document, sections};
-use crate::cli::batches::Context;
 use crate::cli::commands::init::start_failure;
 use crate::cli::commands::phone::admitting;
-use crate::cli::records::{self, Fetched};
-use crate::cli::{Api, Client, all_devices, all_nodes, all_users, name_of_node, realm};
 
 #[derive(Default)]
 pub(super) struct State {

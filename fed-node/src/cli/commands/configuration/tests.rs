@@ -1,9 +1,9 @@
+use fed_node_admin::client::records::Fetched;
 use rand::prelude::*;
 
 use super::document::{read, sections};
 use super::state::State;
 use super::*;
-use crate::cli::records::Fetched;
 use crate::fuzzing::fuzz;
 use crate::texts::is_committed;
 

@@ -5,6 +5,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use fed_ari::sim::{CallOutcome, RegisterOutcome, SimVersion};
+use fed_node_admin::client::Client;
+use fed_node_admin::client::bearer::Bearer;
+use fed_node_admin::client::reads::realm;
 use fed_node_base::config::Secret;
 use fed_node_base::{Failure, Outcome};
 use fed_proto::client as pb;
@@ -13,7 +16,7 @@ use fed_raft::security::Connector;
 use super::console::{HELP, Line};
 use super::node::DevNode;
 use crate::cli::commands::web::{WebArgs, create_link};
-use crate::cli::{Bearer, Client, ha1, realm};
+use crate::cli::ha1;
 
 /// Users of a fresh `dev` federation, each with a device of the same name.
 const USERS: [(&str, &str); 3] = [("alice", "1001"), ("bob", "1002"), ("carol", "1003")];

@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use fed_ari::sim::{SimAsterisk, SimConfig, SimVersion};
 use fed_ari::stanzas::{Asking, ConfigFile, StanzaOptions, stanzas};
+use fed_node_admin::client::Client;
+use fed_node_admin::client::bearer::Bearer;
 use fed_node_base::address::Address;
 use fed_node_base::{Failure, Outcome};
 use fed_proto::client as pb;
 use fed_raft::security::Connector;
 use tokio::process::{Child, Command};
 use tokio::time::Instant;
-
-use crate::cli::{Bearer, Client};
 
 /// Longest wait for a process to answer.
 const START_WITHIN: Duration = Duration::from_secs(60);

@@ -7,16 +7,16 @@ use std::time::Duration;
 
 use clap::{ArgMatches, Args, Subcommand};
 use fed_core::kinds::{Assignment, Domain, Kind, Schema};
+use fed_node_admin::client::{Client, records};
 use fed_node_base::{Exit, Failure, Outcome, talk, time};
 use fed_proto::client as pb;
+use fed_proto::client::placement_client::PlacementClient;
 use serde_json::{Value, json};
 
 use self::progress::{Goal, Progress};
 use super::node::named;
 use crate::cli::change::{Intent, tell};
-use crate::cli::client::Client;
 use crate::cli::output::print;
-use crate::cli::records;
 use crate::cli::views::Done;
 
 /// Assignments in one transaction.
@@ -103,9 +103,8 @@ pub(crate) async fn drain(client: &Client, command: DrainCommand, intent: Intent
     if draining && records::list(client, Schema::of::<Domain>(), false).await?.is_empty() {
         talk!("no domain is set (`fed-node domain add`), so you must point the phones at other servers yourself");
     }
-    let revision = client
-        .placement
-        .clone()
+    let revision = PlacementClient::new(client.channel())
+        .max_decoding_message_size(fed_client::LARGEST_REPLY)
         .set_node_state(request)
         .await?
         .into_inner()

@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use fed_node_admin::client::Client;
 use fed_node_base::{Failure, Outcome, talk};
 use fed_proto::client as pb;
+use fed_proto::client::placement_client::PlacementClient;
 use serde::Serialize;
 
 use crate::cli::args::Output;
-use crate::cli::client::Client;
 use crate::cli::output::{Show, print, table};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -174,7 +175,10 @@ pub(super) async fn phones(
             users: users.iter().cloned().collect(),
             consistency,
         };
-        client.placement.clone().list_phones(request).await
+        PlacementClient::new(client.channel())
+            .max_decoding_message_size(fed_client::LARGEST_REPLY)
+            .list_phones(request)
+            .await
     };
     let reply = client.read(call).await?;
     let phones = reply.phones.into_iter().map(|phone| {

@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command, value_parser};
 use fed_core::features::{ban::Ban, phone::Phone};
 use fed_core::kinds::{self, Body, Field, FieldType, Kind, Schema};
+use fed_node_admin::client::records;
 use fed_node_base::config::read_secret_file;
 use fed_node_base::{Failure, Outcome};
 use serde_json::Value;
 
 use crate::cli::commands::{applications, sound};
-use crate::cli::records;
 
 /// Further flags of a kind appear only with `--help`.
 const SHORT_HELP_FLAGS: usize = 11;

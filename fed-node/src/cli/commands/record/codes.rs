@@ -4,12 +4,10 @@ use std::collections::BTreeMap;
 
 use fed_core::command::Expect;
 use fed_core::kinds::{Body, FeatureCodes, Kind, RecordCommand, Schema};
+use fed_node_admin::client::{Client, records};
+use fed_node_admin::engine::Change;
 use fed_node_base::{Failure, Outcome, talk};
 use fed_proto::client as pb;
-
-use crate::cli::batches::Change;
-use crate::cli::client::Client;
-use crate::cli::records;
 
 const CODES: &str = "codes";
 

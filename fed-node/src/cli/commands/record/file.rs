@@ -6,11 +6,11 @@
 use std::collections::HashSet;
 
 use fed_core::kinds::{Body, Field, FieldType, Input, Schema};
+use fed_node_admin::client::records::Fetched;
+use fed_node_admin::sheet::{self, Cells, Sheet, Unreadable, input};
 use serde_json::Value;
 
 use crate::cli::commands::roster::numbers::is_grouped;
-use crate::cli::records::Fetched;
-use crate::cli::sheet::{self, Cells, Sheet, Unreadable, input};
 
 /// One line of a file.
 pub(super) struct Row {
@@ -291,7 +291,7 @@ mod tests {
                     };
                     for row in rows
                         .iter()
-                        .filter(|row| crate::cli::records::put(schema, "a", &row.body, None).is_ok())
+                        .filter(|row| fed_node_admin::client::records::put(schema, "a", &row.body, None).is_ok())
                     {
                         let file = export(&row.body);
                         assert_eq!(export(&read(schema, &file).unwrap().0[0].body), file);

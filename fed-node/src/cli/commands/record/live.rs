@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use fed_core::kinds::{Kind, Provider, Queue, Schema};
 use fed_core::records::setting;
+use fed_node_admin::client::reads::{all_nodes, value_of};
+use fed_node_admin::client::{Client, records};
 use fed_node_base::address::Address;
 use fed_node_base::{Outcome, talk};
 use fed_proto::client as pb;
+use fed_proto::client::warnings_client::WarningsClient;
 use ipnet::IpNet;
 use serde_json::Value;
 
-use crate::cli::client::Client;
 use crate::cli::commands::sql::Rows;
-use crate::cli::commands::user::value_of;
 use crate::cli::output::Rendered;
-use crate::cli::{all_nodes, records};
 
 const RESOLVE_WITHIN: Duration = Duration::from_secs(2);
 
@@ -25,7 +25,7 @@ pub(in super::super) async fn warn(client: &Client, kind: &str, id: &str) {
         kind: kind.to_owned(),
         id: id.to_owned(),
     };
-    let reply = client.warnings.clone().list_warnings(request).await;
+    let reply = WarningsClient::new(client.channel()).list_warnings(request).await;
     for warning in reply.map(|reply| reply.into_inner().warnings).unwrap_or_default() {
         talk!("warning: {} {}: {}", warning.kind, warning.id, warning.text);
     }

@@ -17,13 +17,14 @@ pub(crate) use args::{command, parse};
 pub(super) use live::warn;
 
 use super::{applications, phone, sound};
-use crate::cli::batches::{self, Change};
 use crate::cli::change::{Intent, change_with_records, tell};
-use crate::cli::client::Client;
 use crate::cli::output::{Rendered, dynamic_table, fields, print};
-use crate::cli::records::{self, Fetched};
-use crate::cli::sheet::input;
 use crate::cli::views::Done;
+use fed_node_admin::client::Client;
+use fed_node_admin::client::records::{self, Fetched};
+use fed_node_admin::engine as batches;
+use fed_node_admin::engine::Change;
+use fed_node_admin::sheet::input;
 use fed_node_base::codes::Code;
 use fed_node_base::config::refuse_open_file;
 use fed_node_base::records::MOST_CHANGES;

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::Path;
 
 use fed_core::kinds::DeviceOptions;
+use fed_node_admin::client::nodes::id_of_node;
+use fed_node_admin::sheet::flag;
 use fed_node_base::config::Secret;
 use fed_node_base::records::convert;
 use fed_proto::client as pb;
@@ -12,8 +14,7 @@ use super::numbers;
 use super::plan::Present;
 use super::row::Row;
 use super::source::{Entry, Files, Format, Origin, Source};
-use crate::cli::sheet::flag;
-use crate::cli::{ha1, id_of_node};
+use crate::cli::ha1;
 
 /// What a file asks for.
 #[derive(Debug, Clone, Default, PartialEq)]

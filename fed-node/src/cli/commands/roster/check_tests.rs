@@ -1,6 +1,7 @@
+use fed_node_admin::client::nodes::tests::nodes;
+
 use super::super::export::{rows, write};
 use super::*;
-use crate::cli::testing::nodes;
 
 fn checked(text: &str, realm: &str) -> Result<Roster, Vec<LineError>> {
     let (roster, errors) = check(text, realm, &nodes(&["berlin", "2"]));

@@ -4,15 +4,17 @@ use std::collections::{BTreeMap, HashMap};
 
 use fed_core::kinds::{Profile, Schema};
 use fed_core::records::setting;
+use fed_node_admin::client::device_options::StoredOptions;
+use fed_node_admin::client::reads::{all_devices, all_nodes, all_users, value_of};
+use fed_node_admin::client::{Client, records};
+use fed_node_admin::sheet;
 use fed_node_base::{Failure, Outcome, talk};
 use fed_proto::client as pb;
 
 use super::numbers::is_grouped;
 use super::row::{COLUMNS, Row};
 use super::standalone;
-use crate::cli::commands::user::value_of;
-use crate::cli::device_options::StoredOptions;
-use crate::cli::{Client, Output, all_devices, all_nodes, all_users, emit, records, sheet};
+use crate::cli::{Output, emit};
 
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct ExportFlags {

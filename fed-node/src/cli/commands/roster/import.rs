@@ -7,6 +7,11 @@ use std::time::Instant;
 use encoding_rs::Encoding;
 use fed_core::kinds::{Body, Profile, Schema};
 use fed_core::services::{EMERGENCY_NUMBERS, Patterns};
+use fed_node_admin::client::reads::{all_nodes, realm};
+use fed_node_admin::client::ready::changed;
+use fed_node_admin::client::{Client, records, sites};
+use fed_node_admin::dialplan;
+use fed_node_admin::sheet::input;
 use fed_node_base::config::refuse_open_file;
 use fed_node_base::records::diff;
 use fed_node_base::{Exit, Failure, Outcome, install, talk};
@@ -19,8 +24,7 @@ use super::report::{Imported, failure, save_errors, wrong_lines};
 use super::source::{Format, Origin, Source};
 use super::write::{wait, write_all, write_profiles};
 use super::{adopt, cutover, lookup, prefix};
-use crate::cli::sheet::input;
-use crate::cli::{Client, ImportArgs, Intent, all_nodes, changed, dialplan, print, realm, records, sites};
+use crate::cli::{ImportArgs, Intent, print};
 
 // The flags that the frozen `ImportArgs` cannot hold. A doc comment would replace the command's help.
 #[derive(Debug, Default, clap::Args)]
@@ -74,7 +78,7 @@ pub(crate) async fn import_with(
             ))
         };
         let digits = sites::get(client, id).await?.prefix.ok_or_else(remedy)?;
-        let emergency = crate::cli::commands::user::value_of(client, EMERGENCY_NUMBERS).await?;
+        let emergency = fed_node_admin::client::reads::value_of(client, EMERGENCY_NUMBERS).await?;
         renamed = prefix::apply(&mut source, &digits, &Patterns::of(emergency.split(',')));
     }
     let nodes: Vec<pb::Node> = all_nodes(client)

@@ -3,6 +3,9 @@
 use std::collections::{BTreeSet, HashMap};
 
 use fed_core::kinds::{self, FeatureCodes, Kind, ParkingLot, Schema};
+use fed_node_admin::client::device_options::StoredOptions;
+use fed_node_admin::client::reads::{all_devices, all_users};
+use fed_node_admin::client::{Api, Client, records};
 use fed_node_base::{Exit, Outcome};
 use fed_proto::client as pb;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -11,8 +14,6 @@ use pb::change::What;
 use super::numbers;
 use super::plan::Present;
 use super::source::Source;
-use crate::cli::device_options::StoredOptions;
-use crate::cli::{Api, Client, all_devices, all_users, records};
 
 /// With more rows in the file or fewer users in the map, listing is cheaper than several requests for each row.
 const ROWS: usize = 50;

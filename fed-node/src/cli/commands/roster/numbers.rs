@@ -1,6 +1,6 @@
 //! Distinguishes a list of phone numbers from one number that was typed with blanks.
 
-use crate::cli::sheet::is_digits;
+use fed_node_admin::sheet::is_digits;
 
 /// Whether some of the words look like the groups of one number: `+49 30 1234567`, `020 7946 0112`, `202 555 1234`.
 pub(in super::super) fn is_grouped(text: &str) -> bool {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use fed_core::kinds::DeviceOptions;
+use fed_node_admin::client::device_options::StoredOptions;
 use fed_node_base::Outcome;
 use fed_node_base::records::convert::BadRequest;
 use fed_node_base::records::{diff, reserved};
@@ -11,7 +12,6 @@ use pb::change::What;
 
 use super::check::{LineError, Options, Roster};
 use super::row::Row;
-use crate::cli::device_options::StoredOptions;
 
 /// What must be written.
 #[derive(Debug, Default, PartialEq)]

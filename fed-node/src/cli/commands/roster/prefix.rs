@@ -3,9 +3,9 @@
 use std::collections::{HashMap, HashSet};
 
 use fed_core::services::Patterns;
+use fed_node_admin::sheet::is_digits;
 
 use super::source::Source;
-use crate::cli::sheet::is_digits;
 
 /// A longer number is a public one.
 const LONGEST_EXTENSION: usize = 6;

@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::path::Path;
 
+use fed_node_admin::sheet;
 use fed_node_base::codes::Code;
 use fed_node_base::{Exit, Failure, Outcome};
 use serde::Serialize;
@@ -10,7 +11,7 @@ use serde::Serialize;
 use super::check::LineError;
 use super::cutover::OldStanza;
 use super::source::Files;
-use crate::cli::{ChangeView, Show, change_summary, sheet};
+use crate::cli::{ChangeView, Show, change_summary};
 
 /// Errors shown for each kind, and kinds shown.
 const EXAMPLES: usize = 5;

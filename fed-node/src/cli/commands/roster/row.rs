@@ -1,9 +1,8 @@
 //! The columns.
 
+use fed_node_admin::client::nodes::name_of_node;
 use fed_proto::client as pb;
 use serde::Serialize;
-
-use crate::cli::name_of_node;
 
 /// Defines [`Row`] and [`COLUMNS`] from one list.
 macro_rules! columns {

@@ -3,6 +3,8 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
+use fed_node_admin::client::ready::wait_for_asterisks;
+use fed_node_admin::client::{Client, records};
 use fed_node_base::codes::Code;
 use fed_node_base::{Exit, Failure, Outcome, talk};
 use fed_proto::client as pb;
@@ -12,7 +14,6 @@ use pb::change::What;
 
 use super::batches::batches;
 use super::plan::{Plan, device_of};
-use crate::cli::{Client, records, wait_for_asterisks};
 
 /// Changes in one call.
 const BATCH: usize = 500;

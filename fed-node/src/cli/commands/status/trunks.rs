@@ -1,11 +1,12 @@
 //! The trunks in `status`.
 
 use fed_core::kinds::{Kind, Trunk};
+use fed_node_admin::client::Client;
 use fed_node_base::{Failure, Outcome};
 use fed_proto::client as pb;
+use fed_proto::client::sql_client::SqlClient;
 use serde::{Deserialize, Serialize};
 
-use crate::cli::client::Client;
 use crate::cli::output::table;
 
 const QUERY: &str = "SELECT t.id, h.node, coalesce(h.state, 'failed'), coalesce(h.channels, 0), iif(h.node IS NULL, \
@@ -40,7 +41,10 @@ pub(super) async fn fetch(client: &Client) -> Outcome<Vec<TrunkView>> {
         consistency,
         ..Default::default()
     };
-    let reply = client.sql.clone().query(request).await.map_err(Failure::of_read)?;
+    let reply = SqlClient::new(client.channel())
+        .query(request)
+        .await
+        .map_err(Failure::of_read)?;
     serde_json::from_str(&reply.into_inner().rows).map_err(Failure::failed)
 }
 

@@ -32,7 +32,7 @@ impl StatusView {
         if let Some(problem) = self.voicemail.as_ref().and_then(|copies| copies.problem()) {
             lines.push(format!("voicemail: {problem}; run `fed-node doctor`"));
         }
-        lines.extend(crate::cli::bans::describe(&self.banned));
+        lines.extend(fed_node_admin::client::bans::describe(&self.banned));
         lines.join("\n")
     }
 
@@ -176,10 +176,10 @@ impl SinceView {
 mod tests {
     use fed_proto::client as pb;
 
-    use super::super::fixture::{member, reply};
     use super::*;
     use crate::cli::output::Show;
     use crate::texts::are_committed;
+    use crate::texts::status::{member, reply};
 
     fn words(reply: pb::StatusReply) -> String {
         StatusView::from(reply).words()

@@ -4,6 +4,7 @@
 use std::collections::{HashMap, HashSet};
 
 use fed_ari::stanzas::{ConfigFile, ConfigObject};
+use fed_node_admin::sheet::{MAX_ROWS, Unreadable, config, flag, input};
 
 use super::super::check::LineError;
 use super::super::row::Row;
@@ -11,7 +12,6 @@ use super::chan_sip::Peers;
 use super::options::Raw;
 use super::phone::{assign_users, set_caller_id};
 use super::{Format, Origin, Source};
-use crate::cli::sheet::{MAX_ROWS, Unreadable, config, flag, input};
 
 const PROVIDED: &str = "user name numbers device password transport codecs max_contacts mailbox profile auth_name";
 /// Options that become columns, or only describe the file's structure.

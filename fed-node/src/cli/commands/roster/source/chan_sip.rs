@@ -1,11 +1,11 @@
 //! Reads the peers of `sip.conf` and `users.conf` by the rules of `chan_sip`.
 
 use fed_ari::stanzas::{ConfigFile, ConfigObject};
+use fed_node_admin::sheet::flag;
 
 use super::super::row::Row;
 use super::asterisk::{NoPhone, OPEN, Phone, TRUNK, raw};
 use super::options::Raw;
-use crate::cli::sheet::flag;
 
 /// Options of `[general]` in `sip.conf` that are defaults for peers. In `users.conf`, all are.
 const PEER_DEFAULTS: &str = "context disallow allow dtmfmode language directmedia canreinvite subscribecontext \

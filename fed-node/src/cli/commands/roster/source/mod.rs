@@ -15,13 +15,13 @@ use std::path::Path;
 use encoding_rs::Encoding;
 use fed_ari::stanzas::ConfigFile;
 use fed_core::kinds::Profile;
+use fed_node_admin::notes::Notes;
+use fed_node_admin::sheet::config::is_config;
+use fed_node_admin::sheet::input::{self, Content};
+use fed_node_admin::sheet::{Unreadable, is_json};
 
 use super::check::LineError;
 use super::row::Row;
-use crate::cli::notes::Notes;
-use crate::cli::sheet::config::is_config;
-use crate::cli::sheet::input::{self, Content};
-use crate::cli::sheet::{Unreadable, is_json};
 
 /// The values of `--format`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]

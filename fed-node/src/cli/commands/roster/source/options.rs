@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use fed_core::kinds::{Kind, Profile};
 use fed_core::records::CODECS;
+use fed_node_admin::sheet::flag;
 
 use super::Notes;
-use crate::cli::sheet::flag;
 
 /// Lower-case names and values, in the order in which Asterisk applies them.
 pub(super) type Raw = Vec<(String, String)>;

@@ -2,9 +2,10 @@
 
 use std::collections::HashMap;
 
+use fed_node_admin::sheet::is_digits;
+
 use super::super::row::Row;
 use super::{Entry, Notes};
-use crate::cli::sheet::is_digits;
 
 /// A longer caller ID is a public number, which unrelated phones may share.
 const MAX_EXTENSION: usize = 6;

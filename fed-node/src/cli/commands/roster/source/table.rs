@@ -2,15 +2,16 @@
 
 use std::collections::{HashMap, HashSet};
 
+use fed_node_admin::sheet::input::Content;
+use fed_node_admin::sheet::{
+    Cells, Sheet, UNCLOSED, Unreadable, flag, is_error, is_rewritten, is_scientific, secret, unescape,
+};
+
 use super::super::check::LineError;
 use super::super::numbers::is_grouped;
 use super::super::row::{COLUMNS, IDENTIFIERS, Row};
 use super::mappings::{MAPPINGS, Mapping, Rule, Skip};
 use super::{Entry, Format, Notes, Source, chan_sip, options};
-use crate::cli::sheet::input::Content;
-use crate::cli::sheet::{
-    Cells, Sheet, UNCLOSED, Unreadable, flag, is_error, is_rewritten, is_scientific, secret, unescape,
-};
 
 pub(super) fn read(source: &mut Source, content: &Content, format: Option<Format>) -> Result<(), Unreadable> {
     let marks = MAPPINGS

@@ -1,0 +1,129 @@
+//! Checks what the telephone services need from Asterisk. Calls work without it, so findings are warnings.
+//!
+//! These checks gather their own facts, because the public [`Facts`] cannot gain fields.
+
+use fed_ari::client::AriClient;
+use fed_ari::stanzas::{ConfigFile, SERVICE_FILES, SERVICE_MODULES};
+use fed_core::records::setting;
+use fed_node_base::config::Config;
+use fed_node_base::install;
+
+use super::{AsteriskFacts, Facts, Finding, Row, ok, skipped, warn};
+
+const INSTALL: &str = "fed-node asterisk-config --write, then: systemctl restart asterisk";
+const HINTS: &str = "fed-hints";
+const FRAME_TRACE: &str = "func_frame_trace.so";
+
+pub async fn rows(facts: &Facts) -> Vec<Row> {
+    let (Ok(config), Some(asterisk)) = (&facts.config, &facts.asterisk) else {
+        return Vec::new();
+    };
+    let row = |check, why, found: Finding| Row {
+        check,
+        why,
+        grade: found.grade,
+        seen: found.seen,
+        mend: found.mend,
+    };
+    vec![
+        row(
+            "provisioning",
+            "with push, each Asterisk holds every device; with realtime, only those that it uses",
+            super::provisioning::check(config, facts).await,
+        ),
+        row(
+            "standby configuration",
+            "an Asterisk that starts without its fed-node has no pushed devices, trunks or emergency routes",
+            super::standby::check(config, asterisk).await,
+        ),
+        row(
+            "service wiring",
+            "lamps, queues, pickup, parking, call pull, call limits and text messages need AMI and these stanzas",
+            wiring(config, asterisk).await,
+        ),
+        row(
+            "dialplan applications",
+            "callers at different servers reach different mailboxes, conferences, queues and parking lots",
+            super::applications::check(config),
+        ),
+        row(
+            "busy lamp hints",
+            "a phone's subscriptions are looked up in its context",
+            hints(config, facts),
+        ),
+        row(
+            "trunk secrets",
+            "Asterisk's configuration folder holds this node's TLS key and the passwords of IAX2 trunks",
+            super::config_folder::secrets(&config.asterisk.config_dir),
+        ),
+        row(
+            "Asterisk's folder",
+            "fed-node writes queues, hold music and IAX2 trunks there through AMI",
+            super::config_folder::link(&config.asterisk.config_dir),
+        ),
+    ]
+}
+
+async fn wiring(config: &Config, asterisk: &AsteriskFacts) -> Finding {
+    let files = asterisk.files.iter().flatten().flatten();
+    let outdated = files.filter(|(file, outdated)| *outdated && SERVICE_FILES.contains(&file.as_str()));
+    let outdated: Vec<&str> = outdated.map(|(file, _)| file.as_str()).collect();
+    if !outdated.is_empty() {
+        return warn(
+            format!("stanzas are missing or outdated in {}", outdated.join(", ")),
+            super::REWRITE,
+        );
+    }
+    let (Some(Ok(running)), Ok(client)) = (&asterisk.modules, AriClient::new(config.asterisk.ari())) else {
+        return skipped("ARI does not answer");
+    };
+    if let Err(why) = fed_ari::services::check(&client).await {
+        return warn(why, INSTALL);
+    }
+    let mut missing = SERVICE_MODULES.to_vec();
+    missing.retain(|needed| !running.iter().any(|module| module == needed));
+    // Certified Asterisk does not build it by default, and fed-node has a substitute.
+    let lacks_frame_trace = missing.contains(&FRAME_TRACE);
+    missing.retain(|module| *module != FRAME_TRACE);
+    match missing.first() {
+        None if lacks_frame_trace => ok(format!(
+            "AMI accepts the login; without {FRAME_TRACE}, native RTP bridging and direct media are off"
+        )),
+        None => ok("AMI accepts the login, and the modules are running"),
+        Some(first) => warn(
+            format!("not running: {}", missing.join(", ")),
+            format!("asterisk -rx 'module load {first}', and remove its noload line from modules.conf"),
+        ),
+    }
+}
+
+fn hints(config: &Config, facts: &Facts) -> Finding {
+    let (Ok(node), Ok(file)) = (
+        &facts.node,
+        install::parsed(&config.asterisk.config_dir, "extensions.conf"),
+    ) else {
+        return skipped("the node or extensions.conf is not available");
+    };
+    let context = node
+        .settings
+        .iter()
+        .find(|known| known.key == setting::DIALPLAN_CONTEXT && known.set);
+    match context.map(|context| context.value.as_str()) {
+        Some(context) if file.has_section(context) && !includes_hints(&file, context) => warn(
+            format!("[{context}] does not include {HINTS}, so only your own hints light lamps"),
+            format!("add include => {HINTS} as its last include, then: asterisk -rx 'dialplan reload'"),
+        ),
+        Some(context) if !file.has_section(context) => skipped(format!("[{context}] is not one of your contexts")),
+        _ => ok(format!("phones reach [{HINTS}]")),
+    }
+}
+
+fn includes_hints(file: &ConfigFile, context: &str) -> bool {
+    let (mut seen, mut pending) = (std::collections::BTreeSet::new(), vec![context.to_owned()]);
+    while let Some(context) = pending.pop() {
+        if seen.insert(context.clone()) {
+            pending.extend(file.options(&context, "include"));
+        }
+    }
+    seen.contains(HINTS)
+}
