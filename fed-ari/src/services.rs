@@ -4,9 +4,16 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 
-#[doc(hidden)]
-pub use crate::runtime::disk::{DiskBudget, DiskUse, Space};
 use crate::{bridge::Bridge, call::Router, features};
+#[doc(hidden)]
+pub use crate::{
+    features::phone::PHONE_RESYNC,
+    metrics::Metric,
+    runtime::{
+        disk::{DiskBudget, DiskUse, Space},
+        peers::{MAIL, PeerRequest, Senders},
+    },
+};
 pub use crate::{
     features::{
         outbound::Gateway,
@@ -38,11 +45,47 @@ impl Services {
         router.use_features(self, features::ALL);
     }
 
+    /// The metrics of the runtime and of every feature, in the OpenMetrics text format.
+    #[doc(hidden)]
+    pub fn metrics(&self) -> String {
+        let features = features::ALL.iter().filter_map(|feature| feature.metrics);
+        let runtime = [self.presence_metrics(), self.overload_metrics(), self.spool_metrics()];
+        features.map(|metrics| metrics(self)).chain(runtime).collect()
+    }
+
     /// [`Services::register_handlers`], and a future that provisions queues, trunks and the like until it is dropped.
     pub fn route_with(self: Arc<Self>, router: Arc<Router>) -> impl Future<Output = ()> + Send + use<> {
         self.register_handlers(&router);
         let starts = features::ALL.iter().filter_map(|feature| feature.start);
         let tasks = join_all(starts.map(|start| start(Arc::clone(&self), Arc::clone(&router))));
         async move { drop(tasks.await) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::call::testing::Office;
+
+    /// A node without an Asterisk can be the leader, which applies the rules.
+    #[tokio::test]
+    async fn a_node_without_an_asterisk_knows_what_edges_may_ask() {
+        let services = Office::new().services;
+        let router = Arc::new(Router::new(services.port.clone()));
+        let _running = (services.clone().run(None), services.clone().route_with(router));
+        let open = "daily-usage emergency-alert emergency-calls failed-authentications group-turn missing-legs overload \
+            parking presence presence-poll reconnect recording restart signal-hold text transfer-target trunk-channels";
+        for name in open.split_whitespace() {
+            assert!(services.peers.is_open_to_edges(name), "{name}");
+        }
+        for name in [
+            "leg-parties",
+            "recording-file",
+            "recording-handover",
+            "phone-resync",
+            "unknown",
+        ] {
+            assert!(!services.peers.is_open_to_edges(name), "{name}");
+        }
     }
 }

@@ -4,9 +4,9 @@
 //! [`PartialMap`]. That has the tables of the full map, so the same code reads both.
 
 use crate::command::{Command, Expect};
-use crate::features::blocklist::UserBlocklist;
+use crate::features::AtEdges;
 use crate::ids::{NodeId, UserId};
-use crate::kinds::{Kind, RecordCommand, Schedule, UserOptions};
+use crate::kinds::{RecordCommand, Schedule};
 use crate::kv::StoreError;
 use crate::map::MapView;
 pub use crate::map::partial::{PartialMap, Update};
@@ -54,7 +54,7 @@ pub fn permits(view: &MapView<'_>, edge: NodeId, command: &Command) -> Result<bo
         Command::PutNode { node, expect } => return Ok(is_edge(node) && matches!(expect, Expect::Revision(_))),
         Command::PutUser { user, .. } => user.id.clone(),
         _ => match RecordCommand::of(command) {
-            Some(RecordCommand { record, .. }) if [UserOptions::NAME, UserBlocklist::NAME].contains(&record.kind) => {
+            Some(RecordCommand { schema, record, .. }) if schema.at_edges == AtEdges::WrittenForOwner => {
                 UserId::stored(record.id)
             }
             Some(put) => return Schedule::only_switches(view, &put),

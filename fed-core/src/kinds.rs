@@ -1,6 +1,6 @@
 //! Record kinds: typed records that share one applier, one API and one set of commands.
 //!
-//! To add a kind, implement [`Kind`] and list it in [`crate::features`]. Storage, compare-and-set, references,
+//! To add a kind, implement [`Kind`] and declare it in its folder of [`crate::features`]. Storage, compare-and-set, references,
 //! numbers, routing, sealing, events, audit, roles, the API and the command line follow from that.
 //!
 //! A record's body is JSON. It is validated and normalized before it is proposed, and stored verbatim, so replicas of

@@ -82,7 +82,7 @@ suite("lists and files", {
     fed("room", "add", "newcomer", "--number", "7999");
     await user.click("Import");
     await user.sees("has changed since the preview");
-    await user.sees("- room newcomer");
+    await user.sees("Delete room newcomer");
     fed("room", "remove", "newcomer", "--yes");
     const secret = "user: {spy: {}}\ndevice: {spy: {user: spy, password: {env: PATH}}}\n";
     await user.field("File").setInputFiles(file("all.yaml", secret));

@@ -258,7 +258,7 @@ suite("the web console", {
     await user.visit(`users/${callee.id}`);
     await user.sees("Online at h2");
     assert.deepEqual(await user.page.locator("main").getByRole("button").allInnerTexts(), []);
-    const upload = await fetch(new URL("/console/command/import?kind=user", user.page.url()), {
+    const upload = await fetch(new URL("/v1/import/user", user.page.url()), {
       method: "POST",
       headers: { Authorization: `Bearer ${await user.token()}` },
       body: "user\nmallory\n",

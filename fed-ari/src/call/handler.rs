@@ -36,6 +36,7 @@ pub(crate) struct Feature {
     pub(crate) dialplan: &'static [&'static str],
     /// Serves peers, and returns the task that provisions Asterisk.
     pub(crate) start: Option<Start>,
+    pub(crate) metrics: Option<fn(&Services) -> String>,
 }
 
 impl Feature {
@@ -44,11 +45,19 @@ impl Feature {
             entries,
             dialplan: &[],
             start: None,
+            metrics: None,
         }
     }
 
     pub(crate) const fn with_dialplan(self, dialplan: &'static [&'static str]) -> Self {
         Self { dialplan, ..self }
+    }
+
+    pub(crate) const fn with_metrics(self, metrics: fn(&Services) -> String) -> Self {
+        Self {
+            metrics: Some(metrics),
+            ..self
+        }
     }
 
     pub(crate) const fn with_task(self, start: Start) -> Self {

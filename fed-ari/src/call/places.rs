@@ -3,6 +3,7 @@
 //! Asterisk says everything about a call at once and answers at once, so whoever says nothing is the first to lose its place, and
 //! whoever takes long over it is next. Nobody is cut off while there is room.
 
+use crate::metrics::Metric;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -31,12 +32,8 @@ impl FastAgiStats {
     /// The counters as metrics.
     #[must_use]
     pub fn metrics(&self) -> String {
-        format!(
-            "# HELP fed_node_agi_gave_way Connections to the FastAGI server that gave way to newer ones.\n\
-             # TYPE fed_node_agi_gave_way counter\n\
-             fed_node_agi_gave_way_total {}\n",
-            self.gave_way()
-        )
+        let help = "Connections to the FastAGI server that gave way to newer ones.";
+        Metric::counter("fed_node_agi_gave_way", help).of(self.gave_way())
     }
 }
 

@@ -1,10 +1,8 @@
 //! What Asterisk tells over the event socket, as far as the federation uses it.
 
 use std::borrow::Cow;
-use std::sync::LazyLock;
 use std::time::SystemTime;
 
-use chrono::format::{self, Item, Parsed, StrftimeItems};
 use serde::Deserialize;
 
 use super::{Channel, harmless};
@@ -279,12 +277,11 @@ fn channel(text: &str) -> Option<Channel> {
 }
 
 /// `2026-01-01T00:00:00.000+0000`, which is no RFC 3339 for want of a colon.
-static TIME: LazyLock<Vec<Item<'static>>> = LazyLock::new(|| StrftimeItems::new("%Y-%m-%dT%H:%M:%S%.f%z").collect());
-
 fn time(text: &str) -> Option<SystemTime> {
-    let mut parsed = Parsed::new();
-    format::parse(&mut parsed, text, TIME.iter()).ok()?;
-    Some(parsed.to_datetime().ok()?.into())
+    jiff::Timestamp::strptime("%Y-%m-%dT%H:%M:%S%.f%z", text)
+        .ok()?
+        .try_into()
+        .ok()
 }
 
 #[cfg(test)]

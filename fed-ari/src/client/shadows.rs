@@ -9,7 +9,7 @@ use fed_core::{ids::DeviceId, map::MapView};
 use parking_lot::Mutex;
 
 use super::{AriClient, AriError, Fields, ObjectType};
-use crate::{digest::md5_hex, port::MapPort, render::is_ours};
+use crate::{digest::md5_hex, names::is_ours, port::MapPort};
 
 /// For each such name, whether the endpoint was last found to be another phone.
 pub(super) type Shadows = Mutex<HashMap<DeviceId, bool>>;

@@ -15,7 +15,7 @@ mod music;
 pub(crate) mod outbound;
 mod page;
 mod parking;
-mod phone;
+pub(crate) mod phone;
 mod pickup;
 pub(crate) mod quality;
 pub(crate) mod queue;

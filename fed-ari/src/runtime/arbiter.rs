@@ -1,5 +1,6 @@
 //! Decisions that one node makes for all, without the Raft log. Each side of a partition has its own arbiter.
 
+use super::peers::PeerRequest;
 use std::time::Duration;
 
 use serde::{Serialize, de::DeserializeOwned};
@@ -16,13 +17,13 @@ impl Services {
     /// Asks the live node with the lowest id that answers. If none does in time, `alone` decides.
     pub(crate) async fn arbitrate<Q: Serialize, R: DeserializeOwned>(
         &self,
-        service: &'static str,
+        service: PeerRequest<Q, R>,
         request: &Q,
         alone: impl FnOnce() -> R,
     ) -> R {
         let ask = async {
             for node in self.live_nodes() {
-                if let Ok(reply) = self.peers.request_json(node, service, request, PEER_TIMEOUT).await {
+                if let Ok(reply) = self.peers.request_json(node, service.name, request, PEER_TIMEOUT).await {
                     return Some(reply);
                 }
             }

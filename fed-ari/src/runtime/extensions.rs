@@ -11,19 +11,20 @@ use std::{
 
 use fed_core::{
     event::Change,
-    features::site::short_numbers,
+    features::site::{Site, short_numbers},
     ids::{DeviceId, Revision, UserId},
+    kinds::Schema,
     kinds::{FeatureCodes, Kind, OutboundRoute, RecordChange},
     kv::StoreError,
     map::MapView,
+    services::EMERGENCY_NUMBERS,
     trunks::outbound_patterns,
 };
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
-use super::{Fault, Services, config_file::unless_refused};
+use super::{Fault, Follower, Services, config_file::unless_refused};
 use crate::{
     ami::{Action, Ami, AmiError},
-    features::site,
     limits::AMI_VALUE,
     port::MapEvent,
 };
@@ -237,7 +238,7 @@ async fn follow(services: &Services, ami: &Ami) -> Result<Ended, Fault> {
             event = watch.next() => {
                 let MapEvent::Changes { revision: next, changes } = event else { return Ok(Ended::Lost) };
                 let snapshot = services.port.local();
-                if changes.iter().any(|change| site::changes_short_numbers(&snapshot.view(), change)) {
+                if changes.iter().any(|change| changes_short_numbers(&snapshot.view(), change)) {
                     wanted = Wanted::read(services).await?.0;
                     stale.extend(present.iter().chain(wanted.counts.keys()).cloned());
                 }
@@ -301,6 +302,13 @@ pub(crate) async fn withdraw(ami: &Ami) -> Result<(), AmiError> {
         ami.command(&format!("dialplan remove context {CONTEXT}")).await?;
     }
     Ok(())
+}
+
+/// Whether a change can add or remove short numbers, or the emergency numbers that the sites route.
+fn changes_short_numbers(view: &MapView<'_>, change: &Change) -> bool {
+    let is_setting = matches!(change, Change::SettingPut { key } | Change::SettingDeleted { key }
+        if key == EMERGENCY_NUMBERS);
+    Follower::is_of(change, &[Site::NAME]) || is_setting && view.record_count(Schema::of::<Site>()) != Ok(0)
 }
 
 #[cfg(test)]

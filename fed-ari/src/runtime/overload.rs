@@ -2,6 +2,8 @@
 //!
 //! CPU load is not the signal: Asterisk's SIP and event queues have single threads, which saturate first on a large host.
 
+use crate::metrics::Metric;
+use crate::runtime::peers::{PeerRequest, Senders};
 use std::{
     collections::HashMap,
     future::ready,
@@ -23,7 +25,7 @@ use tokio::{
 use super::{Fault, Recent, Services, publisher::Account};
 use crate::client::AriClient;
 
-const SERVICE: &str = "overload";
+const SERVICE: PeerRequest<(), ()> = PeerRequest::new("overload", Senders::AllNodes);
 
 /// Asterisk is probed after each such interval with more than one call, and must answer within another.
 ///
@@ -104,7 +106,7 @@ impl Allowance {
 
 pub(super) fn serve(services: &Arc<Services>) {
     let shared = Arc::clone(services);
-    services.peers.serve_json(SERVICE, move |from, ()| {
+    services.peers.handle(SERVICE, move |from, ()| {
         shared.overload.report(from);
         ready(Ok(()))
     });
@@ -156,7 +158,7 @@ fn announce(services: &Arc<Services>) {
     for node in services.live_nodes().into_iter().filter(|node| *node != here) {
         let services = Arc::clone(services);
         let within = HOLD + 4 * services.port.round_trip(node);
-        tokio::spawn(async move { services.peers.request_json::<_, ()>(node, SERVICE, &(), within).await });
+        tokio::spawn(async move { services.peers.ask(node, SERVICE, &(), within).await });
     }
 }
 
@@ -185,15 +187,10 @@ impl Services {
 
     /// The metrics of overload control.
     pub fn overload_metrics(&self) -> String {
-        let (reports, refusals) = ("fed_node_overload_reports", "fed_node_overload_refusals");
-        format!(
-            "# HELP {reports} Checks that found this node's Asterisk behind with SIP requests or events.\n\
-             # TYPE {reports} counter\n{reports}_total {}\n\
-             # HELP {refusals} New calls that this node refused because its own or the callee's server was overloaded.\n\
-             # TYPE {refusals} counter\n{refusals}_total {}\n",
-            self.overload.reports.load(Relaxed),
-            self.overload.refusals.load(Relaxed)
-        )
+        let reports = "Checks that found this node's Asterisk behind with SIP requests or events.";
+        let refusals = "New calls that this node refused because its own or the callee's server was overloaded.";
+        Metric::counter("fed_node_overload_reports", reports).of(self.overload.reports.load(Relaxed))
+            + &Metric::counter("fed_node_overload_refusals", refusals).of(self.overload.refusals.load(Relaxed))
     }
 }
 

@@ -1,5 +1,6 @@
 //! Asks every node for its calls, for the rare actions that may concern a device which nothing here follows.
 
+use crate::runtime::peers::{PeerRequest, Senders};
 use std::{future::ready, sync::Arc, time::Duration};
 
 use fed_core::{
@@ -11,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Services;
 
-const SERVICE: &str = "presence-poll";
+const SERVICE: PeerRequest<Calls, Vec<(Key, Entry)>> = PeerRequest::new("presence-poll", Senders::AllNodes);
 
 /// On a LAN. A distant node gets the round trips of a new connection as well.
 const TIMEOUT: Duration = Duration::from_millis(800);
@@ -38,7 +39,7 @@ impl Calls {
 
 pub(super) fn serve(services: &Arc<Services>) {
     let shared = Arc::clone(services);
-    services.peers.serve_json(SERVICE, move |_, calls: Calls| {
+    services.peers.handle(SERVICE, move |_, calls: Calls| {
         let table = shared.presence.table.lock();
         let wanted = table.own().iter().filter(|(key, entry)| calls.includes(key, entry));
         let report: Vec<(Key, Entry)> = wanted.map(|(key, entry)| (key.clone(), *entry)).collect();
@@ -58,7 +59,7 @@ impl Services {
         let peers = self.live_nodes().into_iter().filter(|node| *node != self.port.here());
         let reports = join_all(peers.map(async |node| {
             let timeout = LONGEST.min(TIMEOUT + 4 * self.port.round_trip(node));
-            Some((node, self.peers.request_json(node, SERVICE, calls, timeout).await.ok()?))
+            Some((node, self.peers.ask(node, SERVICE, calls, timeout).await.ok()?))
         }));
         let reports = reports.await.into_iter().flatten().collect();
         self.presence.table.lock().with_reports(reports)

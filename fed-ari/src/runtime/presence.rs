@@ -1,5 +1,7 @@
 //! Keeps the presence table: sends this node's entries to its peers, merges theirs, and follows the sessions.
 
+use crate::metrics::Metric;
+use crate::runtime::peers::{PeerRequest, Senders};
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     future::ready,
@@ -30,7 +32,7 @@ use super::{
 };
 use crate::port::{MapEvent, MapPort};
 
-const SERVICE: &str = "presence";
+const SERVICE: PeerRequest<Update, bool> = PeerRequest::new("presence", Senders::AllNodes);
 const TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY: Duration = Duration::from_millis(250);
 
@@ -173,19 +175,15 @@ impl Presence {
 impl Services {
     /// The metrics of presence, in the OpenMetrics text format.
     pub fn presence_metrics(&self) -> String {
-        let name = "fed_presence_changes_received";
-        format!(
-            "# HELP {name} Changes of calls at other nodes that were sent to this one.\n\
-             # TYPE {name} counter\n{name}_total {}\n",
-            self.presence.received.load(Ordering::Relaxed)
-        )
+        let help = "Changes of calls at other nodes that were sent to this one.";
+        Metric::counter("fed_presence_changes_received", help).of(self.presence.received.load(Ordering::Relaxed))
     }
 }
 
 /// Accepts updates from peers. The reply is `false` if a snapshot is needed.
 pub(super) fn serve(services: &Arc<Services>) {
     let shared = Arc::clone(services);
-    services.peers.serve_json(SERVICE, move |from, update: Update| {
+    services.peers.handle(SERVICE, move |from, update: Update| {
         ready(Ok(shared.presence.merge(from, update)))
     });
 }
@@ -255,7 +253,7 @@ pub(super) async fn resend(services: &Arc<Services>, peer: NodeId) {
         drop(sender);
         let snapshot = presence.table.lock().update_for(peer, own, None, [], []);
         // The next sender repeats it, so a failure only delays it.
-        let _: Result<bool, _> = services.peers.request_json(peer, SERVICE, &snapshot, TIMEOUT).await;
+        let _: Result<bool, _> = services.peers.ask(peer, SERVICE, &snapshot, TIMEOUT).await;
     }
     sessions_changed(services);
 }
@@ -308,7 +306,7 @@ async fn send(services: Arc<Services>, session: SessionId, peer: NodeId, unsent:
             .table
             .lock()
             .update_for(peer, session, base, keys, devices);
-        let reply: Result<bool, _> = services.peers.request_json(peer, SERVICE, &update, TIMEOUT).await;
+        let reply: Result<bool, _> = services.peers.ask(peer, SERVICE, &update, TIMEOUT).await;
         base = (reply == Ok(true)).then_some(update.sequence());
         match reply {
             Ok(true) => {}

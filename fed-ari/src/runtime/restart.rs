@@ -2,6 +2,7 @@
 //!
 //! Meanwhile the dialplan holds new requests back, and the leader keeps the session open while Asterisk answers SIP.
 
+use crate::runtime::peers::{PeerRequest, Senders};
 use std::{
     collections::HashMap,
     sync::Arc,
@@ -25,7 +26,7 @@ use crate::{
     sip,
 };
 
-const SERVICE: &str = "restart";
+const SERVICE: PeerRequest<Notice, ()> = PeerRequest::new("restart", Senders::AllNodes);
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The global variable that holds the Unix time until which the dialplan waits.
@@ -61,7 +62,7 @@ pub(super) struct Restart {
 
 pub(super) fn serve(services: &Arc<Services>) {
     let shared = Arc::clone(services);
-    services.peers.serve_json(SERVICE, move |from, notice: Notice| {
+    services.peers.handle(SERVICE, move |from, notice: Notice| {
         let services = Arc::clone(&shared);
         async move {
             let restart = &services.restart;
@@ -189,11 +190,7 @@ impl Services {
     async fn notify(&self, notice: Notice) {
         let peers = self.live_nodes().into_iter().filter(|node| *node != self.port.here());
         join_all(peers.map(async |node| {
-            if let Err(error) = self
-                .peers
-                .request_json::<_, ()>(node, SERVICE, &notice, PEER_TIMEOUT)
-                .await
-            {
+            if let Err(error) = self.peers.ask(node, SERVICE, &notice, PEER_TIMEOUT).await {
                 tracing::debug!(%node, ?notice, %error, "failed to notify a peer of the restart");
             }
         }))

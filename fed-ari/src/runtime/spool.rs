@@ -1,6 +1,7 @@
 //! Asterisk's `recording` folder, from which voicemail and recordings are collected, and why that fails.
 
-use std::{collections::BTreeMap, fmt::Write, io::ErrorKind, path::Path};
+use crate::metrics::Metric;
+use std::{collections::BTreeMap, io::ErrorKind, path::Path};
 
 use parking_lot::Mutex;
 
@@ -55,13 +56,11 @@ impl Services {
 
     /// The same in the OpenMetrics text format.
     pub fn spool_metrics(&self) -> String {
-        let name = "fed_node_spool_stuck";
-        let mut text =
-            format!("# HELP {name} 1 while files cannot be collected from Asterisk's spool.\n# TYPE {name} gauge\n");
-        for content in CONTENTS {
-            let is_stuck = self.state::<Faults>().0.lock().contains_key(content);
-            let _ = writeln!(text, "{name}{{content=\"{content}\"}} {}", u8::from(is_stuck));
-        }
-        text
+        let is_stuck = |content| u8::from(self.state::<Faults>().0.lock().contains_key(content));
+        Metric::gauge(
+            "fed_node_spool_stuck",
+            "1 while files cannot be collected from Asterisk's spool.",
+        )
+        .by("content", CONTENTS.map(|content| (content, is_stuck(content))))
     }
 }

@@ -1,12 +1,13 @@
 //! The positions of round-robin groups. Nodes announce them without waiting; a lost message only repeats a member.
 
+use crate::runtime::peers::{PeerRequest, Senders};
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 
 use super::{Recent, Services};
 
-const SERVICE: &str = "group-turn";
+const SERVICE: PeerRequest<(String, usize), ()> = PeerRequest::new("group-turn", Senders::AllNodes);
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Longer than a call takes to ring through a group.
@@ -31,7 +32,7 @@ pub(super) fn serve(services: &Arc<Services>) {
     let shared = Arc::clone(services);
     services
         .peers
-        .serve_json(SERVICE, move |_, (group, next): (String, usize)| {
+        .handle(SERVICE, move |_, (group, next): (String, usize)| {
             shared.turns.next.lock().insert(group, next);
             std::future::ready(Ok(()))
         });
@@ -55,11 +56,7 @@ impl Services {
         for node in self.live_nodes().into_iter().filter(|node| *node != self.port.here()) {
             let (services, message) = (Arc::clone(self), (group.to_owned(), *next));
             tokio::spawn(async move {
-                if let Err(error) = services
-                    .peers
-                    .request_json::<_, ()>(node, SERVICE, &message, TIMEOUT)
-                    .await
-                {
+                if let Err(error) = services.peers.ask(node, SERVICE, &message, TIMEOUT).await {
                     tracing::debug!(%node, %error, "failed to announce a round-robin position");
                 }
             });

@@ -3,7 +3,8 @@
 use super::actor::user_of;
 use super::service::{Service, ServiceCall};
 use super::{Action, Call, Destination, Origin, Plan, Step};
-use crate::features::class::{Feature, permits};
+use crate::features::Permission;
+use crate::features::class::allows;
 use crate::features::codes::Code;
 use crate::features::{blocklist, outbound, recording, site};
 use crate::ids::{DeviceId, NodeId, Number, UserId};
@@ -34,7 +35,7 @@ pub(crate) type Decided = Result<Result<(), Cause>, StoreError>;
 pub struct Entry {
     pub(crate) reach: Reach,
     /// What the caller's class must include.
-    pub(crate) feature: Option<Feature>,
+    pub(crate) feature: Option<Permission>,
     /// Adds the steps for a record, given what was dialled.
     pub(crate) plan: fn(&mut Planner<'_>, &RecordRef, &str, Follows) -> Decided,
 }
@@ -279,15 +280,15 @@ impl Planner<'_> {
     pub(crate) fn invoke(
         &mut self,
         service: Service,
-        feature: Option<Feature>,
+        feature: Option<Permission>,
         argument: &str,
         follows: Follows,
     ) -> Decided {
         let user = user_of(self.view, self.call.actor.as_ref())?;
         if let Some((user, feature)) = user.as_ref().zip(feature)
-            && !permits(self.view, user, feature)?
+            && !allows(self.view, user, feature)?
         {
-            let why = format!("the class of user {} lacks the feature {}", user.id, feature.name());
+            let why = format!("the class of user {} lacks the feature {}", user.id, feature.name);
             return Ok(self.bar(why, follows));
         }
         Ok(self.enter_as(user.map(|user| user.id), service, argument, follows))

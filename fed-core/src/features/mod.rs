@@ -1,4 +1,4 @@
-//! The call features, one folder each: its records, and its part of a call's plan.
+//! The call features, one folder each: its [`Declaration`], its records, and its part of a call's plan.
 //!
 //! `docs/internals/adding-a-feature.md` describes how to add one.
 
@@ -6,6 +6,7 @@ pub mod ban;
 pub mod blocklist;
 pub(crate) mod class;
 pub(crate) mod codes;
+mod declaration;
 pub mod desk;
 pub(crate) mod group;
 pub(crate) mod inbound;
@@ -28,53 +29,101 @@ pub(crate) mod texts;
 pub(crate) mod trunk;
 pub(crate) mod voicemail;
 
+pub(crate) use self::declaration::{AtEdges, Declaration, Permission};
 use crate::kinds::{self, Schema};
 
 /// The feature level that introduced paging, mobiles, blocklists and recording.
 pub(crate) const LEVEL: u32 = 11;
 
-/// Every record kind, in the order of the help.
+/// Every feature, in the order of its kinds in the help. Companions are deleted in this order, so it is frozen.
+const ALL: &[Declaration] = &[
+    Declaration::new(&[
+        || Schema::new::<kinds::Profile>(AtEdges::All),
+        || Schema::new::<kinds::DeviceOptions>(AtEdges::WithOwner),
+        || Schema::new::<kinds::Iax2Secret>(AtEdges::WithOwner),
+    ]),
+    class::FEATURE,
+    codes::FEATURE,
+    group::FEATURE,
+    parking::FEATURE,
+    pickup::FEATURE,
+    page::FEATURE,
+    sound::FEATURE,
+    music::FEATURE,
+    queue::FEATURE,
+    room::FEATURE,
+    menu::FEATURE,
+    schedule::FEATURE,
+    codes::USER_OPTIONS,
+    mobile::FEATURE,
+    blocklist::FEATURE,
+    Declaration::new(&[
+        || Schema::new::<kinds::Assignment>(AtEdges::WithOwner),
+        || Schema::new::<kinds::Domain>(AtEdges::All),
+    ]),
+    voicemail::FEATURE,
+    trunk::FEATURE,
+    outbound::FEATURE,
+    inbound::FEATURE,
+    recording::FEATURE,
+    site::FEATURE,
+    phone::FEATURE,
+    desk::FEATURE,
+    ban::FEATURE,
+    texts::FEATURE,
+    voicemail::MESSAGES,
+    Declaration::new(&[|| Schema::new::<crate::call::hosting::HostReturns>(AtEdges::All)]),
+    #[cfg(test)]
+    Declaration::new(&[|| Schema::new::<kinds::tests::Room>(AtEdges::All)]),
+];
+
 pub(crate) fn registry() -> Vec<Schema> {
-    vec![
-        Schema::new::<kinds::Profile>(),
-        Schema::new::<kinds::DeviceOptions>(),
-        Schema::new::<kinds::Iax2Secret>(),
-        Schema::new::<class::Class>(),
-        Schema::new::<codes::FeatureCodes>(),
-        Schema::new::<group::Group>(),
-        Schema::new::<parking::ParkingLot>(),
-        Schema::new::<pickup::PickupGroup>(),
-        Schema::new::<page::PageGroup>(),
-        Schema::new::<sound::Sound>(),
-        Schema::new::<music::Music>(),
-        Schema::new::<queue::Queue>(),
-        Schema::new::<room::Room>(),
-        Schema::new::<menu::Menu>(),
-        Schema::new::<schedule::Schedule>(),
-        Schema::new::<codes::UserOptions>(),
-        Schema::new::<mobile::Mobile>(),
-        Schema::new::<blocklist::Blocklist>(),
-        Schema::new::<blocklist::UserBlocklist>(),
-        Schema::new::<kinds::Assignment>(),
-        Schema::new::<kinds::Domain>(),
-        Schema::new::<voicemail::Mailbox>(),
-        Schema::new::<voicemail::SmtpServer>(),
-        Schema::new::<trunk::Provider>(),
-        Schema::new::<trunk::Trunk>(),
-        Schema::new::<outbound::OutboundRoute>(),
-        Schema::new::<inbound::InboundRoute>(),
-        Schema::new::<recording::RecordingPolicy>(),
-        Schema::new::<site::Site>(),
-        Schema::new::<site::Location>(),
-        Schema::new::<phone::Provisioning>(),
-        Schema::new::<phone::Phone>(),
-        Schema::new::<desk::DeskLogin>(),
-        Schema::new::<ban::BanPolicy>(),
-        Schema::new::<ban::Ban>(),
-        Schema::new::<voicemail::VoiceMessage>(),
-        Schema::new::<voicemail::VoicemailReceipts>(),
-        Schema::new::<crate::call::hosting::HostReturns>(),
-        #[cfg(test)]
-        Schema::new::<kinds::tests::Room>(),
-    ]
+    ALL.iter()
+        .flat_map(|feature| feature.kinds)
+        .map(|kind| kind())
+        .collect()
+}
+
+pub(crate) fn all_codes() -> impl Iterator<Item = &'static codes::Code> {
+    ALL.iter().flat_map(|feature| feature.codes)
+}
+
+const PERMISSION_COUNT: usize = {
+    let (mut count, mut feature) = (0, 0);
+    while feature < ALL.len() {
+        count += ALL[feature].permissions.len();
+        feature += 1;
+    }
+    count
+};
+
+/// A constant, because the description of a class's fields lists them.
+const PERMISSIONS: [Permission; PERMISSION_COUNT] = {
+    let (mut all, mut count, mut feature) = ([Permission::new("", 0); PERMISSION_COUNT], 0, 0);
+    while feature < ALL.len() {
+        let own = ALL[feature].permissions;
+        all.split_at_mut(count).1.split_at_mut(own.len()).0.copy_from_slice(own);
+        (count, feature) = (count + own.len(), feature + 1);
+    }
+    all
+};
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_declarations_agree_with_their_kinds_and_codes() {
+        for schema in kinds::all().iter().filter(|schema| schema.at_edges != AtEdges::Nothing) {
+            let follows_owner = matches!(schema.at_edges, AtEdges::WithOwner | AtEdges::WrittenForOwner);
+            assert_eq!(follows_owner, schema.owner.is_some(), "{}", schema.name);
+        }
+        let entries = kinds::all().iter().filter_map(|schema| schema.entry?.feature);
+        for needed in all_codes().filter_map(|code| code.feature).chain(entries) {
+            assert!(PERMISSIONS.contains(&needed), "{} is not declared", needed.name);
+        }
+        for name in class::FEATURES {
+            assert!(PERMISSIONS.iter().any(|declared| declared.name == name), "{name}");
+        }
+    }
 }

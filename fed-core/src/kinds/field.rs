@@ -32,6 +32,7 @@ pub struct Field {
     label: Option<&'static str>,
     pub(super) secret: Option<SecretRule>,
     pub(super) is_deadline: bool,
+    is_phone_number: bool,
 }
 
 impl Field {
@@ -49,6 +50,7 @@ impl Field {
             label: None,
             secret: None,
             is_deadline: false,
+            is_phone_number: false,
         }
     }
 
@@ -73,6 +75,21 @@ impl Field {
     #[must_use]
     pub const fn input(self, input: Input) -> Self {
         Self { input, ..self }
+    }
+
+    /// Marks a field of public telephone numbers, which people write with blanks and punctuation.
+    pub(crate) const fn phone_number(self) -> Self {
+        Self {
+            is_phone_number: true,
+            ..self
+        }
+    }
+
+    /// Whether it holds public telephone numbers.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_phone_number(&self) -> bool {
+        self.is_phone_number
     }
 
     /// With [`Need::Required`].
@@ -275,14 +292,16 @@ impl InvalidField {
 
 /// Untrusted text, escaped and shortened for an error message.
 pub(super) fn printable(text: &str) -> String {
-    text.chars().take(60).flat_map(char::escape_default).collect()
+    text.chars().take(60).flat_map(char::escape_debug).collect()
 }
 
 /// `; did you mean NAME?` if one of `known` is close to `given`, otherwise nothing.
 pub(crate) fn suggestion<'k>(given: &str, known: impl IntoIterator<Item = &'k str>) -> String {
     let given = printable(given).to_ascii_lowercase();
+    // The distance is expensive, and at least the difference in length.
     let distances = known
         .into_iter()
+        .filter(|name| name.len().abs_diff(given.len()) <= given.len() / 3 + 1)
         .map(|name| (strsim::damerau_levenshtein(name, &given), name));
     match distances.min() {
         Some((distance, name)) if distance <= given.len() / 3 + 1 => format!("; did you mean {name}?"),

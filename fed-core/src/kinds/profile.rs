@@ -31,6 +31,13 @@ impl Profile {
     /// The name of the profile for devices that name none.
     pub const DEFAULT: &'static str = "default";
 
+    /// Whether the option exists and can have this value.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn accepts(option: &str, value: &str) -> bool {
+        options::syntax_of(option).is_ok_and(|syntax| syntax.check(value).is_ok())
+    }
+
     /// The endpoint's options in name order, which puts `deny` before `permit`. `set_var` repeats for each variable.
     pub fn endpoint_options(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let options = self.known().filter(|(name, _)| !name.starts_with(AOR));

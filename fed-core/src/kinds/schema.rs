@@ -6,6 +6,7 @@ use super::field::suggestion;
 use super::{Access, Body, Field, ID_RULE, InvalidField, Kind, Owner, RecordRef, is_id};
 use crate::call::{Check, Destination, Entry, Objection, Warnings};
 use crate::command::Refusal;
+use crate::features::AtEdges;
 use crate::ids::Number;
 
 /// Largest body, in bytes.
@@ -32,6 +33,7 @@ pub struct Schema {
     /// The default of every field.
     pub defaults: Body,
     pub(crate) node_writable: bool,
+    pub(crate) at_edges: AtEdges,
     pub(crate) entry: Option<Entry>,
     pub(crate) objection: fn(&str, &Check<'_>) -> Objection,
     pub(crate) warn: fn(&str, &Check<'_>) -> Warnings,
@@ -58,7 +60,7 @@ pub struct Links {
 }
 
 impl Schema {
-    pub(crate) fn new<K: Kind>() -> Self {
+    pub(crate) fn new<K: Kind>(at_edges: AtEdges) -> Self {
         let stem = K::NAME.replace('-', "_");
         Self {
             name: K::NAME,
@@ -69,6 +71,7 @@ impl Schema {
             owner: K::OWNER,
             internal: K::INTERNAL,
             node_writable: K::NODE_WRITABLE,
+            at_edges,
             entry: K::ENTRY,
             objection: |json, check| serde_json::from_str(json).map_or(Ok(None), |record: K| record.objection(check)),
             warn: |json, check| serde_json::from_str(json).map_or(Ok(Vec::new()), |record: K| record.warnings(check)),

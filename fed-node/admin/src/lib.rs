@@ -11,9 +11,13 @@
 )]
 
 pub mod client;
+pub mod configuration;
 pub mod dialplan;
 pub mod doctor;
 pub mod engine;
+pub mod features;
+pub mod import;
+pub mod job;
 pub mod notes;
 pub mod sheet;
 

@@ -21,6 +21,7 @@ pub mod datadir;
 pub mod failure;
 pub mod identity;
 pub mod install;
+pub mod job;
 pub mod latency;
 pub mod records;
 pub mod terminal;

@@ -10,3 +10,15 @@ pub fn random() -> String {
     use rand::distr::{Alphanumeric, SampleString};
     Alphanumeric.sample_string(&mut rand::rng(), 24)
 }
+
+/// The beginning and the length of a list that is too long to show.
+pub fn abridged(list: String) -> String {
+    let length = list.split(' ').count();
+    match length > 400 {
+        true => format!(
+            "{} ... ({length} in all)",
+            Vec::from_iter(list.split(' ').take(3)).join(" ")
+        ),
+        false => list,
+    }
+}

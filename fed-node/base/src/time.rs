@@ -2,7 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
-use chrono::{DateTime, Local, SecondsFormat};
+use jiff::tz::TimeZone;
+use jiff::{Timestamp, civil::DateTime};
 
 /// Parses a whole number of seconds written as `90s`, `30m`, `12h`, `7d` or a sum such as `1h30m`. Other units are
 /// rejected: `30M` would otherwise mean 30 months.
@@ -26,12 +27,17 @@ pub fn duration(time: Duration) -> String {
 /// A moment on this host's clock: `12:04` today, else with its date.
 #[must_use]
 pub fn moment(at: SystemTime, now: SystemTime) -> String {
-    let (at, now): (DateTime<Local>, DateTime<Local>) = (at.into(), now.into());
-    if at.date_naive() == now.date_naive() {
-        at.format("%H:%M").to_string()
+    let (at, now) = (local(at), local(now));
+    at.strftime(if at.date() == now.date() {
+        "%H:%M"
     } else {
-        at.format("%Y-%m-%d %H:%M").to_string()
-    }
+        "%Y-%m-%d %H:%M"
+    })
+    .to_string()
+}
+
+fn local(at: SystemTime) -> DateTime {
+    TimeZone::system().to_datetime(Timestamp::try_from(at).unwrap_or(Timestamp::MAX))
 }
 
 /// The moment that lies so long before now.
@@ -43,7 +49,7 @@ pub fn ago(time: Duration) -> SystemTime {
 /// A moment to the millisecond, for lists: `2026-11-22 12:04:05.678`.
 #[must_use]
 pub fn stamp(at: SystemTime) -> String {
-    DateTime::<Local>::from(at).format("%Y-%m-%d %H:%M:%S%.3f").to_string()
+    local(at).strftime("%Y-%m-%d %H:%M:%S%.3f").to_string()
 }
 
 /// Seconds since 1970.
@@ -64,9 +70,8 @@ pub fn unix_now() -> u64 {
 pub fn utc(unix_s: u64) -> String {
     let at = i64::try_from(unix_s)
         .ok()
-        .and_then(|seconds| DateTime::from_timestamp(seconds, 0));
-    at.map(|at| at.to_rfc3339_opts(SecondsFormat::Secs, true))
-        .unwrap_or_default()
+        .and_then(|seconds| Timestamp::from_second(seconds).ok());
+    at.map(|at| at.to_string()).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@
 
 pub mod backup;
 mod compat;
+mod features;
 pub mod run;
 pub mod security;
 pub mod server;

@@ -169,6 +169,11 @@ pub enum Command {
     Dev(DevArgs),
 }
 
+/// Reads a flag's value as a file's.
+pub(super) fn boolean(text: &str) -> Result<bool, &'static str> {
+    fed_node_base::records::fields::flag(text).ok_or("use true or false")
+}
+
 #[cfg(test)]
 #[path = "args/tests.rs"]
 mod tests;

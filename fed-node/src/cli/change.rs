@@ -91,9 +91,14 @@ pub(crate) async fn change_with_records(
     }
     let revision = reply.results.last().map_or(0, |result| result.revision);
     if reaches_asterisk {
-        wait_for_asterisks(client, revision, changed, READY).await;
+        say(&wait_for_asterisks(client, revision, changed, READY).await.notes);
     }
     print(intent.output, &Done { text: done, revision })
+}
+
+/// Prints notes on stderr.
+pub(crate) fn say(notes: &[String]) {
+    notes.iter().for_each(|note| talk!("{note}"));
 }
 
 /// Prints that an object would be made, with its fields.

@@ -1,5 +1,5 @@
-//! The command line. [`program`] dispatches, [`args`] and [`help`] define the syntax, [`commands`] call the client API,
-//! and [`output`] prints.
+//! The command line. [`table`] lists the commands, [`args`] and [`help`] define the released syntax and the help,
+//! [`commands`] call the private crates and the client API, and [`output`] prints.
 
 pub(crate) mod args;
 mod change;
@@ -10,6 +10,7 @@ mod password;
 pub(crate) mod process;
 mod program;
 mod reference;
+mod table;
 mod views;
 
 pub use args::{
@@ -28,4 +29,5 @@ pub(crate) use output::fields;
 pub use output::{Show, emit, print};
 pub use password::ha1;
 pub(crate) use password::prompt;
-pub use program::{command, execute};
+pub use program::command;
+pub use table::execute;

@@ -7,7 +7,8 @@ use fed_node_base::datadir::temporary::give_way_to_an_interruption;
 use fed_node_base::{Failure, talk};
 use fed_node_daemon::service::sql::worker::serve_if_sql_worker;
 
-use super::program::{execute, parse_arguments};
+use super::program::parse_arguments;
+use super::table::execute;
 
 /// Runs the `fed-node` program. A binary that awaited [`execute`] itself would compile all of its futures again.
 #[must_use]

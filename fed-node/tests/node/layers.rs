@@ -7,6 +7,7 @@ type Layers = &'static [&'static [&'static str]];
 
 const DAEMON: Layers = &[
     &["run"],
+    &["features"],
     &["server"],
     &["service"],
     &["backup"],
@@ -20,11 +21,28 @@ const BASE: Layers = &[
     &["audio", "datadir", "records"],
     &["config"],
     &[
-        "address", "bucket", "child", "codes", "colour", "failure", "latency", "terminal", "text", "time", "voters",
+        "address", "bucket", "child", "codes", "colour", "failure", "job", "latency", "terminal", "text", "time",
+        "voters",
     ],
 ];
 
-const CRATES: &[(&str, Layers)] = &[("daemon/src", DAEMON), ("base/src", BASE)];
+const ARI: Layers = &[
+    &["router", "services", "sim"],
+    &["bridge", "stanzas"],
+    &["features"],
+    &["call"],
+    &["plan", "runtime", "standby"],
+    &["render"],
+    &["client"],
+    &["classic", "trunk_encryption"],
+    &["ami", "realtime", "sip"],
+    &["conf", "digest", "limits", "metrics", "names", "port"],
+];
+
+const CRATES: &[(&str, Layers)] = &[("daemon/src", DAEMON), ("base/src", BASE), ("../fed-ari/src", ARI)];
+
+/// The lists of the daemon's features, which the lower layers may read.
+const REGISTRY: [&str; 5] = ["ALL", "RULES", "apis", "api::Denial", "{RULES, apis}"];
 
 /// The first segment of each path in the use tree that `text` begins with.
 fn first_segments(text: &str) -> Vec<&str> {
@@ -59,6 +77,10 @@ fn violations(layers: Layers, path: &str, source: &str) -> Vec<String> {
         .collect();
     let to_root = "super::".repeat(path.trim_end_matches("/mod.rs").split('/').count());
     let code = code.join("\n").replace(&to_root, "crate::");
+    let code = REGISTRY
+        .iter()
+        .filter(|_| layers == DAEMON)
+        .fold(code, |code, list| code.replace(&format!("crate::features::{list}"), ""));
     let imported = code.split("crate::").skip(1).flat_map(first_segments);
     // The modules of the last row may use each other. A name in no row is an item at the crate's root.
     let allowed =
@@ -102,6 +124,13 @@ fn forbidden_imports_are_detected() {
         (BASE, "audio/a.rs", "use crate::{codes::{a, b},\n datadir};", "datadir"),
         (DAEMON, "server/mod.rs", "use super::run;", "run"),
         (DAEMON, "service/a/b.rs", "use tonic::Status;", "tonic"),
+        (DAEMON, "service/a.rs", "use crate::features::rooms;", "features"),
+        (
+            ARI,
+            "runtime/a.rs",
+            "use crate::{ami::Ami, features::site};",
+            "features",
+        ),
     ] {
         assert_eq!(violations(layers, path, source), [expected], "{source}");
     }

@@ -9,6 +9,7 @@ mod exempt;
 mod report;
 mod tally;
 
+use crate::runtime::peers::{PeerRequest, Senders};
 use std::{
     net::IpAddr,
     sync::Arc,
@@ -30,7 +31,7 @@ use crate::{
 
 pub(super) const FEATURE: Feature = Feature::new(&[]).with_task(|services, _| {
     let shared = Arc::clone(&services);
-    services.peers.serve_json(SERVICE, move |_, batch| {
+    services.peers.handle(SERVICE, move |_, batch| {
         let services = Arc::clone(&shared);
         async move { count(&services, batch).await.map_err(|fault| fault.to_string()) }
     });
@@ -51,7 +52,7 @@ pub(super) const FEATURE: Feature = Feature::new(&[]).with_task(|services, _| {
     })
 });
 
-const SERVICE: &str = "failed-authentications";
+const SERVICE: PeerRequest<Vec<(IpAddr, Failures)>, ()> = PeerRequest::new("failed-authentications", Senders::AllNodes);
 
 /// Addresses in one report, besides as many proven ones.
 const MOST_REPORTED: usize = 500;

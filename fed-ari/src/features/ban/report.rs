@@ -71,10 +71,7 @@ pub(super) async fn run(services: &Services, ari: &AriClient) -> Result<(), Faul
             let mut batch = Vec::from_iter(unreported.lock().drain());
             batch.sort_unstable_by_key(|(_, failures)| std::cmp::Reverse((failures.proven, failures.all)));
             if let Some(counter) = services.members().first()
-                && let Err(error) = services
-                    .peers
-                    .request_json::<_, ()>(*counter, SERVICE, &batch, TIMEOUT)
-                    .await
+                && let Err(error) = services.peers.ask(*counter, SERVICE, &batch, TIMEOUT).await
             {
                 tracing::debug!(%error, "failed to report failed authentications");
             }

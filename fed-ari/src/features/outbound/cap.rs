@@ -3,6 +3,7 @@
 //! The server that calls the provider counts the call in its Asterisk's database, and then adds up the counts of all
 //! servers. Of two concurrent calls at least one sees the other. A server that does not answer counts as zero.
 
+use crate::runtime::peers::{MAIL, PeerRequest, Senders};
 use std::{
     collections::BTreeMap,
     sync::Arc,
@@ -31,7 +32,7 @@ use crate::{
     runtime::{Fault, Recent, Services, retry},
 };
 
-const SERVICE: &str = "daily-usage";
+const SERVICE: PeerRequest<Account, Usage> = PeerRequest::new("daily-usage", Senders::AllNodes);
 const TIMEOUT: Duration = Duration::from_millis(700);
 /// Longer than a mail server may take.
 const MAIL_TIMEOUT: Duration = Duration::from_secs(40);
@@ -142,9 +143,7 @@ impl Cap {
         let nodes = others.others().into_iter().map(|node| node.id).chain([port.here()]);
         let ask = |node| {
             let timeout = TIMEOUT + port.round_trip(node);
-            services
-                .peers
-                .request_json::<_, Usage>(node, SERVICE, &self.account, timeout)
+            services.peers.ask(node, SERVICE, &self.account, timeout)
         };
         let counts = join_all(Vec::from_iter(nodes.map(ask))).await.into_iter().flatten();
         let usage = counts.fold(Usage::default(), |sum, of| sum.plus(of.calls as i64, of.seconds));
@@ -171,9 +170,7 @@ impl Cap {
             tokio::spawn(async move {
                 let mail = &mail;
                 let send = |services: Arc<Services>| async move {
-                    let sent = services
-                        .peers
-                        .request_json(services.port.here(), "mail", mail, MAIL_TIMEOUT);
+                    let sent = services.peers.ask(services.port.here(), MAIL, mail, MAIL_TIMEOUT);
                     sent.await.map_err(|error| error.to_string())
                 };
                 if let Err(error) = retry::deliver(services, retry::MAIL, send).await {
@@ -228,7 +225,7 @@ async fn add(services: &Services, ami: &Ami, account: &Account, calls: i64, seco
 
 pub(super) fn serve(services: &Arc<Services>) {
     let shared = Arc::clone(services);
-    services.peers.serve_json(SERVICE, move |_, account: Account| {
+    services.peers.handle(SERVICE, move |_, account: Account| {
         let services = Arc::clone(&shared);
         async move {
             let ami = early_ami(&services).await;

@@ -3,6 +3,7 @@
 //! A call stays at the server where it was parked, and its slot shows in presence. Until it does, the live node with
 //! the lowest id reserves the slot. The two sides of a partition may fill the same slot; neither call is lost.
 
+use crate::runtime::peers::{PeerRequest, Senders};
 use std::{
     future::ready,
     sync::Arc,
@@ -26,13 +27,13 @@ pub(super) const FEATURE: Feature = Feature::new(&[
 .with_dialplan(&[include_str!("park.conf")])
 .with_task(|services, _| {
     let arbiter = Arc::clone(&services);
-    services.peers.serve_json(SERVICE, move |_, slots: Vec<u32>| {
+    services.peers.handle(SERVICE, move |_, slots: Vec<u32>| {
         ready(Ok(reserve_here(&arbiter, &slots)))
     });
     Box::pin(ready(()))
 });
 
-const SERVICE: &str = "parking";
+const SERVICE: PeerRequest<Vec<u32>, Option<u32>> = PeerRequest::new("parking", Senders::AllNodes);
 const RESERVATION: Duration = Duration::from_secs(5);
 
 const FULL: Ending = Ending {

@@ -4,17 +4,21 @@ use std::sync::Arc;
 
 use fed_core::ids::{DeviceId, NodeId};
 
+use crate::runtime::peers::{PeerRequest, Senders};
 use crate::{
     ami::Action,
     call::Feature,
     runtime::{Fault, Services},
 };
 
+/// Tells a registered device to fetch its file, with this event.
+pub const PHONE_RESYNC: PeerRequest<(DeviceId, String), ()> = PeerRequest::new("phone-resync", Senders::Members);
+
 pub(super) const FEATURE: Feature = Feature::new(&[]).with_task(|services, _| {
     let shared = Arc::clone(&services);
     services
         .peers
-        .serve_json("phone-resync", move |from, (device, event): (DeviceId, String)| {
+        .handle(PHONE_RESYNC, move |from, (device, event): (DeviceId, String)| {
             let services = Arc::clone(&shared);
             async move {
                 tell(&services, from, device, &event)

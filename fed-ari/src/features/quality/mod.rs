@@ -16,6 +16,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 
 pub use self::sample::Quality;
 use self::sample::Sample;
+use crate::metrics::Metric;
 use crate::{
     ami::{Action, AmiError, Packet},
     call::{Feature, Result},
@@ -24,6 +25,7 @@ use crate::{
 };
 
 pub(super) const FEATURE: Feature = Feature::new(&[])
+    .with_metrics(Services::quality_metrics)
     .with_task(|services, _| Box::pin(async move { link::repeat("call quality", || measure(&services)).await }));
 
 /// Asterisk updates the loss with each RTCP report, every five seconds.
@@ -178,41 +180,26 @@ impl Services {
             .iter()
             .filter_map(|(node, link)| Some((snapshot.view().node(*node).ok()??.value.name, link)));
         let named = Vec::from_iter(named);
-        let family = |name: &str, kind: &str, help: &str, samples: fn(&Link) -> Vec<(&'static str, f64)>| {
-            let mut text = format!("# HELP fed_node_audio_{name} {help}\n# TYPE fed_node_audio_{name} {kind}\n");
-            for (peer, link) in &named {
-                text.extend(
-                    samples(link)
-                        .iter()
-                        .map(|(end, value)| format!("fed_node_audio_{name}_{end}{{peer=\"{peer}\"}} {value}\n")),
-                );
-            }
-            text
-        };
+        let links = || named.iter().map(|(peer, link)| (peer, *link));
         [
-            family(
-                "packets",
-                "counter",
-                "RTP packets received from another server.",
-                |link| vec![("total", link.total.received as f64)],
-            ),
-            family(
-                "lost_packets",
-                "counter",
+            Metric::counter("fed_node_audio_packets", "RTP packets received from another server.")
+                .by("peer", links().map(|(peer, link)| (peer, link.total.received))),
+            Metric::counter(
+                "fed_node_audio_lost_packets",
                 "RTP packets from another server that did not arrive.",
-                |link| vec![("total", link.total.lost as f64)],
-            ),
-            family(
-                "jitter_seconds",
-                "summary",
+            )
+            .by("peer", links().map(|(peer, link)| (peer, link.total.lost))),
+            Metric::summary(
+                "fed_node_audio_jitter_seconds",
                 "Readings of the jitter of audio from another server.",
-                |link| vec![("sum", link.jitter.0), ("count", link.jitter.1 as f64)],
+                "peer",
+                links().map(|(peer, link)| (peer, link.jitter)),
             ),
-            family(
-                "round_trip_seconds",
-                "summary",
+            Metric::summary(
+                "fed_node_audio_round_trip_seconds",
                 "Readings of the RTCP round trip to another server.",
-                |link| vec![("sum", link.rtt.0), ("count", link.rtt.1 as f64)],
+                "peer",
+                links().map(|(peer, link)| (peer, link.rtt)),
             ),
         ]
         .concat()

@@ -3,6 +3,7 @@
 //! An owner claims the member at the arbiter before it rings. The arbiter follows that call in presence, and releases the
 //! claim when the call and its wrap-up are over, so an owner that dies leaves no claim behind.
 
+use crate::runtime::peers::{PeerRequest, Senders};
 use std::{
     collections::{HashMap, HashSet},
     future::ready,
@@ -26,7 +27,7 @@ use crate::{
     runtime::Services,
 };
 
-const SERVICE: &str = "queue-claim";
+const SERVICE: PeerRequest<Offer, bool> = PeerRequest::new("queue-claim", Senders::Members);
 /// How long a claim waits for the phone to ring.
 const UNTIL_RINGING: Duration = Duration::from_secs(2);
 /// The queue's timer starts a little before the claim.
@@ -54,7 +55,7 @@ pub(super) fn serve(services: &Arc<Services>) {
     let arbiter = Arc::clone(services);
     services
         .peers
-        .serve_json(SERVICE, move |_, offer| ready(Ok(claim(&arbiter, offer))));
+        .handle(SERVICE, move |_, offer| ready(Ok(claim(&arbiter, offer))));
 }
 
 pub(super) async fn offer(cx: &mut Context<'_>) -> Result<Step> {

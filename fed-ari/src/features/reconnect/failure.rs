@@ -1,5 +1,6 @@
 //! Finds the legs whose other server has failed or restarted, for which no BYE will come, and repairs or ends them.
 
+use crate::runtime::peers::{PeerRequest, Senders};
 use std::{
     collections::{BTreeMap, BTreeSet, HashSet},
     io::ErrorKind,
@@ -28,7 +29,7 @@ use crate::{
     sip,
 };
 
-const SERVICE: &str = "missing-legs";
+const SERVICE: PeerRequest<HashSet<Key>, HashSet<Key>> = PeerRequest::new("missing-legs", Senders::AllNodes);
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 const INTERVAL: Duration = Duration::from_millis(250);
 const PROBE_ATTEMPTS: usize = 3;
@@ -42,7 +43,7 @@ pub(super) const ABSENT: &str = "20";
 /// Tells a node which of its legs do not exist at this server.
 pub(super) fn serve(services: &Arc<Services>) {
     let shared = Arc::clone(services);
-    services.peers.serve_json(SERVICE, move |from, keys: HashSet<Key>| {
+    services.peers.handle(SERVICE, move |from, keys: HashSet<Key>| {
         let services = Arc::clone(&shared);
         async move { missing_here(&services, from, keys).await.map_err(|why| why.to_string()) }
     });
@@ -150,8 +151,8 @@ async fn release_missing(services: &Services, ami: &Ami, legs: &Legs, node: Node
             sent.insert(key, channel);
         }
     }
-    let keys = Vec::from_iter(sent.keys());
-    let missing: Vec<Key> = match services.peers.request_json(node, SERVICE, &keys, PEER_TIMEOUT).await {
+    let keys = sent.keys().cloned().collect();
+    let missing = match services.peers.ask(node, SERVICE, &keys, PEER_TIMEOUT).await {
         Ok(missing) => missing,
         Err(error) => return error == PeerError::Unsupported,
     };

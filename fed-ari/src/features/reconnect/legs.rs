@@ -2,6 +2,7 @@
 //!
 //! A node reports only to the other end of a leg, so the work does not grow with the federation.
 
+use crate::runtime::peers::{PeerRequest, Senders};
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
     future::ready,
@@ -26,7 +27,8 @@ use crate::{
     runtime::{Services, peers::PeerError},
 };
 
-const SERVICE: &str = "leg-parties";
+/// A stolen edge would choose whom a member calls back.
+const SERVICE: PeerRequest<Vec<(Key, Option<Party>)>, ()> = PeerRequest::new("leg-parties", Senders::Members);
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Lets a bridge settle, and batches the reports.
 const DEBOUNCE: Duration = Duration::from_millis(200);
@@ -148,7 +150,7 @@ pub(super) fn serve(services: &Services) {
     let legs = services.state::<Legs>();
     services
         .peers
-        .serve_json(SERVICE, move |from, parties: Vec<(Key, Option<Party>)>| {
+        .handle(SERVICE, move |from, parties: Vec<(Key, Option<Party>)>| {
             let reports = &mut legs.table.lock().reports;
             for (key, party) in parties {
                 match party {
@@ -304,10 +306,7 @@ async fn report(services: &Services, legs: &Legs) {
     let requests = due
         .into_iter()
         .map(|((node, session), (channels, parties))| async move {
-            let reply = services
-                .peers
-                .request_json::<_, ()>(node, SERVICE, &parties, PEER_TIMEOUT)
-                .await;
+            let reply = services.peers.ask(node, SERVICE, &parties, PEER_TIMEOUT).await;
             // An older node does not take reports, and an edge may not send any.
             if !matches!(reply, Err(PeerError::Unreachable(_))) {
                 let table = &mut *legs.table.lock();
@@ -346,7 +345,7 @@ mod tests {
         office
             .services
             .peers
-            .answer(far, SERVICE, report)
+            .answer(far, SERVICE.name, report)
             .await
             .expect("accepted");
         assert_eq!(legs.by_node()[&far], ["PJSIP/bob-02"]);

@@ -9,6 +9,7 @@ mod failure;
 mod legs;
 mod repairs;
 
+use crate::runtime::peers::{PeerRequest, Senders};
 use std::{sync::Arc, time::Duration};
 
 use fed_core::{
@@ -45,7 +46,7 @@ pub(super) const FEATURE: Feature = Feature::new(&[
     Box::pin(async move { link::repeat("reconnection", || run(&services, &router)).await })
 });
 
-const CLAIM_SERVICE: &str = "reconnect";
+const CLAIM_SERVICE: PeerRequest<Key, Reply> = PeerRequest::new("reconnect", Senders::AllNodes);
 const CLAIM_TIMEOUT: Duration = Duration::from_millis(500);
 const QUORUM_TIMEOUT: Duration = Duration::from_millis(500);
 /// The channel variable that holds the key of the failed leg.
@@ -109,7 +110,7 @@ fn room_number(services: &Services, hosted: &str) -> Result<String> {
 
 fn serve_claims(services: &Arc<Services>) {
     let shared = Arc::clone(services);
-    services.peers.serve_json(CLAIM_SERVICE, move |from, key: Key| {
+    services.peers.handle(CLAIM_SERVICE, move |from, key: Key| {
         let services = Arc::clone(&shared);
         async move {
             let repairs = services.state::<Repairs>();
@@ -160,11 +161,7 @@ async fn claim(services: &Services, key: &Key, repair: &Repair) -> (Move, NodeId
         let mut reply = None;
         if !is_away && services.state::<Repairs>().start_claim(key) {
             let timeout = CLAIM_TIMEOUT + services.port.round_trip(node);
-            reply = services
-                .peers
-                .request_json(node, CLAIM_SERVICE, &leg, timeout)
-                .await
-                .ok();
+            reply = services.peers.ask(node, CLAIM_SERVICE, &leg, timeout).await.ok();
         }
         next = (next_move(&repair.party, reply, is_away), node, leg);
         if matches!(reply, Some(Reply::Granted | Reply::Later)) {

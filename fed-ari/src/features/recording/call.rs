@@ -2,6 +2,7 @@
 //!
 //! Call ids would not do: an attended transfer joins two calls without the other servers noticing.
 
+use crate::runtime::peers::{PeerRequest, Senders};
 use std::{
     collections::{BTreeSet, HashMap},
     sync::Arc,
@@ -15,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::recorder::Recorder;
 use crate::{ami::other_half, call::Result, features::site, names::node_of_channel, render::trunk, runtime::Services};
 
-const SERVICE: &str = "recording";
+const SERVICE: PeerRequest<(String, Act, u8), Found> = PeerRequest::new("recording", Senders::AllNodes);
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 const MOST_CHANNELS: usize = 24;
 const MOST_SERVERS: u8 = 16;
@@ -65,7 +66,7 @@ pub(super) fn serve(services: &Arc<Services>) {
     let shared = Arc::clone(services);
     services
         .peers
-        .serve_json(SERVICE, move |from, (call_id, act, hops): (String, Act, u8)| {
+        .handle(SERVICE, move |from, (call_id, act, hops): (String, Act, u8)| {
             let services = Arc::clone(&shared);
             async move {
                 let leg = leg_to(&services, from, &call_id).await.map_err(|why| why.to_string())?;
@@ -102,8 +103,12 @@ async fn follow(services: &Services, mut channel: String, mut is_bridge_next: bo
         } else if let Some(half) = other_half(&channel) {
             half
         } else if let Some((node, hops)) = node_of_channel(&channel).zip(hops.checked_sub(1)) {
-            let request = (ami.variable(&channel, CALL_ID).await.unwrap_or_default(), act, hops);
-            let beyond = services.peers.request_json(node, SERVICE, &request, PEER_TIMEOUT).await;
+            let request = (
+                ami.variable(&channel, CALL_ID).await.unwrap_or_default(),
+                act.clone(),
+                hops,
+            );
+            let beyond = services.peers.ask(node, SERVICE, &request, PEER_TIMEOUT).await;
             found.is_partial |= beyond.is_err();
             return found.and(beyond.unwrap_or_default());
         } else {

@@ -1,5 +1,6 @@
 //! Moves the recordings of a node that leaves to the other members.
 
+use crate::runtime::peers::{PeerRequest, Senders};
 use std::{
     sync::{
         Arc,
@@ -18,7 +19,7 @@ use super::{
 use crate::{call::Result, runtime::Services};
 
 /// Carries a name and a size. The receiver reads that recording from the sender, and replies when it is on disk.
-const SERVICE: &str = "recording-handover";
+const SERVICE: PeerRequest<(String, u64), ()> = PeerRequest::new("recording-handover", Senders::Members);
 const TIMEOUT: Duration = Duration::from_secs(900);
 
 #[derive(Default)]
@@ -28,7 +29,7 @@ pub(super) fn serve(services: &Arc<Services>) {
     let shared = Arc::clone(services);
     services
         .peers
-        .serve_json(SERVICE, move |from, (name, size): (String, u64)| {
+        .handle(SERVICE, move |from, (name, size): (String, u64)| {
             let services = Arc::clone(&shared);
             async move {
                 accept(&services, from, &name, size)
@@ -88,7 +89,7 @@ impl Services {
                 let member = *members.first().ok_or_else(|| why.clone())?;
                 match self
                     .peers
-                    .request_json(member, SERVICE, &(recording.to_string(), size), TIMEOUT)
+                    .ask(member, SERVICE, &(recording.to_string(), size), TIMEOUT)
                     .await
                 {
                     Ok(()) => {

@@ -1,5 +1,6 @@
 //! The finished recordings: one WAV file each in the data folder, outside the Raft log and the backups.
 
+use crate::runtime::peers::{PeerRequest, Senders};
 use std::{
     collections::{BTreeMap, HashSet},
     io::{self, SeekFrom},
@@ -38,7 +39,7 @@ use crate::{
 
 /// The folder of the segments, among Asterisk's recordings.
 pub(super) const SPOOL: &str = "fed-calls/";
-const SERVICE: &str = "recording-file";
+const SERVICE: PeerRequest<Bytes, Bytes> = PeerRequest::new("recording-file", Senders::Members);
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Small enough not to delay the session keep-alives on the same connection.
 const CHUNK: u64 = 256 << 10;
@@ -248,7 +249,7 @@ pub(super) async fn expire(services: &Services) -> Result {
 
 pub(super) fn serve(services: &Arc<Services>) {
     let shared = Arc::clone(services);
-    services.peers.serve(SERVICE, move |_, body| {
+    services.peers.handle_bytes(SERVICE, move |_, body| {
         let services = Arc::clone(&shared);
         async move { answer(&services, &body).await.map_err(|why| why.to_string()) }
     });
@@ -366,7 +367,7 @@ impl Services {
 
     async fn ask_about_file(&self, node: fed_core::ids::NodeId, request: &Request) -> Answered<Bytes> {
         let body = serde_json::to_vec(request).map_err(|why| PeerError::Failed(why.to_string()))?;
-        self.peers.request(node, SERVICE, body.into(), PEER_TIMEOUT).await
+        self.peers.request(node, SERVICE.name, body.into(), PEER_TIMEOUT).await
     }
 }
 

@@ -3,6 +3,7 @@
 //! The caller's server plays the music into an ordinary trunk leg, and only signals the hold on a leg to a room (see
 //! `fed-leg`). Here the news that a leg now leads to a room travels back, server by server.
 
+use crate::runtime::peers::{PeerRequest, Senders};
 use std::{sync::Arc, time::Duration};
 
 use fed_core::ids::NodeId;
@@ -16,7 +17,7 @@ use crate::{
     runtime::Services,
 };
 
-const REQUEST: &str = "signal-hold";
+const REQUEST: PeerRequest<String, ()> = PeerRequest::new("signal-hold", Senders::AllNodes);
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The variable that marks a leg to a room.
 pub(crate) const LEADS_TO_ROOM: &str = "FED_ROOM";
@@ -30,7 +31,7 @@ const CALL_ID: &str = "CHANNEL(pjsip,call-id)";
 
 pub(super) fn serve(services: &Arc<Services>) {
     let shared = Arc::clone(services);
-    services.peers.serve_json(REQUEST, move |from, call_id: String| {
+    services.peers.handle(REQUEST, move |from, call_id: String| {
         let services = Arc::clone(&shared);
         async move {
             switch_leg(&services, from, &call_id)
@@ -134,10 +135,7 @@ async fn beyond_locals(services: &Services, channel: &str) -> Result<String> {
 async fn tell_server(services: &Services, channel: &str) -> Result {
     if let Some(node) = node_of_channel(channel).filter(|node| services.live_nodes().contains(node)) {
         let call_id = read(services, channel, CALL_ID).await?;
-        services
-            .peers
-            .request_json::<_, ()>(node, REQUEST, &call_id, PEER_TIMEOUT)
-            .await?;
+        services.peers.ask(node, REQUEST, &call_id, PEER_TIMEOUT).await?;
     }
     Ok(())
 }

@@ -1,5 +1,6 @@
 //! Tells a site's recipients of an emergency call.
 
+use crate::runtime::peers::{MAIL, PeerRequest, Senders};
 use std::{sync::Arc, time::Duration};
 
 use fed_core::{
@@ -20,10 +21,7 @@ use crate::{
     runtime::{Fault, Services, retry},
 };
 
-const SERVICE: &str = "emergency-alert";
-
-/// The node program serves this for its own node, with the recipient, the subject and the text.
-const MAIL: &str = "mail";
+const SERVICE: PeerRequest<(Emergency, String), ()> = PeerRequest::new("emergency-alert", Senders::AllNodes);
 
 /// Longer than a mail server may take.
 const TIMEOUT: Duration = Duration::from_secs(40);
@@ -113,7 +111,11 @@ async fn ask_nodes(services: Arc<Services>, call: &Emergency, to: &str) -> Resul
     deputies.sort_by_key(|node| !has_ari(node));
     let mut errors = Vec::new();
     for node in [here].into_iter().chain(deputies.into_iter().take(DEPUTIES)) {
-        match services.peers.request_json(node, SERVICE, &(call, to), TIMEOUT).await {
+        match services
+            .peers
+            .ask(node, SERVICE, &(call.clone(), to.to_owned()), TIMEOUT)
+            .await
+        {
             Ok(()) => return Ok(()),
             Err(error) => errors.push(error.to_string()),
         }
@@ -125,7 +127,7 @@ pub(super) fn serve(services: &Arc<Services>) {
     let shared = Arc::clone(services);
     services
         .peers
-        .serve_json(SERVICE, move |from, (call, to): (Emergency, String)| {
+        .handle(SERVICE, move |from, (call, to): (Emergency, String)| {
             let services = Arc::clone(&shared);
             async move {
                 if from != services.port.here() && call.is_credible(&services.port.local().view(), from) != Ok(true) {
@@ -145,11 +147,8 @@ async fn deliver(services: &Services, call: &Emergency, to: &str) -> Result<(), 
     let alert = Alert::new(&snapshot.view(), call, &site.ok_or("the site has no such recipient")?)?;
     match Recipient::parse(to) {
         Some(Recipient::Mail(address)) => {
-            let mail = (address, &alert.title, &alert.text);
-            Ok(services
-                .peers
-                .request_json(services.port.here(), MAIL, &mail, TIMEOUT)
-                .await?)
+            let mail = [address.to_owned(), alert.title.clone(), alert.text.clone()];
+            Ok(services.peers.ask(services.port.here(), MAIL, &mail, TIMEOUT).await?)
         }
         Some(Recipient::Text(user)) => {
             let bindings = registrations(services, user).await?;
@@ -210,7 +209,7 @@ mod tests {
         office.put("site", "berlin", site);
         office.put("location", "ann", r#"{"site":"berlin","detail":"Floor 2"}"#);
         let (sent, mut mails) = tokio::sync::mpsc::unbounded_channel();
-        office.services.peers.serve_json(MAIL, move |_, mail: [String; 3]| {
+        office.services.peers.handle(MAIL, move |_, mail: [String; 3]| {
             std::future::ready(sent.send(mail).map_err(|error| error.to_string()))
         });
         let call = Emergency {

@@ -3,6 +3,7 @@
 //! The dispatcher may call back through any server, also during a partition, so this is not in the Raft log. The
 //! caller's node repeats its calls to all others, which therefore learn of them again after a restart.
 
+use crate::runtime::peers::{PeerRequest, Senders};
 use std::{collections::HashMap, future::ready, sync::Arc, time::Duration};
 
 use fed_core::{
@@ -18,7 +19,7 @@ use tokio::{sync::Notify, time::timeout};
 use super::emergency::{Emergency, now};
 use crate::runtime::Services;
 
-const SERVICE: &str = "emergency-calls";
+const SERVICE: PeerRequest<Vec<Emergency>, ()> = PeerRequest::new("emergency-calls", Senders::AllNodes);
 const REPEAT: Duration = Duration::from_secs(5);
 
 /// Seconds after an emergency call for which its callback number leads to its phone.
@@ -73,7 +74,7 @@ pub(super) fn expect(services: &Services, call: &Emergency) {
 
 pub(super) fn serve(services: &Arc<Services>) {
     let shared = Arc::clone(services);
-    services.peers.serve_json(SERVICE, move |from, calls: Vec<Emergency>| {
+    services.peers.handle(SERVICE, move |from, calls: Vec<Emergency>| {
         let snapshot = shared.port.local();
         let credible = calls
             .iter()
@@ -98,7 +99,7 @@ pub(super) async fn announce(services: &Services) {
                 .live_nodes()
                 .into_iter()
                 .filter(|node| *node != services.port.here());
-            join_all(peers.map(|node| services.peers.request_json::<_, ()>(node, SERVICE, &own, REPEAT))).await;
+            join_all(peers.map(|node| services.peers.ask(node, SERVICE, &own, REPEAT))).await;
         }
     }
 }

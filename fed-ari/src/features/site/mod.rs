@@ -7,14 +7,13 @@ mod emergency;
 use std::collections::BTreeMap;
 
 use fed_core::{
-    event::Change,
     features::site::{Location, Site, Sites},
     ids::{DeviceId, NodeId},
-    kinds::{Kind, Schema},
+    kinds::Schema,
     kv::StoreError,
     map::MapView,
     route::resolve,
-    services::{EMERGENCY_NUMBERS, emergency_numbers},
+    services::emergency_numbers,
 };
 
 use self::emergency::Emergency;
@@ -22,7 +21,7 @@ pub(super) use self::{callback::called_back, emergency::report};
 use crate::{
     ami::Ami,
     call::Feature,
-    runtime::{Follower, Services, link},
+    runtime::{Services, link},
 };
 
 pub(super) const FEATURE: Feature =
@@ -117,11 +116,4 @@ pub(super) fn variables(
 
 fn exist(view: &MapView<'_>) -> bool {
     view.record_count(Schema::of::<Site>()) != Ok(0)
-}
-
-/// Whether a change can add or remove short numbers, or the emergency numbers that the sites route.
-pub(crate) fn changes_short_numbers(view: &MapView<'_>, change: &Change) -> bool {
-    let is_setting = matches!(change, Change::SettingPut { key } | Change::SettingDeleted { key }
-        if key == EMERGENCY_NUMBERS);
-    Follower::is_of(change, &[Site::NAME]) || is_setting && exist(view)
 }

@@ -2,6 +2,7 @@
 //!
 //! Asterisk answers 202 before the dialplan sees a message, so a failure can only be reported by a message back.
 
+use crate::runtime::peers::{PeerRequest, Senders};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use data_encoding::BASE64;
@@ -33,7 +34,7 @@ pub(super) const FEATURE: Feature = Feature::new(&[])
         })
     });
 
-const SERVICE: &str = "text";
+const SERVICE: PeerRequest<Delivery, ()> = PeerRequest::new("text", Senders::AllNodes);
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Messages that may wait for their turn. They are relayed one at a time, which keeps them in order.
@@ -58,7 +59,7 @@ struct Delivery {
 /// Delivers messages for other nodes.
 fn serve(services: &Arc<Services>) {
     let shared = Arc::clone(services);
-    services.peers.serve_json(SERVICE, move |_, delivery: Delivery| {
+    services.peers.handle(SERVICE, move |_, delivery: Delivery| {
         let services = Arc::clone(&shared);
         async move { deliver(&services, &delivery).await.map_err(|fault| fault.to_string()) }
     });
@@ -107,7 +108,7 @@ pub(super) async fn send(services: &Services, from: &Number, bindings: Vec<Bindi
             from: from.clone(),
             body: body.to_owned(),
         };
-        requests.push(async move { services.peers.request_json(node, SERVICE, &delivery, TIMEOUT).await });
+        requests.push(async move { services.peers.ask(node, SERVICE, &delivery, TIMEOUT).await });
     }
     match join_all(requests).await.contains(&Ok(())) {
         true => Ok(()),

@@ -3,6 +3,7 @@
 //! The transferee calls the consultation's server with the `Replaces` header (RFC 3891), and that Asterisk puts the leg in
 //! the transferrer's place.
 
+use crate::runtime::peers::{PeerRequest, Senders};
 use std::{sync::Arc, time::Duration};
 
 use serde::{Deserialize, Serialize};
@@ -21,7 +22,7 @@ pub(super) const FEATURE: Feature = Feature::new(&[entry!("fed-transfer/s", comp
         Box::pin(std::future::pending())
     });
 
-const SERVICE: &str = "transfer-target";
+const SERVICE: PeerRequest<(String, String), Target> = PeerRequest::new("transfer-target", Senders::AllNodes);
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What the transferrer is connected to.
@@ -40,7 +41,7 @@ fn serve(services: &Arc<Services>) {
     let shared = Arc::clone(services);
     services
         .peers
-        .serve_json(SERVICE, move |_, (channel, call_id): (String, String)| {
+        .handle(SERVICE, move |_, (channel, call_id): (String, String)| {
             let services = Arc::clone(&shared);
             async move {
                 target(&services, &channel, &call_id)
@@ -85,13 +86,8 @@ async fn complete(cx: &mut Context<'_>) -> Result<Step> {
         .calls(&[device]);
     calls.retain(|call| call.node != cx.services.port.here());
     for call in calls {
-        let request = (&call.channel, call_id);
-        match cx
-            .services
-            .peers
-            .request_json(call.node, SERVICE, &request, PEER_TIMEOUT)
-            .await
-        {
+        let request = (call.channel.clone(), call_id.to_owned());
+        match cx.services.peers.ask(call.node, SERVICE, &request, PEER_TIMEOUT).await {
             Ok(Target::Room(hosted)) => {
                 room::signal(cx).await?;
                 cx.set("FED_HOSTED", &hosted).await?;

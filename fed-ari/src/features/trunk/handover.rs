@@ -1,5 +1,6 @@
 //! Passes a registration from its former owner to the current one.
 
+use crate::runtime::peers::{PeerRequest, Senders};
 use std::{sync::Arc, time::Duration};
 
 use fed_core::records::NodeState;
@@ -15,8 +16,8 @@ use crate::{
     runtime::{Services, peers::PeerError},
 };
 
-const REFRESH: &str = "trunk-refresh";
-const STATUS: &str = "trunk-registration";
+const REFRESH: PeerRequest<String, ()> = PeerRequest::new("trunk-refresh", Senders::Members);
+const STATUS: PeerRequest<String, String> = PeerRequest::new("trunk-registration", Senders::Members);
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a drained node stays registered for its successor. Older versions of Asterisk delay a REGISTER by 10 s.
 const OVERLAP: Duration = Duration::from_secs(12);
@@ -34,9 +35,7 @@ pub(super) async fn overlap(services: &Services, leaving: impl Iterator<Item = &
         return Vec::new();
     }
     let accepted = async |line: &Line| loop {
-        let status = services
-            .peers
-            .request_json::<_, String>(line.owner?, STATUS, &line.id, PEER_TIMEOUT);
+        let status = services.peers.ask(line.owner?, STATUS, &line.id, PEER_TIMEOUT);
         match status.await.as_deref() {
             Ok("registered") => return Some(line.id.clone()),
             Ok("rejected") | Err(PeerError::Unsupported) => return None,
@@ -57,11 +56,7 @@ pub(super) async fn notify_owners(services: &Services, unregistered: &[String]) 
             // Without an overlap, a drained node unregisters before its successor registers.
             && (line.trunk.overlap || !is_draining(services))
         {
-            requests.push(
-                services
-                    .peers
-                    .request_json::<_, ()>(owner, REFRESH, trunk, PEER_TIMEOUT),
-            );
+            requests.push(services.peers.ask(owner, REFRESH, trunk, PEER_TIMEOUT));
         }
     }
     for error in join_all(requests).await.into_iter().filter_map(Result::err) {
@@ -71,7 +66,7 @@ pub(super) async fn notify_owners(services: &Services, unregistered: &[String]) 
 
 pub(super) fn serve(services: &Arc<Services>) {
     let shared = Arc::clone(services);
-    services.peers.serve_json(REFRESH, move |_, trunk: String| {
+    services.peers.handle(REFRESH, move |_, trunk: String| {
         let (ami, register) = (
             shared.ami(),
             Action::new("PJSIPRegister").with("Registration", object_name(&trunk)),
@@ -82,7 +77,7 @@ pub(super) fn serve(services: &Arc<Services>) {
         }
     });
     let shared = Arc::clone(services);
-    services.peers.serve_json(STATUS, move |_, trunk: String| {
+    services.peers.handle(STATUS, move |_, trunk: String| {
         let ami = shared.ami();
         async move {
             let status = registration(&ami.ok_or("AMI is not connected")?, &trunk).await;

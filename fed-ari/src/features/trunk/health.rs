@@ -10,6 +10,7 @@ use super::{
     line::{Line, object_name},
     read,
 };
+use crate::metrics::Metric;
 use crate::{
     ami::{Action, Ami, AmiError, Packet},
     runtime::{Fault, Services, config_file::unless_refused},
@@ -43,12 +44,8 @@ impl Services {
     /// The same in the OpenMetrics text format.
     pub fn trunk_metrics(&self) -> String {
         let trunks = self.trunk_health();
-        let gauge = |name: &str, help: &str, value: fn(&TrunkHealth) -> u64| {
-            let head = format!("# HELP {name} {help}\n# TYPE {name} gauge\n");
-            let samples = trunks
-                .iter()
-                .map(|one| format!("{name}{{trunk=\"{}\"}} {}\n", one.trunk, value(one)));
-            std::iter::once(head).chain(samples).collect::<String>()
+        let gauge = |name, help, value: fn(&TrunkHealth) -> u64| {
+            Metric::gauge(name, help).by("trunk", trunks.iter().map(|one| (&one.trunk, value(one))))
         };
         [
             gauge(

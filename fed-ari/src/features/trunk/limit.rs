@@ -4,6 +4,7 @@
 //! calls at least one sees the other, so the limit holds without a coordinator, and a crash leaks no channel. A node
 //! that does not answer counts as empty.
 
+use crate::runtime::peers::{PeerRequest, Senders};
 use std::{
     hash::{BuildHasher, RandomState},
     sync::Arc,
@@ -22,7 +23,7 @@ use crate::{
     runtime::{Fault, Services},
 };
 
-const SERVICE: &str = "trunk-channels";
+const SERVICE: PeerRequest<(Counted, UserId), u64> = PeerRequest::new("trunk-channels", Senders::AllNodes);
 const TIMEOUT: Duration = Duration::from_millis(700);
 
 /// For how long a call over the limit tries again, and its longest pause.
@@ -58,7 +59,7 @@ pub(super) fn serve(services: &Arc<Services>) {
     // Records have the same rule for ids as users.
     services
         .peers
-        .serve_json(SERVICE, move |_, (counted, id): (Counted, UserId)| {
+        .handle(SERVICE, move |_, (counted, id): (Counted, UserId)| {
             let ami = shared.ami();
             async move { counted.count(&ami.ok_or("AMI is not connected")?, id.as_str()).await }
         });
@@ -89,15 +90,11 @@ pub(crate) async fn admit(cx: &mut Context<'_>, counted: Counted, id: &str, limi
 }
 
 async fn elsewhere(services: &Services, counted: Counted, id: &str) -> Result<u64, Fault> {
-    let (port, request, mut counts) = (&*services.port, (counted, id), Vec::new());
+    let (port, request, mut counts) = (&*services.port, (counted, UserId::new(id)?), Vec::new());
     let servers = Servers::read(&port.local().view(), port.here())?;
     for node in servers.others() {
         let timeout = TIMEOUT + port.round_trip(node.id);
-        counts.push(
-            services
-                .peers
-                .request_json::<_, u64>(node.id, SERVICE, &request, timeout),
-        );
+        counts.push(services.peers.ask(node.id, SERVICE, &request, timeout));
     }
     Ok(join_all(counts)
         .await

@@ -35,17 +35,20 @@ use crate::{
     standby::{Part, Requests, Standby},
 };
 
-pub(super) const FEATURE: Feature = Feature::new(&[]).with_task(|services, router| {
-    limit::serve(&services);
-    handover::serve(&services);
-    Box::pin(async move {
-        tokio::join!(
-            link::repeat("trunks", || keep(&services, &router)),
-            link::repeat("lookups of IAX2 providers", || iax_names::follow(&services)),
-            health::poll(&services)
-        );
-    })
-});
+pub(super) const FEATURE: Feature =
+    Feature::new(&[])
+        .with_metrics(Services::trunk_metrics)
+        .with_task(|services, router| {
+            limit::serve(&services);
+            handover::serve(&services);
+            Box::pin(async move {
+                tokio::join!(
+                    link::repeat("trunks", || keep(&services, &router)),
+                    link::repeat("lookups of IAX2 providers", || iax_names::follow(&services)),
+                    health::poll(&services)
+                );
+            })
+        });
 
 /// The longest time between two reconciliations.
 pub(super) const RECHECK: Duration = Duration::from_secs(5);

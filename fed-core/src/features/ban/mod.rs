@@ -7,9 +7,15 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
 use super::site::{LEVEL, description};
+use super::{AtEdges, Declaration};
 use crate::call::{Check, Objection};
 use crate::kinds::FieldType::{Boolean, Integer, List, Text};
 use crate::kinds::{Access, Field, InvalidField, Kind, Provider, Schema, SetBy, deadline, rules};
+
+pub(super) const FEATURE: Declaration = Declaration::new(&[
+    || Schema::new::<BanPolicy>(AtEdges::All),
+    || Schema::new::<Ban>(AtEdges::All),
+]);
 
 /// How the reason of an automatic ban ends.
 const AUTOMATIC: &str = " failed authentications";

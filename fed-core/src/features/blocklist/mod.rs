@@ -1,9 +1,16 @@
 //! Callers who are refused, by the whole federation or by one user.
 
+mod part;
+
 use serde::{Deserialize, Serialize};
 
+#[doc(hidden)]
+pub use self::part::BlocklistPart;
+
 use super::LEVEL;
+use super::codes::Code;
 use super::codes::edit;
+use super::{AtEdges, Declaration, Permission};
 use crate::call::actor::user_of;
 use crate::call::pattern::Pattern;
 use crate::call::service::Service;
@@ -14,6 +21,23 @@ use crate::kv::StoreError;
 use crate::map::MapView;
 use crate::services::ChangeError;
 
+pub(crate) const PERMISSION: Permission = Permission::new("block", LEVEL);
+
+pub(super) const FEATURE: Declaration = Declaration::new(&[
+    || Schema::new::<Blocklist>(AtEdges::All),
+    || Schema::new::<UserBlocklist>(AtEdges::WrittenForOwner),
+    || Schema::new::<BlocklistPart>(AtEdges::All),
+])
+.with_permissions(&[PERMISSION])
+.with_codes(&[
+    Code::new("block", "*30", Service::Block, Some(PERMISSION))
+        .with_number()
+        .since(LEVEL),
+    Code::new("unblock", "*31", Service::Unblock, Some(PERMISSION))
+        .with_number()
+        .since(LEVEL),
+]);
+
 /// As many of the longest numbers fit into a record.
 const MOST_NUMBERS: usize = 400;
 
@@ -23,7 +47,8 @@ const NUMBER: Field = Field::new(
     LEVEL,
     "Caller's number, or a pattern such as 1900.",
 )
-.labelled("Callers");
+.labelled("Callers")
+.phone_number();
 const WITHHELD: Field = Field::new(
     "withheld",
     FieldType::Boolean,
@@ -147,7 +172,11 @@ pub(crate) fn screen(planner: &mut Planner<'_>) -> Result<Option<Decided>, Store
         return Ok(None);
     }
     for (id, list) in planner.view.records::<Blocklist>()? {
-        if let Some(entry) = entry(&list.value.caller, list.value.withheld, call) {
+        let entry = match entry(&list.value.caller, list.value.withheld, call) {
+            None => BlocklistPart::find(planner.view, &id, call.caller.number.as_deref().unwrap_or_default())?,
+            entry => entry.map(str::to_owned),
+        };
+        if let Some(entry) = entry {
             planner.explain(format!("blocklist {id} blocks {entry}"));
             return Ok(Some(match &list.value.to {
                 Some(to) => planner.send(&Destination::parse(to), None, None),

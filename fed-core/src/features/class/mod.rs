@@ -5,15 +5,22 @@ mod record;
 pub use record::Class;
 
 use super::codes::Code;
+use super::{AtEdges, Declaration, Permission};
 use crate::call::actor::user_of;
 use crate::call::pattern::Patterns;
 use crate::call::{Call, Entry, Origin, Reach};
 use crate::ids::{DeviceId, Number};
+use crate::kinds::Schema;
 use crate::kinds::UserOptions;
 use crate::kv::StoreError;
 use crate::map::MapView;
 use crate::records::User;
 use crate::route::{Dialled, resolve};
+
+pub(crate) const TRANSFER: Permission = Permission::new("transfer", 6);
+
+pub(super) const FEATURE: Declaration =
+    Declaration::new(&[|| Schema::new::<Class>(AtEdges::All)]).with_permissions(&[TRANSFER]);
 
 /// The setting with the comma-separated patterns that no class bars.
 pub const EMERGENCY_NUMBERS: &str = "emergency_numbers";
@@ -24,7 +31,7 @@ pub const EMERGENCY_PROGRESS_TIMEOUT: &str = "emergency_progress_timeout";
 /// Its default.
 pub const DEFAULT_EMERGENCY_PROGRESS_TIMEOUT: &str = "10";
 
-/// Something that a class can withhold.
+/// Something that a class can withhold, for callers outside this crate. Each feature declares its own permissions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Feature {
@@ -63,7 +70,7 @@ pub enum Feature {
 }
 
 /// In the order of the variants.
-const FEATURES: [&str; 16] = [
+pub(super) const FEATURES: [&str; 16] = [
     "call-waiting",
     "dnd",
     "forward",
@@ -129,6 +136,10 @@ pub fn has_call_limit(view: &MapView<'_>, device: &DeviceId) -> Result<bool, Sto
 /// [`StoreError`] when the store fails.
 pub fn permits(view: &MapView<'_>, user: &User, feature: Feature) -> Result<bool, StoreError> {
     Ok(class_of(view, user)?.is_none_or(|class| class.has(feature)))
+}
+
+pub(crate) fn allows(view: &MapView<'_>, user: &User, permission: Permission) -> Result<bool, StoreError> {
+    Ok(class_of(view, user)?.is_none_or(|class| class.lists(permission.name)))
 }
 
 /// The numbers that no class bars.
@@ -206,20 +217,20 @@ fn apply(
         .and_then(|(code, _)| code.feature)
         .or(internal.and_then(|entry| entry.feature));
     let needed = match origin {
-        Origin::Forwarded => Some(Feature::Forward),
+        Origin::Forwarded => Some(super::codes::FORWARD),
         // Phones park by a transfer.
-        Origin::Transferred if invoked != Some(Feature::Park) => Some(Feature::Transfer),
+        Origin::Transferred if invoked != Some(super::parking::PERMISSION) => Some(TRANSFER),
         _ => None,
     };
     if let Some(missing) = [needed, invoked, entry.and_then(|entry| entry.feature)]
         .into_iter()
         .flatten()
-        .find(|feature| !class.has(*feature))
+        .find(|feature| !class.lists(feature.name))
     {
-        return Ok((false, format!("lacks the feature {}", missing.name())));
+        return Ok((false, format!("lacks the feature {}", missing.name)));
     }
     // Pulling a call or changing a setting adds no conversation.
-    if matches!(invoked, None | Some(Feature::Pickup | Feature::Park | Feature::Page)) && class.is_at_limit(calls) {
+    if invoked.is_none_or(|feature| feature.adds_call) && class.is_at_limit(calls) {
         return Ok((
             false,
             format!(
@@ -229,7 +240,7 @@ fn apply(
         ));
     }
     if let Some(feature) = invoked {
-        return Ok((true, format!("has the feature {}", feature.name())));
+        return Ok((true, format!("has the feature {}", feature.name)));
     }
     // A code without a feature counts as a call to the number that follows it.
     let names = names_of(view, code.map_or(number, |(_, rest)| rest))?;

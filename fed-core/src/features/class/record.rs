@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::features::PERMISSIONS;
 use crate::features::site::LEVEL;
 use crate::kinds::{Access, Field, FieldType, Input, InvalidField, Kind, Profile, rules};
 use crate::services::{Feature, Pattern, Patterns};
@@ -50,9 +51,13 @@ impl Class {
     /// Whether its users may use the feature.
     #[must_use]
     pub fn has(&self, feature: Feature) -> bool {
+        self.lists(feature.name())
+    }
+
+    pub(super) fn lists(&self, permission: &str) -> bool {
         self.feature
             .iter()
-            .any(|name| name == ALL_FEATURES || name == feature.name())
+            .any(|name| name == ALL_FEATURES || name == permission)
     }
 
     /// Whether a user with this many calls may have no more.
@@ -63,9 +68,12 @@ impl Class {
 }
 
 /// What the field `feature` may hold.
-const CHOICES: [&str; super::FEATURES.len() + 1] = {
-    let mut names = [ALL_FEATURES; super::FEATURES.len() + 1];
-    names.split_at_mut(1).1.copy_from_slice(&super::FEATURES);
+const CHOICES: [&str; PERMISSIONS.len() + 1] = {
+    let (mut names, mut at) = ([ALL_FEATURES; PERMISSIONS.len() + 1], 0);
+    while at < PERMISSIONS.len() {
+        names[at + 1] = PERMISSIONS[at].name;
+        at += 1;
+    }
     names
 };
 
@@ -88,15 +96,9 @@ impl Kind for Class {
             "Pattern of numbers that are barred even if allowed",
         )
         .labelled("Barred numbers"),
-        Field::new(
-            "feature",
-            FieldType::List,
-            6,
-            "Allowed feature: all (default), block, call-waiting, dnd, forward, hot-desk, message, night-switch, \
-             page, park, pickup, pull, queue, record, room, transfer, voicemail",
-        )
-        .labelled("Features")
-        .input(Input::Choice(&CHOICES)),
+        Field::new("feature", FieldType::List, 6, "Allowed feature (default: all)")
+            .labelled("Features")
+            .input(Input::Choice(&CHOICES)),
         Field::new(
             "max_calls",
             FieldType::Integer,
@@ -156,11 +158,9 @@ impl Kind for Class {
     }
 
     fn level(&self) -> u32 {
-        let newest = [Feature::Page, Feature::Block, Feature::Record].map(|feature| (feature, crate::features::LEVEL));
-        let later = newest
-            .into_iter()
-            .chain([(Feature::HotDesk, LEVEL), (Feature::NightSwitch, 8)]);
-        let mut named = later.filter(|(feature, _)| self.feature.iter().any(|name| name == feature.name()));
-        named.next().map_or(0, |(_, level)| level)
+        let named = PERMISSIONS
+            .iter()
+            .filter(|known| self.feature.iter().any(|name| name == known.name));
+        named.map(|known| known.level).max().unwrap_or(0)
     }
 }

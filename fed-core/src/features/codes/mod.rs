@@ -10,91 +10,104 @@ pub(crate) use settings::edit;
 pub use settings::{ChangeError, change};
 pub use user_options::UserOptions;
 
-use super::class::Feature;
-use super::{LEVEL, page, schedule, voicemail};
+use super::Permission;
+use super::voicemail;
+use super::{AtEdges, Declaration};
 use crate::call::actor::user_of;
 use crate::call::service::Service;
 use crate::call::{Decided, Follows, Origin, Planner};
 use crate::ids::{Number, UserId};
 use crate::kinds::Kind;
+use crate::kinds::Schema;
 use crate::kv::StoreError;
 use crate::map::MapView;
 use crate::route::{Cause, Dialled, resolve};
+
+pub(crate) const DND: Permission = Permission::new("dnd", 6);
+pub(crate) const FORWARD: Permission = Permission::new("forward", 6);
+pub(crate) const CALL_WAITING: Permission = Permission::new("call-waiting", 6);
+
+pub(super) const USER_OPTIONS: Declaration =
+    Declaration::new(&[|| Schema::new::<UserOptions>(AtEdges::WrittenForOwner)])
+        .with_permissions(&[DND, FORWARD, CALL_WAITING])
+        .with_codes(&[
+            Code::new("dnd-on", "*78", Service::DndOn, Some(DND)),
+            Code::new("dnd-off", "*79", Service::DndOff, Some(DND)),
+            Code::new("forward-always-on", "*72", Service::ForwardAlwaysOn, Some(FORWARD)).with_number(),
+            Code::new("forward-always-off", "*73", Service::ForwardAlwaysOff, Some(FORWARD)),
+            Code::new("forward-busy-on", "*90", Service::ForwardBusyOn, Some(FORWARD)).with_number(),
+            Code::new("forward-busy-off", "*91", Service::ForwardBusyOff, Some(FORWARD)),
+            Code::new("forward-no-answer-on", "*52", Service::ForwardNoAnswerOn, Some(FORWARD)).with_number(),
+            Code::new(
+                "forward-no-answer-off",
+                "*53",
+                Service::ForwardNoAnswerOff,
+                Some(FORWARD),
+            ),
+            Code::new("forward-offline-on", "*62", Service::ForwardOfflineOn, Some(FORWARD)).with_number(),
+            Code::new("forward-offline-off", "*63", Service::ForwardOfflineOff, Some(FORWARD)),
+            Code::new("call-waiting-on", "*56", Service::CallWaitingOn, Some(CALL_WAITING)),
+            Code::new("call-waiting-off", "*57", Service::CallWaitingOff, Some(CALL_WAITING)),
+        ]);
+
+pub(super) const FEATURE: Declaration = Declaration::new(&[|| Schema::new::<FeatureCodes>(AtEdges::All)]);
 
 pub(crate) struct Code {
     pub(crate) action: &'static str,
     pub(crate) default: &'static str,
     pub(crate) service: Service,
     /// What the caller's class must include.
-    pub(crate) feature: Option<Feature>,
+    pub(crate) feature: Option<Permission>,
     pub(crate) takes_number: bool,
+    pub(crate) needs_number: bool,
     /// The feature level that introduced it.
     pub(crate) level: u32,
     /// Adds its steps, given the number that follows it.
     pub(crate) plan: fn(&mut Planner<'_>, &Self, &str, Follows) -> Decided,
 }
 
-const fn alone(action: &'static str, default: &'static str, service: Service, feature: Feature) -> Code {
-    Code {
-        action,
-        default,
-        service,
-        feature: Some(feature),
-        takes_number: false,
-        level: 6,
-        plan,
-    }
-}
-
-const fn prefix(action: &'static str, default: &'static str, service: Service, feature: Feature) -> Code {
-    Code {
-        takes_number: true,
-        ..alone(action, default, service, feature)
-    }
-}
-
 impl Code {
-    /// Those of level 6 are frozen: a stored record without codes means exactly their defaults.
-    #[rustfmt::skip]
-    pub(crate) const ALL: &'static [Self] = &[
-        alone("dnd-on", "*78", Service::DndOn, Feature::Dnd),
-        alone("dnd-off", "*79", Service::DndOff, Feature::Dnd),
-        prefix("forward-always-on", "*72", Service::ForwardAlwaysOn, Feature::Forward),
-        alone("forward-always-off", "*73", Service::ForwardAlwaysOff, Feature::Forward),
-        prefix("forward-busy-on", "*90", Service::ForwardBusyOn, Feature::Forward),
-        alone("forward-busy-off", "*91", Service::ForwardBusyOff, Feature::Forward),
-        prefix("forward-no-answer-on", "*52", Service::ForwardNoAnswerOn, Feature::Forward),
-        alone("forward-no-answer-off", "*53", Service::ForwardNoAnswerOff, Feature::Forward),
-        prefix("forward-offline-on", "*62", Service::ForwardOfflineOn, Feature::Forward),
-        alone("forward-offline-off", "*63", Service::ForwardOfflineOff, Feature::Forward),
-        alone("call-waiting-on", "*56", Service::CallWaitingOn, Feature::CallWaiting),
-        alone("call-waiting-off", "*57", Service::CallWaitingOff, Feature::CallWaiting),
-        prefix("queue-login", "*45", Service::QueueLogin, Feature::Queue),
-        prefix("queue-logout", "*46", Service::QueueLogout, Feature::Queue),
-        alone("queue-pause", "*47", Service::QueuePause, Feature::Queue),
-        alone("queue-resume", "*48", Service::QueueResume, Feature::Queue),
-        prefix("voicemail", "*97", Service::Voicemail, Feature::Voicemail),
-        alone("pickup", "*40", Service::Pickup, Feature::Pickup),
-        prefix("pickup-directed", "**", Service::DirectedPickup, Feature::Pickup),
-        alone("park", "*70", Service::Park, Feature::Park),
-        alone("pull", "*11", Service::Pull, Feature::Pull),
-        Self { level: 8, plan: schedule::toggle, ..prefix("night-switch", "*28", Service::NightSwitch, Feature::NightSwitch) },
+    /// A code of feature level 6. Those are frozen, because a stored record without codes means exactly their defaults:
+    /// a new one needs [`Code::since`].
+    pub(crate) const fn new(
+        action: &'static str,
+        default: &'static str,
+        service: Service,
+        feature: Option<Permission>,
+    ) -> Self {
         Self {
-            level: 8, feature: None, plan: voicemail::leave_message,
-            ..prefix("voicemail-direct", "*98", Service::MailboxUnavailable, Feature::Voicemail)
-        },
-        Self { level: 10, ..prefix("desk-login", "*88", Service::DeskLogin, Feature::HotDesk) },
-        Self { level: 10, feature: None, ..alone("desk-logout", "*89", Service::DeskLogout, Feature::HotDesk) },
-        Self { level: LEVEL, ..prefix("queue-toggle", "*43", Service::QueueToggle, Feature::Queue) },
-        Self { level: LEVEL, ..prefix("pause-toggle", "*44", Service::PauseToggle, Feature::Queue) },
-        Self { level: LEVEL, ..prefix("block", "*30", Service::Block, Feature::Block) },
-        Self { level: LEVEL, ..prefix("unblock", "*31", Service::Unblock, Feature::Block) },
-        Self { level: LEVEL, ..alone("record", "*32", Service::StartRecording, Feature::Record) },
-        Self { level: LEVEL, ..alone("record-pause", "*33", Service::PauseRecording, Feature::Record) },
-        // The class's patterns apply to the number that follows, and the plan checks the feature.
-        Self { level: LEVEL, feature: None, plan: page::code, ..prefix("intercom", "*80", Service::Intercom, Feature::Page) },
-        Self { level: LEVEL, feature: None, plan: page::code, ..prefix("page", "*81", Service::Page, Feature::Page) },
-    ];
+            action,
+            default,
+            service,
+            feature,
+            takes_number: false,
+            needs_number: false,
+            level: 6,
+            plan,
+        }
+    }
+
+    pub(crate) const fn with_number(self) -> Self {
+        Self {
+            takes_number: true,
+            ..self
+        }
+    }
+
+    pub(crate) const fn needing_number(self) -> Self {
+        Self {
+            needs_number: true,
+            ..self.with_number()
+        }
+    }
+
+    pub(crate) const fn since(self, level: u32) -> Self {
+        Self { level, ..self }
+    }
+
+    pub(crate) const fn planned_by(self, plan: fn(&mut Planner<'_>, &Self, &str, Follows) -> Decided) -> Self {
+        Self { plan, ..self }
+    }
 
     /// The code that `dialled` begins with, and the number after it. The number of a user or record is no code.
     pub(crate) fn parse<'d>(

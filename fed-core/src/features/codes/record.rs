@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Code;
 use crate::call::{Check, Objection};
+use crate::features::all_codes;
 use crate::ids::Number;
 use crate::kinds::field::suggestion;
 use crate::kinds::{Access, Field, FieldType, InvalidField, Kind, Profile, SetBy, rules};
@@ -31,7 +32,7 @@ impl FeatureCodes {
 
     /// The default codes of the actions that exist at a feature level.
     pub(crate) fn of_level(level: u32) -> Self {
-        let codes = Code::ALL.iter().filter(|code| code.level <= level);
+        let codes = all_codes().filter(|code| code.level <= level);
         Self {
             codes: codes
                 .map(|code| (code.action.to_owned(), code.default.to_owned()))
@@ -41,16 +42,14 @@ impl FeatureCodes {
 
     /// The codes that a number may follow.
     pub fn prefixes(&self) -> impl Iterator<Item = &str> {
-        let with_number = Code::ALL.iter().filter(|code| code.takes_number);
+        let with_number = all_codes().filter(|code| code.takes_number);
         with_number
             .filter_map(|code| self.codes.get(code.action).map(String::as_str))
             .filter(|keys| is_prefix(keys))
     }
 
     pub(crate) fn find(&self, keys: &str) -> Option<&'static Code> {
-        Code::ALL
-            .iter()
-            .find(|code| self.codes.get(code.action).is_some_and(|own| own == keys))
+        all_codes().find(|code| self.codes.get(code.action).is_some_and(|own| own == keys))
     }
 }
 
@@ -68,7 +67,7 @@ impl Kind for FeatureCodes {
     const EXAMPLE: &'static str = r#"{"codes":{"voicemail":"8500"}}"#;
 
     fn validate(&self) -> Result<(), InvalidField> {
-        let actions = || Code::ALL.iter().map(|code| code.action);
+        let actions = || all_codes().map(|code| code.action);
         let is_key = |c: char| c.is_ascii_digit() || "*#".contains(c);
         for (action, keys) in &self.codes {
             let twin = self.codes.iter().find(|(other, same)| *other < action && *same == keys);
@@ -83,7 +82,7 @@ impl Kind for FeatureCodes {
                 format!("{keys} is already the code of {other}")
             } else if let Some(prefix) = prefix {
                 format!("{keys} could be read as the code {prefix} followed by a number")
-            } else if ["pickup-directed", "intercom", "page"].contains(&action.as_str()) && !is_prefix(keys) {
+            } else if all_codes().any(|code| code.action == action && code.needs_number) && !is_prefix(keys) {
                 "a number follows this code, so it must begin with * or #".to_owned()
             } else {
                 continue;
@@ -98,7 +97,7 @@ impl Kind for FeatureCodes {
     }
 
     fn level(&self) -> u32 {
-        let used = Code::ALL.iter().filter(|code| self.codes.contains_key(code.action));
+        let used = all_codes().filter(|code| self.codes.contains_key(code.action));
         used.map(|code| code.level).max().unwrap_or(0)
     }
 

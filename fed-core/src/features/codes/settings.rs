@@ -4,7 +4,8 @@ use super::Code;
 use crate::call::loops::find_loop;
 use crate::call::service::Service;
 use crate::command::{Command, Expect};
-use crate::features::class::{may_forward, permits};
+use crate::features::all_codes;
+use crate::features::class::{allows, may_forward};
 use crate::features::{blocklist, queue};
 use crate::ids::{NodeId, Number, UserId};
 use crate::kinds::{Kind, Owner, RecordCommand, UserOptions};
@@ -40,16 +41,12 @@ pub fn change(view: &MapView<'_>, user: &UserId, service: Service, number: &str)
     let stored = view
         .user(user)?
         .ok_or_else(|| Refused(format!("user {user} does not exist")))?;
-    if let Some(feature) = Code::ALL
-        .iter()
+    if let Some(feature) = all_codes()
         .find(|code| code.service == service)
         .and_then(|code| code.feature)
-        && !permits(view, &stored.value, feature)?
+        && !allows(view, &stored.value, feature)?
     {
-        return Err(Refused(format!(
-            "the user's class lacks the feature {}",
-            feature.name()
-        )));
+        return Err(Refused(format!("the user's class lacks the feature {}", feature.name)));
     }
     let mut changed = stored.value.clone();
     let to = || destination(view, &stored.value, number).map(Some);

@@ -8,10 +8,14 @@ use std::time::{Duration, SystemTime};
 use serde::{Deserialize, Serialize};
 
 use super::class::{Class, class_of};
+use super::codes::Code;
 use super::site::LEVEL;
+use super::{AtEdges, Declaration, Permission};
+use crate::call::service::Service;
 use crate::command::{Command, Expect};
 use crate::event::Change;
 use crate::ids::{DeviceId, UserId};
+use crate::kinds::Schema;
 use crate::kinds::{
     Access, Field, FieldType, Input, InvalidField, Kind, Owner, RecordChange, RecordCommand, RecordRef, SetBy,
 };
@@ -19,6 +23,17 @@ use crate::kinds::{deadline, rules};
 use crate::kv::StoreError;
 use crate::map::MapView;
 use crate::records::{Device, User};
+
+pub(crate) const PERMISSION: Permission = Permission::new("hot-desk", LEVEL);
+
+pub(super) const FEATURE: Declaration = Declaration::new(&[|| Schema::new::<DeskLogin>(AtEdges::WithOwner)])
+    .with_permissions(&[PERMISSION])
+    .with_codes(&[
+        Code::new("desk-login", "*88", Service::DeskLogin, Some(PERMISSION))
+            .with_number()
+            .since(LEVEL),
+        Code::new("desk-logout", "*89", Service::DeskLogout, None).since(LEVEL),
+    ]);
 
 /// Who is logged in at the device with the same id.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

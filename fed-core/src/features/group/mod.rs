@@ -8,13 +8,17 @@ pub use record::Group;
 
 use super::recording;
 use super::voicemail::{mailbox_of, with_mailbox};
+use super::{AtEdges, Declaration};
 use crate::call::planner::LONGEST_RING_S;
 use crate::call::{Decided, Follows, Planner};
 use crate::ids::UserId;
+use crate::kinds::Schema;
 use crate::kinds::{Owner, RecordRef};
 use crate::kv::StoreError;
 use crate::map::MapView;
 use crate::route::{Cause, StageCondition};
+
+pub(super) const FEATURE: Declaration = Declaration::new(&[|| Schema::new::<Group>(AtEdges::All)]);
 
 fn plan(planner: &mut Planner<'_>, record: &RecordRef, _: &str, follows: Follows) -> Decided {
     let group: Group = planner.view.record_or_default(&record.id)?;

@@ -6,9 +6,13 @@ pub use record::InboundRoute;
 
 use super::outbound::is_internal;
 use super::trunk::{Index, fill};
+use super::{AtEdges, Declaration};
 use crate::call::{Call, Destination, LocalTime, Origin, Plan};
+use crate::kinds::Schema;
 use crate::kv::StoreError;
 use crate::map::MapView;
+
+pub(super) const FEATURE: Declaration = Declaration::new(&[|| Schema::new::<InboundRoute>(AtEdges::All)]);
 
 /// What an inbound route decides for a call.
 #[derive(Debug, Clone, PartialEq, Eq)]

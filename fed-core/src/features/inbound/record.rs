@@ -45,6 +45,7 @@ impl Kind for InboundRoute {
     const ACCESS: Access = rules::OPERATOR;
     const FIELDS: &'static [Field] = &[
         Field::new("did", List, 7, "Number or pattern, as the provider sends it")
+            .phone_number()
             .labelled("DIDs")
             .required(),
         Field::new(

@@ -3,14 +3,18 @@
 use serde::{Deserialize, Serialize};
 
 use super::sound::Sound;
+use super::{AtEdges, Declaration};
 use crate::call::{Check, Destination, Entry, Objection, Reach, Warnings};
 use crate::edge::is_edge;
 use crate::ids::{NodeId, Number};
 use crate::kinds::FieldType::{Boolean, Integer, List, Text};
+use crate::kinds::Schema;
 use crate::kinds::{Access, Field, Input, InvalidField, Kind, RecordRef, rules};
 use crate::kv::StoreError;
 use crate::map::MapView;
 use crate::route::{Dialled, resolve};
+
+pub(super) const FEATURE: Declaration = Declaration::new(&[|| Schema::new::<Menu>(AtEdges::All)]);
 
 const LEVEL: u32 = 9;
 const LONGEST_NUMBER: usize = 15;

@@ -3,15 +3,19 @@
 use serde::{Deserialize, Serialize};
 
 use super::class::{emergency_numbers, may_forward};
+use super::{AtEdges, Declaration};
 use super::{LEVEL, outbound};
 use crate::call::actor::diverter;
 use crate::call::{Check, Objection, Planner, Warnings};
 use crate::ids::{Number, UserId};
+use crate::kinds::Schema;
 use crate::kinds::{Access, Field, FieldType, InvalidField, Kind, Owner, rules};
 use crate::kv::StoreError;
 use crate::map::MapView;
 use crate::records::User;
 use crate::route::Outside;
+
+pub(super) const FEATURE: Declaration = Declaration::new(&[|| Schema::new::<Mobile>(AtEdges::WithOwner)]);
 
 /// Seconds that a mobile network and its user need to take a call.
 const TIME_TO_ACCEPT_S: u64 = 10;
@@ -52,6 +56,7 @@ impl Kind for Mobile {
             LEVEL,
             "Number of the mobile, as the user would dial it",
         )
+        .phone_number()
         .required(),
         Field::new(
             "delay",

@@ -3,10 +3,13 @@
 use serde::{Deserialize, Serialize};
 
 use super::sound::Sound;
+use super::{AtEdges, Declaration};
 use crate::call::{Check, Objection};
 use crate::kinds::{Access, Field, FieldType, Input, InvalidField, Kind, Profile, RecordRef, Schema, rules};
 use crate::kv::StoreError;
 use crate::map::MapView;
+
+pub(super) const FEATURE: Declaration = Declaration::new(&[|| Schema::new::<Music>(AtEdges::All)]);
 
 /// The option by which a profile chooses the music that its devices play to those whom they hold.
 const OPTION: &str = "moh_suggest";

@@ -14,13 +14,17 @@ use super::class::emergency_numbers;
 use super::codes::Code;
 use super::site::{Site, Sites};
 use super::trunk::{Index, Servers, Shape, caller_id_key, fill, rewrite};
+use super::{AtEdges, Declaration};
 use crate::call::Warnings;
 use crate::call::pattern::Patterns;
 use crate::ids::{NodeId, Number};
+use crate::kinds::Schema;
 use crate::kinds::{InboundRoute, Trunk, rules};
 use crate::kv::StoreError;
 use crate::map::MapView;
 use crate::route::{Dialled, resolve};
+
+pub(super) const FEATURE: Declaration = Declaration::new(&[|| Schema::new::<OutboundRoute>(AtEdges::All)]);
 
 /// A trunk that fails at one node may work at another, whose uplink differs.
 const NODES_PER_TRUNK: usize = 2;

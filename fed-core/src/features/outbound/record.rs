@@ -67,6 +67,7 @@ impl Kind for OutboundRoute {
             7,
             "Caller ID; final Xs take the last digits of the caller's number",
         )
+        .phone_number()
         .labelled("Caller ID"),
         Field::new(
             "max_channels",

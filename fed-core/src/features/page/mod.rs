@@ -4,16 +4,33 @@ use serde::{Deserialize, Serialize};
 
 use super::LEVEL;
 use super::blocklist::blocks_any;
-use super::class::Feature;
 use super::codes::{self, Code};
 use super::group::{Group, members};
+use super::{AtEdges, Declaration, Permission};
 use crate::call::service::Service;
 use crate::call::{Decided, Destination, Entry, Follows, Origin, Planner, Reach};
 use crate::ids::{DeviceId, Number, UserId};
+use crate::kinds::Schema;
 use crate::kinds::{Access, Field, FieldType, Input, InvalidField, Kind, Owner, RecordRef, rules};
 use crate::kv::StoreError;
 use crate::map::MapView;
 use crate::route::Cause;
+
+pub(crate) const PERMISSION: Permission = Permission::new("page", LEVEL).adding_call();
+
+/// The class's patterns apply to the number that follows a code, and the plan checks the permission.
+pub(super) const FEATURE: Declaration = Declaration::new(&[|| Schema::new::<PageGroup>(AtEdges::All)])
+    .with_permissions(&[PERMISSION])
+    .with_codes(&[
+        Code::new("intercom", "*80", Service::Intercom, None)
+            .needing_number()
+            .since(LEVEL)
+            .planned_by(code),
+        Code::new("page", "*81", Service::Page, None)
+            .needing_number()
+            .since(LEVEL)
+            .planned_by(code),
+    ]);
 
 /// Users whose phones a number pages.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,7 +67,7 @@ impl Kind for PageGroup {
     const EXAMPLE: &'static str = r#"{"member":["example"],"number":["850"],"two_way":true}"#;
     const ENTRY: Option<Entry> = Some(Entry {
         reach: Reach::Internal,
-        feature: Some(Feature::Page),
+        feature: Some(PERMISSION),
         plan: |planner, record, _, follows| {
             let group: Self = planner.view.record_or_default(&record.id)?;
             let service = if group.two_way {
@@ -141,7 +158,7 @@ fn plan(planner: &mut Planner<'_>, service: Service, target: &RecordRef, follows
     ));
     planner.invoke(
         service,
-        Some(Feature::Page),
+        Some(PERMISSION),
         &format!("{}~{}", target.kind, target.id),
         follows,
     )

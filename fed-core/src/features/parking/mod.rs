@@ -4,10 +4,20 @@ mod record;
 
 pub use record::ParkingLot;
 
+use super::codes::Code;
+use super::{AtEdges, Declaration, Permission};
+use crate::call::service::Service;
 use crate::ids::{Number, UserId};
 use crate::kinds::Kind;
+use crate::kinds::Schema;
 use crate::kv::StoreError;
 use crate::map::MapView;
+
+pub(crate) const PERMISSION: Permission = Permission::new("park", 6).adding_call();
+
+pub(super) const FEATURE: Declaration = Declaration::new(&[|| Schema::new::<ParkingLot>(AtEdges::All)])
+    .with_permissions(&[PERMISSION])
+    .with_codes(&[Code::new("park", "*70", Service::Park, Some(PERMISSION))]);
 
 /// A parking slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

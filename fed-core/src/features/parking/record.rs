@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 use crate::call::service::Service;
 use crate::call::{Destination, Entry, Reach};
 use crate::features::LEVEL;
-use crate::features::class::Feature;
 use crate::ids::Number;
 use crate::kinds::{Access, Field, FieldType, Input, InvalidField, Kind, Owner, RecordRef, rules};
 
@@ -95,12 +94,12 @@ impl Kind for ParkingLot {
     const EXAMPLE: &'static str = r#"{"first":7101,"last":7102,"member":["example"],"name_prefix":"Back:","return_after":60,"return_to":"example"}"#;
     const ENTRY: Option<Entry> = Some(Entry {
         reach: Reach::Internal,
-        feature: Some(Feature::Park),
+        feature: Some(super::PERMISSION),
         plan: |planner, record, slot, follows| {
             let lot: Self = planner.view.record_or_default(&record.id)?;
             let to = lot.return_to.as_deref().unwrap_or("its parker");
             planner.explain(format!("a parked call returns to {to} after {} s", lot.return_after));
-            planner.invoke(Service::Unpark, Some(Feature::Park), slot, follows)
+            planner.invoke(Service::Unpark, Some(super::PERMISSION), slot, follows)
         },
     });
 

@@ -10,13 +10,20 @@ use serde::{Deserialize, Serialize};
 pub use provisioning::Provisioning;
 
 use super::site::LEVEL;
+use super::{AtEdges, Declaration};
 use crate::call::{Check, Objection};
 use crate::ids::DeviceId;
 use crate::kinds::FieldType::{List, Map, Text};
+use crate::kinds::Schema;
 use crate::kinds::{Access, Field, Input, InvalidField, Kind, Owner, RecordRef, SetBy, deadline, rules};
 use crate::kv::StoreError;
 use crate::map::MapView;
 use crate::records::{Role, Technology};
+
+pub(super) const FEATURE: Declaration = Declaration::new(&[
+    || Schema::new::<Provisioning>(AtEdges::Nothing),
+    || Schema::new::<Phone>(AtEdges::Nothing),
+]);
 
 /// A phone. The record's id is its MAC address in lower case, without separators.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

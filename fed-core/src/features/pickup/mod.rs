@@ -6,10 +6,25 @@ pub use record::PickupGroup;
 
 use std::collections::BTreeSet;
 
+use super::codes::Code;
+use super::{AtEdges, Declaration, Permission};
+use crate::call::service::Service;
 use crate::ids::{DeviceId, UserId};
+use crate::kinds::Schema;
 use crate::kv::StoreError;
 use crate::map::MapView;
 use crate::presence::{Call, CallState, Table};
+
+pub(crate) const PICKUP: Permission = Permission::new("pickup", 6).adding_call();
+pub(crate) const PULL: Permission = Permission::new("pull", 6);
+
+pub(super) const FEATURE: Declaration = Declaration::new(&[|| Schema::new::<PickupGroup>(AtEdges::All)])
+    .with_permissions(&[PICKUP, PULL])
+    .with_codes(&[
+        Code::new("pickup", "*40", Service::Pickup, Some(PICKUP)),
+        Code::new("pickup-directed", "**", Service::DirectedPickup, Some(PICKUP)).needing_number(),
+        Code::new("pull", "*11", Service::Pull, Some(PULL)),
+    ]);
 
 /// The call that has rung longest at a user's devices.
 ///

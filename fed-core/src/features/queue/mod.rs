@@ -5,13 +5,33 @@ mod record;
 
 pub use record::Queue;
 
+use super::codes::Code;
 use super::voicemail::{mailbox_of, with_mailbox};
+use super::{AtEdges, Declaration, Permission};
 use crate::call::service::Service;
 use crate::call::{Decided, Destination, Follows, Origin, Planner};
+use crate::kinds::Schema;
 use crate::kinds::{RecordRef, UserOptions};
 use crate::kv::StoreError;
 use crate::map::MapView;
 use crate::route::Cause;
+
+pub(crate) const PERMISSION: Permission = Permission::new("queue", 6);
+
+pub(super) const FEATURE: Declaration = Declaration::new(&[|| Schema::new::<Queue>(AtEdges::All)])
+    .with_permissions(&[PERMISSION])
+    .with_codes(&[
+        Code::new("queue-login", "*45", Service::QueueLogin, Some(PERMISSION)).with_number(),
+        Code::new("queue-logout", "*46", Service::QueueLogout, Some(PERMISSION)).with_number(),
+        Code::new("queue-pause", "*47", Service::QueuePause, Some(PERMISSION)),
+        Code::new("queue-resume", "*48", Service::QueueResume, Some(PERMISSION)),
+        Code::new("queue-toggle", "*43", Service::QueueToggle, Some(PERMISSION))
+            .with_number()
+            .since(super::LEVEL),
+        Code::new("pause-toggle", "*44", Service::PauseToggle, Some(PERMISSION))
+            .with_number()
+            .since(super::LEVEL),
+    ]);
 
 fn plan(planner: &mut Planner<'_>, record: &RecordRef, _: &str, follows: Follows) -> Decided {
     let queue: Queue = planner.view.record_or_default(&record.id)?;

@@ -3,13 +3,26 @@
 use serde::{Deserialize, Serialize};
 
 use super::LEVEL;
+use super::codes::Code;
+use super::{AtEdges, Declaration, Permission};
+use crate::call::service::Service;
 use crate::call::{Check, Objection, Planner, Warnings};
+use crate::kinds::Schema;
 use crate::kinds::{
     Access, FeatureCodes, Field, FieldType, Input, InvalidField, Kind, Owner, Profile, Queue, RecordRef, Sound, Trunk,
     rules,
 };
 use crate::kv::StoreError;
 use crate::map::MapView;
+
+pub(crate) const PERMISSION: Permission = Permission::new("record", LEVEL);
+
+pub(super) const FEATURE: Declaration = Declaration::new(&[|| Schema::new::<RecordingPolicy>(AtEdges::All)])
+    .with_permissions(&[PERMISSION])
+    .with_codes(&[
+        Code::new("record", "*32", Service::StartRecording, Some(PERMISSION)).since(LEVEL),
+        Code::new("record-pause", "*33", Service::PauseRecording, Some(PERMISSION)).since(LEVEL),
+    ]);
 
 /// The users, queues and trunks whose calls are recorded.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,11 +3,18 @@
 use serde::{Deserialize, Serialize};
 
 use super::LEVEL;
-use super::class::Feature;
+use super::{AtEdges, Declaration, Permission};
 use crate::call::service::Service;
 use crate::call::{Check, Entry, Objection, Reach, Warnings};
 use crate::ids::Number;
+use crate::kinds::Schema;
 use crate::kinds::{Access, Field, FieldType, Input, InvalidField, Kind, rules};
+
+pub(crate) const PERMISSION: Permission = Permission::new("room", 6);
+
+/// The caller's server checks the PIN, so edges get it.
+pub(super) const FEATURE: Declaration =
+    Declaration::new(&[|| Schema::new::<Room>(AtEdges::AllWithSecrets)]).with_permissions(&[PERMISSION]);
 
 /// A conference that callers join from any node.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,7 +76,7 @@ impl Kind for Room {
     const EXAMPLE: &'static str = r#"{"max_members":10,"moderator_pin":"8150","node":"n1","number":["900"],"pin":"4711","wait_for_moderator":true}"#;
     const ENTRY: Option<Entry> = Some(Entry {
         reach: Reach::Terminal,
-        feature: Some(Feature::Room),
+        feature: Some(PERMISSION),
         plan: |planner, record, _, follows| {
             planner.explain_host(record)?;
             if planner
@@ -79,7 +86,7 @@ impl Kind for Room {
             {
                 planner.explain("participants wait for a moderator".to_owned());
             }
-            planner.invoke(Service::Room, Some(Feature::Room), &record.id, follows)
+            planner.invoke(Service::Room, Some(PERMISSION), &record.id, follows)
         },
     });
 

@@ -5,6 +5,7 @@ mod record;
 pub use record::Schedule;
 
 use super::codes::{self, Code};
+use super::{AtEdges, Declaration, Permission};
 use crate::call::hours::Moment;
 use crate::call::service::Service;
 use crate::call::{Clock, Decided, Destination, Follows, LocalTime, Planner};
@@ -16,6 +17,17 @@ use crate::map::MapView;
 use crate::presence::Lamp;
 use crate::records::Record;
 use crate::route::Cause;
+
+pub(crate) const PERMISSION: Permission = Permission::new("night-switch", 8);
+
+pub(super) const FEATURE: Declaration = Declaration::new(&[|| Schema::new::<Schedule>(AtEdges::All)])
+    .with_permissions(&[PERMISSION])
+    .with_codes(
+        &[Code::new("night-switch", "*28", Service::NightSwitch, Some(PERMISSION))
+            .with_number()
+            .since(8)
+            .planned_by(toggle)],
+    );
 
 #[derive(Clone, Copy)]
 struct Switch {

@@ -45,7 +45,7 @@ impl Kind for Location {
         Field::new("site", Text, LEVEL, "Site of the device, whatever network it registers from")
             .input(Input::Reference(&["site"])).required(),
         Field::new("detail", Text, LEVEL, "Floor or room, for alerts"),
-        Field::new("callback", Text, LEVEL, "Number that its emergency calls present (default: the site's)")
+        Field::new("callback", Text, LEVEL, "Number that its emergency calls present (default: the site's)").phone_number()
             .labelled("Callback number"),
     ];
     const EXAMPLE: &'static str = r#"{"callback":"+12025550112","detail":"Floor 2","site":"example"}"#;

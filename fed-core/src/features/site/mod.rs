@@ -15,11 +15,17 @@ pub use record::{Recipient, Site};
 pub(crate) use short::expand;
 pub use short::{expand_for, short_numbers};
 
+use super::{AtEdges, Declaration};
 use crate::ids::{DeviceId, NodeId};
 use crate::kinds::Schema;
 use crate::kv::StoreError;
 use crate::map::MapView;
 use crate::records::Binding;
+
+pub(super) const FEATURE: Declaration = Declaration::new(&[
+    || Schema::new::<Site>(AtEdges::All),
+    || Schema::new::<Location>(AtEdges::WithOwner),
+]);
 
 /// The feature level that introduced sites, phones, hot desking, bans and daily caps.
 pub(crate) const LEVEL: u32 = 10;

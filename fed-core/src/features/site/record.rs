@@ -113,7 +113,7 @@ impl Kind for Site {
         Field::new("address", Text, LEVEL, "Street address, for alerts"),
         Field::new("emergency_trunk", List, LEVEL, "Trunk for its emergency calls, in the order of failover")
             .labelled("Emergency trunks").input(Input::Reference(&["trunk"])),
-        Field::new("callback", Text, LEVEL, "Number that its emergency calls present").labelled("Callback number"),
+        Field::new("callback", Text, LEVEL, "Number that its emergency calls present").phone_number().labelled("Callback number"),
         Field::new("alert", List, LEVEL, "Who is alerted of an emergency call: call:USER, text:USER or mail:ADDRESS")
             .labelled("Alerts"),
         Field::new("prefix", Text, LEVEL, "Digits that its phones may omit from the start of a number"),

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::{AtEdges, Declaration};
 use crate::call::{Check, Entry, Objection, Reach};
 use crate::command::Expect;
 use crate::ids::Number;
@@ -9,6 +10,8 @@ use crate::kinds::FieldType::{List, Text};
 use crate::kinds::{Access, Field, Input, InvalidField, Kind, RecordCommand, Schema, SetBy, rules};
 use crate::kv::StoreError;
 use crate::map::MapView;
+
+pub(super) const FEATURE: Declaration = Declaration::new(&[|| Schema::new::<Sound>(AtEdges::All)]);
 
 /// A recording that every server can play.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

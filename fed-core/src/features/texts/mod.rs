@@ -1,11 +1,16 @@
 //! Where a text message goes.
 
-use super::class::{Feature, permits};
+use super::class::allows;
+use super::{Declaration, Permission};
 use crate::ids::{DeviceId, NodeId};
 use crate::kv::StoreError;
 use crate::map::MapView;
 use crate::records::Binding;
 use crate::route::{Dialled, resolve};
+
+pub(crate) const PERMISSION: Permission = Permission::new("message", 6);
+
+pub(super) const FEATURE: Declaration = Declaration::new(&[]).with_permissions(&[PERMISSION]);
 
 /// Why a text message is not sent. The sender is shown the error's text.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -35,7 +40,7 @@ pub fn route_text(
     dialled: &str,
 ) -> Result<(String, Vec<Binding>), Undeliverable> {
     let user = crate::call::actor::user_of(view, Some(sender))?.ok_or(Undeliverable::Forbidden)?;
-    if !permits(view, &user, Feature::Message)? {
+    if !allows(view, &user, PERMISSION)? {
         return Err(Undeliverable::Forbidden);
     }
     // No node is preferred among the sender's registrations.

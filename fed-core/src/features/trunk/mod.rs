@@ -7,12 +7,19 @@ mod provider;
 mod record;
 pub(crate) mod rewrite;
 
+use super::{AtEdges, Declaration};
+use crate::kinds::Schema;
 pub use check::objection;
 pub(crate) use index::{Index, Shape};
 pub use index::{outbound_patterns, outbound_regex};
 pub use placement::Servers;
 pub use provider::Provider;
 pub use record::Trunk;
+
+pub(super) const FEATURE: Declaration = Declaration::new(&[
+    || Schema::new::<Provider>(AtEdges::All),
+    || Schema::new::<Trunk>(AtEdges::All),
+]);
 
 /// The key of the inbound route whose DID the user with this id or number presents. Frozen.
 pub(crate) fn caller_id_key(name: &str) -> String {

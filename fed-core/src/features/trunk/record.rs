@@ -206,6 +206,7 @@ impl Kind for Trunk {
             7,
             "Main number: the default caller ID, and that of emergency calls",
         )
+        .phone_number()
         .labelled("Caller ID"),
         Field::new(
             "max_channels",

@@ -9,7 +9,9 @@ pub use record::Mailbox;
 pub(crate) use record::{is_address, is_host};
 pub use smtp::SmtpServer;
 
+use super::Permission;
 use super::codes::{Code, user_after, user_named};
+use super::{AtEdges, Declaration};
 use crate::call::service::Service;
 use crate::call::{Action, Decided, Follows, Planner};
 use crate::ids::{Number, UserId};
@@ -18,6 +20,27 @@ use crate::kv::StoreError;
 use crate::map::MapView;
 use crate::records::User;
 use crate::route::{Cause, StageCondition};
+
+pub(crate) const PERMISSION: Permission = Permission::new("voicemail", 6);
+
+pub(super) const FEATURE: Declaration = Declaration::new(&[
+    || Schema::new::<Mailbox>(AtEdges::WithOwner),
+    || Schema::new::<SmtpServer>(AtEdges::Nothing),
+])
+.with_permissions(&[PERMISSION])
+.with_codes(&[
+    Code::new("voicemail", "*97", Service::Voicemail, Some(PERMISSION)).with_number(),
+    Code::new("voicemail-direct", "*98", Service::MailboxUnavailable, None)
+        .with_number()
+        .since(8)
+        .planned_by(leave_message),
+]);
+
+/// The projection adds the messages of an edge's own users, for their lamps.
+pub(super) const MESSAGES: Declaration = Declaration::new(&[
+    || Schema::new::<VoiceMessage>(AtEdges::Nothing),
+    || Schema::new::<VoicemailReceipts>(AtEdges::Nothing),
+]);
 
 /// Whether the user's unanswered calls go to the federation's voicemail: there is a [`Mailbox`] record, or the user's
 /// `mailbox` has no context. With a context, it names a mailbox of `app_voicemail`.

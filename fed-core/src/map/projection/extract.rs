@@ -2,10 +2,9 @@
 
 use std::ops::ControlFlow;
 
-use crate::call::hosting::HOST_RETURNS;
-use crate::features::phone::{Phone, Provisioning};
+use crate::features::AtEdges;
 use crate::ids::{NodeId, UserId};
-use crate::kinds::{self, Kind, Owner, RecordRef, Room, Schema, SmtpServer, VoiceMessage};
+use crate::kinds::{self, Kind, Owner, RecordRef, Schema, VoiceMessage};
 use crate::kv::{StoreError, Table, scan_prefix};
 use crate::map::partial::{Part, Rows};
 use crate::map::{MapView, keys};
@@ -14,9 +13,7 @@ use crate::stored::Stored;
 
 /// Whether every edge gets all records of the kind.
 pub(super) fn is_shared(schema: &Schema) -> bool {
-    let is_private = schema.internal && schema.name != HOST_RETURNS
-        || [SmtpServer::NAME, Phone::NAME, Provisioning::NAME].contains(&schema.name);
-    schema.owner.is_none() && !is_private
+    matches!(schema.at_edges, AtEdges::All | AtEdges::AllWithSecrets)
 }
 
 /// The rows of a part; none if it does not exist. `is_own` adds a user's digests and message metadata.
@@ -93,9 +90,8 @@ impl Extract<'_> {
         else {
             return Ok(());
         };
-        match record.kind {
-            // The caller's server checks the PIN.
-            Room::NAME => self.view.open_secrets(schema, &record.id, &mut body)?,
+        match schema.at_edges {
+            AtEdges::AllWithSecrets => self.view.open_secrets(schema, &record.id, &mut body)?,
             _ => schema.redact(&mut body),
         }
         let value = serde_json::Value::from_iter(body).to_string();
@@ -120,7 +116,7 @@ impl Extract<'_> {
     fn companions(&mut self, owner: Owner, id: &str) -> Result<(), StoreError> {
         let mut kinds = kinds::all()
             .iter()
-            .filter(|schema| schema.owner == Some(owner) && !schema.internal);
+            .filter(|schema| schema.owner == Some(owner) && schema.at_edges != AtEdges::Nothing);
         kinds.try_for_each(|schema| self.record(&RecordRef::new(schema.name, id)))
     }
 

@@ -3,7 +3,6 @@
 use std::collections::HashMap;
 
 use fed_core::kinds::{Body, DeviceOptions, Schema};
-use fed_node_base::records::diff;
 use fed_node_base::{Exit, Outcome};
 use fed_proto::client as pb;
 use serde_json::Value;
@@ -57,11 +56,15 @@ impl StoredOptions {
         records::put(schema(), device, &self.body(device, options), revision).map(Some)
     }
 
-    /// What [`Self::put`] would change.
-    pub fn diff(&self, device: &str, options: &DeviceOptions) -> Option<pb::WouldChange> {
-        let before = self.0.get(device).map(|stored| &stored.body);
-        (*options != self.get(device))
-            .then(|| diff::record(schema(), device, before, Some(&self.body(device, options))))
+    /// As [`Self::put`], for an import. `restates` is for a device that is written too.
+    pub(crate) fn change(
+        &self,
+        device: &str,
+        options: &DeviceOptions,
+        restates: bool,
+    ) -> Option<(Option<Fetched>, Body)> {
+        let is_needed = *options != self.get(device) || restates && options.auth_name.is_some();
+        is_needed.then(|| (self.0.get(device).cloned(), self.body(device, options)))
     }
 
     fn body(&self, device: &str, options: &DeviceOptions) -> Body {

@@ -11,7 +11,7 @@ use super::{Api, Client};
 /// One page.
 pub trait Page {
     /// What is listed.
-    pub type Record;
+    type Record;
 
     /// Its records, and after which id the next page begins; empty: this was the last.
     fn parts(self) -> (Vec<Self::Record>, String);

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use fed_node_base::talk;
 use fed_proto::client as pb;
 use pb::change::What;
 use tonic::Code;
@@ -33,9 +32,21 @@ pub fn changed<'a>(changes: impl IntoIterator<Item = &'a What>) -> Vec<String> {
     ids
 }
 
-/// Waits, no longer than `patience`, until every Asterisk has the map as of this revision, and says which do not, and what of the changed
-/// users and devices one of them does not take. The change itself stands, whatever comes of it; true when they all have it.
-pub async fn wait_for_asterisks(client: &Client, revision: u64, changed: Vec<String>, patience: Duration) -> bool {
+/// Whether every Asterisk has a change, and otherwise what is missing.
+#[derive(Default)]
+pub struct Provisioned {
+    pub is_complete: bool,
+    pub notes: Vec<String>,
+}
+
+/// Waits, no longer than `patience`, until every Asterisk has the map as of this revision, and reports which do not, and what of the changed
+/// users and devices one of them does not take. The change itself stands, whatever comes of it.
+pub async fn wait_for_asterisks(
+    client: &Client,
+    revision: u64,
+    changed: Vec<String>,
+    patience: Duration,
+) -> Provisioned {
     let request = pb::ReadyRequest {
         revision,
         patience_ms: u32::try_from(patience.as_millis()).unwrap_or(u32::MAX),
@@ -44,33 +55,37 @@ pub async fn wait_for_asterisks(client: &Client, revision: u64, changed: Vec<Str
     match client.operations.clone().ready(request).await {
         Ok(reply) => {
             let nodes = reply.into_inner().nodes;
-            for node in &nodes {
-                tell(node);
+            Provisioned {
+                is_complete: nodes.iter().all(|node| node.ready && node.refused.is_empty()),
+                notes: nodes.iter().flat_map(notes).collect(),
             }
-            nodes.iter().all(|node| node.ready && node.refused.is_empty())
         }
         // An older node, which cannot say.
-        Err(status) if status.code() == Code::Unimplemented => false,
-        Err(status) => {
-            talk!(
+        Err(status) if status.code() == Code::Unimplemented => Provisioned::default(),
+        Err(status) => Provisioned {
+            is_complete: false,
+            notes: vec![format!(
                 "the change was applied, but its provisioning status is unknown: {}",
                 status.message()
-            );
-            false
-        }
+            )],
+        },
     }
 }
 
-fn tell(node: &pb::Readiness) {
+fn notes(node: &pb::Readiness) -> Vec<String> {
     let name = &node.node_name;
-    if !node.ready {
-        talk!("not yet provisioned on {name}: {}", node.why);
-    }
-    for refused in node.refused.iter().take(TOLD) {
-        talk!("not provisioned on {name}: {refused}");
-    }
+    let mut notes = Vec::from_iter((!node.ready).then(|| format!("not yet provisioned on {name}: {}", node.why)));
+    notes.extend(
+        node.refused
+            .iter()
+            .take(TOLD)
+            .map(|refused| format!("not provisioned on {name}: {refused}")),
+    );
     if node.refused.len() > TOLD {
         let more = node.refused.len() - TOLD;
-        talk!("not provisioned on {name}: {more} more; `fed-node status` lists them all");
+        notes.push(format!(
+            "not provisioned on {name}: {more} more; `fed-node status` lists them all"
+        ));
     }
+    notes
 }

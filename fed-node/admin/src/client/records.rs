@@ -1,7 +1,9 @@
 //! Client calls for records of any kind.
 
 use fed_core::command::Expect;
+use fed_core::features::blocklist::{Blocklist, BlocklistPart};
 use fed_core::kinds::{Body, Kind, Schema};
+use fed_node_base::records::shape::{CALLERS, Shape, texts};
 use fed_node_base::{Exit, Failure, Outcome};
 use fed_proto::client as pb;
 use serde::Serialize;
@@ -20,6 +22,14 @@ pub struct Fetched {
 }
 
 impl Fetched {
+    pub(crate) fn new(id: &str, body: Body, stamp: Option<pb::Stamp>) -> Self {
+        Self {
+            id: id.to_owned(),
+            body,
+            revision: stamp.unwrap_or_default().modified,
+        }
+    }
+
     pub fn typed<K: Kind>(self) -> Outcome<K> {
         serde_json::from_value(self.body.into_iter().collect()).map_err(Failure::failed)
     }
@@ -51,11 +61,47 @@ pub async fn get_with(client: &Client, schema: &Schema, id: &str, with_secrets: 
             reply => reply,
         }
     };
-    Fetched::parse(client.read(call).await?)
+    let mut record = [Fetched::parse(client.read(call).await?)?];
+    join(&mut record, &parts(client, schema).await?);
+    let [record] = record;
+    Ok(record)
 }
 
-/// Every record of a kind.
+/// Every record of a kind. A blocklist comes with the numbers of its parts.
 pub async fn list(client: &Client, schema: &Schema, with_secrets: bool) -> Outcome<Vec<Fetched>> {
+    let mut records = stored(client, schema, with_secrets).await?;
+    join(&mut records, &parts(client, schema).await?);
+    Ok(records)
+}
+
+/// The parts of all records of a kind. Only blocklists have any.
+pub(crate) async fn parts(client: &Client, schema: &Schema) -> Outcome<Vec<Fetched>> {
+    if schema.name != Blocklist::NAME {
+        return Ok(Vec::new());
+    }
+    match stored(client, Schema::of::<BlocklistPart>(), false).await {
+        // A node of an earlier release.
+        Err(failure) if matches!(failure.exit, Exit::NotFound | Exit::Usage) => Ok(Vec::new()),
+        parts => parts,
+    }
+}
+
+/// Adds the numbers of the parts to their blocklists.
+pub(crate) fn join(lists: &mut [Fetched], parts: &[Fetched]) {
+    for list in lists.iter_mut().filter(|_| !parts.is_empty()) {
+        let own = parts.iter().filter(|part| BlocklistPart::list_of(&part.id) == list.id);
+        let callers = Vec::from_iter(
+            [&*list]
+                .into_iter()
+                .chain(own)
+                .flat_map(|record| texts(&record.body, CALLERS)),
+        );
+        list.body.insert(CALLERS.to_owned(), callers.into());
+        Shape::of(Blocklist::NAME).sort(&mut list.body);
+    }
+}
+
+async fn stored(client: &Client, schema: &Schema, with_secrets: bool) -> Outcome<Vec<Fetched>> {
     let call = |_, page: pb::ListRequest| async move {
         let request = pb::ListRecordsRequest {
             kind: schema.name.to_owned(),
@@ -71,6 +117,13 @@ pub async fn list(client: &Client, schema: &Schema, with_secrets: bool) -> Outco
     };
     let records = pages::all(client, pb::ListRequest::default(), call).await?;
     records.into_iter().map(Fetched::parse).collect()
+}
+
+/// Validates a record, which may be a blocklist that needs parts.
+pub fn check(schema: &'static Schema, id: &str, body: &Body) -> Outcome {
+    let shape = Shape::of(schema.name);
+    shape.check_length(body).map_err(Failure::usage)?;
+    put(schema, id, &shape.split(id, body).0, None).map(drop)
 }
 
 /// A validated put that replaces the record at `revision`, or creates it.

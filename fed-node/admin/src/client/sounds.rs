@@ -42,7 +42,7 @@ pub async fn send(client: &Client, file: Vec<u8>) -> Outcome<String> {
 /// The audio of a file, as nodes store it.
 pub fn convert(path: &Path) -> Result<Vec<u8>, String> {
     let source = read(path).map_err(|error| error.to_string())?;
-    audio::convert(&source).map_err(|error| error.to_string())?
+    audio::convert(&audio::labelled(path, source)).map_err(|error| error.to_string())?
 }
 
 pub async fn download(client: &Client, audio: &str) -> Outcome<Vec<u8>> {

@@ -6,7 +6,7 @@ use fed_node_base::install;
 use super::{Finding, ok, skipped, warn};
 use crate::dialplan;
 
-pub fn check(config: &Config) -> Finding {
+pub(super) fn check(config: &Config) -> Finding {
     let Ok(file) = install::parsed(&config.asterisk.config_dir, dialplan::FILE) else {
         return skipped("extensions.conf is not available");
     };

@@ -10,7 +10,7 @@ use super::{Finding, ok, warn};
 
 const IAX_TRUNKS: &str = "fed-iax-trunks.conf";
 
-pub fn secrets(folder: &Path) -> Finding {
+pub(super) fn secrets(folder: &Path) -> Finding {
     let allows = |path: &Path, bits: u32| path.metadata().is_ok_and(|found| found.mode() & bits != 0);
     // The IAX2 file stays when its last trunk is removed.
     let has_content = |file: &Path| std::fs::read_to_string(file).is_ok_and(|text| text.contains("secret"));
@@ -32,7 +32,7 @@ pub fn secrets(folder: &Path) -> Finding {
 }
 
 /// AMI refuses a file unless its resolved path starts with the text of `astetcdir`.
-pub fn link(folder: &Path) -> Finding {
+pub(super) fn link(folder: &Path) -> Finding {
     let configured = install::parsed(folder, "asterisk.conf").ok();
     let configured = configured.and_then(|file| file.options("directories", "astetcdir").into_iter().last());
     let named = configured.unwrap_or_else(|| folder.display().to_string());

@@ -1,36 +1,35 @@
 //! `doctor`: checks this host, its Asterisk, its fed-node and the federation.
 //!
 //! [`probe`] gathers facts, and [`checks`] are pure functions over them. A fact that could not be gathered is reported
-//! as not checked, never as healthy.
+//! as not checked, never as healthy. The released [`Facts`] and [`CHECKS`] cannot grow, so a newer check is a [`Probe`],
+//! which gathers its own facts.
 
 mod applications;
 mod checks;
 mod config_folder;
-mod emergency;
 mod facts;
 mod probe;
 mod provisioning;
 mod release;
 mod report;
 mod services;
-mod sites;
-mod sounds;
 mod standby;
-mod voicemail;
 
 use std::path::Path;
 use std::time::Duration;
 
+use fed_node_base::config::Config;
 use fed_proto::client as pb;
+use futures::future::BoxFuture;
 use tokio::time::timeout;
 
 pub use checks::CHECKS;
 pub use facts::{AsteriskFacts, CertificateFacts, Facts, Folder, Host, Neighbour, NodeFacts, Port, SecretFile, Sip};
 pub use report::{Report, Row};
 
+use crate::client::Client;
 use crate::client::access::Access;
-use crate::client::{Client, bans};
-use fed_node_base::Outcome;
+use crate::features;
 use fed_node_base::config::ConfigFlags;
 
 const REWRITE: &str = "fed-node asterisk-config --write, then the reload or restart that it prints";
@@ -45,6 +44,29 @@ pub struct Check {
     pub why: &'static str,
     /// Judges.
     pub judge: fn(&Facts) -> Finding,
+}
+
+/// A check that gathers its own facts.
+pub(crate) struct Probe {
+    pub(crate) name: &'static str,
+    /// Why it matters.
+    pub(crate) why: &'static str,
+    /// `None` if the federation does not use what it checks.
+    pub(crate) run: for<'a> fn(&'a Known) -> BoxFuture<'a, Option<Finding>>,
+}
+
+/// What a [`Probe`] starts from.
+pub(crate) struct Known {
+    pub(crate) facts: Facts,
+    /// `None` if the node does not answer.
+    pub(crate) client: Option<Client>,
+}
+
+impl Known {
+    /// The configuration, if this host has an Asterisk.
+    pub(crate) fn asterisk(&self) -> Option<(&Config, &AsteriskFacts)> {
+        self.facts.config.as_ref().ok().zip(self.facts.asterisk.as_ref())
+    }
 }
 
 /// Where a check looks.
@@ -81,19 +103,19 @@ pub struct Finding {
     pub mend: String,
 }
 
-fn ok(seen: impl Into<String>) -> Finding {
+pub(crate) fn ok(seen: impl Into<String>) -> Finding {
     finding(Grade::Ok, seen, "")
 }
 
-fn skipped(seen: impl Into<String>) -> Finding {
+pub(crate) fn skipped(seen: impl Into<String>) -> Finding {
     finding(Grade::Skipped, seen, "")
 }
 
-fn warn(seen: impl Into<String>, mend: impl Into<String>) -> Finding {
+pub(crate) fn warn(seen: impl Into<String>, mend: impl Into<String>) -> Finding {
     finding(Grade::Warn, seen, mend)
 }
 
-fn fail(seen: impl Into<String>, mend: impl Into<String>) -> Finding {
+pub(crate) fn fail(seen: impl Into<String>, mend: impl Into<String>) -> Finding {
     finding(Grade::Fail, seen, mend)
 }
 
@@ -108,18 +130,27 @@ fn finding(grade: Grade, seen: impl Into<String>, mend: impl Into<String>) -> Fi
 /// Gathers the facts and judges them.
 pub async fn examine(config: Option<&Path>, flags: &ConfigFlags, access: &Access) -> Report {
     let facts = probe::gather(config, flags, access).await;
-    let mut report = Report::of(&facts);
-    let (rows, emergency) = (services::rows(&facts).await, emergency::row(&facts, access).await);
-    let is_routed = emergency.as_ref().is_some_and(|row| row.grade == Grade::Ok);
-    let rows = rows
-        .into_iter()
-        .chain(emergency)
-        .chain(sites::rows(&facts, access, is_routed).await)
-        .chain(banned_addresses(&facts, access).await)
-        .chain(sounds::row(&facts, access).await)
-        .chain(voicemail::row(&facts, access).await);
-    let mut rows = Vec::from_iter(rows);
-    release::amend(&mut rows, &facts, access).await;
+    let client = access
+        .client(facts.config.as_ref().ok())
+        .await
+        .ok()
+        .filter(|_| facts.node.is_ok());
+    let (mut report, known) = (Report::of(&facts), Known { facts, client });
+    let mut rows = Vec::new();
+    for probe in services::PROBES
+        .iter()
+        .chain(features::ALL.iter().flat_map(|feature| feature.checks))
+    {
+        let row = |Finding { grade, seen, mend }| Row {
+            check: probe.name,
+            why: probe.why,
+            grade,
+            seen,
+            mend,
+        };
+        rows.extend((probe.run)(&known).await.map(row));
+    }
+    release::amend(&mut rows, &known).await;
     for row in rows {
         report.worst = report.worst.max(row.grade);
         report.checks.push(row);
@@ -127,28 +158,8 @@ pub async fn examine(config: Option<&Path>, flags: &ConfigFlags, access: &Access
     report
 }
 
-/// `None` without automatic bans.
-async fn banned_addresses(facts: &Facts, access: &Access) -> Option<Row> {
-    facts.node.as_ref().ok()?;
-    let addresses = bans::automatic(&access.client(facts.config.as_ref().ok()).await.ok()?).await;
-    let Finding { grade, seen, mend } = match (bans::describe(&addresses)?, addresses.first()?) {
-        (seen, address) if bans::is_private(address) => {
-            warn(seen, format!("correct that phone, then: fed-node ban remove {address}"))
-        }
-        (seen, _) => ok(seen),
-    };
-    let why = "a phone at a banned address cannot register or call, not even an emergency number";
-    Some(Row {
-        check: "bans",
-        why,
-        grade,
-        seen,
-        mend,
-    })
-}
-
 /// Whether the local replica has a record of this kind.
-async fn records_exist(client: &Client, kind: &str) -> bool {
+pub(crate) async fn records_exist(client: &Client, kind: &str) -> bool {
     let request = pb::ListRecordsRequest {
         kind: kind.to_owned(),
         limit: 1,

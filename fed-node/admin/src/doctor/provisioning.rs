@@ -14,7 +14,7 @@ const PUSH_LIMIT: u64 = 2_000;
 const RESTART: &str = "systemctl restart asterisk";
 const INSTALL: &str = "fed-node asterisk-config --write --provisioning realtime, then: systemctl restart asterisk";
 
-pub async fn check(config: &Config, facts: &Facts) -> Finding {
+pub(super) async fn check(config: &Config, facts: &Facts) -> Finding {
     let installed = Provisioning::installed(&config.asterisk.config_dir);
     let (folder, store) = (realtime::folder(config), realtime::store(config));
     match store.path().metadata().and_then(|_| folder.metadata()) {

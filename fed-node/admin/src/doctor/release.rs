@@ -3,14 +3,13 @@
 use fed_core::kinds;
 use fed_node_base::install::release::{self, Release};
 
-use super::{Facts, Grade, REWRITE, Row, records_exist};
-use crate::client::access::Access;
+use super::{Grade, Known, REWRITE, Row, records_exist};
 
 /// Advice that is newer than those stanzas. It counts once they have been rewritten.
 const NEWER_ADVICE: [&str; 3] = ["standby configuration", "dialplan applications", "service wiring"];
 
-pub(super) async fn amend(rows: &mut Vec<Row>, facts: &Facts, access: &Access) {
-    let Some(config) = facts.config.as_ref().ok().filter(|_| facts.asterisk.is_some()) else {
+pub(super) async fn amend(rows: &mut Vec<Row>, known: &Known) {
+    let Some((config, _)) = known.asterisk() else {
         return;
     };
     let mut unserved = Vec::new();
@@ -22,13 +21,13 @@ pub(super) async fn amend(rows: &mut Vec<Row>, facts: &Facts, access: &Access) {
             rows.iter_mut()
                 .filter(is_newer)
                 .for_each(|row| row.grade = Grade::Skipped);
-            if let Ok(client) = access.client(Some(config)).await {
+            if let Some(client) = &known.client {
                 // Bans appear by themselves.
                 let newer = kinds::all()
                     .iter()
                     .filter(|kind| kind.level() > level && !kind.internal && kind.name != "ban");
                 for kind in newer {
-                    unserved.extend(records_exist(&client, kind.name).await.then_some(kind.name));
+                    unserved.extend(records_exist(client, kind.name).await.then_some(kind.name));
                 }
             }
         }

@@ -1,6 +1,4 @@
 //! Checks what the telephone services need from Asterisk. Calls work without it, so findings are warnings.
-//!
-//! These checks gather their own facts, because the public [`Facts`] cannot gain fields.
 
 use fed_ari::client::AriClient;
 use fed_ari::stanzas::{ConfigFile, SERVICE_FILES, SERVICE_MODULES};
@@ -8,61 +6,84 @@ use fed_core::records::setting;
 use fed_node_base::config::Config;
 use fed_node_base::install;
 
-use super::{AsteriskFacts, Facts, Finding, Row, ok, skipped, warn};
+use super::{AsteriskFacts, Facts, Finding, Probe, ok, skipped, warn};
 
 const INSTALL: &str = "fed-node asterisk-config --write, then: systemctl restart asterisk";
 const HINTS: &str = "fed-hints";
 const FRAME_TRACE: &str = "func_frame_trace.so";
 
-pub async fn rows(facts: &Facts) -> Vec<Row> {
-    let (Ok(config), Some(asterisk)) = (&facts.config, &facts.asterisk) else {
-        return Vec::new();
-    };
-    let row = |check, why, found: Finding| Row {
-        check,
-        why,
-        grade: found.grade,
-        seen: found.seen,
-        mend: found.mend,
-    };
-    vec![
-        row(
-            "provisioning",
-            "with push, each Asterisk holds every device; with realtime, only those that it uses",
-            super::provisioning::check(config, facts).await,
-        ),
-        row(
-            "standby configuration",
-            "an Asterisk that starts without its fed-node has no pushed devices, trunks or emergency routes",
-            super::standby::check(config, asterisk).await,
-        ),
-        row(
-            "service wiring",
-            "lamps, queues, pickup, parking, call pull, call limits and text messages need AMI and these stanzas",
-            wiring(config, asterisk).await,
-        ),
-        row(
-            "dialplan applications",
-            "callers at different servers reach different mailboxes, conferences, queues and parking lots",
-            super::applications::check(config),
-        ),
-        row(
-            "busy lamp hints",
-            "a phone's subscriptions are looked up in its context",
-            hints(config, facts),
-        ),
-        row(
-            "trunk secrets",
-            "Asterisk's configuration folder holds this node's TLS key and the passwords of IAX2 trunks",
-            super::config_folder::secrets(&config.asterisk.config_dir),
-        ),
-        row(
-            "Asterisk's folder",
-            "fed-node writes queues, hold music and IAX2 trunks there through AMI",
-            super::config_folder::link(&config.asterisk.config_dir),
-        ),
-    ]
-}
+pub(super) const PROBES: &[Probe] = &[
+    Probe {
+        name: "provisioning",
+        why: "with push, each Asterisk holds every device; with realtime, only those that it uses",
+        run: |known| {
+            Box::pin(async {
+                let (config, _) = known.asterisk()?;
+                Some(super::provisioning::check(config, &known.facts).await)
+            })
+        },
+    },
+    Probe {
+        name: "standby configuration",
+        why: "an Asterisk that starts without its fed-node has no pushed devices, trunks or emergency routes",
+        run: |known| {
+            Box::pin(async {
+                let (config, asterisk) = known.asterisk()?;
+                Some(super::standby::check(config, asterisk).await)
+            })
+        },
+    },
+    Probe {
+        name: "service wiring",
+        why: "lamps, queues, pickup, parking, call pull, call limits and text messages need AMI and these stanzas",
+        run: |known| {
+            Box::pin(async {
+                let (config, asterisk) = known.asterisk()?;
+                Some(wiring(config, asterisk).await)
+            })
+        },
+    },
+    Probe {
+        name: "dialplan applications",
+        why: "callers at different servers reach different mailboxes, conferences, queues and parking lots",
+        run: |known| {
+            Box::pin(async {
+                let (config, _) = known.asterisk()?;
+                Some(super::applications::check(config))
+            })
+        },
+    },
+    Probe {
+        name: "busy lamp hints",
+        why: "a phone's subscriptions are looked up in its context",
+        run: |known| {
+            Box::pin(async {
+                let (config, _) = known.asterisk()?;
+                Some(hints(config, &known.facts))
+            })
+        },
+    },
+    Probe {
+        name: "trunk secrets",
+        why: "Asterisk's configuration folder holds this node's TLS key and the passwords of IAX2 trunks",
+        run: |known| {
+            Box::pin(async {
+                let (config, _) = known.asterisk()?;
+                Some(super::config_folder::secrets(&config.asterisk.config_dir))
+            })
+        },
+    },
+    Probe {
+        name: "Asterisk's folder",
+        why: "fed-node writes queues, hold music and IAX2 trunks there through AMI",
+        run: |known| {
+            Box::pin(async {
+                let (config, _) = known.asterisk()?;
+                Some(super::config_folder::link(&config.asterisk.config_dir))
+            })
+        },
+    },
+];
 
 async fn wiring(config: &Config, asterisk: &AsteriskFacts) -> Finding {
     let files = asterisk.files.iter().flatten().flatten();

@@ -15,7 +15,7 @@ use super::{AsteriskFacts, Finding, fail, ok, skipped, warn};
 const TIMEOUT: Duration = Duration::from_secs(10);
 const INSTALL: &str = "fed-node asterisk-config --write --standby on";
 
-pub async fn check(config: &Config, asterisk: &AsteriskFacts) -> Finding {
+pub(super) async fn check(config: &Config, asterisk: &AsteriskFacts) -> Finding {
     if matches!(drivers::read(config), Ok(Some((drivers, _))) if !drivers.has_pjsip()) {
         return ok("devices and emergency routes are on disk");
     }

@@ -1,270 +1,237 @@
-//! Writes any number of changes: orders them, cuts them into atomic batches, has a node check all of them, and then
-//! sends one after another. Every batch leaves a valid map, so an interrupted run can be planned again.
+//! Plans, checks and applies every import and configuration file.
+//!
+//! An importer turns a file into a [`Draft`]. [`Draft::check`] has a node try all of it and writes nothing, so a dry run
+//! ends there, and refuses exactly what the run would. [`Plan::apply`] then writes it.
 
+mod audio;
+mod batches;
+mod change;
 mod order;
 #[cfg(test)]
 mod tests;
 
+use std::collections::{HashMap, HashSet};
+use std::path::PathBuf;
 use std::time::Duration;
 
-use fed_core::features::phone::Phone;
-use fed_core::kinds::{Body, Kind};
-use fed_node_base::records::shape::{self, DEVICE, SETTING, Shape, USER};
-use fed_node_base::records::{MOST_CHANGES, diff};
-use fed_node_base::{Exit, Failure, Outcome, codes};
+use fed_core::features::blocklist::Blocklist;
+use fed_core::kinds::{Kind, Schema};
+use fed_node_base::codes::Code;
+use fed_node_base::records::diff;
+use fed_node_base::{Exit, Failure, Outcome};
 use fed_proto::client as pb;
-use fed_proto::client::batches_client::BatchesClient;
-use pb::change::What as Plain;
-use pb::record_write::What;
-use prost::Message;
-use tonic::Code;
 
-use super::client::Client;
-use crate::client::nodes::id_of_node;
-use crate::client::ready::wait_for_asterisks;
-use crate::client::records::Fetched;
+use self::batches::Write;
+pub use self::change::{Change, Context};
+use crate::client::ready::{Provisioned, wait_for_asterisks};
+use crate::client::{Client, records, sounds};
 
-/// A batch is one entry of the Raft log, which holds 256 KiB.
-const MAX_BYTES: usize = 240 << 10;
-/// If there are several batches, one ends at the first chance after this size.
-const USUAL_BYTES: usize = 128 << 10;
-/// Errors that are shown.
-const MOST_ERRORS: usize = 50;
-/// Seconds for which a batch is repeated while the token's rate limit refuses it.
-const RATE_LIMIT_WAIT_S: usize = 60;
+const LONGEST_WAIT: Duration = Duration::from_secs(60);
 
-/// What becomes of one setting, user, device or record.
-#[derive(Debug, Clone)]
-pub struct Change {
-    pub shape: &'static Shape,
-    pub id: String,
-    /// Its line in the file; 0 if it has none.
+/// Why an entry of a file is not imported. It never quotes a secret.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Problem {
+    /// 0 if the entry has none.
     pub line: u64,
-    pub before: Option<Fetched>,
-    /// Every field; `None` deletes it.
-    pub after: Option<Body>,
+    /// The entry's id, if that is known.
+    pub id: String,
+    pub why: String,
+    /// Whether the entry is valid, and only the map is against it.
+    is_conflict: bool,
 }
 
-impl Change {
-    pub fn difference(&self) -> pb::WouldChange {
-        let before = self.before.as_ref().map(|stored| &stored.body);
-        let new = self
-            .after
-            .as_ref()
-            .filter(|_| before.is_none())
-            .map(|body| self.shape.reduce(body));
-        let object = format!("{} {}", self.shape.name, self.id);
-        let mut change = diff::bodies(object, self.shape.fields, before, new.as_ref().or(self.after.as_ref()));
-        for field in change.fields.iter_mut().filter(|field| field.field == "md5 ha1") {
-            "password".clone_into(&mut field.field);
+impl Problem {
+    pub(crate) fn invalid(line: u64, id: &str, why: impl Into<String>) -> Self {
+        Self {
+            line,
+            id: id.to_owned(),
+            why: why.into(),
+            is_conflict: false,
         }
-        change.fields.extend(self.implied_password());
-        change
     }
 
-    /// A node gives a phone that needs a password a random one, which is then also that of its device.
-    fn implied_password(&self) -> Option<pb::FieldChange> {
-        let body = self.after.as_ref().filter(|_| self.shape.name == Phone::NAME)?;
-        let phone: Phone = serde_json::from_value(serde_json::json!(self.shape.reduce(body))).ok()?;
-        (phone.needs_password() && phone.password.is_none()).then(|| pb::FieldChange {
-            field: "password".to_owned(),
-            before: String::new(),
-            after: format!("a random one, which replaces that of device {}", phone.device),
-        })
-    }
-}
-
-/// What users and devices are converted with.
-#[derive(Debug, Default)]
-pub struct Context {
-    pub nodes: Vec<pb::Node>,
-    pub realm: String,
-}
-
-impl Context {
-    /// A number stands for itself, because a user may still prefer a node that has left.
-    pub fn id_of_node(&self, name: &str) -> Result<u64, String> {
-        id_of_node(&self.nodes, name).or_else(|why| name.parse().map_err(|_| why))
-    }
-}
-
-/// One write of a batch.
-#[derive(Debug)]
-pub struct Write {
-    pub what: What,
-    id: String,
-    line: u64,
-}
-
-/// The changes as batches, each of which depends only on itself and on earlier ones.
-pub fn plan(changes: &[Change], context: &Context) -> Vec<Vec<Write>> {
-    let steps = order::steps(changes);
-    let writes = Vec::from_iter(steps.iter().map(|step| write_of(step, context)));
-    let sizes = Vec::from_iter(steps.iter().zip(&writes).map(|(step, write)| size(step, write)));
-    let usual = if sizes.iter().sum::<usize>() <= MAX_BYTES {
-        MAX_BYTES
-    } else {
-        USUAL_BYTES
-    };
-    let (mut batches, mut batch) = (Vec::new(), Vec::new());
-    let (mut start, mut bytes, mut joined_until) = (0, 0, 0);
-    for (at, write) in writes.into_iter().enumerate() {
-        let must_cut = bytes + sizes[at] > MAX_BYTES
-            || batch.len() == MOST_CHANGES
-            || steps[at].after.is_some_and(|earlier| earlier >= start);
-        if !batch.is_empty() && (must_cut || (bytes > usual && at > joined_until)) {
-            batches.push(std::mem::take(&mut batch));
-            (start, bytes) = (at, 0);
+    pub(crate) fn conflict(line: u64, id: &str, why: impl Into<String>) -> Self {
+        Self {
+            is_conflict: true,
+            ..Self::invalid(line, id, why)
         }
-        bytes += sizes[at];
-        joined_until = joined_until.max(steps[at].joined_until);
-        batch.push(write);
     }
-    batches.extend((!batch.is_empty()).then_some(batch));
-    batches
 }
 
-/// An upper bound of its bytes in the log. Secrets grow when they are sealed, and a node completes a phone and adds
-/// the put of its device.
-fn size(step: &order::Step<'_>, write: &Write) -> usize {
-    let shape = step.change.shape;
-    let is_set = |name| {
-        step.body
-            .as_ref()
-            .is_some_and(|body| !shape::text(body, name).is_empty())
-    };
-    let secrets = shape
-        .fields
-        .iter()
-        .filter(|field| field.is_secret() && is_set(field.name));
-    let request = pb::RecordWrite {
-        what: Some(write.what.clone()),
-    };
-    request.encoded_len() + 32 + 200 * secrets.count() + if shape.name == Phone::NAME { 800 } else { 0 }
+/// What a file asks for. Changes with the same line are left out together.
+#[derive(Default)]
+pub(crate) struct Draft {
+    /// Without those of the entries that have a problem.
+    pub(crate) changes: Vec<Change>,
+    pub(crate) context: Context,
+    pub(crate) problems: Vec<Problem>,
+    pub(crate) notes: Vec<String>,
+    /// The files of new audio, by its checksum.
+    pub(crate) audio_files: HashMap<String, PathBuf>,
+    /// Leaves out the entries that have a problem, instead of refusing the file.
+    pub(crate) keep_going: bool,
+    /// For a comparison, which a reader may make.
+    pub(crate) may_stay_unchecked: bool,
 }
 
-fn write_of(step: &order::Step<'_>, context: &Context) -> Write {
-    let (shape, id) = (step.change.shape, step.change.id.clone());
-    let stored = step
-        .change
-        .before
-        .as_ref()
-        .map(|stored| pb::expect::What::Revision(stored.revision));
-    let expect = step.is_first.then(|| pb::Expect {
-        what: stored.or(Some(pb::expect::What::Absent(true))),
-    });
-    let plain = |what| What::Change(pb::Change { what: Some(what) });
-    let (kind, delete) = (shape.name.to_owned(), pb::DeleteRequest { id: id.clone(), expect });
-    let what = match (shape.name, step.body.as_deref()) {
-        (SETTING, None) => plain(Plain::DeleteSetting(delete)),
-        (USER, None) => plain(Plain::DeleteUser(delete)),
-        (DEVICE, None) => plain(Plain::DeleteDevice(delete)),
-        (_, None) => What::Delete(pb::DeleteRecordRequest {
-            kind,
-            id: delete.id,
-            expect,
-        }),
-        (SETTING, Some(body)) => plain(Plain::PutSetting(pb::PutSettingRequest {
-            expect,
-            ..shape::put_setting(&id, body)
-        })),
-        (USER, Some(body)) => {
-            let user = Some(shape::user(&id, body, |name| context.id_of_node(name).ok()));
-            plain(Plain::PutUser(pb::PutUserRequest { user, expect }))
+/// A checked draft.
+#[derive(Default)]
+pub struct Plan {
+    pub changes: Vec<Change>,
+    /// In the order of their lines.
+    pub problems: Vec<Problem>,
+    /// What was assumed or left out.
+    pub notes: Vec<String>,
+    /// Set if the problems prevent the import. There are no changes then.
+    pub refusal: Option<Exit>,
+    /// The file's entries that the map has already.
+    pub unchanged: usize,
+    batches: Vec<Vec<Write>>,
+    uploads: Vec<audio::Upload>,
+}
+
+impl Draft {
+    /// A file that cannot be read any further.
+    pub(crate) fn unreadable(line: u64, why: impl Into<String>) -> Self {
+        Self {
+            problems: vec![Problem::invalid(line, "", why)],
+            ..Self::default()
         }
-        (DEVICE, Some(body)) => {
-            let device = Some(shape::device(&id, body, &context.realm));
-            plain(Plain::PutDevice(pb::PutDeviceRequest { device, expect }))
-        }
-        (_, Some(body)) => {
-            let body = serde_json::json!(shape.reduce(body)).to_string();
-            What::Put(pb::PutRecordRequest {
-                kind,
-                id: delete.id,
-                body,
-                expect,
-            })
-        }
-    };
-    Write {
-        what,
-        id,
-        line: step.change.line,
     }
-}
 
-fn request(batch: &[Write]) -> pb::WriteRecordsRequest {
-    let writes = batch.iter().map(|write| pb::RecordWrite {
-        what: Some(write.what.clone()),
-    });
-    pb::WriteRecordsRequest {
-        writes: writes.collect(),
-        dry_run: false,
-    }
-}
-
-/// The errors of a file, each with its line or 0.
-pub fn failure(exit: Exit, file: &str, mut errors: Vec<(u64, String)>) -> Failure {
-    errors.sort();
-    let shown = errors.iter().take(MOST_ERRORS).map(|(line, why)| match line {
-        0 => format!("{file}: {why}"),
-        _ => format!("{file}: line {line}: {why}"),
-    });
-    let mut lines = Vec::from_iter(shown);
-    lines.extend((errors.len() > MOST_ERRORS).then(|| format!("and {} more", errors.len() - MOST_ERRORS)));
-    Failure::new(exit, format!("{}\nnothing was changed", lines.join("\n")))
-}
-
-/// Fails with the line of each write that a node would refuse.
-pub async fn check(client: &Client, file: &str, batches: &[Vec<Write>]) -> Outcome {
-    let requests = futures::stream::iter(Vec::from_iter(batches.iter().map(|batch| request(batch))));
-    let reply = BatchesClient::new(client.channel())
-        .check_batches(requests)
-        .await
-        .map_err(Failure::of_read)?;
-    let lines = Vec::from_iter(batches.iter().flatten().map(|write| write.line));
-    let refused = reply.into_inner().refused.into_iter();
-    let errors =
-        Vec::from_iter(refused.map(|write| (lines.get(write.index as usize).copied().unwrap_or(0), write.reason)));
-    match errors.is_empty() {
-        true => Ok(()),
-        false => Err(failure(Exit::Refused, file, errors)),
-    }
-}
-
-/// Writes the batches, waits until the Asterisks have them, and returns the last revision.
-pub async fn write(client: &Client, batches: &[Vec<Write>]) -> Outcome<u64> {
-    let (mut revision, mut written) = (0, 0);
-    for batch in batches {
-        let mut waits = 0..RATE_LIMIT_WAIT_S;
-        let reply = loop {
-            match client.records.clone().write_records(request(batch)).await {
-                Err(status) if status.code() == Code::ResourceExhausted && waits.next().is_some() => {
-                    tokio::time::sleep(Duration::from_secs(1)).await
-                }
-                reply => break reply.map_err(|status| interrupted(status.into(), written))?,
+    pub(crate) async fn check(mut self, client: &Client) -> Outcome<Plan> {
+        let known = self.problems.len();
+        let uploads = audio::uploads(client, &self.changes, &self.audio_files, &mut self.problems).await?;
+        self.leave_out(known);
+        let mut batches = Vec::new();
+        let is_accepted = loop {
+            if !self.problems.is_empty() && !self.keep_going {
+                break false;
+            }
+            batches = plan(client, &self.changes, &self.context).await?;
+            let known = self.problems.len();
+            self.ask_node(client, &batches).await?;
+            // The check stops after some refusals, and what is left out may be needed by the rest.
+            if self.problems.len() == known || !self.leave_out(known) {
+                break self.problems.len() == known;
             }
         };
-        revision = reply
-            .into_inner()
-            .results
-            .last()
-            .map_or(revision, |result| result.revision);
-        written += batch.len();
+        self.problems.sort();
+        let only_conflicts = self.problems.iter().all(|problem| problem.is_conflict);
+        Ok(Plan {
+            changes: if is_accepted { self.changes } else { Vec::new() },
+            problems: self.problems,
+            notes: self.notes,
+            refusal: (!is_accepted).then_some(if only_conflicts { Exit::Refused } else { Exit::Usage }),
+            unchanged: 0,
+            batches,
+            uploads,
+        })
     }
-    let mut ids = Vec::from_iter(batches.iter().flatten().map(|write| write.id.clone()));
-    ids.sort_unstable();
-    ids.dedup();
-    let timeout = Duration::from_millis(2_000 + 5 * written as u64).min(Duration::from_secs(60));
-    wait_for_asterisks(client, revision, ids, timeout).await;
-    Ok(revision)
+
+    async fn ask_node(&mut self, client: &Client, batches: &[Vec<Write>]) -> Outcome {
+        const UNCHECKED: &str = "the changes were not checked against the map";
+        if batches.is_empty() {
+            return Ok(());
+        }
+        match batches::check(client, batches).await {
+            Ok(Some(refused)) => self.problems.extend(refused),
+            Ok(None) => self.notes.push(format!("{UNCHECKED}: upgrade this node")),
+            Err(failure) if self.may_stay_unchecked && failure.code == Code::RoleTooSmall => {
+                self.notes.push(format!("{UNCHECKED}: that needs the role operator"));
+            }
+            Err(failure) => return Err(failure),
+        }
+        Ok(())
+    }
+
+    /// Removes the changes that the problems from `first` on concern, and returns whether there were any.
+    fn leave_out(&mut self, first: usize) -> bool {
+        fn entry(line: u64, id: &str) -> (u64, &str) {
+            (line, if line == 0 { id } else { "" })
+        }
+        let wrong: HashSet<_> = self.problems[first..]
+            .iter()
+            .map(|problem| entry(problem.line, &problem.id))
+            .collect();
+        let count = self.changes.len();
+        self.changes
+            .retain(|change| !wrong.contains(&entry(change.line, &change.id)));
+        self.changes.len() < count
+    }
 }
 
-fn interrupted(failure: Failure, written: usize) -> Failure {
-    if written == 0 {
-        return failure;
+async fn plan(client: &Client, changes: &[Change], context: &Context) -> Outcome<Vec<Vec<Write>>> {
+    let is_list = |change: &&Change| change.shape.name == Blocklist::NAME;
+    if !changes.iter().any(|change| is_list(&change)) {
+        return Ok(batches::plan(changes, context));
     }
-    let why = failure.message.trim_end_matches("; nothing was changed");
-    let text = format!("{why}; {written} changes had been written: run the command again to write the rest");
-    Failure::new(failure.exit, text).coded(codes::Code::ImportStopped)
+    let parts = records::parts(client, Schema::of::<Blocklist>()).await?;
+    let lists = changes
+        .iter()
+        .filter(is_list)
+        .flat_map(|list| change::with_parts(list, &parts));
+    let others = changes.iter().filter(|change| !is_list(change)).cloned();
+    Ok(batches::plan(&Vec::from_iter(others.chain(lists)), context))
+}
+
+/// The writes for the change of one record, for a command that sends them as one transaction.
+pub async fn writes(client: &Client, change: Change) -> Outcome<Vec<pb::record_write::What>> {
+    let batches = plan(client, &[change], &Context::default()).await?;
+    Ok(batches.into_iter().flatten().map(|write| write.what).collect())
+}
+
+impl Plan {
+    pub(crate) fn with_unchanged(self, unchanged: usize) -> Self {
+        Self { unchanged, ..self }
+    }
+
+    /// The changes field by field, with secrets redacted.
+    pub fn differences(&self) -> impl Iterator<Item = pb::WouldChange> {
+        self.changes.iter().map(Change::difference).filter(diff::is_one)
+    }
+
+    /// How many of the chosen objects are added, changed and deleted.
+    pub fn counts(&self, is_chosen: impl Fn(&Change) -> bool) -> [usize; 3] {
+        let mut counts = [0; 3];
+        for change in self
+            .changes
+            .iter()
+            .filter(|change| is_chosen(change) && !change.is_restated())
+        {
+            counts[usize::from(change.before.is_some()) + usize::from(change.after.is_none())] += 1;
+        }
+        counts
+    }
+
+    /// The number that the progress of [`Self::apply`] reaches.
+    pub fn writes(&self) -> usize {
+        self.batches.iter().map(Vec::len).sum()
+    }
+
+    /// How a single transaction with these changes fails, which has a more exact exit code than [`Self::refusal`].
+    pub async fn failure_as_transaction(&self, client: &Client) -> Option<Failure> {
+        let [batch] = &self.batches[..] else { return None };
+        batches::send(client, batch, true).await.err().map(Failure::from)
+    }
+
+    /// Returns the last revision; `None` if there is nothing to write.
+    pub async fn apply(&self, client: &Client, progress: impl FnMut(usize)) -> Outcome<Option<u64>> {
+        if self.changes.iter().all(Change::is_restated) {
+            return Ok(None);
+        }
+        for upload in &self.uploads {
+            sounds::send(client, upload.audio(client).await?).await?;
+        }
+        batches::write(client, &self.batches, progress).await.map(Some)
+    }
+
+    /// Waits until the Asterisks have what was applied: for `least`, and longer for many changes.
+    pub async fn wait(&self, client: &Client, revision: u64, least: Duration) -> Provisioned {
+        let mut ids = Vec::from_iter(self.batches.iter().flatten().map(|write| write.id.clone()));
+        ids.sort_unstable();
+        ids.dedup();
+        let timeout = least + Duration::from_millis(5 * self.writes() as u64);
+        wait_for_asterisks(client, revision, ids, timeout.min(LONGEST_WAIT)).await
+    }
 }

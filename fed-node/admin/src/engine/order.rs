@@ -20,7 +20,7 @@ use super::Change;
 const LONGEST_JOIN: usize = 500;
 
 /// One write.
-pub struct Step<'c> {
+pub(super) struct Step<'c> {
     pub change: &'c Change,
     /// `None` deletes the object.
     pub body: Option<Cow<'c, Body>>,
@@ -105,7 +105,7 @@ struct Edges {
     joins: Vec<usize>,
 }
 
-pub fn steps(changes: &[Change]) -> Vec<Step<'_>> {
+pub(super) fn steps(changes: &[Change]) -> Vec<Step<'_>> {
     let deleted = changes.iter().filter(|change| change.after.is_none());
     let deleted: HashSet<_> = deleted.map(|change| (change.shape.name, change.id.as_str())).collect();
     let goes_with_owner = |change: &Change| {
@@ -158,6 +158,14 @@ pub fn steps(changes: &[Change]) -> Vec<Step<'_>> {
     {
         let companions = [DeviceOptions::NAME, Iax2Secret::NAME].map(|kind| index.get(&(kind, change.id.clone())));
         edges[at].wants.extend(companions.into_iter().flatten());
+        // An interrupted run leaves no user whom nobody can reach.
+        if let Some(user) = change
+            .after
+            .as_ref()
+            .and_then(|body| index.get(&(USER, text(body, "user").to_owned())))
+        {
+            edges[*user].wants.push(at);
+        }
     }
 
     let step = |change, body, is_first| {

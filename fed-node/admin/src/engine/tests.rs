@@ -1,6 +1,9 @@
+use fed_node_base::records::shape::{DEVICE, Shape, USER};
 use serde_json::{Value, json};
 
+use super::batches::plan;
 use super::*;
+use crate::client::records::Fetched;
 
 fn change(kind: &'static str, id: &str, before: Value, after: Value) -> Change {
     let shape = Shape::of(kind);
@@ -101,5 +104,25 @@ fn large_plans_keep_cycles_and_a_device_with_its_options_in_one_batch() {
                 None => assert_eq!(count(id), 2, "{id}"),
             }
         }
+    }
+}
+
+#[test]
+fn a_user_is_written_in_one_batch_with_its_devices() {
+    let mut changes = Vec::from_iter((0..3_000).map(|n| change(USER, &format!("u{n}"), Value::Null, json!({}))));
+    let device = |n| {
+        change(
+            DEVICE,
+            &format!("d{n}"),
+            Value::Null,
+            json!({"user": format!("u{n}"), "md5_ha1": "0".repeat(32)}),
+        )
+    };
+    changes.extend((0..3_000).map(device));
+    let batches = ids(&changes);
+    assert!(batches.len() > 5);
+    for batch in batches {
+        let with = |prefix| Vec::from_iter(batch.iter().filter_map(|id| id.strip_prefix(prefix)));
+        assert_eq!(with('u'), with('d'));
     }
 }

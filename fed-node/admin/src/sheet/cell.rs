@@ -1,8 +1,6 @@
 //! What spreadsheets do to the text of a cell, and how to protect it.
 
-pub fn is_digits(text: &str) -> bool {
-    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
-}
+use fed_node_base::records::numbers::is_digits;
 
 /// `4.42079E+11`. Without a point or a sign, `12E4` is part of a MAC address.
 pub fn is_scientific(text: &str) -> bool {
@@ -29,15 +27,6 @@ pub fn is_rewritten(text: &str) -> bool {
 pub fn is_error(text: &str) -> bool {
     let mut errors = "#N/A #NAME? #REF! #VALUE! #DIV/0! #NUM! #NULL! #SPILL! #ERROR!".split(' ');
     errors.any(|error| error == text)
-}
-
-/// A boolean as spreadsheets, databases and Asterisk write it.
-pub fn flag(text: &str) -> Option<bool> {
-    match text.to_ascii_lowercase().as_str() {
-        "yes" | "y" | "true" | "t" | "on" | "1" | "enabled" => Some(true),
-        "no" | "n" | "false" | "f" | "off" | "0" | "disabled" => Some(false),
-        _ => None,
-    }
 }
 
 /// Looks past apostrophes, which makes [`escape`] reversible.

@@ -1,5 +1,6 @@
 //! CSV with any usual separator. The header decides which one it is, and whether blanks belong to it.
 
+use super::{MAX_ROWS, unescape};
 use std::borrow::Cow;
 
 use csv::{ReaderBuilder, StringRecord};
@@ -8,7 +9,7 @@ use super::{Cells, HEADER_WITHIN, MAX_COLUMNS, Sheet, UNCLOSED, Unreadable, best
 
 const SEPARATORS: [u8; 4] = *b",;\t|";
 
-pub fn read(text: &str, known: &[String]) -> Result<Sheet, Unreadable> {
+pub(super) fn read(text: &str, known: &[String]) -> Result<Sheet, Unreadable> {
     let Some((titles, start, separator)) = find_header(text, known) else {
         return Ok(Sheet::default());
     };
@@ -63,6 +64,39 @@ pub fn read(text: &str, known: &[String]) -> Result<Sheet, Unreadable> {
     }
     check_widths(&mut sheet);
     Ok(sheet)
+}
+
+/// Splits each line at its own first kind of separator, because lists are often pasted together.
+pub(super) fn lines(text: &str) -> Result<Vec<(u64, Vec<String>)>, Unreadable> {
+    let is_comment = |line: &str| {
+        ["#", ";", "//"].iter().any(|mark| line.starts_with(mark)) && !line.starts_with("#,") && !line.starts_with("#;")
+    };
+    let mut lines = Vec::new();
+    for (number, line) in (1..).zip(text.lines()) {
+        let (mut cells, mut is_quoted, mut separator) = (vec![String::new()], false, None);
+        for c in line.chars() {
+            let separates = !is_quoted
+                && u8::try_from(c).is_ok_and(|c| SEPARATORS.contains(&c))
+                && *separator.get_or_insert(c) == c;
+            match (c, cells.last_mut()) {
+                ('"', _) => is_quoted = !is_quoted,
+                (_, Some(cell)) if !separates => cell.push(c),
+                _ => cells.push(String::new()),
+            }
+        }
+        if lines.len() == MAX_ROWS || cells.len() > MAX_COLUMNS {
+            return Err(too_large(number));
+        }
+        // `;1001` has an empty first cell, and `; 1001` is a comment.
+        let has_empty_first = line.starts_with(';') && !line[1..].starts_with(char::is_whitespace) && cells.len() > 2;
+        if (has_empty_first || !is_comment(line.trim_start())) && cells.iter().any(|cell| !cell.trim().is_empty()) {
+            lines.push((
+                number,
+                cells.iter().map(|cell| unescape(cell.trim()).to_owned()).collect(),
+            ));
+        }
+    }
+    Ok(lines)
 }
 
 /// The number of title lines, the header's offset and its separator.

@@ -7,7 +7,7 @@ use serde_json::{Deserializer, Value};
 use super::input::{MAX_LINE, too_long};
 use super::{Cells, Sheet, Unreadable};
 
-pub fn read(text: &str) -> Result<Sheet, Unreadable> {
+pub(super) fn read(text: &str) -> Result<Sheet, Unreadable> {
     let mut sheet = Sheet {
         json: true,
         header_line: 1,

@@ -14,7 +14,7 @@ mod workbook;
 
 use csv::StringRecord;
 
-pub use cell::{escape, flag, is_digits, is_error, is_rewritten, is_scientific, unescape};
+pub use cell::{escape, is_error, is_rewritten, is_scientific, unescape};
 use input::Content;
 pub use placeholder::{escape_secret, is_placeholder, secret};
 
@@ -200,7 +200,7 @@ fn too_large(line: u64) -> Unreadable {
     Unreadable::new(line, why)
 }
 
-fn key(name: &str) -> String {
+pub(crate) fn key(name: &str) -> String {
     name.to_lowercase()
         .replace(|c: char| c.is_whitespace() || "_-\u{feff}\u{200b}".contains(c), "")
 }
@@ -245,4 +245,12 @@ pub fn write(header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> Result
     }
     writer.flush()?;
     Ok(String::from_utf8_lossy(writer.get_ref()).into_owned())
+}
+
+/// The number and the cells of each line, for a file that may lack a header. Of a workbook, those of its first sheet.
+pub(crate) fn lines(content: &Content) -> Result<Vec<(u64, Vec<String>)>, Unreadable> {
+    match content {
+        Content::Text(text) => delimited::lines(text),
+        Content::Workbook(bytes) => workbook::lines(bytes),
+    }
 }

@@ -10,7 +10,7 @@ use super::{Cells, HEADER_WITHIN, MAX_COLUMNS, Sheet, UNREADABLE, Unreadable, be
 const MAX_UNPACKED: u64 = 4 * MAX_BYTES;
 const NUMERIC: &str = "numeric cells are read without their format: check for lost leading zeros and + signs";
 
-pub fn read(bytes: &[u8], known: &[String]) -> Result<Sheet, Unreadable> {
+pub(super) fn read(bytes: &[u8], known: &[String]) -> Result<Sheet, Unreadable> {
     check_size(bytes)?;
     let mut book = Xlsx::new(Cursor::new(bytes)).map_err(damaged)?;
     let mut tabs = book.sheets_metadata().to_vec();
@@ -45,6 +45,27 @@ pub fn read(bytes: &[u8], known: &[String]) -> Result<Sheet, Unreadable> {
         found.notes.push(format!("only the sheet {found_name:?} was read"));
     }
     Ok(found)
+}
+
+pub(super) fn lines(bytes: &[u8]) -> Result<Vec<(u64, Vec<String>)>, Unreadable> {
+    check_size(bytes)?;
+    let mut book = Xlsx::new(Cursor::new(bytes)).map_err(damaged)?;
+    let first = book
+        .sheets_metadata()
+        .iter()
+        .find(|tab| tab.typ == SheetType::WorkSheet);
+    let name = first.ok_or_else(|| damaged(()))?.name.clone();
+    let cells = |row: &Cells| {
+        row.values
+            .iter()
+            .map(|cell| cell.trim().replace(UNREADABLE, "?"))
+            .collect()
+    };
+    Ok(rows(&mut book, &name)?
+        .rows
+        .iter()
+        .map(|row| (row.line, cells(row)))
+        .collect())
 }
 
 /// The libraries' messages can quote cells.

@@ -4,17 +4,23 @@ use std::io::{Cursor, ErrorKind};
 use std::ops::RangeInclusive;
 
 use fed_core::kinds::Sound;
+use opus_rs::OpusDecoder;
+use symphonia::core::codecs::audio::well_known::CODEC_ID_OPUS;
 use symphonia::core::codecs::audio::{AudioDecoder, AudioDecoderOptions};
 use symphonia::core::errors::Error;
 use symphonia::core::formats::probe::Hint;
 use symphonia::core::formats::{FormatReader, Track, TrackType};
 use symphonia::core::io::{MediaSource, MediaSourceStream, ReadOnlySource};
+use symphonia::core::packet::Packet;
 
 use super::AudioError;
 use super::resample::Resampler;
 
 const RATES: RangeInclusive<u32> = 4_000..=192_000;
 const CHANNELS: RangeInclusive<usize> = 1..=8;
+const OPUS_RATE: u32 = 48_000;
+/// In frames: 120 ms.
+const LONGEST_OPUS_PACKET: usize = 5_760;
 /// An MP3 file that was cut or tagged by an editor often has a few frames that cannot be decoded.
 const MAX_BAD_MP3_FRAMES: usize = 8;
 /// A program that writes WAV to a pipe declares a length above this, because it cannot know the real one.
@@ -25,6 +31,7 @@ enum Container {
     Wav,
     Mp3,
     Ogg,
+    Mp4,
 }
 
 impl Container {
@@ -36,10 +43,9 @@ impl Container {
         match file[padding..] {
             _ if file.is_empty() => Err(AudioError::Empty),
             _ if has(0, b"RIFF") && has(8, b"WAVE") => Ok(Self::Wav),
-            _ if has(0, b"OggS") && has(28, b"OpusHead") => unsupported("Ogg Opus"),
             _ if has(0, b"OggS") => Ok(Self::Ogg),
             _ if has(0, b"fLaC") => unsupported("FLAC"),
-            _ if has(4, b"ftyp") => unsupported("MP4 (M4A)"),
+            _ if has(4, b"ftyp") => Ok(Self::Mp4),
             // A tag, or the header of a Layer III frame.
             [b'I', b'D', b'3', ..] => Ok(Self::Mp3),
             [0xff, second, ..] if second & 0xe6 == 0xe2 => Ok(Self::Mp3),
@@ -51,7 +57,7 @@ impl Container {
         let source: Box<dyn MediaSource + '_> = match self {
             // Given a seekable source, Symphonia estimates the length of an MP3 file that does not declare it.
             Self::Mp3 => Box::new(ReadOnlySource::new(file)),
-            Self::Wav | Self::Ogg => Box::new(Cursor::new(file)),
+            Self::Wav | Self::Ogg | Self::Mp4 => Box::new(Cursor::new(file)),
         };
         let stream = MediaSourceStream::new(source, Default::default());
         symphonia::default::get_probe().probe(&Hint::new(), stream, Default::default(), Default::default())
@@ -70,7 +76,7 @@ impl From<Error> for AudioError {
 }
 
 /// The file's samples at 8 kHz, with all channels mixed.
-pub fn decode(file: &[u8]) -> Result<Vec<i16>, AudioError> {
+pub(super) fn decode(file: &[u8]) -> Result<Vec<i16>, AudioError> {
     let container = Container::of(file)?;
     let mut reader = container.open(file)?;
     let track = reader.default_track(TrackType::Audio).ok_or(AudioError::Empty)?.clone();
@@ -86,19 +92,17 @@ pub fn decode(file: &[u8]) -> Result<Vec<i16>, AudioError> {
             Err(Error::IoError(_)) if container == Container::Wav => break,
             Err(error) => return Err(error.into()),
         };
-        let audio = match decoder.decode(&packet) {
+        let channels = match decoder.decode(&packet, &mut samples) {
             Err(Error::DecodeError(_)) if container == Container::Mp3 && bad_frames < MAX_BAD_MP3_FRAMES => {
                 bad_frames += 1;
                 continue;
             }
-            audio => audio?,
+            channels => channels?,
         };
-        frames += audio.frames() as u64;
+        frames += (samples.len() / channels) as u64;
         if frames > Sound::MAX_SECONDS * u64::from(rate) {
             return Err(AudioError::TooLong);
         }
-        audio.copy_to_vec_interleaved(&mut samples);
-        let channels = audio.num_planes();
         let mix = |frame: &[f32]| frame.iter().sum::<f32>() / channels as f32;
         resampler.push(samples.chunks_exact(channels).map(mix))?;
     }
@@ -107,27 +111,60 @@ pub fn decode(file: &[u8]) -> Result<Vec<i16>, AudioError> {
     if declared.is_some_and(|declared| declared > frames + u64::from(rate / 10)) {
         return Err(AudioError::Truncated);
     }
-    let samples = resampler.finish(frames)?;
-    if samples.is_empty() {
-        return Err(AudioError::Empty);
+    resampler.finish(frames)
+}
+
+enum Decoder {
+    Symphonia(Box<dyn AudioDecoder>),
+    /// With its channels. Symphonia reads the container, but has no decoder.
+    Opus(Box<OpusDecoder>, usize),
+}
+
+impl Decoder {
+    /// Replaces `samples` with the interleaved ones of the packet, and returns the number of channels.
+    fn decode(&mut self, packet: &Packet, samples: &mut Vec<f32>) -> Result<usize, Error> {
+        match self {
+            Self::Symphonia(decoder) => {
+                let audio = decoder.decode(packet)?;
+                audio.copy_to_vec_interleaved(samples);
+                Ok(audio.num_planes())
+            }
+            Self::Opus(decoder, channels) => {
+                samples.resize(LONGEST_OPUS_PACKET * *channels, 0.0);
+                let frames = decoder
+                    .decode(&packet.data, LONGEST_OPUS_PACKET, samples)
+                    .map_err(Error::DecodeError)?;
+                samples.truncate(frames * *channels);
+                Ok(*channels)
+            }
+        }
     }
-    Ok(samples)
 }
 
 /// A decoder for the track, and its sample rate.
-fn decoder(track: &Track, container: Container) -> Result<(Box<dyn AudioDecoder>, u32), AudioError> {
+fn decoder(track: &Track, container: Container) -> Result<(Decoder, u32), AudioError> {
     let parameters = track.codec_params.as_ref().and_then(|parameters| parameters.audio());
     let parameters = parameters.ok_or(AudioError::Empty)?;
     let rate = parameters.sample_rate.unwrap_or_default();
     if !RATES.contains(&rate) {
         return Err(AudioError::Unsupported(format!("a sample rate of {rate} Hz")));
     }
-    let channels = parameters.channels.as_ref().map_or(0, |channels| channels.count());
+    // An MP4 file may leave the number to the decoder.
+    let unstated = usize::from(container == Container::Mp4);
+    let channels = parameters
+        .channels
+        .as_ref()
+        .map_or(unstated, |channels| channels.count());
     if !CHANNELS.contains(&channels) {
         return Err(AudioError::Unsupported(format!("audio with {channels} channels")));
+    }
+    if parameters.codec == CODEC_ID_OPUS {
+        let unsupported = |_| AudioError::Unsupported(format!("Opus with {channels} channels"));
+        let opus = OpusDecoder::new(OPUS_RATE as i32, channels).map_err(unsupported)?;
+        return Ok((Decoder::Opus(Box::new(opus), channels), OPUS_RATE));
     }
     // Trimming to the declared length would drop all but the first of several concatenated MP3 files.
     let options = AudioDecoderOptions::default().gapless(container != Container::Mp3);
     let decoder = symphonia::default::get_codecs().make_audio_decoder(parameters, &options)?;
-    Ok((decoder, rate))
+    Ok((Decoder::Symphonia(decoder), rate))
 }

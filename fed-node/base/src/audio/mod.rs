@@ -2,15 +2,18 @@
 
 mod decode;
 mod resample;
+mod telephone;
 #[cfg(test)]
 mod tests;
 mod worker;
 
 use fed_core::kinds::Sound;
 
+pub use self::telephone::labelled;
 pub use self::worker::{convert, serve_if_worker};
 
 const RATE: u32 = 8_000;
+const CONVERT: &str = "convert it with `ffmpeg -i FILE -ar 8000 -ac 1 sound.wav`";
 const HEADER: usize = 44;
 /// The size of the longest converted file.
 pub const MAX_WAV_BYTES: u64 = HEADER as u64 + Sound::MAX_SECONDS * 2 * RATE as u64;
@@ -20,9 +23,9 @@ pub const MAX_WAV_BYTES: u64 = HEADER as u64 + Sound::MAX_SECONDS * 2 * RATE as 
 pub enum AudioError {
     #[error("the file contains no audio")]
     Empty,
-    #[error("the file is not WAV, MP3 or Ogg Vorbis audio")]
+    #[error("the file is not WAV, MP3 or Ogg audio, M4A, or one of Asterisk's formats: {CONVERT}")]
     NotAudio,
-    #[error("{0} is not supported: convert the file to PCM WAV, MP3 or Ogg Vorbis")]
+    #[error("{0} is not supported: {CONVERT}")]
     Unsupported(String),
     #[error("the audio is longer than the limit of {} minutes", Sound::MAX_SECONDS / 60)]
     TooLong,
@@ -34,8 +37,13 @@ pub enum AudioError {
 
 /// [`convert`] in this process.
 fn transcode(file: &[u8]) -> Result<Vec<u8>, AudioError> {
-    let samples = std::panic::catch_unwind(|| decode::decode(file));
+    let samples = std::panic::catch_unwind(|| {
+        telephone::decode(file).unwrap_or_else(|| decode::decode(telephone::unlabelled(file)))
+    });
     let samples = samples.map_err(|_| AudioError::Damaged("the decoder failed".to_owned()))??;
+    if samples.is_empty() {
+        return Err(AudioError::Empty);
+    }
     Ok(wav(&samples))
 }
 

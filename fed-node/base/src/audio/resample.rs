@@ -20,7 +20,7 @@ pub(super) struct Resampler {
 }
 
 impl Resampler {
-    pub fn new(rate: u32) -> Result<Self, AudioError> {
+    pub(super) fn new(rate: u32) -> Result<Self, AudioError> {
         let length = FILTER_LENGTH * rate.max(RATE) / RATE;
         let parameters = SincInterpolationParameters::new(length as usize, WindowFunction::BlackmanHarris)
             .f_cutoff(CUTOFF)
@@ -36,7 +36,7 @@ impl Resampler {
         })
     }
 
-    pub fn push(&mut self, samples: impl IntoIterator<Item = f32>) -> Result<(), AudioError> {
+    pub(super) fn push(&mut self, samples: impl IntoIterator<Item = f32>) -> Result<(), AudioError> {
         let Some(filter) = &mut self.filter else {
             self.output.extend(samples.into_iter().map(quantize));
             return Ok(());
@@ -52,7 +52,7 @@ impl Resampler {
     }
 
     /// Flushes the filter and removes its delay. `frames` is the number of samples that were pushed.
-    pub fn finish(mut self, frames: u64) -> Result<Vec<i16>, AudioError> {
+    pub(super) fn finish(mut self, frames: u64) -> Result<Vec<i16>, AudioError> {
         let delay = self.filter.as_ref().map_or(0, |filter| filter.output_delay());
         let end = delay + (frames * u64::from(RATE) / u64::from(self.rate)) as usize;
         while self.output.len() < end {

@@ -6,6 +6,28 @@ const MP3: &[u8] = include_bytes!("../../../tests/fixtures/sounds/tone.mp3");
 const OGG: &[u8] = include_bytes!("../../../tests/fixtures/sounds/tone.ogg");
 const ADPCM: &[u8] = include_bytes!("../../../tests/fixtures/sounds/adpcm.wav");
 const ALAW: &[u8] = include_bytes!("../../../tests/fixtures/sounds/alaw.wav");
+const M4A: &[u8] = include_bytes!("../../../tests/fixtures/sounds/tone.m4a");
+
+/// The fixture with this name, as a client sends it.
+fn fixture(name: &str) -> Vec<u8> {
+    let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../tests/fixtures/sounds")
+        .join(name);
+    labelled(&path, std::fs::read(&path).unwrap())
+}
+
+const FIXTURES: [&str; 10] = [
+    "tone.m4a",
+    "alac.m4a",
+    "tone.opus",
+    "music.opus",
+    "gsm.wav",
+    "tone.gsm",
+    "tone.ulaw",
+    "tone.alaw",
+    "tone.g722",
+    "tone.sln16",
+];
 
 /// A WAV file with half a second of a tone at half of full scale. With 32 bits, the samples are floats.
 fn tone(hertz: u32, rate: u32, channels: u16, bits: u16) -> Vec<u8> {
@@ -59,6 +81,18 @@ fn every_format_keeps_its_pitch_level_and_length() {
 }
 
 #[test]
+fn m4a_opus_and_asterisks_formats_keep_their_pitch_level_and_length() {
+    for name in FIXTURES {
+        let converted = transcode(&fixture(name)).expect(name);
+        let (level, length) = (amplitude(&converted, 440), seconds(&converted));
+        assert!((0.44..0.54).contains(&level), "{name}: level {level}");
+        assert!((0.499..0.56).contains(&length), "{name}: {length} s");
+    }
+    let renamed = labelled("greeting.ULAW".as_ref(), ALAW.to_vec());
+    assert!(transcode(&renamed) == transcode(ALAW));
+}
+
+#[test]
 fn the_telephone_band_passes_and_higher_frequencies_do_not_alias() {
     for rate in [16_000, 44_100] {
         let level = |input, output| amplitude(&transcode(&tone(input, rate, 1, 16)).unwrap(), output);
@@ -95,12 +129,9 @@ fn unusable_files_are_refused_with_the_reason() {
         (b"", "no audio"),
         (&wav(&[]), "no audio"),
         (b"Welcome to our firm", "not WAV, MP3 or Ogg"),
-        (include_bytes!("../../../tests/fixtures/sounds/tone.opus"), "Ogg Opus"),
-        (
-            include_bytes!("../../../tests/fixtures/sounds/gsm.wav"),
-            "not supported",
-        ),
-        (b"\0\0\0\x20ftypM4A ", "M4A"),
+        (b"fLaC", "FLAC is not supported: convert it with `ffmpeg"),
+        (b"Asterisk .gsm\nno frame of GSM begins with such a letter", "damaged"),
+        (&M4A[..M4A.len() / 2], "the file is"),
         (&tone(440, 1_000, 1, 16), "1000 Hz"),
         (&tone(440, 8_000, 9, 16), "9 channels"),
         (&tone(440, 8_000, 1, 16)[..2_000], "truncated"),
@@ -120,7 +151,10 @@ mod fuzz {
 
     #[test]
     fn a_damaged_file_is_refused_or_becomes_a_valid_sound() {
-        let corpus = [MP3, OGG, ADPCM, ALAW, &tone(440, 8_000, 1, 8)].map(<[u8]>::to_vec);
+        let mut corpus = [MP3, OGG, ADPCM, ALAW, &tone(440, 8_000, 1, 8)]
+            .map(<[u8]>::to_vec)
+            .to_vec();
+        corpus.extend(FIXTURES.map(fixture));
         fuzz("audio", &corpus, &["data", "fmt ", "LIST", "OggS", "ID3"], |file| {
             let converted = transcode(file);
             converted

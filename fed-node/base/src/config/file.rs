@@ -8,14 +8,14 @@ use toml::de::{DeTable, DeValue};
 use super::{ConfigError, KEYS, Key, Origin};
 
 /// A value that was found, and where.
-pub struct Found {
+pub(super) struct Found {
     pub key: &'static Key,
     pub value: String,
     pub origin: Origin,
 }
 
 /// Every value of the text, and everything that is wrong with its shape.
-pub fn read(path: &Path, text: &str) -> (Vec<Found>, Vec<ConfigError>) {
+pub(super) fn read(path: &Path, text: &str) -> (Vec<Found>, Vec<ConfigError>) {
     let mut reader = Reader {
         path,
         text,
@@ -106,7 +106,7 @@ fn is_section(name: &str) -> bool {
 }
 
 /// The key or section spelt most like `name`, when one is near enough to be meant.
-pub fn nearest(name: &str, wants_section: bool) -> Option<String> {
+pub(super) fn nearest(name: &str, wants_section: bool) -> Option<String> {
     let candidates: Vec<&str> = if wants_section {
         sections().collect()
     } else {

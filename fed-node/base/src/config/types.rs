@@ -354,7 +354,7 @@ fn concrete(listen: &Address) -> Address {
 }
 
 /// The name of this host, as the kernel knows it.
-pub fn host_name() -> String {
+pub(super) fn host_name() -> String {
     std::fs::read_to_string("/proc/sys/kernel/hostname")
         .map(|name| name.trim().to_owned())
         .ok()

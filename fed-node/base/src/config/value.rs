@@ -10,7 +10,7 @@ use ipnet::{IpNet, Ipv6Net};
 
 use crate::address::Address;
 
-pub fn set<T: FromStr<Err: Display>>(place: &mut T, value: &str) -> Result<(), String> {
+pub(super) fn set<T: FromStr<Err: Display>>(place: &mut T, value: &str) -> Result<(), String> {
     if value.is_empty() {
         return Err("must not be empty".to_owned());
     }
@@ -72,7 +72,7 @@ pub(super) fn set_advertised(place: &mut Option<Address>, value: &str) -> Result
 }
 
 /// `0`, or a number with s, m, h or d.
-pub fn interval(text: &str) -> Result<Duration, String> {
+pub(super) fn interval(text: &str) -> Result<Duration, String> {
     // Bounded, so that adding it to a point in time cannot overflow.
     let valid = |time: &Duration| text == "0" || (1..=u64::from(u32::MAX) * 86_400).contains(&time.as_secs());
     let time = crate::time::parse_duration(text).filter(valid);
@@ -80,7 +80,7 @@ pub fn interval(text: &str) -> Result<Duration, String> {
 }
 
 /// Addresses and networks with commas between them; nothing is none.
-pub fn networks(text: &str) -> Result<Vec<IpNet>, String> {
+pub(super) fn networks(text: &str) -> Result<Vec<IpNet>, String> {
     if text.trim().is_empty() {
         return Ok(Vec::new());
     }
@@ -121,7 +121,7 @@ fn unmapped(text: &str, network: Ipv6Net) -> Result<IpNet, String> {
     Ok(network.into())
 }
 
-pub fn number<T: FromStr + PartialOrd + Display>(value: &str, range: RangeInclusive<T>) -> Result<T, String> {
+pub(super) fn number<T: FromStr + PartialOrd + Display>(value: &str, range: RangeInclusive<T>) -> Result<T, String> {
     let known = value.parse().ok().filter(|number| range.contains(number));
     known.ok_or_else(|| format!("must be a whole number from {} to {}", range.start(), range.end()))
 }

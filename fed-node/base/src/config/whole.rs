@@ -8,7 +8,7 @@ use super::{Config, ConfigError, Origin, read_secret_file};
 use crate::address::Address;
 
 /// Everything that does not fit together; reads the files of secrets on the way.
-pub fn check(config: &mut Config, found: &[Found]) -> Vec<ConfigError> {
+pub(super) fn check(config: &mut Config, found: &[Found]) -> Vec<ConfigError> {
     let mut whole = Whole {
         found,
         errors: Vec::new(),

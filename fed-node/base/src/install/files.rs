@@ -209,7 +209,7 @@ fn without_block(path: PathBuf, file: &'static str) -> Result<Option<Change>, In
     }))
 }
 
-pub fn unusable(path: &Path, why: impl ToString) -> InstallError {
+pub(super) fn unusable(path: &Path, why: impl ToString) -> InstallError {
     InstallError::File {
         path: path.display().to_string(),
         why: why.to_string(),
@@ -257,7 +257,7 @@ pub(super) fn with_included(folder: &Path, name: &str, text: &str) -> Result<Con
 }
 
 /// A file's text; `None` where there is none.
-pub fn read(path: &Path) -> Result<Option<String>, InstallError> {
+pub(super) fn read(path: &Path) -> Result<Option<String>, InstallError> {
     let failed = |why: String| InstallError::File {
         path: path.display().to_string(),
         why,

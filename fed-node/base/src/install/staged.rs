@@ -60,7 +60,7 @@ impl Drop for Prepared {
 ///
 /// # Errors
 /// When that cannot be done; nothing is left behind then.
-pub fn prepare(path: &Path, before: Option<&str>, after: &str) -> Result<Option<Prepared>, InstallError> {
+pub(super) fn prepare(path: &Path, before: Option<&str>, after: &str) -> Result<Option<Prepared>, InstallError> {
     if before.unwrap_or_default() == after {
         return Ok(None);
     }

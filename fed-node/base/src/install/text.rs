@@ -20,7 +20,7 @@ pub(super) fn of_bytes(bytes: &[u8]) -> String {
     text
 }
 
-pub fn to_bytes(text: &str) -> Vec<u8> {
+pub(super) fn to_bytes(text: &str) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(text.len());
     for char in text.chars() {
         match u32::from(char).checked_sub(KEPT).map(u8::try_from) {

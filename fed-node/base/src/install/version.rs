@@ -31,7 +31,7 @@ pub(super) struct Chosen {
 ///
 /// # Errors
 /// Where that version is too old for the stanzas, or for the way that was asked for.
-pub async fn choose(config: &Config, request: &Request) -> Outcome<Chosen> {
+pub(super) async fn choose(config: &Config, request: &Request) -> Outcome<Chosen> {
     let known = match request.version {
         Some(version) => Some((version, "from --asterisk-version".to_owned())),
         None => match running(config).await {

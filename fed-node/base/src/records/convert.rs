@@ -1,12 +1,12 @@
 //! Converts between API messages and domain types. Input is validated here; output omits secrets.
 
-use crate::codes;
 use fed_core::command::{Expect, Refusal};
 use fed_core::ids::{NodeId, Number, Revision};
 use fed_core::records::{Device, DigestCredentials, Forwards, RingStrategy, Technology, TransportProfile, User};
 use fed_proto::client as pb;
 
 use super::codecs;
+use crate::codes;
 
 /// What is wrong with a request.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -3,6 +3,8 @@
 pub mod codecs;
 pub mod convert;
 pub mod diff;
+pub mod fields;
+pub mod numbers;
 pub mod reserved;
 pub mod settings;
 pub mod settings_write;

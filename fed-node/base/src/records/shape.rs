@@ -1,11 +1,13 @@
 //! Settings, users, devices and the record kinds under one description, for forms, searches and configuration files.
 
+use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use super::settings_write;
 use fed_core::command::{Expect, Refusal};
+use fed_core::features::blocklist::{Blocklist, BlocklistPart};
 use fed_core::kinds::FieldType::{Boolean, Integer, List, Map, Text};
-use fed_core::kinds::{self, Body, Field, Input, Need, Owner, REDACTED, RecordRef, Schema, SetBy};
+use fed_core::kinds::{self, Body, Field, Input, Kind, Need, Owner, REDACTED, RecordRef, Schema, SetBy};
 use fed_core::records::{CODECS, Role, setting};
 use fed_proto::client as pb;
 use serde::Serialize;
@@ -16,6 +18,9 @@ use super::convert::{self, BadRequest};
 pub const SETTING: &str = "setting";
 pub const USER: &str = "user";
 pub const DEVICE: &str = "device";
+
+/// The field of a blocklist and of its parts.
+pub const CALLERS: &str = "caller";
 
 const fn forward(name: &'static str, label: &'static str, help: &'static str) -> Field {
     Field::new(name, Text, 0, help)
@@ -156,6 +161,47 @@ impl Shape {
         self.fields.iter().find(|field| field.name == name)
     }
 
+    /// As [`Self::field`], whatever the case and word separators. A list may be named in the singular or the plural.
+    pub fn field_spelt(&self, name: &str) -> Option<&'static Field> {
+        let name = name.to_ascii_lowercase().replace([' ', '-'], "_");
+        let is_list =
+            |field: &&Field| field.ty == List && field.name.trim_end_matches('s') == name.trim_end_matches('s');
+        self.field(&name).or_else(|| self.fields.iter().find(is_list))
+    }
+
+    /// Gives a long blocklist the order in which it is read.
+    pub fn sort(&self, body: &mut Body) {
+        if self.name == Blocklist::NAME && body.get(CALLERS).is_some_and(Value::is_array) {
+            let mut callers = texts(body, CALLERS);
+            BlocklistPart::sort(&mut callers);
+            body.insert(CALLERS.to_owned(), callers.into());
+        }
+    }
+
+    /// What the object's own record holds, and the bodies of the parts that hold the rest of a long blocklist.
+    pub fn split(&self, id: &str, body: &Body) -> (Body, BTreeMap<String, Body>) {
+        let (mut own, mut callers) = (body.clone(), texts(body, CALLERS));
+        if self.name != Blocklist::NAME || !(1..=BlocklistPart::MOST_CALLERS).contains(&callers.len()) {
+            return (own, BTreeMap::new());
+        }
+        let parts = BlocklistPart::split(id, &mut callers).into_iter();
+        own.insert(CALLERS.to_owned(), callers.into());
+        let part = |callers: Vec<String>| Body::from([(CALLERS.to_owned(), callers.into())]);
+        (own, parts.map(|(id, callers)| (id, part(callers))).collect())
+    }
+
+    /// Fails for a blocklist that not even its parts can hold.
+    pub fn check_length(&self, body: &Body) -> Result<(), String> {
+        let length = body.get(CALLERS).and_then(Value::as_array).map_or(0, Vec::len);
+        match self.name == Blocklist::NAME && length > BlocklistPart::MOST_CALLERS {
+            true => Err(format!(
+                "a blocklist holds at most {} callers: make several",
+                BlocklistPart::MOST_CALLERS
+            )),
+            false => Ok(()),
+        }
+    }
+
     pub fn owner(&self) -> Option<Owner> {
         self.schema?.owner
     }
@@ -244,9 +290,10 @@ impl Shape {
 
     /// The name of the first invalid field, and the rule.
     fn validate(&self, id: &str, body: &Body) -> Result<(), (String, String)> {
+        self.check_length(body).map_err(|why| (CALLERS.to_owned(), why))?;
         let checked = match (self.name, self.schema) {
             (_, Some(schema)) => schema
-                .put(id, &json!(body).to_string(), Expect::Any)
+                .put(id, &json!(self.split(id, body).0).to_string(), Expect::Any)
                 .map(drop)
                 .map_err(Into::into),
             (USER, _) => convert::user(user(id, body, |_| None)).map(drop),
@@ -274,7 +321,7 @@ pub fn text<'b>(body: &'b Body, field: &str) -> &'b str {
     body.get(field).and_then(Value::as_str).unwrap_or_default()
 }
 
-fn texts(body: &Body, field: &str) -> Vec<String> {
+pub fn texts(body: &Body, field: &str) -> Vec<String> {
     let items = body.get(field).and_then(Value::as_array).into_iter().flatten();
     items.filter_map(Value::as_str).map(str::to_owned).collect()
 }

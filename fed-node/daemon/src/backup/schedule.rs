@@ -6,11 +6,11 @@
 //!
 //! A backup that lacks audio or was made without a quorum is named as incomplete, and never displaces a complete one.
 
-use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use fed_ari::services::Metric;
 use fed_core::map::{FederationMap, MapView};
 use fed_node_base::codes::Code;
 use fed_node_base::config::{BackupConfig, Secret};
@@ -68,42 +68,25 @@ impl Scheduled {
     #[must_use]
     pub fn metrics(&self) -> String {
         let record = *self.0.lock();
-        let mut text = String::new();
-        let mut one = |kind: &str, name: &str, help: &str, samples: &[(&str, u64)]| {
-            let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}");
-            for (suffix, value) in samples {
-                let _ = writeln!(text, "{name}{suffix} {value}");
-            }
-        };
-        one(
-            "counter",
-            "fed_node_backups",
-            "Scheduled backups that this node made, by result.",
-            &[
-                ("_total{result=\"made\"}", record.made),
-                ("_total{result=\"incomplete\"}", record.incomplete),
-                ("_total{result=\"failed\"}", record.failed),
-            ],
-        );
-        one(
-            "gauge",
-            "fed_node_backup_last_timestamp_seconds",
-            "Creation time of the newest complete scheduled backup known to this node; 0 if there is none.",
-            &[("", record.last_made_at)],
-        );
-        one(
-            "gauge",
-            "fed_node_backup_last_revision",
-            "Revision of the newest scheduled backup.",
-            &[("", record.last_revision)],
-        );
-        one(
-            "gauge",
-            "fed_node_backup_interval_seconds",
-            "Time between two scheduled backups (backup.every); 0: none are made.",
-            &[("", record.every.as_secs())],
-        );
-        text
+        let results = [
+            ("made", record.made),
+            ("incomplete", record.incomplete),
+            ("failed", record.failed),
+        ];
+        let newest = "Creation time of the newest complete scheduled backup known to this node; 0 if there is none.";
+        let interval = "Time between two scheduled backups (backup.every); 0: none are made.";
+        [
+            Metric::counter("fed_node_backups", "Scheduled backups that this node made, by result.")
+                .by("result", results),
+            Metric::gauge("fed_node_backup_last_timestamp_seconds", newest).of(record.last_made_at),
+            Metric::gauge(
+                "fed_node_backup_last_revision",
+                "Revision of the newest scheduled backup.",
+            )
+            .of(record.last_revision),
+            Metric::gauge("fed_node_backup_interval_seconds", interval).of(record.every.as_secs()),
+        ]
+        .concat()
     }
 }
 

@@ -1,5 +1,6 @@
 //! The state of every node, which the leader polls and the others fetch from it when it has changed.
 
+use fed_ari::services::{PeerRequest, Senders};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use fed_core::ids::NodeId;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-const SERVICE: &str = "peer-states";
+const SERVICE: PeerRequest<u64, Option<(u64, States)>> = PeerRequest::new("peer-states", Senders::AllNodes);
 const TIMEOUT: Duration = Duration::from_millis(700);
 
 /// How often the states are polled and fetched.
@@ -42,7 +43,7 @@ impl PeerStates {
     pub(super) fn serve(services: &Arc<Services>) -> Self {
         let published = Arc::<Mutex<Versioned>>::default();
         let served = published.clone();
-        services.peers.serve_json(SERVICE, move |_, known: u64| {
+        services.peers.handle(SERVICE, move |_, known: u64| {
             let (version, states) = served.lock().clone();
             std::future::ready(Ok((version != known).then(|| (version, States::clone(&states)))))
         });
@@ -69,11 +70,7 @@ impl PeerStates {
     /// The leader's states, with clocks relative to this node's.
     pub(super) async fn fetch(&self, leader: NodeId) -> Result<Arc<States>, PeerError> {
         let known = self.fetched.lock().0;
-        let reply: Option<(u64, States)> = self
-            .services
-            .peers
-            .request_json(leader, SERVICE, &known, TIMEOUT)
-            .await?;
+        let reply: Option<(u64, States)> = self.services.peers.ask(leader, SERVICE, &known, TIMEOUT).await?;
         if let Some((version, mut states)) = reply {
             let own = states
                 .get(&self.services.port.here())

@@ -27,9 +27,10 @@ pub(super) fn new(
 
 /// Starts their background tasks.
 pub(super) fn start(services: &Arc<Services>, bridge: Option<&Bridge>, tasks: &mut JoinSet<()>) {
-    crate::service::calls::serve(services);
     crate::service::mail::serve(services);
-    crate::service::rooms::serve(services);
+    for feature in crate::features::ALL {
+        (feature.serve_peers)(services);
+    }
     services.follow_selectively();
     tasks.spawn(services.clone().run(bridge));
 }

@@ -19,9 +19,9 @@ const SMTP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Sends plain text for this node's own features, such as the alerts of emergency calls.
 pub(crate) fn serve(services: &Arc<Services>) {
     let port = Arc::clone(&services.port);
-    services
-        .peers
-        .serve_json("mail", move |from, [to, subject, text]: [String; 3]| {
+    services.peers.handle(
+        fed_ari::services::MAIL,
+        move |from, [to, subject, text]: [String; 3]| {
             let (is_own, servers) = (from == port.here(), port.local().view().records::<SmtpServer>());
             let sent = async move {
                 if !is_own {
@@ -38,7 +38,8 @@ pub(crate) fn serve(services: &Arc<Services>) {
                 send(&servers, &to, compose).await
             };
             async move { sent.await.map_err(|error| error.to_string()) }
-        });
+        },
+    );
 }
 
 /// Tries the servers in order. `compose` gets a message with its addresses, and the sender's domain.

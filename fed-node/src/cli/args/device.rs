@@ -68,7 +68,7 @@ pub struct DeviceFields {
     #[arg(long)]
     pub technology: Option<String>,
     /// Codec, in order of preference; repeatable, replaces the list
-    #[arg(long = "codec", value_name = "CODEC")]
+    #[arg(long = "codec", alias = "codecs", value_name = "CODEC")]
     pub codecs: Vec<String>,
     /// any, udp, tcp, tls or webrtc; only webrtc changes the endpoint
     #[arg(long)]

@@ -70,7 +70,7 @@ pub struct UserFields {
     #[arg(long, value_name = "NAME")]
     pub name: Option<String>,
     /// Number or alias; repeatable, replaces the list; empty clears
-    #[arg(long = "number", value_name = "NUMBER")]
+    #[arg(long = "number", alias = "numbers", value_name = "NUMBER")]
     pub numbers: Vec<String>,
     /// Ring strategy: all or sequential
     #[arg(long)]
@@ -91,7 +91,7 @@ pub struct UserFields {
     #[arg(long, value_name = "NUMBER")]
     pub forward_offline: Option<String>,
     /// Refuse calls as busy
-    #[arg(long, value_name = "true|false", num_args = 0..=1, default_missing_value = "true")]
+    #[arg(long, value_name = "true|false", value_parser = super::boolean, num_args = 0..=1, default_missing_value = "true")]
     pub do_not_disturb: Option<bool>,
     /// Any name enables voicemail; box@context is in app_voicemail; empty clears
     #[arg(long)]

@@ -1,6 +1,6 @@
 //! `node set-addresses`: tells a stopped node where the others are.
 
-use clap::{ArgMatches, Args, FromArgMatches, Subcommand};
+use clap::{Args, Subcommand};
 use fed_node_base::address::Address;
 use fed_node_base::config::{Config, ConfigFlags};
 use fed_node_base::datadir::{self, owner};
@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::init::start_failure;
 use crate::cli::output::Rendered;
-use crate::cli::{Intent, print};
+use crate::cli::{Intent, print, table};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AddressCommand {
@@ -27,10 +27,16 @@ pub(crate) struct AddressArgs {
     pub(crate) flags: ConfigFlags,
 }
 
-pub(crate) fn parse(matches: &ArgMatches) -> Option<AddressArgs> {
-    let AddressCommand::SetAddresses(args) =
-        AddressCommand::from_arg_matches(matches.subcommand_matches("node")?).ok()?;
-    Some(args)
+pub(in crate::cli) fn extend(root: clap::Command) -> clap::Command {
+    table::extend_at(root, &["node"], AddressCommand::augment_subcommands)
+}
+
+pub(in crate::cli) fn select(matches: &clap::ArgMatches) -> Option<AddressArgs> {
+    table::subcommand(matches, "node").map(|AddressCommand::SetAddresses(args)| args)
+}
+
+pub(in crate::cli) async fn execute(call: &table::Invocation<'_>, args: AddressArgs) -> Outcome {
+    run(&call.config(&args.flags)?, &args, call.intent)
 }
 
 pub(crate) fn run(config: &Config, args: &AddressArgs, intent: Intent) -> Outcome {

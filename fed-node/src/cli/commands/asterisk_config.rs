@@ -3,17 +3,80 @@
 use std::net::SocketAddr;
 use std::path::Path;
 
+use clap::{Arg, ArgAction};
 use fed_ari::classic::Drivers;
 use fed_ari::stanzas::{ami_address, http_warning};
 use fed_node_base::config::{Config, RedirectTransport};
+use fed_node_base::install::realtime::{self, Provisioning};
 use fed_node_base::install::{
-    Installed, Plan, TlsFolder, drivers, has_transport, modules, options, plan_removal, realtime, redirect_transport,
+    Installed, Plan, TlsFolder, drivers, has_transport, modules, options, plan_removal, redirect_transport,
     second_node, sounds, standby,
 };
 use fed_node_base::{Exit, Failure, Outcome, talk};
 use serde::Serialize;
 
-use crate::cli::{AsteriskConfigArgs, Intent, Output, Show, emit, print};
+use crate::cli::{AsteriskConfigArgs, Intent, Output, Show, emit, print, table};
+
+pub(in crate::cli) fn extend(root: clap::Command) -> clap::Command {
+    table::extend_at(root, &["asterisk-config"], |command| {
+        command
+            .arg(
+                Arg::new("remove")
+                    .long("remove")
+                    .action(ArgAction::SetTrue)
+                    .conflicts_with("write")
+                    .help_heading(None::<&str>)
+                    .help("Remove the installed blocks; backs up each changed file"),
+            )
+            .arg(
+                Arg::new("provisioning")
+                    .long("provisioning")
+                    .value_name("MODE")
+                    .value_parser(clap::value_parser!(Provisioning))
+                    .conflicts_with("remove")
+                    .help_heading(None::<&str>)
+                    .help("How Asterisk gets devices [default: as installed, or push]"),
+            )
+            .arg(
+                Arg::new("standby")
+                    .long("standby")
+                    .value_name("STATE")
+                    .value_parser(["on", "off"])
+                    .conflicts_with("remove")
+                    .help_heading(None::<&str>)
+                    .help(
+                        "Keep devices and trunks on disk, for a start without fed-node [default: as installed, or on]",
+                    ),
+            )
+            .arg(
+                Arg::new("drivers")
+                    .long("drivers")
+                    .value_name("LIST")
+                    .value_parser(str::parse::<fed_ari::classic::Drivers>)
+                    .conflicts_with("remove")
+                    .help_heading(None::<&str>)
+                    .help("Channel drivers, out of pjsip,sip,iax2 [default: as installed, or pjsip]"),
+            )
+    })
+}
+
+pub(in crate::cli) fn select(matches: &clap::ArgMatches) -> Option<&clap::ArgMatches> {
+    table::below(matches, &["asterisk-config"])
+}
+
+pub(in crate::cli) async fn execute(call: &table::Invocation<'_>, own: &clap::ArgMatches) -> Outcome {
+    let config = call.config(&table::arguments(own)?)?;
+    if own.get_flag("remove") {
+        return remove(&config, call.intent);
+    }
+    let choices = fed_node_base::install::options::Request {
+        provisioning: own.get_one("provisioning").copied(),
+        drivers: own.get_one("drivers").copied(),
+        standby: own.get_one::<String>("standby").map(|state| state == "on"),
+        ..Default::default()
+    };
+    run(&config, table::arguments(own)?, choices, call.intent).await
+}
 
 /// `asterisk-config`
 ///

@@ -3,14 +3,14 @@
 use fed_core::kinds::{Body, DeviceOptions, Iax2Secret, Kind, Schema};
 use fed_node_admin::client::device_options::StoredOptions;
 use fed_node_admin::client::reads::{all_devices, realm};
-use fed_node_admin::client::{Api, Client, pages, records};
+use fed_node_admin::client::{Api, Client, records};
 use fed_node_base::config::Secret;
 use fed_node_base::records::reserved;
 use fed_node_base::{Exit, Failure, Outcome, talk};
 use fed_proto::client as pb;
 use pb::change::What;
 
-use super::{edit, user};
+use super::edit;
 use crate::cli::args::{DeviceAddArgs, DeviceCommand, DeviceFields, DeviceSetArgs, PasswordArgs};
 use crate::cli::change::{Intent, change, change_with_records};
 use crate::cli::output::print;

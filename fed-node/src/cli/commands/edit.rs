@@ -2,6 +2,8 @@
 
 use clap::CommandFactory;
 use fed_node_base::Failure;
+use fed_node_base::records::fields::item;
+use fed_node_base::records::shape::{DEVICE, Shape, USER};
 use fed_proto::client as pb;
 
 use crate::cli::args::{Cli, DeviceFields, UserFields};
@@ -10,6 +12,13 @@ use crate::cli::args::{Cli, DeviceFields, UserFields};
 fn optional(place: &mut Option<String>, given: Option<String>) {
     if let Some(text) = given {
         *place = Some(text).filter(|text| !text.is_empty());
+    }
+}
+
+/// Gives texts the spelling that they get in a file.
+fn spell<'t>(kind: &'static str, field: &str, texts: impl IntoIterator<Item = &'t mut String>) {
+    if let Some(field) = Shape::of(kind).field(field) {
+        texts.into_iter().for_each(|text| *text = item(field, text));
     }
 }
 
@@ -57,6 +66,15 @@ pub(super) fn user(user: &mut pb::User, fields: UserFields, preferred_nodes: Opt
     if let Some(nodes) = preferred_nodes {
         user.preferred_nodes = nodes;
     }
+    let forwards = [
+        &mut user.forward_always,
+        &mut user.forward_busy,
+        &mut user.forward_no_answer,
+        &mut user.forward_offline,
+    ];
+    spell(USER, "forward_always", forwards.into_iter().flatten());
+    spell(USER, "numbers", &mut user.numbers);
+    spell(USER, "ring", [&mut user.ring]);
 }
 
 /// Writes the fields given over the device.
@@ -73,6 +91,9 @@ pub(super) fn device(device: &mut pb::Device, fields: DeviceFields) {
     if let Some(count) = fields.max_contacts {
         device.max_contacts = count;
     }
+    spell(DEVICE, "technology", [&mut device.technology]);
+    spell(DEVICE, "transport", [&mut device.transport]);
+    spell(DEVICE, "codecs", &mut device.codecs);
 }
 
 /// A user with the defaults.

@@ -6,9 +6,17 @@ use fed_node_daemon::service::diagnostics::node_info::asterisk_seen;
 use fed_proto::client as pb;
 use serde::Serialize;
 
-use crate::cli::{Output, Show, print};
+use crate::cli::{Show, print, table};
 
-pub(crate) fn command() -> clap::Command {
+pub(in crate::cli) fn extend(root: clap::Command) -> clap::Command {
+    root.subcommand(command())
+}
+
+pub(in crate::cli) fn select(matches: &clap::ArgMatches) -> Option<()> {
+    table::below(matches, &["health"]).map(drop)
+}
+
+fn command() -> clap::Command {
     clap::Command::new("health")
         .about("Check whether one node is healthy; for monitoring")
         .long_about(
@@ -34,7 +42,8 @@ impl Show for Health {
     }
 }
 
-pub(crate) async fn health(client: &Client, output: Output) -> Outcome {
+pub(crate) async fn run(client: &Client, (): (), intent: crate::cli::Intent) -> Outcome {
+    let output = intent.output;
     let reply = client.api.clone().status(pb::StatusRequest {}).await;
     let status = reply.map_err(Failure::of_read)?.into_inner();
     let (exits, problems): (Vec<_>, Vec<_>) = problems(&status).into_iter().unzip();

@@ -10,11 +10,28 @@ use fed_node_base::config::paths::made_by;
 use fed_node_base::datadir::staging::StagingDir;
 use fed_node_base::datadir::{self, cluster_dir, raft_config, realm_file};
 use fed_node_base::{Exit, Failure, Outcome, identity, talk};
-use fed_node_daemon::security;
 use fed_raft::{Cluster, Identity, StartError};
 use serde::Serialize;
 
-use crate::cli::{Intent, Output, emit, tell_made};
+use crate::cli::{Intent, Output, emit, table, tell_made};
+
+pub(in crate::cli) fn extend(root: clap::Command) -> clap::Command {
+    table::extend_at(root, &["join"], |command| {
+        let flag = clap::Arg::new("edge")
+            .long("edge")
+            .action(clap::ArgAction::SetTrue)
+            .help_heading(None::<&str>);
+        command.arg(flag.help("Join as an edge node, which holds only its own users and is not a cluster member"))
+    })
+}
+
+pub(in crate::cli) fn select(matches: &clap::ArgMatches) -> Option<crate::cli::JoinArgs> {
+    table::arguments(table::below(matches, &["join"]).filter(|own| own.get_flag("edge"))?).ok()
+}
+
+pub(in crate::cli) async fn execute(call: &table::Invocation<'_>, args: crate::cli::JoinArgs) -> Outcome {
+    join_edge(&call.config(&args.flags)?, &args.with, call.intent).await
+}
 
 /// `init`
 ///

@@ -1,7 +1,6 @@
 //! The commands, one file each by the object they are about.
 
 pub(super) mod addresses;
-pub(super) mod applications;
 pub(crate) mod asterisk_config;
 mod audit;
 pub(crate) mod backup;
@@ -17,8 +16,10 @@ mod edit;
 mod events;
 mod explain;
 pub(super) mod health;
+mod import;
 pub(crate) mod init;
 mod invitation;
+pub(super) mod job;
 mod logs;
 pub(super) mod migration;
 mod node;
@@ -106,7 +107,7 @@ pub async fn dispatch(cli: Cli) -> Outcome {
         Command::Run(args) => {
             let config = config(&args.flags)?;
             owner::refuse_root(&config.data_dir)?;
-            fed_node_daemon::server::http::console::commands::enable(cli.config.as_deref(), &args.flags);
+            fed_node_daemon::server::http::api::jobs::enable(cli.config.as_deref(), &args.flags);
             run::run(config).await
         }
         Command::Recover(args) => recover::recover(&owned(&args.flags)?, intent),

@@ -1,24 +1,18 @@
 //! `phone url` and `phone lock-out`. The other verbs of `phone` are those of every record kind.
 
-use std::time::SystemTime;
-
 use clap::builder::NonEmptyStringValueParser;
-use clap::{Arg, ArgMatches, Command, FromArgMatches, Subcommand};
+use clap::{Arg, Command, Subcommand};
 use fed_core::features::phone::{Phone, Provisioning};
-use fed_core::kinds::{Body, Kind, REDACTED, Schema};
+use fed_core::kinds::{Kind, Schema};
 use fed_node_admin::client::{Client, records};
-use fed_node_base::records::shape::text;
+use fed_node_admin::features::phone::{LOCKED, SECRETS};
 use fed_node_base::text::random;
 use fed_node_base::{Exit, Failure, Outcome};
 use serde::Serialize;
 
-use crate::cli::Output;
 use crate::cli::change::{Intent, change_with_records};
 use crate::cli::output::{Show, print};
-
-/// Begins the secrets that `lock-out` generates. Files do not replace those, since they may hold the lost phone's.
-const LOCKED: &str = "Locked";
-const SECRETS: [&str; 2] = ["url_token", "password"];
+use crate::cli::{Output, table};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PhoneCommand {
@@ -50,7 +44,7 @@ fn never_empty(flag: Arg) -> Arg {
 }
 
 /// Extends the generic `phone` command.
-pub(crate) fn augment(command: Command) -> Command {
+fn augment(command: Command) -> Command {
     let example = "Example:\n  fed-node phone add 00:15:65:aa:bb:cc --vendor yealink --device alice";
     PhoneCommand::augment_subcommands(command.mut_subcommands(|verb| match verb.get_name() {
         "add" => verb.after_help(example).mut_args(never_empty),
@@ -59,8 +53,12 @@ pub(crate) fn augment(command: Command) -> Command {
     }))
 }
 
-pub(crate) fn parse(matches: &ArgMatches) -> Option<PhoneCommand> {
-    PhoneCommand::from_arg_matches(matches.subcommand_matches(Phone::NAME)?).ok()
+pub(in crate::cli) fn extend(root: clap::Command) -> clap::Command {
+    table::extend_at(root, &[Phone::NAME], augment)
+}
+
+pub(in crate::cli) fn select(matches: &clap::ArgMatches) -> Option<PhoneCommand> {
+    table::subcommand(matches, Phone::NAME)
 }
 
 #[derive(Serialize)]
@@ -97,45 +95,6 @@ async fn lock_out(client: &Client, mac: &str, intent: Intent) -> Outcome {
         format!("phone {} locked out", phone.id),
     )
     .await
-}
-
-/// Whether `lock-out` generated this secret of a phone that was read with its secrets.
-pub(super) fn is_locked(stored: &Body, field: &str) -> bool {
-    let rest = text(stored, field).strip_prefix(LOCKED);
-    rest.is_some_and(|rest| rest.len() == random().len() && rest.bytes().all(|c| c.is_ascii_alphanumeric()))
-}
-
-/// The fields with which a file's phone could admit a lost one again.
-pub(super) fn admitting(file: &Body) -> impl Iterator<Item = &'static str> + use<> {
-    let is_past = humantime::parse_rfc3339(text(file, "enrol")).is_ok_and(|end| end <= SystemTime::now());
-    let fields = SECRETS.into_iter().chain((!is_past).then_some("enrol"));
-    Vec::from_iter(fields.filter(|field| !["", REDACTED].contains(&text(file, field)))).into_iter()
-}
-
-/// Removes from a file's phone what would undo the lock-out of the `stored` one. Returns a note for each such field.
-pub(super) fn keep_locked_out(mac: &str, file: &mut Body, stored: &Body) -> Vec<String> {
-    let mut notes = Vec::new();
-    for field in admitting(file) {
-        // An open enrolment window hands out the password.
-        let secret = if field == "enrol" { "password" } else { field };
-        if is_locked(stored, secret) && file.get(field) != stored.get(field) {
-            file.remove(field);
-            notes.push(ignored(mac, field));
-        }
-    }
-    notes
-}
-
-pub(super) fn ignored(mac: &str, field: &str) -> String {
-    let flag = match field {
-        "enrol" => "enrol 1h",
-        "url_token" => "url-token-file FILE",
-        _ => "password-file FILE",
-    };
-    format!(
-        "phone {mac} is locked out, so the file's {field} is ignored: replace or remove it in the file, then run \
-         `fed-node phone set {mac} --{flag}`"
-    )
 }
 
 async fn url(client: &Client, mac: &str, output: Output) -> Outcome {

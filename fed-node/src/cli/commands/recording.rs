@@ -5,7 +5,7 @@ use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 
-use clap::{ArgMatches, Command, FromArgMatches, Subcommand};
+use clap::{Command, Subcommand};
 use fed_node_admin::client::Client;
 use fed_node_base::{Exit, Failure, Outcome};
 use fed_proto::client as pb;
@@ -15,6 +15,7 @@ use serde_json::json;
 use super::sql::Rows;
 use crate::cli::change::{Intent, tell};
 use crate::cli::output::{Rendered, print};
+use crate::cli::table;
 
 const NAME: &str = "recording";
 
@@ -42,16 +43,19 @@ pub(crate) enum RecordingCommand {
     },
 }
 
-pub(crate) fn command() -> Command {
+fn command() -> Command {
     RecordingCommand::augment_subcommands(Command::new(NAME))
         .about("Recordings of calls")
         .subcommand_required(true)
         .arg_required_else_help(true)
 }
 
-/// `None` for any other command.
-pub(crate) fn parse(matches: &ArgMatches) -> Option<RecordingCommand> {
-    RecordingCommand::from_arg_matches(matches.subcommand_matches(NAME)?).ok()
+pub(in crate::cli) fn extend(root: clap::Command) -> clap::Command {
+    root.subcommand(command())
+}
+
+pub(in crate::cli) fn select(matches: &clap::ArgMatches) -> Option<RecordingCommand> {
+    table::subcommand(matches, NAME)
 }
 
 pub(crate) async fn run(client: &Client, command: RecordingCommand, intent: Intent) -> Outcome {

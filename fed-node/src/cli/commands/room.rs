@@ -1,6 +1,6 @@
 //! `room participants|mute|unmute|kick`. The other verbs of `room` are those of every record kind.
 
-use clap::{ArgMatches, Args, FromArgMatches, Subcommand};
+use clap::{Args, Subcommand};
 use fed_core::kinds::{Kind, Room, Schema};
 use fed_node_admin::client::{Client, records};
 use fed_node_base::{Failure, Outcome};
@@ -10,6 +10,7 @@ use fed_proto::client::rooms_client::RoomsClient;
 use super::sql::Rows;
 use crate::cli::change::Intent;
 use crate::cli::output::{Rendered, print};
+use crate::cli::table;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RoomCommand {
@@ -38,9 +39,12 @@ pub(crate) struct Target {
     participant: String,
 }
 
-/// `None` for any other command.
-pub(crate) fn parse(matches: &ArgMatches) -> Option<RoomCommand> {
-    RoomCommand::from_arg_matches(matches.subcommand_matches(Room::NAME)?).ok()
+pub(in crate::cli) fn extend(root: clap::Command) -> clap::Command {
+    table::extend_at(root, &[Room::NAME], RoomCommand::augment_subcommands)
+}
+
+pub(in crate::cli) fn select(matches: &clap::ArgMatches) -> Option<RoomCommand> {
+    table::subcommand(matches, Room::NAME)
 }
 
 pub(crate) async fn run(client: &Client, command: RoomCommand, intent: Intent) -> Outcome {

@@ -1,21 +1,17 @@
 //! `sound add|set --file` and `sound save`. The other verbs and flags of `sound` are those of every record kind.
 
-use std::fs::File;
-use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
-use clap::{Arg, ArgMatches, Command, FromArgMatches, Subcommand, value_parser};
+use clap::{Arg, Command, Subcommand, value_parser};
 use fed_core::kinds::{Body, Kind, Schema, Sound};
 use fed_node_admin::client::sounds::{convert, download, send};
 use fed_node_admin::client::{Client, records};
 use fed_node_base::datadir::audio::checksum;
 use fed_node_base::{Exit, Failure, Outcome, audio, talk};
-use fed_proto::client as pb;
-use tonic::Code;
 
 use super::voicemail::save_wav;
 use crate::cli::change::Intent;
+use crate::cli::table;
 
 /// The id of `--file`.
 pub(super) const FILE: &str = "audio-file";
@@ -33,13 +29,13 @@ pub(crate) enum SoundCommand {
 }
 
 /// Extends the generic `sound` command.
-pub(crate) fn augment(command: Command) -> Command {
+fn augment(command: Command) -> Command {
     let file = Arg::new(FILE)
         .long("file")
         .value_name("FILE")
         .value_parser(value_parser!(PathBuf))
         .conflicts_with(AUDIO)
-        .help("WAV, MP3 or Ogg Vorbis file to upload; at most 5 minutes and 100 MB");
+        .help("WAV, MP3, M4A, Ogg or Asterisk file to upload; at most 5 minutes and 100 MB");
     let example = |verb: &str| format!("Example:\n  fed-node sound {verb} welcome --file greeting.wav");
     SoundCommand::augment_subcommands(command.mut_subcommands(|verb| match verb.get_name() {
         "add" => verb.arg(file.clone()).after_help(example("add")),
@@ -48,9 +44,12 @@ pub(crate) fn augment(command: Command) -> Command {
     }))
 }
 
-/// `None` for any other command.
-pub(crate) fn parse(matches: &ArgMatches) -> Option<SoundCommand> {
-    SoundCommand::from_arg_matches(matches.subcommand_matches(Sound::NAME)?).ok()
+pub(in crate::cli) fn extend(root: clap::Command) -> clap::Command {
+    table::extend_at(root, &[Sound::NAME], augment)
+}
+
+pub(in crate::cli) fn select(matches: &clap::ArgMatches) -> Option<SoundCommand> {
+    table::subcommand(matches, Sound::NAME)
 }
 
 pub(crate) async fn run(client: &Client, SoundCommand::Save { name, file }: SoundCommand, intent: Intent) -> Outcome {

@@ -10,8 +10,8 @@ use fed_proto::client as pb;
 use fed_proto::client::sql_client::SqlClient;
 use serde_json::{Value, json};
 
-use crate::cli::Output;
 use crate::cli::output::{Rendered, dynamic_table, emit, print, print_line};
+use crate::cli::{Output, table};
 
 const EXAMPLES: &str = r#"Example:
   fed-node sql "SELECT node, count(*) FROM channels GROUP BY node"
@@ -47,7 +47,15 @@ enum Format {
     Csv,
 }
 
-pub(crate) fn command() -> Command {
+pub(in crate::cli) fn extend(root: clap::Command) -> clap::Command {
+    root.subcommand(command())
+}
+
+pub(in crate::cli) fn select(matches: &clap::ArgMatches) -> Option<SqlArgs> {
+    table::arguments(table::below(matches, &["sql"])?).ok()
+}
+
+fn command() -> Command {
     SqlArgs::augment_args(Command::new("sql"))
         .about("Query users, live calls and call records of all servers")
         .after_help(EXAMPLES)
@@ -70,7 +78,8 @@ fn milliseconds(text: &str) -> Result<u32, &'static str> {
         .ok_or("use a time such as 30s or 2m")
 }
 
-pub(crate) async fn run(client: &Client, args: SqlArgs, output: Output) -> Outcome {
+pub(crate) async fn run(client: &Client, args: SqlArgs, intent: crate::cli::Intent) -> Outcome {
+    let output = intent.output;
     let mut sql = args.statement.or(args.reduce).unwrap_or_default();
     if sql == "-" {
         sql.clear();

@@ -3,8 +3,8 @@
 use fed_core::kinds::{Class, Schema};
 use fed_core::records::setting;
 use fed_node_admin::client::nodes::{id_of_node, name_of_node};
-use fed_node_admin::client::reads::{all_nodes, all_users, leads_somewhere, outside_context, place_of, realm};
-use fed_node_admin::client::{Api, Client, pages, records, sites};
+use fed_node_admin::client::reads::{all_nodes, all_users, leads_somewhere, place_of};
+use fed_node_admin::client::{Api, Client, records, sites};
 use fed_node_base::records::{convert, reserved};
 use fed_node_base::{Exit, Failure, Outcome, talk};
 use fed_proto::client as pb;

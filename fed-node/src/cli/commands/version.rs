@@ -3,7 +3,7 @@
 use fed_node_base::Outcome;
 use serde::Serialize;
 
-use crate::cli::{Output, Show, print};
+use crate::cli::{Output, Show, print, table};
 
 #[derive(Serialize)]
 struct Version {
@@ -14,6 +14,18 @@ impl Show for Version {
     fn text(&self) -> String {
         format!("fed-node {}", self.version)
     }
+}
+
+pub(in crate::cli) fn extend(root: clap::Command) -> clap::Command {
+    root.subcommand(clap::Command::new("version").about("Print the version of this program"))
+}
+
+pub(in crate::cli) fn select(matches: &clap::ArgMatches) -> Option<()> {
+    table::below(matches, &["version"]).map(drop)
+}
+
+pub(in crate::cli) async fn execute(call: &table::Invocation<'_>, (): ()) -> Outcome {
+    version(call.intent.output)
 }
 
 pub(crate) fn version(output: Output) -> Outcome {

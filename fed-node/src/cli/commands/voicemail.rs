@@ -5,7 +5,7 @@ use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use clap::{ArgMatches, FromArgMatches, Subcommand};
+use clap::Subcommand;
 use fed_core::kinds::{Kind, Mailbox, VoiceMessage};
 use fed_node_admin::client::Client;
 use fed_node_admin::client::reads::messages;
@@ -16,6 +16,7 @@ use serde::Serialize;
 
 use crate::cli::change::{Intent, change_with_records, tell_made};
 use crate::cli::output::{Show, print, table};
+use crate::cli::table;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum MessageCommand {
@@ -47,9 +48,12 @@ pub(crate) enum MessageCommand {
     },
 }
 
-/// `None` for any other command.
-pub(crate) fn parse(matches: &ArgMatches) -> Option<MessageCommand> {
-    MessageCommand::from_arg_matches(matches.subcommand_matches(Mailbox::NAME)?).ok()
+pub(in crate::cli) fn extend(root: clap::Command) -> clap::Command {
+    table::extend_at(root, &[Mailbox::NAME], MessageCommand::augment_subcommands)
+}
+
+pub(in crate::cli) fn select(matches: &clap::ArgMatches) -> Option<MessageCommand> {
+    table::subcommand(matches, Mailbox::NAME)
 }
 
 pub(crate) async fn run(client: &Client, command: MessageCommand, intent: Intent) -> Outcome {

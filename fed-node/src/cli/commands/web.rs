@@ -9,7 +9,7 @@ use fed_proto::client as pb;
 use fed_proto::client::console_client::ConsoleClient;
 use serde::Serialize;
 
-use crate::cli::{Intent, Show, print, tell_made};
+use crate::cli::{Intent, Show, print, table, tell_made};
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct WebArgs {
@@ -21,7 +21,15 @@ pub(crate) struct WebArgs {
     url: Option<String>,
 }
 
-pub(crate) fn command() -> Command {
+pub(in crate::cli) fn extend(root: clap::Command) -> clap::Command {
+    root.subcommand(command())
+}
+
+pub(in crate::cli) fn select(matches: &clap::ArgMatches) -> Option<WebArgs> {
+    table::arguments(table::below(matches, &["web"])?).ok()
+}
+
+fn command() -> Command {
     WebArgs::augment_args(Command::new("web"))
         .about("Print a one-time login link for the web console")
         .after_help("Example:\n  fed-node web --role operator")
@@ -40,7 +48,7 @@ impl Show for Link {
     }
 }
 
-pub(crate) async fn web(client: &Client, args: WebArgs, intent: Intent) -> Outcome {
+pub(crate) async fn run(client: &Client, args: WebArgs, intent: Intent) -> Outcome {
     if intent.dry_run {
         return tell_made(
             intent.output,

@@ -85,6 +85,7 @@ pub(super) const EFFECTS: &[(&str, Effect)] = &[
     ("domain", None("it only chooses the server at which a phone registers")),
     ("provisioning", None("the unit tests of the vendors' files check what a phone dials")),
     ("phone", None("the unit tests of the vendors' files check what a phone dials")),
+    ("blocklist-part", None("it only continues a blocklist")),
     ("voicemail-message", MANAGED),
     ("voicemail-receipts", MANAGED),
     ("host-returns", MANAGED),

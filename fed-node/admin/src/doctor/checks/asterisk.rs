@@ -6,7 +6,7 @@ use fed_ari::stanzas::{REFRESH_OPTION, Refreshes};
 use super::super::{AsteriskFacts, Check, Facts, Finding, Grade, Subject, fail, ok, skipped, warn};
 use super::{contexts, sip, trunks};
 
-pub static CHECKS: &[Check] = &[
+pub(super) static CHECKS: &[Check] = &[
     Check {
         name: "ARI",
         on: Subject::Host,
@@ -121,7 +121,7 @@ const READ_ONLY_HOLDS: [AsteriskVersion; 4] = [
 const ENDED: [u16; 9] = [12, 13, 14, 15, 16, 17, 18, 19, 21];
 
 /// The facts of the Asterisk beside this node, or why there are none.
-pub fn asterisk(facts: &Facts) -> Result<&AsteriskFacts, Finding> {
+pub(super) fn asterisk(facts: &Facts) -> Result<&AsteriskFacts, Finding> {
     let asterisk = facts.asterisk.as_ref();
     asterisk.ok_or_else(|| match &facts.config {
         Ok(config) if config.asterisk.enabled => skipped("this server does not use ARI"),

@@ -7,7 +7,7 @@ use fed_proto::client as pb;
 
 use super::super::{Check, Facts, Finding, Subject, fail, ok, skipped, warn};
 
-pub static CHECKS: &[Check] = &[
+pub(super) static CHECKS: &[Check] = &[
     Check {
         name: "bridge",
         on: Subject::Federation,

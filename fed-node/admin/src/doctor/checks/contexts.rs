@@ -35,7 +35,7 @@ pub(super) fn of_phones(facts: &Facts) -> Finding {
     }
 }
 
-pub fn outside(facts: &Facts) -> Finding {
+pub(super) fn outside(facts: &Facts) -> Finding {
     match context(facts, setting::OUTSIDE_CONTEXT) {
         Err(why) => why,
         Ok(None) => ok("external forwarding is not configured"),

@@ -11,7 +11,7 @@ use super::super::{Check, Facts, Finding, Grade, NodeFacts, Subject, fail, ok, s
 /// The supported 300 ms, and some room for jitter.
 const LONGEST_ROUND_TRIP_MS: u64 = 400;
 
-pub static CHECKS: &[Check] = &[
+pub(super) static CHECKS: &[Check] = &[
     Check {
         name: "quorum",
         on: Subject::Federation,
@@ -87,7 +87,7 @@ pub static CHECKS: &[Check] = &[
 ];
 
 /// What the node says.
-pub fn node(facts: &Facts) -> Result<&NodeFacts, Finding> {
+pub(super) fn node(facts: &Facts) -> Result<&NodeFacts, Finding> {
     let node = facts.node.as_ref();
     node.map_err(|_| super::no_answer(facts))
 }

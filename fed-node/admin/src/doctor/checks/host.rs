@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use super::super::{Check, Facts, Finding, SecretFile, Subject, fail, ok, skipped, warn};
 use super::bytes;
 
-pub static CHECKS: &[Check] = &[
+pub(super) static CHECKS: &[Check] = &[
     Check {
         name: "configuration",
         on: Subject::Host,

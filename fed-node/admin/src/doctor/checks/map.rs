@@ -5,7 +5,7 @@ use fed_core::records::setting;
 use super::super::{Check, Facts, Finding, Grade, Subject, fail, ok, skipped, warn};
 use super::federation::node;
 
-pub static CHECKS: &[Check] = &[
+pub(super) static CHECKS: &[Check] = &[
     Check {
         name: "realm",
         on: Subject::Federation,

@@ -5,7 +5,7 @@ use fed_node_base::datadir;
 use super::super::{CertificateFacts, Check, Facts, Finding, NodeFacts, Port, Subject, fail, ok, skipped, warn};
 use super::{bytes, is_edge, no_answer};
 
-pub static CHECKS: &[Check] = &[
+pub(super) static CHECKS: &[Check] = &[
     Check {
         name: "fed-node",
         on: Subject::Federation,

@@ -8,7 +8,7 @@ const TRANSPORTS: &str = "add transports to pjsip.conf ([transport-udp] type=tra
      restart Asterisk, then fed-node";
 
 /// Whether the Asterisk of this host is reached by it.
-pub fn own(facts: &Facts) -> Finding {
+pub(super) fn own(facts: &Facts) -> Finding {
     let (sip, modules) = match asterisk(facts) {
         Err(why) => return why,
         Ok(asterisk) => match &asterisk.sip {

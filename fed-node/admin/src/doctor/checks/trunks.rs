@@ -9,7 +9,7 @@ use super::super::{Facts, Finding, fail, ok, warn};
 use super::asterisk::asterisk;
 
 /// Whether one of them takes the federation's calls.
-pub fn own(facts: &Facts) -> Finding {
+pub(super) fn own(facts: &Facts) -> Finding {
     let asterisk = match asterisk(facts) {
         Ok(asterisk) => asterisk,
         Err(why) => return why,
@@ -37,7 +37,7 @@ pub fn own(facts: &Facts) -> Finding {
 }
 
 /// Whether a phone's redirect could go out by one of them.
-pub fn open(facts: &Facts) -> Finding {
+pub(super) fn open(facts: &Facts) -> Finding {
     let asterisk = match asterisk(facts) {
         Ok(asterisk) => asterisk,
         Err(why) => return why,

@@ -12,7 +12,7 @@ use crate::doctor::{AsteriskFacts, Sip};
 const HARMLESS: &str = "FED_DOCTOR";
 
 /// What is found; none where the node has no Asterisk with ARI.
-pub async fn look(config: &Config) -> Option<AsteriskFacts> {
+pub(super) async fn look(config: &Config) -> Option<AsteriskFacts> {
     let asterisk = &config.asterisk;
     if !asterisk.enabled || install::drivers::is_without_ari(config) {
         return None;

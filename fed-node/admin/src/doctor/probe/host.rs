@@ -18,7 +18,7 @@ use crate::doctor::{CertificateFacts, Folder, Host, SecretFile};
 /// Longest wait for a program of the system, or for a name.
 const WITHIN: Duration = Duration::from_secs(2);
 
-pub async fn look(config: &Config) -> Host {
+pub(super) async fn look(config: &Config) -> Host {
     let folder = config.data_dir.clone();
     let there = folder.is_dir();
     let measured = async {
@@ -68,7 +68,7 @@ pub async fn look(config: &Config) -> Host {
 }
 
 /// The node that the data folder belongs to.
-pub fn identity(config: &Config) -> Option<Identity> {
+pub(super) fn identity(config: &Config) -> Option<Identity> {
     fed_raft::inspect(&cluster_dir(&config.data_dir)).ok().flatten()
 }
 

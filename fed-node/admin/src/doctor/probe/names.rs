@@ -10,7 +10,7 @@ use tonic::{Code, Response, Status};
 use crate::client::Client;
 
 /// Each in words, or why it was not looked for.
-pub async fn reserved(client: &Client) -> Result<Vec<String>, String> {
+pub(super) async fn reserved(client: &Client) -> Result<Vec<String>, String> {
     let mut held = Vec::new();
     for name in RESERVED {
         // A number, a user or a device; one question where there is none of them.
@@ -32,7 +32,7 @@ pub async fn reserved(client: &Client) -> Result<Vec<String>, String> {
 }
 
 /// Devices whose ids differ in upper and lower case alone, each time all of them together.
-pub fn alike(devices: &[pb::DeviceRecord]) -> Vec<String> {
+pub(super) fn alike(devices: &[pb::DeviceRecord]) -> Vec<String> {
     let mut spelt: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for device in devices.iter().filter_map(|record| record.device.as_ref()) {
         let same = spelt.entry(device.id.to_ascii_lowercase()).or_default();

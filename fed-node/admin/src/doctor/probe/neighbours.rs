@@ -21,7 +21,7 @@ struct Trunk {
 }
 
 /// All devices, of which there are so many, or why they are not gone through.
-pub async fn devices(client: &Client, count: u64) -> Result<Vec<pb::DeviceRecord>, String> {
+pub(super) async fn devices(client: &Client, count: u64) -> Result<Vec<pb::DeviceRecord>, String> {
     if count > MOST_DEVICES {
         return Err(format!("skipped because there are more than {MOST_DEVICES} devices"));
     }

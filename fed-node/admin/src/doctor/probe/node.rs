@@ -16,7 +16,7 @@ use crate::doctor::NodeFacts;
 const WITHIN: Duration = Duration::from_secs(10);
 
 /// What the node says, or why it does not.
-pub async fn look(access: &Access, config: Option<&Config>) -> Result<NodeFacts, String> {
+pub(super) async fn look(access: &Access, config: Option<&Config>) -> Result<NodeFacts, String> {
     let client = access.client(config).await.map_err(|failure| failure.to_string())?;
     let status = within(client.api.clone().status(pb::StatusRequest {})).await?;
     let nodes = within(client.operations.clone().nodes(pb::NodesRequest {}))

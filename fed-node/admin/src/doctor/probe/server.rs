@@ -11,7 +11,7 @@ use crate::doctor::NodeFacts;
 
 /// The node that `--server` names, where it is not the one of this host's configuration: it is at another address, or is not the node that
 /// the data folder here belongs to.
-pub async fn elsewhere(
+pub(super) async fn elsewhere(
     access: &Access,
     node: Option<&NodeFacts>,
     own: Option<Identity>,

@@ -2,7 +2,7 @@
 
 use super::{Code, Explanation, row};
 
-pub static ROWS: &[Explanation] = &[
+pub(super) static ROWS: &[Explanation] = &[
     row(
         Code::NoLeader,
         "No leader was found in time. Nothing was changed.",

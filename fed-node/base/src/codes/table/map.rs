@@ -2,7 +2,7 @@
 
 use super::{Code, Explanation, row};
 
-pub static ROWS: &[Explanation] = &[
+pub(super) static ROWS: &[Explanation] = &[
     row(
         Code::AlreadyThere,
         "An object with that name already exists.",

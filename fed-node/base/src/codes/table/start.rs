@@ -2,7 +2,7 @@
 
 use super::{Code, Explanation, row};
 
-pub static ROWS: &[Explanation] = &[
+pub(super) static ROWS: &[Explanation] = &[
     row(
         Code::ConfigUnreadable,
         "The configuration file is unreadable or is not valid TOML.",

@@ -9,6 +9,7 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use fed_ari::services::Metric;
 use fed_core::audit::Actor;
 use fed_core::command::Command;
 use fed_core::ids::NodeId;
@@ -114,12 +115,8 @@ impl Refusals {
     /// The counter as metrics.
     #[must_use]
     pub fn metrics(&self) -> String {
-        format!(
-            "# HELP fed_node_join_guesses Attempts to join with a token that lets no node in, judged here.\n\
-             # TYPE fed_node_join_guesses counter\n\
-             fed_node_join_guesses_total {}\n",
-            self.guesses.load(Ordering::Relaxed)
-        )
+        let help = "Attempts to join with a token that lets no node in, judged here.";
+        Metric::counter("fed_node_join_guesses", help).of(self.guesses.load(Ordering::Relaxed))
     }
 
     /// The map refused a change, in these words.

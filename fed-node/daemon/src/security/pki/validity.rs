@@ -1,7 +1,6 @@
 //! The metric for certificate expiry.
 
-use std::time::UNIX_EPOCH;
-
+use fed_ari::services::Metric;
 use fed_node_base::config::Config;
 use fed_raft::security::{Keyring, Security};
 
@@ -26,12 +25,9 @@ impl Validity {
 
     /// In the text format that Prometheus reads.
     pub(crate) fn metrics(&self) -> String {
-        let name = "fed_node_certificate_expires_timestamp_seconds";
-        let expires = self.keyring.current().expires();
-        let seconds = expires.duration_since(UNIX_EPOCH).map_or(0, |time| time.as_secs());
-        format!(
-            "# HELP {name} When the certificate that this node uses ends, by whose authority.\n# TYPE {name} gauge\n{name}{{authority=\"{}\"}} {seconds}\n",
-            self.authority
-        )
+        let help = "When the certificate that this node uses ends, by whose authority.";
+        let expires = fed_node_base::time::unix_seconds(self.keyring.current().expires());
+        Metric::gauge("fed_node_certificate_expires_timestamp_seconds", help)
+            .by("authority", [(&self.authority, expires)])
     }
 }

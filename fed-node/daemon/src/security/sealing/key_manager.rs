@@ -333,7 +333,7 @@ impl Keeper {
 }
 
 /// The command in this node's own name.
-pub fn by_node(cluster: &Cluster<FederationMap>, command: Command) -> Command {
+pub(crate) fn by_node(cluster: &Cluster<FederationMap>, command: Command) -> Command {
     let here = cluster.id();
     Command::By {
         origin: origin(Actor::Node(here), here),
@@ -342,7 +342,7 @@ pub fn by_node(cluster: &Cluster<FederationMap>, command: Command) -> Command {
 }
 
 /// The command in the name of whoever asked for it here; without a name while some members do not know such commands.
-pub fn in_the_name_of(who: Actor, cluster: &Cluster<FederationMap>, vault: &Vault, command: Command) -> Command {
+pub(crate) fn in_the_name_of(who: Actor, cluster: &Cluster<FederationMap>, vault: &Vault, command: Command) -> Command {
     // The vault hears of it a moment later than the leader, who takes nothing in nobody's name from then on.
     if !vault.names_changes() && cluster.feature_level() < LEVEL {
         return command;
@@ -355,7 +355,7 @@ pub fn in_the_name_of(who: Actor, cluster: &Cluster<FederationMap>, vault: &Vaul
 
 /// Returns once changes can be told in somebody's name: a new node learns that while it catches up, a new federation after its first moment. Where
 /// members of an older version know no names, it is over after [`NAMED_WITHIN`].
-pub async fn names_known(cluster: &Cluster<FederationMap>) {
+pub(crate) async fn names_known(cluster: &Cluster<FederationMap>) {
     let until = Instant::now() + NAMED_WITHIN;
     while cluster.feature_level() < LEVEL && Instant::now() < until {
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -363,7 +363,7 @@ pub async fn names_known(cluster: &Cluster<FederationMap>) {
 }
 
 /// Who, at this node, now.
-pub fn origin(who: Actor, via: fed_core::ids::NodeId) -> Origin {
+pub(crate) fn origin(who: Actor, via: fed_core::ids::NodeId) -> Origin {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     Origin {
         who,

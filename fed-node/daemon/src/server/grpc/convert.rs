@@ -1,7 +1,6 @@
 //! Converts the errors and streams of the service layer to their gRPC forms.
 
 use fed_node_base::codes;
-use fed_node_base::records::convert::BadRequest;
 use futures::StreamExt;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -37,7 +36,7 @@ impl From<Status> for ServiceError {
 }
 
 /// The result of a service method as the type that the generated trait expects.
-pub(super) trait IntoReply<T> {
+pub(crate) trait IntoReply<T> {
     fn into_reply(self) -> T;
 }
 

@@ -18,12 +18,12 @@ use crate::service::{ApiService, Caller};
 
 /// A gRPC service that requires a token.
 #[derive(Clone)]
-pub(super) struct AuthMiddleware<S> {
+pub(crate) struct AuthMiddleware<S> {
     service: ApiService,
     inner: S,
 }
 
-pub(super) fn guard<S>(service: &ApiService, inner: S) -> AuthMiddleware<S> {
+pub(crate) fn guard<S>(service: &ApiService, inner: S) -> AuthMiddleware<S> {
     AuthMiddleware {
         service: service.clone(),
         inner,

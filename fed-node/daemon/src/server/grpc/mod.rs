@@ -5,7 +5,8 @@ mod convert;
 mod health;
 mod middleware;
 mod reauthorize;
-mod rpcs;
 mod services;
 
+pub(crate) use convert::IntoReply;
+pub(crate) use middleware::guard;
 pub(crate) use services::{DESCRIPTORS, LARGEST_REQUEST, PACKAGE, all_services, services};

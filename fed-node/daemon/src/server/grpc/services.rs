@@ -1,8 +1,7 @@
-//! The list of gRPC services. The HTTP API serves the same list.
+//! Mounts the gRPC services of all features. The HTTP API serves the same ones.
 
 use std::sync::LazyLock;
 
-use fed_proto::client as pb;
 use prost_reflect::DescriptorPool;
 use tonic::service::Routes;
 use tonic_health::pb::health_server::HealthServer;
@@ -10,6 +9,7 @@ use tonic_reflection::server::{Builder, Error};
 
 use super::health::Readiness;
 use super::middleware::guard;
+use crate::features::apis;
 use crate::service::{ApiService, RULES};
 
 /// Largest request: a full batch of changes with room to spare.
@@ -21,25 +21,8 @@ pub(crate) static DESCRIPTORS: LazyLock<DescriptorPool> =
 
 /// The client API.
 pub(crate) fn services(api: &ApiService) -> Routes {
-    let federation = pb::federation_server::FederationServer::new(api.clone());
-    let records = pb::records_server::RecordsServer::new(api.clone());
-    let sounds = pb::sounds_server::SoundsServer::new(api.clone());
-    Routes::new(guard(api, federation.max_decoding_message_size(LARGEST_REQUEST)))
-        .add_service(guard(api, records.max_decoding_message_size(LARGEST_REQUEST)))
-        .add_service(guard(api, sounds.max_decoding_message_size(LARGEST_REQUEST)))
-        .add_service(guard(api, pb::batches_server::BatchesServer::new(api.clone())))
-        .add_service(guard(api, pb::calls_server::CallsServer::new(api.clone())))
-        .add_service(guard(api, pb::console_server::ConsoleServer::new(api.clone())))
-        .add_service(guard(api, pb::operations_server::OperationsServer::new(api.clone())))
-        .add_service(guard(api, pb::edge_server::EdgeServer::new(api.clone())))
-        .add_service(guard(api, pb::placement_server::PlacementServer::new(api.clone())))
-        .add_service(guard(api, pb::registrar_server::RegistrarServer::new(api.clone())))
-        .add_service(guard(api, pb::sql_server::SqlServer::new(api.clone())))
-        .add_service(guard(api, pb::storage_server::StorageServer::new(api.clone())))
-        .add_service(guard(api, pb::voicemail_server::VoicemailServer::new(api.clone())))
-        .add_service(guard(api, pb::rooms_server::RoomsServer::new(api.clone())))
-        .add_service(guard(api, pb::recordings_server::RecordingsServer::new(api.clone())))
-        .add_service(guard(api, pb::warnings_server::WarningsServer::new(api.clone())))
+    apis()
+        .fold(Routes::default(), |routes, service| (service.mount)(routes, api))
         .prepare()
 }
 

@@ -15,6 +15,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::serve::IncomingStream;
 use fed_ari::router::FastAgiStats;
+use fed_ari::services::Metric;
 use fed_core::map::FederationMap;
 use fed_node_base::address::Address;
 use fed_node_base::codes::Code;
@@ -60,11 +61,7 @@ impl Sources {
             self.redirect.metrics(),
             routing_metrics(self.router.counts()),
             self.agi.metrics(),
-            self.services.trunk_metrics(),
-            self.services.presence_metrics(),
-            self.services.overload_metrics(),
-            self.services.quality_metrics(),
-            self.services.spool_metrics(),
+            self.services.metrics(),
             self.backups.metrics(),
             self.voicemail.metrics(),
             self.certificate.as_ref().map(Validity::metrics).unwrap_or_default(),
@@ -74,12 +71,8 @@ impl Sources {
 }
 
 fn routing_metrics(counts: fed_ari::router::RouterCounts) -> String {
-    format!(
-        "# HELP fed_node_stale_routes Routing decisions from a replica that the leader did not confirm in time.\n\
-         # TYPE fed_node_stale_routes counter\n\
-         fed_node_stale_routes_total {}\n",
-        counts.stale
-    )
+    let help = "Routing decisions from a replica that the leader did not confirm in time.";
+    Metric::counter("fed_node_stale_routes", help).of(counts.stale)
 }
 
 /// How they are reached.

@@ -1,6 +1,6 @@
 //! HTTP listeners.
 
-pub(crate) mod api;
+pub mod api;
 pub mod console;
 mod error;
 pub(crate) mod listener;

@@ -23,7 +23,6 @@ use tokio::time::sleep;
 use super::account::{self, Account};
 use super::{Fault, notify, template};
 
-const SERVICE: &str = "phone-resync";
 /// Sent in place of a NOTIFY's event, it ends the device's registrations.
 const UNREGISTER: &str = "unregister";
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -237,7 +236,12 @@ pub(super) async fn run(services: &Services) {
             }
             let sent = services
                 .peers
-                .request_json::<_, ()>(node, SERVICE, &(&device, event), TIMEOUT)
+                .ask(
+                    node,
+                    fed_ari::services::PHONE_RESYNC,
+                    &(device.clone(), event.to_owned()),
+                    TIMEOUT,
+                )
                 .await;
             // Paces the fetches, and the attempts while AMI reconnects.
             sleep(if sent.is_ok() { BETWEEN_PHONES } else { RETRY }).await;

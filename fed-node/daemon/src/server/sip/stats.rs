@@ -1,5 +1,6 @@
 //! Counters for metrics.
 
+use fed_ari::services::Metric;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 macro_rules! counters {
@@ -49,26 +50,33 @@ impl Stats {
     #[must_use]
     pub fn metrics(&self) -> String {
         let counts = self.counts();
-        format!(
-            "# HELP fed_node_redirect_requests Requests that the redirect server understood.\n\
-             # TYPE fed_node_redirect_requests counter\n\
-             fed_node_redirect_requests_total {}\n\
-             # HELP fed_node_redirect_unanswered Messages that the redirect server did not answer, by why.\n\
-             # TYPE fed_node_redirect_unanswered counter\n\
-             fed_node_redirect_unanswered_total{{why=\"garbage\"}} {}\n\
-             fed_node_redirect_unanswered_total{{why=\"too many\"}} {}\n\
-             fed_node_redirect_unanswered_total{{why=\"not allowed\"}} {}\n\
-             # HELP fed_node_redirect_connections_closed TCP connections that the redirect server did not keep, by why.\n\
-             # TYPE fed_node_redirect_connections_closed counter\n\
-             fed_node_redirect_connections_closed_total{{why=\"refused\"}} {}\n\
-             fed_node_redirect_connections_closed_total{{why=\"gave way\"}} {}\n",
-            counts.requests,
-            counts.ignored,
-            counts.dropped,
-            counts.strangers,
-            counts.connections_refused,
-            counts.connections_displaced
-        )
+        let unanswered = [
+            ("garbage", counts.ignored),
+            ("too many", counts.dropped),
+            ("not allowed", counts.strangers),
+        ];
+        let closed = [
+            ("refused", counts.connections_refused),
+            ("gave way", counts.connections_displaced),
+        ];
+        [
+            Metric::counter(
+                "fed_node_redirect_requests",
+                "Requests that the redirect server understood.",
+            )
+            .of(counts.requests),
+            Metric::counter(
+                "fed_node_redirect_unanswered",
+                "Messages that the redirect server did not answer, by why.",
+            )
+            .by("why", unanswered),
+            Metric::counter(
+                "fed_node_redirect_connections_closed",
+                "TCP connections that the redirect server did not keep, by why.",
+            )
+            .by("why", closed),
+        ]
+        .concat()
     }
 }
 

@@ -12,10 +12,10 @@ use prost::Message;
 use tonic::{Code, Status};
 
 use super::*;
+use crate::features::RULES;
 use crate::security::audit::refusals::Refusal;
 use crate::service::ErrorKind;
 use crate::service::auth::enforce::{enforce, while_authorized};
-use crate::service::auth::rules::RULES;
 
 const HERE: NodeId = NodeId(1);
 const SOURCE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);

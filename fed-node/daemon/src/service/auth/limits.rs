@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use fed_ari::services::Metric;
 use fed_core::audit::Actor;
 use fed_core::ids::TokenId;
 use fed_node_base::bucket::Bucket;
@@ -171,18 +172,17 @@ impl Limits {
     /// The counters as metrics.
     #[must_use]
     pub fn metrics(&self) -> String {
-        let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        format!(
-            "# HELP fed_client_refused Calls of the client API that were refused before anything was tried, and changes that the map refused.\n\
-             # TYPE fed_client_refused counter\n\
-             fed_client_refused_total{{why=\"unauthenticated\"}} {}\n\
-             fed_client_refused_total{{why=\"denied\"}} {}\n\
-             fed_client_refused_total{{why=\"limited\"}} {}\n\
-             fed_client_refused_total{{why=\"map\"}} {}\n",
-            count(&self.unauthenticated),
-            count(&self.denied),
-            count(&self.limited),
-            count(&self.by_map)
+        let help =
+            "Calls of the client API that were refused before anything was tried, and changes that the map refused.";
+        let counters = [
+            ("unauthenticated", &self.unauthenticated),
+            ("denied", &self.denied),
+            ("limited", &self.limited),
+            ("map", &self.by_map),
+        ];
+        Metric::counter("fed_client_refused", help).by(
+            "why",
+            counters.map(|(why, counter)| (why, counter.load(Ordering::Relaxed))),
         )
     }
 }

@@ -1,161 +1,24 @@
-//! The minimum role for each operation. An operation without a rule is denied; a test checks that every RPC has one.
+//! Looks up the role that an operation declares, and decides what single requests need beyond it. An unknown operation
+//! is denied.
 
 use fed_core::records::Role;
 use fed_node_base::records::settings;
 use fed_proto::client as pb;
 use pb::change::What;
 
+use crate::features::api::Denial;
+use crate::features::{RULES, apis};
+
 /// What the path of every call begins with.
 const PACKAGE: &str = "/federated.client.v1.";
-
-/// Each service with its calls, and for each the least role that may make it. What a single request needs beyond that is in this file too.
-pub const RULES: &[(&str, &[(&str, Role)])] = &[
-    ("Batches", &[("CheckBatches", Role::Operator)]),
-    ("Calls", &[("Originate", Role::Operator), ("Hangup", Role::Operator)]),
-    ("Edge", &[("Attach", Role::Node)]),
-    ("Federation", FEDERATION),
-    (
-        "Console",
-        &[("CreateLogin", Role::Reader), ("SearchUsers", Role::Reader)],
-    ),
-    ("Operations", OPERATIONS),
-    ("Placement", PLACEMENT),
-    (
-        "Recordings",
-        &[("GetRecording", Role::Admin), ("DeleteRecording", Role::Admin)],
-    ),
-    ("Records", RECORDS),
-    ("Rooms", &[("ControlRoom", Role::Operator)]),
-    // A table may require more.
-    ("Sql", &[("Query", Role::Reader)]),
-    ("Registrar", REGISTRAR),
-    (
-        "Sounds",
-        &[("UploadSound", Role::Operator), ("DownloadSound", Role::Reader)],
-    ),
-    ("Storage", &[("GetVoicemailCopies", Role::Reader)]),
-    ("Voicemail", VOICEMAIL),
-    ("Warnings", &[("ListWarnings", Role::Reader)]),
-];
 
 /// The page of metrics, which is no call of a service and has a port of its own.
 pub(crate) const METRICS: (&str, Role) = ("/metrics", Role::Reader);
 
-const FEDERATION: &[(&str, Role)] = &[
-    ("Status", Role::Reader),
-    ("GetUser", Role::Reader),
-    ("ListUsers", Role::Reader),
-    ("PutUser", Role::Operator),
-    ("DeleteUser", Role::Operator),
-    ("GetDevice", Role::Reader),
-    ("ListDevices", Role::Reader),
-    ("PutDevice", Role::Operator),
-    ("DeleteDevice", Role::Operator),
-    ("Write", Role::Operator),
-    // Its reads; each change in it needs what the single call would.
-    ("Pipeline", Role::Reader),
-    ("Where", Role::Reader),
-    ("Route", Role::Reader),
-    ("ListNodes", Role::Reader),
-    ("GetNode", Role::Reader),
-    ("RemoveNode", Role::Admin),
-    ("PlanMembers", Role::Operator),
-    ("ApplyPlan", Role::Admin),
-    // Whoever joins has the map with every digest in it.
-    ("CreateJoinToken", Role::Admin),
-    ("TransferLeadership", Role::Admin),
-    ("ListSettings", Role::Reader),
-    ("GetSetting", Role::Reader),
-    ("PutSetting", Role::Operator),
-    ("DeleteSetting", Role::Operator),
-    ("Watch", Role::Reader),
-    // The digests and the key that opens them are in it.
-    ("Backup", Role::Admin),
-    ("Bind", Role::Registrar),
-    ("Unbind", Role::Registrar),
-    ("CreateToken", Role::Admin),
-    ("ListTokens", Role::Admin),
-    ("RevokeToken", Role::Admin),
-    ("ListAudit", Role::Operator),
-    ("Drift", Role::Operator),
-];
-
-const OPERATIONS: &[(&str, Role)] = &[
-    ("Nodes", Role::Reader),
-    ("Events", Role::Reader),
-    // Names of objects and people, and what somebody else tried.
-    ("Logs", Role::Operator),
-    ("Ready", Role::Reader),
-    // They cost the disks something.
-    ("Perf", Role::Operator),
-    ("Replicas", Role::Operator),
-];
-
-const PLACEMENT: &[(&str, Role)] = &[
-    ("SetNodeState", Role::Operator),
-    ("ListPhones", Role::Reader),
-    ("GetCapacity", Role::Reader),
-];
-
-const REGISTRAR: &[(&str, Role)] = &[
-    ("CheckDigest", Role::Registrar),
-    ("RouteInvite", Role::Registrar),
-    ("SyncBindings", Role::Registrar),
-];
-
-/// A kind may require more: see [`fed_core::kinds::Access`].
-const RECORDS: &[(&str, Role)] = &[
-    ("ListKinds", Role::Reader),
-    ("GetRecord", Role::Reader),
-    ("ListRecords", Role::Reader),
-    ("PutRecord", Role::Operator),
-    ("DeleteRecord", Role::Operator),
-    ("WriteRecords", Role::Operator),
-];
-
-/// An operator can set a mailbox's PIN, and so hear its messages anyway.
-const VOICEMAIL: &[(&str, Role)] = &[("ListMessages", Role::Operator), ("GetAudio", Role::Operator)];
-
-/// The calls that change something, or hand everything out: refusing one of them is noted in the audit log.
-const CHANGES: &[&str] = &[
-    "GetAudio",
-    "GetRecording",
-    "DeleteRecording",
-    "ControlRoom",
-    "UploadSound",
-    "PutRecord",
-    "DeleteRecord",
-    "WriteRecords",
-    "PutUser",
-    "DeleteUser",
-    "PutDevice",
-    "DeleteDevice",
-    "Write",
-    "Pipeline",
-    "RemoveNode",
-    "ApplyPlan",
-    "SetNodeState",
-    "CreateJoinToken",
-    "TransferLeadership",
-    "PutSetting",
-    "DeleteSetting",
-    "Backup",
-    "Bind",
-    "Unbind",
-    "Originate",
-    "Hangup",
-    "CheckDigest",
-    "RouteInvite",
-    "SyncBindings",
-    "CreateToken",
-    "RevokeToken",
-    "ListTokens",
-    "Attach",
-];
-
 /// Whether the call of this path changes something.
 pub(crate) fn is_change(path: &str) -> bool {
-    rule(path).is_some() && path.rsplit('/').next().is_some_and(|call| CHANGES.contains(&call))
+    let mut rpcs = apis().flat_map(|api| api.roles.iter().zip(api.denials));
+    operation(path).is_some_and(|(name, _)| rpcs.any(|(rpc, denial)| rpc.0 == name && *denial == Denial::Audited))
 }
 
 /// Whether the call of this path is answered with a list of whatever there is.

@@ -38,12 +38,7 @@ impl Sessions {
         let expires_at_unix = issuer.expires_at_unix.min(now_unix + CODE_LIFETIME_S);
         let caller = Caller {
             role,
-            session: None,
-            request_id: None,
-            authorized_for: None,
-            permit: None,
-            list: None,
-            ..issuer.clone()
+            ..between_requests(issuer)
         };
         let mut grants = self.0.lock();
         grants.retain(|grant| grant.expires_at_unix > now_unix);
@@ -59,6 +54,21 @@ impl Sessions {
             expires_at_unix,
         });
         (code, expires_at_unix)
+    }
+
+    /// Returns the token of a session in the caller's name, for a child process. The node must [end](Self::end) it.
+    pub(crate) fn delegate(&self, caller: &Caller, expires_at_unix: u64) -> String {
+        let (token, hash) = new_secret(SESSION_PREFIX);
+        let caller = Caller {
+            session: Some(hash),
+            ..between_requests(caller)
+        };
+        self.0.lock().push(Grant {
+            hash,
+            caller,
+            expires_at_unix,
+        });
+        token
     }
 
     /// Replaces a login code with a session, and returns the session's token.
@@ -87,6 +97,18 @@ impl Sessions {
     pub(crate) fn end(&self, token: &str) {
         let hash = hash_of(token.as_bytes());
         self.0.lock().retain(|grant| !same(&grant.hash, &hash));
+    }
+}
+
+/// The caller without what belongs to one request.
+fn between_requests(caller: &Caller) -> Caller {
+    Caller {
+        session: None,
+        request_id: None,
+        authorized_for: None,
+        permit: None,
+        list: None,
+        ..caller.clone()
     }
 }
 

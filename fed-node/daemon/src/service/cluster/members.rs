@@ -12,9 +12,8 @@ use fed_raft::{MembersChange, MembersOrder, Role};
 use crate::security::for_whom;
 use crate::service::cluster::membership::{Action, Basis, Federation, Member, Plan, PlanId, Shape, plan};
 use crate::service::error::{damaged, not_changed};
-use crate::service::holdings;
 use crate::service::node::Removal;
-use crate::service::{ApiService, ServiceError, edge};
+use crate::service::{ApiService, ServiceError, edge, holdings};
 
 /// Longest wait for the leader to say from whom it hears.
 const ANSWERING_WITHIN: Duration = Duration::from_secs(1);

@@ -7,6 +7,7 @@ use fed_core::kinds::{Body, Field, Input, Owner, RecordRef};
 use fed_core::kv::StoreError;
 use fed_core::map::MapView;
 use fed_core::route::{Dialled, resolve};
+use fed_node_base::records::fields;
 use fed_node_base::records::shape::{self, DEVICE, Problem, SETTING, Shape, USER};
 use fed_proto::client as pb;
 use serde::Deserialize;
@@ -68,6 +69,31 @@ impl ApiService {
             }
         }
         Ok(json!(problems))
+    }
+
+    /// The body of a form as a file's would be read: in its stored spelling, and with ids for the numbers of users.
+    pub(crate) async fn spell(&self, caller: &Caller, mut subject: Subject) -> ServiceResult<Value> {
+        let shape = readable(caller, &subject.kind)?;
+        fields::spell(shape, &mut subject.body);
+        let resolved = self.read(pb::Consistency::Local as i32, false, |reader| {
+            for (kind, text) in fields::numbered_references(shape, &mut subject.body) {
+                let ids = match resolve(&reader.view, text)? {
+                    Some(Dialled::User(user)) if kind == USER => vec![user.to_string()],
+                    Some(Dialled::User(user)) => reader
+                        .view
+                        .device_ids_of(&user)?
+                        .iter()
+                        .map(ToString::to_string)
+                        .collect(),
+                    _ => Vec::new(),
+                };
+                if let [id] = &ids[..] {
+                    text.clone_from(id);
+                }
+            }
+            Ok(json!(subject.body))
+        });
+        resolved.await
     }
 
     pub(crate) async fn call_flow(&self, caller: &Caller, subject: Subject) -> ServiceResult<Value> {

@@ -15,25 +15,6 @@ use super::wire::{self, Failure};
 use crate::service::cluster::{peers, service_requests};
 use crate::service::{ANSWER_WITHIN, NodeView};
 
-/// The services that an edge may use at other nodes. Members also hand each other keys, voicemail and call records.
-const SERVICES: &[&str] = &[
-    "emergency-alert",
-    "emergency-calls",
-    "failed-authentications",
-    "group-turn",
-    "missing-legs",
-    "overload",
-    "parking",
-    "reconnect",
-    "recording",
-    "restart",
-    "peer-states",
-    "presence",
-    "presence-poll",
-    "sound-read",
-    "text",
-];
-
 /// Sent in place of a `MemberQuestion`, whose field numbers it avoids.
 #[derive(Message)]
 pub(crate) struct Relayed {
@@ -126,7 +107,7 @@ pub(super) async fn from_edge(
     question: Bytes,
     within: Duration,
 ) -> Result<Bytes, Failure> {
-    if !is_allowed(&question) {
+    if !is_allowed(&question, |name| node.services.peers.is_open_to_edges(name)) {
         return Err(Failure::Refused("an edge node may not make this request".to_owned()));
     }
     let via = if exists(&node.cluster, to) {
@@ -137,10 +118,10 @@ pub(super) async fn from_edge(
     Relayed::new(from, to, question, within).send(node, via).await
 }
 
-fn is_allowed(question: &Bytes) -> bool {
+fn is_allowed(question: &Bytes, is_open: impl Fn(&str) -> bool) -> bool {
     match MemberQuestion::decode(question.clone()).map(|question| question.what) {
         Ok(Some(What::Heard(_))) => true,
-        Ok(None) => service_requests::name(question).is_some_and(|name| SERVICES.contains(&name.as_str())),
+        Ok(None) => service_requests::name(question).is_some_and(|name| is_open(&name)),
         _ => false,
     }
 }
@@ -168,7 +149,12 @@ mod tests {
             (nested.encode_to_vec(), false),
             (key, false),
         ] {
-            assert_eq!(is_allowed(&request.clone().into()), allowed, "{request:?}");
+            assert_eq!(
+                is_allowed(&request.clone().into(), |name| ["presence", "sound-read"]
+                    .contains(&name)),
+                allowed,
+                "{request:?}"
+            );
         }
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! CPU is that of the whole host: the systemd unit hides Asterisk's process, and other programs use up headroom too.
 
+use fed_ari::services::{PeerRequest, Senders};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -14,14 +15,14 @@ use fed_proto::client as pb;
 use procfs::{Current, CurrentSI, KernelStats, Meminfo};
 use prost::Message;
 
-const SERVICE: &str = "load";
+const SERVICE: PeerRequest<Bytes, Bytes> = PeerRequest::new("load", Senders::Members);
 const TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) const MAX_PERIOD: Duration = Duration::from_secs(60);
 
 /// Answers the requests of [`of`].
 pub(crate) fn serve(services: &Arc<Services>, router: &Arc<Router>) {
     let shared = (services.clone(), router.clone());
-    services.peers.serve(SERVICE, move |_, body| {
+    services.peers.handle_bytes(SERVICE, move |_, body| {
         let (services, router) = shared.clone();
         async move {
             let seconds = u64::decode(body).map_err(|error| error.to_string())?;
@@ -36,7 +37,7 @@ pub(super) async fn of(services: &Services, node: NodeId, period: Duration) -> p
     let request = Bytes::from(period.as_secs().encode_to_vec());
     let reply = services
         .peers
-        .request(node, SERVICE, request, period + 2 * TIMEOUT)
+        .request(node, SERVICE.name, request, period + 2 * TIMEOUT)
         .await;
     reply
         .ok()

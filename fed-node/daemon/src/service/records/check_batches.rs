@@ -15,7 +15,7 @@ use tokio::task::block_in_place;
 use tokio::time::{Instant, timeout_at};
 
 use super::changes::Mode;
-use super::{kinds, write};
+use super::kinds;
 use crate::service::error::{damaged, refused};
 use crate::service::{ApiService, Caller, ServiceError, ServiceResult};
 

@@ -14,9 +14,9 @@ pub(crate) const PAGE: usize = 1_000;
 
 /// Reads one snapshot.
 pub struct Reader<'a> {
-    pub(crate) view: MapView<'a>,
-    pub(crate) freshness: pb::Freshness,
-    pub(crate) with_credentials: bool,
+    pub view: MapView<'a>,
+    pub freshness: pb::Freshness,
+    pub with_credentials: bool,
 }
 
 impl Reader<'_> {

@@ -2,12 +2,9 @@
 
 use fed_core::command::{Command, Reply};
 use fed_core::ids::{DeviceId, InvalidId, Number, UserId};
-use fed_core::records::{SettingValue, setting};
-use fed_core::sealing::is_sealed;
+use fed_core::records::setting;
 use fed_node_base::records::convert::{self, BadRequest};
-use fed_node_base::records::settings;
 use fed_node_base::records::settings_write::{delete_setting, put_setting};
-use fed_node_base::records::sql_settings::{MEMORY_MB, RETENTION_DAYS};
 use fed_proto::client as pb;
 
 use crate::service::ServiceError;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fed_ari::services::DiskUse::SoundUpload;
+use fed_ari::services::{PeerRequest, Senders};
 use fed_core::ids::NodeId;
 use fed_node_base::audio::MAX_WAV_BYTES;
 use futures::StreamExt;
@@ -14,10 +15,10 @@ use serde::{Deserialize, Serialize};
 use super::{Result, Sounds, read, referenced};
 use crate::service::audio_transfer::{self, CHUNK, CHUNK_TIMEOUT, COPY_TIMEOUT, INVENTORY_TIMEOUT};
 
-/// Carries a [`Query`]. Edges may use it.
-const READ_SERVICE: &str = "sound-read";
+/// Carries a [`Query`].
+const READ_SERVICE: PeerRequest<Bytes, Bytes> = PeerRequest::new("sound-read", Senders::AllNodes);
 /// Carries an id. The receiver reads that audio from the sender, and replies when it is on disk.
-const COPY_SERVICE: &str = "sound-copy";
+const COPY_SERVICE: PeerRequest<Bytes, Bytes> = PeerRequest::new("sound-copy", Senders::Members);
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -31,14 +32,14 @@ enum Query {
 impl Sounds {
     pub(super) fn serve_peers(self: &Arc<Self>) {
         for service in [READ_SERVICE, COPY_SERVICE] {
-            let sounds = Arc::downgrade(self);
-            self.services.peers.serve(service, move |from, body: Bytes| {
+            let (sounds, is_read) = (Arc::downgrade(self), service.name == READ_SERVICE.name);
+            self.services.peers.handle_bytes(service, move |from, body: Bytes| {
                 let sounds = sounds.upgrade();
                 async move {
                     let sounds = sounds.ok_or_else(|| "the node is stopping".to_owned())?;
-                    let reply = match service {
-                        READ_SERVICE => sounds.answer(&body).await,
-                        _ => sounds.accept_copy(from, &body).await.map(|()| Vec::new()),
+                    let reply = match is_read {
+                        true => sounds.answer(&body).await,
+                        false => sounds.accept_copy(from, &body).await.map(|()| Vec::new()),
                     };
                     reply.map(Bytes::from).map_err(|error| error.to_string())
                 }
@@ -77,7 +78,7 @@ impl Sounds {
         let body = Bytes::from(id.to_owned());
         self.services
             .peers
-            .request(node, COPY_SERVICE, body, COPY_TIMEOUT)
+            .request(node, COPY_SERVICE.name, body, COPY_TIMEOUT)
             .await?;
         Ok(())
     }
@@ -128,6 +129,10 @@ impl Sounds {
     async fn query(&self, node: NodeId, query: Query, timeout: Duration) -> Result<Bytes> {
         let body = Bytes::from(serde_json::to_vec(&query)?);
         let timeout = timeout + 3 * self.services.port.round_trip(node);
-        Ok(self.services.peers.request(node, READ_SERVICE, body, timeout).await?)
+        Ok(self
+            .services
+            .peers
+            .request(node, READ_SERVICE.name, body, timeout)
+            .await?)
     }
 }

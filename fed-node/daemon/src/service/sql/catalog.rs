@@ -9,14 +9,14 @@ use serde_json::Value;
 
 use super::protocol::{Fault, Row};
 use super::replicated::Replicated;
-use super::{cdr, features, live, replicated};
+use super::{cdr, live, replicated};
 use crate::service::auth::caller::denied;
 
 /// A row from values of different types.
 macro_rules! row {
     ($($value:expr),* $(,)?) => { vec![$(serde_json::Value::from($value)),*] };
 }
-pub(super) use row;
+pub(crate) use row;
 
 /// A column. Booleans are integers; arrays and objects are JSON text.
 #[derive(Debug, Clone, Copy)]
@@ -174,7 +174,8 @@ pub(super) static TABLES: LazyLock<Vec<Table>> = LazyLock::new(|| {
         CALL_COLUMNS,
         Source::View(include_str!("calls.sql")),
     )];
-    tables.extend(live::TABLES.iter().chain(features::TABLES).map(|live| {
+    let of_features = crate::features::ALL.iter().flat_map(|feature| feature.tables);
+    tables.extend(live::TABLES.iter().chain(of_features).map(|live| {
         let columns = [&[NODE], live.columns].concat();
         Table {
             role: live.role,

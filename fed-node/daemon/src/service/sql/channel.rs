@@ -14,7 +14,7 @@ pub(super) fn call_id(node: NodeId, linked_id: &str) -> String {
 }
 
 /// An extension or channel name without the capability or ticket that follows a `~`.
-pub(super) fn redacted(text: &str) -> Option<String> {
+pub(crate) fn redacted(text: &str) -> Option<String> {
     let (before, secret) = present(text)?.split_once('~').unwrap_or((text, ""));
     Some(format!("{before}{}", secret.rfind('@').map_or("", |at| &secret[at..])))
 }
@@ -58,7 +58,7 @@ pub(super) fn caller_name(caller_id: &str) -> Option<String> {
 }
 
 /// A party's name without the C escapes that AMI adds. Control characters become spaces.
-pub(super) fn unescaped(name: &str) -> Option<String> {
+pub(crate) fn unescaped(name: &str) -> Option<String> {
     let mut chars = present(name)?.chars();
     let unescaped = std::iter::from_fn(|| match chars.next()? {
         '\\' => chars.next().map(|c| if "abfnrtv".contains(c) { ' ' } else { c }),

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fed_ari::services::{PeerError, Services};
+use fed_ari::services::{PeerRequest, Senders};
 use fed_proto::client as pb;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -16,8 +17,8 @@ use super::protocol::{Fault, Message, Part, Scope, Statement};
 use super::{Sql, cdr};
 use crate::service::{ApiService, NodeView};
 
-const RUN: &str = "sql.run";
-const PING: &str = "sql.ping";
+const RUN: PeerRequest<Bytes, Bytes> = PeerRequest::new("sql.run", Senders::Members);
+const PING: PeerRequest<Bytes, Bytes> = PeerRequest::new("sql.ping", Senders::Members);
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
 const PING_EVERY: Duration = Duration::from_millis(250);
 
@@ -29,8 +30,8 @@ struct Request {
 
 pub(super) fn serve(sql: &Arc<Sql>, member: Weak<NodeView>) {
     let (peers, sql) = (&sql.services.peers, sql.clone());
-    peers.serve(PING, |_, _| async { Ok(Bytes::new()) });
-    peers.serve(RUN, move |_, body| {
+    peers.handle_bytes(PING, |_, _| async { Ok(Bytes::new()) });
+    peers.handle_bytes(RUN, move |_, body| {
         let (sql, member) = (sql.clone(), member.upgrade().map(ApiService));
         async move {
             Ok(Message::from_result(run_here(&sql, member, &body).await)
@@ -106,14 +107,17 @@ async fn run_at(services: &Services, name: &str, body: Bytes, time: Duration) ->
         loop {
             // Pings tell a dead node from a long statement. A quick statement needs none.
             tokio::time::sleep(PING_EVERY.min(time / 10)).await;
-            if let Err(error) = peers.request(id, PING, Bytes::new(), PING_TIMEOUT.min(time / 2)).await {
+            if let Err(error) = peers
+                .request(id, PING.name, Bytes::new(), PING_TIMEOUT.min(time / 2))
+                .await
+            {
                 return error;
             }
         }
     };
     let reply = tokio::select! {
         biased;
-        reply = peers.request(id, RUN, body, time) => reply,
+        reply = peers.request(id, RUN.name, body, time) => reply,
         error = unresponsive => Err(error),
     };
     let reply = reply.map_err(|error| match error {

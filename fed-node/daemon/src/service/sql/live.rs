@@ -120,7 +120,7 @@ const EMPTY: [&str; 4] = [
 ];
 
 /// The events named `event` in the reply to `action`.
-pub(crate) async fn list(services: &Services, action: Action, event: &str) -> Result<Vec<Packet>, String> {
+pub async fn list(services: &Services, action: Action, event: &str) -> Result<Vec<Packet>, String> {
     let ami = services
         .ami()
         .ok_or("no AMI connection to its Asterisk; run `fed-node doctor` there")?;
@@ -164,7 +164,7 @@ async fn statuses(services: &Services) -> Result<HashMap<String, (Packet, String
 }
 
 /// Whether Asterisk has no AMI connection, as in `fed-node dev`, but ARI shows that it has no calls to list.
-pub(super) async fn is_idle_without_ami(services: &Services) -> bool {
+pub(crate) async fn is_idle_without_ami(services: &Services) -> bool {
     match (services.ami(), &services.ari) {
         (None, Some(ari)) => ari.channels().await.is_ok_and(|channels| channels.is_empty()),
         _ => false,

@@ -7,7 +7,6 @@ mod catalog;
 pub(super) mod cdr;
 mod channel;
 mod driver;
-mod features;
 mod gather;
 mod live;
 mod methods;
@@ -22,8 +21,12 @@ use fed_ari::services::Services;
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 
+pub(crate) use catalog::row;
 pub(crate) use catalog::{Column, LiveTable};
-pub(super) use live::list as list_over_ami;
+pub(crate) use channel::{redacted, unescaped};
+pub(crate) use live::is_idle_without_ami;
+pub use live::list as list_over_ami;
+pub(crate) use protocol::Row;
 
 use self::pool::Pool;
 use super::NodeView;

@@ -13,7 +13,7 @@ pub(super) const MAX_ROWS: usize = 100_000;
 /// Most bytes of such rows. gRPC clients accept 4 MiB by default.
 pub(super) const MAX_BYTES: usize = 4_000_000;
 
-pub(super) type Row = Vec<Value>;
+pub(crate) type Row = Vec<Value>;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Statement {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use fed_ari::port::MapSnapshot;
+use fed_ari::services::Metric;
 use fed_core::ids::NodeId;
 use fed_core::kinds::{Schema, VoiceMessage};
 use serde::{Deserialize, Serialize};
@@ -108,13 +109,8 @@ impl Voicemail {
     /// In the OpenMetrics text format.
     pub(crate) fn metrics(&self) -> String {
         let census = self.census.lock().clone().unwrap_or_default();
-        let name = "fed_node_voicemail_underreplicated";
-        format!(
-            "# HELP {name} Voicemail messages and greetings with too few reachable copies; 0 except at the leader.\n\
-             # TYPE {name} gauge\n\
-             {name}{{copies=\"0\"}} {}\n\
-             {name}{{copies=\"1\"}} {}\n",
-            census.without_copy, census.with_one_copy
-        )
+        let help = "Voicemail messages and greetings with too few reachable copies; 0 except at the leader.";
+        Metric::gauge("fed_node_voicemail_underreplicated", help)
+            .by("copies", [(0, census.without_copy), (1, census.with_one_copy)])
     }
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fed_ari::services::DiskUse;
+use fed_ari::services::{PeerRequest, Senders};
 use fed_core::ids::NodeId;
 use fed_core::kinds::VoiceMessage;
 use fed_node_base::audio::MAX_WAV_BYTES;
@@ -18,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use super::{Result, Voicemail};
 use crate::service::audio_transfer::{self, CHUNK_TIMEOUT, COPY_TIMEOUT, INVENTORY_TIMEOUT};
 
-const SERVICE: &str = "voicemail";
+const SERVICE: PeerRequest<Bytes, Bytes> = PeerRequest::new("voicemail", Senders::Members);
 /// Messages per inventory request.
 pub(super) const PAGE: usize = 5_000;
 
@@ -45,7 +46,7 @@ pub(super) type Inventory = BTreeMap<NodeId, HashSet<String>>;
 impl Voicemail {
     pub(super) fn serve_peers(self: &Arc<Self>) {
         let voicemail = Arc::downgrade(self);
-        self.services.peers.serve(SERVICE, move |from, body: Bytes| {
+        self.services.peers.handle_bytes(SERVICE, move |from, body: Bytes| {
             let voicemail = voicemail.upgrade();
             async move {
                 let voicemail = voicemail.ok_or_else(|| "the node is stopping".to_owned())?;
@@ -117,7 +118,7 @@ impl Voicemail {
     pub(super) async fn ask(&self, node: NodeId, request: Request, timeout: Duration) -> Result<Bytes> {
         let body = Bytes::from(serde_json::to_vec(&request)?);
         let timeout = timeout + self.cluster.margin(node);
-        Ok(self.services.peers.request(node, SERVICE, body, timeout).await?)
+        Ok(self.services.peers.request(node, SERVICE.name, body, timeout).await?)
     }
 
     async fn inventory_of(&self, node: NodeId, ids: Vec<String>) -> Option<(NodeId, HashSet<String>)> {

@@ -12,3 +12,4 @@ pub use key::key_of;
 pub use read::{inspect, verify};
 pub use restore::restore;
 pub(crate) use restore::{Purpose, restore_command};
+pub(in crate::cli) use restore::{execute, extend, select};

@@ -23,7 +23,7 @@ use serde::Serialize;
 use super::read::warn_of_missing;
 use super::{RestoreArgs, key_of};
 use crate::cli::commands::init;
-use crate::cli::{Intent, Show, print, tell_made};
+use crate::cli::{Intent, Show, print, table, tell_made};
 
 /// What a restored federation is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,6 +73,27 @@ impl Show for Restored {
             self.join
         )
     }
+}
+
+pub(in crate::cli) fn extend(root: clap::Command) -> clap::Command {
+    table::extend_at(root, &["backup", "restore"], |command| {
+        let flag = clap::Arg::new("rehearsal")
+            .long("rehearsal")
+            .action(clap::ArgAction::SetTrue)
+            .help_heading(None::<&str>);
+        command.arg(
+            flag.help("Test the backup: the new federation runs no trunks, sends no mail and schedules no backups"),
+        )
+    })
+}
+
+pub(in crate::cli) fn select(matches: &clap::ArgMatches) -> Option<RestoreArgs> {
+    table::arguments(table::below(matches, &["backup", "restore"]).filter(|own| own.get_flag("rehearsal"))?).ok()
+}
+
+pub(in crate::cli) async fn execute(call: &table::Invocation<'_>, args: RestoreArgs) -> Outcome {
+    fed_node_base::datadir::temporary::clear_when_interrupted()?;
+    restore_command(Purpose::Rehearsal, &call.config(&args.flags)?, &args, call.intent)
 }
 
 fn tokens_are_gone(count: usize) -> String {

@@ -12,6 +12,7 @@ use self::model::{Assumptions, Costs};
 pub(crate) use self::plan::plan;
 use crate::cli::args::Output;
 use crate::cli::output::{Show, print, table};
+use crate::cli::table;
 use fed_node_admin::client::Client;
 use fed_node_base::Outcome;
 
@@ -24,7 +25,22 @@ pub(crate) struct CapacityArgs {
     assumed: Assumptions,
 }
 
-pub(crate) fn command() -> Command {
+pub(in crate::cli) fn extend(root: clap::Command) -> clap::Command {
+    root.subcommand(command())
+}
+
+pub(in crate::cli) fn select(matches: &clap::ArgMatches) -> Option<&clap::ArgMatches> {
+    table::below(matches, &["capacity"])
+}
+
+pub(in crate::cli) async fn execute(call: &table::Invocation<'_>, own: &clap::ArgMatches) -> Outcome {
+    match own.subcommand() {
+        Some((_, own)) => plan(&table::arguments(own)?, call.intent.output),
+        None => capacity(&call.client().await?, &table::arguments(own)?, call.intent.output).await,
+    }
+}
+
+fn command() -> Command {
     let plan = plan::PlanArgs::augment_args(Command::new("plan"))
         .about("Compute the servers that a workload needs")
         .after_help("Example:\n  fed-node capacity plan --users 20000 --calls-per-second 10 --survive 1");

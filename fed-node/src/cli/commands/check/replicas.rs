@@ -1,13 +1,9 @@
 //! `check replicas`: whether all nodes hold the same.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use fed_node_admin::client::Client;
 use fed_node_admin::client::replicas::{Compared, Verdict, compare};
-use fed_node_base::datadir::SALVAGE;
-use fed_node_base::{Exit, Failure, Outcome};
+use fed_node_base::{Failure, Outcome};
 use fed_proto::client as pb;
-use serde::Serialize;
 
 use crate::cli::args::Output;
 use crate::cli::output::{Show, print, table};

@@ -5,18 +5,20 @@ mod progress;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use clap::{ArgMatches, Args, Subcommand};
+use clap::{Args, Subcommand};
 use fed_core::kinds::{Assignment, Domain, Kind, Schema};
 use fed_node_admin::client::{Client, records};
 use fed_node_base::{Exit, Failure, Outcome, talk, time};
 use fed_proto::client as pb;
 use fed_proto::client::placement_client::PlacementClient;
+use futures::future::Either;
 use serde_json::{Value, json};
 
 use self::progress::{Goal, Progress};
 use super::node::named;
 use crate::cli::change::{Intent, tell};
 use crate::cli::output::print;
+use crate::cli::table;
 use crate::cli::views::Done;
 
 /// Assignments in one transaction.
@@ -79,9 +81,26 @@ fn deadline(text: &str) -> Result<Duration, &'static str> {
         .ok_or("expected a duration such as 90s or 5m")
 }
 
-/// `None` unless the command is one of `T`, below `noun`.
-pub(crate) fn parse<T: Subcommand>(matches: &ArgMatches, noun: &str) -> Option<T> {
-    T::from_arg_matches(matches.subcommand_matches(noun)?).ok()
+pub(in crate::cli) fn extend(root: clap::Command) -> clap::Command {
+    let root = table::extend_at(root, &["node"], DrainCommand::augment_subcommands);
+    table::extend_at(root, &["user"], MoveCommand::augment_subcommands)
+}
+
+pub(in crate::cli) async fn run(
+    client: &Client,
+    command: Either<DrainCommand, MoveCommand>,
+    intent: Intent,
+) -> Outcome {
+    match command {
+        Either::Left(command) => drain(client, command, intent).await,
+        Either::Right(command) => move_users(client, command, intent).await,
+    }
+}
+
+pub(in crate::cli) fn select(matches: &clap::ArgMatches) -> Option<Either<DrainCommand, MoveCommand>> {
+    table::subcommand(matches, "node")
+        .map(Either::Left)
+        .or_else(|| table::subcommand(matches, "user").map(Either::Right))
 }
 
 pub(crate) async fn drain(client: &Client, command: DrainCommand, intent: Intent) -> Outcome {

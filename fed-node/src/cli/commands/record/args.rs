@@ -5,13 +5,14 @@ use std::path::{Path, PathBuf};
 
 use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command, value_parser};
 use fed_core::features::{ban::Ban, phone::Phone};
-use fed_core::kinds::{self, Body, Field, FieldType, Kind, Schema};
+use fed_core::kinds::{self, Body, Field, FieldType, Input, Kind, Schema};
 use fed_node_admin::client::records;
 use fed_node_base::config::read_secret_file;
 use fed_node_base::{Failure, Outcome};
 use serde_json::Value;
 
-use crate::cli::commands::{applications, sound};
+use super::import;
+use crate::cli::commands::sound;
 
 /// Further flags of a kind appear only with `--help`.
 const SHORT_HELP_FLAGS: usize = 11;
@@ -30,12 +31,12 @@ pub(super) enum Verb {
     Show(String),
     List,
     Remove(String),
-    Import(PathBuf, applications::Flags),
+    Import(PathBuf, import::Flags),
     Export { with_secrets: bool },
 }
 
 /// `None` if the command is not that of a kind.
-pub(crate) fn parse(matches: &ArgMatches) -> Option<RecordArgs> {
+pub(in crate::cli) fn select(matches: &ArgMatches) -> Option<RecordArgs> {
     let (kind, matches) = matches.subcommand()?;
     let schema = kinds::named(kind)?;
     let (verb, matches) = matches.subcommand()?;
@@ -46,10 +47,7 @@ pub(crate) fn parse(matches: &ArgMatches) -> Option<RecordArgs> {
         "show" => Verb::Show(id()?),
         "list" => Verb::List,
         "remove" => Verb::Remove(id()?),
-        "import" => Verb::Import(
-            matches.get_one::<PathBuf>("file")?.clone(),
-            applications::Flags::of(matches),
-        ),
+        "import" => Verb::Import(matches.get_one::<PathBuf>("file")?.clone(), import::Flags::of(matches)),
         "export" => Verb::Export {
             with_secrets: schema.has_secrets() && matches.get_flag("with-secrets"),
         },
@@ -77,6 +75,10 @@ pub(crate) fn command(schema: &'static Schema) -> Command {
         .value_name("KEY")
         .action(ArgAction::Append)
         .help("Remove what --set added; repeat for several");
+    let keep_going = Arg::new("keep-going")
+        .long("keep-going")
+        .action(ArgAction::SetTrue)
+        .help("Skip invalid and conflicting entries, and import the others");
     let with_secrets = Arg::new("with-secrets")
         .long("with-secrets")
         .action(ArgAction::SetTrue)
@@ -97,7 +99,7 @@ pub(crate) fn command(schema: &'static Schema) -> Command {
             .about(about.replace("KIND", kind))
             .after_help(example)
     };
-    Command::new(kind)
+    let command = Command::new(kind)
         .about(schema.help)
         .hide(schema.internal)
         .subcommand_required(true)
@@ -116,9 +118,11 @@ pub(crate) fn command(schema: &'static Schema) -> Command {
                 "import",
                 "Add or change KIND records from a CSV file, if every row is valid",
             )
-            .arg(file),
+            .arg(file)
+            .arg(keep_going),
             verb("export", "Print all KIND records as CSV").args(schema.has_secrets().then_some(with_secrets)),
-        ])
+        ]);
+    import::augment(command)
 }
 
 /// Arguments for the example in a verb's help: of [`Schema::example`], the first field and those that `add` needs.
@@ -157,11 +161,17 @@ fn example_arguments(schema: &'static Schema, verb: &str) -> String {
 
 fn flag(field: &Field) -> Arg {
     let long = field.name.replace('_', "-");
+    let choices = match field.input {
+        Input::Choice(all) if all.iter().any(|choice| !field.help.contains(choice)) => {
+            format!("; out of {}", all.join(", "))
+        }
+        _ => String::new(),
+    };
     let arg = |usage: &str| {
         Arg::new(field.name)
             .long(long.clone())
             .value_name(field.name.to_uppercase())
-            .help(format!("{}{usage}", field.help))
+            .help(format!("{}{choices}{usage}", field.help))
     };
     match field.ty {
         // Other users of the machine can read arguments.
@@ -170,11 +180,13 @@ fn flag(field: &Field) -> Arg {
             .value_name("FILE"),
         FieldType::Integer => arg("").value_parser(value_parser!(u64)),
         FieldType::Boolean => arg("")
-            .value_parser(value_parser!(bool))
+            .value_parser(crate::cli::args::boolean)
             .value_name("true|false")
             .num_args(0..=1)
             .default_missing_value("true"),
-        FieldType::List => arg("; repeat for several. Replaces the list; empty clears").action(ArgAction::Append),
+        FieldType::List => arg("; repeat for several. Replaces the list; empty clears")
+            .action(ArgAction::Append)
+            .alias(long.strip_suffix('s').map_or_else(|| format!("{long}s"), str::to_owned)),
         FieldType::Map => arg("; repeat for several")
             .long("set")
             .value_name("KEY=VALUE")

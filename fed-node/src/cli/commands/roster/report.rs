@@ -1,16 +1,15 @@
-//! The summary and the errors of an import.
+//! The summary and the errors of `user import`.
 
 use std::collections::{HashMap, HashSet};
 use std::path::Path;
 
+use fed_node_admin::engine::Problem;
+use fed_node_admin::import::users::{Files, OldStanza};
 use fed_node_admin::sheet;
 use fed_node_base::codes::Code;
 use fed_node_base::{Exit, Failure, Outcome};
 use serde::Serialize;
 
-use super::check::LineError;
-use super::cutover::OldStanza;
-use super::source::Files;
 use crate::cli::{ChangeView, Show, change_summary};
 
 /// Errors shown for each kind, and kinds shown.
@@ -70,16 +69,16 @@ impl Show for Imported {
 }
 
 /// One line may be wrong in several ways.
-pub(super) fn wrong_lines(errors: &[LineError]) -> usize {
+pub(super) fn wrong_lines(errors: &[Problem]) -> usize {
     errors.iter().map(|error| error.line).collect::<HashSet<_>>().len()
 }
 
 /// A message without its quoted values, numbers and ids.
-fn kind(error: &LineError) -> String {
+fn kind(error: &Problem) -> String {
     let unquoted: String = error.why.split(['"', '`']).step_by(2).collect();
     let words = || unquoted.split([' ', ':']);
     let fixed = |(word, before): &(&str, &str)| {
-        *word != error.user && !["user", "device", "from"].contains(before) && !word.contains(char::is_numeric)
+        *word != error.id && !["user", "device", "from"].contains(before) && !word.contains(char::is_numeric)
     };
     words()
         .zip([""].into_iter().chain(words()))
@@ -89,8 +88,8 @@ fn kind(error: &LineError) -> String {
 }
 
 /// The errors, with repeated ones counted.
-pub(super) fn failure(files: &Files, errors: &[LineError], exit: Exit, outcome: &str) -> Failure {
-    let mut groups: HashMap<String, Vec<&LineError>> = HashMap::new();
+pub(super) fn failure(files: &Files, errors: &[Problem], exit: Exit, outcome: &str) -> Failure {
+    let mut groups: HashMap<String, Vec<&Problem>> = HashMap::new();
     for error in errors {
         groups.entry(kind(error)).or_default().push(error);
     }
@@ -121,11 +120,11 @@ pub(super) fn failure(files: &Files, errors: &[LineError], exit: Exit, outcome: 
 }
 
 /// Writes all errors as CSV; only the header if there are none, so that an older file is not mistaken for this one.
-pub(super) fn save_errors(path: Option<&Path>, files: &Files, errors: &[LineError]) -> Outcome {
+pub(super) fn save_errors(path: Option<&Path>, files: &Files, errors: &[Problem]) -> Outcome {
     let Some(path) = path else { return Ok(()) };
     let rows = errors
         .iter()
-        .map(|error| vec![files.short(error.line), error.user.clone(), error.why.clone()]);
+        .map(|error| vec![files.short(error.line), error.id.clone(), error.why.clone()]);
     let csv = sheet::write(&["line", "user", "error"], rows).map_err(Failure::failed)?;
     std::fs::write(path, csv)
         .map_err(|error| Failure::usage(format!("{}: {error}; nothing was changed", path.display())))

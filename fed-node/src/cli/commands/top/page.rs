@@ -119,9 +119,9 @@ mod tests {
     use fed_proto::client as pb;
 
     use super::super::super::events::EventView;
-    use super::super::super::status::{StatusView, fixture};
+    use super::super::super::status::StatusView;
     use super::*;
-    use crate::texts::are_committed;
+    use crate::texts::{are_committed, status as fixture};
 
     fn look(events: u64) -> Look {
         let node = |name: &str| NodeLook {

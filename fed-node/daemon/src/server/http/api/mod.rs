@@ -4,9 +4,10 @@
 mod bounded;
 mod handler;
 mod invoke;
+pub mod jobs;
 mod json;
 mod openapi;
-mod routes;
+pub(crate) mod routes;
 
 use std::future::ready;
 
@@ -29,8 +30,8 @@ pub(crate) fn router(service: ApiService, grpc: Routes) -> Router {
         service: service.clone(),
         grpc,
     };
-    let mut router = Router::new();
-    for route in routes::ROUTES.iter().copied().chain([routes::ANY_RPC]) {
+    let mut router = jobs::router(service.clone());
+    for route in routes::all().copied().chain([routes::ANY_RPC]) {
         let api = api.clone();
         router = router.route(
             route.path,

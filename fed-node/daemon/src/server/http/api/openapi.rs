@@ -7,7 +7,8 @@ use prost_reflect::{FieldDescriptor, FileDescriptor, Kind, MessageDescriptor, Me
 use serde_json::{Map, Value, json};
 
 use super::json::{DEVICE, inlined};
-use super::routes::{self, ANY_RPC, ROUTES, RPCS, Route, Verb};
+use super::routes::{self, ANY_RPC, RPCS, Route, Verb};
+use crate::server::grpc::{DESCRIPTORS, PACKAGE};
 use crate::service::auth::rules::{path_of, rule};
 
 const JSON: &str = "application/json";
@@ -17,20 +18,21 @@ pub(super) static DOCUMENT: LazyLock<String> = LazyLock::new(|| format!("{:#}\n"
 
 fn document() -> Value {
     let (mut schemas, mut paths) = (Schemas::default(), json!({}));
-    for route in ROUTES {
+    for route in routes::all() {
         if let Some(rpc) = routes::rpc(route.rpc) {
             paths[route.path][format!("{:?}", route.verb).to_lowercase()] = schemas.operation(route, rpc);
         }
     }
     for rpc in RPCS
         .iter()
-        .filter(|rpc| ROUTES.iter().all(|route| route.rpc != rpc.name()))
+        .filter(|rpc| routes::all().all(|route| route.rpc != rpc.name()))
     {
         paths[ANY_RPC.path.replace("{rpc}", rpc.name())]["post"] = schemas.operation(&ANY_RPC, rpc);
     }
     for kind in kinds::all().iter().filter(|kind| !kind.internal) {
         schemas.add_kind(kind, &mut paths);
     }
+    schemas.add_jobs(&mut paths);
     for (name, meaning) in [
         ("healthz", "The node is running."),
         ("readyz", "The node has a quorum, and its Asterisk is connected."),
@@ -89,6 +91,63 @@ impl Schemas {
             operation["requestBody"] = json!({"required": true, "content": content(JSON, schema)});
         }
         operation
+    }
+
+    /// The routes of [`super::jobs`], which have no RPC.
+    fn add_jobs(&mut self, paths: &mut Value) {
+        let mut report = |name: &str| {
+            let message = DESCRIPTORS.get_message_by_name(&format!("{PACKAGE}.{name}"));
+            content(JSON, message.map(|message| self.message(&message)).unwrap_or_default())
+        };
+        let (imported, text) = (report("ImportReport"), json!({"type": "string"}));
+        let file = content(
+            "application/octet-stream",
+            json!({"type": "string", "format": "binary"}),
+        );
+        let parameter = |name: &str| {
+            let (ty, description) = match name {
+                "kind" => ("string", "`user`, or a record kind."),
+                "dry_run" => ("boolean", "Only report what would change."),
+                "keep_going" => (
+                    "boolean",
+                    "Leave out the entries that have a problem, and import the others.",
+                ),
+                "update" => ("boolean", "For users: let another system's file change existing ones."),
+                "name" => ("string", "For a list of blocked callers: the id of its blocklist."),
+                "prune" => ("boolean", "Also delete what is not in the file."),
+                _ => (
+                    "string",
+                    "The `plan` of a dry run. ABORTED if the changes would now differ.",
+                ),
+            };
+            let place = if name == "kind" { "path" } else { "query" };
+            json!({"name": name, "in": place, "required": name == "kind", "description": description, "schema": {"type": ty}})
+        };
+        #[rustfmt::skip]
+        let routes = [
+            ("post", "/v1/import/{kind}", "Import", "kind dry_run keep_going update name expect", imported.clone(),
+                "Imports a file of at most 64 MiB. Needs the role operator, and the role for what it writes."),
+            ("get", "/v1/export/{kind}", "Export", "kind", content("text/csv", text.clone()),
+                "Users or records, without secrets. Needs the role that may read them."),
+            ("post", "/v1/configuration", "ApplyConfiguration", "dry_run prune expect", imported,
+                "Applies a YAML file. Needs the role operator, and the role for what it writes."),
+            ("get", "/v1/configuration", "ExportConfiguration", "", content("application/yaml", text),
+                "The whole configuration, without secrets. Needs the role admin."),
+            ("get", "/v1/doctor", "Doctor", "", report("DoctorReport"),
+                "Checks this node's host and the federation. Needs the role operator."),
+        ];
+        for (verb, path, id, parameters, reply, description) in routes {
+            paths[path][verb] = json!({
+                "operationId": id,
+                "tags": ["Files"],
+                "description": description,
+                "parameters": Value::from_iter(parameters.split_whitespace().map(parameter)),
+                "responses": {"200": {"description": "Success.", "content": reply}, "default": reference("responses", "Error")},
+            });
+            if verb == "post" {
+                paths[path][verb]["requestBody"] = json!({"required": true, "content": file});
+            }
+        }
     }
 
     /// Repeats the routes of one record with the kind's name and its typed body.

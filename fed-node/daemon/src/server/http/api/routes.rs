@@ -9,7 +9,7 @@ use crate::server::grpc::{DESCRIPTORS, PACKAGE};
 
 /// Maps a path to an RPC. Path and query parameters set the request fields of the same name.
 #[derive(Clone, Copy)]
-pub(super) struct Route {
+pub(crate) struct Route {
     pub(super) verb: Verb,
     pub(super) path: &'static str,
     /// Empty if the path names the RPC.
@@ -21,7 +21,7 @@ pub(super) struct Route {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Verb {
+pub(crate) enum Verb {
     Get,
     Put,
     Post,
@@ -39,7 +39,7 @@ impl Verb {
     }
 }
 
-const fn route(verb: Verb, path: &'static str, rpc: &'static str) -> Route {
+pub(crate) const fn route(verb: Verb, path: &'static str, rpc: &'static str) -> Route {
     Route {
         verb,
         path,
@@ -57,7 +57,7 @@ impl Route {
         }
     }
 
-    const fn id(self, id: &'static str) -> Self {
+    pub(crate) const fn id(self, id: &'static str) -> Self {
         Self { id, ..self }
     }
 }
@@ -65,7 +65,7 @@ impl Route {
 pub(super) const ANY_RPC: Route = route(Verb::Post, "/v1/rpc/{rpc}", "");
 
 #[rustfmt::skip]
-pub(super) const ROUTES: &[Route] = &[
+pub(crate) const BASE: &[Route] = &[
     route(Verb::Get, "/v1/status", "Status"),
     route(Verb::Get, "/v1/nodes", "ListNodes"),
     route(Verb::Get, "/v1/nodes/{id}", "GetNode"),
@@ -87,24 +87,21 @@ pub(super) const ROUTES: &[Route] = &[
     route(Verb::Put, "/v1/records/{kind}/{id}", "PutRecord").body("body"),
     route(Verb::Delete, "/v1/records/{kind}/{id}", "DeleteRecord"),
     route(Verb::Post, "/v1/batch", "WriteRecords"),
-    route(Verb::Post, "/v1/sounds", "UploadSound"),
-    route(Verb::Get, "/v1/sounds/{id}", "DownloadSound").id("audio"),
     route(Verb::Get, "/v1/where/{id}", "Where"),
     route(Verb::Get, "/v1/route", "Route"),
     route(Verb::Post, "/v1/sql", "Query"),
     route(Verb::Post, "/v1/bind", "Bind"),
     route(Verb::Post, "/v1/unbind", "Unbind"),
-    route(Verb::Post, "/v1/calls", "Originate"),
-    route(Verb::Post, "/v1/hangup", "Hangup"),
-    route(Verb::Post, "/v1/rooms/control", "ControlRoom"),
-    route(Verb::Get, "/v1/recordings/{id}", "GetRecording"),
-    route(Verb::Delete, "/v1/recordings/{id}", "DeleteRecording"),
     route(Verb::Get, "/v1/warnings", "ListWarnings"),
     route(Verb::Get, "/v1/audit", "ListAudit"),
     route(Verb::Get, "/v1/events", "Events"),
     route(Verb::Get, "/v1/logs", "Logs"),
     route(Verb::Get, "/v1/watch", "Watch"),
 ];
+
+pub(super) fn all() -> impl Iterator<Item = &'static Route> {
+    crate::features::ALL.iter().flat_map(|feature| feature.routes)
+}
 
 /// The client RPCs that take a single request.
 pub(super) static RPCS: LazyLock<Vec<MethodDescriptor>> = LazyLock::new(|| {

@@ -1,6 +1,5 @@
 //! The web console: static files, login and its own routes. Its pages, in `assets/`, are clients of the JSON API.
 
-pub mod commands;
 mod files;
 mod policy;
 mod queries;
@@ -22,7 +21,6 @@ pub(super) fn attach(api: Router, service: ApiService) -> Router {
         .route("/console/logout", post(log_out))
         .layer(DefaultBodyLimit::max(1024))
         .route("/console/query/{name}", post(queries::handle))
-        .route("/console/command/{name}", post(commands::handle))
         .with_state(service);
     api.merge(sessions)
         .merge(files::router())

@@ -26,6 +26,7 @@ pub(super) async fn handle(
         "kinds" => service.describe_kinds(&caller, parse(&body)?).await,
         "search" => service.search(&caller, parse(&body)?).await,
         "problems" => service.find_problems(&caller, parse(&body)?).await,
+        "spell" => service.spell(&caller, parse(&body)?).await,
         "flow" => service.call_flow(&caller, parse(&body)?).await,
         _ => Err(ServiceError::not_found("no such query")),
     };

@@ -1,7 +1,7 @@
 // The session, and requests to the JSON API.
 
 /** @import {ClusterEvent, Kind, Listing, ListQuery, Server, SqlResult, Stamp} from "./types.js" */
-/** @import {Status, StoredRecord, Values} from "./types.js" */
+/** @import {ImportReport, Status, StoredRecord, Values} from "./types.js" */
 
 const SESSION_KEY = "fed-session";
 const ROLES = ["reader", "registrar", "operator", "admin"];
@@ -54,7 +54,7 @@ function forgetSession() {
 /**
  * A POST if there is a body, otherwise a GET.
  * @param {string} path
- * @param {Values | Blob} [body] A file goes to a command, for which only the node limits the time.
+ * @param {Values | Blob} [body] For a file, only the node limits the time.
  * @param {string} [token]
  * @returns {Promise<Response>}
  */
@@ -136,14 +136,22 @@ export async function query(name, body) {
 }
 
 /**
- * Runs `doctor`, an import or an export at the node, with the role of the session.
- * @param {string} name
- * @param {Record<string, string>} [options]
- * @param {Blob} [file]
- * @returns {Promise<{exit_code: number | null, output: string, messages: string}>}
+ * @param {string} [kind] Absent for the whole configuration.
+ * @returns {Promise<Blob>}
  */
-export const command = async (name, options, file = new Blob()) =>
-  (await send(`/console/command/${name}?${new URLSearchParams(options)}`, file)).json();
+export const exportOf = async (kind) => (await send(kind ? `/v1/export/${kind}` : "/v1/configuration")).blob();
+
+/**
+ * @param {string | undefined} kind Absent for the whole configuration.
+ * @param {Record<string, string>} options
+ * @param {Blob} file
+ * @returns {Promise<ImportReport>}
+ */
+export const importInto = async (kind, options, file) =>
+  (await send(`${kind ? `/v1/import/${kind}` : "/v1/configuration"}?${new URLSearchParams(options)}`, file)).json();
+
+/** @type {(kind: string, body: Values) => Promise<Values>} What was typed, read as in a file. */
+export const spelt = (kind, body) => query("spell", { kind, body });
 
 /** @type {() => Promise<Kind[]>} Users, devices and the record kinds that the session may read. */
 export const listKinds = () => query("kinds");

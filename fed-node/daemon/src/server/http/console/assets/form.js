@@ -9,7 +9,7 @@ import { fieldLabel } from "./objects.js";
 
 /** @type {Record<string, string>} By `input`. The node's help for these describes a syntax that their controls hide. */
 const HELP = {
-  audio: "WAV, MP3 or Ogg Vorbis; at most 5 minutes and 6 MB",
+  audio: "WAV, MP3, M4A, Ogg or one of Asterisk's formats; at most 5 minutes and 6 MB",
   hours: "With no day selected it is always open. A period may continue past midnight",
   key: "Where each key leads",
 };

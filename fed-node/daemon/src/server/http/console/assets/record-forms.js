@@ -1,6 +1,6 @@
 // Dialogs for objects of any kind, generated from the fields that the node reports.
 
-import { ApiError, query, write } from "./api.js";
+import { ApiError, query, spelt, write } from "./api.js";
 import { actions, button, capitalize, refresh } from "./dom.js";
 import { fieldset, openConfirmation, openForm } from "./form.js";
 import { defaults, deleteOf, findObject, isEditable, listLink, nounOf, objectLink, putOf } from "./objects.js";
@@ -41,8 +41,13 @@ export const idField = ({ name, owner }) => ({
 export async function save(fields, knownId, parts, store) {
   const { values, problems } = fields.collect();
   const id = knownId ?? String(values.id ?? "");
-  const bodies = parts.map(({ kind, base }) =>
-    Object.fromEntries(kind.fields.map(({ name }) => [name, name in values ? values[name] : base?.[name]])),
+  const bodies = await Promise.all(
+    parts.map(({ kind, base }) =>
+      spelt(
+        kind.name,
+        Object.fromEntries(kind.fields.map(({ name }) => [name, name in values ? values[name] : base?.[name]])),
+      ),
+    ),
   );
   let refusal;
   if (!problems.length) {

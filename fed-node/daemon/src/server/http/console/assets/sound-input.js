@@ -7,6 +7,9 @@ import { failure, h, notice, playButton, update } from "./dom.js";
 /** @import {Control} from "./types.js" */
 
 const MAX_BYTES = 6_000_000;
+/** Asterisk's formats without a header, which the node must be told. */
+const HEADERLESS = "sln slin sln12 sln16 sln24 sln32 sln44 sln48 sln96 sln192 ulaw ul mu ulw alaw al alw g722 gsm";
+const ACCEPTED = `wav wav49 mp3 m4a ogg oga opus ${HEADERLESS}`.replace(/\w+ ?/g, (name) => `.${name.trim()},`);
 
 /** @param {File} file */
 async function upload(file) {
@@ -14,7 +17,9 @@ async function upload(file) {
     throw new Error("The file is larger than the limit of 6 MB. Convert it to MP3.");
   }
   const text = Array.from(new Uint8Array(await file.arrayBuffer()), (byte) => String.fromCharCode(byte)).join("");
-  return /** @type {Promise<{audio: string, seconds: number}>} */ (call("sounds", { file: btoa(text) }));
+  const extension = file.name.split(".").pop()?.toLowerCase() ?? "";
+  const label = HEADERLESS.split(" ").includes(extension) ? `Asterisk .${extension}\n` : "";
+  return /** @type {Promise<{audio: string, seconds: number}>} */ (call("sounds", { file: btoa(label + text) }));
 }
 
 /** @param {string} audio The id of stored audio. */
@@ -22,7 +27,7 @@ export const soundPlayer = (audio) => playButton(() => call(`sounds/${audio}`), 
 
 /** @type {(value: unknown, attributes: Attributes) => Control} */
 export function soundInput(value, attributes) {
-  const [picker, status] = [h("input", { ...attributes, type: "file", accept: ".wav,.mp3,.ogg,.oga" }), h("div")];
+  const [picker, status] = [h("input", { ...attributes, type: "file", accept: ACCEPTED }), h("div")];
   let audio = value ? String(value) : undefined;
   /** Why the form cannot be saved now. */
   let obstacle = "";

@@ -90,4 +90,20 @@
  * @typedef {{element: HTMLElement, read: () => unknown}} Control An empty input reads as undefined.
  */
 
+/**
+ * @typedef {object} ImportReport
+ * @property {boolean} dry_run
+ * @property {boolean} accepted
+ * @property {number} added
+ * @property {number} changed
+ * @property {number} deleted
+ * @property {number} unchanged
+ * @property {{object: string, kind: string, fields: {field: string, before: string, after: string}[]}[]} changes
+ * @property {{line: number, why: string}[]} problems
+ * @property {number} problem_count
+ * @property {string[]} notes
+ * @property {string} plan
+ * @property {{file: string, line: number, section: string, type: string}[]} disable
+ */
+
 export {};

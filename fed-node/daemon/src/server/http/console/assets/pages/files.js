@@ -1,18 +1,23 @@
 // Import with a preview, and export.
 
-import { command, holds, listKinds } from "../api.js";
-import { actions, button, card, failure, h, heading, notice, update } from "../dom.js";
+import { ApiError, exportOf, holds, importInto, listKinds } from "../api.js";
+import { actions, button, capitalize, card, failure, h, heading, notice, table, update } from "../dom.js";
 import { form } from "../form.js";
 import { titleOf } from "../navigation.js";
 import { isInternal } from "../objects.js";
 
 /** @import {Child} from "../dom.js" */
-/** @import {Kind, Page} from "../types.js" */
-/** @typedef {Awaited<ReturnType<typeof command>>} Reply */
+/** @import {ImportReport, Kind, Page} from "../types.js" */
 
 const CONFIG = "config";
-/** @type {Record<string, string>} What the check box allows, by kind. */
-const OVERWRITES = { [CONFIG]: "Delete what the file does not have", user: "Change users that exist already" };
+/** @type {Record<string, [string, string]>} The option of the check box and its label, by kind. */
+const OVERWRITES = {
+  [CONFIG]: ["prune", "Delete what the file does not have"],
+  user: ["update", "Change users that exist already"],
+};
+/** @type {Record<string, string>} */
+const VERBS = { made: "Add", changed: "Change", deleted: "Delete" };
+const SHOWN = 100;
 
 /**
  * Devices are in the file of their users.
@@ -22,15 +27,41 @@ export const hasFiles = (kind) => !isInternal(kind) && kind.name !== "device";
 
 /** @param {string} kind */
 export async function exportFile(kind) {
-  const { exit_code, output, messages } = await command("export", { kind });
-  if (exit_code !== 0) throw new Error(messages);
-  const href = URL.createObjectURL(new Blob([output]));
+  const href = URL.createObjectURL(await exportOf(kind === CONFIG ? undefined : kind));
   h("a", { href, download: kind === CONFIG ? "federation.yaml" : `${kind}.csv` }).click();
   URL.revokeObjectURL(href);
 }
 
-/** @param {Reply} reply */
-const textOf = ({ output, messages }) => `${output}${messages}`.replace(/^--details .*\n/m, "").trim();
+/**
+ * @param {string[]} columns
+ * @param {Child[][]} rows
+ * @param {number} total
+ */
+const firstRows = (columns, rows, total) =>
+  total > 0 &&
+  h("div", {}, table(columns, rows.slice(0, SHOWN), ""), total > SHOWN && h("small", {}, `And ${total - SHOWN} more.`));
+
+/**
+ * @param {ImportReport} report
+ * @returns {Child[]}
+ */
+function details({ dry_run, accepted, added, changed, deleted, unchanged, changes, ...report }) {
+  const would = dry_run ? "would be " : "";
+  const counts = `${added} ${would}added, ${changed} ${would}changed, ${deleted} ${would}deleted, ${unchanged} unchanged`;
+  const rows = changes.map(({ object, kind, fields }) => [
+    `${VERBS[kind]} ${object}`,
+    fields.map(({ field, before, after }) => `${field}: ${before && `${before} → `}${after || "–"}`).join("; "),
+  ]);
+  const problems = report.problems.map(({ line, why }) => [line ? String(line) : "", capitalize(why)]);
+  const sections = report.disable.map(({ line, section, type }) => [String(line), `[${section}] ${type}`]);
+  return [
+    accepted && h("p", {}, counts),
+    ...report.notes.map((note) => notice(capitalize(note), note.startsWith("warning") ? "warn" : "info")),
+    firstRows(["Line", "Problem"], problems, report.problem_count),
+    dry_run && firstRows(["Change", "Fields"], rows, Math.max(rows.length, added + changed + deleted)),
+    firstRows(["Line", "Section to disable in Asterisk's file"], sections, sections.length),
+  ];
+}
 
 /** @param {HTMLSelectElement} kind */
 function importForm(kind) {
@@ -46,56 +77,48 @@ function importForm(kind) {
   /** Counts the changes of the form, each of which ends a preview. */
   let version = 0;
 
-  /** @type {(reply: Reply, summary: HTMLElement, ...controls: Child[]) => void} */
-  const show = (reply, summary, ...controls) =>
-    update(result, summary, h("pre", { tabindex: 0 }, textOf(reply)), actions(...controls));
+  /** @type {(report: ImportReport, summary: HTMLElement, ...controls: Child[]) => void} */
+  const show = (report, summary, ...controls) => update(result, summary, ...details(report), actions(...controls));
 
   /**
-   * Shows what an import would do. If that is what `approved` showed, it imports the file instead.
-   * @param {Record<string, string>} options
-   * @param {Blob} content
-   * @param {Reply} [approved]
+   * Shows what an import would do, or with `expect` imports the file if it still does what that preview showed.
+   * @param {(options: Record<string, string>) => Promise<ImportReport>} send
+   * @param {string} [expect]
    */
-  async function run(options, content, approved) {
+  async function run(send, expect, summary = notice("This is a preview. Nothing has changed yet.", "good")) {
     const own = version;
     update(result, notice("Working…", "info"));
     try {
-      // Only the whole configuration can delete, so only its preview is repeated.
-      const isKnown = approved && options.kind !== CONFIG;
-      const plan = isKnown ? approved : await command("import", { ...options, dry_run: "true" }, content);
-      if (own !== version) return;
-      if (plan.exit_code !== 0) return show(plan, notice("The file cannot be imported.", "bad"));
-      if (approved && textOf(approved) === textOf(plan)) {
-        const reply = await command("import", options, content);
-        return show(
-          reply,
-          reply.exit_code === 0 ? notice("The file is imported.", "good") : notice("The import did not finish.", "bad"),
-        );
-      }
-      const summary = approved
-        ? notice("The configuration has changed since the preview. Check it again; nothing was imported.")
-        : notice("This is a preview. Nothing has changed yet.", "good");
+      const report = await send(expect ? { expect } : { dry_run: "true" });
+      if (own !== version && !expect) return;
+      if (!report.accepted) return show(report, notice("The file cannot be imported.", "bad"));
+      if (expect) return show(report, notice("The file is imported.", "good"));
       show(
-        plan,
+        report,
         summary,
-        button("Import", () => run(options, content, plan), { class: "primary" }),
+        button("Import", () => run(send, report.plan), { class: "primary" }),
       );
     } catch (error) {
-      update(result, failure(error));
+      if (!(expect && error instanceof ApiError && error.status === 409)) return update(result, failure(error));
+      await run(send, undefined, notice("The configuration has changed since the preview. Check it again."));
     }
   }
 
-  // A copy of the file, so that what is imported is what was previewed.
-  const preview = async () =>
-    run(
-      { kind: kind.value, overwrite: String(overwrite.checked) },
-      new Blob([(await file.files?.[0].arrayBuffer()) ?? ""]),
-    );
+  async function preview() {
+    const [chosen, [option] = []] = [kind.value, OVERWRITES[kind.value]];
+    // A copy of the file, so that what is imported is what was previewed.
+    const content = new Blob([(await file.files?.[0].arrayBuffer()) ?? ""]);
+    const options = {
+      ...(option && { [option]: String(overwrite.checked) }),
+      ...(chosen === "blocklist" && { name: file.files?.[0].name.replace(/\.[^.]*$/, "") }),
+    };
+    await run((more) => importInto(chosen === CONFIG ? undefined : chosen, { ...options, ...more }, content));
+  }
 
   function reset() {
     version++;
     update(result);
-    update(overwriteLabel, OVERWRITES[kind.value]);
+    update(overwriteLabel, OVERWRITES[kind.value]?.[1]);
     option.hidden = !OVERWRITES[kind.value];
   }
   for (const input of [kind, file, overwrite]) input.addEventListener("change", reset);

@@ -1,6 +1,6 @@
 // What the trunks, queues, rooms and schedules are doing, and what needs attention.
 
-import { call, command, holds, search } from "../api.js";
+import { call, holds, search } from "../api.js";
 import { badge, button, capitalize, card, empty, failure, h, heading, link, table, twoLines, update } from "../dom.js";
 import { liveCard, liveCards } from "../live-cards.js";
 import { display, nounOf, objectLink } from "../objects.js";
@@ -34,10 +34,8 @@ async function warnings() {
 }
 
 async function doctor() {
-  const { output, messages } = await command("doctor");
-  if (!output) throw new Error(messages);
   /** @type {{checks: Finding[]}} */
-  const { checks } = JSON.parse(output);
+  const { checks } = await call("doctor");
   const cells = checks
     .filter(({ grade }) => ["warn", "fail"].includes(grade))
     .map(({ check, grade, seen, why, mend }) => [

@@ -1,0 +1,85 @@
+//! The sections of Asterisk's files that still define imported devices, and so take precedence over them.
+
+use std::collections::HashSet;
+use std::path::Path;
+
+use fed_ari::stanzas::{ConfigFile, WIZARD_FILE};
+use fed_node_base::install;
+use fed_proto::client as pb;
+use serde::Serialize;
+
+use super::source::asterisk::{kind, references, sip_user};
+
+/// A section to disable.
+#[derive(Debug, Serialize, PartialEq, Eq, PartialOrd, Ord)]
+pub struct OldStanza {
+    pub file: String,
+    pub line: u32,
+    pub section: String,
+    #[serde(rename = "type")]
+    pub kind: String,
+}
+
+/// Searches an Asterisk's configuration folder, as far as it is readable.
+pub(super) fn in_folder(folder: &Path, devices: &[pb::Device]) -> Vec<OldStanza> {
+    let files = ["pjsip.conf", WIZARD_FILE, "sip.conf", "users.conf"].into_iter();
+    files
+        .filter_map(|name| install::parsed(folder, name).ok())
+        .flat_map(|file| in_file(&file, devices))
+        .collect()
+}
+
+pub(super) fn in_file(file: &ConfigFile, devices: &[pb::Device]) -> Vec<OldStanza> {
+    let ids: HashSet<String> = devices.iter().map(|device| device.id.to_ascii_lowercase()).collect();
+    let imported = |name: &str| ids.contains(&name.to_ascii_lowercase());
+    let (mut replaced, mut still_used) = (HashSet::new(), HashSet::new());
+    for object in file.objects() {
+        let parts = if imported(sip_user(object)) {
+            &mut replaced
+        } else {
+            &mut still_used
+        };
+        for (option, kind) in [("auth", "auth"), ("outbound_auth", "auth"), ("aors", "aor")] {
+            parts.extend(references(object, option).into_iter().map(|name| (kind, name)));
+        }
+    }
+    let mut stanzas = Vec::new();
+    for object in file.objects() {
+        let kind = kind(object);
+        let part = (kind.as_str(), object.name());
+        let old = match part.0 {
+            "endpoint" | "wizard" | "friend" | "peer" | "user" => imported(sip_user(object)),
+            "auth" | "aor" => imported(object.name()) || (replaced.contains(&part) && !still_used.contains(&part)),
+            // A section of `users.conf` needs no type.
+            "" => imported(object.name()),
+            _ => false,
+        };
+        stanzas.extend(object.locations().filter(|_| old).map(|(file, line)| OldStanza {
+            file: file.to_owned(),
+            line,
+            section: object.name().to_owned(),
+            kind: if kind.is_empty() { "user" } else { &kind }.to_owned(),
+        }));
+    }
+    stanzas.sort();
+    stanzas
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_section_of_users_conf_is_listed_without_a_type() {
+        let file = ConfigFile::parse("[general]\nhassip=yes\n[610]\nsecret=a\n[612]\nhassip=no\n", |_| {
+            Vec::new()
+        });
+        let device = pb::Device {
+            id: "610".to_owned(),
+            ..pb::Device::default()
+        };
+        let old = in_file(&file, &[device]);
+        let old = Vec::from_iter(old.iter().map(|old| (old.section.as_str(), old.kind.as_str())));
+        assert_eq!(old, [("610", "user")]);
+    }
+}

@@ -1,0 +1,106 @@
+//! Distinguishes a list of phone numbers from one number that was typed with blanks.
+
+use fed_core::kinds::{Field, FieldType, Input};
+
+pub fn is_digits(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// Whether some of the words look like the groups of one number: `+49 30 1234567`, `020 7946 0112`, `202 555 1234`.
+pub fn is_grouped(text: &str) -> bool {
+    let words: Vec<&str> = text.split_whitespace().collect();
+    let country_code = words.len() > 1 && words.iter().any(|word| word.starts_with('+') && word.len() <= 4);
+    let is_group = |word: &str| {
+        let mut parts = word.trim_start_matches('+').split('-');
+        parts.all(|part| part.len() <= 8 && is_digits(part))
+    };
+    let mut runs = words.split(|word| !is_group(word));
+    country_code || runs.any(|run| has_trunk_prefix(run) || is_north_american(run))
+}
+
+/// An area code such as `020`, followed by enough digits for a public number.
+fn has_trunk_prefix(run: &[&str]) -> bool {
+    let prefix = |word: &&str| word.starts_with(['0', '+']) && (2..=5).contains(&word.len());
+    run.iter().position(prefix).is_some_and(|start| {
+        let groups = &run[start..];
+        // Extensions of one numbering plan, such as `0312 0313`.
+        let alike = groups.iter().all(|group| group.len() == groups[0].len())
+            && (groups.len() == 2 || groups.iter().all(prefix));
+        groups.concat().len() >= 8 && !alike
+    })
+}
+
+/// `NXX NXX XXXX`, where N is 2 to 9, unless the groups are related extensions: `201 202 5000`, `201 301 4001`.
+fn is_north_american(run: &[&str]) -> bool {
+    let [.., area, exchange, line] = *run else {
+        return false;
+    };
+    let is_code = |group: &str| group.len() == 3 && !group.starts_with(['0', '1', '+']);
+    is_code(area) && is_code(exchange) && line.len() == 4 && area[..2] != exchange[..2] && area[1..] != exchange[1..]
+}
+
+/// Whether the words of a list cell may be the groups of one number or pattern.
+pub fn could_be_one_number(field: &Field, cell: &str) -> bool {
+    let words = Vec::from_iter(cell.split_whitespace());
+    let is_list = field.ty == FieldType::List && matches!(field.input, Input::Plain | Input::Dialled);
+    let is_group = |word: &str| word.trim_start_matches('+').split('-').all(is_digits);
+    // Perhaps after the digit for an outside line: `0110 0112 110 112`.
+    let is_emergency = |word: &&str| {
+        let number = word.get(usize::from(word.len() == 4)..).unwrap_or_default();
+        number.len() == 3 && (number.starts_with("11") || ["000", "911", "999"].contains(&number))
+    };
+    let [first, .., last] = words[..] else { return false };
+    if !is_list || words.iter().all(is_emergency) {
+        return false;
+    }
+    // These hold public numbers, so short words are a list only if they resemble each other: `100 101 102`.
+    let is_public = field.is_phone_number()
+        && words[..words.len() - 1].iter().all(|word| is_group(word))
+        && !last.starts_with('+')
+        && (7..=16).contains(&words.concat().len())
+        && words.iter().any(|word| word.len() <= 5)
+        && words
+            .iter()
+            .any(|word| word.len() != first.len() || word.get(..1) != first.get(..1));
+    // A pattern such as `+1.` is complete, and no country code.
+    let groups = words.iter().map(|word| if is_group(word) { *word } else { "pattern" });
+    is_public || is_grouped(&Vec::from_iter(groups).join(" "))
+}
+
+/// A public number without the blanks and punctuation with which people write it: `(202) 555-0178`, `+49 (0)30 123456`.
+/// `None` if the text is no such number. A final `.` stays, because it makes a pattern.
+pub fn compact(text: &str) -> Option<String> {
+    let (number, tail) = text.strip_suffix('.').map_or((text, ""), |number| (number, "."));
+    let (plus, rest) = match number.trim_start_matches('(').strip_prefix('+') {
+        Some(rest) => ("+", rest.replace("(0)", "")),
+        None => ("", number.to_owned()),
+    };
+    let digits = rest.replace(|c: char| c.is_whitespace() || "()-./\u{2011}\u{2013}".contains(c), "");
+    let least = if tail.is_empty() { 7 } else { 3 };
+    // E.164 allows 15 digits, which may follow 00 or 011.
+    let most = 15
+        + ["00", "011"]
+            .iter()
+            .find(|exit| digits.starts_with(*exit))
+            .map_or(0, |exit| exit.len());
+    (is_digits(&digits) && (least..=most).contains(&digits.len())).then(|| format!("{plus}{digits}{tail}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_grouped;
+
+    #[test]
+    fn only_what_looks_like_one_public_number_is_grouped() {
+        let lists = "101 201 1001,201 101 1001,201 301 4001,201 202 5000,1001 1002,0312 0313,100 0312 2001,0 100 2001,\
+            1001 02079460112,+442079460112 1001,1001 1002 01 9";
+        for list in lists.split(',') {
+            assert!(!is_grouped(list), "{list}");
+        }
+        let numbers = "020 7946 0112,020 7946-0112,1001 020 7946 0112,+49 30 123456,01 99 00 12 34,202 555 0100,\
+            503 555 0100,1 800 555 0100";
+        for number in numbers.split(',') {
+            assert!(is_grouped(number), "{number}");
+        }
+    }
+}
