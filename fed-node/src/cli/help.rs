@@ -239,7 +239,10 @@ mod tests {
             command.has_subcommands() || help.contains(&format!("Example:\n  {path}")),
             "{help}"
         );
-        for below in command.get_subcommands() {
+        for below in command
+            .get_subcommands()
+            .filter(|below| below.get_name() != fed_node_base::job::COMMAND)
+        {
             check(root, below, &format!("{path} {}", below.get_name()));
         }
     }

@@ -85,6 +85,11 @@ the flags of `add`, and its further verbs and options.
 | `fed-node KIND export` | prints all as CSV; `--with-secrets` adds passwords and PINs, and needs the role admin |
 ";
 
+fn is_kind(command: &clap::Command) -> bool {
+    let name = command.get_bin_name().and_then(|name| name.strip_prefix("fed-node "));
+    name.and_then(fed_core::kinds::named).is_some()
+}
+
 /// Whether [`VERBS`] says all about this verb of a record kind.
 fn is_generic(verb: &clap::Command) -> bool {
     match verb.get_name() {
@@ -131,7 +136,7 @@ fn section(text: &mut String, mut command: clap::Command) {
     .to_string();
     let help = help.split("Global options (").next().unwrap_or_default();
     let lines: Vec<&str> = help.trim_end().lines().map(str::trim_end).collect();
-    let is_kind = name.split(' ').count() == 2 && fed_core::kinds::named(command.get_name()).is_some();
+    let is_kind = is_kind(&command);
     let _ = match is_kind {
         true => write!(
             text,
@@ -236,7 +241,7 @@ mod tests {
         let page = commands_page();
         fn names(command: &clap::Command, found: &mut Vec<String>) {
             for below in command.get_subcommands().filter(|below| !below.is_hide_set()) {
-                if below.get_name() != "help" {
+                if below.get_name() != "help" && !(is_kind(command) && is_generic(below)) {
                     found.push(below.get_bin_name().unwrap().to_owned());
                     names(below, found);
                 }
@@ -263,7 +268,7 @@ mod tests {
             for verb in ["add", "set"] {
                 let words = ["fed-node", schema.name, verb, "--help"];
                 let help = root.try_get_matches_from_mut(words).unwrap_err().to_string();
-                let title = format!("{}\n", words[..3].join(" "));
+                let title = format!("fed-node {} add\n", schema.name);
                 let section = page
                     .split("\n## ")
                     .find(|section| section.starts_with(&title))

@@ -123,7 +123,7 @@ fn mailboxes_and_messages_are_imported_once_and_nothing_is_replaced_silently() {
     for note in [
         "`): 101@default/unavail",
         "convert`): 101@default/INBOX/msg0000",
-        "audio: 101@default/INBOX/msg0001",
+        "sound.wav`: 101@default/INBOX/msg0001",
     ] {
         assert!(again.err.contains(note), "{note}: {again:?}");
     }

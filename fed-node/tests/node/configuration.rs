@@ -11,7 +11,7 @@ use crate::records::{fails, import, prints, run};
 use crate::sounds::wav;
 use crate::support::{Federation, Node, Said, until, write_private};
 
-const OFFICE: &str = include_str!("../../../docs/office.yaml");
+pub(crate) const OFFICE: &str = include_str!("../../../docs/office.yaml");
 const SECRETS: [(&str, &str); 7] = [
     ("ALICE_PASSWORD", "alice-correct-horse"),
     ("BOB_PASSWORD", "bob-correct-horse"),
@@ -23,7 +23,7 @@ const SECRETS: [(&str, &str); 7] = [
 ];
 
 /// One node that has made its own initial writes, so that only the test changes its revision.
-fn idle_federation() -> Federation {
+pub(crate) fn idle_federation() -> Federation {
     let federation = Federation::start(1);
     until("the node has opened its session", || {
         federation.nodes[0].log().contains("its session is open").then_some(())
@@ -32,7 +32,7 @@ fn idle_federation() -> Federation {
 }
 
 /// Runs `config ARGS` in the node's folder, where `office.yaml` holds `file`.
-fn config(node: &Node, args: &str, file: &str) -> Said {
+pub(crate) fn config(node: &Node, args: &str, file: &str) -> Said {
     write_private(&node.dir.join("office.yaml"), file);
     std::fs::write(node.dir.join("welcome.wav"), wav(1, 1)).unwrap();
     let mut command = node.way(&node.program).command();
@@ -42,7 +42,7 @@ fn config(node: &Node, args: &str, file: &str) -> Said {
 }
 
 #[track_caller]
-fn apply(node: &Node, file: &str) -> Said {
+pub(crate) fn apply(node: &Node, file: &str) -> Said {
     config(node, "apply office.yaml", file).ok()
 }
 
@@ -60,7 +60,7 @@ fn revision(node: &Node) -> Value {
 }
 
 /// The revision of the last change. A comparison of secrets also takes a revision, for its entry in the audit log.
-fn last_change(node: &Node) -> Value {
+pub(crate) fn last_change(node: &Node) -> Value {
     let entries = node.json(&["audit", "list"]);
     let mut entries = entries.as_array().unwrap().iter();
     let change = entries.rfind(|entry| !entry["what"][0].as_str().unwrap().starts_with("read "));

@@ -104,7 +104,7 @@ fn files_are_converted_and_unusable_ones_are_refused() {
     for (contents, why) in [
         (Vec::new(), "contains no audio"),
         (b"Welcome".to_vec(), "not WAV, MP3 or Ogg"),
-        (fs::read(fixture("tone.opus")).unwrap(), "Ogg Opus"),
+        (b"fLaC".to_vec(), "convert it with `ffmpeg"),
         (wav(301, 0), "limit of 5 minutes"),
         (longest[..100_000].to_vec(), "truncated"),
     ] {

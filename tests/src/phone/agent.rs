@@ -133,6 +133,9 @@ impl Inner {
     pub(super) fn receive(self: &Arc<Self>, message: Message, origin: Origin, at: Instant) {
         let known = self.dialogs.lock().get_mut(message.call_id()).map(|dialog| {
             dialog.is_ended |= matches!(message.method(), Some("BYE" | "CANCEL"));
+            if let (Some("BYE"), Some(media)) = (message.method(), &dialog.media) {
+                media.end();
+            }
             dialog.asserted = Identity::asserted(&message).or(dialog.asserted.take());
             dialog.clone()
         });

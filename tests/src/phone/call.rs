@@ -208,6 +208,7 @@ impl Call {
                 Err(_) => bail!("the server did not confirm the end of the call"),
             }
         }
+        self.rtp.end();
         self.over = true;
         Ok(())
     }

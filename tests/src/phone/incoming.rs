@@ -148,6 +148,7 @@ impl Incoming {
     pub fn hang_up(&self) -> Result<()> {
         self.request("BYE", |bye| bye)
             .context("the end of the call was not confirmed")?;
+        self.rtp.end();
         *self.answered.lock() = false;
         Ok(())
     }

@@ -129,6 +129,14 @@ impl Rtp {
         });
     }
 
+    /// Sends further packets to the discard port. Asterisk reuses the port of an ended call, and with symmetric RTP
+    /// they would attract the next call's audio.
+    pub(super) fn end(&self) {
+        if let (Some((to, _)), Ok(own)) = (self.remote.lock().as_mut(), self.socket.local_addr()) {
+            *to = SocketAddr::new(own.ip(), 9);
+        }
+    }
+
     pub(super) fn is_held(&self) -> bool {
         self.is_held.load(Ordering::Relaxed)
     }

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 
-use crate::runner::{Case, full, gate};
+use crate::runner::{Case, at_edge, full, gate};
 use crate::support::carrier::{Scripted, applied, contains, did, refused, talk};
 use crate::support::office::{add, hears};
 use crate::support::parties::dialogue;
@@ -11,7 +11,9 @@ use crate::topologies::OFFICE;
 
 pub(crate) fn cases() -> Vec<Case> {
     vec![
+        at_edge().far(the_federation_refuses_listed_and_withheld_outside_callers),
         gate(&OFFICE).serial(the_federation_refuses_listed_and_withheld_outside_callers),
+        at_edge().both(a_user_blocks_a_caller_at_every_server),
         full(&OFFICE).both(a_user_blocks_a_caller_at_every_server),
     ]
 }

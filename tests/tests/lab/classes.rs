@@ -5,13 +5,14 @@ use fed_tests::eventually;
 use fed_tests::lab::{Host, Lab};
 use fed_tests::phone::Behaviour;
 
-use crate::runner::{Case, gate};
+use crate::runner::{Case, at_edge, gate};
 use crate::support::office::{OUTSIDE, explains, hears, prepare, refused, shows, wait_extension};
 use crate::support::{DEADLINE, Roles, User};
 use crate::topologies::OFFICE;
 
 pub(crate) fn cases() -> Vec<Case> {
     vec![
+        at_edge().both(numbers_features_and_calls_are_limited_at_every_server),
         gate(&OFFICE).both(numbers_features_and_calls_are_limited_at_every_server),
         gate(&OFFICE).both(forwards_and_transfers_have_the_class_of_their_user),
         gate(&OFFICE).once(emergency_calls_pass_without_a_quorum_and_without_fed_node),

@@ -6,13 +6,16 @@ use std::net::TcpStream;
 use anyhow::{Result, ensure};
 use fed_tests::phone::Behaviour;
 
-use crate::runner::{Case, gate};
+use crate::runner::{Case, at_edge, gate};
 use crate::support::office::{explains, hears, refused, ringing_user, takes};
 use crate::support::{DEADLINE, Roles};
 use crate::topologies::OFFICE;
 
 pub(crate) fn cases() -> Vec<Case> {
-    vec![gate(&OFFICE).both(a_code_takes_effect_at_other_servers)]
+    vec![
+        at_edge().both(a_code_takes_effect_at_other_servers),
+        gate(&OFFICE).both(a_code_takes_effect_at_other_servers),
+    ]
 }
 
 fn a_code_takes_effect_at_other_servers(t: &Roles<'_>) -> Result<()> {

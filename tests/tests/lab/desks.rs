@@ -5,12 +5,13 @@ use fed_tests::lab::{Host, Lab};
 use fed_tests::{eventually, write_private};
 
 use crate::lamps::{IDLE, IN_USE};
-use crate::runner::{Case, full, gate};
+use crate::runner::{Case, at_edge, full, gate};
 use crate::support::{DEADLINE, Roles, User};
 use crate::topologies::OFFICE;
 
 pub(crate) fn cases() -> Vec<Case> {
     vec![
+        at_edge().both(a_desk_acts_for_its_guest_until_logout_or_the_time_limit),
         gate(&OFFICE).both(a_desk_acts_for_its_guest_until_logout_or_the_time_limit),
         full(&OFFICE).once(a_login_holds_without_fed_node),
     ]

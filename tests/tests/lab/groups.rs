@@ -4,13 +4,14 @@ use anyhow::{Context, Result, ensure};
 use fed_tests::eventually;
 use fed_tests::phone::Behaviour;
 
-use crate::runner::{Case, full, gate};
+use crate::runner::{Case, at_edge, full, gate};
 use crate::support::office::{add, explains, ringing_user, takes};
 use crate::support::{DEADLINE, Roles, User};
 use crate::topologies::OFFICE;
 
 pub(crate) fn cases() -> Vec<Case> {
     vec![
+        at_edge().both(members_ring_together_in_order_or_in_turn),
         gate(&OFFICE).both(members_ring_together_in_order_or_in_turn),
         full(&OFFICE).both(a_phone_that_forwards_to_its_own_group_rings_nobody_twice),
     ]

@@ -74,6 +74,7 @@ fn cases() -> Vec<Case> {
         calls::extensions::cases,
         calls::fax::cases,
         calls::originate::cases,
+        calls::transfer::cases,
         classes::cases,
         codes::cases,
         conformance::cases,

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 
-use crate::runner::{Case, full, gate};
+use crate::runner::{Case, at_edge, full, gate};
 use crate::support::carrier::{Public, Scripted, contains, did, route, talk};
 use crate::support::office::add;
 use crate::support::parties::{dialogue, has_message, hear_each_other, speak};
@@ -15,6 +15,7 @@ pub(crate) fn cases() -> Vec<Case> {
         gate(&OFFICE).serial(a_provider_hears_the_greeting_and_reaches_a_queue_at_another_server),
         full(&OFFICE).both(keys_lead_to_each_kind_of_destination),
         full(&OFFICE).both(silence_leads_to_the_fallback_or_ends_the_call),
+        at_edge().both(direct_dial_reaches_users_and_nothing_else),
         gate(&OFFICE).both(direct_dial_reaches_users_and_nothing_else),
         full(&OFFICE).both(transfers_and_overflows_enter_a_menu),
     ]
@@ -118,7 +119,7 @@ fn silence_leads_to_the_fallback_or_ends_the_call(t: &Roles<'_>) -> Result<()> {
 
 fn direct_dial_reaches_users_and_nothing_else(t: &Roles<'_>) -> Result<()> {
     let (ann, bob) = (t.user("ann", t.near, "")?, t.user("bob", t.far, "")?);
-    let (notice, line) = (sound(t, "notice")?, Scripted::new(t, &[t.near], "")?);
+    let (notice, line) = (sound(t, "notice")?, Scripted::new(t, &[t.member(t.near)], "")?);
     let outside = route(t, &format!("--trunk {}", line.trunk))? + "1";
     let (_, room) = add(t, "room", "")?;
     let slot = format!("5{}", t.number());

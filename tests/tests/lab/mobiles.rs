@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use fed_tests::phone::Leg;
 
-use crate::runner::{Case, gate};
+use crate::runner::{Case, at_edge, gate};
 use crate::support::carrier::{Scripted, applied, contains, route};
 use crate::support::office::ringing_user;
 use crate::support::parties::{dialogue, hear_each_other};
@@ -13,7 +13,10 @@ use crate::support::{DEADLINE, Roles};
 use crate::topologies::OFFICE;
 
 pub(crate) fn cases() -> Vec<Case> {
-    vec![gate(&OFFICE).both(a_mobile_takes_the_call_only_with_its_key)]
+    vec![
+        at_edge().near(a_mobile_takes_the_call_only_with_its_key),
+        gate(&OFFICE).both(a_mobile_takes_the_call_only_with_its_key),
+    ]
 }
 
 const OPTIONS: &str = "followme/options";

@@ -4,7 +4,7 @@ use anyhow::{Context, Result, ensure};
 use fed_tests::lab::Lab;
 use fed_tests::phone::Rtp;
 
-use crate::runner::{Case, full, gate};
+use crate::runner::{Case, at_edge, full, gate};
 use crate::support::office::{add, ringing_user, shows, takes, wait_extension};
 use crate::support::parties::hear_each_other;
 use crate::support::records::sound;
@@ -14,6 +14,7 @@ use crate::topologies::OFFICE;
 pub(crate) fn cases() -> Vec<Case> {
     vec![
         full(&OFFICE).both(a_held_party_hears_the_music_of_the_holders_profile),
+        at_edge().near(a_waiting_caller_hears_the_music_of_the_queue),
         gate(&OFFICE).both(a_waiting_caller_hears_the_music_of_the_queue),
         full(&OFFICE).once(the_default_music_applies_to_everybody_else),
         full(&OFFICE).once(music_plays_while_fed_node_is_down),

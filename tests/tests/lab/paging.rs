@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use fed_tests::phone::{Behaviour, Incoming, Tone};
 use serde_json::json;
 
-use crate::runner::{Case, gate};
+use crate::runner::{Case, at_edge, gate};
 use crate::support::carrier::{applied, contains, refused};
 use crate::support::parties::{hear_each_other, hears_only};
 use crate::support::records::numbered;
@@ -14,7 +14,9 @@ use crate::topologies::OFFICE;
 
 pub(crate) fn cases() -> Vec<Case> {
     vec![
+        at_edge().both(a_page_crosses_to_each_server_once_and_skips_busy_phones),
         gate(&OFFICE).both(a_page_crosses_to_each_server_once_and_skips_busy_phones),
+        at_edge().both(an_intercom_call_is_an_ordinary_call_that_only_permitted_phones_start),
         gate(&OFFICE).both(an_intercom_call_is_an_ordinary_call_that_only_permitted_phones_start),
     ]
 }

@@ -6,12 +6,13 @@ use fed_tests::phone::{Behaviour, Call};
 
 use crate::lamps::{IDLE, IN_USE};
 use crate::pickup::talk;
-use crate::runner::{Case, full, gate};
+use crate::runner::{Case, at_edge, full, gate};
 use crate::support::{DEADLINE, Roles, User, isolate, restore};
 use crate::topologies::OFFICE;
 
 pub(crate) fn cases() -> Vec<Case> {
     vec![
+        at_edge().both(servers_share_the_slots_of_a_lot),
         gate(&OFFICE).both(servers_share_the_slots_of_a_lot),
         full(&OFFICE).both(an_attended_park_announces_its_slot_and_the_call_returns),
         full(&OFFICE).both(a_class_may_allow_parking_alone_and_a_refused_transfer_returns),

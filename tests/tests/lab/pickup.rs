@@ -4,13 +4,15 @@ use anyhow::Result;
 use fed_tests::phone::{Behaviour, Rtp};
 
 use crate::lamps::{IDLE, IN_USE, RINGING};
-use crate::runner::{Case, gate};
+use crate::runner::{Case, at_edge, gate};
 use crate::support::{DEADLINE, Roles, User};
 use crate::topologies::OFFICE;
 
 pub(crate) fn cases() -> Vec<Case> {
     vec![
+        at_edge().both(a_call_is_picked_up_at_another_server),
         gate(&OFFICE).both(a_call_is_picked_up_at_another_server),
+        at_edge().both(a_call_is_pulled_to_another_server_and_back),
         gate(&OFFICE).both(a_call_is_pulled_to_another_server_and_back),
     ]
 }

@@ -11,7 +11,7 @@ use fed_tests::phone::{Call, Incoming, Leg, Tone};
 use serde_json::json;
 
 use crate::calls::audio::{MUSIC, install_music};
-use crate::runner::{Case, full, gate};
+use crate::runner::{Case, at_edge, full, gate};
 use crate::support::carrier::{Scripted, applied, contains, route};
 use crate::support::office::add;
 use crate::support::parties::{has_message, hears_only, speak, speak_for};
@@ -21,6 +21,7 @@ use crate::topologies::OFFICE;
 
 pub(crate) fn cases() -> Vec<Case> {
     vec![
+        at_edge().both(a_call_between_recorded_users_has_one_recording_across_transfers),
         gate(&OFFICE).both(a_call_between_recorded_users_has_one_recording_across_transfers),
         full(&OFFICE).both(a_trunks_call_stays_one_recording_after_an_attended_transfer),
         full(&OFFICE).once(a_speaker_stays_in_a_trunks_recording_after_holding),

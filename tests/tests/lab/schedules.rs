@@ -3,7 +3,7 @@
 use anyhow::{Context, Result};
 use fed_tests::lab::run;
 
-use crate::runner::{Case, full, gate};
+use crate::runner::{Case, at_edge, full, gate};
 use crate::support::carrier::{self, Public, applied, contains, did};
 use crate::support::office::{hears, refused};
 use crate::support::parties::dialogue;
@@ -13,6 +13,7 @@ use crate::topologies::OFFICE;
 
 pub(crate) fn cases() -> Vec<Case> {
     vec![
+        at_edge().serial(hours_and_holidays_choose_the_destination),
         gate(&OFFICE).serial(hours_and_holidays_choose_the_destination),
         full(&OFFICE).both(the_night_switch_and_its_lamp_work_across_servers),
     ]
@@ -60,7 +61,13 @@ fn hours_and_holidays_choose_the_destination(t: &Roles<'_>) -> Result<()> {
     refused(&ann, &unattended, 480)?;
     dialogue(&ann.connect(&menu.number)?, &[(&menu.greeting, "1"), (&night, "")])?;
 
-    let dial = |to: &str| public.dial(&format!("PJSIP/{}@{}", did(t, &format!("--to {to}"))?, t.near.name));
+    let dial = |to: &str| {
+        public.dial(&format!(
+            "PJSIP/{}@{}",
+            did(t, &format!("--to {to}"))?,
+            t.member(t.near).name
+        ))
+    };
     let mut call = dial(&format!("schedule:{closed}"))?;
     call.wait_answer(DEADLINE)?;
     dialogue(&call, &[(&night, "")])?;

@@ -5,7 +5,7 @@ use fed_tests::lab::{FedNode, Host, Lab, Version};
 use fed_tests::phone::Call;
 use fed_tests::{eventually, write_private};
 
-use crate::runner::{Case, full, gate};
+use crate::runner::{Case, at_edge, full, gate};
 use crate::support::carrier::{applied, contains, refused, route, talk};
 use crate::support::office::{self, explains, wait_extension};
 use crate::support::parties::{dialogue, has_heard, speak};
@@ -15,6 +15,7 @@ use crate::topologies::OFFICE;
 
 pub(crate) fn cases() -> Vec<Case> {
     vec![
+        at_edge().both(a_greeting_is_recorded_by_phone_and_heard_at_another_server),
         gate(&OFFICE).both(a_greeting_is_recorded_by_phone_and_heard_at_another_server),
         gate(&OFFICE).both(providers_and_menus_cannot_reach_the_recorder),
         full(&OFFICE).once(a_node_that_was_down_catches_up_and_runs_the_menu_while_cut_off),

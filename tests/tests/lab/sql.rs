@@ -5,7 +5,7 @@ use fed_tests::eventually;
 use fed_tests::lab::Lab;
 use serde_json::json;
 
-use crate::runner::{Case, full, gate};
+use crate::runner::{Case, at_edge, full, gate};
 use crate::support::office::{add, ringing_user, shows, takes};
 use crate::support::sql::{expect, rows, wait_for_ami};
 use crate::support::{DEADLINE, Roles, User, no_channels, restore};
@@ -13,6 +13,7 @@ use crate::topologies::OFFICE;
 
 pub(crate) fn cases() -> Vec<Case> {
     vec![
+        at_edge().far(a_call_between_servers_is_one_row_and_keeps_its_id),
         gate(&OFFICE).both(a_call_between_servers_is_one_row_and_keeps_its_id),
         full(&OFFICE).both(a_queue_call_keeps_its_id_over_three_servers),
         full(&OFFICE).once(runaway_queries_cause_no_election_and_block_no_call),

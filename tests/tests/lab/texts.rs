@@ -2,12 +2,15 @@
 
 use anyhow::{Result, ensure};
 
-use crate::runner::{Case, gate};
+use crate::runner::{Case, at_edge, gate};
 use crate::support::{DEADLINE, Roles};
 use crate::topologies::OFFICE;
 
 pub(crate) fn cases() -> Vec<Case> {
-    vec![gate(&OFFICE).both(a_text_reaches_every_device_or_is_reported)]
+    vec![
+        at_edge().both(a_text_reaches_every_device_or_is_reported),
+        gate(&OFFICE).both(a_text_reaches_every_device_or_is_reported),
+    ]
 }
 
 fn a_text_reaches_every_device_or_is_reported(t: &Roles<'_>) -> Result<()> {

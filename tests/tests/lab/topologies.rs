@@ -69,15 +69,27 @@ pub(crate) static MIXED: Topology = Topology {
 /// their provider.
 pub(crate) static OFFICE: Topology = Topology {
     name: "office",
-    start: || {
-        let [first, second, third] = [V22, V16, V22].map(|version| Setup {
-            call_records: true,
-            ..Setup::labelled(version)
-        });
-        let lab = carrier::connect(Lab::start_federated(&[first, second, realtime(third)])?)?;
-        office::add_lines(&lab).map(|()| lab)
-    },
+    start: || start_office(false),
 };
+
+/// As [`OFFICE`], where the second server is an edge.
+pub(crate) static BRANCH: Topology = Topology {
+    name: "branch",
+    start: || start_office(true),
+};
+
+fn start_office(edge: bool) -> Result<Lab> {
+    let [first, second, third] = [V22, V16, V22].map(|version| Setup {
+        call_records: true,
+        ..Setup::labelled(version)
+    });
+    let lab = carrier::connect(Lab::start_federated(&[
+        first,
+        Setup { edge, ..second },
+        realtime(third),
+    ])?)?;
+    office::add_lines(&lab).map(|()| lab)
+}
 
 pub(crate) fn stasis(version: Version) -> Setup {
     Setup {

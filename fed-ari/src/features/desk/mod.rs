@@ -4,8 +4,9 @@ use std::time::SystemTime;
 
 use fed_core::{
     command::Expect,
+    edge::is_edge,
     features::desk::DeskLogin,
-    ids::{DeviceId, UserId},
+    ids::{DeviceId, NodeId, UserId},
     kinds::RecordCommand,
     kv::StoreError,
     map::MapView,
@@ -23,6 +24,7 @@ use crate::{
 pub(super) const FEATURE: Feature = Feature::new(&[
     entry!("fed-feature/desk-login", log_in),
     entry!("fed-feature/desk-logout", log_out),
+    entry!("fed-desk/here", arrive),
 ])
 .with_task(|services, _| {
     Box::pin(async move { link::repeat("the expiry of desk logins", || expiry::run(&services, DeskLogin::end)).await })
@@ -32,9 +34,49 @@ const LOGGED_IN: Step = Step::End(Ending::say("agent-loginok"));
 
 /// The argument is the user's number, which the caller may also enter.
 async fn log_in(cx: &mut Context<'_>) -> Result<Step> {
-    let desk = cx.device().ok_or("only a device can log in")?;
+    let (desk, number) = (cx.device().ok_or("only a device can log in")?, cx.argument.clone());
+    match is_edge_node(&cx.map().view(), cx.services.port.here())? {
+        true => cx.send_to_storage("fed-desk", format!("in~{desk}~{number}")),
+        false => log_in_at(cx, desk, &number).await,
+    }
+}
+
+async fn log_out(cx: &mut Context<'_>) -> Result<Step> {
+    let desk = cx.device().ok_or("only a device can log out")?;
+    match is_edge_node(&cx.map().view(), cx.services.port.here())? {
+        true => cx.send_to_storage("fed-desk", format!("out~{desk}")),
+        false => log_out_at(cx, &desk).await,
+    }
+}
+
+/// A code that was dialled at an edge, which has no PINs. The argument is `in~desk~number` or `out~desk`.
+async fn arrive(cx: &mut Context<'_>) -> Result<Step> {
+    let [action, desk, number] = cx.arguments();
+    let desk = DeviceId::new(desk)?;
+    // A stolen edge must not reach the desks at members.
+    if !is_at_edge(&cx.map().view(), &desk)? {
+        return Ok(Step::End(Ending::BARRED));
+    }
+    match action.as_str() {
+        "in" => log_in_at(cx, desk, &number).await,
+        _ => log_out_at(cx, &desk).await,
+    }
+}
+
+fn is_edge_node(view: &MapView<'_>, node: NodeId) -> Result<bool> {
+    Ok(view.node(node)?.is_some_and(|node| is_edge(&node.value)))
+}
+
+fn is_at_edge(view: &MapView<'_>, desk: &DeviceId) -> Result<bool> {
+    let mut bindings = view.bindings_of(desk)?.into_iter();
+    bindings.try_fold(false, |found, binding| {
+        Ok(found || is_edge_node(view, binding.value.node)?)
+    })
+}
+
+async fn log_in_at(cx: &mut Context<'_>, desk: DeviceId, number: &str) -> Result<Step> {
     cx.answer().await?;
-    let number = match cx.argument.as_str() {
+    let number = match number {
         "" => cx.read_number("vm-extension").await?,
         number => number.to_owned(),
     };
@@ -51,10 +93,9 @@ async fn log_in(cx: &mut Context<'_>) -> Result<Step> {
     Ok(LOGGED_IN)
 }
 
-async fn log_out(cx: &mut Context<'_>) -> Result<Step> {
-    let desk = cx.device().ok_or("only a device can log out")?;
+async fn log_out_at(cx: &mut Context<'_>, desk: &DeviceId) -> Result<Step> {
     cx.answer().await?;
-    end_login(cx, &desk).await?;
+    end_login(cx, desk).await?;
     Ok(Step::End(Ending::say("agent-loggedoff")))
 }
 
@@ -95,6 +136,19 @@ mod tests {
         office.put("site", "main", r#"{"node":["n1"],"prefix":"10"}"#);
         let mut script = Script::of("ann").pressing("02#2468#");
         assert_eq!(office.call(&mut script, "fed-feature/desk-login", "").await, LOGGED_IN);
+    }
+
+    #[tokio::test]
+    async fn another_server_cannot_act_for_a_desk_at_a_member() {
+        let office = Office::new();
+        office.put("voicemail", "bob", r#"{"pin":"2468"}"#);
+        for argument in ["in~cat~1002", "out~cat"] {
+            let mut script = Script::of("ann").pressing("2468#");
+            assert_eq!(
+                office.call(&mut script, "fed-desk/here", argument).await,
+                Step::End(Ending::BARRED)
+            );
+        }
     }
 
     #[tokio::test]

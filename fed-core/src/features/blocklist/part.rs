@@ -28,7 +28,7 @@ impl Kind for BlocklistPart {
     const NAME: &'static str = "blocklist-part";
     const HELP: &'static str = "Further numbers of a long blocklist";
     const ACCESS: Access = rules::OPERATOR;
-    const FIELDS: &'static [Field] = &[Field::new("caller", FieldType::List, 12, "Caller's number")];
+    const FIELDS: &'static [Field] = &[Field::new("caller", FieldType::List, 12, "Caller's number").phone_number()];
     const EXAMPLE: &'static str = r#"{"caller":["15550123"]}"#;
     const INTERNAL: bool = true;
 
@@ -49,7 +49,7 @@ impl BlocklistPart {
     /// The list of the part with this id.
     #[must_use]
     pub fn list_of(id: &str) -> &str {
-        id.rsplit_once('.').map_or(id, |(list, _)| list)
+        id.rsplit_once('.').map_or("", |(list, _)| list)
     }
 
     /// `None` for a pattern.

@@ -68,6 +68,8 @@ impl From<Error> for AudioError {
     fn from(error: Error) -> Self {
         match error {
             Error::IoError(error) if error.kind() == ErrorKind::UnexpectedEof => Self::Truncated,
+            // The index of an M4A file is usually at its end.
+            Error::Unsupported(what) if what.contains("missing moov") => Self::Truncated,
             Error::Unsupported(what) => Self::Unsupported(format!("this encoding ({what})")),
             Error::ResetRequired => Self::Unsupported("a file with several streams".to_owned()),
             error => Self::Damaged(error.to_string()),

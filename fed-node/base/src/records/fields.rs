@@ -50,7 +50,7 @@ pub fn item(field: &Field, text: &str) -> String {
         _ => None,
     };
     // Blanks can be part of a password or a prefix, but not of a name that is picked from a list.
-    let is_free = field.input == Input::Plain && field.ty == FieldType::Text && !field.is_phone_number();
+    let is_free = field.input == Input::Plain && !field.is_phone_number();
     spelt.unwrap_or_else(|| if is_free { text } else { word }.to_owned())
 }
 

@@ -39,7 +39,13 @@ const RAFT_CORE: &str = "openraft::core::raft_core";
 
 fn filter(level: &str) -> Targets {
     // The configuration has been checked: a filter that does not parse cannot come here.
-    let filter: Targets = level.parse().unwrap_or_default();
+    let given: Targets = level.parse().unwrap_or_default();
+    // Filters name modules by their released paths, such as `fed_node::service`.
+    let moved = given.iter().flat_map(|(target, level)| {
+        let module = target.strip_prefix("fed_node::").into_iter();
+        module.flat_map(move |module| ["base", "daemon"].map(|part| (format!("fed_node_{part}::{module}"), level)))
+    });
+    let filter = given.clone().with_targets(moved);
     if filter.default_level() == Some(LevelFilter::INFO) && !level.contains("openraft") {
         return filter.with_target(RAFT_CORE, Level::WARN);
     }
@@ -55,6 +61,13 @@ fn has_no_secrets(metadata: &Metadata<'_>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_released_module_path_still_selects_its_module() {
+        let filter = filter("warn,fed_node::run=debug");
+        assert!(filter.would_enable(module_path!(), &Level::DEBUG));
+        assert!(!filter.would_enable("fed_node_daemon::service", &Level::DEBUG));
+    }
 
     #[test]
     fn heartbeats_are_logged_only_on_request() {

@@ -7,13 +7,14 @@ use fed_tests::eventually;
 use fed_tests::lab::{Host, Lab};
 use fed_tests::phone::{Call, Codec};
 
-use crate::runner::{Case, full, gate};
+use crate::runner::{Case, at_edge, full, gate};
 use crate::support::office::{add, shows};
 use crate::support::{DEADLINE, Roles, User, in_both_roles, in_roles, restore};
 use crate::topologies::OFFICE;
 
 pub(crate) fn cases() -> Vec<Case> {
     vec![
+        at_edge().once(hold_and_resume_keep_every_voice_and_play_no_music_into_a_room),
         gate(&OFFICE).once(hold_and_resume_keep_every_voice_and_play_no_music_into_a_room),
         full(&OFFICE).once(a_direct_leg_keeps_every_voice).owning("locate"),
         full(&OFFICE).once(a_server_without_func_frame_trace_keeps_every_voice),
@@ -159,7 +160,7 @@ fn transferred_guest(t: &Roles<'_>) -> Result<()> {
 /// `ann` joins a room at the far server, and holds it.
 fn meet(t: &Roles<'_>, ann: &User, join: impl Fn(&str) -> Result<Call>) -> Result<()> {
     let bob = t.user("bob", t.far, "")?;
-    let (_, number) = add(t, "room", &format!("--node {}", t.far.name))?;
+    let (_, number) = add(t, "room", &format!("--node {}", t.member(t.far).name))?;
     let (mut guest, mut member) = (join(&number)?, bob.connect(&number)?);
     let no_music = || {
         receives_a_second(member.rtp())?;

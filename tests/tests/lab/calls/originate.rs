@@ -5,15 +5,17 @@ use fed_tests::eventually;
 use serde_json::{Value, json};
 
 use crate::pickup::talk;
-use crate::runner::{Case, gate};
+use crate::runner::{Case, at_edge, full, gate};
 use crate::support::office::{OUTSIDE, prepare, ringing_user};
 use crate::support::{DEADLINE, Roles};
 use crate::topologies::OFFICE;
 
 pub(crate) fn cases() -> Vec<Case> {
     vec![
+        at_edge().both(a_call_is_originated_and_hung_up_from_a_third_server),
         gate(&OFFICE).both(a_call_is_originated_and_hung_up_from_a_third_server),
         gate(&OFFICE).both(an_originated_call_has_the_context_and_class_of_its_phone),
+        full(&OFFICE).both(a_guests_call_starts_at_the_desk),
     ]
 }
 
@@ -116,4 +118,24 @@ fn an_originated_call_has_the_context_and_class_of_its_phone(t: &Roles<'_>) -> R
     let allowed = lobby.incoming()?;
     allowed.rtp().wait_prompt(OUTSIDE, DEADLINE)?;
     allowed.hang_up()
+}
+
+fn a_guests_call_starts_at_the_desk(t: &Roles<'_>) -> Result<()> {
+    let (desk, guest) = (t.user("desk", t.near, "")?, t.offline_user("guest", "")?);
+    let bob = t.user("bob", t.far, "")?;
+    t.run(&format!("desk-login add {} --user {}", desk.id, guest.id))?;
+    let post = poster(t)?;
+    let owners = post("/v1/calls", json!({"from": desk.number, "to": bob.number}));
+    ensure!(owners.is_err_and(|why| why.to_string().contains("no registered")));
+
+    post("/v1/calls", json!({"from": guest.id, "to": bob.number}))?;
+    let (first, second) = (desk.incoming()?, bob.incoming()?);
+    let from = second.invite.header("From").unwrap_or_default();
+    ensure!(
+        from.contains(&format!("sip:{}@", guest.number)),
+        "{from} is not the guest"
+    );
+    talk((&desk, first.rtp()), (&bob, second.rtp()))?;
+    first.hang_up()?;
+    second.wait_hang_up(DEADLINE).map(drop)
 }

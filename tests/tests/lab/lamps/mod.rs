@@ -9,12 +9,13 @@ use fed_tests::eventually;
 use fed_tests::lab::{Host, Lab};
 use fed_tests::phone::Behaviour;
 
-use crate::runner::{Case, full, gate};
+use crate::runner::{Case, at_edge, full, gate};
 use crate::support::{DEADLINE, Roles, append_config, in_roles, restore};
 use crate::topologies::OFFICE;
 
 pub(crate) fn cases() -> Vec<Case> {
     vec![
+        at_edge().far(a_lamp_follows_a_user_at_another_server),
         gate(&OFFICE).both(a_lamp_follows_a_user_at_another_server),
         full(&OFFICE).both(own_hints_and_queues_see_calls_at_other_servers),
         full(&OFFICE).both(a_phone_is_busy_everywhere_at_its_device_state_busy_at),

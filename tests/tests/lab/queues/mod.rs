@@ -8,13 +8,14 @@ use anyhow::{Result, ensure};
 use fed_tests::eventually;
 use fed_tests::lab::Lab;
 
-use crate::runner::{Case, full, gate};
+use crate::runner::{Case, at_edge, full, gate};
 use crate::support::office::{OUTSIDE, add, hears, prepare, ringing_user, shows, takes};
 use crate::support::{DEADLINE, Roles, kill_server};
 use crate::topologies::OFFICE;
 
 pub(crate) fn cases() -> Vec<Case> {
     vec![
+        at_edge().near(callers_at_different_servers_wait_in_one_order),
         gate(&OFFICE).both(callers_at_different_servers_wait_in_one_order),
         full(&OFFICE).both(an_agent_of_two_owners_gets_one_call_at_a_time_and_one_wrap_up),
         full(&OFFICE).both(callers_overflow_when_no_member_can_take_them),

@@ -7,13 +7,14 @@ use fed_tests::lab::{Host, Lab};
 use fed_tests::phone::Behaviour;
 use fed_tests::{eventually, write_private};
 
-use crate::runner::{Case, full, gate};
+use crate::runner::{Case, at_edge, full, gate};
 use crate::support::office::{add, shows};
 use crate::support::{DEADLINE, Roles, User, isolate, kill_server, restore};
 use crate::topologies::OFFICE;
 
 pub(crate) fn cases() -> Vec<Case> {
     vec![
+        at_edge().near(callers_with_the_pin_meet_from_any_server),
         gate(&OFFICE).both(callers_with_the_pin_meet_from_any_server),
         full(&OFFICE).once(a_conference_survives_its_owner_and_a_partition),
     ]

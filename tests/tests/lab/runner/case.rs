@@ -7,7 +7,7 @@ use anyhow::Result;
 use fed_tests::lab::Lab;
 
 use crate::support::{Roles, in_both_roles, in_roles};
-use crate::topologies::Topology;
+use crate::topologies::{BRANCH, Topology};
 
 /// When a case runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,6 +54,11 @@ pub(crate) fn full(topology: &'static Topology) -> Slot {
     Slot(Tier::Full, topology)
 }
 
+/// For a feature's main case once more, with an edge as the near or the far server.
+pub(crate) fn at_edge() -> Slot {
+    full(&BRANCH)
+}
+
 pub(crate) fn stress(topology: &'static Topology) -> Slot {
     Slot(Tier::Stress, topology)
 }
@@ -80,11 +85,22 @@ impl Slot {
         })
     }
 
+    /// Runs `body` with the second server, which is the edge, as the near one.
+    pub(crate) fn near(self, body: impl Fn(&Roles<'_>) -> Result<()> + Send + Sync + 'static) -> Case {
+        self.adapt(body, |lab, body| in_roles(lab, 1, 0, body))
+    }
+
+    /// Runs `body` with the second server as the far one.
+    pub(crate) fn far(self, body: impl Fn(&Roles<'_>) -> Result<()> + Send + Sync + 'static) -> Case {
+        self.adapt(body, |lab, body| in_roles(lab, 0, 1, body))
+    }
+
     /// A case that is named after the function `body`, and runs it through `run`.
     pub(crate) fn adapt<F: Send + Sync + 'static>(self, body: F, run: fn(&mut Lab, &F) -> Result<()>) -> Case {
         let path = type_name_of_val(&body).trim_end_matches("::{{closure}}");
+        let suffix = if self.1.name == BRANCH.name { "_at_an_edge" } else { "" };
         Case {
-            name: path.trim_start_matches("lab::").to_owned(),
+            name: path.trim_start_matches("lab::").to_owned() + suffix,
             tier: self.0,
             topology: self.1,
             consumes_lab: false,

@@ -19,7 +19,7 @@ use libtest_mimic::{Arguments, Completion, Trial};
 use parking_lot::Mutex;
 
 use case::Tier;
-pub(crate) use case::{Case, Slot, bench, full, gate, stress};
+pub(crate) use case::{Case, Slot, at_edge, bench, full, gate, stress};
 use schedule::Queue;
 use worker::Worker;
 

@@ -63,7 +63,7 @@ pub(crate) fn connect(mut lab: Lab) -> Result<Lab> {
     t.run("feature-codes add default")?;
     t.run(&format!("provider add sip --host {ip} --transport transport-udp"))?;
     t.run(&format!("provider add iax --host {ip} --protocol iax2"))?;
-    for host in 1..=2 {
+    for host in [1, if t.far.setup.edge { 3 } else { 2 }] {
         t.run(&format!(
             "trunk add h{host} --provider sip --node h{host} --caller-id 1555010{host}"
         ))?;
@@ -137,9 +137,7 @@ pub(crate) fn did(t: &Roles<'_>, flags: &str) -> Result<String> {
 
 /// Waits until every replica has all changes, by a linearizable read at each.
 pub(crate) fn applied(t: &Roles<'_>) -> Result<()> {
-    t.lab
-        .hosts
-        .iter()
+    t.members()
         .try_for_each(|host| host.node()?.run(&["provider", "show", "sip"]).map(drop))
 }
 

@@ -60,9 +60,21 @@ impl<'a> Roles<'a> {
         self.lab.number()
     }
 
+    /// The host, or the third if it is an edge: an edge has no client API, and hosts no trunks, queues or rooms.
+    pub(crate) fn member(&self, host: &'a Host) -> &'a Host {
+        if host.setup.edge { self.third } else { host }
+    }
+
+    /// The hosts that know every user.
+    pub(crate) fn members(&self) -> impl Iterator<Item = &'a Host> + use<'a> {
+        self.lab.hosts.iter().filter(|host| !host.setup.edge)
+    }
+
     /// Runs a fed-node command at the near server.
     pub(crate) fn run(&self, line: &str) -> Result<String> {
-        self.near.node()?.run(&line.split_whitespace().collect::<Vec<_>>())
+        self.member(self.near)
+            .node()?
+            .run(&line.split_whitespace().collect::<Vec<_>>())
     }
 
     /// A new user, registered at `host`. `flags` are those of `user add`.
@@ -96,7 +108,7 @@ impl<'a> Roles<'a> {
     pub(crate) fn register(&self, user: &mut User, host: &Host) -> Result<()> {
         user.server = host.sip();
         eventually(DEADLINE, || user.phone.register(host.sip()))?;
-        for asker in &self.lab.hosts {
+        for asker in self.members() {
             if asker.node()?.was_started() {
                 eventually(DEADLINE, || asker.expect_located(user.phone.id(), host))?;
             }
@@ -106,7 +118,7 @@ impl<'a> Roles<'a> {
 
     fn add_phone(&self, device: &str, command: &str) -> Result<Phone> {
         let args: Vec<_> = command.split_whitespace().chain(["--password-stdin"]).collect();
-        self.near
+        self.member(self.near)
             .node()?
             .run_with_input(&args, &fed_tests::lab::password_of(device))?;
         let phone = self.lab.phone_of(device, Transport::Udp)?;

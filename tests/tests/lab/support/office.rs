@@ -42,7 +42,7 @@ pub(crate) fn add(t: &Roles<'_>, kind: &str, flags: &str) -> Result<(String, Str
     // A server that has just restarted hosts nothing until it has connected to AMI.
     eventually(DEADLINE, || {
         let nodes = t.run("-o json node list")?;
-        ensure!(nodes.matches("\"services\"").count() == t.lab.hosts.len(), "{nodes}");
+        ensure!(nodes.matches("\"services\"").count() >= t.members().count(), "{nodes}");
         Ok(())
     })?;
     t.run(&format!("{kind} add {name} --number {number} {flags}"))?;
@@ -51,7 +51,7 @@ pub(crate) fn add(t: &Roles<'_>, kind: &str, flags: &str) -> Result<(String, Str
 }
 
 fn known_everywhere(t: &Roles<'_>, number: &str) -> Result<()> {
-    t.lab.hosts.iter().try_for_each(|host| {
+    t.members().try_for_each(|host| {
         eventually(DEADLINE, || {
             let (_, body) = host
                 .asterisk
@@ -126,7 +126,7 @@ pub(crate) fn shows(host: &Host, command: &str, text: &str) -> Result<()> {
 
 /// Waits until every running node has added the number to its dialplan.
 pub(crate) fn wait_extension(t: &Roles<'_>, number: &str) -> Result<()> {
-    for host in &t.lab.hosts {
+    for host in t.members() {
         if host.node()?.was_started() {
             shows(
                 host,

@@ -13,7 +13,7 @@ use fed_tests::phone::{Behaviour, Call};
 use fed_tests::{eventually, write_private};
 use serde_json::Value;
 
-use crate::runner::{Case, full, gate};
+use crate::runner::{Case, at_edge, full, gate};
 use crate::support::parties::dialogue;
 use crate::support::{DEADLINE, Roles, User};
 use crate::topologies::OFFICE;
@@ -22,6 +22,7 @@ use orphans::a_lost_pending_message_takes_no_quota_and_is_dropped;
 
 pub(crate) fn cases() -> Vec<Case> {
     vec![
+        at_edge().both(a_message_lights_the_lamp_and_is_heard_kept_and_deleted),
         gate(&OFFICE).both(a_message_lights_the_lamp_and_is_heard_kept_and_deleted),
         full(&OFFICE).both(busy_and_unanswered_calls_are_recorded_up_to_the_quota),
         full(&OFFICE).both(a_greeting_is_replaced_heard_elsewhere_and_erased),

@@ -109,7 +109,7 @@ fn queues_get_their_members_by_device_and_their_numbers_from_the_dialplan() {
     let expected = json!({
         "sales": {
             "number": ["600"], "member": ["bob", "ann", "cy"], "strategy": "least-recent",
-            "ring_timeout": 300, "wrap_up": 8, "max_callers": 3, "max_wait": 90,
+            "ring_timeout": 300, "wrap_up": 8, "max_callers": 3, "max_wait": 90, "priority": ["bob=2"],
         },
         "700": {"number": ["700"], "member": [], "strategy": "all", "ring_timeout": 15, "wrap_up": 0, "max_callers": 0},
     });
@@ -117,7 +117,6 @@ fn queues_get_their_members_by_device_and_their_numbers_from_the_dialplan() {
     let notes = [
         "fewestcalls became least-recent: sales\n",
         "not users: DAHDI/1\n",
-        "penalties of the members of: sales\n",
         "belong to a user: 101\n",
         "QUEUE=NUMBER): night\n",
         "options: retry\n",

@@ -56,7 +56,7 @@ pub(super) fn router(service: ApiService) -> Router {
         let media = if kind.is_some() {
             "text/csv; charset=utf-8"
         } else {
-            "application/yaml"
+            "text/yaml; charset=utf-8"
         };
         let file = perform(service, Job::Export { kind }, request).await?;
         ServiceResult::Ok(([("content-type", media), ("cache-control", "no-store")], file))

@@ -126,12 +126,12 @@ impl Schemas {
         #[rustfmt::skip]
         let routes = [
             ("post", "/v1/import/{kind}", "Import", "kind dry_run keep_going update name expect", imported.clone(),
-                "Imports a file of at most 64 MiB. Needs the role operator, and the role for what it writes."),
+                "Imports a file of at most 64 MiB. Needs the role that may write its kind; users need the role admin."),
             ("get", "/v1/export/{kind}", "Export", "kind", content("text/csv", text.clone()),
                 "Users or records, without secrets. Needs the role that may read them."),
             ("post", "/v1/configuration", "ApplyConfiguration", "dry_run prune expect", imported,
                 "Applies a YAML file. Needs the role operator, and the role for what it writes."),
-            ("get", "/v1/configuration", "ExportConfiguration", "", content("application/yaml", text),
+            ("get", "/v1/configuration", "ExportConfiguration", "", content("text/yaml", text),
                 "The whole configuration, without secrets. Needs the role admin."),
             ("get", "/v1/doctor", "Doctor", "", report("DoctorReport"),
                 "Checks this node's host and the federation. Needs the role operator."),
