@@ -6,7 +6,7 @@ use std::time::Duration;
 use fed_core::kinds::{self, Schema};
 use fed_node_base::datadir::audio::checksum;
 use fed_node_base::job::ImportOptions;
-use fed_node_base::records::shape::USER;
+use fed_node_base::records::shape::{CALLERS, USER};
 use fed_node_base::{Exit, Failure, Outcome};
 use fed_proto::client as pb;
 
@@ -75,7 +75,12 @@ pub async fn import(client: &Client, kind: Option<&str>, options: &ImportOptions
         }
     };
     let mut changes = Vec::from_iter(plan.differences());
-    report.plan = checksum(format!("{changes:?}").as_bytes());
+    // The differences abridge a long list.
+    let bodies = plan.changes.iter().flat_map(|change| {
+        let before = change.before.as_ref().map(|stored| &stored.body);
+        [before, change.after.as_ref()].map(|body| body.and_then(|body| body.get(CALLERS)))
+    });
+    report.plan = checksum(format!("{changes:?}{:?}", Vec::from_iter(bodies)).as_bytes());
     changes.sort_by_key(|change| change.kind != "deleted");
     changes.truncate(LISTED);
     let is_expected = options.expect.as_ref().is_none_or(|expected| *expected == report.plan);

@@ -390,4 +390,9 @@ fn a_plaintext_node_refuses_forms_and_foreign_host_names() {
     curl.header("Content-Type: application/json").ok("POST /v1/batch", "{}");
     curl.fails("POST /v1/batch", "{}", 400, "Content-Type");
     curl.header("Host: example.org").fails("GET /v1/users", "", 403, "Host");
+    curl.fails("POST /v1/configuration?prune=true", "user: {}", 400, "Content-Type");
+    let file = curl.header("Content-Type: application/octet-stream");
+    assert_eq!(file.ok("POST /v1/configuration", "user: {ann: {}}")["added"], 1);
+    curl.header("Host: example.org")
+        .fails("GET /v1/configuration", "", 403, "Host");
 }

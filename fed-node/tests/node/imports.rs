@@ -23,7 +23,7 @@ fn a_dry_run_refuses_what_the_run_would_and_neither_writes() {
         );
         assert_eq!(last_change(node), before);
     }
-    assert_eq!(run(node, &format!("{line} --keep-going")).code, 3);
+    assert_eq!(run(node, &format!("{line} --keep-going")).code, 1);
     assert_eq!(
         [run(node, "user show u599").code, run(node, "user show zed").code],
         [0, 4]
@@ -97,5 +97,22 @@ fn the_api_imports_exports_and_reports_in_the_callers_role() {
             .iter()
             .any(|row| row["check"] == "fed-node" && row["grade"] == "ok"),
         "{report}"
+    );
+}
+
+#[test]
+fn one_refused_object_of_a_json_line_leaves_the_others() {
+    let federation = idle_federation();
+    let node = &federation.nodes[0];
+    run(node, "user add bob").ok();
+    run(node, "group add g --number 500 --member bob --overflow 4001").ok();
+    let users = r#"[{"user": "ann"}, {"user": "zed", "numbers": "4001", "forward_always": "500"}]"#;
+    assert_eq!(
+        run(node, &format!("{} --keep-going", import(node, "user", users))).code,
+        1
+    );
+    assert_eq!(
+        [run(node, "user show ann").code, run(node, "user show zed").code],
+        [0, 4]
     );
 }

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::configuration::{OFFICE, apply, config, idle_federation};
+use crate::http::Curl;
 use crate::records::{fails, prints, run};
 use crate::support::{Federation, Node, Said, write_private};
 
@@ -43,11 +44,14 @@ fn dids_are_read_with_blanks_and_with_the_destinations_of_freepbx() {
         "{said:?}"
     );
     import(node, "inbound-route", "c.txt", "(202) 555-0135;1001\n").ok();
+    run(node, "inbound-route set 2025550135 --did 2025550135 --did 2025550139").ok();
+    import(node, "inbound-route", "c.txt", "1,2025550135,1001\n").ok();
     let routes = records(node, "inbound-route");
     for (last, to) in [(1, "bob"), (2, "queue:support"), (3, "mailbox:carol"), (5, "alice")] {
         assert_eq!(routes[format!("202555013{last}")]["to"], to, "{routes}");
     }
     assert!(routes["2025550134"].is_null());
+    assert_eq!(routes["2025550135"]["did"], json!(["2025550135", "2025550139"]));
 }
 
 #[test]
@@ -167,6 +171,17 @@ fn a_blocklist_of_100_000_numbers_is_imported_applied_exported_and_removed() {
 
     import(node, "blocklist", "spam.txt", &list(1_000..1_600)).ok();
     assert_eq!([0, 1_000, 1_599, 99_999].map(is_blocked), [false, true, true, false]);
+    let api = Curl::tls(node, node.client).role(node, "operator");
+    api.fails(
+        "PUT /v1/records/blocklist/spam",
+        r#"{"caller": ["1900."]}"#,
+        409,
+        "more callers",
+    );
+    import(node, "blocklist", "spam.txt", &list(1_599..1_601)).ok();
+    assert_eq!([1_000, 1_598, 1_600].map(is_blocked), [false, false, true]);
+
+    import(node, "blocklist", "spam.txt", &list(1_000..1_600)).ok();
     run(node, "blocklist remove spam --yes").ok();
     fails(node, "blocklist show spam", 4, "spam");
     run(node, "blocklist add spam --caller 1900.").ok();

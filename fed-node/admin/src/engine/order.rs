@@ -8,6 +8,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use fed_core::call::Destination;
+use fed_core::features::blocklist::BlocklistPart;
 use fed_core::features::phone::Phone;
 use fed_core::features::site::Site;
 use fed_core::kinds::{Body, DeviceOptions, Iax2Secret, InboundRoute, Kind, Music, OutboundRoute, Profile};
@@ -82,6 +83,8 @@ fn music_of(shape: &Shape, body: &Body) -> Option<Key> {
 fn rank(change: &Change) -> i8 {
     let sends = |shape: &Shape| shape.schema.is_some_and(|schema| schema.takes_calls()) || shape.field("to").is_some();
     let rank = match change.shape.name {
+        // No part is left without its list, and a node refuses a short list that still has parts.
+        BlocklistPart::NAME => return if change.after.is_some() { 7 } else { 5 },
         SETTING => 0,
         USER => 2,
         DEVICE => 3,

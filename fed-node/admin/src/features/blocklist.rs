@@ -5,6 +5,7 @@ use fed_core::kinds::{Body, Kind};
 use fed_core::services::Pattern;
 use fed_node_base::records::numbers::compact;
 use fed_node_base::records::shape::CALLERS;
+use fed_node_base::text::fold;
 
 use super::Feature;
 use crate::import::list::{Form, Known, Line};
@@ -21,31 +22,52 @@ pub(super) const FEATURE: Feature = Feature::listed(Form {
     read,
 });
 
-/// A shorter word may be only a group of a number.
+/// The fewest digits of a word that is certainly no group of a number, nor a date.
 const WHOLE: usize = 9;
+/// The same for a number without its area code.
+const LOCAL: usize = 7;
+
+fn digits(text: &str) -> usize {
+    text.chars().filter(char::is_ascii_digit).count()
+}
 
 fn read(line: &mut Line<'_>, known: &Known<'_>, _: &mut Notes) -> Result<Option<(String, Body)>, String> {
-    // Not a row number, if there is another.
-    let is_long = |cell: &str| callers(cell).is_some_and(|all| all[0].len() > 5 || all[0].ends_with('.'));
-    let cell = line
-        .take(0, is_long)
-        .or_else(|| line.take(0, |cell| is_scientific(cell) || callers(cell).is_some()));
-    let callers = match cell {
+    // The last line of Asterisk's `database show blacklist`.
+    if line
+        .find(|cell| cell.ends_with(" results found.").then_some(()))
+        .is_some()
+    {
+        return Ok(None);
+    }
+    // The longest kind of number in the line, so that no row number or date is taken.
+    let has = |cell: &str, least| callers(cell).is_some_and(|all| digits(&all[0]) >= least || all[0].ends_with('.'));
+    let mut lengths = [WHOLE, LOCAL - 1].into_iter();
+    let least = lengths.find(|least| line.find(|cell| has(cell, *least).then_some(())).is_some());
+    let fits = |cell: &str| is_scientific(cell) || has(cell, least.unwrap_or(0));
+    if line.has_several(fits) {
+        return Err(
+            "several cells could be the caller: write one in each line, or name its column `number`".to_owned(),
+        );
+    }
+    let callers = match line.take(0, fits) {
         Some(cell) if is_scientific(cell) => Err("a spreadsheet has rewritten the number: enter it as text"),
-        cell => cell
-            .and_then(callers)
-            .ok_or("this is no number or pattern: correct it, or begin the line with #"),
+        cell => cell.and_then(callers).ok_or(
+            "this is no number or pattern, or its end is unclear: correct it, put ; before its comment, or begin the \
+             line with #",
+        ),
     }?;
-    let name = known.name.unwrap_or("imported").chars();
+    let name = known.name.unwrap_or("imported");
+    let name = if name.is_ascii() { name.to_owned() } else { fold(name) };
     let name = String::from_iter(
-        name.map(|c| {
-            if c.is_ascii_alphanumeric() || "._".contains(c) {
-                c
-            } else {
-                '-'
-            }
-        })
-        .take(36),
+        name.chars()
+            .map(|c| {
+                if c.is_ascii_alphanumeric() || "._".contains(c) {
+                    c
+                } else {
+                    '-'
+                }
+            })
+            .take(36),
     );
     let id = Some(name.trim_matches(['-', '.', '_']))
         .filter(|id| !id.is_empty())
@@ -58,16 +80,31 @@ fn read(line: &mut Line<'_>, known: &Known<'_>, _: &mut Notes) -> Result<Option<
 
 /// The callers with which a cell begins. A comment may follow them.
 fn callers(cell: &str) -> Option<Vec<String>> {
-    let is_numeric = |word: &&str| word.chars().all(|c| c.is_ascii_digit() || "+()-./*_XZN[]!".contains(c));
-    let words = Vec::from_iter(cell.split_whitespace().take_while(is_numeric));
-    let words = &words[..=words
+    // Contact lists surround a number with marks for the direction of writing.
+    let cell = cell
+        .replace(['\u{202a}', '\u{202c}', '\u{202d}', '\u{200e}'], "")
+        .replace('\u{2011}', "-");
+    let all = Vec::from_iter(cell.trim_start_matches("/blacklist/").split_whitespace());
+    let is_numeric = |word: &&&str| word.chars().all(|c| c.is_ascii_digit() || "+()-./*_XZN[]!".contains(c));
+    let numeric = all
         .iter()
-        .rposition(|word| word.contains(|c: char| c.is_ascii_digit()))?];
-    let whole = words
-        .iter()
-        .take_while(|word| word.chars().filter(char::is_ascii_digit).count() >= WHOLE);
-    let whole = Vec::from_iter(whole.filter(|word| !is_date(word)).map(|word| (*word).to_owned()));
-    let all = if whole.is_empty() { vec![words.join(" ")] } else { whole };
+        .take_while(is_numeric)
+        .take_while(|word| !is_date(word))
+        .count();
+    let words = &all[..=all[..numeric].iter().rposition(|word| digits(word) > 0)?];
+    let (has_comment, last) = (words.len() < all.len(), words[words.len() - 1]);
+    let is_complete = |word: &&str| digits(word) >= LOCAL || word.ends_with(['.', '*']);
+    let whole = words.iter().take_while(|word| digits(word) >= WHOLE).count();
+    let all = match words {
+        _ if words.iter().all(is_complete) => Vec::from_iter(words.iter().map(|word| (*word).to_owned())),
+        // Its comment begins with a count.
+        _ if whole > 0 && has_comment && whole + 1 == words.len() => {
+            Vec::from_iter(words[..whole].iter().map(|word| (*word).to_owned()))
+        }
+        _ if whole > 0 || (has_comment && digits(&words.concat()) < LOCAL) => return None,
+        [.., group, _] if has_comment && digits(last) <= 3 && digits(group) >= 4 => return None,
+        _ => vec![words.join(" ")],
+    };
     let caller = |text: String| {
         // Other lists end a prefix with `*`.
         let text = text
@@ -77,9 +114,7 @@ fn callers(cell: &str) -> Option<Vec<String>> {
             .or(Some(text))
             .filter(|text| Pattern::parse(text).is_ok())
     };
-    all.into_iter()
-        .map(|text| caller(text).filter(|_| !is_date(words[0])))
-        .collect()
+    all.into_iter().map(caller).collect()
 }
 
 fn is_date(word: &str) -> bool {
@@ -109,12 +144,31 @@ mod tests {
             "1,2024-01-05,\"Acme, Inc\",01632-960001\n2,5.1.2024,x,'+441632960002",
             "id\tPhone Number\n1234567\t01632 960001\n1234568\t+441632960002",
             "01632960001 +441632960002",
+            "100000,20240105,01632960001\n\u{202a}+44 1632\u{2011}960002\u{202c}\n01632960001",
+            "/blacklist/01632960001   : 1\n/blacklist/+441632960002 : survey\n2 results found.",
         ] {
             assert_eq!(read(text).unwrap()[0], expected, "{text}");
         }
         assert_eq!(
             read("0900*\n_190XXXX\n118").unwrap(),
             ["list {caller:[0900.,_190XXXX,118]}"]
+        );
+    }
+
+    #[test]
+    fn a_line_with_several_readings_is_a_problem() {
+        let lines = "01632960001,01632960002|20240105,5550101|01632 960001 24 calls|0301234567 89|2 numbers in total|\
+            2O25550101|0900xxxxxx";
+        for line in lines.split('|') {
+            let found = read(&format!("{line}\n01632960009")).unwrap();
+            assert!(
+                found.iter().any(|found| found.starts_with("line 1: ")),
+                "{line}: {found:?}"
+            );
+        }
+        assert_eq!(
+            read("5551234 5551235 1900.").unwrap(),
+            ["list {caller:[5551234,5551235,1900.]}"]
         );
     }
 

@@ -28,11 +28,19 @@ fn is_key(cell: &str) -> bool {
 }
 
 fn read(line: &mut Line<'_>, known: &Known<'_>, notes: &mut Notes) -> Result<Option<(String, Body)>, String> {
-    let (did, to, caller) = (
-        line.take(0, is_key),
-        line.take(1, |cell| !cell.is_empty()),
-        line.take(2, |_| false),
-    );
+    // Without a header, a row number or the extension may precede the DID.
+    let did = line
+        .take(0, |cell| compact(cell).is_some())
+        .or_else(|| line.take(0, is_key));
+    let is_known = |cell: &str| {
+        let directory = &known.directory;
+        cell.contains([':', ','])
+            || directory.by_number.contains_key(cell)
+            || directory.devices.contains_key(cell)
+            || known.services.contains_key(cell)
+    };
+    let to = line.take(1, is_known).or_else(|| line.take(1, |cell| !cell.is_empty()));
+    let caller = line.take(2, |_| false);
     let Some(did) = did else {
         notes.add("not imported, routes without a DID, to", to.unwrap_or_default());
         return Ok(None);
@@ -80,7 +88,15 @@ fn destination(text: &str, known: &Known<'_>) -> Option<String> {
             number,
             _,
         ] => user(number).or_else(|| record(number)),
-        ["ext-queues" | "ext-group" | "ext-meetme", number, _] => record(number),
+        [context, number, _] => {
+            let kinds = [
+                ("ext-queues", "queue:"),
+                ("ext-group", "group:"),
+                ("ext-meetme", "room:"),
+            ];
+            let (_, kind) = kinds.iter().find(|(own, _)| *own == context)?;
+            record(number).filter(|record| record.starts_with(kind))
+        }
         _ => None,
     }
 }

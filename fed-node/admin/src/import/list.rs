@@ -70,6 +70,11 @@ impl<'a> Line<'a> {
         self.cells.get(at).map(String::as_str).filter(|cell| !cell.is_empty())
     }
 
+    /// Whether [`Self::take`] would have to choose among several cells.
+    pub(crate) fn has_several(&self, fits: impl Fn(&str) -> bool) -> bool {
+        self.list.header.is_empty() && self.cells.iter().filter(|cell| fits(cell)).count() > 1
+    }
+
     /// The first cell that gives a value, in any column.
     pub(crate) fn find<T>(&self, value: impl Fn(&str) -> Option<T>) -> Option<T> {
         self.cells.iter().find_map(|cell| value(cell))
@@ -83,7 +88,10 @@ impl List {
             return Ok(None);
         }
         let mut lines = sheet::lines(content)?;
-        let has_key = |cells: &[String]| cells.iter().any(|cell| (form.is_key)(cell));
+        // A first line that begins with a digit is a wrong entry rather than a title.
+        let is_numeric = |cell: &String| cell.chars().find(|c| c.is_alphanumeric()).is_some_and(char::is_numeric);
+        let has_key =
+            |cells: &[String]| cells.first().is_some_and(is_numeric) || cells.iter().any(|cell| (form.is_key)(cell));
         let titles = lines
             .iter()
             .take(HEADER_WITHIN)

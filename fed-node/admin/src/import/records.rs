@@ -34,6 +34,7 @@ pub async fn plan(client: &Client, schema: &'static Schema, file: File<'_>, keep
         mut rows,
         mut problems,
         mut notes,
+        is_list,
     } = match read(client, schema, file).await? {
         Ok(rows) => rows,
         Err(error) => return Draft::unreadable(error.line, error.why).check(client).await,
@@ -63,6 +64,14 @@ pub async fn plan(client: &Client, schema: &'static Schema, file: File<'_>, keep
         let id = shape.canonical_id(&row.id);
         let before = stored.remove(&id);
         let mut body = before.as_ref().map(|stored| stored.body.clone()).unwrap_or_default();
+        // A line of a list concerns one DID, and not the others of its route.
+        if is_list
+            && texts(&row.body, "did")
+                .iter()
+                .any(|did| texts(&body, "did").contains(did))
+        {
+            row.body.remove("did");
+        }
         body.extend(row.body);
         let checked = records::check(schema, &row.id, &body);
         let change = Change {
@@ -107,7 +116,10 @@ async fn read(client: &Client, schema: &'static Schema, file: File<'_>) -> Outco
                 .file_stem()
                 .and_then(|stem| stem.to_str())
                 .filter(|stem| *stem != "-");
-            Ok(list.rows(client, form, file.name.or(stem)).await?)
+            Ok(Rows {
+                is_list: true,
+                ..list.rows(client, form, file.name.or(stem)).await?
+            })
         }
         Some((_, Err(error))) => Err(error),
         _ => table::read(schema, &content),

@@ -67,6 +67,8 @@ pub(crate) struct Rows {
     pub(crate) problems: Vec<Problem>,
     /// What was assumed or left out.
     pub(crate) notes: Vec<String>,
+    /// Whether it is a list as people keep it, and no table of our own format.
+    pub(crate) is_list: bool,
 }
 
 pub(crate) fn read(schema: &Schema, content: &Content) -> Result<Rows, Unreadable> {

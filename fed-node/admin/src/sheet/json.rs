@@ -18,7 +18,7 @@ pub(super) fn read(text: &str) -> Result<Sheet, Unreadable> {
         .trim_start()
         .strip_prefix('[')
         .map_or((text, ""), |rest| (rest, "]"));
-    let (mut line, mut counted) = (1, 0);
+    let (mut line, mut counted, mut last) = (1, 0, 0);
     loop {
         rest = rest.trim_start();
         let offset = text.len() - rest.len();
@@ -54,6 +54,8 @@ pub(super) fn read(text: &str) -> Result<Sheet, Unreadable> {
         if cells.len() > super::MAX_COLUMNS {
             return Err(super::too_large(line));
         }
-        sheet.push(Cells::new(line, cells.into()))?;
+        // A line identifies an entry, so the objects of one line are numbered onward.
+        last = line.max(last + 1);
+        sheet.push(Cells::new(last, cells.into()))?;
     }
 }

@@ -97,8 +97,9 @@ pub fn labelled(path: &Path, content: Vec<u8>) -> Vec<u8> {
 fn recognize(file: &[u8]) -> Option<(Format, &[u8])> {
     if let Some(rest) = file.strip_prefix(LABEL) {
         let (extension, data) = rest.split_at(rest.iter().position(|byte| *byte == b'\n')?);
-        // A WAV file is often just renamed, and its header would be noise.
-        return match data[1..].starts_with(b"RIFF") {
+        // A file of another format is often just renamed, and would be noise.
+        let marks: [&[u8]; 4] = [b"RIFF", b"OggS", b"fLaC", b"ID3"];
+        return match marks.iter().any(|mark| data[1..].starts_with(mark)) {
             true => None,
             false => Some((Format::of_extension(str::from_utf8(extension).ok()?)?, &data[1..])),
         };

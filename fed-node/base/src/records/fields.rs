@@ -45,8 +45,7 @@ pub fn item(field: &Field, text: &str) -> String {
             compact(word).filter(|_| !has_blanks || word.contains(['(', '-', '/']) || could_be_one_number(field, word))
         }
         _ if field.is_phone_number() => compact(word),
-        Input::Plain if field.ty == FieldType::Text => None,
-        Input::Plain | Input::Dialled if has_blanks && is_grouped(word) => compact(word),
+        Input::Dialled if field.ty == FieldType::Text && has_blanks && is_grouped(word) => compact(word),
         _ => None,
     };
     // Blanks can be part of a password or a prefix, but not of a name that is picked from a list.
@@ -168,6 +167,11 @@ mod tests {
             ("trunk", "password", " 202 555 0100", " 202 555 0100"),
             ("user", "name", "202 555 0100 ", "202 555 0100 "),
             ("user", "numbers", "1001 1002", "1001 1002"),
+            ("user", "numbers", "101 030 123456", "101 030 123456"),
+            ("inbound-route", "did", "0049 (0)30 123456", "004930123456"),
+            ("inbound-route", "did", "(0)30 123456", "030123456"),
+            ("inbound-route", "did", "+12025550100-0199", "+12025550100-0199"),
+            ("inbound-route", "did", "1001 030 1234567", "1001 030 1234567"),
             ("user", "forward_busy", "030 1234567", "0301234567"),
         ] {
             assert_eq!(item(field(kind, name), given), stored, "{kind} {name}");

@@ -72,17 +72,25 @@ pub fn could_be_one_number(field: &Field, cell: &str) -> bool {
 pub fn compact(text: &str) -> Option<String> {
     let (number, tail) = text.strip_suffix('.').map_or((text, ""), |number| (number, "."));
     let (plus, rest) = match number.trim_start_matches('(').strip_prefix('+') {
-        Some(rest) => ("+", rest.replace("(0)", "")),
-        None => ("", number.to_owned()),
+        Some(rest) => ("+", rest),
+        None => ("", number),
     };
-    let digits = rest.replace(|c: char| c.is_whitespace() || "()-./\u{2011}\u{2013}".contains(c), "");
+    // After a country code, `(0)` is the trunk prefix, which is not dialled.
+    let rest = if number.starts_with("(0)") {
+        rest.to_owned()
+    } else {
+        rest.replace("(0)", "")
+    };
+    let is_separator = |c: char| c.is_whitespace() || "()-./\u{2011}\u{2013}".contains(c);
+    // What follows a whole number is another number, or the end of a range.
+    if rest.split(is_separator).rev().skip(1).any(|group| group.len() >= 10) {
+        return None;
+    }
+    let digits = rest.replace(is_separator, "");
     let least = if tail.is_empty() { 7 } else { 3 };
-    // E.164 allows 15 digits, which may follow 00 or 011.
-    let most = 15
-        + ["00", "011"]
-            .iter()
-            .find(|exit| digits.starts_with(*exit))
-            .map_or(0, |exit| exit.len());
+    // E.164 allows 15 digits, which may follow 00 or 011. A national number has fewer.
+    let exit = ["00", "011"].iter().find(|exit| digits.starts_with(*exit));
+    let most = exit.map_or(if plus.is_empty() { 13 } else { 15 }, |exit| 15 + exit.len());
     (is_digits(&digits) && (least..=most).contains(&digits.len())).then(|| format!("{plus}{digits}{tail}"))
 }
 

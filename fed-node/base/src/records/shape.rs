@@ -169,10 +169,12 @@ impl Shape {
         self.field(&name).or_else(|| self.fields.iter().find(is_list))
     }
 
-    /// Gives a long blocklist the order in which it is read.
+    /// Removes a blocklist's duplicates, and gives a long one the order in which it is read.
     pub fn sort(&self, body: &mut Body) {
         if self.name == Blocklist::NAME && body.get(CALLERS).is_some_and(Value::is_array) {
             let mut callers = texts(body, CALLERS);
+            let mut seen = std::collections::HashSet::new();
+            callers.retain(|caller| seen.insert(caller.clone()));
             BlocklistPart::sort(&mut callers);
             body.insert(CALLERS.to_owned(), callers.into());
         }

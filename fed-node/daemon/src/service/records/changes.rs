@@ -2,12 +2,9 @@
 
 use data_encoding::HEXLOWER;
 use fed_core::command::{Command, Expect, Reply};
-use fed_core::features::blocklist::{Blocklist, BlocklistPart};
 use fed_core::ids::Revision;
-use fed_core::kinds::Kind;
 use fed_core::kinds::RecordCommand;
 use fed_core::kv::ReadStore;
-use fed_core::kv::StoreError;
 use fed_core::map::MapView;
 use fed_core::records::setting;
 use fed_node_base::records::MOST_CHANGES;
@@ -16,7 +13,7 @@ use fed_raft::Proposed;
 
 use super::lookup::missing;
 use super::reserved_names;
-use super::{auth_name, dry_run, initial, phones, services, trunk_encryption, write};
+use super::{auth_name, blocklists, dry_run, initial, phones, services, trunk_encryption, write};
 use crate::security::{self, SameDigest};
 use crate::service::auth::caller::Caller;
 use crate::service::auth::rules;
@@ -205,6 +202,7 @@ impl ApiService {
         let cannot_seal = agreed && self.0.vault.sealing_key().is_none();
         let mut together = reserved_names::Together::default();
         let stated = auth_name::Stated::of(&commands);
+        let parts = blocklists::DeletedParts::of(&commands);
         let mut checker = services::Checker::new(store, revision, &commands);
         let level = self.0.cluster.feature_level();
         let mut implied = Vec::new();
@@ -216,7 +214,7 @@ impl ApiService {
             keep_digest(&mut command, &view)?;
             default_realm(&mut command, &view)?;
             implied.extend(phones::complete(&mut command, &view)?);
-            implied.extend(deleted_parts(&command, &view).map_err(|error| damaged(&error))?);
+            implied.extend(parts.implied_by(&command, &view)?);
             self.complete_record(&mut command, &view)?;
             checker.check(&command)?;
             // A dry run uploads nothing.
@@ -252,17 +250,6 @@ impl ApiService {
     pub(crate) fn named(&self, caller: &Caller, command: Command) -> Command {
         security::in_the_name_of(caller.who.clone(), &self.0.cluster, &self.0.vault, command)
     }
-}
-
-/// The deletions that accompany that of a blocklist.
-fn deleted_parts(command: &Command, view: &MapView<'_>) -> Result<Vec<Command>, StoreError> {
-    let list = RecordCommand::of(command).filter(|list| list.record.kind == Blocklist::NAME && list.change().deleted);
-    let mut deletions = Vec::new();
-    for id in list.iter().flat_map(|list| BlocklistPart::ids(&list.record.id)) {
-        let deletion = RecordCommand::delete::<BlocklistPart>(&id, Expect::Any);
-        deletions.extend(view.exists(&deletion.record)?.then(|| deletion.into()));
-    }
-    Ok(deletions)
 }
 
 fn default_realm(command: &mut Command, view: &MapView<'_>) -> Result<(), ServiceError> {

@@ -69,7 +69,14 @@ pub(crate) fn command(schema: &'static Schema) -> Command {
         .value_name("FILE")
         .required(true)
         .value_parser(value_parser!(PathBuf))
-        .help("CSV file as `export` prints it; fields without a column keep their values");
+        .help(match schema.name {
+            "blocklist" => {
+                "CSV file as `export` prints it, or numbers, which replace those of the list with the file's name"
+            }
+            "inbound-route" => "CSV file as `export` prints it, or a list of DIDs with their destinations",
+            "phone" => "CSV file as `export` prints it, or a list of MAC addresses with vendors and extensions",
+            _ => "CSV file as `export` prints it; fields without a column keep their values",
+        });
     let unset = Arg::new("unset")
         .long("unset")
         .value_name("KEY")

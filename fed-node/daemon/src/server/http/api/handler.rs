@@ -22,7 +22,7 @@ use tonic::service::Routes;
 use super::JSON_HEADERS;
 use super::invoke::invoke;
 use super::json::{self, Parameters};
-use super::routes::{self, Route, Verb};
+use super::routes::{self, Route};
 use crate::server::admit::admit;
 use crate::server::grpc::LARGEST_REQUEST;
 use crate::server::http::error::body_of;
@@ -30,7 +30,7 @@ use crate::service::auth::rules::path_of;
 use crate::service::{ANSWER_WITHIN, ApiService, Caller, ServiceError, ServiceResult};
 
 /// Shorter than the listener's own timeout, which replies in gRPC's way, with status 200.
-const TIMEOUT: Duration = ANSWER_WITHIN.saturating_sub(Duration::from_secs(5));
+pub(super) const TIMEOUT: Duration = ANSWER_WITHIN.saturating_sub(Duration::from_secs(5));
 const DISCARD_WITHIN: Duration = Duration::from_secs(5);
 /// Messages above this size are converted off the async workers.
 const LARGE: usize = 16 << 10;
@@ -53,7 +53,7 @@ impl Api {
             let (rpc, parameters) = target(&route, &mut head).await?;
             let path = path_of(rpc.name());
             let caller = admit(&self.service, &path, &head.headers, &head.extensions).await?;
-            refuse_cross_site(&route, &head, &caller).map(|()| (rpc, parameters, path, caller))
+            refuse_cross_site("application/json", &head, &caller).map(|()| (rpc, parameters, path, caller))
         };
         let (rpc, parameters, path, caller) = match admitted.await {
             Ok(admitted) => admitted,
@@ -166,13 +166,14 @@ async fn target(route: &Route, head: &mut Parts) -> ServiceResult<(&'static Meth
 }
 
 /// Refuses what a foreign web page can make a browser send: a form, or any request under a rebound DNS name.
-fn refuse_cross_site(route: &Route, head: &Parts, caller: &Caller) -> ServiceResult<()> {
+/// `media` is a type of the body that no form can have.
+pub(super) fn refuse_cross_site(media: &str, head: &Parts, caller: &Caller) -> ServiceResult<()> {
     let has_token = header(head, "authorization").is_some_and(|value| value.starts_with("Bearer "));
-    let is_json = header(head, "content-type").is_some_and(|value| value.starts_with("application/json"));
-    if route.verb == Verb::Post && !has_token && !is_json {
-        return Err(ServiceError::invalid_argument(
-            "a POST without a token needs Content-Type: application/json",
-        ));
+    let has_media = header(head, "content-type").is_some_and(|value| value.starts_with(media));
+    if head.method == "POST" && !has_token && !has_media {
+        return Err(ServiceError::invalid_argument(format!(
+            "a POST without a token needs Content-Type: {media}"
+        )));
     }
     let authority: Option<Authority> = head
         .uri

@@ -28,6 +28,7 @@ use tokio::process::Command;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
+use super::handler::{TIMEOUT, refuse_cross_site};
 use crate::server::admit::admit;
 use crate::server::grpc::{DESCRIPTORS, PACKAGE};
 use crate::service::auth::authenticate::now_unix;
@@ -115,8 +116,17 @@ fn operation(job: &Job) -> ServiceResult<&'static str> {
 
 /// Returns what the child printed.
 async fn perform(service: ApiService, job: Job, request: Request) -> ServiceResult<Vec<u8>> {
+    let late = |_| ServiceError::deadline_exceeded("the request timed out; an import that has begun continues");
+    timeout(TIMEOUT, start(service, job, request)).await.map_err(late)?
+}
+
+async fn start(service: ApiService, job: Job, request: Request) -> ServiceResult<Vec<u8>> {
     let (head, body) = request.into_parts();
     let caller = admit(&service, &path_of(operation(&job)?), &head.headers, &head.extensions).await?;
+    refuse_cross_site("application/octet-stream", &head, &caller)?;
+    if !matches!(job, Job::Import { .. }) && head.uri.query().is_some_and(|query| !query.is_empty()) {
+        return Err(ServiceError::invalid_argument("this route has no parameters"));
+    }
     let unavailable = || ServiceError::failed_precondition("this node was not started by `fed-node run`");
     let (file, flags) = STARTED_WITH.get().ok_or_else(unavailable)?;
     let permit = RUNNING.acquire().await;
