@@ -385,7 +385,10 @@ impl Refusal {
 fn in_use(name: &str, by: &Object) -> String {
     match RecordRef::from_key(name) {
         Some(target) => format!("{target} is in use by {by}: change or remove that first"),
-        None if name.contains('|') => format!("the {} is in use by {by}: remove it there first", name.replace('|', "")),
+        None if name.contains('|') => {
+            let what = name.trim_start_matches("the ").replace('|', "");
+            format!("the {what} is in use by {by}: remove it there first")
+        }
         None => format!("the name {name} is in use by {by}: choose another"),
     }
 }

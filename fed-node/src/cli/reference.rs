@@ -76,13 +76,13 @@ the flags of `add`, and its further verbs and options.
 
 | Command | Effect |
 | --- | --- |
-| `fed-node KIND add ID FLAGS` | adds a record |
-| `fed-node KIND set ID FLAGS` | changes it; omitted fields keep their values, and `--unset KEY` removes what `--set` added |
-| `fed-node KIND show ID` | shows it |
-| `fed-node KIND list` | lists all |
-| `fed-node KIND remove ID` | removes it, unless it is in use |
-| `fed-node KIND import FILE` | adds or changes the records of a [file](../integration/importing.md) if all are valid; with `--keep-going`, the valid ones |
-| `fed-node KIND export` | prints all as CSV; `--with-secrets` adds passwords and PINs, and needs the role admin |
+| `KIND add ID FLAGS` | adds a record |
+| `KIND set ID FLAGS` | changes it; omitted fields keep their values, and `--unset KEY` removes what `--set` added |
+| `KIND show ID` | shows it |
+| `KIND list` | lists all |
+| `KIND remove ID` | removes it, unless it is in use |
+| `KIND import FILE` | adds or changes the records of a [file](../integration/importing.md) if all are valid; with `--keep-going`, the valid ones |
+| `KIND export` | prints all as CSV; `--with-secrets` adds passwords and PINs, and needs the role admin |
 ";
 
 fn is_kind(command: &clap::Command) -> bool {

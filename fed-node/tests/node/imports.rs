@@ -53,7 +53,7 @@ fn the_api_imports_exports_and_reports_in_the_callers_role() {
 
     let (before, tried) = (last_change(node), admin.ok("POST /v1/import/user?dry_run=true", users));
     assert!(
-        tried["accepted"] == true && tried["added"] == 1 && !tried.to_string().contains("horse"),
+        tried["accepted"] == true && tried["added"] == 2 && !tried.to_string().contains("horse"),
         "{tried}"
     );
     let expecting = format!("POST /v1/import/user?expect={}", tried["plan"].as_str().unwrap());
@@ -104,7 +104,7 @@ fn the_api_imports_exports_and_reports_in_the_callers_role() {
 fn one_refused_object_of_a_json_line_leaves_the_others() {
     let federation = idle_federation();
     let node = &federation.nodes[0];
-    run(node, "user add bob").ok();
+    node.add_user("bob", "1002").ok();
     run(node, "group add g --number 500 --member bob --overflow 4001").ok();
     let users = r#"[{"user": "ann"}, {"user": "zed", "numbers": "4001", "forward_always": "500"}]"#;
     assert_eq!(

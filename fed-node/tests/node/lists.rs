@@ -178,7 +178,7 @@ fn a_blocklist_of_100_000_numbers_is_imported_applied_exported_and_removed() {
         409,
         "more callers",
     );
-    import(node, "blocklist", "spam.txt", &list(1_599..1_601)).ok();
+    import(node, "blocklist", "spam.txt", &list(1_599..1_601).repeat(2)).ok();
     assert_eq!([1_000, 1_598, 1_600].map(is_blocked), [false, false, true]);
 
     import(node, "blocklist", "spam.txt", &list(1_000..1_600)).ok();

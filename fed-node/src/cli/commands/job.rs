@@ -10,12 +10,16 @@ use fed_node_base::job::{COMMAND, FAILED, Job, JobFailure};
 use fed_node_base::{Failure, Outcome};
 use prost::Message;
 
+use super::connect;
 use crate::cli::emit;
 use crate::cli::table::{Invocation, arguments, below};
 
 pub(in crate::cli) fn extend(root: Command) -> Command {
     let command = Command::new(COMMAND).about("Do a job of the HTTP API").hide(true);
-    root.subcommand(command.arg(Arg::new("job").help("The job as JSON").required(true)))
+    root.subcommand(command.args([
+        Arg::new("job").help("The job as JSON").required(true),
+        Arg::new("plaintext").help("The node's security.plaintext"),
+    ]))
 }
 
 pub(in crate::cli) fn select(matches: &ArgMatches) -> Option<&String> {
@@ -41,14 +45,17 @@ pub(in crate::cli) async fn execute(call: &Invocation<'_>, job: &str) -> Outcome
 }
 
 async fn reply(call: &Invocation<'_>, job: Job) -> Outcome<Vec<u8>> {
+    let plaintext = below(call.matches, &[COMMAND]).and_then(|own| own.get_one::<String>("plaintext"));
+    let flags = ConfigFlags::from_pairs(plaintext.map(|value| ("security.plaintext", value.as_str())));
+    let client = async || connect(&arguments(call.matches)?, call.config(&flags)).await;
     Ok(match job {
-        Job::Import { kind, options } => job::import(&call.client().await?, kind.as_deref(), &options)
+        Job::Import { kind, options } => job::import(&client().await?, kind.as_deref(), &options)
             .await?
             .encode_to_vec(),
-        Job::Export { kind } => job::export(&call.client().await?, kind.as_deref()).await?.into(),
+        Job::Export { kind } => job::export(&client().await?, kind.as_deref()).await?.into(),
         Job::Doctor => {
             let file = call.matches.get_one("config").map(PathBuf::as_path);
-            job::doctor(doctor::examine(file, &ConfigFlags::default(), &arguments(call.matches)?).await).encode_to_vec()
+            job::doctor(doctor::examine(file, &flags, &arguments(call.matches)?).await).encode_to_vec()
         }
     })
 }

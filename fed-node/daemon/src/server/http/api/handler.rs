@@ -122,7 +122,7 @@ impl AsRef<[u8]> for Reply {
 
 /// Reads the body of a refused request without keeping it. Dropping it would reset the stream, and a client that is still
 /// sending would report that instead of the refusal.
-async fn discard(head: &Parts, body: Body) {
+pub(super) async fn discard(head: &Parts, body: Body) {
     let (mut chunks, mut left) = (body.into_data_stream(), LARGEST_REQUEST);
     let reading = async {
         while let Some(Ok(chunk)) = chunks.next().await {

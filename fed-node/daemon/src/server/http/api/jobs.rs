@@ -28,7 +28,7 @@ use tokio::process::Command;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use super::handler::{TIMEOUT, refuse_cross_site};
+use super::handler::{TIMEOUT, discard, refuse_cross_site};
 use crate::server::admit::admit;
 use crate::server::grpc::{DESCRIPTORS, PACKAGE};
 use crate::service::auth::authenticate::now_unix;
@@ -59,19 +59,18 @@ pub(super) fn router(service: ApiService) -> Router {
         } else {
             "text/yaml; charset=utf-8"
         };
-        let file = perform(service, Job::Export { kind }, request).await?;
+        let file = perform(service, Ok(Job::Export { kind }), request).await?;
         ServiceResult::Ok(([("content-type", media), ("cache-control", "no-store")], file))
     };
     let import = |State(service), kind: Option<Path<String>>, options: Options, request| async move {
-        let Query(options) = options.map_err(|why| ServiceError::invalid_argument(why.body_text()))?;
         let kind = kind.map(|kind| kind.0);
-        report(
-            "ImportReport",
-            &perform(service, Job::Import { kind, options }, request).await?,
-        )
+        let job = options.map(|Query(options)| Job::Import { kind, options });
+        let job = job.map_err(|why| ServiceError::invalid_argument(why.body_text()));
+        report("ImportReport", &perform(service, job, request).await?)
     };
-    let doctor =
-        |State(service), request| async move { report("DoctorReport", &perform(service, Job::Doctor, request).await?) };
+    let doctor = |State(service), request| async move {
+        report("DoctorReport", &perform(service, Ok(Job::Doctor), request).await?)
+    };
     Router::new()
         .route("/v1/import/{kind}", post(import))
         .route("/v1/export/{kind}", get(export))
@@ -115,20 +114,30 @@ fn operation(job: &Job) -> ServiceResult<&'static str> {
 }
 
 /// Returns what the child printed.
-async fn perform(service: ApiService, job: Job, request: Request) -> ServiceResult<Vec<u8>> {
+async fn perform(service: ApiService, job: ServiceResult<Job>, request: Request) -> ServiceResult<Vec<u8>> {
     let late = |_| ServiceError::deadline_exceeded("the request timed out; an import that has begun continues");
     timeout(TIMEOUT, start(service, job, request)).await.map_err(late)?
 }
 
-async fn start(service: ApiService, job: Job, request: Request) -> ServiceResult<Vec<u8>> {
+async fn start(service: ApiService, job: ServiceResult<Job>, request: Request) -> ServiceResult<Vec<u8>> {
     let (head, body) = request.into_parts();
-    let caller = admit(&service, &path_of(operation(&job)?), &head.headers, &head.extensions).await?;
-    refuse_cross_site("application/octet-stream", &head, &caller)?;
-    if !matches!(job, Job::Import { .. }) && head.uri.query().is_some_and(|query| !query.is_empty()) {
-        return Err(ServiceError::invalid_argument("this route has no parameters"));
-    }
-    let unavailable = || ServiceError::failed_precondition("this node was not started by `fed-node run`");
-    let (file, flags) = STARTED_WITH.get().ok_or_else(unavailable)?;
+    let admitted = async {
+        let job = job?;
+        let caller = admit(&service, &path_of(operation(&job)?), &head.headers, &head.extensions).await?;
+        refuse_cross_site("application/octet-stream", &head, &caller)?;
+        if !matches!(job, Job::Import { .. }) && head.uri.query().is_some_and(|query| !query.is_empty()) {
+            return Err(ServiceError::invalid_argument("this route has no parameters"));
+        }
+        let unavailable = || ServiceError::failed_precondition("this node was not started by `fed-node run`");
+        Ok((job, caller, STARTED_WITH.get().ok_or_else(unavailable)?))
+    };
+    let (job, caller, (file, flags)) = match admitted.await {
+        Ok(admitted) => admitted,
+        Err(refusal) => {
+            discard(&head, body).await;
+            return Err(refusal);
+        }
+    };
     let permit = RUNNING.acquire().await;
     let upload = if matches!(job, Job::Import { .. }) {
         body
@@ -136,6 +145,8 @@ async fn start(service: ApiService, job: Job, request: Request) -> ServiceResult
         Body::empty()
     };
 
+    // That key is accepted only on a command line.
+    let (plaintext, others): (Vec<_>, Vec<_>) = flags.values().partition(|(key, _)| key.name == "security.plaintext");
     let mut command = Command::from(child::command());
     for name in [
         "FED_SERVER",
@@ -149,7 +160,8 @@ async fn start(service: ApiService, job: Job, request: Request) -> ServiceResult
     command
         .args([job::COMMAND, &serde_json::to_string(&job).map_err(failed)?])
         .envs(file.iter().map(|file| ("FED_CONFIG", file)))
-        .envs(flags.values().map(|(key, value)| (key.env(), value)))
+        .envs(others.iter().map(|(key, value)| (key.env(), value)))
+        .args(plaintext.iter().map(|(_, value)| value))
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
