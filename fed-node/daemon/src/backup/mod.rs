@@ -1,6 +1,6 @@
 //! Backups: the whole map at one revision in one file, compressed and encrypted, and a new federation made from it.
 //!
-//! [`source`] makes one at a running node, [`archive`] packs it, [`seal`] encrypts, [`file`] brings it to the disk and back,
+//! [`source`] makes one at a running node, [`archive`] packs it, [`seal`] encrypts, [`mod@file`] brings it to the disk and back,
 //! and [`schedule`] takes them periodically. The commands are in `cli::commands::backup`. What is in the
 //! state's files is fed-raft's affair ([`fed_raft::Backup`]).
 
