@@ -199,8 +199,8 @@ suite("the web console", {
     await user.visit("records/sound");
     await user.click("Add");
     await user.fill({ ID: "welcome" });
-    await user.field("Audio").setInputFiles(file("tone.opus"));
-    await user.seesError("Ogg Opus");
+    await user.field("Audio").setInputFiles({ name: "tone.flac", mimeType: "audio/flac", buffer: Buffer.from("fLaC") });
+    await user.seesError("FLAC is not supported: convert it");
     await user.field("Audio").setInputFiles(file("tone.mp3"));
     await user.sees("Uploaded 0.5 s");
     await user.click("Play");

@@ -94,6 +94,11 @@ impl Projection {
         if let Some(user) = view.device(device)?.map(|device| device.value.user)
             && self.own.insert(user.clone())
         {
+            for desk in view.device_ids_of(&user)? {
+                if let Some(guest) = view.guest_at(&desk)? {
+                    self.mark(guest);
+                }
+            }
             self.users.insert(user.clone());
             self.stale.insert(Part::User(user));
         }
@@ -248,8 +253,7 @@ impl Projection {
 
         let mut parts = BTreeMap::new();
         for part in take(&mut self.stale) {
-            let is_own = matches!(&part, Part::User(id) if self.own.contains(id));
-            let rows = extract::rows(view, self.edge, &part, is_own)?;
+            let rows = extract::rows(view, self.edge, &part, &self.own)?;
             if let Part::User(id) = &part {
                 let held = rows
                     .keys()

@@ -5,6 +5,7 @@ use fed_core::command::{Command, Expect};
 use fed_core::edge::{self, PartialMap, Projection, has_digest};
 use fed_core::event::{Change, UnboundWhy};
 use fed_core::ids::{NodeId, Revision};
+use fed_core::kinds::{RecordCommand, VoiceMessage};
 use fed_core::map::MapView;
 use fed_core::route::{Caller, route};
 use fed_core::{kinds, machine};
@@ -200,4 +201,22 @@ fn fuzzed_saved_maps_are_refused() {
     crate::fuzzing::fuzz("edge map", &[Pair::new().map.encode().unwrap()], &[], |bytes| {
         PartialMap::decode(bytes).is_ok()
     });
+}
+
+#[test]
+fn a_guest_at_an_own_users_desk_has_messages_but_no_digest() {
+    let mut pair = Pair::new();
+    let guest = user_id("u3");
+    let (id, message) = (VoiceMessage::id(&guest, "first"), VoiceMessage::new(&guest, b"audio"));
+    let messages = |pair: &Pair| VoiceMessage::of_user(&MapView::new(&*pair.map.store()), &guest).map(|all| all.len());
+    pair.run(put("voicemail", "u3", "{}"));
+    pair.run(RecordCommand::put(&id, &message, Expect::Any).unwrap().into());
+    pair.run(put("desk-login", "u1", r#"{"user":"u3"}"#));
+    pair.dial("103");
+    assert_eq!(messages(&pair).unwrap(), 0, "the desk is elsewhere");
+
+    pair.projection.adopt(&pair.core.view(), &device_id("u1")).unwrap();
+    pair.sync();
+    assert_eq!(messages(&pair).unwrap(), 1);
+    assert_eq!(devices(&pair.map), ["u0*", "u1*", "u3"]);
 }

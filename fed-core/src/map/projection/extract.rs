@@ -1,5 +1,6 @@
 //! Copies rows for an edge node. This is the only place where secrets are opened for one.
 
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use crate::features::AtEdges;
@@ -16,8 +17,8 @@ pub(super) fn is_shared(schema: &Schema) -> bool {
     matches!(schema.at_edges, AtEdges::All | AtEdges::AllWithSecrets)
 }
 
-/// The rows of a part; none if it does not exist. `is_own` adds a user's digests and message metadata.
-pub(super) fn rows(view: &MapView<'_>, edge: NodeId, part: &Part, is_own: bool) -> Result<Rows, StoreError> {
+/// The rows of a part; none if it does not exist. The edge gets the digests of the users in `own`.
+pub(super) fn rows(view: &MapView<'_>, edge: NodeId, part: &Part, own: &BTreeSet<UserId>) -> Result<Rows, StoreError> {
     let mut extract = Extract {
         view,
         rows: Rows::new(),
@@ -26,7 +27,7 @@ pub(super) fn rows(view: &MapView<'_>, edge: NodeId, part: &Part, is_own: bool) 
         Part::Nodes => extract.tables(&[keys::NODES, keys::NODE_NAMES, keys::SESSIONS, keys::SESSION_OF_NODE]),
         Part::Settings => extract.settings(),
         Part::Record(key) => RecordRef::from_key(key).map_or(Ok(()), |record| extract.record(&record)),
-        Part::User(id) => extract.user(id, edge, is_own),
+        Part::User(id) => extract.user(id, edge, own),
     }?;
     Ok(extract.rows)
 }
@@ -120,7 +121,7 @@ impl Extract<'_> {
         kinds.try_for_each(|schema| self.record(&RecordRef::new(schema.name, id)))
     }
 
-    fn user(&mut self, id: &UserId, edge: NodeId, is_own: bool) -> Result<(), StoreError> {
+    fn user(&mut self, id: &UserId, edge: NodeId, own: &BTreeSet<UserId>) -> Result<(), StoreError> {
         let Some(user) = self.view.user(id)? else { return Ok(()) };
         self.put(keys::USERS, keys::text(id), &user)?;
         for number in &user.value.numbers {
@@ -128,7 +129,7 @@ impl Extract<'_> {
         }
         self.companions(Owner::User, id.as_str())?;
         for mut record in self.view.devices_of(id)? {
-            record.value.credentials.md5_ha1 = if is_own {
+            record.value.credentials.md5_ha1 = if own.contains(id) {
                 self.view.ha1(&record.value)?
             } else {
                 String::new()
@@ -140,7 +141,9 @@ impl Extract<'_> {
             self.copy(keys::BINDINGS_AT_NODE, keys::binding_at_node(edge, device))?;
             self.companions(Owner::Device, device.as_str())?;
         }
-        if is_own {
+        // For the message lamp, also of a desk at which the user is a guest.
+        let desk = self.view.desk_of(id)?.map(|desk| self.view.device(&desk)).transpose()?;
+        if own.contains(id) || desk.flatten().is_some_and(|desk| own.contains(&desk.value.user)) {
             for (message, _) in VoiceMessage::of_user(self.view, id)? {
                 self.record(&RecordRef::new(VoiceMessage::NAME, &message))?;
             }
