@@ -7,17 +7,17 @@ use fed_tests::lab::Lab;
 use fed_tests::phone::Behaviour;
 use fed_tests::smtp::{self, MailServers};
 
-use crate::runner::{Case, at_edge, gate};
+use crate::runner::{Case, gate};
 use crate::support::carrier::{Scripted, applied, contains, has_global, refused, route, talk};
 use crate::support::{DEADLINE, Roles, restore};
-use crate::topologies::OFFICE;
+use crate::topologies::{BRANCH, OFFICE};
 
 pub(crate) fn cases() -> Vec<Case> {
     vec![
         gate(&OFFICE)
             .once(calls_are_counted_across_servers_and_restarts_but_not_in_an_emergency)
             .owning("emergency_numbers"),
-        at_edge().near(a_call_ends_when_the_minutes_are_used_up),
+        gate(&BRANCH).near(a_call_ends_when_the_minutes_are_used_up),
         gate(&OFFICE).both(a_call_ends_when_the_minutes_are_used_up),
     ]
 }

@@ -98,9 +98,13 @@ impl Slot {
     /// A case that is named after the function `body`, and runs it through `run`.
     pub(crate) fn adapt<F: Send + Sync + 'static>(self, body: F, run: fn(&mut Lab, &F) -> Result<()>) -> Case {
         let path = type_name_of_val(&body).trim_end_matches("::{{closure}}");
-        let suffix = if self.1.name == BRANCH.name { "_at_an_edge" } else { "" };
+        let mut name = path.trim_start_matches("lab::").to_owned();
+        // In the middle, so that the name of the other case with this body does not select both.
+        if let Some(last) = name.rfind("::").filter(|_| self.1.name == BRANCH.name) {
+            name.insert_str(last, "::at_edge");
+        }
         Case {
-            name: path.trim_start_matches("lab::").to_owned() + suffix,
+            name,
             tier: self.0,
             topology: self.1,
             consumes_lab: false,
