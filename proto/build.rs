@@ -20,8 +20,19 @@ fn main() -> Result<(), Box<dyn Error>> {
     let descriptors = protox::compile(&files, ["proto"])?;
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
     fs::write(out.join("descriptors.bin"), descriptors.encode_to_vec())?;
-    tonic_prost_build::configure()
-        .bytes(".federated.peer")
-        .compile_fds(descriptors)?;
+    // Messages that were released without this attribute cannot gain it.
+    let extensible = [
+        "WatchCallsRequest",
+        "CallEvent",
+        "CallParty",
+        "GetCallRequest",
+        "CallStory",
+        "CallStep",
+        "CallLeg",
+    ];
+    let builder = extensible.iter().fold(tonic_prost_build::configure(), |builder, name| {
+        builder.type_attribute(format!(".federated.client.v1.{name}"), "#[non_exhaustive]")
+    });
+    builder.bytes(".federated.peer").compile_fds(descriptors)?;
     Ok(())
 }

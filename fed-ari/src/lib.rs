@@ -12,6 +12,7 @@ mod features;
 #[path = "../../tests/fuzz/mod.rs"]
 mod fuzzing;
 mod limits;
+mod live;
 mod metrics;
 mod names;
 pub mod plan;

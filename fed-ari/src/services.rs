@@ -8,8 +8,10 @@ use crate::{bridge::Bridge, call::Router, features};
 #[doc(hidden)]
 pub use crate::{
     features::phone::PHONE_RESYNC,
+    live::{Fact, Kind as FactKind, Outcome, Party},
     metrics::Metric,
     runtime::{
+        calls::feed::{Batch, Cursor},
         disk::{DiskBudget, DiskUse, Space},
         peers::{MAIL, PeerRequest, Senders},
     },
@@ -73,12 +75,14 @@ mod tests {
         let services = Office::new().services;
         let router = Arc::new(Router::new(services.port.clone()));
         let _running = (services.clone().run(None), services.clone().route_with(router));
-        let open = "daily-usage emergency-alert emergency-calls failed-authentications group-turn missing-legs overload \
-            parking presence presence-poll reconnect recording restart signal-hold text transfer-target trunk-channels";
+        let open = "daily-usage emergency-alert emergency-calls failed-authentications group-turn leg-counts \
+            leg-reports missing-legs overload parking presence presence-poll reconnect recording restart signal-hold text \
+            transfer-target trunk-channels";
         for name in open.split_whitespace() {
             assert!(services.peers.is_open_to_edges(name), "{name}");
         }
         for name in [
+            "call-facts",
             "leg-parties",
             "recording-file",
             "recording-handover",

@@ -26,18 +26,39 @@ const CHANNEL: &[&str] = &[
 /// A channel's headers up to the first value that a caller chooses.
 const CHANNEL_STATE: &[&str] = CHANNEL.split_at(4).0;
 
+const BRIDGE: &[&str] = &[
+    "BridgeUniqueid",
+    "BridgeType",
+    "BridgeTechnology",
+    "BridgeCreator",
+    "BridgeName",
+    "BridgeNumChannels",
+    "BridgeVideoSourceMode",
+];
+
 const MAILBOX: &[&str] = &["Mailbox", "Waiting", "New", "Old"];
 
-/// What Asterisk may put between `Privilege` and the event's own headers, depending on its configuration.
-const OPTIONAL: &[&str] = &["Timestamp", "SequenceNumber", "File", "Line", "Func", "SystemName"];
+/// What Asterisk may put between `Privilege` and the event's own headers, depending on its configuration and the event.
+const OPTIONAL: &[&str] = &[
+    "Timestamp",
+    "SequenceNumber",
+    "File",
+    "Line",
+    "Func",
+    "SystemName",
+    "Result",
+];
 
 /// The event, unless a caller could have written the part of it that fed-node reads. Other events pass unchecked.
 pub(super) fn event(mut packet: Packet) -> Option<Packet> {
     let is_genuine = match packet.event() {
         // The rest may be cut off. Dropping the event would let a caller hide someone's hangup.
-        "Newchannel" | "Newstate" | "Hold" | "Unhold" | "Hangup" | "MusicOnHoldStop" => {
+        "Newchannel" | "Newstate" | "Hold" | "Unhold" | "HangupRequest" | "Hangup" | "MusicOnHoldStop" => {
             begins_with(&packet, "call", "", CHANNEL_STATE)
         }
+        "BridgeEnter" | "BridgeLeave" => begins_with(&packet, "call", "", BRIDGE),
+        "BlindTransfer" => begins_with(&packet, "call", "Transferer", CHANNEL_STATE),
+        "AttendedTransfer" => begins_with(&packet, "call", "OrigTransferer", CHANNEL_STATE),
         "ParkedCall" | "UnParkedCall" | "ParkedCallGiveUp" | "ParkedCallTimeOut" => {
             is_intact(&packet, "call", "Parkee", &["Parkinglot", "ParkingSpace"])
         }
@@ -54,6 +75,25 @@ pub(super) fn event(mut packet: Packet) -> Option<Packet> {
         _ => true,
     };
     is_genuine.then_some(packet)
+}
+
+/// The name of the first channel whose headers have this prefix.
+pub(crate) fn channel<'a>(packet: &'a Packet, prefix: &str) -> Option<&'a str> {
+    let mut runs = packet.0.windows(CHANNEL_STATE.len());
+    runs.find(|run| has_names(run, prefix, CHANNEL_STATE))
+        .map(|run| run[0].1.as_str())
+}
+
+/// Whether no caller's text has added lines to the channel of an event or list item.
+pub(crate) fn has_whole_channel(packet: &Packet) -> bool {
+    packet.0.windows(CHANNEL.len()).any(|run| has_names(run, "", CHANNEL))
+        && CHANNEL.iter().all(|name| packet.all(name).count() == 1)
+}
+
+fn has_names(run: &[(String, String)], prefix: &str, names: &[&str]) -> bool {
+    run.iter()
+        .zip(names)
+        .all(|((name, _), expected)| name.strip_prefix(prefix) == Some(*expected))
 }
 
 /// Whether [`event`] checks events of this name.

@@ -3,12 +3,13 @@
 //! An [`Ami`] is one logged-in connection. It never reconnects, because a caller must resynchronize after missing
 //! events anyway.
 
-mod channels;
 pub(crate) mod genuine;
 mod packet;
 pub(crate) mod saved_records;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
+#[doc(hidden)]
+pub mod text;
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -25,7 +26,6 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
-pub(crate) use channels::other_half;
 pub use packet::{Action, Packet};
 
 use crate::digest::{md5_hex, random_hex};
@@ -144,6 +144,12 @@ impl Ami {
         Ok(self.send(action).await?.get("Value").to_owned())
     }
 
+    /// Sets a variable or function on a channel.
+    pub(crate) async fn set_variable(&self, channel: &str, name: &str, value: &str) -> Result<(), AmiError> {
+        let action = Action::new("Setvar").with("Channel", channel).with("Variable", name);
+        self.send(action.with("Value", value)).await.map(drop)
+    }
+
     /// A family of Asterisk's database.
     pub(crate) async fn database(&self, family: &str) -> Result<BTreeMap<String, String>, AmiError> {
         let (text, prefix) = (
@@ -160,7 +166,7 @@ impl Ami {
 
     /// The events with these names, from now until the connection ends. They queue up until they are received.
     ///
-    /// Channel, parking, mailbox and user events are dropped if a caller's text could have forged them. So is a user
+    /// Channel, bridge, parking, mailbox and user events are dropped if a caller's text could have forged them. So is a user
     /// event without a channel.
     pub fn events(&self, names: &'static [&'static str]) -> mpsc::UnboundedReceiver<Packet> {
         let (sender, events) = mpsc::unbounded_channel();

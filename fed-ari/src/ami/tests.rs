@@ -4,7 +4,7 @@ use tokio::io::{DuplexStream, duplex};
 
 use super::*;
 
-pub(super) fn packets(mut bytes: &[u8]) -> Vec<Packet> {
+pub(crate) fn packets(mut bytes: &[u8]) -> Vec<Packet> {
     std::iter::from_fn(|| Packet::read(&mut bytes).now_or_never()?.ok()).collect()
 }
 

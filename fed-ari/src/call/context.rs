@@ -16,6 +16,7 @@ use super::{
     guesses::{Guesser, Guesses, Verdict},
 };
 use crate::{
+    live::Note,
     port::MapSnapshot,
     runtime::{Fault, Services},
 };
@@ -98,6 +99,11 @@ impl Context<'_> {
 
     pub(crate) fn channel_name(&self) -> &str {
         self.channel.name()
+    }
+
+    /// Tells the live model what happens to the channel.
+    pub(crate) fn note(&self, note: Note) {
+        self.services.note(self.channel.name(), note);
     }
 
     pub(crate) fn unique_id(&self) -> &str {

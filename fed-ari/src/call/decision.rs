@@ -101,7 +101,7 @@ impl From<Dialling> for Decision {
             }
         };
         match dialling {
-            Dialling::Dial { stages, cause } => Self::Dial {
+            Dialling::Dial { stages, cause, .. } => Self::Dial {
                 stages: stages.into_iter().map(stage).collect(),
                 cause,
             },
@@ -135,6 +135,7 @@ impl From<&Decision> for Dialling {
         match decision.clone() {
             Decision::Dial { stages, cause } => Self::Dial {
                 stages: stages.into_iter().map(stage).collect(),
+                why: String::new(),
                 cause,
             },
             Decision::Refuse { cause, why } => Self::Refuse { cause, why },

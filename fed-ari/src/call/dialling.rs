@@ -8,6 +8,8 @@ use fed_core::{
     services::ServiceCall,
 };
 
+use crate::live::{Note, Outcome};
+
 /// One thing to dial.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Leg {
@@ -87,6 +89,7 @@ pub(super) enum Dialling {
     Dial {
         stages: Vec<Stage>,
         cause: u8,
+        why: String,
     },
     Refuse {
         cause: u8,
@@ -100,6 +103,23 @@ impl Dialling {
             Self::Dial { stages, .. } => stages,
             Self::Refuse { .. } => &[],
         }
+    }
+
+    /// The explanation, and what becomes of the call if nothing more is learned about it.
+    pub(super) fn note(&self) -> Note {
+        let (Self::Dial { cause, why, .. } | Self::Refuse { cause, why }) = self;
+        let is_unreachable = [Cause::Busy, Cause::Offline].map(Cause::q850).contains(cause);
+        let outcome = match self.stages().first().map(|stage| &stage.does) {
+            None => is_unreachable.then_some(Outcome::Missed),
+            Some(Does::Ring(_)) => Some(Outcome::Missed),
+            Some(Does::Enter(call)) => match call.service.entry() {
+                "fed-feature/blocked" => None,
+                "fed-feature/announce" => Some(Outcome::Missed),
+                "fed-voicemail/menu" => Some(Outcome::Answered),
+                entry => entry.starts_with("fed-feature/").then_some(Outcome::Answered),
+            },
+        };
+        Note::Routed(why.clone(), outcome)
     }
 
     fn rings(&mut self) -> impl Iterator<Item = &mut Vec<Leg>> {
@@ -143,7 +163,7 @@ impl Dialling {
     pub(super) fn without(mut self, silent: &BTreeSet<NodeId>) -> Self {
         let is_reached = |leg: &Leg| leg.node().is_none_or(|node| !silent.contains(&node));
         self.rings().for_each(|legs| legs.retain(is_reached));
-        if let Self::Dial { stages, cause } = &mut self
+        if let Self::Dial { stages, cause, .. } = &mut self
             && stages.iter().all(|stage| stage.does == Does::Ring(Vec::new()))
         {
             *cause = Cause::Offline.q850();

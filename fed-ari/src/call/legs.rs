@@ -18,12 +18,15 @@ use crate::{
     client::{Capabilities, Feature},
     names::{PREFIX, device_of_channel},
     port::MapSnapshot,
-    render::{has_direct_media, music_class, wants_direct_media},
+    render::{has_direct_media, is_foreign_music, music_of, wants_direct_media},
 };
 
 /// The options of `Dial` with and without the pre-dial handler, which costs the call about a millisecond.
 const PRE_DIAL: &str = "ib(fed-leg^s^1)";
 const PLAIN: &str = "i";
+
+/// How much longer than the ring timeout a user may take to accept a call on the mobile; see `fed-mobile-timer`.
+const ACCEPTANCE_S: u16 = 15;
 
 /// The variable with what the phones show before the caller's name; see `fed-leg`.
 pub(crate) const LABEL: &str = "FED_LABEL";
@@ -44,6 +47,8 @@ pub(super) struct Caller {
     pub(super) music: String,
     /// The value of [`LABEL`] that an earlier stage has left.
     pub(super) label: String,
+    /// Whether the stanzas have `fed-mobile-timer`.
+    pub(super) has_mobile_timer: bool,
 }
 
 /// Gives each local phone a `Dial` of its own if several users ring together, because a 302 restarts the `Dial`.
@@ -73,9 +78,9 @@ pub(super) fn leg_variables(
     let view = snapshot.view();
     let music = remote_music(&view, decision).unwrap_or_default();
     let mut set = vec![("FED_STAGE".to_owned(), "1".to_owned())];
-    // A class that the administrator's dialplan has chosen stays.
-    let is_ours = ["", "default"].contains(&caller.music.as_str()) || caller.music.starts_with(PREFIX);
-    if is_ours && music.as_deref() != Some(caller.music.as_str()).filter(|class| class.starts_with(PREFIX)) {
+    if !is_foreign_music(&caller.music)
+        && music.as_deref() != Some(caller.music.as_str()).filter(|class| class.starts_with(PREFIX))
+    {
         set.push(("CHANNEL(musicclass)".to_owned(), music.clone().unwrap_or_default()));
     }
     let is_shared = caller.stays_shared || source.origin == Origin::Queue || rings_several_users(&view, decision);
@@ -98,7 +103,9 @@ pub(super) fn leg_variables(
             .and_then(|device| profile_of(&view, &device))
             .is_some_and(|profile| wants_direct_media(&profile));
     let marks = device_variables(&view, decision, is_direct);
+    let ring_s = caller.has_mobile_timer.then(|| extend_for_mobile(decision)).flatten();
     let is_plain = decision.devices().is_empty()
+        && ring_s.is_none()
         && source.channel.starts_with("PJSIP/")
         && !caller.has_headers
         && !is_shared
@@ -114,11 +121,38 @@ pub(super) fn leg_variables(
     for (_, dial) in decision.remote_legs().into_iter().filter(|_| is_plain) {
         dial.push_str(&format!("?X-Fed-Call={}", caller.call_id));
     }
-    set.push((
-        "FED_OPTIONS".to_owned(),
-        (if is_plain { PLAIN } else { PRE_DIAL }).to_owned(),
-    ));
+    let options = match ring_s {
+        Some(ring_s) => format!("ib(fed-mobile-timer^leg^1({ring_s}))U(fed-mobile-timer)"),
+        None => (if is_plain { PLAIN } else { PRE_DIAL }).to_owned(),
+    };
+    set.push(("FED_OPTIONS".to_owned(), options));
     [set, marks].concat()
+}
+
+/// Lengthens the first stage if it rings mobiles, and returns its ring timeout. Each later stage is planned anew.
+fn extend_for_mobile(decision: &mut Dialling) -> Option<u16> {
+    let Dialling::Dial { stages, .. } = decision else {
+        return None;
+    };
+    let stage = stages.first_mut()?;
+    let delay = |leg: &Leg| match leg {
+        Leg::Outside { dial, .. } => dial
+            .strip_suffix("@fed-mobile/n")?
+            .rsplit_once('~')?
+            .1
+            .parse::<u16>()
+            .ok(),
+        _ => None,
+    };
+    let ring_s = stage.timeout_s;
+    stage
+        .legs()
+        .iter()
+        .filter_map(delay)
+        .max()
+        .filter(|delay| *delay < ring_s)?;
+    stage.timeout_s = ring_s.saturating_add(ACCEPTANCE_S);
+    Some(ring_s)
 }
 
 fn profile_of(view: &MapView<'_>, device: &DeviceId) -> Option<Profile> {
@@ -183,8 +217,7 @@ fn remote_music(view: &MapView<'_>, decision: &Dialling) -> Result<Option<String
     let (Some(Leg::There { device, .. }), 1..) = (first, view.record_count(Schema::of::<Music>())?) else {
         return Ok(None);
     };
-    let profile = view.profile_of(&view.device_options(device)?)?;
-    Music::choice(&profile).map_or(Ok(None), |choice| music_class(view, Some(choice)))
+    music_of(view, device)
 }
 
 #[cfg(test)]

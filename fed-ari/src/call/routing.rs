@@ -14,7 +14,7 @@ use super::{
     router::NORMAL_UNSPECIFIED,
     variables::{dials, questions, refusal, render},
 };
-use crate::port::MapSnapshot;
+use crate::{live::Note, port::MapSnapshot};
 
 /// How often one call follows a phone that moves, or leaves a server that fails.
 const REROUTES: usize = 2;
@@ -79,6 +79,8 @@ pub(super) async fn answer(
         "QUEUESTATUS",
         "CALLERID(num-pres)",
         LABEL,
+        "FED_RECEIVED",
+        "DIALPLAN_EXISTS(fed-mobile-timer)",
     ];
     let first = if request == Request::Trunk {
         Question::Trunk
@@ -107,9 +109,12 @@ pub(super) async fn answer(
         queue_status,
         presentation,
         label,
+        received,
+        mobile_timer,
     ] = values;
     let mut source = Source::new(channel.name(), [&blind, &forwarder, &transferrer, &origin], router);
     source.is_shared = shared == "1";
+    source.received = Some(received).filter(|number| !number.is_empty());
     source.is_withheld =
         presentation.starts_with("prohib") || NO_NUMBER.contains(&number.to_ascii_lowercase().as_str());
     // Only a capability or ticket contains this character.
@@ -133,6 +138,7 @@ pub(super) async fn answer(
         stays_shared: source.is_shared && (is_from_trunk || source.origin == Origin::Forwarded),
         music,
         label,
+        has_mobile_timer: mobile_timer == "1",
     };
     let mut ask = Ask {
         question: first,
@@ -207,6 +213,10 @@ pub(super) async fn decide(
     if let Some(services) = router.services.get().filter(|_| source.is_new)
         && !admission::admits(services, &snapshot.view(), ask, &decision)
     {
+        services.note(
+            &source.channel,
+            Note::Routed("refused: the server is overloaded".to_owned(), None),
+        );
         return Ok(refusal(Ending::FAILED.cause));
     }
     let (mut devices, mut retry) = (decision.devices(), in_vain(ask));
@@ -219,6 +229,11 @@ pub(super) async fn decide(
             &contacts.iter().map(|(device, dial)| (device, dial.clone())).collect(),
         );
         let Some(next) = retry.take().filter(|_| told.in_vain) else {
+            // A queue offers its call again and again, and the plan of the first stage explains the later ones.
+            let is_news = ask.question == Question::Route && ask.rang.is_empty() && source.origin != Origin::Queue;
+            if let Some(services) = router.services.get().filter(|_| is_news) {
+                services.note(&source.channel, decision.note());
+            }
             let further = if dials(&told.set) { further } else { Vec::new() };
             return Ok([router.ticket_variables(ask), further, told.set].concat());
         };

@@ -34,6 +34,8 @@ pub(crate) struct Source {
     /// Whether a phone or provider has only just placed the call. Overload control refuses no other.
     pub(super) is_new: bool,
     pub(super) is_withheld: bool,
+    /// The caller's number as the provider sent it, if a trunk has rewritten it.
+    pub(super) received: Option<String>,
 }
 
 impl Source {
@@ -53,6 +55,7 @@ impl Source {
             is_shared: false,
             is_new: false,
             is_withheld: false,
+            received: None,
         }
     }
 

@@ -25,6 +25,7 @@ use super::{
     routing::{self, Request},
 };
 use crate::{
+    live,
     port::memory::MemoryMap,
     runtime::{
         Services,
@@ -256,6 +257,22 @@ impl Office {
     pub(crate) fn add_trunk(&self) {
         self.put("provider", "p", r#"{"host":"192.0.2.50"}"#);
         self.put("trunk", "t", r#"{"provider":"p","node":["n1"]}"#);
+    }
+
+    /// Gives the live model an event of a channel. `more` holds further lines, each followed by `|`.
+    pub(crate) fn event(&self, event: &str, channel: &str, state: &str, more: &str) {
+        self.services
+            .apply_event(&live::tests::packet(event, channel, state, more));
+    }
+
+    /// Puts answered channels into a bridge, or into a conference if it is named like a room.
+    pub(crate) fn bridge(&self, name: &str, channels: &[&str]) {
+        let creator = if name.starts_with("fed-") { "ConfBridge" } else { "" };
+        for channel in channels {
+            self.event("Newchannel", channel, "Up", "");
+            let bridge = format!("BridgeUniqueid: {name}|BridgeCreator: {creator}|BridgeName: {name}|");
+            self.event("BridgeEnter", channel, "Up", &bridge);
+        }
     }
 
     /// Routes a call, and returns its channel afterwards.

@@ -76,7 +76,7 @@ pub(super) fn render(decision: &Dialling, contacts: &HashMap<&DeviceId, String>)
             set: refusal(*cause),
             in_vain: false,
         },
-        Dialling::Dial { stages, cause } => {
+        Dialling::Dial { stages, cause, .. } => {
             let set = dialling(stages, contacts, *cause);
             // A mailbox must not take the call of a phone that has only moved.
             let rings = stages.iter().any(|stage| !legs(stage, contacts).is_empty());
@@ -323,6 +323,7 @@ mod tests {
     #[test]
     fn local_legs_are_what_asterisk_says_and_empty_ones_are_skipped() {
         let decision = Dialling::Dial {
+            why: String::new(),
             stages: vec![stage(
                 vec![
                     registered("a"),
@@ -405,6 +406,7 @@ mod tests {
     #[test]
     fn a_call_with_nothing_left_to_dial_is_refused() {
         let decision = Dialling::Dial {
+            why: String::new(),
             stages: vec![stage(vec![registered("a")], 0, StageCondition::Always)],
             cause: 20,
         };
@@ -416,6 +418,7 @@ mod tests {
     #[test]
     fn an_empty_stage_gives_its_place_to_the_one_that_follows_no_answer() {
         let decision = Dialling::Dial {
+            why: String::new(),
             stages: vec![
                 stage(vec![registered("a")], 0, StageCondition::Always),
                 stage(vec![registered("busy")], 0, StageCondition::Busy),

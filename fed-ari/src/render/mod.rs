@@ -36,7 +36,7 @@ pub(crate) use device::allowed_codecs;
 pub(crate) use meaning::one_address;
 pub use meaning::same_meaning;
 pub(crate) use numbers::NUMBERS_LOADED;
-pub(crate) use profile::music_class;
+pub(crate) use profile::{is_foreign_music, music_class, music_of};
 pub use scope::Scope;
 pub(crate) use trunk::{NO_NATIVE_BRIDGE, has_direct_media, wants_direct_media};
 

@@ -1,6 +1,7 @@
 //! Applies a device's profile to its objects.
 
 use fed_core::{
+    ids::DeviceId,
     kinds::{DeviceOptions, Music},
     kv::StoreError,
     map::MapView,
@@ -52,6 +53,17 @@ pub(super) const MUSIC: &str = "moh_suggest";
 /// Asterisk's name for the federation's hold music that applies for a choice, if any does.
 pub(crate) fn music_class(view: &MapView<'_>, choice: Option<&str>) -> Result<Option<String>, StoreError> {
     Ok(Music::chosen(view, choice)?.map(|id| format!("{PREFIX}{id}")))
+}
+
+/// The same for the music that a device's profile chooses, if it chooses any.
+pub(crate) fn music_of(view: &MapView<'_>, device: &DeviceId) -> Result<Option<String>, StoreError> {
+    let profile = view.profile_of(&view.device_options(device)?)?;
+    Music::choice(&profile).map_or(Ok(None), |choice| music_class(view, Some(choice)))
+}
+
+/// Whether a channel's music class was chosen by the administrator's dialplan, and so stays.
+pub(crate) fn is_foreign_music(class: &str) -> bool {
+    !(["", "default"].contains(&class) || class.starts_with(PREFIX))
 }
 
 /// A profile's codecs replace the default list, but not the device's own.

@@ -11,7 +11,7 @@ use tokio::{
 use super::{
     Fault, Services,
     bridge_status::{BridgeStatus, Phase},
-    busy_lamps, channels, extensions, message_lamps, overload,
+    busy_lamps, calls, extensions, message_lamps, overload,
     publisher::Account,
     restart,
 };
@@ -160,7 +160,7 @@ async fn serve(services: &Arc<Services>, ari: &AriClient, written: &Written) -> 
     tokio::select! {
         biased;
         () = ami.closed() => Ok(()),
-        result = channels::track(services, &ami, ari.drivers()) => result,
+        result = calls::run(services, &ami) => result,
         () = repeat("the short call path", || extensions::keep(services, &ami)) => Ok(()),
         () = busy_lamps, if ari.has_ari() => Ok(()),
         () = repeat("overload control", || overload::run(services, ari, &account)), if ari.has_ari() => Ok(()),

@@ -1,11 +1,11 @@
-//! What the call features share: the map, ARI, AMI, requests between nodes, presence and lamps.
+//! What the call features share: the map, ARI, AMI, requests between nodes, live calls, presence and lamps.
 //!
 //! An Asterisk without the service stanzas gets no AMI connection, and whatever needs one stays idle.
 
 mod arbiter;
 pub(crate) mod bridge_status;
 mod busy_lamps;
-mod channels;
+pub(crate) mod calls;
 mod clock;
 mod commit;
 pub(crate) mod config_file;
@@ -51,6 +51,7 @@ use tokio::sync::watch;
 
 use self::{
     bridge_status::BridgeStatus,
+    calls::LiveCalls,
     overload::Overload,
     peers::{PeerTransport, Peers},
     presence::Presence,
@@ -113,6 +114,7 @@ pub struct Services {
     ami: watch::Sender<Option<Ami>>,
     cdr_ami: watch::Sender<Option<Ami>>,
     bridge_status: OnceLock<watch::Receiver<BridgeStatus>>,
+    calls: LiveCalls,
     pub(crate) presence: Presence,
     pub(crate) turns: Turns,
     pub(crate) overload: Overload,
@@ -134,6 +136,7 @@ impl Services {
     ) -> Arc<Self> {
         Arc::new(Self {
             peers: Peers::new(port.here(), transport),
+            calls: LiveCalls::new(port.here()),
             presence: Presence::new(port.here()),
             ami: watch::Sender::new(None),
             cdr_ami: watch::Sender::new(None),
@@ -164,6 +167,7 @@ impl Services {
         if let Some((_, status)) = &bridge {
             self.bridge_status.get_or_init(|| status.clone());
         }
+        calls::serve(&self);
         presence::serve(&self);
         poll::serve(&self);
         turns::serve(&self);
@@ -282,6 +286,7 @@ impl Services {
         if let Some(ami) = self.ami.send_replace(None) {
             ami.close();
         }
+        self.calls.clear();
         self.presence.clear();
     }
 }

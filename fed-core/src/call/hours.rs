@@ -1,5 +1,7 @@
 //! Opening hours and holidays.
 
+use std::collections::BTreeSet;
+
 use crate::kinds::{InvalidField, rules};
 
 /// Returns the time in an IANA time zone, or `None` if the zone is unknown.
@@ -26,6 +28,16 @@ impl LocalTime {
             minute,
         }
     }
+
+    fn tomorrow(self) -> Self {
+        let date = match self.date {
+            (year, month, day) if day < days_in(Some(year), month) => (year, month, day + 1),
+            (year, 12, _) => (year + 1, 1, 1),
+            (year, month, _) => (year, month + 1, 1),
+        };
+        let weekday = (self.weekday + 1) % 7;
+        Self { date, weekday, ..self }
+    }
 }
 
 /// A minute on the wall clock, written `2030-04-19 08:00`.
@@ -42,13 +54,7 @@ impl Moment {
     /// The next time after `now` that the clock shows `HHMM`.
     pub(crate) fn next(now: LocalTime, keys: &str) -> Option<Self> {
         let at = minute(&format!("{}:{}", keys.get(..2)?, keys.get(2..)?)).filter(|minute| *minute < DAY)?;
-        let date = match now.date {
-            today if at > now.minute => today,
-            (year, month, day) if day < days_in(Some(year), month) => (year, month, day + 1),
-            (year, 12, _) => (year + 1, 1, 1),
-            (year, month, _) => (year, month + 1, 1),
-        };
-        Some(Self(date, at))
+        Some(Self(if at > now.minute { now } else { now.tomorrow() }.date, at))
     }
 
     pub(crate) fn has_come(self, now: LocalTime) -> bool {
@@ -81,6 +87,17 @@ impl Calendar<'_> {
         let mut hours = self.hours.iter().filter_map(|text| Hours::parse(text));
         let mut holidays = self.holidays.iter().filter_map(|text| Holiday::parse(text));
         (self.hours.is_empty() || hours.any(|hours| hours.contains(now))) && !holidays.any(|day| day.contains(now))
+    }
+
+    /// The first minute after `now` at which a closed calendar is open. `None` if it stays closed for a year.
+    pub(crate) fn next_opening(&self, now: LocalTime) -> Option<Moment> {
+        let openings = self.hours.iter().filter_map(|text| Some(Hours::parse(text)?.opens));
+        // A holiday ends at midnight.
+        let minutes = BTreeSet::from_iter(openings.chain([0]));
+        let days = std::iter::successors(Some(now), |day| Some(day.tomorrow())).take(367);
+        days.flat_map(|day| minutes.iter().map(move |&minute| LocalTime { minute, ..day }))
+            .find(|time| !Moment(time.date, time.minute).has_come(now) && self.is_open(Some(*time)))
+            .map(|time| Moment(time.date, time.minute))
     }
 
     pub(crate) fn validate(&self) -> Result<(), InvalidField> {

@@ -52,6 +52,8 @@ pub struct Call<'a> {
     pub live: Option<&'a dyn Live>,
     /// Whether the caller shows no number.
     pub withheld: bool,
+    /// The caller's number as the provider sent it, if a trunk has rewritten it. Blocklists match both forms.
+    pub received: Option<&'a str>,
     /// Whether the call is entering the federation, so that the blocklists apply.
     pub is_new: bool,
     /// Whether the plan is only shown. It then also explains what routing does not decide.
@@ -73,6 +75,7 @@ impl<'a> Call<'a> {
             mailboxes: true,
             live: None,
             withheld: false,
+            received: None,
             is_new: true,
             is_dry_run: false,
         }

@@ -6,6 +6,7 @@
 //! Start with [`Client::builder`]. `examples/` has complete programs.
 
 mod builder;
+mod calls;
 mod client;
 mod error;
 mod event;
@@ -16,6 +17,7 @@ mod users;
 mod watch;
 
 pub use builder::{Builder, endpoint};
+pub use calls::CallWatch;
 pub use client::Client;
 pub use error::{Error, Result};
 pub use event::{Event, UnboundReason};

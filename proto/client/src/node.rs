@@ -6,6 +6,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
+use crate::pb::call_events_client::CallEventsClient;
 use crate::pb::calls_client::CallsClient;
 use crate::pb::federation_client::FederationClient;
 use crate::pb::operations_client::OperationsClient;
@@ -91,5 +92,10 @@ impl Node {
     /// Originate and hang up.
     pub fn calls(&self) -> CallsClient<Transport> {
         CallsClient::new(self.transport())
+    }
+
+    /// The events and stories of calls.
+    pub fn call_events(&self) -> CallEventsClient<Transport> {
+        CallEventsClient::new(self.transport()).max_decoding_message_size(LARGEST_REPLY)
     }
 }

@@ -46,6 +46,7 @@ pub(super) fn admit(
     Ok(Dialling::Dial {
         stages,
         cause: Cause::Offline.q850(),
+        why: String::new(),
     })
 }
 
@@ -75,6 +76,7 @@ pub(super) fn follow(
     Ok(Dialling::Dial {
         stages: vec![stage],
         cause: Cause::Offline.q850(),
+        why: String::new(),
     })
 }
 

@@ -12,6 +12,7 @@ use super::{
 };
 use crate::{
     call::{Context, Ending, Feature, Result, Step, entry},
+    live::{Kind, Note},
     runtime::{Services, local_time},
 };
 
@@ -43,7 +44,15 @@ async fn receive(cx: &mut Context<'_>) -> Result<Step> {
         // The provider gets the number back as it sent it, if the call is forwarded from this server.
         cx.set("__FED_RECEIVED", &caller).await?;
     }
+    cx.note(Note::Caller {
+        trunk: line.id.clone(),
+        number: shown,
+    });
     let decided = destination(cx.services, &cx.map().view(), &line, &did, &to)?;
+    cx.note(Note::Step(
+        Kind::Inbound,
+        decided.as_ref().map_or(&did, |(_, matched)| matched).clone(),
+    ));
     // A dispatcher's call back is counted, but not limited.
     let limit = match decided {
         Ok((Destination::Phone(_), _)) => cx.set(site::IS_EMERGENCY, "1").await.map(|()| 0)?,
@@ -56,9 +65,13 @@ async fn receive(cx: &mut Context<'_>) -> Result<Step> {
             }
             Step::Route(to, Origin::Inbound)
         }
-        Ok(_) => Step::End(Ending::BUSY),
+        Ok(_) => {
+            cx.note(Note::Routed(format!("refused: the trunk {} is full", line.id), None));
+            Step::End(Ending::BUSY)
+        }
         Err(why) => {
             tracing::info!(trunk, did, to, why, "inbound call refused");
+            cx.note(Note::Routed(format!("refused: {why}"), None));
             Step::End(Ending::UNKNOWN)
         }
     })

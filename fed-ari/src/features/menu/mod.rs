@@ -8,7 +8,10 @@ use fed_core::{
     kinds::Kind,
 };
 
-use crate::call::{Context, Ending, Feature, Result, Step, entry};
+use crate::{
+    call::{Context, Ending, Feature, Result, Step, entry},
+    live::{self, Note},
+};
 
 pub(super) const FEATURE: Feature = Feature::new(&[entry!(Menu::NAME, run).unprivileged()]);
 
@@ -20,6 +23,7 @@ const GOODBYE: Ending = Ending::say("vm-goodbye");
 async fn run(cx: &mut Context<'_>) -> Result<Step> {
     let menu: Menu = cx.record()?;
     cx.answer().await?;
+    cx.note(Note::Step(live::Kind::Menu, cx.argument.clone()));
     // Without its greeting, a caller cannot know the keys.
     if let Some(greeting) = cx.sound(&menu.greeting)? {
         for _ in 0..=menu.retries {
@@ -37,7 +41,10 @@ async fn run(cx: &mut Context<'_>) -> Result<Step> {
             };
             let choice = menu.choice(&fetched.unwrap_or_else(|| cx.map()).view(), &typed)?;
             match choice {
-                Some(to) => return cx.follow_choice(to).await,
+                Some(to) => {
+                    cx.note(Note::Step(live::Kind::Key, typed));
+                    return cx.follow_choice(to).await;
+                }
                 None => cx.announce("pbx-invalid").await?,
             }
         }

@@ -2,7 +2,10 @@
 
 use fed_core::{features::mobile::Mobile, ids::Number};
 
-use crate::call::{Context, Feature, Result, Step, entry};
+use crate::{
+    call::{Context, Feature, Result, Step, entry},
+    live::Note,
+};
 
 pub(super) const FEATURE: Feature =
     Feature::new(&[entry!("fed-mobile/s", ring)]).with_dialplan(&[include_str!("mobile.conf")]);
@@ -21,7 +24,7 @@ async fn ring(cx: &mut Context<'_>) -> Result<Step> {
     };
     let number = user.value.numbers.first().map_or(id.as_str(), Number::as_str);
     for (name, value) in [
-        ("FED_MOBILE", outside.number.as_str()),
+        ("__FED_MOBILE", outside.number.as_str()),
         ("__FED_OUTSIDE", &outside.context),
         ("__FED_DIVERTED", outside.by.as_ref().map_or("", Number::as_str)),
         ("CONNECTEDLINE(name,i)", &user.value.display_name),
@@ -29,6 +32,7 @@ async fn ring(cx: &mut Context<'_>) -> Result<Step> {
     ] {
         cx.set(name, value).await?;
     }
+    cx.note(Note::DialsMobile);
     Ok(Step::Goto("ring".to_owned()))
 }
 
@@ -55,6 +59,11 @@ mod tests {
             "{}",
             routed.get("FED_DIAL_1")
         );
+        assert_eq!(routed.get("FED_TIMEOUT_1"), "30", "the stanzas are older");
+        let current = Script::of("ann").with("DIALPLAN_EXISTS(fed-mobile-timer)", "1");
+        let routed = office.route(current, "1002").await;
+        assert_eq!(routed.get("FED_TIMEOUT_1"), "45");
+        assert!(routed.get("FED_OPTIONS").contains("b(fed-mobile-timer^leg^1(30))"));
         let from_mobile = office
             .route(Script::of("line").with("CALLERID(num)", "5550100"), "1002")
             .await;

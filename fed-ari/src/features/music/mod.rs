@@ -1,5 +1,7 @@
 //! Defines each hold music as a class in this Asterisk.
 
+mod holder;
+
 use std::{collections::BTreeMap, time::Duration};
 
 use fed_core::kinds::{Kind, Music, Sound};
@@ -10,8 +12,14 @@ use crate::{
     runtime::{Follower, Services, config_file::ConfigFile, link},
 };
 
-pub(super) const FEATURE: Feature = Feature::new(&[])
-    .with_task(|services, _| Box::pin(async move { link::repeat("hold music", || keep(&services)).await }));
+pub(super) const FEATURE: Feature = Feature::new(&[]).with_task(|services, _| {
+    Box::pin(async move {
+        tokio::join!(
+            link::repeat("hold music", || keep(&services)),
+            link::repeat("the music of remote parties", || holder::follow(&services))
+        );
+    })
+});
 
 const FILE: ConfigFile = ConfigFile(MUSIC_FILE);
 

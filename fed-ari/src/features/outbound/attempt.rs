@@ -7,6 +7,7 @@ use fed_core::kinds::OutboundRoute;
 use crate::{
     call::{Context, Ending, Result, Step, Then},
     features::trunk::{Counted, Line, admit},
+    live::Note,
 };
 
 const NO_ANSWER: Ending = Ending::cause(19);
@@ -17,7 +18,7 @@ fn refused(trunk: &str) -> String {
 }
 
 pub(super) async fn seize(cx: &mut Context<'_>) -> Result<Step> {
-    let [trunk, route, number, caller_id, diverted_by, user] = cx.arguments();
+    let [trunk, route, number, caller_id, diverted_by, user, mobile] = cx.arguments();
     let Some(line) = Line::find(&*cx.services.port, &trunk)? else {
         return Ok(Step::End(Ending::FAILED));
     };
@@ -42,6 +43,9 @@ pub(super) async fn seize(cx: &mut Context<'_>) -> Result<Step> {
     let [presentation] = cx.read(["CALLERID(num-pres)"]).await?;
     if !caller_id.is_empty() && (route.is_empty() || !presentation.starts_with("prohib")) {
         cx.set("CALLERID(pres)", "allowed").await?;
+    }
+    if !mobile.is_empty() {
+        cx.note(Note::DialsMobile);
     }
     let leg = line.dial_string(&number);
     cx.set(&refused(&trunk), "").await?;

@@ -21,6 +21,7 @@ pub(super) use variables::withdraw;
 use super::site::{self, Place};
 use crate::{
     call::{Context, Ending, Feature, Result, Step, Then, entry},
+    live::Note,
     runtime::link,
 };
 
@@ -52,7 +53,9 @@ const FINAL_CAUSES: [u8; 4] = [1, 19, 22, 28];
 
 /// Starts the next attempt. `FED_ATTEMPT` counts the earlier ones.
 async fn place(cx: &mut Context<'_>) -> Result<Step> {
-    let [tried, status, cause] = cx.read(["FED_ATTEMPT", "DIALSTATUS", "HANGUPCAUSE"]).await?;
+    let [tried, status, cause, mobile] = cx
+        .read(["FED_ATTEMPT", "DIALSTATUS", "HANGUPCAUSE", "FED_MOBILE"])
+        .await?;
     let (tried, cause) = (tried.parse().unwrap_or(0), cause.parse().unwrap_or(0));
     match (tried, status.as_str()) {
         // Given up for lack of progress, so the cause is that of an earlier attempt.
@@ -65,6 +68,7 @@ async fn place(cx: &mut Context<'_>) -> Result<Step> {
     let (snapshot, here) = (cx.map(), cx.services.port.here());
     let refuse = |cx: &Context<'_>, ending, why: &str| {
         tracing::info!(dialled = ?cx.argument, channel = cx.channel_name(), why, "outbound call refused");
+        cx.note(Note::Routed(format!("refused: {why}"), None));
         Ok(Step::End(ending))
     };
     let Some(outbound) = Outbound::find(&snapshot.view(), &cx.argument)? else {
@@ -96,7 +100,10 @@ async fn place(cx: &mut Context<'_>) -> Result<Step> {
         if !cx.router.still_silent([attempt.node].into_iter()).await.is_empty() {
             continue;
         }
-        let argument = line_argument(&outbound, attempt, place.as_ref(), capped.as_ref());
+        let mut argument = line_argument(&outbound, attempt, place.as_ref(), capped.as_ref());
+        if !mobile.is_empty() {
+            argument += &format!("{}m", "~".repeat(6 - argument.matches('~').count().min(5)));
+        }
         cx.set("FED_ATTEMPT", &(index + 1).to_string()).await?;
         let silent = cx.router.silent();
         if attempts[index..]
@@ -119,6 +126,10 @@ async fn place(cx: &mut Context<'_>) -> Result<Step> {
             then,
         ));
     }
+    cx.note(Note::Routed(
+        format!("every trunk of the outbound route {} failed or is full", outbound.id),
+        None,
+    ));
     tracing::warn!(
         route = outbound.id,
         "every trunk of an outbound route failed or is full: see `fed-node status`"
@@ -193,7 +204,7 @@ fn drop_repeat<T>(attempts: &mut Vec<T>, trunk: impl Fn(&T) -> &str) -> bool {
 }
 
 /// `trunk~route~number~caller ID`, without a route in an emergency. A number for `Diversion` may follow,
-/// and then the user to whose daily cap the call counts.
+/// and then the user to whose daily cap the call counts. A seventh part marks the call to a user's mobile.
 fn line_argument(outbound: &Outbound, attempt: &Attempt, place: Option<&Place>, capped: Option<&UserId>) -> String {
     let route = if outbound.emergency { "" } else { &outbound.id };
     let caller_id = attempt

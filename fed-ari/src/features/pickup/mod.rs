@@ -7,6 +7,7 @@ use fed_core::{
 
 use crate::{
     call::{Context, Ending, Feature, Result, Step, Then, entry},
+    live::{Model, Role, State},
     runtime::Calls,
 };
 
@@ -15,11 +16,13 @@ pub(super) const FEATURE: Feature = Feature::new(&[
     entry!("fed-pickup/directed", find),
     entry!("fed-pull/s", find),
     entry!("fed-pickup/here", pick_up).unprivileged(),
-    entry!("fed-pull/here", take_over).unprivileged(),
+    entry!("fed-pull/here", take_over),
     entry!("fed-pull/ended", pulled).unprivileged(),
 ]);
 
 const NOTHING: Ending = Ending::say("beeperr");
+/// Precedes the user in an argument, which cannot hold the name of a Local channel.
+const MOBILE: &str = "Mobile~";
 
 async fn find(cx: &mut Context<'_>) -> Result<Step> {
     let calls = match (cx.handler.as_str(), &cx.user) {
@@ -38,7 +41,10 @@ async fn find(cx: &mut Context<'_>) -> Result<Step> {
     Ok(call.map_or(Step::End(NOTHING), |call| Step::Send {
         node: call.node,
         context,
-        argument: call.channel.trim_start_matches("PJSIP/").replace('/', "~"),
+        argument: match Role::of(&call.channel) {
+            Role::Mobile(user) => format!("{MOBILE}{user}"),
+            _ => call.channel.trim_start_matches("PJSIP/").replace('/', "~"),
+        },
         then: Then::end(NOTHING),
     }))
 }
@@ -62,18 +68,26 @@ async fn pick_up(cx: &mut Context<'_>) -> Result<Step> {
 
 /// The other party leaves its bridge for one with the caller, which hangs up the old device.
 async fn take_over(cx: &mut Context<'_>) -> Result<Step> {
-    let names = ["CHANNEL(appname)", "BRIDGEPEER"].map(|name| format!("IMPORT({},{name})", channel(&cx.argument)));
-    let [application, peer] = cx.read(names.each_ref().map(String::as_str)).await?;
-    // In a conference, BRIDGEPEER names other participants, who must stay there.
-    if application == "ConfBridge" || peer.is_empty() || peer.contains(',') {
+    let Some(peer) = cx.services.calls(|model| other_party(model, &cx.argument)) else {
         return Ok(Step::End(NOTHING));
-    }
+    };
     // The name of a Local channel can hold dialled text, which Asterisk must not expand.
-    cx.show_party_of(&format!("${{{}}}", names[1])).await?;
+    cx.set("FED_WAITING", &peer).await?;
+    cx.show_party_of("${FED_WAITING}").await?;
     Ok(Step::Execute(
         format!("Bridge({peer},x)"),
         Then::ask("fed-pull/ended", Ending::NORMAL),
     ))
+}
+
+fn other_party(model: &Model, argument: &str) -> Option<String> {
+    let Some(user) = argument.strip_prefix(MOBILE) else {
+        return model.peer(&channel(argument)).map(str::to_owned);
+    };
+    let mut mobiles = model
+        .channels()
+        .filter(|(name, of)| Role::of(name) == Role::Mobile(user) && of.state == State::Up);
+    mobiles.find_map(|(name, _)| model.peer(name)).map(str::to_owned)
 }
 
 async fn pulled(cx: &mut Context<'_>) -> Result<Step> {
@@ -104,25 +118,20 @@ mod tests {
 
     #[tokio::test]
     async fn only_a_call_of_two_parties_is_pulled() {
-        let office = Office::new();
-        for (application, peer, is_pulled) in [
-            ("Dial", "PJSIP/bob-02", true),
-            ("ConfBridge", "PJSIP/bob-02", false),
-            ("Dial", "a,b", false),
-            ("Dial", "", false),
+        let mobile = "Local/ann~0@fed-mobile-01;1";
+        for (bridge, members, argument, is_pulled) in [
+            ("b", &["PJSIP/cat-01", "PJSIP/bob-02"][..], "cat-01", true),
+            ("b", &[mobile, "PJSIP/bob-02"], "Mobile~ann", true),
+            ("b", &[mobile, "PJSIP/bob-02"], "Mobile~cat", false),
+            ("fed-room", &["PJSIP/cat-01", "PJSIP/bob-02"], "cat-01", false),
+            ("b", &["PJSIP/cat-01", "PJSIP/bob-02", "PJSIP/x-03"], "cat-01", false),
+            ("b", &["PJSIP/cat-01"], "cat-01", false),
         ] {
-            let script = Script::of("ann").with("IMPORT(PJSIP/cat-01,CHANNEL(appname))", application);
-            let step = office
-                .call(
-                    &mut script.with("IMPORT(PJSIP/cat-01,BRIDGEPEER)", peer),
-                    "fed-pull/here",
-                    "cat-01",
-                )
-                .await;
-            assert_eq!(
-                matches!(step, Step::Execute(bridge, _) if bridge == "Bridge(PJSIP/bob-02,x)"),
-                is_pulled
-            );
+            let office = Office::new();
+            office.bridge(bridge, members);
+            let step = office.call(&mut Script::of("ann"), "fed-pull/here", argument).await;
+            let is_bridged = matches!(step, Step::Execute(bridge, _) if bridge == "Bridge(PJSIP/bob-02,x)");
+            assert_eq!(is_bridged, is_pulled, "{members:?}");
         }
     }
 }

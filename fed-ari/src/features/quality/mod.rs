@@ -3,7 +3,9 @@
 //! A hangup handler would see the last seconds too, but would slow down every call, and Asterisk 16 has discarded the
 //! statistics by then if the other end hangs up.
 
+mod link_loss;
 mod sample;
+mod stall;
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -11,6 +13,7 @@ use std::{
 };
 
 use fed_core::ids::NodeId;
+use futures::future::join_all;
 use parking_lot::Mutex;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
@@ -18,15 +21,25 @@ pub use self::sample::Quality;
 use self::sample::Sample;
 use crate::metrics::Metric;
 use crate::{
-    ami::{Action, AmiError, Packet},
+    ami::{Ami, AmiError},
     call::{Feature, Result},
+    live::{Change, Channel, State},
     names::node_of_channel,
     runtime::{Services, link},
 };
 
-pub(super) const FEATURE: Feature = Feature::new(&[])
-    .with_metrics(Services::quality_metrics)
-    .with_task(|services, _| Box::pin(async move { link::repeat("call quality", || measure(&services)).await }));
+pub(super) const FEATURE: Feature =
+    Feature::new(&[])
+        .with_metrics(Services::quality_metrics)
+        .with_task(|services, _| {
+            link_loss::serve(&services);
+            Box::pin(async move {
+                tokio::join!(
+                    link::repeat("call quality", || measure(&services)),
+                    link::repeat("stalled translators", || stall::follow(&services))
+                );
+            })
+        });
 
 /// Asterisk updates the loss with each RTCP report, every five seconds.
 const SHORTEST_PAUSE: Duration = Duration::from_secs(6);
@@ -46,6 +59,8 @@ pub struct MeasuredLeg {
     pub channel_id: String,
     /// Its linked id.
     pub linked_id: String,
+    /// The id of its call, which after a transfer is that of the call in which it continued.
+    pub call_id: String,
     /// When it was answered, in seconds since 1970.
     pub started: u64,
     /// The node at its other end, if it is a leg between servers.
@@ -76,12 +91,16 @@ struct Measured {
 }
 
 async fn measure(services: &Services) -> Result {
-    let (ami, measured) = (services.connected().await, services.state::<Measured>());
-    let mut events = ami.events(&["Newstate", "Hangup"]);
-    let mut legs = HashMap::new();
-    for channel in ami.list(Action::new("CoreShowChannels")).await? {
-        add(&mut legs, channel.get("Channel"), channel.get("ChannelStateDesc"));
-    }
+    let is_read =
+        |change: &_| matches!(change, Change::Answered(name) | Change::Ended(name, _) if name.starts_with("PJSIP/"));
+    let ((_, mut changes), measured) = (services.follow_calls(is_read).await, services.state::<Measured>());
+    // Asterisk logs a warning for each reading of a leg without media.
+    let mut legs: HashMap<String, Leg> = services.calls(|model| {
+        let answered = model
+            .channels()
+            .filter(|(name, of)| name.starts_with("PJSIP/") && of.state == State::Up);
+        answered.map(|(name, _)| (name.clone(), Leg::new())).collect()
+    });
     // A reading waits for the leg's SIP session, which must not delay the actions of calls.
     let reader = services.connected_for_cdr().await;
     let mut ticks = interval(Duration::from_secs(1));
@@ -89,46 +108,55 @@ async fn measure(services: &Services) -> Result {
     loop {
         tokio::select! {
             biased;
-            event = events.recv() => match event {
-                None => return Ok(()),
-                Some(event) if event.event() == "Newstate" => add(&mut legs, event.get("Channel"), event.get("ChannelStateDesc")),
-                Some(event) => legs.remove(event.get("Channel")).into_iter().for_each(|leg| measured.finish(&event, &leg)),
+            change = changes.recv() => match change {
+                Some(Change::Answered(name)) => drop(legs.entry(name).or_insert_with(Leg::new)),
+                Some(Change::Ended(name, channel)) => legs.remove(&name).into_iter().for_each(|leg| measured.finish(&name, &channel, &leg)),
+                _ => return Ok(()),
             },
             now = ticks.tick() => {
-                let mut due = Vec::from_iter(legs.iter().filter(|(_, leg)| leg.due <= now).map(|(name, leg)| (leg.due, name.clone())));
-                due.sort();
-                for (_, channel) in due.into_iter().take(READS_A_SECOND) {
-                    let text = match reader.variable(&channel, "CHANNEL(rtcp,all)").await {
-                        Err(error @ AmiError::Closed) => return Err(error.into()),
-                        read => read,
-                    };
-                    let Some(leg) = legs.get_mut(&channel) else { continue };
-                    leg.due = now + (leg.since.elapsed() / 4).clamp(SHORTEST_PAUSE, LONGEST_PAUSE);
-                    match text.map(|text| Sample::parse(&text)) {
-                        Ok(Some(sample)) => measured.note(&channel, leg, sample),
-                        // Its Hangup event may be on its way.
-                        Err(_) if leg.total == Quality::default() => drop(legs.remove(&channel)),
-                        _ => {}
-                    }
+                for (channel, sample) in read_due(services, &reader, &mut legs, now).await? {
+                    legs.entry(channel.clone()).and_modify(|leg| measured.note(&channel, leg, sample));
                 }
             }
         }
     }
 }
 
-fn add(legs: &mut HashMap<String, Leg>, channel: &str, state: &str) {
-    // Asterisk logs a warning for each reading of a leg without media.
-    if channel.starts_with("PJSIP/") && state == "Up" && !legs.contains_key(channel) {
-        let (since, last, total) = (Instant::now(), Sample::default(), Quality::default());
-        legs.insert(
-            channel.to_owned(),
-            Leg {
-                since,
-                due: since + SHORTEST_PAUSE,
-                last,
-                total,
-            },
-        );
+async fn read_due(
+    services: &Services,
+    reader: &Ami,
+    legs: &mut HashMap<String, Leg>,
+    now: Instant,
+) -> Result<Vec<(String, Sample)>> {
+    let mut due = Vec::from_iter(legs.iter_mut().filter(|(_, leg)| leg.due <= now));
+    due.sort_by_key(|(_, leg)| leg.due);
+    let mut checks = Vec::new();
+    for (channel, leg) in due.into_iter().take(READS_A_SECOND) {
+        leg.due = now + (leg.since.elapsed() / 4).clamp(SHORTEST_PAUSE, LONGEST_PAUSE);
+        // A leg that has just ended cannot be read.
+        if let Ok(sample) = Sample::read(reader, channel).await {
+            let last = leg.last;
+            checks.push(async move {
+                let own = link_loss::verify(services, reader, channel, last, sample).await;
+                (channel.clone(), own.unwrap_or(sample))
+            });
+        }
+    }
+    match reader.is_closed() {
+        true => Err(AmiError::Closed.into()),
+        false => Ok(join_all(checks).await),
+    }
+}
+
+impl Leg {
+    fn new() -> Self {
+        let since = Instant::now();
+        Self {
+            since,
+            due: since + SHORTEST_PAUSE,
+            last: Sample::default(),
+            total: Quality::default(),
+        }
     }
 }
 
@@ -145,15 +173,14 @@ impl Measured {
         }
     }
 
-    fn finish(&self, hangup: &Packet, leg: &Leg) {
-        // Earlier headers of these names could be a caller's text.
-        let last = |name| hangup.all(name).last().unwrap_or_default().to_owned();
-        let (channel, mut legs) = (hangup.get("Channel"), self.legs.lock());
+    fn finish(&self, channel: &str, ended: &Channel, leg: &Leg) {
+        let mut legs = self.legs.lock();
         if leg.total.received + leg.total.sent > 0 && legs.len() < BACKLOG {
             legs.push(MeasuredLeg {
                 channel: channel.to_owned(),
-                channel_id: last("Uniqueid"),
-                linked_id: last("Linkedid"),
+                channel_id: ended.id.clone(),
+                linked_id: ended.linked.clone(),
+                call_id: ended.call.clone(),
                 started: UNIX_EPOCH
                     .elapsed()
                     .unwrap_or_default()
@@ -213,14 +240,13 @@ mod tests {
 
     #[test]
     fn only_legs_between_servers_count_towards_the_metrics() {
-        let (office, mut legs) = (Office::new(), HashMap::new());
+        let office = Office::new();
         let sample = Sample::parse("lp=3;rxcount=250;txjitter=0.004;txcount=9;rlp=0;rtt=0.02").expect("valid");
         for channel in ["PJSIP/fed-node-2-00000001", "PJSIP/ann-00000002"] {
-            add(&mut legs, channel, "Up");
             office
                 .services
                 .state::<Measured>()
-                .note(channel, legs.get_mut(channel).expect("added"), sample);
+                .note(channel, &mut Leg::new(), sample);
         }
         let metrics = office.services.quality_metrics();
         for line in [

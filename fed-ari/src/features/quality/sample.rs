@@ -1,5 +1,7 @@
 //! The RTP statistics of one leg.
 
+use crate::{ami::Ami, call::Result};
+
 /// What `CHANNEL(rtcp,all)` returns. The counters start again when a stream changes its SSRC.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct Sample {
@@ -12,6 +14,32 @@ pub(super) struct Sample {
 }
 
 impl Sample {
+    pub(super) async fn read(ami: &Ami, channel: &str) -> Result<Self> {
+        let text = ami.variable(channel, "CHANNEL(rtcp,all)").await?;
+        Ok(Self::parse(&text).ok_or("the leg has no media")?)
+    }
+
+    /// The packets that were sent and received.
+    pub(super) fn counts(self) -> (u32, u32) {
+        (self.sent, self.received)
+    }
+
+    /// Without the losses that the [counts](Self::counts) of the other end rule out. Those were read after `before`, and
+    /// before this sample, so that no packet in flight counts.
+    pub(super) fn bounded(self, before: Self, (sent, received): (u32, u32)) -> Self {
+        /// If more than this were received beyond those sent, a counter has started again.
+        const COMPARABLE: u32 = 50;
+        let bound = |lost: u32, sent: u32, received: u32| match received.saturating_sub(sent) > COMPARABLE {
+            true => lost,
+            false => lost.min(sent.saturating_sub(received)),
+        };
+        Self {
+            lost: bound(self.lost, sent, self.received),
+            sent_lost: bound(self.sent_lost, before.sent, received),
+            ..self
+        }
+    }
+
     pub(super) fn parse(text: &str) -> Option<Self> {
         let field = |name: &str| {
             text.split(';')
@@ -111,6 +139,13 @@ mod tests {
                 rtt_s: 0.04
             }
         );
+    }
+
+    #[test]
+    fn a_gap_in_the_numbering_is_no_loss_if_the_other_end_never_sent_those_packets() {
+        for (sent, lost) in [(400, 0), (399, 0), (410, 10), (900, 47), (20, 47)] {
+            assert_eq!(sample(400, 47).bounded(sample(399, 47), (sent, 7)).lost, lost, "{sent}");
+        }
     }
 
     proptest! {

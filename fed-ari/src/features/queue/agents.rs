@@ -14,8 +14,9 @@ use std::{
 use fed_core::{
     ids::{DeviceId, UserId},
     kinds::Queue,
+    map::MapView,
     presence::CallState,
-    services::{Service, change},
+    services::{Service, change, logged_in},
 };
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -119,7 +120,7 @@ async fn count_miss(services: &Services, user: &UserId, id: &str, rang: Duration
         .entry(user.clone())
         .and_modify(|count| *count += 1)
         .or_insert(1);
-    if count >= queue.auto_pause {
+    if count >= queue.auto_pause && !is_last_member(&services.port.local().view(), user)? {
         missed.0.lock().remove(user);
         services
             .commit(|view| change(view, user, Service::QueuePause, "").map(|command| (command, ())))
@@ -127,6 +128,28 @@ async fn count_miss(services: &Services, user: &UserId, id: &str, rang: Duration
         tracing::info!(%user, queue = id, count, "paused a member after missed calls");
     }
     Ok(())
+}
+
+/// Whether a pause would leave one of the user's queues without a member whose phone can ring.
+fn is_last_member(view: &MapView<'_>, user: &UserId) -> Result<bool> {
+    for (id, queue) in view.records::<Queue>()? {
+        let (members, mut has_other) = (logged_in(view, &id, &queue.value)?, false);
+        if !members.iter().any(|(member, _)| *member == user.as_str()) {
+            continue;
+        }
+        for (member, _) in members
+            .iter()
+            .filter(|(member, is_paused)| !is_paused && *member != user.as_str())
+        {
+            for device in view.phones_of(&UserId::new(*member)?)? {
+                has_other |= !view.bindings_of(&device)?.is_empty();
+            }
+        }
+        if !has_other {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Waits until the call that was offered has ended. `None` if the node stops.
@@ -154,9 +177,13 @@ mod tests {
     use crate::call::testing::Office;
 
     #[tokio::test]
-    async fn only_calls_that_ring_out_lead_to_a_pause() {
+    async fn only_calls_that_ring_out_lead_to_a_pause_and_the_last_member_stays() {
         let (office, bob) = (Office::new(), UserId::new("bob").expect("an id"));
-        office.put("queue", "q", r#"{"number":["600"],"member":["bob"],"auto_pause":2}"#);
+        office.put(
+            "queue",
+            "q",
+            r#"{"number":["600"],"member":["bob","cat"],"auto_pause":2}"#,
+        );
         for (seconds, is_paused) in [(15, false), (3, false), (15, true)] {
             count_miss(&office.services, &bob, "q", Duration::from_secs(seconds))
                 .await
@@ -169,6 +196,13 @@ mod tests {
                 .expect("reads");
             assert_eq!(options.is_some_and(|options| options.value.paused), is_paused);
         }
+        let cat = UserId::new("cat").expect("an id");
+        for _ in 0..3 {
+            count_miss(&office.services, &cat, "q", Duration::from_secs(15))
+                .await
+                .expect("counts");
+        }
+        assert_eq!(office.map.snapshot().view().record::<UserOptions>("cat"), Ok(None));
         assert_eq!(
             serde_json::to_string(&Offer(bob, 5, None)).expect("encodes"),
             r#"["bob",5]"#

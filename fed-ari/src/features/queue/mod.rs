@@ -20,6 +20,7 @@ pub use self::log::QueueEvent;
 use super::hosting;
 use crate::{
     call::{Context, Ending, Feature, LABEL, Result, Router, Step, Then, entry, label},
+    live::{self, Note},
     names::PREFIX,
     port::MapSnapshot,
     runtime::{Follower, Services, link},
@@ -101,6 +102,7 @@ async fn wait(cx: &mut Context<'_>) -> Result<Step> {
     cx.set("QUEUE_PRIO", &priority).await?;
     cx.answer().await?;
     let (queue, is_new) = (queue_or_default(cx, &id)?, priority == "0");
+    cx.note(Note::Step(live::Kind::Queued, id.clone()));
     log::begin(cx, &id, if is_new { 0 } else { hosting::waited(&joined) }).await?;
     let overflows = queue.overflows() && is_deserted(&cx.map(), &id, &queue)?;
     match queue
@@ -149,6 +151,7 @@ async fn left(cx: &mut Context<'_>) -> Result<Step> {
         return hosting::retry(cx).await;
     }
     log::end(cx, Some(&status)).await?;
+    cx.note(Note::Step(live::Kind::Dequeued, status.to_lowercase()));
     cx.set("QUEUE_PRIO", "0").await?;
     cx.set("BLINDTRANSFER", "").await?;
     let queue: Queue = cx.record()?;

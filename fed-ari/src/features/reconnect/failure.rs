@@ -14,15 +14,12 @@ use futures::future::join_all;
 use serde_json::json;
 use tokio::time::sleep;
 
-use super::{
-    DIALLED, Policy, REPAIR, has_quorum,
-    legs::{Key, Legs, Party, key_of},
-    repairs::Repairs,
-};
+use super::{DIALLED, Policy, REPAIR, has_quorum, repairs::Repairs};
 use crate::{
-    ami::{Action, Ami},
+    ami::{Action, Ami, AmiError},
     call::{Result, Router},
     features::hosting::RELEASED,
+    live::{self, Change, Key, Kind, Model, Next, Note, Side, State},
     names::node_of_channel,
     port::MapPort,
     runtime::{Services, peers::PeerError},
@@ -63,7 +60,7 @@ async fn missing_here(services: &Services, from: NodeId, mut keys: HashSet<Key>)
         if keys.is_empty() {
             break;
         }
-        match key_of(&ami, channel).await {
+        match key_of(services, &ami, channel).await {
             Ok(key) => drop(keys.remove(&key)),
             Err(error) if ami.is_closed() => return Err(error.into()),
             // It has ended meanwhile.
@@ -73,12 +70,34 @@ async fn missing_here(services: &Services, from: NodeId, mut keys: HashSet<Key>)
     Ok(keys)
 }
 
-/// Idle while this server has no leg to another.
-pub(super) async fn watch(services: &Services, router: &Router, ami: &Ami, legs: &Legs) {
+async fn key_of(services: &Services, ami: &Ami, channel: &str) -> std::result::Result<Key, AmiError> {
+    Ok(live::key_of(&services.dialog_of(ami, channel).await?))
+}
+
+fn legs_by_node(services: &Services) -> BTreeMap<NodeId, Vec<String>> {
+    services.calls(|model| {
+        let legs = model
+            .linked_nodes()
+            .map(|node| (node, Vec::from_iter(model.legs_to(node).cloned())));
+        legs.filter(|(_, legs)| !legs.is_empty()).collect()
+    })
+}
+
+/// Waits until this server has a leg to another.
+async fn linked(services: &Services) {
+    let may_add_leg = |change: &_| matches!(change, Change::State(_) | Change::PartyChanged(_));
+    while legs_by_node(services).is_empty() {
+        let (_, mut changes) = services.follow_calls(may_add_leg).await;
+        while legs_by_node(services).is_empty() && changes.recv().await.is_some() {}
+    }
+}
+
+pub(super) async fn watch(services: &Services, router: &Router) {
+    let ami = &services.connected().await;
     let (mut failed, mut compared) = (BTreeSet::new(), BTreeMap::<NodeId, SessionId>::new());
     loop {
-        while failed.is_empty() && legs.by_node().is_empty() {
-            legs.added.notified().await;
+        if failed.is_empty() {
+            linked(services).await;
         }
         sleep(INTERVAL).await;
         // Without a quorum, sessions prove nothing.
@@ -91,13 +110,13 @@ pub(super) async fn watch(services: &Services, router: &Router, ami: &Ami, legs:
         for recovered in failed.extract_if(.., |node| sessions.contains_key(node)) {
             router.set_silent(recovered, false);
         }
-        let checks = legs.by_node().into_iter().map(|(node, channels)| {
+        let checks = legs_by_node(services).into_iter().map(|(node, channels)| {
             let (session, is_compared) = (sessions.get(&node).copied(), compared.get(&node) == sessions.get(&node));
             async move {
                 let is_done = match session {
-                    None => release_if_failed(services, router, ami, legs, (node, has_quorum)).await,
+                    None => release_if_failed(services, router, ami, (node, has_quorum)).await,
                     Some(_) if is_compared => false,
-                    Some(_) => release_missing(services, ami, legs, node, channels).await,
+                    Some(_) => release_missing(services, ami, node, channels).await,
                 };
                 is_done.then_some((node, session))
             }
@@ -116,7 +135,6 @@ async fn release_if_failed(
     services: &Services,
     router: &Router,
     ami: &Ami,
-    legs: &Legs,
     (node, has_quorum): (NodeId, bool),
 ) -> bool {
     // The second round stands in for the expiry of the session, so that both sides of a partition act at about the same
@@ -126,27 +144,30 @@ async fn release_if_failed(
             return false;
         }
     }
-    let channels = relayed(services, ami, node, legs.by_node().remove(&node).unwrap_or_default()).await;
-    if has_audio(ami, &channels).await.contains(&true) {
+    let channels = relayed(
+        services,
+        ami,
+        node,
+        legs_by_node(services).remove(&node).unwrap_or_default(),
+    )
+    .await;
+    if has_audio(services, ami, &channels).await.contains(&true) {
         return false;
     }
     if router.set_silent(node, true) {
         tracing::warn!(%node, "another node's Asterisk does not answer SIP; its calls are reconnected or ended");
     }
-    release(services, ami, legs, node, &channels).await;
+    release(services, ami, node, &channels).await;
     true
 }
 
 /// A node has a new session, so its Asterisk may have restarted unnoticed. Returns whether the node has answered.
-async fn release_missing(services: &Services, ami: &Ami, legs: &Legs, node: NodeId, channels: Vec<String>) -> bool {
+async fn release_missing(services: &Services, ami: &Ami, node: NodeId, channels: Vec<String>) -> bool {
     let mut sent = BTreeMap::new();
     for channel in relayed(services, ami, node, channels).await {
         // The INVITE of a leg that is still down may not have arrived.
-        if ami
-            .variable(&channel, "CHANNEL(state)")
-            .await
-            .is_ok_and(|state| state != "Down")
-            && let Ok(key) = key_of(ami, &channel).await
+        if services.calls(|model| model.channel(&channel).is_some_and(|leg| leg.state != State::Down))
+            && let Ok(key) = key_of(services, ami, &channel).await
         {
             sent.insert(key, channel);
         }
@@ -158,9 +179,9 @@ async fn release_missing(services: &Services, ami: &Ami, legs: &Legs, node: Node
     };
     let missing = Vec::from_iter(missing.iter().filter_map(|key| sent.remove(key)));
     // Meanwhile the BYE of a call that has just ended arrives.
-    let silent = has_audio(ami, &missing).await.into_iter().zip(missing);
+    let silent = has_audio(services, ami, &missing).await.into_iter().zip(missing);
     let dead = Vec::from_iter(silent.filter_map(|(has_audio, channel)| (!has_audio).then_some(channel)));
-    release(services, ami, legs, node, &dead).await;
+    release(services, ami, node, &dead).await;
     true
 }
 
@@ -176,10 +197,10 @@ async fn answers_sip(port: &dyn MapPort, node: NodeId) -> bool {
 /// Where the phone at this end of a leg has been told to send its audio, unless that is this server.
 ///
 /// The leg's own destination does not tell: after re-INVITE glare between the servers, it is up to 4 s ahead.
-async fn direct_destination(ami: &Ami, leg: &str) -> Option<IpAddr> {
+async fn direct_destination(services: &Services, ami: &Ami, leg: &str) -> Option<IpAddr> {
     let read = async |channel, name| ami.variable(channel, name).await.ok();
     read(leg, "FED_DIRECT").await.filter(|flag| flag == "1")?;
-    let phone = read(leg, "BRIDGEPEER").await.filter(|phone| !phone.is_empty())?;
+    let phone = services.calls(|model| model.peer(leg).map(str::to_owned))?;
     let destination = read(&phone, "CHANNEL(rtp,direct)").await?.parse::<SocketAddr>();
     Some(destination.ok()?.ip())
 }
@@ -187,30 +208,33 @@ async fn direct_destination(ami: &Ami, leg: &str) -> Option<IpAddr> {
 /// The legs whose audio goes to the other server. Direct media between the phones outlives it.
 async fn relayed(services: &Services, ami: &Ami, node: NodeId, channels: Vec<String>) -> Vec<String> {
     let server = sip::address_of(&*services.port, node).await.map(|server| server.ip());
-    let destinations = join_all(channels.iter().map(|leg| direct_destination(ami, leg))).await;
+    let destinations = join_all(channels.iter().map(|leg| direct_destination(services, ami, leg))).await;
     let legs = channels.into_iter().zip(destinations);
     legs.filter_map(|(leg, to)| (to.is_none() || to == server).then_some(leg))
         .collect()
 }
 
 /// Whether the other server sends RTP on each leg. While direct media is set up, it can come from the far phone instead.
-async fn has_audio(ami: &Ami, channels: &[String]) -> Vec<bool> {
+async fn has_audio(services: &Services, ami: &Ami, channels: &[String]) -> Vec<bool> {
     let check = async |leg: &String| {
         let count = || ami.variable(leg, "CHANNEL(rtcp,rxcount)");
         let before = count().await;
         sleep(AUDIO_WINDOW).await;
         matches!((before, count().await), (Ok(before), Ok(after)) if before != after)
-            && direct_destination(ami, leg).await.is_none()
+            && direct_destination(services, ami, leg).await.is_none()
     };
     join_all(channels.iter().map(check)).await
 }
 
-async fn release(services: &Services, ami: &Ami, legs: &Legs, node: NodeId, dead: &[String]) {
+async fn release(services: &Services, ami: &Ami, node: NodeId, dead: &[String]) {
     let one = async |leg: &String| -> Result {
-        let key = key_of(ami, leg).await?;
+        let key = key_of(services, ami, leg).await?;
         let repairs = services.state::<Repairs>();
-        let is_up = ami.variable(leg, "CHANNEL(state)").await? == "Up";
-        let started = match legs.far_party(node, &key).filter(|_| is_up) {
+        let is_up = services.calls(|model| model.channel(leg).is_some_and(|leg| leg.state == State::Up));
+        let started = match services
+            .calls(|model| model.report(leg)?.next.clone())
+            .filter(|_| is_up)
+        {
             Some(party) => start_repair(services, ami, (node, &key, party), leg, dead).await,
             None => Ok(false),
         };
@@ -237,7 +261,7 @@ async fn release(services: &Services, ami: &Ami, legs: &Legs, node: NodeId, dead
 async fn start_repair(
     services: &Services,
     ami: &Ami,
-    (node, key, party): (NodeId, &Key, Party),
+    (node, key, party): (NodeId, &Key, Next),
     leg: &str,
     dead: &[String],
 ) -> Result<bool> {
@@ -246,56 +270,55 @@ async fn start_repair(
         return Ok(false);
     }
     let begin = |party| services.state::<Repairs>().begin(key, node, party, policy.timeout);
-    if ami.variable(leg, "CHANNEL(appname)").await? == "ConfBridge" {
+    let in_room = |model: &Model| {
+        let call = model.conference(leg).and(model.channel(leg))?.call.clone();
+        let has_rejoined = (model.channels_of(&call)).any(|other| {
+            !dead.contains(other) && model.conference(other).is_some() && node_of_channel(other).is_some()
+        });
+        Some((call, has_rejoined))
+    };
+    if let Some((call, has_rejoined)) = services.calls(in_room) {
         let room = ami.variable(leg, "FED_HOSTED").await?;
-        let is_member = party != Party::Outside && room.starts_with("room/");
+        let is_member = party != Next::Outside && room.starts_with("room/") && !has_rejoined;
         let Some(ari) = services.ari.as_ref().filter(|_| is_member) else {
             return Ok(false);
         };
         // A Local channel waits in the member's place, and enters the room once it is answered.
-        let (call, number) = (
-            ami.variable(leg, "FED_CALL").await?,
-            super::room_number(services, &room)?,
-        );
+        let number = super::room_number(services, &room)?;
         let variables = json!({ REPAIR: key, "FED_HOSTED": room, "__FED_CALL": call });
         begin(party);
+        services.state::<Repairs>().replace_member(key, call);
         ari.originate_for(leg, ["Local/s@fed-reconnect/nm", "fed-hosted", &number], variables)
             .await?;
         return Ok(true);
     }
-    let survivor = ami.variable(leg, "BRIDGEPEER").await?;
-    if survivor.is_empty() || survivor.contains(',') || dead.contains(&ami.beyond_locals(&survivor).await?) {
+    let survives = |model: &Model| model.terminal(leg, Side::Bridge).is_none_or(|end| !dead.contains(&end));
+    let Some(survivor) = services.calls(|model| model.peer(leg).filter(|_| survives(model)).map(str::to_owned)) else {
         return Ok(false);
-    }
+    };
     // The caller of an emergency number must be free to dial again at once.
     if !ami.variable(&survivor, "FED_ROUND").await?.is_empty() {
         return Ok(false);
     }
     begin(party);
-    let set = |name: &str, value: &str| {
-        let action = Action::new("Setvar").with("Channel", &survivor);
-        ami.send(action.with("Variable", name).with("Value", value))
-    };
+    services.note(&survivor, Note::Step(Kind::Reconnecting, String::new()));
     // The leg of a remote caller carries a paid call's place in the channel limits.
     for group in ["GROUP(fed-trunk)", "GROUP(fed-route)"] {
         let name = ami.variable(leg, group).await?;
         if !name.is_empty() {
-            set(group, &name).await?;
+            ami.set_variable(&survivor, group, &name).await?;
         }
     }
     // The display of an outbound call can change to the number in the provider's format.
     let read = |name| ami.variable(&survivor, name);
     let is_outbound = read("FED_HANDLER").await?.starts_with("fed-out") && read("DIALEDPEERNAME").await? == leg;
-    set(
-        DIALLED,
-        &if is_outbound {
-            read("FED_ARG").await?
-        } else {
-            String::new()
-        },
-    )
-    .await?;
-    set(REPAIR, key).await?;
+    let dialled = if is_outbound {
+        read("FED_ARG").await?
+    } else {
+        String::new()
+    };
+    ami.set_variable(&survivor, DIALLED, &dialled).await?;
+    ami.set_variable(&survivor, REPAIR, key).await?;
     let redirect = Action::new("Redirect")
         .with("Channel", &survivor)
         .with("Context", "fed-reconnect");

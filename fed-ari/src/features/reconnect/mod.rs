@@ -6,7 +6,6 @@
 
 mod callback;
 mod failure;
-mod legs;
 mod repairs;
 
 use crate::runtime::peers::{PeerRequest, Senders};
@@ -22,14 +21,12 @@ use fed_core::{
 };
 use tokio::time::Instant;
 
-use self::{
-    legs::{Key, Legs, Party},
-    repairs::{Repair, Repairs, Reply},
-};
+use self::repairs::{Repair, Repairs, Reply};
 use super::room::LEADS_TO_ROOM;
 use crate::{
-    ami::Action,
+    ami::{Action, Ami},
     call::{Context, Ending, Feature, Result, Router, Step, entry},
+    live::{Change, Key, Model, Next, Side},
     runtime::{Services, link},
 };
 
@@ -40,7 +37,6 @@ pub(super) const FEATURE: Feature = Feature::new(&[
 ])
 .with_dialplan(&[include_str!("reconnect.conf")])
 .with_task(|services, router| {
-    legs::serve(&services);
     failure::serve(&services);
     serve_claims(&services);
     Box::pin(async move { link::repeat("reconnection", || run(&services, &router)).await })
@@ -85,11 +81,34 @@ async fn run(services: &Services, router: &Router) -> Result {
     if !services.ari.as_ref().is_some_and(|ari| ari.drivers().has_pjsip()) {
         return std::future::pending().await;
     }
-    let (ami, legs) = (services.connected().await, services.state::<Legs>());
+    let is_entry = |change: &_| matches!(change, Change::Entered(channel) if channel.starts_with("PJSIP/"));
     tokio::select! {
-        result = legs::track(services, &ami, &legs) => result,
-        () = failure::watch(services, router, &ami, &legs) => Ok(()),
+        result = services.react_to_calls(is_entry, |ami, change| rejoined(services, ami, change)) => result,
+        () = failure::watch(services, router) => Ok(()),
     }
+}
+
+/// Stops calling back a member whose own server has put the call into the room again.
+async fn rejoined(services: &Services, ami: Ami, change: Change) -> Result {
+    let Change::Entered(leg) = change else { return Ok(()) };
+    let call = services.calls(|model| {
+        model
+            .conference(&leg)
+            .and(model.channel(&leg))
+            .map(|leg| leg.call.clone())
+    });
+    let waiting = call.and_then(|call| services.state::<Repairs>().rejoined(&call));
+    if let Some(waiting) = waiting.filter(|waiting| services.calls(|model| model.peer(waiting).is_none())) {
+        ami.send(Action::new("Hangup").with("Channel", waiting)).await?;
+    }
+    Ok(())
+}
+
+/// Asks Asterisk itself, because a party must never be taken out of a call that the model has not seen yet.
+async fn is_alone(ami: &Ami, channel: &str) -> bool {
+    ami.variable(channel, "BRIDGEPEER")
+        .await
+        .is_ok_and(|peer| peer.is_empty())
 }
 
 async fn has_quorum(services: &Services) -> bool {
@@ -116,15 +135,16 @@ fn serve_claims(services: &Arc<Services>) {
             let repairs = services.state::<Repairs>();
             let ami = services.ami().ok_or("AMI is not connected")?;
             if let Some(channel) = repairs.get(&key).and_then(|repair| repair.channel)
-                && !ami
-                    .variable(&channel, "BRIDGEPEER")
-                    .await
-                    .is_ok_and(|peer| peer.is_empty())
+                && !is_alone(&ami, &channel).await
             {
                 repairs.end(&key);
             }
+            // Asked before the repairs, which a leg enters before it ends.
+            let has_leg = |model: &Model| model.linked_nodes().any(|node| model.leg_with(node, &key).is_some());
+            let may_have_leg =
+                !services.knows_calls() || services.calls(|model| has_leg(model) || !model.has_dialogs());
             Ok(match repairs.grant(services.port.here(), &key, from) {
-                Reply::Unknown if services.state::<Legs>().may_have(&key) => Reply::Later,
+                Reply::Unknown if may_have_leg => Reply::Later,
                 reply => reply,
             })
         }
@@ -141,12 +161,12 @@ enum Move {
 }
 
 /// `reply` is that of the other party's node, if it has answered; `is_away` means that a quorum has ended its session.
-fn next_move(party: &Party, reply: Option<Reply>, is_away: bool) -> Move {
+fn next_move(party: &Next, reply: Option<Reply>, is_away: bool) -> Move {
     match (reply, party) {
         (Some(Reply::Granted), _) => Move::Join,
-        (Some(Reply::Over), _) | (Some(Reply::Unknown), Party::Leg(..)) => Move::GiveUp,
+        (Some(Reply::Over), _) | (Some(Reply::Unknown), Next::Leg(..)) => Move::GiveUp,
         (Some(Reply::Unknown), _) => Move::CallBack,
-        (None, Party::Phone(_) | Party::Outside) if is_away => Move::CallBack,
+        (None, Next::Phone(_) | Next::Outside) if is_away => Move::CallBack,
         (Some(Reply::Later) | None, _) => Move::Wait,
     }
 }
@@ -196,11 +216,11 @@ async fn wait(cx: &mut Context<'_>) -> Result<Step> {
         repairs.wait(&key, &channel);
         let step = match (next, &repair.party) {
             (Move::GiveUp, _) => break,
-            (Move::CallBack, Party::Outside) => match call_outside(cx).await? {
+            (Move::CallBack, Next::Outside) => match call_outside(cx).await? {
                 Some(step) => Some(step),
                 None => break,
             },
-            (Move::CallBack, Party::Phone(device)) => {
+            (Move::CallBack, Next::Phone(device)) => {
                 let dial = callback::dial_string(cx, device, repair.node).await?;
                 let seconds = repair
                     .deadline
@@ -235,8 +255,9 @@ async fn wait(cx: &mut Context<'_>) -> Result<Step> {
 /// At a queue's owner, the channel that waits is the Local channel that rang the agent. Fails for any other channel.
 async fn requeue_caller(services: &Services, waiting: &str) -> Result {
     let ami = services.ami().ok_or("AMI is not connected")?;
-    let caller = ami.beyond_locals(waiting).await?;
-    if caller.is_empty() || !ami.variable(&caller, "FED_HOSTED").await?.starts_with("queue/") {
+    let caller = services.calls(|model| model.terminal(waiting, Side::Behind));
+    let caller = caller.ok_or("nobody waits")?;
+    if !ami.variable(&caller, "FED_HOSTED").await?.starts_with("queue/") {
         return Err("the party did not call a queue".into());
     }
     let redirect = Action::new("Redirect").with("Channel", &caller);
@@ -310,11 +331,7 @@ async fn join(cx: &mut Context<'_>) -> Result<Step> {
         return Ok(Step::End(Ending::FAILED));
     };
     let ami = cx.services.ami().ok_or("AMI is not connected")?;
-    if !ami
-        .variable(&channel, "BRIDGEPEER")
-        .await
-        .is_ok_and(|peer| peer.is_empty())
-    {
+    if !is_alone(&ami, &channel).await {
         return Ok(Step::End(Ending::FAILED));
     }
     // The name of a Local channel can hold dialled text, which Asterisk must not expand.
@@ -338,8 +355,8 @@ mod tests {
     #[test]
     fn a_phone_is_called_back_only_if_its_channel_is_known_to_be_lost() {
         let (phone, leg) = (
-            Party::Phone(DeviceId::new("bob").expect("an id")),
-            Party::Leg(NodeId(3), "k".into()),
+            Next::Phone(DeviceId::new("bob").expect("an id")),
+            Next::Leg(NodeId(3), "k".into()),
         );
         for (party, reply, is_away, expected) in [
             (&phone, None, true, Move::CallBack),
@@ -359,7 +376,7 @@ mod tests {
     #[tokio::test]
     async fn a_lost_phone_rings_at_its_other_registration_until_it_rejects_the_call() {
         let (office, key) = (Office::new(), "k".to_owned());
-        let cat = Party::Phone(DeviceId::new("cat").expect("an id"));
+        let cat = Next::Phone(DeviceId::new("cat").expect("an id"));
         office
             .services
             .state::<Repairs>()

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::legs::{Key, Party};
+use crate::live::{Key, Next};
 
 /// How long a party that was claimed waits for the other's call.
 const CLAIM: Duration = Duration::from_secs(3);
@@ -29,12 +29,14 @@ pub(super) enum Reply {
 
 #[derive(Clone, Debug)]
 pub(super) struct Repair {
-    pub(super) party: Party,
+    pub(super) party: Next,
     /// The other end of the failed leg.
     pub(super) node: NodeId,
     pub(super) deadline: Instant,
     /// The channel that waits here, once its handler runs.
     pub(super) channel: Option<String>,
+    /// The id of the call, if the lost party was in a room.
+    member: Option<String>,
     is_claiming: bool,
     claimed: Option<Instant>,
 }
@@ -43,7 +45,7 @@ impl Repair {
     /// The nodes where the other party may wait, and for which leg. A node that was only cut off waits in its place.
     pub(super) fn others(&self, key: &Key) -> Vec<(NodeId, Key)> {
         let mut others = vec![(self.node, key.clone())];
-        if let Party::Leg(node, key) = &self.party {
+        if let Next::Leg(node, key) = &self.party {
             others.push((*node, key.clone()));
         }
         others
@@ -56,16 +58,31 @@ pub(super) struct Repairs(Mutex<HashMap<Key, (Instant, Option<Repair>)>>);
 
 impl Repairs {
     /// `party` was behind the leg `key` to `node`.
-    pub(super) fn begin(&self, key: &Key, node: NodeId, party: Party, timeout: Duration) {
+    pub(super) fn begin(&self, key: &Key, node: NodeId, party: Next, timeout: Duration) {
         let repair = Repair {
             party,
             node,
             deadline: Instant::now() + timeout,
             channel: None,
+            member: None,
             is_claiming: false,
             claimed: None,
         };
         self.insert(key, Some(repair));
+    }
+
+    /// Notes that a Local channel waits in place of the room's member whose call this is.
+    pub(super) fn replace_member(&self, key: &Key, call: String) {
+        self.with(key, |repair| repair.member = Some(call));
+    }
+
+    /// Ends the repair for a member who is in the room again, and returns the channel that waits.
+    pub(super) fn rejoined(&self, call: &str) -> Option<String> {
+        let is_replaced = |repair: &mut Repair| repair.member.as_deref() == Some(call);
+        let mut all = self.0.lock();
+        all.values_mut()
+            .find_map(|(_, repair)| repair.take_if(is_replaced))?
+            .channel
     }
 
     pub(super) fn end(&self, key: &Key) {
@@ -141,7 +158,7 @@ mod tests {
         ] {
             let sides = [1, 0].map(|other| {
                 let side = Repairs::default();
-                side.begin(&key, nodes[other], Party::Outside, CLAIM);
+                side.begin(&key, nodes[other], Next::Outside, CLAIM);
                 side.wait(&key, "PJSIP/a-01");
                 side
             });
@@ -161,7 +178,7 @@ mod tests {
     fn only_the_other_partys_node_can_claim_a_party_that_waits() {
         let (repairs, key, here) = (Repairs::default(), "k".to_owned(), NodeId(1));
         assert_eq!(repairs.grant(here, &key, NodeId(3)), Reply::Unknown);
-        repairs.begin(&key, NodeId(2), Party::Leg(NodeId(3), "j".into()), CLAIM);
+        repairs.begin(&key, NodeId(2), Next::Leg(NodeId(3), "j".into()), CLAIM);
         assert_eq!(repairs.grant(here, &key, NodeId(3)), Reply::Later);
         repairs.wait(&key, "PJSIP/a-01");
         assert_eq!(repairs.grant(here, &key, NodeId(4)), Reply::Over);

@@ -1,6 +1,6 @@
 //! The codes that start and pause a recording. Users press them during the call, or dial them on a second line.
 
-use std::{collections::HashMap, sync::Arc};
+use std::collections::HashMap;
 
 use fed_core::{
     features::recording::RecordingPolicy,
@@ -12,11 +12,12 @@ use fed_core::{
 };
 
 use super::{
-    begin,
     call::{Act, walk},
+    start::begin,
 };
 use crate::{
     call::{Context, Ending, Result, Step},
+    live::{Side, Stop},
     runtime::Services,
 };
 
@@ -57,13 +58,13 @@ impl Keypads {
 }
 
 /// Starts, resumes or pauses the recording of a user's call. Returns whether that can be confirmed.
-pub(super) async fn request(services: &Arc<Services>, channel: &str, user: &UserId, act: &Act) -> Result<bool> {
+pub(super) async fn request(services: &Services, channel: &str, user: &UserId, act: &Act) -> Result<bool> {
     let (snapshot, Some(ami)) = (services.port.local(), services.ami()) else {
         return Ok(false);
     };
     let stored = snapshot.view().user(user)?.ok_or("the user does not exist")?;
     if !permits(&snapshot.view(), &stored.value, Feature::Record)?
-        || ami.variable(channel, "BRIDGEPEER").await?.is_empty()
+        || services.calls(|model| model.walk(channel, Side::Bridge)) == (vec![channel.to_owned()], Stop::Open)
     {
         return Ok(false);
     }
@@ -74,7 +75,9 @@ pub(super) async fn request(services: &Arc<Services>, channel: &str, user: &User
     }
     let policy = RecordingPolicy::on_request(&snapshot.view(), user.as_str())?;
     match policy.filter(|_| *act == Act::Resume) {
-        Some(policy) => begin(services, &ami, channel, [Owner::User.name(), user.as_str()], &policy).await,
+        Some(policy) => begin(services, &ami, channel, [Owner::User.name(), user.as_str()], &policy)
+            .await
+            .map(|()| true),
         None => Ok(false),
     }
 }

@@ -6,33 +6,28 @@ mod handover;
 mod keys;
 mod name;
 mod recorder;
+mod start;
 mod store;
 
-use std::{
-    sync::{Arc, Weak},
-    time::Duration,
-};
+use std::time::Duration;
 
-use fed_core::{
-    features::recording::RecordingPolicy,
-    ids::UserId,
-    kinds::{Kind, Owner, Queue, Schema, Trunk},
-};
+use fed_core::{features::recording::RecordingPolicy, ids::UserId, kinds::Schema};
+use futures::{StreamExt, stream};
 use tokio::{
-    sync::Notify,
-    task::JoinSet,
+    sync::{Notify, mpsc},
     time::{Instant, interval, sleep, timeout},
 };
 
 pub use self::name::Recording;
 use self::{
-    call::{Act, Found, walk},
+    call::{Act, walk},
     recorder::Recorder,
+    start::Deferred,
 };
-use super::{page::BROADCAST, queue::QUEUED};
 use crate::{
-    ami::{Action, Ami, Packet},
-    call::{Feature, Result, Router, entry},
+    ami::Ami,
+    call::{Feature, Result, entry},
+    live::Change,
     runtime::{Services, link},
 };
 
@@ -41,26 +36,22 @@ pub(super) const FEATURE: Feature = Feature::new(&[
     entry!("fed-feature/record-pause", keys::dialled),
 ])
 .with_dialplan(&[include_str!("recording.conf")])
-.with_task(|services, router| {
+.with_task(|services, _| {
     call::serve(&services);
     store::serve(&services);
     handover::serve(&services);
     Box::pin(async move {
         let closed = Notify::new();
         tokio::join!(
-            link::repeat("recording", || follow_calls(&services, &router, &closed)),
+            link::repeat("recording", || follow_calls(&services, &closed)),
             link::repeat("collecting recordings", || collect(&services, &closed)),
             link::repeat("deleting recordings", || expire(&services))
         );
     })
 });
 
-/// Asterisk sets `BRIDGEPEER` just after its events, and the caller's server bridges a call after the callee's.
-const POLL: Duration = Duration::from_millis(50);
-const POLLS: usize = 10;
-const MUSIC_ENDED: &str = "MusicOnHoldStop";
-/// Between two checks whether a call has reached its second party.
-const UNTIL_CONNECTED: Duration = Duration::from_secs(1);
+/// For the last frames of the previous source.
+const DRAINING: Duration = Duration::from_millis(50);
 const EXPIRE_EVERY: Duration = Duration::from_secs(600);
 
 fn has_policy(services: &Services) -> bool {
@@ -72,223 +63,126 @@ fn has_policy(services: &Services) -> bool {
         != Ok(0)
 }
 
-async fn follow_calls(services: &Arc<Services>, router: &Router, closed: &Notify) -> Result {
-    let (ami, recorder) = (services.connected().await, services.state::<Recorder>());
-    let mut events = ami.events(&["BridgeEnter", "AttendedTransfer", "Hangup", "DTMFEnd", MUSIC_ENDED]);
-    let filter = Action::new("Filter").with("Operation", "Add");
-    ami.send(filter.with("Filter", format!("^Event: {MUSIC_ENDED}")))
-        .await?;
+async fn follow_calls(services: &Services, closed: &Notify) -> Result {
+    let is_followed = |change: &Change| {
+        matches!(
+            change,
+            Change::Entered(_) | Change::MusicStopped(_) | Change::Key(..) | Change::Ended(..)
+        ) || change.path().is_some()
+    };
+    let ((ami, mut changes), recorder) = (services.follow_calls(is_followed).await, services.state::<Recorder>());
     recorder.adopt(&ami, store::folder(services).exists()).await?;
     closed.notify_one();
-    let (mut keypads, mut tasks, mut ticks) = (
-        keys::Keypads::default(),
-        JoinSet::new(),
-        interval(Duration::from_secs(1)),
-    );
-    loop {
-        let event = tokio::select! {
-            event = events.recv() => event,
-            Some(_) = tasks.join_next() => continue,
-            _ = ticks.tick() => {
-                if recorder.tidy(services, &ami).await {
-                    closed.notify_one();
-                }
-                continue;
-            }
-        };
-        let Some(event) = event else { return Ok(()) };
-        let (channel, shared, ami) = (event.get("Channel").to_owned(), Arc::clone(services), ami.clone());
-        let user = || {
-            let device = router.device_of_channel(&channel)?;
-            services.port.local().view().user_at_id(&device).ok()?
-        };
-        match event.event() {
-            "Hangup" => {
-                keypads.forget(&channel);
-                if let Some(heir) = recorder.hung_up(services, &ami, &channel).await {
-                    tasks.spawn(async move { drop(keep_oldest(&shared, &ami, &heir).await) });
-                }
-            }
-            "BridgeEnter" if recorder.entered(&channel, event.get("BridgeUniqueid")).await | has_policy(services) => {
-                tasks.spawn(bridged(shared, ami, user(), event));
-            }
-            // The music has passed through the translator that the voice uses again now.
-            MUSIC_ENDED if !recorder.is_idle().await => {
-                let ended = Instant::now();
-                tasks.spawn(async move {
-                    sleep(POLL).await;
-                    let (recorder, restart) = (shared.state::<Recorder>(), Act::Restart(ended.elapsed()));
-                    recorder
-                        .act(&shared, &ami, &channel, &restart, &mut Found::default())
-                        .await;
-                });
-            }
-            "AttendedTransfer" if has_policy(services) => {
-                tasks.spawn(async move {
-                    sleep(POLL).await;
-                    keep_oldest(&shared, &ami, event.get("TransfereeChannel")).await;
-                });
-            }
-            "DTMFEnd"
-                if event.get("Direction") == "Received" && (has_policy(services) || !recorder.is_idle().await) =>
-            {
-                if let Some(user) = user()
-                    && let Some(act) = keypads.press(&services.port.local().view(), &channel, event.get("Digit"))?
-                {
-                    tasks.spawn(pressed(shared, channel, user, act));
-                }
-            }
-            _ => {}
-        }
-    }
-}
-
-async fn pressed(services: Arc<Services>, channel: String, user: UserId, act: Act) {
-    match keys::request(&services, &channel, &user, &act).await {
-        Ok(true) => {
-            play(
-                &services,
-                &channel,
-                if act == Act::Pause { "beep&beep" } else { "beep" },
-                "w",
-            )
+    let (mut keypads, mut ticks) = (keys::Keypads::default(), interval(Duration::from_secs(1)));
+    // The tasks take the recorder's lock, so they must run while this loop waits for it.
+    let (jobs, mut queue) = mpsc::unbounded_channel();
+    let run = stream::poll_fn(|context| queue.poll_recv(context)).for_each_concurrent(None, |(channel, job)| {
+        let ami = &ami;
+        async move { work(services, ami, channel, job).await }
+    });
+    // The receiver outlives the sender.
+    let spawn = |channel: &str, job| drop(jobs.send((channel.to_owned(), job)));
+    let follow = async {
+        recorder
+            .channels()
             .await
+            .iter()
+            .for_each(|channel| spawn(channel, Job::Review));
+        loop {
+            let change = tokio::select! {
+                change = changes.recv() => change,
+                _ = ticks.tick() => {
+                    if recorder.tidy(services, &ami).await {
+                        closed.notify_one();
+                    }
+                    continue;
+                }
+            };
+            let Some(change) = change else { return Result::Ok(()) };
+            let deferred = services.state::<Deferred>();
+            match &change {
+                Change::Ended(name, channel) => {
+                    keypads.forget(name);
+                    deferred.0.lock().remove(name);
+                    if let Some(heir) = recorder.hung_up(services, &ami, name, channel.last_peer.as_ref()).await {
+                        spawn(&heir, Job::Review);
+                    }
+                }
+                _ if !has_policy(services) && recorder.is_idle().await => {}
+                Change::Entered(channel) => spawn(channel, Job::Start),
+                Change::MusicStopped(channel) => spawn(channel, Job::Restart),
+                Change::Key(channel, key) => {
+                    let user = services.calls(|model| UserId::new(&model.channel(channel)?.party.as_ref()?.user).ok());
+                    if let Some(user) = user.filter(|_| !channel.starts_with("Local/"))
+                        && let Some(act) = keypads.press(&services.port.local().view(), channel, &key.to_string())?
+                    {
+                        spawn(channel, Job::Code(user, act));
+                    }
+                }
+                Change::Bridged(path) | Change::PartyChanged(path) => {
+                    let waiting = path
+                        .channels
+                        .iter()
+                        .filter(|channel| deferred.0.lock().contains(*channel));
+                    waiting.for_each(|channel| spawn(channel, Job::Start));
+                    let is_recorded = recorder.records_any(&path.channels).await;
+                    let is_transfer = matches!(change, Change::Bridged(_)) && !path.is_first;
+                    if is_recorded && is_transfer {
+                        spawn(&path.channels[0], Job::Restart);
+                    }
+                    // Servers of an earlier release do not notice that a transfer here has joined their recordings.
+                    if is_recorded || is_transfer {
+                        spawn(&path.channels[0], Job::Review);
+                    }
+                }
+                _ => {}
+            }
         }
-        // The keys may be meant for a menu at the other end.
-        Ok(false) => {}
-        Err(error) => tracing::warn!(channel, %error, "failed to start or pause a recording"),
-    }
-}
-
-async fn bridged(services: Arc<Services>, ami: Ami, user: Option<UserId>, event: Packet) {
-    let entered = Instant::now();
-    let (channel, bridge, recorder) = (
-        event.get("Channel"),
-        event.get("BridgeUniqueid"),
-        services.state::<Recorder>(),
-    );
-    let recorded = async {
-        let Some((kind, id)) = subject(&ami, channel, user)
-            .await
-            .filter(|_| event.get("BridgeType") != "parking")
-        else {
-            return Ok(());
-        };
-        let policy = RecordingPolicy::recording(&services.port.local().view(), kind, &id)?;
-        if let Some(policy) = policy
-            && ami.variable(channel, BROADCAST).await.is_ok_and(|set| set.is_empty())
-        {
-            begin(&services, &ami, channel, [kind, &id], &policy).await?;
-        }
-        Result::Ok(())
     };
-    if let Err(error) = recorded.await {
-        tracing::warn!(channel, %error, "a call is not recorded");
-    }
-    sleep(POLL).await;
-    recorder.entered(channel, bridge).await;
-    recorder.read_heirs(&ami, bridge).await;
-    if !recorder.is_idle().await && event.get("BridgeType") == "basic" && event.get("BridgeNumChannels") != "1" {
-        walk(&services, channel, &Act::Restart(entered.elapsed())).await;
+    tokio::select! {
+        result = follow => result,
+        () = run => Ok(()),
     }
 }
 
-/// The user, queue or trunk that a channel belongs to.
-async fn subject(ami: &Ami, channel: &str, user: Option<UserId>) -> Option<(&'static str, String)> {
-    let (endpoint, _) = channel.split_once('/')?.1.rsplit_once('-')?;
-    if endpoint.ends_with("@fed-agent") && channel.ends_with(";2") {
-        let queued = ami.variable(channel, QUEUED).await.ok()?;
-        return Some((Queue::NAME, queued.split_once('~')?.0.to_owned()));
-    }
-    if let Some((user, _)) = endpoint.strip_suffix("@fed-mobile").and_then(|leg| leg.split_once('~')) {
-        return channel.ends_with(";2").then(|| (Owner::User.name(), user.to_owned()));
-    }
-    let trunk = endpoint
-        .strip_prefix("fed-line-")
-        .or(endpoint.strip_prefix("fed-unprobed-"));
-    trunk
-        .map(|id| (Trunk::NAME, id.to_owned()))
-        .or(user.map(|user| (Owner::User.name(), user.into())))
+/// What a change asks for on one channel.
+enum Job {
+    Start,
+    Review,
+    /// Music or another voice has passed through the translator that the voice uses now.
+    Restart,
+    Code(UserId, Act),
 }
 
-/// Records a channel unless its call is recorded already, and plays the announcement. Returns whether it now is.
-async fn begin(
-    services: &Arc<Services>,
-    ami: &Ami,
-    channel: &str,
-    subject: [&str; 2],
-    policy: &(String, RecordingPolicy),
-) -> Result<bool> {
-    let recorder = services.state::<Recorder>();
-    let Some(id) = recorder.start(services, ami, channel, subject, policy).await? else {
-        return Ok(true);
+async fn work(services: &Services, ami: &Ami, channel: String, job: Job) {
+    let done = match job {
+        Job::Start => start::by_policy(services, ami, &channel).await,
+        Job::Review => start::review(services, ami, &channel).await,
+        Job::Restart => {
+            let changed = Instant::now();
+            sleep(DRAINING).await;
+            walk(services, &channel, &Act::Restart(changed.elapsed())).await;
+            Ok(())
+        }
+        Job::Code(user, act) => match keys::request(services, &channel, &user, &act).await {
+            Ok(true) => {
+                start::play(
+                    services,
+                    &channel,
+                    if act == Act::Pause { "beep&beep" } else { "beep" },
+                    "w",
+                )
+                .await;
+                Ok(())
+            }
+            // The keys may be meant for a menu at the other end.
+            done => done.map(drop),
+        },
     };
-    let found = keep_oldest(services, ami, channel).await;
-    if found.ids.first().is_none_or(|oldest| *oldest == id)
-        && recorder.confirm(&id).await
-        && let Some(sound) = &policy.1.announcement
+    if let Err(error) = done
+        && services.calls(|model| model.channel(&channel).is_some())
     {
-        let file = services.sound_file(&services.port.local().view(), sound)?;
-        // The parties must know, even if this server lacks the audio.
-        let file = file.unwrap_or_else(|| "conf-now-recording".to_owned());
-        announce(services, channel, &file).await;
-        if found.is_open {
-            tokio::spawn(announce_again(Arc::downgrade(services), channel.to_owned(), id, file));
-        }
-    }
-    Ok(true)
-}
-
-/// Nothing may play over a dispatcher.
-async fn announce(services: &Services, channel: &str, file: &str) {
-    if !walk(services, channel, &Act::Classify).await.is_emergency {
-        play(services, channel, file, "B").await;
-    }
-}
-
-/// Repeats the announcement for a party who is connected later, such as the member of a queue at another server.
-async fn announce_again(services: Weak<Services>, channel: String, id: String, file: String) {
-    loop {
-        sleep(UNTIL_CONNECTED).await;
-        let Some(services) = services.upgrade() else { return };
-        let found = walk(&services, &channel, &Act::List).await;
-        match (found.ids.contains(&id), found.is_open) {
-            (false, _) => return,
-            (true, false) => return announce(&services, &channel, &file).await,
-            (true, true) => {}
-        }
-    }
-}
-
-/// Ends all recordings of a channel's call but the oldest, which is paused if any was. Returns what it found.
-async fn keep_oldest(services: &Services, ami: &Ami, channel: &str) -> Found {
-    let mut found = walk(services, channel, &Act::List).await;
-    for _ in 0..POLLS {
-        if !found.is_open || found.ids.len() > 1 {
-            break;
-        }
-        sleep(POLL).await;
-        found = walk(services, channel, &Act::List).await;
-    }
-    services.state::<Recorder>().read_heirs(ami, "").await;
-    if let Some(oldest) = found.ids.first().filter(|_| found.ids.len() > 1) {
-        if found.is_paused {
-            walk(services, channel, &Act::Pause).await;
-        }
-        walk(services, channel, &Act::KeepOnly(oldest.clone())).await;
-    }
-    found
-}
-
-/// `mode` is an option of `ChanSpy`.
-async fn play(services: &Services, channel: &str, sound: &str, mode: &str) {
-    let variables = serde_json::json!({ "__FED_SPIED": channel, "__FED_SPY": mode, "FED_SOUND": sound });
-    if let Some(ari) = &services.ari
-        && let Err(error) = ari
-            .originate_into(["Local/spy@fed-recording/n", "fed-recording", ""], variables)
-            .await
-    {
-        tracing::warn!(channel, %error, "failed to announce a recording; see `fed-node doctor`");
+        tracing::warn!(channel, %error, "failed to start, pause or continue the recording of a call");
     }
 }
 

@@ -28,6 +28,18 @@ pub struct Recording {
     pub number: String,
     /// The number of the other party.
     pub other_number: String,
+    /// The numbers of the other parties that transfers have brought into it or taken out of it.
+    pub further_numbers: Vec<String>,
+}
+
+/// Between the numbers in the last field, which earlier releases read as one.
+const AND: &str = "..";
+/// A file name holds 255 bytes, with the number of a segment and an extension.
+const LONGEST_NAME: usize = 240;
+
+/// A number as a name holds it.
+pub(super) fn number(text: &str) -> String {
+    plain(&text.replace('.', ""), 20)
 }
 
 /// The start of `text`, with only the characters that are safe in a file name and in an argument of `MixMonitor`.
@@ -45,13 +57,46 @@ impl Recording {
         format!("{:013}-{}", self.started_ms, self.origin)
     }
 
+    /// The numbers of all its parties.
+    pub fn numbers(&self) -> impl Iterator<Item = &String> {
+        let all = [&self.number, &self.other_number]
+            .into_iter()
+            .chain(&self.further_numbers);
+        all.filter(|number| !number.is_empty())
+    }
+
+    /// The same recording with the present id of its call and with new parties, as far as a name holds them.
+    pub(super) fn continued<'a>(&self, call_id: &str, numbers: impl Iterator<Item = &'a String>) -> Self {
+        let fits = |recording: &Self| recording.to_string().len() <= LONGEST_NAME;
+        let call_id = plain(call_id, 70);
+        let mut all = Some(Self {
+            call_id,
+            ..self.clone()
+        })
+        .filter(fits)
+        .unwrap_or_else(|| self.clone());
+        for mut new in numbers.map(|text| number(text)).filter(|new| !new.is_empty()) {
+            let mut next = all.clone();
+            // The recording of a consultation has become that of the call with the transferred party.
+            if all.call_id != self.call_id && all.other_number == self.other_number {
+                std::mem::swap(&mut next.other_number, &mut new);
+            }
+            next.further_numbers.extend(Some(new).filter(|new| !new.is_empty()));
+            if fits(&next) && next.numbers().any(|number| all.numbers().all(|known| known != number)) {
+                all = next;
+            }
+        }
+        all
+    }
+
     pub(super) fn node_of(id: &str) -> Option<NodeId> {
         Some(NodeId(id.split_once('-')?.1.parse().ok()?))
     }
 
     pub(super) fn parse(name: &str) -> Option<Self> {
         let parts: Vec<String> = name.split('~').map(|part| plain(part, usize::MAX)).collect();
-        let [id, call_id, policy, days, kind, subject, number, other_number] = <[String; 8]>::try_from(parts).ok()?;
+        let [id, call_id, policy, days, kind, subject, number, others] = <[String; 8]>::try_from(parts).ok()?;
+        let mut others = others.split(AND).map(str::to_owned);
         let recording = Self {
             started_ms: id.split_once('-')?.0.parse().ok()?,
             node: Self::node_of(&id)?,
@@ -62,7 +107,8 @@ impl Recording {
             kind,
             subject,
             number,
-            other_number,
+            other_number: others.next()?,
+            further_numbers: others.collect(),
         };
         (recording.to_string() == name).then_some(recording)
     }
@@ -85,7 +131,10 @@ impl fmt::Display for Recording {
             f,
             "{}~{call_id}~{policy}~{days}~{kind}~{subject}~{number}~{other_number}",
             self.id()
-        )
+        )?;
+        self.further_numbers
+            .iter()
+            .try_for_each(|number| write!(f, "{AND}{number}"))
     }
 }
 
@@ -95,14 +144,30 @@ mod tests {
 
     use super::*;
 
+    #[test]
+    fn a_transfer_adds_its_party_and_a_joined_call_takes_the_place_of_the_consultation() {
+        let first = Recording::parse("1798450000123-2~1-9.7~all~30~user~ann~1001~1002").expect("valid");
+        let present = ["1001", "+4930123"].map(str::to_owned);
+        for (call, end) in [("1-9.7", "~1001~1002..+4930123"), ("2-8.1", "~1001~+4930123..1002")] {
+            let continued = first.continued(call, present.iter());
+            assert!(
+                continued.call_id == call && continued.to_string().ends_with(end),
+                "{continued}"
+            );
+            assert_eq!(Recording::parse(&continued.to_string()), Some(continued));
+        }
+        let many = Vec::from_iter((0..99).map(|n| format!("555{n}")));
+        assert!(first.continued("1-9.7", many.iter()).to_string().len() <= LONGEST_NAME);
+    }
+
     proptest! {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(48), failure_persistence: None, ..Default::default() })]
 
         #[test]
         fn a_callers_text_neither_leaves_its_field_nor_the_folder(text in "(?s)[~/,.]{0,3}.{0,12}") {
             let name = |number: &str| format!("1798450000123-2~1-1798450000.7~all~30~user~ann~1001~{number}");
-            let parsed = Recording::parse(&name(&plain(&text, 20))).expect("valid");
-            prop_assert_eq!((parsed.id(), parsed.other_number), ("1798450000123-2".to_owned(), plain(&text, 20)));
+            let parsed = Recording::parse(&name(&number(&text))).expect("valid");
+            prop_assert_eq!((parsed.id(), parsed.other_number), ("1798450000123-2".to_owned(), number(&text)));
             prop_assert_eq!(Recording::parse(&name(&text)).is_some(), plain(&text, 20) == text);
         }
     }

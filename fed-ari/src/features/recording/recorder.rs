@@ -2,6 +2,7 @@
 //! pause or move to another channel.
 
 use std::{
+    collections::{BTreeSet, HashSet},
     sync::atomic::{AtomicU64, Ordering::Relaxed},
     time::{Duration, UNIX_EPOCH},
 };
@@ -13,8 +14,8 @@ use tokio::{
 };
 
 use super::{
-    call::{Act, Found, is_party},
-    name::{Recording, plain},
+    call::{Act, Found},
+    name::{Recording, number, plain},
     store::{self, SPOOL},
 };
 use crate::{
@@ -30,22 +31,30 @@ pub(super) const LONGEST: Duration = Duration::from_secs(4 * 3_600);
 /// `MixMonitor` closes its file a moment after the hangup.
 const CLOSING: Duration = Duration::from_secs(1);
 
-/// Asterisk frees the translators of a stopped `MixMonitor` with the next frame.
+/// Asterisk 22 can drop a new party's audio in the translator of a running `MixMonitor`, and frees that with the next
+/// frame after the stop; see `docs/internals/asterisk-behaviour.md`.
 const DETACHING: Duration = Duration::from_millis(60);
+/// Those that one recording remembers.
+const MOST_PARTIES: usize = 64;
 
 struct Active {
     recording: Recording,
     /// Empty once the recording has ended.
     channel: String,
-    /// The channel's last party, with which the recording continues if the call outlasts the channel.
-    heir: String,
-    bridge: String,
+    /// The parties that it has had, as in [`Found::parties`]. `None` until they are known after a restart.
+    parties: Option<BTreeSet<String>>,
+    is_announced: bool,
     segment: u32,
     segment_began: Instant,
     is_paused: bool,
     /// Whether it is known to be the call's only recording. Otherwise it may be a duplicate, which is discarded.
     is_confirmed: bool,
     ended: Option<Instant>,
+}
+
+fn call_id(services: &Services, channel: &str) -> Result<String> {
+    let call = services.calls(|model| Some(model.channel(channel)?.call.clone()));
+    Ok(call.ok_or("the call has ended")?)
 }
 
 #[derive(Default)]
@@ -57,12 +66,11 @@ pub(super) struct Recorder {
 
 impl Active {
     fn new(recording: Recording, channel: &str) -> Self {
-        let (channel, heir, bridge) = (channel.to_owned(), String::new(), String::new());
         Self {
             recording,
-            channel,
-            heir,
-            bridge,
+            channel: channel.to_owned(),
+            parties: Some(BTreeSet::new()),
+            is_announced: false,
             segment: 0,
             segment_began: Instant::now(),
             is_paused: false,
@@ -73,13 +81,8 @@ impl Active {
 
     async fn save(&self, ami: &Ami) -> Result {
         let state = format!("{}/{}/{}", self.recording, self.segment, self.is_paused);
-        let set = Action::new("Setvar")
-            .with("Channel", &self.channel)
-            .with("Variable", STATE);
-        Ok(ami
-            .send(set.with("Value", if self.ended.is_some() { "" } else { &state }))
-            .await
-            .map(drop)?)
+        let state = if self.ended.is_some() { "" } else { &state };
+        Ok(ami.set_variable(&self.channel, STATE, state).await?)
     }
 
     async fn next_segment(&mut self, ami: &Ami) -> Result {
@@ -111,12 +114,11 @@ impl Active {
         self.save(ami).await
     }
 
-    /// Asterisk 22 can drop a new party's audio in the translator of a running `MixMonitor`; see
-    /// `docs/internals/asterisk-behaviour.md`.
-    async fn restart(&mut self, ami: &Ami) -> Result {
+    async fn restart(&mut self, ami: &Ami, gap: Duration) -> Result {
+        let was_paused = self.is_paused;
         self.pause(ami).await?;
-        sleep(DETACHING).await;
-        self.is_paused = false;
+        sleep(gap).await;
+        self.is_paused = was_paused;
         self.next_segment(ami).await
     }
 
@@ -135,11 +137,26 @@ impl Active {
         }
     }
 
-    async fn read_heir(&mut self, ami: &Ami) {
-        let peer = ami.variable(&self.channel, "BRIDGEPEER").await.unwrap_or_default();
-        if is_party(&peer) {
-            self.heir = peer;
+    /// Follows the call's present parties. Returns whether one of them has not heard the announcement.
+    async fn meet(&mut self, ami: &Ami, call_id: &str, found: &Found) -> Result<bool> {
+        let known = self
+            .parties
+            .get_or_insert_with(|| found.parties.keys().cloned().collect());
+        let new = Vec::from_iter(found.parties.iter().filter(|(party, _)| !known.contains(*party)));
+        // The first parties are named already, by the caller ID and connected line of the channel.
+        let numbers = Vec::from_iter(new.iter().filter(|_| !known.is_empty()).map(|(_, number)| *number));
+        if known.len() >= MOST_PARTIES {
+            known.clear();
         }
+        known.extend(found.parties.keys().cloned());
+        self.is_announced &= new.is_empty();
+        let continued = self.recording.continued(call_id, numbers.into_iter());
+        if continued != self.recording {
+            // The name of a segment is what outlasts a restart.
+            self.recording = continued;
+            self.restart(ami, Duration::ZERO).await?;
+        }
+        Ok(!found.is_open && !std::mem::replace(&mut self.is_announced, true))
     }
 }
 
@@ -164,16 +181,14 @@ impl Recorder {
             if let [name, segment, paused] = Vec::from_iter(state.split('/'))[..]
                 && let Some((recording, segment)) = Recording::parse(name).zip(segment.parse().ok())
             {
-                let (bridge, is_paused) = (status.get("BridgeID").to_owned(), paused == "true");
-                let mut one = Active {
+                found.push(Active {
                     segment,
-                    bridge,
-                    is_paused,
+                    is_paused: paused == "true",
                     is_confirmed: true,
+                    parties: None,
+                    is_announced: true,
                     ..Active::new(recording, status.get("Channel"))
-                };
-                one.read_heir(ami).await;
-                found.push(one);
+                });
             }
         }
         *active = Some(found);
@@ -199,10 +214,6 @@ impl Recorder {
         }
         store::prepare(services, ami).await?;
         let (read, node) = (async |name| ami.variable(channel, name).await, services.port.here());
-        let call_id = match read("FED_CALL").await? {
-            id if id.is_empty() => format!("{node}-{}", read("CHANNEL(linkedid)").await?),
-            id => id,
-        };
         let started_ms = (UNIX_EPOCH.elapsed()?.as_millis() as u64).max(self.last_ms.load(Relaxed) + 1);
         self.last_ms.store(started_ms, Relaxed);
         services.clock.protect((started_ms / 1_000) as i64);
@@ -211,13 +222,14 @@ impl Recorder {
             started_ms,
             node,
             origin: node,
-            call_id: plain(&call_id, 70),
+            call_id: plain(&call_id(services, channel)?, 70),
             policy: policy.clone(),
             days: rules.retention_days,
             kind: kind.to_owned(),
             subject: plain(subject, 40),
-            number: plain(&read("CALLERID(num)").await?, 20),
-            other_number: plain(&read("CONNECTEDLINE(num)").await?, 20),
+            number: number(&read("CALLERID(num)").await?),
+            other_number: number(&read("CONNECTEDLINE(num)").await?),
+            further_numbers: Vec::new(),
         };
         let (id, mut one) = (recording.id(), Active::new(recording, channel));
         one.next_segment(ami).await?;
@@ -250,7 +262,7 @@ impl Recorder {
             Act::Pause => one.pause(ami).await,
             Act::Resume if std::mem::take(&mut one.is_paused) => one.next_segment(ami).await,
             Act::Restart(age) if !one.is_paused && one.is_confirmed && one.segment_began.elapsed() > *age => {
-                one.restart(ami).await
+                one.restart(ami, DETACHING).await
             }
             Act::KeepOnly(kept) if *kept != id => return one.supersede(services, ami).await,
             _ => Ok(()),
@@ -271,35 +283,47 @@ impl Recorder {
         self.active.lock().await.as_ref().is_none_or(Vec::is_empty)
     }
 
-    /// Notes that a channel has entered a bridge. Returns whether that may have changed the party of a recorded channel.
-    pub(super) async fn entered(&self, channel: &str, bridge: &str) -> bool {
-        let mut active = self.active.lock().await;
-        let own = active.iter_mut().flatten().filter(|one| one.channel == channel);
-        own.for_each(|one| bridge.clone_into(&mut one.bridge));
-        active.iter().flatten().any(|one| one.bridge == bridge)
+    /// The channels that are being recorded.
+    pub(super) async fn channels(&self) -> HashSet<String> {
+        let active = self.active.lock().await;
+        let running = active.iter().flatten().filter(|one| one.ended.is_none());
+        running.map(|one| one.channel.clone()).collect()
     }
 
-    /// Reads the parties of the recorded channels in a bridge, and of those whose bridge is not known.
-    pub(super) async fn read_heirs(&self, ami: &Ami, bridge: &str) {
-        let mut active = self.active.lock().await;
-        for one in active
-            .iter_mut()
-            .flatten()
-            .filter(|one| one.ended.is_none() && (one.bridge == bridge || one.bridge.is_empty()))
-        {
-            one.read_heir(ami).await;
-        }
+    pub(super) async fn records_any(&self, channels: &[String]) -> bool {
+        let active = self.active.lock().await;
+        active.iter().flatten().any(|one| channels.contains(&one.channel))
     }
 
-    /// Moves the recordings of a channel that has hung up to its party, if that still exists. Returns that channel.
-    pub(super) async fn hung_up(&self, services: &Services, ami: &Ami, channel: &str) -> Option<String> {
+    /// Gives the call's oldest recording its present parties, if that runs here. Returns its channel and policy if one of
+    /// them has not heard the announcement.
+    pub(super) async fn meet(&self, services: &Services, ami: &Ami, found: &Found) -> Result<Option<(String, String)>> {
+        let mut active = self.active.lock().await;
+        let is_kept = |one: &&mut Active| {
+            one.is_confirmed && one.ended.is_none() && found.ids.first() == Some(&one.recording.id())
+        };
+        let Some(one) = active.iter_mut().flatten().find(is_kept) else {
+            return Ok(None);
+        };
+        let is_due = one.meet(ami, &call_id(services, &one.channel)?, found).await?;
+        Ok(is_due.then(|| (one.channel.clone(), one.recording.policy.clone())))
+    }
+
+    /// Moves the recordings of a channel that has hung up to its last peer, if that still exists. Returns that channel.
+    pub(super) async fn hung_up(
+        &self,
+        services: &Services,
+        ami: &Ami,
+        channel: &str,
+        heir: Option<&String>,
+    ) -> Option<String> {
         let mut active = self.active.lock().await;
         let all = active.as_mut()?;
         let mut one = all.swap_remove(
             all.iter()
                 .position(|one| one.ended.is_none() && one.channel == channel)?,
         );
-        (one.channel, one.bridge) = (std::mem::take(&mut one.heir), String::new());
+        one.channel = heir.cloned().unwrap_or_default();
         // A channel has one recording: the older, which is paused if either was.
         if let Some(other) = all
             .iter_mut()
@@ -354,6 +378,6 @@ impl Recorder {
         let active = self.active.lock().await;
         active
             .as_ref()
-            .is_some_and(|all| all.iter().all(|one| one.recording != *recording))
+            .is_some_and(|all| all.iter().all(|one| one.recording.id() != recording.id()))
     }
 }

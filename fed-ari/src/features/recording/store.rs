@@ -106,22 +106,22 @@ pub(super) fn discard(services: &Services, recording: &Recording) {
 
 /// Moves the closed recordings out of Asterisk's spool.
 pub(super) async fn collect(services: &Services, ari: &AriClient) -> Result {
-    let mut spooled: BTreeMap<String, BTreeMap<u32, String>> = BTreeMap::new();
+    let mut spooled: BTreeMap<String, BTreeMap<u32, (Recording, String)>> = BTreeMap::new();
     for file in services.spooled(true).await? {
         if let Some((name, segment)) = file.strip_prefix(SPOOL).and_then(|rest| rest.rsplit_once('~'))
-            && let Ok(segment) = segment.parse()
+            && let Some((recording, segment)) = Recording::parse(name).zip(segment.parse().ok())
         {
             spooled
-                .entry(name.to_owned())
+                .entry(recording.id())
                 .or_default()
-                .insert(segment, file.clone());
+                .insert(segment, (recording, file.clone()));
         }
     }
     let (store, mut result) = (services.state::<Store>(), Ok(()));
-    for (name, segments) in spooled {
-        let Some(recording) = Recording::parse(&name) else {
-            continue;
-        };
+    for segments in spooled.into_values() {
+        let (mut names, segments): (Vec<_>, Vec<_>) = segments.into_values().unzip();
+        // The last segment names all parties.
+        let Some(recording) = names.pop() else { continue };
         if !services.state::<Recorder>().is_closed(&recording).await {
             continue;
         }
@@ -131,9 +131,9 @@ pub(super) async fn collect(services: &Services, ari: &AriClient) -> Result {
                 && !is_expired(services, &recording)?
                 && !fs::try_exists(path(services, &recording)).await?
             {
-                join(services, ari, &recording, segments.values()).await?;
+                join(services, ari, &recording, segments.iter()).await?;
             }
-            for segment in segments.values() {
+            for segment in &segments {
                 ari.delete_recording(segment).await?;
             }
             Ok(())

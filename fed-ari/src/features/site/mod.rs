@@ -1,6 +1,7 @@
 //! Sites: the variables by which the dialplan locates a phone, and what follows an emergency call.
 
 mod alert;
+mod behind;
 mod callback;
 mod emergency;
 
@@ -33,6 +34,7 @@ pub(super) const FEATURE: Feature =
             Box::pin(async move {
                 tokio::join!(
                     link::repeat("emergency alerts", || emergency::follow(&services)),
+                    link::repeat("the sites of remote parties", || behind::follow(&services)),
                     callback::announce(&services)
                 );
             })

@@ -12,6 +12,7 @@ use super::room::{self, LEADS_TO_ROOM};
 use crate::{
     ami::Action,
     call::{Context, Ending, Feature, Result, Step, Then, entry},
+    live::Side,
     runtime::{Calls, Services},
 };
 
@@ -67,7 +68,9 @@ async fn target(services: &Services, channel: &str, call_id: &str) -> Result<Tar
     for (part, value) in CALLER_ID.iter().zip(&mut caller_id) {
         *value = read(&format!("CONNECTEDLINE({part})")).await?;
     }
-    let party = ami.party(channel).await?;
+    let party = services
+        .calls(|model| model.terminal(channel, Side::Bridge))
+        .unwrap_or_default();
     let leads_to_room = !party.is_empty() && ami.variable(&party, LEADS_TO_ROOM).await.is_ok_and(|set| set == "1");
     Ok(Target::Party(caller_id, leads_to_room))
 }

@@ -8,7 +8,10 @@ use fed_core::{
 };
 
 use super::{mailbox, messages, snapshot, store};
-use crate::call::{Context, Ending, Result, Step};
+use crate::{
+    call::{Context, Ending, Result, Step},
+    live::{Kind, Note},
+};
 
 /// After this time the stock greeting is played. The dialplan waits three seconds in all.
 const FETCH_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -19,6 +22,7 @@ pub(super) async fn greet(cx: &mut Context<'_>) -> Result<Step> {
     let Some(store) = store(cx) else {
         return cx.send_to_storage("fed-voicemail", format!("{reason}~{}", cx.argument));
     };
+    cx.note(Note::Step(Kind::Mailbox, cx.argument.clone()));
     let refuse = |prompts| Ok(Step::End(Ending::say(prompts)));
     let (snapshot, busy) = (snapshot(cx).await, reason == "busy");
     let Ok(user) = UserId::new(cx.argument.as_str()) else {

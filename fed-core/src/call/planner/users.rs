@@ -145,6 +145,12 @@ impl Planner<'_> {
         };
         let (number, timeout_s) = (&leg.outside.number, user.ring_timeout_s);
         let step = match rang.filter(|_| user.ring == RingStrategy::All) {
+            Some(step) if leg.delay_s >= timeout_s.into() => {
+                self.explain(format!(
+                    "the mobile {number} is skipped: its delay outlasts the ring timeout"
+                ));
+                return Ok(Some(step));
+            }
             Some(step) => {
                 self.explain(format!(
                     "the mobile {number} rings too, after {} s, and must accept",

@@ -144,9 +144,14 @@ fn listed<'l>(patterns: &'l [String], number: &str) -> Option<&'l str> {
     patterns.iter().find(matches).map(String::as_str)
 }
 
+/// The forms of the caller's number.
+fn numbers<'c>(call: &Call<'c>) -> impl Iterator<Item = &'c str> {
+    std::iter::once(call.caller.number.as_deref().unwrap_or_default()).chain(call.received)
+}
+
 /// What in a list blocks the caller.
 fn entry<'l>(patterns: &'l [String], withheld: bool, call: &Call<'_>) -> Option<&'l str> {
-    let listed = listed(patterns, call.caller.number.as_deref().unwrap_or_default());
+    let listed = numbers(call).find_map(|number| listed(patterns, number));
     listed.or((withheld && call.withheld).then_some("withheld numbers"))
 }
 
@@ -173,7 +178,9 @@ pub(crate) fn screen(planner: &mut Planner<'_>) -> Result<Option<Decided>, Store
     }
     for (id, list) in planner.view.records::<Blocklist>()? {
         let entry = match entry(&list.value.caller, list.value.withheld, call) {
-            None => BlocklistPart::find(planner.view, &id, call.caller.number.as_deref().unwrap_or_default())?,
+            None => numbers(call)
+                .find_map(|number| BlocklistPart::find(planner.view, &id, number).transpose())
+                .transpose()?,
             entry => entry.map(str::to_owned),
         };
         if let Some(entry) = entry {

@@ -70,7 +70,7 @@ impl Kind for InboundRoute {
             "holiday",
             List,
             7,
-            "Day on which it is closed: 2030-04-19, or 12-25 for every year",
+            "Day on which it is closed: 2030-04-19, 12-25 for every year, or 12-24..01-02",
         )
         .labelled("Holidays")
         .input(Input::Day)

@@ -66,7 +66,7 @@ pub fn group_pickup(
     Ok(None)
 }
 
-/// The call that `device` pulls from the user's other devices: an active one before a held one, and the latest first.
+/// The call that `device` pulls from the user's other devices or mobile: an active one before a held one, and the latest first.
 ///
 /// # Errors
 /// [`StoreError`] when the store fails.
@@ -77,7 +77,9 @@ pub fn pull(
     device: Option<&DeviceId>,
 ) -> Result<Option<Call>, StoreError> {
     let mut calls = table.calls(&view.phones_of(user)?);
-    calls.retain(|call| Some(&call.device) != device && matches!(call.state, CallState::Up | CallState::Held));
+    // A call on the user's mobile is listed under one of the phones, with a Local channel.
+    let is_elsewhere = |call: &Call| Some(&call.device) != device || call.channel.starts_with("Local/");
+    calls.retain(|call| is_elsewhere(call) && matches!(call.state, CallState::Up | CallState::Held));
     Ok(calls
         .into_iter()
         .max_by_key(|call| (call.state == CallState::Up, call.since_ms)))

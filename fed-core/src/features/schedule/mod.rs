@@ -81,6 +81,7 @@ impl Schedule {
     /// code: the schedule's number, and optionally `*HHMM`. `None` if they name no schedule or no time.
     ///
     /// A schedule that follows its hours is forced into the other state, and a forced one follows its hours again.
+    /// Without a time, one that is opened early follows its hours from their next opening, and so closes with them.
     ///
     /// # Errors
     /// [`StoreError`] when the store fails.
@@ -101,6 +102,10 @@ impl Schedule {
         value.switch = match (time, until) {
             (Some(_), None) => return Ok(None),
             (None, _) if is_open != by_hours => None,
+            (None, _) if !is_open => {
+                let until = now.and_then(|now| value.calendar().next_opening(now));
+                Some(Switch { open: true, until }.text())
+            }
             _ => Some(Switch { open: !is_open, until }.text()),
         };
         let put = RecordCommand::put(&id, &value, Expect::Revision(modified));

@@ -81,7 +81,7 @@ impl Kind for Schedule {
             "holiday",
             List,
             8,
-            "Day on which it is closed: 2030-04-19, or 12-25 for every year",
+            "Day on which it is closed: 2030-04-19, 12-25 for every year, or 12-24..01-02",
         )
         .labelled("Holidays")
         .input(Input::Day),

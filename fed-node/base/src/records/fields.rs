@@ -3,6 +3,7 @@
 //! A text is changed only if it has one possible meaning. Any other stays as it is, for validation to judge.
 
 use fed_core::kinds::{Body, Field, FieldType, Input, Kind, Profile};
+use jiff::{ToSpan, civil::Date};
 use serde_json::Value;
 
 use super::numbers::{compact, could_be_one_number, is_digits, is_grouped};
@@ -72,6 +73,40 @@ fn hours(text: &str) -> String {
     format!("{}/{}", tight(days.trim_end_matches([' ', '/', ':'])), tight(times))
 }
 
+/// The items that one item of a list stands for: each day of a range such as `12-24..01-02`, or else itself.
+pub fn expanded(field: &Field, text: &str) -> Vec<String> {
+    let range = text.split_once("..").filter(|_| field.input == Input::Day);
+    let days = range.and_then(|(first, last)| days(first.trim(), last.trim()));
+    days.unwrap_or_else(|| vec![text.to_owned()])
+}
+
+fn days(first: &str, last: &str) -> Option<Vec<String>> {
+    /// More than a record holds, so that validation reports a range that is too long.
+    const MOST: usize = 366;
+    let is_annual = first.len() == "12-24".len();
+    // A February that the range reaches has 29 days.
+    let year = if !is_annual {
+        ""
+    } else if first < "03" {
+        "2028-"
+    } else {
+        "2027-"
+    };
+    let (format, mut days) = (if is_annual { "%m-%d" } else { "%Y-%m-%d" }, Vec::new());
+    for day in format!("{year}{first}")
+        .parse::<Date>()
+        .ok()?
+        .series(1.day())
+        .take(MOST)
+    {
+        days.push(day.strftime(format).to_string());
+        if days.last()? == last {
+            return Some(days);
+        }
+    }
+    None
+}
+
 /// The items of a list that is written as one text, as in a table's cell. Blanks separate them. `None` if it has other
 /// separators.
 pub fn items(field: &Field, text: &str) -> Option<Vec<String>> {
@@ -95,6 +130,13 @@ pub fn items(field: &Field, text: &str) -> Option<Vec<String>> {
 pub fn spell(shape: &Shape, body: &mut Body) {
     for field in shape.fields {
         texts_mut(field, body).for_each(|text| *text = item(field, text));
+        if let Some(Value::Array(items)) = body.get_mut(field.name) {
+            let expand = |item: Value| match item.as_str() {
+                Some(text) => Vec::from_iter(expanded(field, text).into_iter().map(Value::from)),
+                None => vec![item],
+            };
+            *items = std::mem::take(items).into_iter().flat_map(expand).collect();
+        }
         let options = body.get_mut(field.name).and_then(Value::as_object_mut);
         for (option, value) in options.into_iter().flatten().filter(|_| shape.name == Profile::NAME) {
             let given = value.as_str().unwrap_or_default();
@@ -182,6 +224,25 @@ mod tests {
     fn a_cell_of_hours_keeps_days_and_times_together() {
         let read = items(field("schedule", "hours"), "Mon - Fri 09:00 - 17:00 sat/10:00-12:00");
         assert_eq!(read.unwrap(), ["mon-fri/09:00-17:00", "sat/10:00-12:00"]);
+    }
+
+    #[test]
+    fn a_range_of_holidays_is_stored_as_its_days() {
+        for (given, stored) in [
+            ("12-30..01-02", "12-30 12-31 01-01 01-02"),
+            ("02-28..03-01", "02-28 02-29 03-01"),
+            ("2030-02-28..2030-03-01", "2030-02-28 2030-03-01"),
+            ("2030-03-01..2030-02-28", "2030-03-01..2030-02-28"),
+            ("12-24..2031-01-02", "12-24..2031-01-02"),
+        ] {
+            let mut body = Body::from_iter([("holiday".to_owned(), Value::from([given]))]);
+            spell(Shape::of("schedule"), &mut body);
+            let mut days = Vec::from_iter(stored.split(' '));
+            let mut spelt: Vec<String> = serde_json::from_value(body["holiday"].clone()).unwrap();
+            days.sort_unstable();
+            spelt.sort_unstable();
+            assert_eq!(spelt, days);
+        }
     }
 
     #[test]

@@ -4,6 +4,7 @@
 
 pub(crate) mod api;
 mod base;
+mod call_events;
 mod calls;
 mod queues;
 mod recordings;
@@ -23,6 +24,7 @@ use crate::service::sql::LiveTable;
 pub(crate) const ALL: &[Feature] = &[
     base::FEATURE,
     calls::FEATURE,
+    call_events::FEATURE,
     queues::FEATURE,
     rooms::FEATURE,
     recordings::FEATURE,

@@ -105,6 +105,11 @@ const TABLE: LiveTable = LiveTable {
         Column::text("subject", "Id of the user, queue or trunk for which it began"),
         Column::text("number", "Number of the party on that side"),
         Column::text("other_number", "Number of the other party"),
+        Column::text(
+            "numbers",
+            "JSON array of the numbers of all its parties, also after transfers",
+        )
+        .or_older("json_array(number, other_number)"),
     ],
     rows: |services| Box::pin(recordings(services)),
 };
@@ -115,6 +120,7 @@ async fn recordings(services: Arc<Services>) -> Result<Vec<Row>, String> {
         .await
         .map_err(|why| format!("failed to list the recordings: {why}"))?;
     let rows = all.into_iter().map(|(one, seconds)| {
+        let numbers = serde_json::json!(Vec::from_iter(one.numbers())).to_string();
         row![
             one.id(),
             one.started_ms / 1_000,
@@ -124,7 +130,8 @@ async fn recordings(services: Arc<Services>) -> Result<Vec<Row>, String> {
             one.kind,
             one.subject,
             one.number,
-            one.other_number
+            one.other_number,
+            numbers
         ]
     });
     Ok(rows.collect())

@@ -7,6 +7,7 @@
 mod audio_transfer;
 pub(crate) mod auth;
 mod blocking;
+mod call_events;
 pub mod cluster;
 mod coalesce;
 pub(crate) mod console;

@@ -121,6 +121,7 @@ pub struct NodeView {
 pub(crate) struct Asked {
     pub(crate) status: Coalescer<Result<pb::StatusReply, ServiceError>>,
     pub(crate) nodes: Coalescer<Result<pb::NodesReply, ServiceError>>,
+    pub(super) call_events: super::call_events::Hub,
     pub(crate) indexes: super::console::Indexes,
     pub(crate) batch_check: tokio::sync::Mutex<()>,
     pub(crate) drift: Coalescer<Result<Drift, String>>,

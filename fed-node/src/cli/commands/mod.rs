@@ -4,6 +4,7 @@ pub(super) mod addresses;
 pub(crate) mod asterisk_config;
 mod audit;
 pub(crate) mod backup;
+pub(crate) mod call;
 pub(super) mod capacity;
 mod check;
 pub(super) mod configuration;

@@ -205,7 +205,7 @@ fn cells(row: &[Value], escape: fn(&str) -> String) -> Vec<String> {
 }
 
 /// Callers choose their names, which must not control the terminal.
-fn printable(text: &str) -> String {
+pub(super) fn printable(text: &str) -> String {
     let escaped = text.chars().map(|c| {
         if c.is_control() {
             c.escape_default().to_string()

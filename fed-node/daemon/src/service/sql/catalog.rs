@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::protocol::{Fault, Row};
 use super::replicated::Replicated;
+use super::worker::value::identifier;
 use super::{cdr, live, replicated};
 use crate::service::auth::caller::denied;
 
@@ -26,6 +27,8 @@ pub(crate) struct Column {
     help: &'static str,
     /// An expression over the stored columns. Nodes are sent that, so it also works at older ones.
     pub(super) derived: Option<&'static str>,
+    /// The expression that takes its place at a node of an earlier release.
+    older: Option<&'static str>,
 }
 
 impl Column {
@@ -35,6 +38,7 @@ impl Column {
             is_text: true,
             help,
             derived: None,
+            older: None,
         }
     }
 
@@ -44,6 +48,7 @@ impl Column {
             is_text: false,
             help,
             derived: None,
+            older: None,
         }
     }
 
@@ -52,6 +57,18 @@ impl Column {
             derived: Some(expression),
             ..self
         }
+    }
+
+    pub(crate) const fn or_older(self, expression: &'static str) -> Self {
+        Self {
+            older: Some(expression),
+            ..self
+        }
+    }
+
+    /// How a statement for a node refers to it.
+    pub(super) fn expression(&self) -> String {
+        self.derived.map_or_else(|| identifier(self.name), str::to_owned)
     }
 
     pub(super) fn sql_type(&self) -> &'static str {
@@ -130,6 +147,18 @@ impl Table {
         let describe = |column: &Column| row![self.name.as_str(), column.name, column.sql_type(), column.help];
         self.columns.iter().map(describe).collect()
     }
+}
+
+/// A generated statement without the columns that earlier releases lack. `None` if it has none.
+pub(super) fn for_older_node(sql: &str) -> Option<String> {
+    let table = TABLES
+        .iter()
+        .find(|table| sql.contains(&format!(" FROM {} WHERE 1", table.name)))?;
+    let replace = |sql: String, column: &Column| match column.older {
+        Some(older) => sql.replace(&column.expression(), older),
+        None => sql,
+    };
+    Some(table.columns.iter().fold(sql.to_owned(), replace)).filter(|older| older != sql)
 }
 
 const TABLE_COLUMNS: &[Column] = &[

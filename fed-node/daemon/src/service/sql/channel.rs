@@ -1,29 +1,9 @@
 //! What the live tables and call records derive from Asterisk's description of a channel.
 
-use fed_core::ids::{DeviceId, NodeId};
+use fed_ari::ami::text::endpoint;
+pub(crate) use fed_ari::ami::text::{call_id, present, redacted, unescaped};
+use fed_core::ids::DeviceId;
 use fed_core::map::MapView;
-
-/// `None` for the ways in which AMI writes an absent value.
-pub(super) fn present(text: &str) -> Option<&str> {
-    Some(text).filter(|text| !["", "<unknown>", "(null)"].contains(text))
-}
-
-/// The id of a call that began at `node`. The contexts `fed-leg` and `fed-trunk` compute the same text.
-pub(super) fn call_id(node: NodeId, linked_id: &str) -> String {
-    format!("{node}-{linked_id}").replace(|c: char| !c.is_ascii_alphanumeric() && !"._-".contains(c), "")
-}
-
-/// An extension or channel name without the capability or ticket that follows a `~`.
-pub(crate) fn redacted(text: &str) -> Option<String> {
-    let (before, secret) = present(text)?.split_once('~').unwrap_or((text, ""));
-    Some(format!("{before}{}", secret.rfind('@').map_or("", |at| &secret[at..])))
-}
-
-fn endpoint(channel: &str) -> Option<&str> {
-    let (technology, rest) = channel.split_once('/')?;
-    let (endpoint, _) = rest.rsplit_once('-')?;
-    ["PJSIP", "SIP", "IAX2"].contains(&technology).then_some(endpoint)
-}
 
 pub(super) fn is_between_nodes(channel: &str) -> bool {
     endpoint(channel).is_some_and(|endpoint| endpoint.starts_with("fed-node-"))
@@ -55,16 +35,6 @@ pub(super) fn device<'a>(view: &MapView<'_>, channel: &'a str) -> Option<&'a str
 pub(super) fn caller_name(caller_id: &str) -> Option<String> {
     let (quoted, _) = caller_id.strip_prefix('"')?.rsplit_once("\" <")?;
     unescaped(quoted)
-}
-
-/// A party's name without the C escapes that AMI adds. Control characters become spaces.
-pub(crate) fn unescaped(name: &str) -> Option<String> {
-    let mut chars = present(name)?.chars();
-    let unescaped = std::iter::from_fn(|| match chars.next()? {
-        '\\' => chars.next().map(|c| if "abfnrtv".contains(c) { ' ' } else { c }),
-        c => Some(c),
-    });
-    Some(unescaped.collect())
 }
 
 #[cfg(test)]

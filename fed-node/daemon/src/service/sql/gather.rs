@@ -12,6 +12,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use serde::{Deserialize, Serialize};
 
+use super::catalog::for_older_node;
 use super::driver::Driver;
 use super::protocol::{Fault, Message, Part, Scope, Statement};
 use super::{Sql, cdr};
@@ -68,12 +69,28 @@ pub(super) async fn gather(
 ) -> Result<Vec<Part>, Fault> {
     // The nodes give up first, so that there is time to use the rows of the others.
     let timeout_ms = (time * 8 / 10).as_millis() as u32;
-    let body = Bytes::from(serde_json::to_vec(&Request { statement, timeout_ms }).map_err(Fault::unavailable)?);
+    let encode = |statement| serde_json::to_vec(&Request { statement, timeout_ms }).map_err(Fault::unavailable);
+    let older = for_older_node(&statement.sql).filter(|_| !is_map);
+    let older = older
+        .map(|sql| {
+            encode(Statement {
+                sql,
+                ..statement.clone()
+            })
+        })
+        .transpose()?
+        .map(Bytes::from);
+    let body = Bytes::from(encode(statement)?);
     let mut replies = FuturesUnordered::new();
     for name in names {
         if !missing.contains_key(&name) {
-            let body = body.clone();
-            replies.push(async move { (run_at(services, &name, body, time).await, name) });
+            let (body, older) = (body.clone(), older.clone());
+            replies.push(async move {
+                match (run_at(services, &name, body, time).await, older) {
+                    (Err(Fault::Invalid(_)), Some(older)) => (run_at(services, &name, older, time).await, name),
+                    (reply, _) => (reply, name),
+                }
+            });
         }
     }
     let mut parts = Vec::new();

@@ -180,6 +180,7 @@ async fn channels(services: Arc<Services>) -> Result<Vec<Row>, String> {
     let rows = all.into_iter().map(|(id, (status, call_id))| {
         let (name, seconds) = (status.get("Channel"), integer(&status, "Seconds"));
         let device = channel::device(&snapshot.view(), name);
+        let is_origin = call_id == channel::call_id(services.port.here(), &id);
         let kind = match device {
             Some(_) => "device",
             None if channel::is_between_nodes(name) => "node",
@@ -205,7 +206,7 @@ async fn channels(services: Arc<Services>) -> Result<Vec<Row>, String> {
             present(status.get("AccountCode")),
             seconds.map(|seconds| now.saturating_sub(seconds)),
             seconds,
-            id == status.get("Linkedid") && inherited_id(&status).is_none(),
+            is_origin,
         ]
     });
     Ok(rows.collect())

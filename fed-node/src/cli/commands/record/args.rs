@@ -216,7 +216,12 @@ impl Edits {
                 _ if !self.0.contains_id(name) => continue,
                 FieldType::Integer => self.0.get_one::<u64>(name).copied().into(),
                 FieldType::Boolean => self.0.get_one::<bool>(name).copied().into(),
-                FieldType::List => self.texts(name).filter(|item| !item.is_empty()).collect(),
+                FieldType::List => {
+                    let items = self.texts(name).filter(|item| !item.is_empty());
+                    items
+                        .flat_map(|item| fed_node_base::records::fields::expanded(field, item))
+                        .collect()
+                }
                 _ => match self.texts(name).find(|text| !text.is_empty()) {
                     Some(file) if field.is_secret() => {
                         read_secret_file(file.as_ref()).map_err(Failure::usage)?.reveal().into()

@@ -48,6 +48,7 @@ const FILES: &[(&str, &str, &str)] = &[
     asset!("user-forms.js", SCRIPT),
     asset!("week-editor.js", SCRIPT),
     asset!("pages/audit.js", SCRIPT),
+    asset!("pages/call.js", SCRIPT),
     asset!("pages/calls.js", SCRIPT),
     asset!("pages/events.js", SCRIPT),
     asset!("pages/files.js", SCRIPT),

@@ -9,7 +9,7 @@ use crate::service::ServiceError;
 
 /// Requiring trusted types without allowing a policy makes `innerHTML` and its like throw.
 const CSP: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
-    media-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; \
+    media-src data: blob:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; \
     trusted-types 'none'";
 
 const HEADERS: [(&str, &str); 5] = [

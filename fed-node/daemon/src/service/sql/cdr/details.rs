@@ -1,8 +1,11 @@
-//! The tables that are stored beside the call records: the calls of queues, and the audio quality of legs.
+//! The tables that are stored beside the call records: the calls of queues, the audio quality of legs, and the
+//! events of calls.
 
-use fed_ari::services::{MeasuredLeg, QueueEvent};
+use fed_ari::services::{Fact, MeasuredLeg, QueueEvent};
 use fed_core::ids::NodeId;
 use fed_core::map::MapView;
+
+use serde_json::json;
 
 use super::store::Entry;
 use crate::service::sql::Column;
@@ -14,7 +17,7 @@ const ID: Column = Column::integer("id", "Increases with each row at a server");
 const CALL_ID: Column = Column::text("call_id", "As in cdr");
 
 /// Each table's name, help and columns, in the order of `details.sql`.
-pub(super) const TABLES: [(&str, &str, &[Column]); 2] = [
+pub(super) const TABLES: [(&str, &str, &[Column]); 3] = [
     (
         "queue_calls",
         "One row for each call that has waited in a queue, at the server that hosted it",
@@ -54,6 +57,31 @@ pub(super) const TABLES: [(&str, &str, &[Column]); 2] = [
             Column::integer("rtt_ms", "The highest round trip, if the other end sends RTCP"),
         ],
     ),
+    (
+        "call_events",
+        "What happened in each call, at the server where it happened",
+        &[
+            NODE,
+            STARTED,
+            ID,
+            CALL_ID,
+            Column::integer("at_ms", "Milliseconds since 1970"),
+            Column::text(
+                "event",
+                "Such as started, routed, queued, ringing, answered, transferred or hung_up",
+            ),
+            Column::text("channel", "The channel of the party that it concerns"),
+            Column::text("user", "That party's user"),
+            Column::text("device", "Its device"),
+            Column::text("trunk", "Its trunk, if it is outside"),
+            Column::text("number", "Its number"),
+            Column::text("name", "Its name"),
+            Column::integer("is_mobile", "1 if it is the user's mobile"),
+            Column::text("detail", "Such as the number, queue, key, reason or Q.850 cause"),
+            Column::integer("seconds", "How long a party that leaves was connected"),
+            Column::text("outcome", "The call's outcome is at least this"),
+        ],
+    ),
 ];
 
 /// The events of one wait arrive in any order, and a hangup also follows an answer.
@@ -78,11 +106,11 @@ pub(super) fn queue_call(here: NodeId, event: QueueEvent) -> Entry {
     }
 }
 
-pub(super) fn leg(here: NodeId, view: &MapView<'_>, leg: &MeasuredLeg) -> Entry {
+pub(super) fn leg(view: &MapView<'_>, leg: &MeasuredLeg) -> Entry {
     let (quality, millis) = (leg.quality, |seconds: f64| (seconds * 1_000.0).ceil() as u64);
     Entry::Detail {
         insert: "INSERT INTO cdr_legs VALUES (?, NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
-        ids: [&leg.channel_id, &leg.linked_id].map(|id| channel::call_id(here, id)),
+        ids: [leg.call_id.clone(), leg.call_id.clone()],
         started: leg.started,
         details: row![
             leg.channel.as_str(),
@@ -94,6 +122,34 @@ pub(super) fn leg(here: NodeId, view: &MapView<'_>, leg: &MeasuredLeg) -> Entry 
             quality.sent_lost,
             millis(quality.jitter_s),
             Some(millis(quality.rtt_s)).filter(|rtt| *rtt > 0),
+        ],
+    }
+}
+
+/// The last parameter tells whether the event may be stored already.
+const EVENT: &str = "INSERT INTO call_events SELECT ?, NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ? WHERE NOT ? OR NOT EXISTS \
+    (SELECT 1 FROM call_events WHERE call_id = ?2 AND event = ?4 AND channel IS ?5)";
+
+pub(super) fn event(fact: &Fact) -> Entry {
+    let (channel, party) = fact.party.clone().unwrap_or_default();
+    Entry::Event {
+        insert: EVENT,
+        row: row![
+            fact.at_ms / 1_000,
+            fact.call.as_str(),
+            fact.at_ms,
+            json!(fact.kind),
+            channel::redacted(&channel),
+            present(&party.user),
+            present(&party.device),
+            present(&party.trunk),
+            present(&party.number),
+            present(&party.name),
+            fact.party.as_ref().map(|_| party.is_mobile),
+            present(&fact.detail),
+            fact.seconds,
+            json!(fact.outcome),
+            fact.is_restated,
         ],
     }
 }

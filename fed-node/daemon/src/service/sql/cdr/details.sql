@@ -28,3 +28,22 @@ CREATE TABLE IF NOT EXISTS cdr_legs (
 );
 CREATE INDEX IF NOT EXISTS cdr_legs_started ON cdr_legs (started);
 CREATE INDEX IF NOT EXISTS cdr_legs_call_id ON cdr_legs (call_id);
+CREATE TABLE IF NOT EXISTS call_events (
+    started INTEGER NOT NULL,
+    id INTEGER PRIMARY KEY AUTOINCREMENT,
+    call_id TEXT NOT NULL,
+    at_ms INTEGER NOT NULL,
+    event TEXT NOT NULL,
+    channel TEXT,
+    user TEXT,
+    device TEXT,
+    trunk TEXT,
+    number TEXT,
+    name TEXT,
+    is_mobile INTEGER,
+    detail TEXT,
+    seconds INTEGER,
+    outcome TEXT
+);
+CREATE INDEX IF NOT EXISTS call_events_started ON call_events (started);
+CREATE INDEX IF NOT EXISTS call_events_call_id ON call_events (call_id);

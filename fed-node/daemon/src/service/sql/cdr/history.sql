@@ -13,6 +13,7 @@ SELECT call_started, call_id,
     max(ended),
     coalesce(max(ended) - min(answered), 0),
     count(*),
-    max(context IS 'fed-reconnect' AND extension IS 'join' AND disposition = 'ANSWERED')
+    max(context IS 'fed-reconnect' AND extension IS 'join' AND disposition = 'ANSWERED'),
+    json_group_array(outcome ORDER BY instr('failed missed abandoned voicemail answered', outcome) DESC) ->> 0
 FROM cdr
 GROUP BY call_started, call_id

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fed_ari::ami::Packet;
+use fed_ari::ami::{Action, Packet};
 use fed_ari::services::Services;
 use fed_ari::services::{DiskBudget, DiskUse};
 use fed_core::ids::NodeId;
@@ -29,6 +29,8 @@ pub(super) const ROLE: Role = Role::Operator;
 const BACKLOG: usize = 50_000;
 const RETRY: Duration = Duration::from_secs(10);
 const COLLECT_AFTER: Duration = Duration::from_secs(5);
+/// Batches the events, and lets a story be read just after its call.
+const EVENTS_EVERY: Duration = Duration::from_millis(500);
 const PRUNE_EVERY: Duration = Duration::from_secs(60);
 const ARRIVAL_DAYS: u64 = 7;
 
@@ -70,6 +72,18 @@ const COLUMNS: &[Column] = &[
         "CAST(iif(call_id GLOB '*-[1-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9].[0-9]*', \
          substr(rtrim(call_id, '0123456789'), -11, 10), started) AS INTEGER)",
     ),
+    Column::text(
+        "outcome",
+        "What became of the call as far as this server knows; see cdr_calls",
+    )
+    .derived(concat!(
+        "coalesce(",
+        include_str!("outcome.sql"),
+        ", ",
+        include_str!("guessed_outcome.sql"),
+        ")"
+    ))
+    .or_older(include_str!("guessed_outcome.sql")),
 ];
 
 /// In the order of `history.sql`.
@@ -98,6 +112,7 @@ const HISTORY_COLUMNS: &[Column] = &[
         "reconnected",
         "1 if its parties were joined again after a server had failed",
     ),
+    Column::text("outcome", "answered, missed, voicemail, abandoned or failed"),
 ];
 
 pub(super) fn history() -> Table {
@@ -150,6 +165,7 @@ pub(super) async fn run(services: &Services) {
         write(&store, backlog),
         collect(services, &store, &received),
         collect_legs(services, &store),
+        collect_events(services, &store),
         prune(services, &store)
     );
 }
@@ -230,11 +246,33 @@ async fn collect_legs(services: &Services, store: &LazyStore) {
     loop {
         // Batches the work.
         sleep(COLLECT_AFTER).await;
-        let entry = |leg: &_| details::leg(services.port.here(), &services.port.local().view(), leg);
+        let entry = |leg: &_| details::leg(&services.port.local().view(), leg);
         let legs = Arc::new(Vec::from_iter(services.take_measured_legs().iter().map(entry)));
         while !legs.is_empty() && !store.append(legs.clone()).await {
             sleep(RETRY).await;
         }
+    }
+}
+
+async fn collect_events(services: &Services, store: &LazyStore) {
+    let mut is_enabled = true;
+    loop {
+        let facts = services.take_call_facts().await;
+        if let Some(ami) = services.ami()
+            && let Ok(settings) = ami.send(Action::new("CoreSettings")).await
+        {
+            is_enabled = settings.get("CoreCDRenabled") != "No";
+        }
+        let events = Arc::new(Vec::from_iter(
+            facts.iter().filter(|_| is_enabled).map(|fact| details::event(fact)),
+        ));
+        services
+            .clock
+            .protect(facts.first().map_or(0, |fact| (fact.at_ms / 1_000) as i64));
+        while !events.is_empty() && !store.append(events.clone()).await {
+            sleep(RETRY).await;
+        }
+        sleep(EVENTS_EVERY).await;
     }
 }
 

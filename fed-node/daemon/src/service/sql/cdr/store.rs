@@ -31,6 +31,8 @@ pub(super) enum Entry {
         started: u64,
         details: Row,
     },
+    /// A row whose call id is final.
+    Event { insert: &'static str, row: Row },
 }
 
 pub(super) struct Store(Connection);
@@ -74,6 +76,10 @@ impl Store {
                     // The record of a very short call can overtake its arrival.
                     db.prepare_cached("UPDATE cdr SET call_id = ?2, is_origin = 0 WHERE call_id = ?1")?
                         .execute((local_id, call_id))?;
+                }
+                Entry::Event { insert, row } => {
+                    db.prepare_cached(insert)?
+                        .execute(params_from_iter(row.iter().map(to_sql)))?;
                 }
                 Entry::Detail {
                     insert,

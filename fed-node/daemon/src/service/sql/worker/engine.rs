@@ -63,7 +63,8 @@ fn connect(job: &Job, fetcher: &Arc<Mutex<Fetcher>>) -> Result<Connection, Fault
     for table in TABLES.iter() {
         let view = match (&table.source, store) {
             (Source::View(select), _) => (*select).to_owned(),
-            (Source::CallRecords, Some((node, _))) => {
+            // A store of an earlier release gets its new tables when this node first writes to it.
+            (Source::CallRecords, Some((node, _))) if db.table_exists(Some("main"), table.name.as_str())? => {
                 let derived = table
                     .columns
                     .iter()

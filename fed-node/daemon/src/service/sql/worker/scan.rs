@@ -7,7 +7,7 @@ use std::cmp::Ordering;
 use rusqlite::types::ValueRef;
 use serde_json::Value;
 
-use super::value::{compare, identifier, to_json, to_sql};
+use super::value::{compare, to_json, to_sql};
 use crate::service::sql::catalog::Table;
 
 /// Longer operands are not sent to the node, whose async workers would have to parse them.
@@ -91,10 +91,7 @@ impl Scan {
 
     /// The statement for a node, with one parameter for each filter. An extra row shows that there are more.
     pub(super) fn sql(&self, table: &Table) -> String {
-        let name = |column: usize| {
-            let column = &table.columns[column];
-            column.derived.map_or_else(|| identifier(column.name), str::to_owned)
-        };
+        let name = |column: usize| table.columns[column].expression();
         let columns = (0..table.columns.len()).filter(|column| self.columns & (1 << column) != 0);
         let mut sql = format!(
             "SELECT {} FROM {} WHERE 1",

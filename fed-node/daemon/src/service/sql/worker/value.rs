@@ -41,6 +41,6 @@ pub(super) fn compare(a: &Value, b: &Value) -> Ordering {
     a.partial_cmp(&b).unwrap_or(Ordering::Equal)
 }
 
-pub(super) fn identifier(name: &str) -> String {
+pub(in crate::service::sql) fn identifier(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }

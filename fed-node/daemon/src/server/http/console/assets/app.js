@@ -4,6 +4,7 @@ import { getStatus, listKinds, logIn, logOut, search, session } from "./api.js";
 import { button, empty, failure, h, notice, toast, update } from "./dom.js";
 import { markCurrent, navigation } from "./navigation.js";
 import { auditPage } from "./pages/audit.js";
+import { callPage } from "./pages/call.js";
 import { callsPage } from "./pages/calls.js";
 import { eventsPage } from "./pages/events.js";
 import { filesPage } from "./pages/files.js";
@@ -30,7 +31,7 @@ const PAGES = {
   events: eventsPage,
   files: filesPage,
   flow: flowPage,
-  history: historyPage,
+  history: (page, id) => (id ? callPage(page, id) : historyPage(page)),
   live: livePage,
   records: (page, kind, id) => (id ? recordPage(page, kind, id) : recordsPage(page, kind)),
   route: routePage,

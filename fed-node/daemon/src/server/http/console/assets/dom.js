@@ -158,14 +158,24 @@ export function table(columns, rows, ifEmpty) {
   return h("div", { class: "scroll" }, h("table", {}, head, body));
 }
 
+/** @type {(content: Blob, name: string) => void} */
+export function download(content, name) {
+  const href = URL.createObjectURL(content);
+  h("a", { href, download: name }).click();
+  URL.revokeObjectURL(href);
+}
+
 /**
  * A button that loads a WAV file and is then replaced by a player.
- * @param {() => Promise<{wav: string}>} load
+ * @param {() => Promise<{wav: string} | Blob>} load The file, or its content in Base64.
  * @param {string} id Identifies the audio; see `update`.
  */
 export function playButton(load, id) {
   async function play() {
-    const player = h("audio", { controls: true, autoplay: true, src: `data:audio/wav;base64,${(await load()).wav}` });
+    const file = await load();
+    const src = file instanceof Blob ? URL.createObjectURL(file) : `data:audio/wav;base64,${file.wav}`;
+    const player = h("audio", { controls: true, autoplay: true, src });
+    if (file instanceof Blob) addEventListener("hashchange", () => URL.revokeObjectURL(src), { once: true });
     element.replaceWith(player);
     player.focus();
   }

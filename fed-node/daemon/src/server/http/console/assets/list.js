@@ -199,5 +199,5 @@ export function listView({ name, columns, load, ifEmpty, address, key = () => ""
     if (target instanceof HTMLInputElement) select([shown.rows[index]], target.checked);
   });
   bar.hidden = true;
-  return { element, reload, input };
+  return { element, reload, input, restart: () => change({ offset: 0 }) };
 }

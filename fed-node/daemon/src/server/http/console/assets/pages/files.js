@@ -1,7 +1,7 @@
 // Import with a preview, and export.
 
 import { ApiError, exportOf, holds, importInto, listKinds } from "../api.js";
-import { actions, button, capitalize, card, failure, h, heading, notice, table, update } from "../dom.js";
+import { actions, button, capitalize, card, download, failure, h, heading, notice, table, update } from "../dom.js";
 import { form } from "../form.js";
 import { titleOf } from "../navigation.js";
 import { isInternal } from "../objects.js";
@@ -27,9 +27,7 @@ export const hasFiles = (kind) => !isInternal(kind) && kind.name !== "device";
 
 /** @param {string} kind */
 export async function exportFile(kind) {
-  const href = URL.createObjectURL(await exportOf(kind === CONFIG ? undefined : kind));
-  h("a", { href, download: kind === CONFIG ? "federation.yaml" : `${kind}.csv` }).click();
-  URL.revokeObjectURL(href);
+  download(await exportOf(kind === CONFIG ? undefined : kind), kind === CONFIG ? "federation.yaml" : `${kind}.csv`);
 }
 
 /**

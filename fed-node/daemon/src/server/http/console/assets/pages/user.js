@@ -71,12 +71,14 @@ const linksCard = (title, sql, parameters, ifEmpty) =>
 /** @type {(devices: string, numbers: string) => Promise<Child[]>} Both are JSON arrays. */
 async function recentCalls(devices, numbers) {
   const { rows, result } = await findCalls(
-    Math.floor(Date.now() / 1000) - RECENT_S,
-    [
-      `(dialled IN (SELECT value FROM json_each(:numbers)) OR caller_device IN (SELECT value FROM json_each(:devices))
-        OR callee_device IN (SELECT value FROM json_each(:devices)))`,
-    ],
-    { devices, numbers },
+    {
+      since: Math.floor(Date.now() / 1000) - RECENT_S,
+      conditions: [
+        `(dialled IN (SELECT value FROM json_each(:numbers)) OR caller_device IN (SELECT value FROM json_each(:devices))
+          OR callee_device IN (SELECT value FROM json_each(:devices)))`,
+      ],
+      parameters: { devices, numbers },
+    },
     RECENT,
   );
   const cells = rows.map((row) => CALL_COLUMNS.map(({ cell }) => cell(row)));

@@ -1,0 +1,110 @@
+//! Restores the audio that a translator of Debian's Asterisk 22 drops after it has carried another voice or music; see
+//! `docs/internals/asterisk-behaviour.md`.
+//!
+//! Playing a file in another format replaces a channel's translator.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use crate::{
+    ami::Ami,
+    call::Result,
+    live::{Change, Model},
+    runtime::Services,
+};
+
+/// Several packets at any usual packet time.
+const WINDOW: Duration = Duration::from_millis(150);
+/// A phone may take this many windows to resume sending.
+const WINDOWS: usize = 8;
+/// A phone that suppresses silence also sends nothing.
+const MOST_RESETS: usize = 2;
+/// 20 ms of silence in GSM 06.10.
+const SILENCE: &[u8; 33] = b"\xd8\x20\xa2\xe1\x5a\x50\x00\x49\x24\x92\x49\x24\x50\x00\x49\x24\x92\x49\x24\
+    \x50\x00\x49\x24\x92\x49\x24\x50\x00\x49\x24\x92\x49\x24";
+
+pub(super) async fn follow(services: &Services) -> Result {
+    let is_new_source = |change: &_| match change {
+        Change::Bridged(path) => !path.is_first,
+        change => matches!(change, Change::MusicStopped(_)),
+    };
+    let check = async |ami: Ami, change: Change| match (change.path(), &change) {
+        (Some(path), _) => watch(services, &ami, &path.channels[0]).await,
+        (_, Change::MusicStopped(channel)) => watch(services, &ami, channel).await,
+        _ => Ok(()),
+    };
+    services.react_to_calls(is_new_source, check).await
+}
+
+/// The channels of a conversation between two RTP streams, unless it is on hold.
+fn conversation(model: &Model, channel: &str) -> Option<Vec<String>> {
+    let channels = model.path(channel).channels;
+    let is_talking = channels
+        .iter()
+        .all(|name| model.channel(name).is_some_and(|of| !of.is_holding));
+    let has_rtp = matches!(&channels[..], [one, .., other] if one.starts_with("PJSIP/") && other.starts_with("PJSIP/"));
+    (is_talking && has_rtp).then_some(channels)
+}
+
+async fn watch(services: &Services, ami: &Ami, channel: &str) -> Result {
+    let (mut resets, mut before) = (0, None);
+    for _ in 0..WINDOWS {
+        let Some(channels) = services.calls(|model| conversation(model, channel)) else {
+            break;
+        };
+        let mut counts = Vec::new();
+        for end in [&channels[0], &channels[channels.len() - 1]] {
+            counts.push(ami.variable(end, "CHANNEL(rtcp,txcount)").await?);
+        }
+        let is_stalled = |before: Vec<String>| before.iter().zip(&counts).any(|(before, now)| before == now);
+        match before.replace(counts.clone()).map(is_stalled) {
+            Some(false) => break,
+            Some(true) if resets == MOST_RESETS || !reset(services, ami, &channels).await? => break,
+            Some(true) => {
+                // The file itself is sent too.
+                (resets, before) = (resets + 1, None);
+            }
+            None => {}
+        }
+        sleep(WINDOW).await;
+    }
+    Ok(())
+}
+
+/// Returns false if nothing is transcoded, as with direct media.
+async fn reset(services: &Services, ami: &Ami, channels: &[String]) -> Result<bool> {
+    let mut transcodes = false;
+    for channel in channels {
+        let native = ami.variable(channel, "CHANNEL(audionativeformat)").await?;
+        for name in ["CHANNEL(audioreadformat)", "CHANNEL(audiowriteformat)"] {
+            let format = ami.variable(channel, name).await?;
+            transcodes |= native.split(['(', '|', ')']).all(|own| own != format);
+        }
+    }
+    if transcodes {
+        tracing::debug!(?channels, "replacing the translators of a call that sends no audio");
+        let silence = silence(services).await;
+        for channel in channels {
+            ami.set_variable(channel, "BRIDGE_PLAY_SOUND", &silence).await?;
+            // A new frame hook makes the bridge read that variable.
+            ami.set_variable(channel, "FRAME_TRACE(white)", "none").await?;
+        }
+    }
+    Ok(transcodes)
+}
+
+/// The shortest silence that Asterisk can play.
+async fn silence(services: &Services) -> String {
+    if let Some(path) = services
+        .sound_folder
+        .as_ref()
+        .map(|folder| folder.with_file_name("silence"))
+    {
+        let file = path.with_extension("gsm");
+        if file.is_file() || tokio::fs::write(&file, SILENCE).await.is_ok() {
+            return path.display().to_string();
+        }
+    }
+    "silence/1".to_owned()
+}

@@ -1,0 +1,329 @@
+//! Groups channels into calls, and states the facts of each.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use super::{Change, Channel, Fact, Kind, Model, Outcome, Party, State, channel::Attendance, event::Snapshot};
+use crate::ami::text::call_id;
+
+/// Earlier ids of one call that are remembered.
+const MOST_IDS: usize = 32;
+/// Of further facts, as of a caller who waits for hours, only those are stored that change the outcome.
+const MOST_STORED: usize = 1_000;
+/// A new channel's id contains a time that is at most this far from now.
+const PLAUSIBLE_S: u64 = 60;
+
+/// The part of a call at this server.
+#[derive(Debug, Default)]
+pub(super) struct Call {
+    /// Its position among the calls that began here.
+    order: u64,
+    pub(super) channels: BTreeSet<String>,
+    /// Its keys in [`Model::aliases`], oldest first.
+    aliases: Vec<String>,
+    /// The calls that were joined into it.
+    pub(super) merged: Vec<String>,
+    /// The caller's channel and party, if it began here, and what that dialled.
+    pub(super) caller: Option<((String, Party), String)>,
+    pub(super) queue: Option<String>,
+    pub(super) outcome: Option<Outcome>,
+    facts: usize,
+    /// Whether the federation has handled it, and not only the administrator's dialplan.
+    pub(super) is_routed: bool,
+    is_caller_answered: bool,
+}
+
+/// The Unix time in a call id such as `1-pbx-1798620770.52`.
+fn started_s(id: &str) -> Option<u64> {
+    let digits = id.rsplit_once('.')?.0.rsplit('-').next()?;
+    digits.parse().ok().filter(|_| digits.len() == 10)
+}
+
+impl Model {
+    /// The call of a new channel.
+    pub(super) fn id_for(&self, snapshot: &Snapshot, is_first: bool) -> String {
+        let (id, now_s) = (call_id(self.here, &snapshot.linked), self.now_ms / 1_000);
+        let is_recent = started_s(&id).is_none_or(|started| started.abs_diff(now_s) < PLAUSIBLE_S);
+        let is_own = !snapshot.id.is_empty() && snapshot.id == snapshot.linked && !self.aliases.contains_key(&id);
+        match !is_first || is_own && is_recent {
+            true => id,
+            // The ids may be a caller's text. None of Asterisk's has this leading zero.
+            false => call_id(self.here, &format!("{now_s}.0{}", self.calls_begun)),
+        }
+    }
+
+    /// Returns the present id of the call.
+    pub(super) fn add_to_call(&mut self, id: &str, channel: &str) -> String {
+        let id = self.begin_call(id);
+        (self.calls.entry(id.clone())).and_modify(|call| call.channels.extend([channel.to_owned()]));
+        id
+    }
+
+    fn begin_call(&mut self, id: &str) -> String {
+        if let Some(present) = self.aliases.get(id) {
+            return present.clone();
+        }
+        self.calls_begun += 1;
+        let call = Call {
+            order: self.calls_begun,
+            ..Call::default()
+        };
+        self.calls.insert(id.to_owned(), call);
+        self.add_alias(id, id);
+        id.to_owned()
+    }
+
+    pub(super) fn add_alias(&mut self, alias: &str, id: &str) {
+        let Some(call) = self.calls.get_mut(id).filter(|_| !self.aliases.contains_key(alias)) else {
+            return;
+        };
+        self.aliases.insert(alias.to_owned(), id.to_owned());
+        call.aliases.push(alias.to_owned());
+        // The first is the call's own id.
+        if call.aliases.len() > MOST_IDS {
+            self.aliases.remove(&call.aliases.remove(1));
+        }
+    }
+
+    pub(super) fn remove_from_call(&mut self, name: &str, channel: &Channel) {
+        let Some(call) = self.calls.get_mut(&channel.call) else {
+            return;
+        };
+        call.channels.remove(name);
+        call.is_caller_answered |= channel.is_caller && channel.answered_ms.is_some();
+        if !call.channels.is_empty() {
+            return;
+        }
+        // An application of the administrator's has answered, such as an echo test.
+        let is_served = call.is_caller_answered && !call.is_routed && call.outcome == Some(Outcome::Failed);
+        let outcome = call
+            .outcome
+            .max(Some(if is_served { Outcome::Answered } else { Outcome::Failed }));
+        if call.facts > 0 {
+            self.record(self.fact(&channel.call, Kind::Ended, "", outcome));
+        }
+        for alias in self
+            .calls
+            .remove(&channel.call)
+            .into_iter()
+            .flat_map(|call| call.aliases)
+        {
+            self.aliases.remove(&alias);
+        }
+    }
+
+    /// Moves a leg from another server into the call whose id it has brought.
+    pub(super) fn arrive(&mut self, leg: &str, id: &str) {
+        let (own, id) = (self.channels[leg].call.clone(), self.begin_call(id));
+        self.absorb(&own, &id);
+    }
+
+    /// Two channels have met in a bridge, so they are in one call.
+    pub(super) fn meet(&mut self, one: &str, other: &str) {
+        let is_dialled_by = |leg: &str, member: &str| {
+            let (leg, member) = (&self.channels[leg], &self.channels[member]);
+            member.has_conferred && leg.leg.is_some() && leg.last_peer.is_none() && leg.call != member.call
+        };
+        // The leg to a room's next owner has the linked id of the oldest member.
+        let pairs = [(one, other), (other, one)];
+        let Some((leg, member)) = pairs.into_iter().find(|(leg, member)| is_dialled_by(leg, member)) else {
+            return self.join(one, other);
+        };
+        let (before, id) = (self.channels[leg].clone(), self.channels[member].call.clone());
+        self.remove_from_call(leg, &before);
+        let id = self.add_to_call(&id, leg);
+        self.channels.entry(leg.to_owned()).and_modify(|leg| leg.call = id);
+    }
+
+    /// Makes the older of two channels' calls continue with the channels of both.
+    pub(super) fn join(&mut self, one: &str, other: &str) {
+        let mut ids = [one, other].map(|name| self.channels[name].call.clone());
+        ids.sort_by_key(|id| {
+            (
+                started_s(id).unwrap_or(u64::MAX),
+                self.calls.get(id).map(|call| call.order),
+            )
+        });
+        let [older, newer] = ids;
+        if older != newer {
+            self.record(self.fact(&older, Kind::Joined, &newer, None));
+            self.merge(&newer, &older, false);
+        }
+    }
+
+    /// Lets the call `from` continue in `into`. That is a restatement if another server has joined them.
+    pub(super) fn merge(&mut self, from: &str, into: &str, is_restated: bool) {
+        let into = self.begin_call(into);
+        if from == into {
+            return;
+        }
+        let fact = self.fact(from, Kind::Merged, &into, None);
+        self.changes
+            .push(Change::Fact(Arc::new(Fact { is_restated, ..fact }), !is_restated));
+        self.absorb(from, &into);
+        let Some(call) = self.calls.get_mut(&into) else { return };
+        call.merged.push(from.to_owned());
+        call.merged.drain(..call.merged.len().saturating_sub(MOST_IDS));
+        (call.outcome, call.facts) = (Some(Outcome::Answered), call.facts + 1);
+        for name in call.channels.clone() {
+            self.mark_leg(&name, true);
+            self.changes.push(Change::Relabelled(name, into.clone()));
+        }
+    }
+
+    fn absorb(&mut self, from: &str, into: &str) {
+        let Some(old) = (from != into).then(|| self.calls.remove(from)).flatten() else {
+            return;
+        };
+        for alias in &old.aliases {
+            self.aliases.remove(alias);
+            self.add_alias(alias, into);
+        }
+        for name in &old.channels {
+            (self.channels.entry(name.clone())).and_modify(|channel| into.clone_into(&mut channel.call));
+        }
+        let Some(call) = self.calls.get_mut(into) else { return };
+        call.channels.extend(old.channels);
+        call.merged.extend(old.merged);
+        call.queue = call.queue.take().or(old.queue);
+        call.outcome = call.outcome.max(old.outcome);
+        call.facts += old.facts;
+        call.is_routed |= old.is_routed;
+    }
+
+    /// A provider's leg to a mobile is no party of its own: its voicemail may answer.
+    pub(super) fn hide_if_mobile(&mut self, name: &str) {
+        let Some(call) = self.calls.get_mut(&self.channels[name].call) else {
+            return;
+        };
+        let mut others = call.channels.iter().filter_map(|other| self.channels.get(other));
+        if others.any(|other| other.dials_mobile && other.state != State::Up) {
+            call.facts += 1;
+            (self.channels.entry(name.to_owned())).and_modify(|leg| leg.attendance = Attendance::Absent);
+        }
+    }
+
+    /// States that a channel's party has come into the call, or has answered.
+    pub(super) fn announce(&mut self, name: &str, kind: Kind, detail: &str) {
+        let Some(channel) = self.channels.get_mut(name).filter(|channel| channel.party.is_some()) else {
+            return;
+        };
+        if channel.attendance == Attendance::Unannounced
+            || channel.attendance == Attendance::Present && kind == Kind::Answered
+        {
+            channel.attendance = Attendance::Present;
+            self.tell(name, kind, detail, None);
+        }
+    }
+
+    /// States a fact about a channel's party, if that is in the call.
+    pub(super) fn tell_of_party(&mut self, name: &str, kind: Kind, detail: &str) {
+        let Some(channel) = self
+            .channels
+            .get_mut(name)
+            .filter(|of| of.attendance == Attendance::Present)
+        else {
+            return;
+        };
+        if is_departure(kind) {
+            channel.attendance = Attendance::Absent;
+        }
+        self.tell(name, kind, detail, None);
+    }
+
+    /// States a fact about a channel's call.
+    pub(super) fn tell(&mut self, name: &str, kind: Kind, detail: &str, outcome: Option<Outcome>) {
+        let Some(channel) = self.channels.get(name) else { return };
+        let answered_ms = channel.answered_ms.filter(|_| is_departure(kind));
+        self.record(Fact {
+            party: channel.party.clone().map(|party| (name.to_owned(), party)),
+            seconds: answered_ms.map(|answered| self.now_ms.saturating_sub(answered) / 1_000),
+            ..self.fact(&channel.call, kind, detail, outcome)
+        });
+    }
+
+    fn fact(&self, call: &str, kind: Kind, detail: &str, outcome: Option<Outcome>) -> Fact {
+        Fact {
+            call: call.to_owned(),
+            at_ms: self.now_ms,
+            kind,
+            party: None,
+            detail: detail.to_owned(),
+            seconds: None,
+            outcome: outcome.or(kind.outcome()),
+            is_restated: false,
+        }
+    }
+
+    pub(super) fn record(&mut self, fact: Fact) {
+        let Some(call) = self.calls.get_mut(&fact.call) else {
+            return;
+        };
+        let is_stored = call.facts < MOST_STORED || fact.outcome > call.outcome || fact.kind == Kind::Ended;
+        (call.facts, call.outcome) = (call.facts + 1, call.outcome.max(fact.outcome));
+        match (fact.kind, &fact.party, &mut call.caller) {
+            (Kind::Started, Some(party), caller) => *caller = Some((party.clone(), fact.detail.clone())),
+            (Kind::Inbound, Some(party), Some((caller, _))) if caller.0 == party.0 => caller.clone_from(party),
+            (Kind::Queued, ..) => call.queue = Some(fact.detail.clone()),
+            _ => {}
+        }
+        self.changes.push(Change::Fact(Arc::new(fact), is_stored));
+    }
+
+    /// Facts that describe a present party.
+    pub(super) fn restate_party(&self, name: &str) -> Vec<Fact> {
+        let Some(channel) = self
+            .channels
+            .get(name)
+            .filter(|of| of.attendance == Attendance::Present)
+        else {
+            return Vec::new();
+        };
+        let caller = self.calls.get(&channel.call).and_then(|call| call.caller.as_ref());
+        let (kind, detail) = match caller.filter(|((first, _), _)| first == name) {
+            Some((_, dialled)) => (Kind::Started, dialled.as_str()),
+            None if channel.is_caller || channel.state == State::Up => (Kind::Answered, ""),
+            None => (Kind::Ringing, ""),
+        };
+        let kinds = [Some((kind, detail)), channel.is_holding.then_some((Kind::Held, ""))];
+        let restate = |(kind, detail)| Fact {
+            party: channel.party.clone().map(|party| (name.to_owned(), party)),
+            is_restated: true,
+            ..self.fact(&channel.call, kind, detail, None)
+        };
+        kinds.into_iter().flatten().map(restate).collect()
+    }
+
+    /// Facts that describe all calls, for a reader that has missed the earlier ones.
+    pub(crate) fn restate(&self) -> Vec<Fact> {
+        let mut facts = Vec::new();
+        for (id, call) in self.calls.iter().filter(|(_, call)| call.facts > 0) {
+            facts.extend(call.merged.iter().map(|old| self.fact(old, Kind::Merged, id, None)));
+            facts.push(self.fact(id, Kind::Routed, "", call.outcome));
+            let is_present = |name| {
+                self.channels
+                    .get(name)
+                    .is_some_and(|of| of.attendance == Attendance::Present)
+            };
+            if let Some((caller, dialled)) = call.caller.as_ref().filter(|((name, _), _)| !is_present(name)) {
+                facts.extend([Kind::Started, Kind::Released].map(|kind| Fact {
+                    party: Some(caller.clone()),
+                    ..self.fact(id, kind, dialled, None)
+                }));
+            }
+            facts.extend(call.queue.iter().map(|queue| self.fact(id, Kind::Queued, queue, None)));
+            facts.extend(call.channels.iter().flat_map(|name| self.restate_party(name)));
+        }
+        facts.iter_mut().for_each(|fact| fact.is_restated = true);
+        facts
+    }
+
+    /// The names of a call's channels at this server.
+    pub(crate) fn channels_of(&self, call: &str) -> impl Iterator<Item = &String> {
+        let call = self.aliases.get(call).and_then(|id| self.calls.get(id));
+        call.into_iter().flat_map(|call| &call.channels)
+    }
+}
+
+fn is_departure(kind: Kind) -> bool {
+    matches!(kind, Kind::HungUp | Kind::Released | Kind::Transferred)
+}

@@ -1,0 +1,147 @@
+//! What one node knows to have happened in a call. The facts of all nodes make up the call's events and its story.
+//!
+//! Nodes of different versions exchange and store these types, so their names are frozen.
+
+use serde::{Deserialize, Serialize};
+
+/// A person at one end of a call. Unknown values are empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Party {
+    /// The id of the user.
+    pub user: String,
+    /// The id of the device.
+    pub device: String,
+    /// The id of the trunk of an outside party.
+    pub trunk: String,
+    /// The user's first number, or the caller ID.
+    pub number: String,
+    /// The display name.
+    pub name: String,
+    /// Whether it is the user's mobile.
+    pub is_mobile: bool,
+}
+
+/// What became of a call. Of those that its facts have, the greatest counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Outcome {
+    /// It was refused or dropped, and reached nobody.
+    Failed,
+    /// It was meant for somebody who did not answer.
+    Missed,
+    /// The caller gave up in a queue or menu.
+    Abandoned,
+    /// The caller left a message.
+    Voicemail,
+    /// A party, a room or a feature code took it.
+    Answered,
+}
+
+/// The kind of a fact, and the meaning of its detail.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Kind {
+    /// The party has dialled the detail.
+    Started,
+    /// The DID and its route.
+    Inbound,
+    /// The explanation of a routing decision.
+    Routed,
+    /// The id of a menu.
+    Menu,
+    /// The caller's choice in a menu.
+    Key,
+    /// The id of a queue.
+    Queued,
+    /// Why the caller has left a queue without an answer.
+    Dequeued,
+    /// The caller has hung up in a queue or menu.
+    Abandoned,
+    /// The party rings.
+    Ringing,
+    /// The party has answered.
+    Answered,
+    /// The party holds the call.
+    Held,
+    /// The party has resumed it.
+    Resumed,
+    /// The party has transferred the call and left it. The detail is the target of a blind transfer.
+    Transferred,
+    /// The parking slot.
+    Parked,
+    /// The id of a room.
+    Room,
+    /// The user whose mailbox has answered.
+    Mailbox,
+    /// The caller has recorded a message.
+    Voicemail,
+    /// The other server has failed, and the call waits to be reconnected.
+    Reconnecting,
+    /// The id of a call that continues in this one.
+    Joined,
+    /// The id of the call in which this one continues.
+    Merged,
+    /// The party has hung up or rejected the call. The detail is the Q.850 cause.
+    HungUp,
+    /// The server has released the party. The detail is the Q.850 cause.
+    Released,
+    /// The call has no channel left at this server.
+    Ended,
+    /// A kind of a later version.
+    #[serde(other)]
+    Unknown,
+}
+
+impl Kind {
+    pub(super) fn outcome(self) -> Option<Outcome> {
+        match self {
+            Self::Started => Some(Outcome::Failed),
+            Self::Ringing | Self::Queued | Self::Mailbox => Some(Outcome::Missed),
+            Self::Abandoned => Some(Outcome::Abandoned),
+            Self::Voicemail => Some(Outcome::Voicemail),
+            Self::Answered | Self::Room | Self::Joined | Self::Merged => Some(Outcome::Answered),
+            _ => None,
+        }
+    }
+}
+
+/// One thing that happened.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fact {
+    /// The id of the call.
+    pub call: String,
+    /// Unix time.
+    pub at_ms: u64,
+    /// What happened.
+    pub kind: Kind,
+    /// The party that it concerns, if that is at this server, with the name of its channel.
+    pub party: Option<(String, Party)>,
+    /// See [`Kind`].
+    pub detail: String,
+    /// How long a party that leaves was connected.
+    pub seconds: Option<u64>,
+    /// The call's outcome is at least this.
+    pub outcome: Option<Outcome>,
+    /// It happened earlier, and may have been reported already.
+    pub is_restated: bool,
+}
+
+/// What a call handler knows about a channel, and no event shows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Note {
+    /// A step of the call, with its detail.
+    Step(Kind, String),
+    /// A routing decision, and what it alone makes of the call.
+    Routed(String, Option<Outcome>),
+    /// The trunk and the number of a provider's caller, after the trunk's rules.
+    Caller { trunk: String, number: String },
+    /// The channel is about to dial a user's mobile.
+    DialsMobile,
+}
+
+/// At most `most` characters, none of which controls a terminal.
+pub(super) fn printable(text: &str, most: usize) -> String {
+    let chars = text.chars().take(most);
+    chars.map(|c| if c.is_control() { ' ' } else { c }).collect()
+}

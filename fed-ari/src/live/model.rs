@@ -1,0 +1,405 @@
+//! The state, and how events change channels and bridges.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Arc,
+};
+
+use fed_core::ids::NodeId;
+
+use super::{
+    Change, Channel, Event, Kind, Note, Outcome, Party, Role, State,
+    calls::Call,
+    channel::{Attendance, other_half},
+    event::{BridgeKind, Snapshot},
+    fact::printable,
+    legs::{Leg, Legs},
+};
+use crate::{ami::text::endpoint, names::PREFIX};
+
+/// Further channels are ignored. One Asterisk carries far fewer.
+const MOST_CHANNELS: usize = 50_000;
+/// A handler's note can overtake the events of its channel, and waits for them.
+const MOST_EARLY_NOTES: usize = 1_024;
+const EARLY_NOTE_MS: u64 = 5_000;
+const LONGEST_DETAIL: usize = 1_000;
+
+/// Q.850 causes.
+const BUSY: u8 = 17;
+/// With this one, a queue's former owner sends a caller on to the next.
+const RELEASED: u8 = 7;
+
+/// The party on a channel, as far as the map tells. `None` for a channel that only passes a call on.
+pub(crate) type Identify<'a> = &'a dyn Fn(&str) -> Option<Party>;
+
+#[derive(Debug)]
+pub(super) struct Bridge {
+    pub(super) kind: BridgeKind,
+    pub(super) members: BTreeSet<String>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Model {
+    pub(super) here: NodeId,
+    /// The Unix time of the current input.
+    pub(super) now_ms: u64,
+    /// By name.
+    pub(super) channels: BTreeMap<String, Channel>,
+    pub(super) bridges: BTreeMap<String, Bridge>,
+    pub(super) calls: BTreeMap<String, Call>,
+    /// The call for each id that it has had here.
+    pub(super) aliases: BTreeMap<String, String>,
+    pub(super) calls_begun: u64,
+    pub(super) legs: Legs,
+    /// The channels that differed in the last audit, and have had no event since.
+    pub(super) suspects: BTreeSet<String>,
+    pub(super) early_notes: VecDeque<(u64, String, Note)>,
+    pub(super) changes: Vec<Change>,
+}
+
+impl Model {
+    pub(crate) fn new(here: NodeId) -> Self {
+        Self {
+            here,
+            ..Self::default()
+        }
+    }
+
+    /// Gives the model inputs that arrived at a Unix time, and returns their result and what they have changed.
+    pub(crate) fn at<T>(&mut self, now_ms: u64, inputs: impl FnOnce(&mut Self) -> T) -> (T, Vec<Change>) {
+        self.now_ms = now_ms;
+        (inputs(self), std::mem::take(&mut self.changes))
+    }
+
+    /// Forgets all that came from Asterisk. The reports of other nodes stay, because those do not repeat them.
+    pub(crate) fn clear(&mut self) {
+        *self = Self {
+            legs: std::mem::take(&mut self.legs).into_reports(self.now_ms),
+            now_ms: self.now_ms,
+            ..Self::new(self.here)
+        };
+    }
+
+    pub(crate) fn channel(&self, name: &str) -> Option<&Channel> {
+        self.channels.get(name)
+    }
+
+    pub(crate) fn channels(&self) -> impl Iterator<Item = (&String, &Channel)> {
+        self.channels.iter()
+    }
+
+    pub(crate) fn apply(&mut self, name: &str, event: Event, identify: Identify<'_>) {
+        self.suspects.remove(name);
+        if let Event::Slot(slot, is_taken) = event {
+            self.changes.push(Change::Slot(slot, is_taken));
+        }
+        let Some(channel) = self.channels.get_mut(name) else {
+            // Other events can follow a hangup. The audit finds a channel whose creation was missed.
+            if let Event::Created(snapshot) = event {
+                self.create(name, &snapshot, identify);
+            }
+            return;
+        };
+        match event {
+            Event::Created(_) | Event::Slot(_, false) => {}
+            Event::Changed(snapshot) => self.change_state(name, &snapshot),
+            Event::Holding(is_holding) => {
+                if std::mem::replace(&mut channel.is_holding, is_holding) != is_holding {
+                    self.changes.push(Change::State(name.to_owned()));
+                    self.tell_of_party(name, if is_holding { Kind::Held } else { Kind::Resumed }, "");
+                }
+            }
+            Event::HangupRequested => channel.has_hung_up = true,
+            Event::HungUp { cause, linked } => {
+                if !linked.is_empty() {
+                    channel.linked = linked;
+                }
+                self.remove(name, cause);
+            }
+            Event::Entered(bridge, kind) => self.enter(name, bridge, kind),
+            Event::Left(bridge) => {
+                if channel.bridge.as_ref() == Some(&bridge) {
+                    self.leave(name);
+                }
+            }
+            Event::BlindTransfer(target) => self.tell_of_party(name, Kind::Transferred, &target),
+            Event::AttendedTransfer {
+                second,
+                is_into_application,
+            } => {
+                // A caller's text in the event could name any channel.
+                let second = second.filter(|second| second != name && endpoint(second) == endpoint(name));
+                if let Some(second) = second {
+                    if is_into_application {
+                        self.masquerade(name, &second);
+                    }
+                    self.tell_of_party(&second, Kind::Released, "");
+                }
+                self.tell_of_party(name, Kind::Transferred, "");
+            }
+            Event::MusicStopped => self.changes.push(Change::MusicStopped(name.to_owned())),
+            Event::Key(key) => self.changes.push(Change::Key(name.to_owned(), key)),
+            Event::Arrived(call) => {
+                if std::mem::take(&mut channel.awaits_id) {
+                    self.arrive(name, &call);
+                    self.take_early_notes(name);
+                }
+            }
+            Event::MessageRecorded => self.tell(name, Kind::Voicemail, "", None),
+            Event::Slot(slot, true) => self.tell(name, Kind::Parked, &slot.to_string(), None),
+        }
+    }
+
+    pub(crate) fn note(&mut self, name: &str, note: Note) {
+        let Some(channel) = self.channels.get_mut(name).filter(|channel| !channel.awaits_id) else {
+            self.expire_early_notes(MOST_EARLY_NOTES - 1);
+            return self.early_notes.push_back((self.now_ms, name.to_owned(), note));
+        };
+        if let Some(call) = self.calls.get_mut(&channel.call) {
+            call.is_routed = true;
+        }
+        let (kind, detail, outcome) = match note {
+            Note::Step(kind, detail) => (kind, detail, None),
+            Note::Routed(why, outcome) => (Kind::Routed, why, outcome),
+            Note::Caller { trunk, number } => {
+                if let Some(party) = &mut channel.party {
+                    (party.trunk, party.number) = (trunk, printable(&number, LONGEST_DETAIL));
+                }
+                return;
+            }
+            Note::DialsMobile => {
+                channel.dials_mobile = true;
+                return self.announce(&other_half(name).unwrap_or_default(), Kind::Ringing, "");
+            }
+        };
+        channel.is_waiting = matches!(kind, Kind::Menu | Kind::Queued);
+        self.tell(name, kind, &printable(&detail, LONGEST_DETAIL), outcome);
+    }
+
+    pub(super) fn expire_early_notes(&mut self, most: usize) {
+        let is_old = |(at, ..): &(u64, _, _)| self.now_ms.abs_diff(*at) > EARLY_NOTE_MS;
+        while self.early_notes.len() > most || self.early_notes.front().is_some_and(is_old) {
+            self.early_notes.pop_front();
+        }
+    }
+
+    fn take_early_notes(&mut self, name: &str) {
+        self.expire_early_notes(MOST_EARLY_NOTES);
+        let all = std::mem::take(&mut self.early_notes).into_iter();
+        let (own, others): (VecDeque<_>, _) = all.partition(|(_, channel, _)| channel == name);
+        self.early_notes = others;
+        own.into_iter().for_each(|(.., note)| self.note(name, note));
+    }
+
+    /// Adds a channel to a call, without a fact. `None` if the model does not take it.
+    pub(super) fn insert(
+        &mut self,
+        name: &str,
+        snapshot: &Snapshot,
+        call: &str,
+        identify: Identify<'_>,
+    ) -> Option<&mut Channel> {
+        let role = Role::of(name);
+        if role == Role::Helper || self.channels.len() >= MOST_CHANNELS || self.channels.contains_key(name) {
+            return None;
+        }
+        let mut channel = Channel {
+            id: snapshot.id.clone(),
+            linked: snapshot.linked.clone(),
+            call: self.add_to_call(call, name),
+            party: identify(name),
+            state: snapshot.state,
+            answered_ms: (snapshot.state == State::Up).then_some(self.now_ms),
+            ..Channel::default()
+        };
+        channel.show(snapshot);
+        if let Role::Node(node) = role {
+            channel.leg = Some(Leg::to(node));
+            self.legs.add(node, name);
+            self.calls.get_mut(&channel.call)?.is_routed = true;
+        }
+        self.changes.push(Change::State(name.to_owned()));
+        Some(self.channels.entry(name.to_owned()).or_insert(channel))
+    }
+
+    fn create(&mut self, name: &str, snapshot: &Snapshot, identify: Identify<'_>) {
+        // An incoming channel always begins a call. Its linked id follows text that the caller chose.
+        let is_incoming = snapshot.state == State::Calling && !name.starts_with("Local/");
+        let is_first = is_incoming || snapshot.id == snapshot.linked;
+        let id = self.id_for(snapshot, is_first);
+        let Some(channel) = self.insert(name, snapshot, &id, identify) else {
+            return;
+        };
+        channel.is_caller = is_first && channel.party.is_some();
+        channel.awaits_id = is_incoming && channel.party.is_none();
+        let is_outside = channel.leg.is_none() && channel.party.as_ref().is_some_and(|party| party.user.is_empty());
+        if channel.is_caller {
+            self.announce(name, Kind::Started, if is_incoming { &snapshot.extension } else { "" });
+        } else if is_outside {
+            self.hide_if_mobile(name);
+        }
+        self.take_early_notes(name);
+    }
+
+    pub(super) fn change_state(&mut self, name: &str, snapshot: &Snapshot) {
+        let Some(channel) = self
+            .channels
+            .get_mut(name)
+            .filter(|known| known.state != snapshot.state)
+        else {
+            return;
+        };
+        if channel.attendance == Attendance::Unannounced {
+            channel.show(snapshot);
+        }
+        channel.state = snapshot.state;
+        let (is_callee, is_up) = (!channel.is_caller, snapshot.state == State::Up);
+        self.changes.push(Change::State(name.to_owned()));
+        if is_up && channel.answered_ms.is_none() {
+            channel.answered_ms = Some(self.now_ms);
+            self.changes.push(Change::Answered(name.to_owned()));
+            if is_callee {
+                self.announce(name, Kind::Answered, "");
+            }
+        // The leg to a mobile signals ringing during its delay too.
+        } else if snapshot.state == State::Ringing && is_callee && !name.starts_with("Local/") {
+            self.announce(name, Kind::Ringing, "");
+        }
+    }
+
+    pub(super) fn remove(&mut self, name: &str, cause: u8) {
+        self.leave(name);
+        let Some(channel) = self.channels.get(name) else { return };
+        let kind = if channel.has_hung_up {
+            Kind::HungUp
+        } else {
+            Kind::Released
+        };
+        let is_busy = cause == BUSY && channel.party.is_some() && channel.attendance == Attendance::Unannounced;
+        if channel.is_waiting && cause != RELEASED {
+            self.tell(name, Kind::Abandoned, "", None);
+        }
+        match is_busy {
+            true => self.tell(name, Kind::HungUp, &cause.to_string(), Some(Outcome::Missed)),
+            false => self.tell_of_party(name, kind, &cause.to_string()),
+        }
+        let Some(channel) = self.channels.remove(name) else {
+            return;
+        };
+        self.legs.remove(name, channel.leg.as_ref());
+        self.remove_from_call(name, &channel);
+        self.changes.push(Change::Ended(name.to_owned(), Arc::new(channel)));
+    }
+
+    /// Puts a channel into a bridge, without a fact. Returns whether the model has that channel.
+    pub(super) fn place(&mut self, name: &str, id: String, kind: BridgeKind) -> bool {
+        self.leave(name);
+        let Some(channel) = self.channels.get_mut(name) else {
+            return false;
+        };
+        let members = BTreeSet::new();
+        let bridge = self.bridges.entry(id.clone()).or_insert(Bridge { kind, members });
+        bridge.members.insert(name.to_owned());
+        channel.has_conferred |= matches!(bridge.kind, BridgeKind::Conference(_));
+        (channel.bridge, channel.is_waiting) = (Some(id), false);
+        true
+    }
+
+    pub(super) fn enter(&mut self, name: &str, id: String, kind: BridgeKind) {
+        // A third member ends the path of the other two.
+        let before = self.members_of_pair(&id);
+        if !self.place(name, id, kind.clone()) {
+            return;
+        }
+        before.iter().flatten().for_each(|member| self.mark_legs(member, false));
+        if let BridgeKind::Conference(conference) = &kind {
+            let call = self.channels[name].call.clone();
+            self.changes.push(Change::Relabelled(name.to_owned(), call));
+            if let Some(room) = conference.strip_prefix(PREFIX) {
+                self.tell(name, Kind::Room, room, None);
+            }
+        }
+        if kind != BridgeKind::Holding {
+            self.changes.push(Change::Entered(name.to_owned()));
+        }
+        self.connect(name);
+    }
+
+    /// Follows up on the bridge that a channel is in.
+    pub(super) fn connect(&mut self, name: &str) {
+        let peer = self.peer(name).map(str::to_owned);
+        if let Some(peer) = &peer {
+            self.meet(name, peer);
+        }
+        if peer.is_some() || self.conference(name).is_some() {
+            let path = self.path(name);
+            self.changes.push(Change::Bridged(Arc::new(path)));
+            self.mark_legs(name, true);
+        }
+        let Some(peer) = peer else { return };
+        for (one, other) in [(name, peer.as_str()), (peer.as_str(), name)] {
+            if let Some(channel) = self.channels.get_mut(one) {
+                channel.last_peer = Some(other.to_owned());
+            }
+        }
+    }
+
+    pub(super) fn leave(&mut self, name: &str) {
+        let Some(id) = self.channels.get(name).and_then(|channel| channel.bridge.clone()) else {
+            return;
+        };
+        self.mark_legs(name, false);
+        self.channels.entry(name.to_owned()).and_modify(|own| own.bridge = None);
+        let Some(bridge) = self.bridges.get_mut(&id) else {
+            return;
+        };
+        bridge.members.remove(name);
+        if bridge.members.is_empty() {
+            self.bridges.remove(&id);
+        } else if let Some([one, _]) = self.members_of_pair(&id) {
+            self.connect(&one);
+        }
+    }
+
+    fn members_of_pair(&self, id: &str) -> Option<[String; 2]> {
+        let is_pair = |bridge: &&Bridge| bridge.kind == BridgeKind::Basic && bridge.members.len() == 2;
+        let members = &self.bridges.get(id).filter(is_pair)?.members;
+        Some([members.first()?.clone(), members.last()?.clone()])
+    }
+
+    /// Asterisk swaps the names of the transferee and of the transferrer's channel in the application, and raises no
+    /// bridge event for that.
+    fn masquerade(&mut self, first: &str, second: &str) {
+        let (transferee, replaced) = match (self.peer(first), self.peer(second)) {
+            (Some(peer), None) => (peer.to_owned(), second),
+            (None, Some(peer)) => (peer.to_owned(), first),
+            _ => return,
+        };
+        let Some(old) = self.channels.get_mut(replaced) else {
+            return;
+        };
+        let is_waiting = std::mem::take(&mut old.is_waiting);
+        let bridge = old
+            .bridge
+            .clone()
+            .and_then(|id| Some((self.bridges.get(&id)?.kind.clone(), id)));
+        self.join(&transferee, replaced);
+        self.leave(replaced);
+        match bridge {
+            Some((kind, id)) => self.enter(&transferee, id, kind),
+            None => self.leave(&transferee),
+        }
+        self.channels
+            .entry(transferee)
+            .and_modify(|new| new.is_waiting = is_waiting);
+    }
+}
+
+impl Channel {
+    /// Names an outside party by its caller ID.
+    fn show(&mut self, snapshot: &Snapshot) {
+        if let Some(party) = self.party.as_mut().filter(|party| party.user.is_empty()) {
+            (party.number, party.name) = (snapshot.number.clone(), snapshot.name.clone());
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! Facts of several nodes, in the orders in which they can arrive.
+
+use std::collections::BTreeMap;
+
+use fed_ari::services::Fact;
+use fed_core::ids::NodeId;
+use serde_json::json;
+
+use super::board::{Board, Tag, Tagged};
+
+/// Reads `call kind [user or -] [detail]`.
+pub(super) fn fact(text: &str) -> Fact {
+    let mut words = text.split(' ');
+    let [call, kind, user, detail] = [(); 4].map(|()| words.next().unwrap_or_default());
+    let party = (!["", "-"].contains(&user)).then(|| json!([format!("PJSIP/{user}-{call}"), { "user": user }]));
+    let outcome = [("ringing", "missed"), ("answered", "answered")]
+        .into_iter()
+        .find(|(of, _)| *of == kind);
+    let fact = json!({
+        "call": call, "at_ms": 0, "kind": kind, "party": party, "detail": detail,
+        "outcome": outcome.map(|(_, outcome)| outcome), "is_restated": false,
+    });
+    serde_json::from_value(fact).unwrap()
+}
+
+fn names() -> BTreeMap<NodeId, String> {
+    (1..=3).map(|id| (NodeId(id), format!("n{id}"))).collect()
+}
+
+fn board() -> Board {
+    let mut board = Board::default();
+    board.at(0, |board| board.tick(&names()));
+    board
+}
+
+fn lines(events: &[Tagged]) -> Vec<String> {
+    let line = |Tagged { event, .. }: &Tagged| {
+        let users = Vec::from_iter(event.parties.iter().map(|party| party.user.as_str())).join(",");
+        let party = event.party.as_ref().map_or("", |party| &party.user);
+        let words = [
+            &event.call_id,
+            &event.kind,
+            party,
+            &event.outcome,
+            &event.joined_into,
+            &format!("[{users}]"),
+        ];
+        Vec::from_iter(words.into_iter().filter(|word| !word.is_empty())).join(" ")
+    };
+    events.iter().map(line).collect()
+}
+
+/// Each fact follows the id of its node.
+fn feed(board: &mut Board, facts: &[&str]) -> Vec<Tagged> {
+    let receive = |board: &mut Board, text: &str| board.receive(NodeId(text[..1].parse().unwrap()), fact(&text[2..]));
+    board.at(0, |board| facts.iter().for_each(|text| receive(board, text)))
+}
+
+#[test]
+fn a_call_starts_first_and_ends_once_whichever_node_is_faster() {
+    let mut board = board();
+    let facts = [
+        "2 1-a ringing bob",
+        "1 1-a started ann",
+        "2 1-a answered bob",
+        "2 1-a hung_up bob",
+        "1 1-a released ann",
+        "1 1-a ended",
+        "2 1-a ended",
+        "3 1-a ringing cat",
+    ];
+    assert_eq!(
+        lines(&feed(&mut board, &facts)),
+        [
+            "1-a started ann [ann]",
+            "1-a ringing bob [ann,bob]",
+            "1-a answered bob [ann,bob]",
+            "1-a left bob [ann]",
+            "1-a left ann []",
+            "1-a ended bob answered []",
+        ]
+    );
+    assert!(board.at(9_000, |board| board.tick(&names())).is_empty() && board.overview().is_empty());
+}
+
+#[test]
+fn a_consultation_continues_in_the_older_call_with_its_parties_and_filters() {
+    let mut board = board();
+    let before = [
+        "1 1-a started ann",
+        "2 1-a answered bob",
+        "2 2-b started bob",
+        "3 2-b answered cat",
+    ];
+    feed(&mut board, &before);
+    let events = feed(
+        &mut board,
+        &[
+            "2 2-b released bob",
+            "2 1-a transferred bob",
+            "2 2-b merged - 1-a",
+            "3 2-b held cat",
+            "3 2-b merged - 1-a",
+            "1 1-a ended",
+            "2 1-a ended",
+            "3 1-a ended",
+        ],
+    );
+    assert_eq!(
+        lines(&events),
+        [
+            "2-b left bob [cat]",
+            "1-a transferred bob [ann]",
+            "2-b ended answered 1-a []",
+            "1-a joined [ann,cat]",
+            "1-a held cat [ann,cat]",
+            "1-a ended answered []",
+        ]
+    );
+    assert!(events[5].tags.as_ref().unwrap().contains(&Tag::User("cat".to_owned())));
+}
+
+#[test]
+fn after_a_gap_each_call_of_the_node_goes_on_or_ends() {
+    let mut board = board();
+    feed(
+        &mut board,
+        &["1 1-a started ann", "1 1-b started bob", "2 2-c started cat"],
+    );
+    let interrupt = |board: &mut Board| [1, 1, 2].into_iter().for_each(|id| board.interrupt(NodeId(id), "away"));
+    assert_eq!(lines(&board.at(0, interrupt)), ["gap []", "gap []"]);
+    assert_eq!(board.overview().len(), 5);
+    let back = board.at(1, |board| {
+        board.replace(NodeId(1), &[fact("1-a started ann"), fact("1-a answered dan")])
+    });
+    assert_eq!(lines(&back), ["1-a ongoing [ann,dan]", "1-b ended failed []"]);
+    assert_eq!(
+        lines(&board.at(40_000, |board| board.tick(&names()))),
+        ["2-c ended failed []"]
+    );
+    let late = board.at(50_000, |board| board.replace(NodeId(2), &[fact("2-c started cat")]));
+    assert_eq!(lines(&late), ["2-c ongoing [cat]"]);
+}
+
+#[test]
+fn a_call_whose_origin_says_nothing_is_reported_after_a_second() {
+    let mut board = board();
+    assert!(feed(&mut board, &["2 1-a ringing bob"]).is_empty());
+    assert_eq!(
+        lines(&board.at(1_500, |board| board.tick(&names()))),
+        ["1-a ringing bob [bob]"]
+    );
+}

@@ -1,0 +1,199 @@
+//! `call watch|show`.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use clap::{Command, Subcommand};
+use fed_node_admin::client::Client;
+use fed_node_base::{Exit, Failure, Outcome, time};
+use fed_proto::client as pb;
+use fed_proto::client::call_events_client::CallEventsClient;
+use serde_json::{Value, json};
+
+use super::sql::printable;
+use crate::cli::output::{self, Rendered, emit, print, print_line};
+use crate::cli::{Intent, Output, table};
+
+const NAME: &str = "call";
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum CallCommand {
+    /// Print the events of calls at all servers as they happen
+    #[command(after_help = "Example:\n  fed-node call watch --queue support")]
+    Watch {
+        /// Only the calls of this user; repeatable
+        #[arg(long, value_name = "ID")]
+        user: Vec<String>,
+        /// Only the calls of this queue; repeatable
+        #[arg(long, value_name = "ID")]
+        queue: Vec<String>,
+        /// Only the calls on this trunk; repeatable
+        #[arg(long, value_name = "ID")]
+        trunk: Vec<String>,
+        /// Exit after this many events
+        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+        count: Option<u64>,
+    },
+    /// Show what happened to a call, at all servers
+    #[command(after_help = "Example:\n  fed-node call show 1-1798450000.7")]
+    Show {
+        /// Its call_id, as in the SQL table `cdr_calls`
+        id: String,
+    },
+}
+
+pub(in crate::cli) fn extend(root: Command) -> Command {
+    let command =
+        CallCommand::augment_subcommands(Command::new(NAME)).about("Follow calls, and see what became of one");
+    root.subcommand(command.subcommand_required(true).arg_required_else_help(true))
+}
+
+pub(in crate::cli) fn select(matches: &clap::ArgMatches) -> Option<CallCommand> {
+    table::subcommand(matches, NAME)
+}
+
+pub(crate) async fn run(client: &Client, command: CallCommand, intent: Intent) -> Outcome {
+    let mut calls = CallEventsClient::new(client.channel());
+    match command {
+        CallCommand::Watch {
+            user,
+            queue,
+            trunk,
+            count,
+        } => {
+            let mut request = pb::WatchCallsRequest::default();
+            (request.user, request.queue, request.trunk) = (user, queue, trunk);
+            let mut events = calls.watch_calls(request).await.map_err(Failure::of_read)?.into_inner();
+            if intent.output == Output::Table {
+                fed_node_base::terminal::line(format_args!("watching calls; Ctrl+C stops"));
+            }
+            for _ in 0..count.unwrap_or(u64::MAX) {
+                match (events.message().await.map_err(Failure::of_read)?, intent.output) {
+                    (None, _) => return super::events::ended(true),
+                    (Some(event), Output::Json) => print_line(&event_json(&event))?,
+                    (Some(event), Output::Table) => emit(&printable(&line(&event)))?,
+                }
+            }
+            Ok(())
+        }
+        CallCommand::Show { id } => {
+            let mut request = pb::GetCallRequest::default();
+            request.id = id;
+            let story = calls.get_call(request).await.map_err(Failure::of_read)?.into_inner();
+            let (text, data) = (story_text(&story), story_json(&story));
+            print(intent.output, &Rendered { text, data })?;
+            let missing = story
+                .missing
+                .iter()
+                .map(|of| format!("partial story, without {}: {}", of.node, of.reason));
+            match Vec::from_iter(missing).join("\n") {
+                gaps if gaps.is_empty() => Ok(()),
+                gaps => Err(Failure::new(Exit::Incomplete, gaps)),
+            }
+        }
+    }
+}
+
+fn stamp(unix_ms: u64) -> String {
+    time::stamp(UNIX_EPOCH + Duration::from_millis(unix_ms))
+}
+
+fn line(event: &pb::CallEvent) -> String {
+    let name = |party: &pb::CallParty| match [&party.user, &party.number].into_iter().find(|name| !name.is_empty()) {
+        Some(name) if party.mobile => format!("{name} (mobile)"),
+        name => name.map_or("unknown", String::as_str).to_owned(),
+    };
+    let party = event.party.as_ref().map(name).unwrap_or_default();
+    let about = match event.kind.as_str() {
+        "gap" if event.node.is_empty() => "all servers".to_owned(),
+        "gap" => event.node.clone(),
+        "started" => format!("{party} dials {}", event.dialled),
+        "queued" => event.queue.clone(),
+        "ongoing" | "joined" => Vec::from_iter(event.parties.iter().map(name)).join(", "),
+        "ended" if !event.joined_into.is_empty() => format!("continues in {}", event.joined_into),
+        "ended" if !party.is_empty() => format!("{}; {party} hung up", event.outcome),
+        "ended" => event.outcome.clone(),
+        _ => party,
+    };
+    let about = Vec::from_iter(
+        [about.as_str(), &event.detail]
+            .into_iter()
+            .filter(|text| !text.is_empty()),
+    )
+    .join(": ");
+    let id = if event.call_id.is_empty() { "-" } else { &event.call_id };
+    format!("{}  {id}  {:<11}  {about}", stamp(event.at_unix_ms), event.kind)
+}
+
+fn story_text(story: &pb::CallStory) -> String {
+    let mut fields = vec![("call", story.call_id.clone()), ("outcome", story.outcome.clone())];
+    for (name, ids) in [("joined calls", &story.joined_ids), ("recordings", &story.recordings)] {
+        fields.extend((!ids.is_empty()).then(|| (name, ids.join(", "))));
+    }
+    let mut parts = vec![output::fields(&fields)];
+    let step = |step: &pb::CallStep| [stamp(step.at_unix_ms), step.node.clone(), printable(&step.text)];
+    parts.push(match story.steps.is_empty() {
+        true => "No server has stored the steps of this call.".to_owned(),
+        false => output::table(["TIME", "NODE", "STEP"], story.steps.iter().map(step)),
+    });
+    let leg = |leg: &pb::CallLeg| {
+        let loss = 100.0 * leg.lost as f64 / (leg.received + leg.lost).max(1) as f64;
+        let rtt = if leg.rtt_ms == 0 {
+            String::new()
+        } else {
+            format!("{} ms", leg.rtt_ms)
+        };
+        [
+            leg.node.clone(),
+            printable(&leg.to),
+            format!("{loss:.1} %"),
+            format!("{} ms", leg.jitter_ms),
+            rtt,
+        ]
+    };
+    if !story.legs.is_empty() {
+        parts.push(output::table(
+            ["NODE", "LEG TO", "LOSS", "JITTER", "ROUND TRIP"],
+            story.legs.iter().map(leg),
+        ));
+    }
+    parts.join("\n\n")
+}
+
+// The JSON is that of the HTTP API.
+
+fn party_json(party: &pb::CallParty) -> Value {
+    json!({
+        "user": party.user, "device": party.device, "trunk": party.trunk, "number": party.number, "name": party.name,
+        "mobile": party.mobile, "state": party.state, "node": party.node, "channel": party.channel,
+    })
+}
+
+fn event_json(event: &pb::CallEvent) -> Value {
+    json!({
+        "kind": event.kind, "call_id": event.call_id, "at_unix_ms": event.at_unix_ms, "node": event.node,
+        "party": event.party.as_ref().map(party_json), "caller": event.caller.as_ref().map(party_json),
+        "dialled": event.dialled, "parties": Vec::from_iter(event.parties.iter().map(party_json)), "queue": event.queue,
+        "outcome": event.outcome, "detail": event.detail, "joined_into": event.joined_into,
+    })
+}
+
+fn story_json(story: &pb::CallStory) -> Value {
+    let step = |step: &pb::CallStep| {
+        json!({
+            "at_unix_ms": step.at_unix_ms, "node": step.node, "kind": step.kind,
+            "party": step.party.as_ref().map(party_json), "detail": step.detail, "text": step.text,
+        })
+    };
+    let leg = |leg: &pb::CallLeg| {
+        json!({
+            "node": leg.node, "to": leg.to, "received": leg.received, "lost": leg.lost,
+            "jitter_ms": leg.jitter_ms, "rtt_ms": leg.rtt_ms,
+        })
+    };
+    json!({
+        "call_id": story.call_id, "joined_ids": story.joined_ids, "outcome": story.outcome,
+        "steps": Vec::from_iter(story.steps.iter().map(step)), "legs": Vec::from_iter(story.legs.iter().map(leg)),
+        "recordings": story.recordings,
+        "missing": Vec::from_iter(story.missing.iter().map(|of| json!({ "node": of.node, "reason": of.reason }))),
+    })
+}
