@@ -123,6 +123,10 @@ bench-survival: lab-prerequisites ## from a server's death until calls and phone
 	$(ENV); FED_NODE_BINARY="$$CARGO_TARGET_DIR/release/fed-node" CI=true $(LAB) bench::
 
 .PHONY: bench-sql
+bench-events: lab-prerequisites ## from a phone's action at one server to its call event at another
+	$(ENV); cargo build --release --workspace --bin fed-node --locked
+	$(ENV); FED_NODE_BINARY="$$CARGO_TARGET_DIR/release/fed-node" CI=true $(LAB) call_events::events_arrive_soon
+
 bench-sql: lab-prerequisites ## live queries, map-reduce, and calls beside runaway queries (RECORDS=)
 	$(ENV); $(BENCHMARK) bench_sql
 	$(ENV); "$$CARGO_TARGET_DIR/release/bench_sql"

@@ -1,6 +1,9 @@
 // The office of office.test.js at work: the first agent talks to an outside caller, the second is in the room, and the
 // third person has a message.
 
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+
 import { fixture, suite } from "./browser.js";
 
 const { people, did, outside } = fixture;
@@ -34,7 +37,23 @@ suite("an office at work", {
     await user.sees("Inbound", user.row(outside));
     await user.screenshot("history");
     await user.fill({ "Search calls": "7600" });
-    await user.sees("Abandoned in a queue", user.row(member.name));
+    await user.sees("Abandoned", user.row(member.name));
+    await user.row(member.name).getByRole("link").click();
+    await user.sees("gives up waiting", user.page.getByLabel("What happened"));
+
+    await user.open("Activity", "Call history");
+    await user.page.getByLabel("Result", { exact: true }).selectOption("voicemail");
+    await user.row(member.name).first().waitFor({ state: "detached" });
+    await user.sees("Voicemail", user.row(outside));
+    const saved = user.page.waitForEvent("download");
+    await user.page.getByRole("button", { name: "Export" }).click();
+    const lines = readFileSync(await (await saved).path(), "utf8")
+      .trim()
+      .split("\r\n");
+    assert.ok(lines.length > 1 && lines.slice(1).every((line) => line.includes('"voicemail"')), lines.join("\n"));
+    await user.page.getByLabel("Period").selectOption("dates");
+    await user.page.getByLabel("Last day").fill("2020-01-01");
+    await user.sees("No such calls");
 
     await user.visit(`users/${agent.id}`);
     await user.sees("helpdesk", user.page.getByLabel("Groups and queues"));

@@ -50,7 +50,7 @@ const OPTIONAL: &[&str] = &[
 ];
 
 /// The event, unless a caller could have written the part of it that fed-node reads. Other events pass unchecked.
-pub(super) fn event(mut packet: Packet) -> Option<Packet> {
+pub(crate) fn event(mut packet: Packet) -> Option<Packet> {
     let is_genuine = match packet.event() {
         // The rest may be cut off. Dropping the event would let a caller hide someone's hangup.
         "Newchannel" | "Newstate" | "Hold" | "Unhold" | "HangupRequest" | "Hangup" | "MusicOnHoldStop" => {

@@ -111,10 +111,13 @@ impl Dialling {
         let is_unreachable = [Cause::Busy, Cause::Offline].map(Cause::q850).contains(cause);
         let outcome = match self.stages().first().map(|stage| &stage.does) {
             None => is_unreachable.then_some(Outcome::Missed),
-            Some(Does::Ring(_)) => Some(Outcome::Missed),
+            Some(Does::Ring(legs)) => legs
+                .iter()
+                .any(|leg| !matches!(leg, Leg::Outside { .. }))
+                .then_some(Outcome::Missed),
             Some(Does::Enter(call)) => match call.service.entry() {
-                "fed-feature/blocked" => None,
-                "fed-feature/announce" => Some(Outcome::Missed),
+                "fed-feature/blocked" | "fed-feature/enter" => None,
+                "fed-feature/announce" | "fed-announce/closed" => Some(Outcome::Missed),
                 "fed-voicemail/menu" => Some(Outcome::Answered),
                 entry => entry.starts_with("fed-feature/").then_some(Outcome::Answered),
             },

@@ -32,6 +32,8 @@ pub(crate) struct Channel {
     pub(crate) last_peer: Option<String>,
     pub(crate) leg: Option<Leg>,
     pub(super) bridge: Option<String>,
+    /// The channel that takes its place after an attended transfer.
+    pub(super) successor: Option<String>,
     pub(super) answered_ms: Option<u64>,
     pub(super) attendance: Attendance,
     pub(super) is_caller: bool,

@@ -79,7 +79,8 @@ pub(crate) enum Event {
     /// other's peer takes that one's place.
     AttendedTransfer {
         second: Option<String>,
-        is_into_application: bool,
+        /// That peer, in that case.
+        moved: Option<String>,
     },
     MusicStopped,
     Key(char),
@@ -146,7 +147,9 @@ impl Event {
             "AttendedTransfer" if is_success() => {
                 let event = Self::AttendedTransfer {
                     second: genuine::channel(packet, "SecondTransferer").map(str::to_owned),
-                    is_into_application: last("DestType") == "App",
+                    moved: genuine::channel(packet, "Transferee")
+                        .filter(|_| last("DestType") == "App")
+                        .map(str::to_owned),
                 };
                 ("OrigTransferer", event)
             }

@@ -116,22 +116,23 @@ impl Model {
                 }
                 self.remove(name, cause);
             }
-            Event::Entered(bridge, kind) => self.enter(name, bridge, kind),
+            Event::Entered(bridge, kind) => {
+                // `Dial` can bridge a channel between its transfer and the masquerade.
+                let name = channel.successor.clone().unwrap_or_else(|| name.to_owned());
+                self.enter(&name, bridge, kind);
+            }
             Event::Left(bridge) => {
                 if channel.bridge.as_ref() == Some(&bridge) {
                     self.leave(name);
                 }
             }
             Event::BlindTransfer(target) => self.tell_of_party(name, Kind::Transferred, &target),
-            Event::AttendedTransfer {
-                second,
-                is_into_application,
-            } => {
+            Event::AttendedTransfer { second, moved } => {
                 // A caller's text in the event could name any channel.
                 let second = second.filter(|second| second != name && endpoint(second) == endpoint(name));
                 if let Some(second) = second {
-                    if is_into_application {
-                        self.masquerade(name, &second);
+                    if let Some(transferee) = moved {
+                        self.masquerade(&transferee, name, &second);
                     }
                     self.tell_of_party(&second, Kind::Released, "");
                 }
@@ -369,28 +370,29 @@ impl Model {
 
     /// Asterisk swaps the names of the transferee and of the transferrer's channel in the application, and raises no
     /// bridge event for that.
-    fn masquerade(&mut self, first: &str, second: &str) {
-        let (transferee, replaced) = match (self.peer(first), self.peer(second)) {
-            (Some(peer), None) => (peer.to_owned(), second),
-            (None, Some(peer)) => (peer.to_owned(), first),
+    fn masquerade(&mut self, transferee: &str, first: &str, second: &str) {
+        // The transferee may have left its bridge already.
+        let replaced = match self.channels.get(transferee).and_then(|of| of.last_peer.as_deref()) {
+            Some(peer) if peer == first => second,
+            Some(peer) if peer == second => first,
             _ => return,
         };
-        let Some(old) = self.channels.get_mut(replaced) else {
+        let Some(old) = self.channels.get_mut(replaced).filter(|_| replaced != transferee) else {
             return;
         };
+        old.successor = Some(transferee.to_owned());
         let is_waiting = std::mem::take(&mut old.is_waiting);
         let bridge = old
             .bridge
             .clone()
             .and_then(|id| Some((self.bridges.get(&id)?.kind.clone(), id)));
-        self.join(&transferee, replaced);
+        self.join(transferee, replaced);
         self.leave(replaced);
-        match bridge {
-            Some((kind, id)) => self.enter(&transferee, id, kind),
-            None => self.leave(&transferee),
+        if let Some((kind, id)) = bridge {
+            self.enter(transferee, id, kind);
         }
         self.channels
-            .entry(transferee)
+            .entry(transferee.to_owned())
             .and_modify(|new| new.is_waiting = is_waiting);
     }
 }

@@ -81,6 +81,19 @@ fn a_time_that_has_passed_today_means_tomorrow() {
 }
 
 #[test]
+fn a_schedule_that_is_opened_early_closes_with_its_hours() {
+    let mut federation = office();
+    let body = json!({"number": ["800"], "open_to": "101", "hours": ["mon/13:00-17:00"], "time_zone": "UTC"});
+    federation.put("schedule", "day", body);
+    let (put, is_open) = Schedule::toggle(&federation.view(), "800", noon).unwrap().unwrap();
+    let switch = put.value::<Schedule>().unwrap().switch;
+    assert_eq!(
+        (is_open, switch.as_deref()),
+        (true, Some("open until 2029-12-31 13:00"))
+    );
+}
+
+#[test]
 fn a_write_that_leaves_a_dead_end_or_a_loop_is_refused() {
     let mut federation = with_schedule(None);
     federation.put("sound", "hello", json!({"audio": "0".repeat(64)}));

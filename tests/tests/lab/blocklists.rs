@@ -21,11 +21,13 @@ pub(crate) fn cases() -> Vec<Case> {
 fn the_federation_refuses_listed_and_withheld_outside_callers(t: &Roles<'_>) -> Result<()> {
     let (bob, line, list) = (
         t.user("bob", t.far, "--mailbox 1")?,
-        Scripted::new(t, &[t.near], "")?,
+        Scripted::new(t, &[t.near], "--rewrite-inbound +49=0")?,
         t.name("list"),
     );
     let did = did(t, &format!("--to {}", bob.number))?;
-    t.run(&format!("blocklist add {list} --caller 1900. --withheld true"))?;
+    t.run(&format!(
+        "blocklist add {list} --caller 1900. --caller +4940. --withheld true"
+    ))?;
     applied(t)?;
     contains(
         &t.run(&format!("route {did} --from +19005550100 --explain"))?,
@@ -36,7 +38,12 @@ fn the_federation_refuses_listed_and_withheld_outside_callers(t: &Roles<'_>) -> 
         line.phone
             .call_with(t.near.sip(), &did, &[("From", &from), ("Privacy", privacy)])
     };
-    for (number, privacy) in [("+19005550100", "none"), ("anonymous", "none"), ("15550100", "id")] {
+    for (number, privacy) in [
+        ("+19005550100", "none"),
+        ("+4940123", "none"),
+        ("anonymous", "none"),
+        ("15550100", "id"),
+    ] {
         refused(call(number, privacy)?, 403)?;
     }
     ensure!(bob.phone.invites() == 0, "a blocked caller rang");

@@ -4,6 +4,7 @@ mod addresses;
 mod bad_input;
 mod bench;
 mod blocklists;
+mod call_events;
 mod calls;
 mod classes;
 mod codes;
@@ -69,6 +70,7 @@ fn cases() -> Vec<Case> {
         bad_input::cases,
         bench::cases,
         blocklists::cases,
+        call_events::cases,
         calls::cases,
         calls::audio::cases,
         calls::extensions::cases,

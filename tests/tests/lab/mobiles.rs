@@ -3,19 +3,22 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use fed_tests::phone::Leg;
+use fed_tests::phone::{Behaviour, Leg};
 
-use crate::runner::{Case, at_edge, gate};
+use crate::lamps::{IDLE, IN_USE};
+use crate::runner::{Case, at_edge, full, gate};
 use crate::support::carrier::{Scripted, applied, contains, route};
-use crate::support::office::ringing_user;
-use crate::support::parties::{dialogue, hear_each_other};
-use crate::support::{DEADLINE, Roles};
+use crate::support::office::{add, ringing_user};
+use crate::support::parties::{dialogue, hear_each_other, speak};
+use crate::support::{DEADLINE, Roles, User};
 use crate::topologies::OFFICE;
 
 pub(crate) fn cases() -> Vec<Case> {
     vec![
         at_edge().near(a_mobile_takes_the_call_only_with_its_key),
         gate(&OFFICE).both(a_mobile_takes_the_call_only_with_its_key),
+        full(&OFFICE).both(a_mobile_that_answers_late_may_accept_after_the_ring_timeout),
+        full(&OFFICE).both(a_call_on_the_mobile_is_its_users_for_lamps_queues_and_pull),
     ]
 }
 
@@ -92,4 +95,76 @@ fn a_mobile_takes_the_call_only_with_its_key(t: &Roles<'_>) -> Result<()> {
     call.wait_answer(DEADLINE)?;
     dialogue(&call, &[("vm-isonphone", "")])?;
     call.hang_up()
+}
+
+/// A caller at the near server, a user at the third, and that user's mobile behind a trunk at the far one.
+fn with_mobile(t: &Roles<'_>) -> Result<(User, User, Scripted)> {
+    let (ann, bob, line) = (
+        t.user("ann", t.near, "")?,
+        ringing_user(t, "bob", t.third)?,
+        Scripted::new(t, &[t.far], "")?,
+    );
+    line.phone.enable_keypad();
+    t.run(&format!(
+        "mobile add {} --number {}15550123",
+        bob.id,
+        route(t, &format!("--trunk {}", line.trunk))?
+    ))?;
+    applied(t).map(|()| (ann, bob, line))
+}
+
+fn a_mobile_that_answers_late_may_accept_after_the_ring_timeout(t: &Roles<'_>) -> Result<()> {
+    let (ann, bob, line) = with_mobile(t)?;
+    t.run(&format!("user set {} --ring-timeout 3", bob.id))?;
+    let mut call = ann.call(&bob.number)?;
+    let (desk, mobile) = (bob.incoming()?, line.phone.incoming(DEADLINE)?);
+    desk.wait_cancel(DEADLINE)?;
+    mobile.rtp().press("1")?;
+    call.wait_answer(DEADLINE)?;
+    hear_each_other((&ann.phone, call.rtp()), (&line.phone, mobile.rtp()))?;
+    call.hang_up()?;
+
+    // A desk phone that answers outlasts its timer.
+    line.phone.behave(Behaviour::Ring);
+    let mut call = ann.call(&bob.number)?;
+    let desk = bob.incoming()?;
+    desk.answer()?;
+    call.wait_answer(DEADLINE)?;
+    (0..3).try_for_each(|_| speak(&call))?;
+    hear_each_other((&ann.phone, call.rtp()), (&bob.phone, desk.rtp()))?;
+    call.hang_up()?;
+
+    // If nobody answers, the caller does not wait for the time to accept.
+    let (started, mut call) = (std::time::Instant::now(), ann.call(&bob.number)?);
+    ensure!(call.wait_refusal(DEADLINE)?.status == 480, "another status");
+    ensure!(
+        started.elapsed() < Duration::from_secs(15),
+        "refused after {:?}",
+        started.elapsed()
+    );
+    Ok(())
+}
+
+fn a_call_on_the_mobile_is_its_users_for_lamps_queues_and_pull(t: &Roles<'_>) -> Result<()> {
+    let ((ann, bob, line), cat) = (with_mobile(t)?, t.user("cat", t.far, "")?);
+    let (_, queue) = add(t, "queue", &format!("--member {} --node {}", bob.id, t.far.name))?;
+    let (lamp, mut call) = (cat.subscribe("dialog", &bob.number)?, ann.call(&bob.number)?);
+    let (desk, mobile) = (bob.incoming()?, line.phone.incoming(DEADLINE)?);
+    mobile.rtp().wait_prompt(OPTIONS, DEADLINE)?;
+    mobile.rtp().press("1")?;
+    call.wait_answer(DEADLINE)?;
+    desk.wait_cancel(DEADLINE)?;
+    lamp.wait_for(IN_USE, DEADLINE)?;
+
+    let mut waiting = cat.connect(&queue)?;
+    speak(&waiting)?;
+    ensure!(bob.phone.invites() == 1, "the queue rang the desk");
+    waiting.hang_up()?;
+
+    let mut pulled = bob.connect("*11")?;
+    hear_each_other((&ann.phone, call.rtp()), (&bob.phone, pulled.rtp()))?;
+    mobile.wait_hang_up(DEADLINE)?;
+    pulled.hang_up()?;
+    call.wait_hang_up(DEADLINE)?;
+    lamp.wait_for(IDLE, DEADLINE).map(drop)
 }

@@ -2,11 +2,11 @@
 
 use anyhow::{Context, Result, ensure};
 use fed_tests::lab::Lab;
-use fed_tests::phone::Rtp;
+use fed_tests::phone::{Leg, Rtp};
 
 use crate::runner::{Case, at_edge, full, gate};
 use crate::support::office::{add, ringing_user, shows, takes, wait_extension};
-use crate::support::parties::hear_each_other;
+use crate::support::parties::{hear_each_other, speak};
 use crate::support::records::sound;
 use crate::support::{DEADLINE, Roles, User};
 use crate::topologies::OFFICE;
@@ -16,6 +16,7 @@ pub(crate) fn cases() -> Vec<Case> {
         full(&OFFICE).both(a_held_party_hears_the_music_of_the_holders_profile),
         at_edge().near(a_waiting_caller_hears_the_music_of_the_queue),
         gate(&OFFICE).both(a_waiting_caller_hears_the_music_of_the_queue),
+        full(&OFFICE).both(the_music_follows_the_holder_through_a_queue_and_a_transfer),
         full(&OFFICE).once(the_default_music_applies_to_everybody_else),
         full(&OFFICE).once(music_plays_while_fed_node_is_down),
     ]
@@ -93,6 +94,31 @@ fn a_waiting_caller_hears_the_music_of_the_queue(t: &Roles<'_>) -> Result<()> {
     let mut call = ann.connect(&add(t, "queue", &flags)?.1)?;
     music.plays_to(call.rtp())?;
     takes(&agent, &call, &ann)?.rtp().wait_voice(&ann.phone, DEADLINE)?;
+    call.hang_up()
+}
+
+fn the_music_follows_the_holder_through_a_queue_and_a_transfer(t: &Roles<'_>) -> Result<()> {
+    let ((jazz, plays_jazz), (folk, plays_folk)) = (Music::with_profile(t)?, Music::with_profile(t)?);
+    let (ann, agent, bob) = (
+        t.user("ann", t.near, "")?,
+        t.user("agent", t.third, &plays_jazz)?,
+        t.user("bob", t.far, &plays_folk)?,
+    );
+    let mut call = ann.connect(&add(t, "queue", &format!("--member {} --node {}", agent.id, t.far.name))?.1)?;
+    let answered = agent.incoming()?;
+    hear_each_other((&ann.phone, call.rtp()), (&agent.phone, answered.rtp()))?;
+    speak(&call)?;
+    answered.hold(true)?;
+    jazz.plays_to(call.rtp()).context("the agent holds")?;
+    let consultation = Leg::Placed(agent.connect(&bob.number)?.into());
+    let colleague = bob.incoming()?;
+    Leg::Received(answered.into()).transfer(&consultation.replacing_uri()?)?;
+    hear_each_other((&ann.phone, call.rtp()), (&bob.phone, colleague.rtp()))?;
+    speak(&call)?;
+    colleague.hold(true)?;
+    call.rtp()
+        .wait_prompt(&folk.sounds[1], DEADLINE)
+        .context("the new party holds")?;
     call.hang_up()
 }
 

@@ -16,6 +16,7 @@ pub(crate) fn cases() -> Vec<Case> {
         gate(&OFFICE).both(servers_share_the_slots_of_a_lot),
         full(&OFFICE).both(an_attended_park_announces_its_slot_and_the_call_returns),
         full(&OFFICE).both(a_class_may_allow_parking_alone_and_a_refused_transfer_returns),
+        full(&OFFICE).both(a_caller_whom_nobody_takes_after_a_transfer_or_parking_is_told),
         full(&OFFICE).once(a_server_that_is_cut_off_keeps_parking),
         full(&OFFICE).once(without_fed_node_the_call_returns_once_the_parker_is_free),
     ]
@@ -104,6 +105,24 @@ fn a_class_may_allow_parking_alone_and_a_refused_transfer_returns(t: &Roles<'_>)
     lamp.wait_for(IN_USE, DEADLINE)?;
     talk((&bob, bob.connect(&slots[0])?.rtp()), (&cid, parked.rtp()))?;
     parked.hang_up()
+}
+
+fn a_caller_whom_nobody_takes_after_a_transfer_or_parking_is_told(t: &Roles<'_>) -> Result<()> {
+    let (ann, bob, busy) = (
+        t.user("ann", t.near, "--ring-timeout 2")?,
+        t.user("bob", t.far, "")?,
+        t.user("busy", t.third, "")?,
+    );
+    add_lot(t, [&ann, &bob], 5)?;
+    busy.phone.behave(Behaviour::Refuse(486));
+    for target in [busy.number.as_str(), "*70"] {
+        let mut call = park(&bob, &ann, target)?;
+        ann.phone.behave(Behaviour::Ring);
+        call.rtp().wait_prompt("vm-nobodyavail", DEADLINE)?;
+        call.wait_hang_up(DEADLINE)?;
+        ann.phone.behave(Behaviour::Answer);
+    }
+    Ok(())
 }
 
 fn a_server_that_is_cut_off_keeps_parking(lab: &mut Lab) -> Result<()> {

@@ -7,12 +7,12 @@ use std::os::unix::fs::DirBuilderExt;
 use anyhow::{Context, Result, ensure};
 use fed_tests::eventually;
 use fed_tests::lab::{Host, Lab, http_request};
-use fed_tests::phone::{Call, Incoming, Leg, Tone};
+use fed_tests::phone::{Call, Incoming, Leg, Rtp, Tone};
 use serde_json::json;
 
 use crate::calls::audio::{MUSIC, install_music};
 use crate::runner::{Case, at_edge, full, gate};
-use crate::support::carrier::{Scripted, applied, contains, route};
+use crate::support::carrier::{Scripted, applied, contains, did, route};
 use crate::support::office::add;
 use crate::support::parties::{has_message, hears_only, speak, speak_for};
 use crate::support::sql::{expect, rows};
@@ -32,6 +32,8 @@ pub(crate) fn cases() -> Vec<Case> {
         full(&OFFICE).both(a_queues_call_is_announced_and_its_agent_can_pause_the_recording),
         full(&OFFICE).both(a_user_starts_a_recording_only_if_a_policy_allows_it),
         full(&OFFICE).both(the_loss_of_a_leg_is_in_the_records_and_that_between_servers_in_the_metrics),
+        full(&OFFICE).both(a_customer_who_is_transferred_into_a_recording_hears_its_announcement_and_finds_it),
+        full(&OFFICE).both(a_trunks_announcement_waits_for_the_greeting_of_a_queue),
         full(&OFFICE).once(a_recording_and_a_queue_row_outlast_fed_node),
     ]
 }
@@ -347,10 +349,7 @@ fn a_call_that_a_users_mobile_accepts_is_recorded(t: &Roles<'_>) -> Result<()> {
 }
 
 fn a_queues_call_is_announced_and_its_agent_can_pause_the_recording(t: &Roles<'_>) -> Result<()> {
-    let (ann, agent, notice) = (speaker(t, t.near, 0)?, speaker(t, t.third, 1)?, t.name("notice"));
-    let file = t.lab.folder().join(format!("{notice}.wav"));
-    fs::write(&file, Tone(5).wav_of(1))?;
-    t.run(&format!("sound add {notice} --file {}", file.display()))?;
+    let (ann, agent, notice) = (speaker(t, t.near, 0)?, speaker(t, t.third, 1)?, tone_sound(t, 5, 1)?);
     let (queue, number) = add(t, "queue", &format!("--member {} --node {}", agent.id, t.far.name))?;
     let name = policy(t, &format!("--queue {queue} --announcement {notice}"))?;
     let mut call = ann.connect(&number)?;
@@ -378,6 +377,74 @@ fn a_queues_call_is_announced_and_its_agent_can_pause_the_recording(t: &Roles<'_
         sent_s - 4
     );
     expect(t, &sql, json!([["queue", queue, 1]]))
+}
+
+/// Adds a sound of one tone, and returns its name.
+fn tone_sound(t: &Roles<'_>, tone: usize, seconds: usize) -> Result<String> {
+    let name = t.name("tone");
+    let file = t.lab.folder().join(format!("{name}.wav"));
+    fs::write(&file, Tone(tone).wav_of(seconds))?;
+    t.run(&format!("sound add {name} --file {}", file.display()))
+        .map(|_| name)
+}
+
+fn hears_tone(rtp: &Rtp, tone: usize) -> Result<()> {
+    eventually(DEADLINE, || {
+        rtp.tones()
+            .contains(&Tone(tone))
+            .then_some(())
+            .with_context(|| format!("no tone {tone}"))
+    })
+}
+
+fn a_customer_who_is_transferred_into_a_recording_hears_its_announcement_and_finds_it(t: &Roles<'_>) -> Result<()> {
+    let [customer, reception, bob] = [speaker(t, t.near, 0)?, speaker(t, t.far, 1)?, speaker(t, t.third, 2)?];
+    let name = policy(t, &format!("--user {} --announcement {}", bob.id, tone_sound(t, 5, 1)?))?;
+    let mut call = customer.connect(&reception.number)?;
+    let answered = reception.incoming()?;
+    converse(&call, &answered, [0, 1])?;
+    let consultation = reception.connect(&bob.number)?;
+    let colleague = bob.incoming()?;
+    hears_tone(consultation.rtp(), 5)?;
+    converse(&consultation, &colleague, [1, 2])?;
+    let consultation = Leg::Placed(consultation.into());
+    Leg::Received(answered.into()).transfer(&consultation.replacing_uri()?)?;
+    hears_tone(call.rtp(), 5)?;
+    converse(&call, &colleague, [0, 2])?;
+    call.hang_up()?;
+
+    let (id, parts) = only_recording(t, &name)?;
+    ensure!(parts == [[1, 2], [0, 2]], "{parts:?}");
+    for party in [&customer, &reception, &bob] {
+        contains(&t.run(&format!("recording list {}", party.number))?, &id)?;
+    }
+    let sql = format!("SELECT c.caller_number FROM recordings r JOIN cdr_calls c USING (call_id) WHERE r.id = '{id}'");
+    expect(t, &sql, json!([[customer.number]]))
+}
+
+fn a_trunks_announcement_waits_for_the_greeting_of_a_queue(t: &Roles<'_>) -> Result<()> {
+    let (agent, line) = (speaker(t, t.third, 1)?, Scripted::new(t, &[t.near], "")?);
+    line.phone.send_tone(Tone(0));
+    let flags = format!(
+        "--member {} --node {} --greeting {}",
+        agent.id,
+        t.far.name,
+        tone_sound(t, 4, 3)?
+    );
+    let did = did(t, &format!("--to {}", add(t, "queue", &flags)?.1))?;
+    let name = policy(
+        t,
+        &format!("--trunk {} --announcement {}", line.trunk, tone_sound(t, 5, 1)?),
+    )?;
+    let mut call = line.phone.call(t.near.sip(), &did)?;
+    call.wait_answer(DEADLINE)?;
+    hears_tone(call.rtp(), 5)?;
+    ensure!(agent.phone.invites() == 1, "the announcement came before the agent");
+    converse(&call, &agent.incoming()?, [0, 1])?;
+    call.hang_up()?;
+    let (_, parts) = only_recording(t, &name)?;
+    ensure!(parts == [[0, 1]], "{parts:?}");
+    Ok(())
 }
 
 fn a_user_starts_a_recording_only_if_a_policy_allows_it(t: &Roles<'_>) -> Result<()> {
@@ -415,14 +482,14 @@ fn the_loss_of_a_leg_is_in_the_records_and_that_between_servers_in_the_metrics(t
 
     let call_id = format!("(SELECT call_id FROM cdr_legs WHERE device = '{}')", ann.id);
     let sql = format!(
-        "SELECT coalesce(device, peer), received > 400, iif(device = '{}', lost, NULL), jitter_ms < 500, rtt_ms IS NOT NULL \
+        "SELECT coalesce(device, peer), received > 400, iif(device IS NOT '{}', lost, NULL), jitter_ms < 500, rtt_ms IS NOT NULL \
          FROM cdr_legs WHERE call_id = {call_id} ORDER BY node != '{}', peer IS NULL",
-        ann.id, t.near.name
+        bob.id, t.near.name
     );
     let expected = json!([
-        [t.far.name, 1, null, 1, 1],
+        [t.far.name, 1, 0, 1, 1],
         [ann.id, 1, 20, 1, 0],
-        [t.near.name, 1, null, 1, 1],
+        [t.near.name, 1, 0, 1, 1],
         [bob.id, 1, null, 1, 0]
     ]);
     expect(t, &sql, expected)?;

@@ -8,6 +8,7 @@ use fed_tests::smtp::{self, MailServers};
 
 use crate::runner::{Case, full, gate};
 use crate::support::carrier::{Scripted, contains, did, has_global, refused, talk};
+use crate::support::parties::{hear_each_other, speak};
 use crate::support::{DEADLINE, Roles, User, append_config, restore};
 use crate::topologies::OFFICE;
 
@@ -15,6 +16,7 @@ pub(crate) fn cases() -> Vec<Case> {
     vec![
         gate(&OFFICE).once(an_emergency_call_leaves_through_the_phones_site_with_and_without_fed_node),
         gate(&OFFICE).once(people_are_alerted_and_the_dispatcher_reaches_the_caller),
+        gate(&OFFICE).once(a_caller_who_is_transferred_to_an_emergency_number_keeps_the_own_site),
         full(&OFFICE).once(short_numbers_and_routes_follow_the_callers_site),
         full(&OFFICE).both(the_dialplan_finds_the_narrowest_network),
     ]
@@ -177,6 +179,30 @@ fn emergency_calls(lab: &mut Lab, [near, far]: [usize; 2], company: &Company) ->
     all_call("without fed-node")?;
     dan.call(SOS)?.wait_answer(DEADLINE).context("a phone without a site")?;
     Ok(())
+}
+
+fn a_caller_who_is_transferred_to_an_emergency_number_keeps_the_own_site(lab: &mut Lab) -> Result<()> {
+    [[0, 1], [1, 0]]
+        .into_iter()
+        .try_for_each(|roles| Company::run(lab, roles, transferred_emergency))
+}
+
+fn transferred_emergency(lab: &mut Lab, [near, far]: [usize; 2], company: &Company) -> Result<()> {
+    let t = &Roles::new(lab, near, far);
+    let (ann, reception) = (t.user("ann", t.near, "")?, t.user("reception", t.far, "")?);
+    t.run(&format!("location add {} --site near --callback +15550497", ann.id))?;
+    is_located(t.near, &ann)?;
+    let mut call = ann.connect(&reception.number)?;
+    let answered = reception.incoming()?;
+    speak(&call)?;
+    answered.transfer(&format!("sip:{SOS}@{}", t.far.ip))?;
+    let dispatcher = company.near.phone.incoming(DEADLINE)?;
+    contains(
+        dispatcher.invite.header("P-Asserted-Identity").unwrap_or_default(),
+        "sip:+15550497@",
+    )?;
+    hear_each_other((&ann.phone, call.rtp()), (&company.near.phone, dispatcher.rtp()))?;
+    call.hang_up()
 }
 
 fn people_are_alerted_and_the_dispatcher_reaches_the_caller(lab: &mut Lab) -> Result<()> {

@@ -16,8 +16,8 @@ use crate::{
 
 /// Several packets at any usual packet time.
 const WINDOW: Duration = Duration::from_millis(150);
-/// A phone may take this many windows to resume sending.
-const WINDOWS: usize = 8;
+/// A tone may play first, as after parking.
+const WINDOWS: usize = 14;
 /// A phone that suppresses silence also sends nothing.
 const MOST_RESETS: usize = 2;
 /// 20 ms of silence in GSM 06.10.
@@ -50,48 +50,45 @@ fn conversation(model: &Model, channel: &str) -> Option<Vec<String>> {
 async fn watch(services: &Services, ami: &Ami, channel: &str) -> Result {
     let (mut resets, mut before) = (0, None);
     for _ in 0..WINDOWS {
+        sleep(WINDOW).await;
         let Some(channels) = services.calls(|model| conversation(model, channel)) else {
             break;
         };
+        if before.is_none() && (resets == MOST_RESETS || !transcodes(ami, &channels).await?) {
+            break;
+        }
         let mut counts = Vec::new();
         for end in [&channels[0], &channels[channels.len() - 1]] {
             counts.push(ami.variable(end, "CHANNEL(rtcp,txcount)").await?);
         }
         let is_stalled = |before: Vec<String>| before.iter().zip(&counts).any(|(before, now)| before == now);
-        match before.replace(counts.clone()).map(is_stalled) {
-            Some(false) => break,
-            Some(true) if resets == MOST_RESETS || !reset(services, ami, &channels).await? => break,
-            Some(true) => {
-                // The file itself is sent too.
-                (resets, before) = (resets + 1, None);
+        if before.replace(counts.clone()).is_some_and(is_stalled) && transcodes(ami, &channels).await? {
+            tracing::info!(?channels, "replacing the translators of a call that sends no audio");
+            let silence = silence(services).await;
+            for channel in &channels {
+                ami.set_variable(channel, "BRIDGE_PLAY_SOUND", &silence).await?;
+                // A new frame hook makes the bridge read that variable.
+                ami.set_variable(channel, "FRAME_TRACE(white)", "none").await?;
             }
-            None => {}
+            // The file itself is sent too.
+            (resets, before) = (resets + 1, None);
         }
-        sleep(WINDOW).await;
     }
     Ok(())
 }
 
-/// Returns false if nothing is transcoded, as with direct media.
-async fn reset(services: &Services, ami: &Ami, channels: &[String]) -> Result<bool> {
-    let mut transcodes = false;
+/// Never with direct media, which the frame hook would end.
+async fn transcodes(ami: &Ami, channels: &[String]) -> Result<bool> {
     for channel in channels {
         let native = ami.variable(channel, "CHANNEL(audionativeformat)").await?;
         for name in ["CHANNEL(audioreadformat)", "CHANNEL(audiowriteformat)"] {
             let format = ami.variable(channel, name).await?;
-            transcodes |= native.split(['(', '|', ')']).all(|own| own != format);
+            if native.split(['(', '|', ')']).all(|own| own != format) {
+                return Ok(true);
+            }
         }
     }
-    if transcodes {
-        tracing::debug!(?channels, "replacing the translators of a call that sends no audio");
-        let silence = silence(services).await;
-        for channel in channels {
-            ami.set_variable(channel, "BRIDGE_PLAY_SOUND", &silence).await?;
-            // A new frame hook makes the bridge read that variable.
-            ami.set_variable(channel, "FRAME_TRACE(white)", "none").await?;
-        }
-    }
-    Ok(transcodes)
+    Ok(false)
 }
 
 /// The shortest silence that Asterisk can play.

@@ -154,7 +154,10 @@ impl Active {
         if continued != self.recording {
             // The name of a segment is what outlasts a restart.
             self.recording = continued;
+            // Without a gap the translators stay, so this is no restart for `Act::Restart`.
+            let began = self.segment_began;
             self.restart(ami, Duration::ZERO).await?;
+            self.segment_began = began;
         }
         Ok(!found.is_open && !std::mem::replace(&mut self.is_announced, true))
     }

@@ -29,16 +29,20 @@ pub(crate) enum Promise {
     Lamps,
     NothingLeft,
     Records,
+    Events,
+    Stories,
 }
 
 impl Promise {
-    pub(crate) const ALL: [(Self, &str); 6] = [
+    pub(crate) const ALL: [(Self, &str); 8] = [
         (Self::Calls, "the right phones ring, talk and stop"),
         (Self::Audio, "who hears whom"),
         (Self::Displays, "displays"),
         (Self::Lamps, "lamps"),
         (Self::NothingLeft, "nothing is left behind"),
         (Self::Records, "call records"),
+        (Self::Events, "the events of calls"),
+        (Self::Stories, "stories, and the voices in recordings"),
     ];
 }
 

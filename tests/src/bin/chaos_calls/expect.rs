@@ -60,7 +60,10 @@ impl Model {
             State::Ringing(_) => Lamp::Ringing,
             _ => Lamp::InUse,
         };
-        let lines = self.lines.values().filter(|line| line.party.user() == user);
+        let lines = self
+            .lines
+            .values()
+            .filter(|line| line.party.user() == user || line.owner().user() == user);
         let lamps: Vec<Lamp> = lines.map(lamp).collect();
         if lamps.is_empty() { vec![Lamp::Idle] } else { lamps }
     }

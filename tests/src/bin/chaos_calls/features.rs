@@ -11,7 +11,7 @@ impl Model {
         require(caller != Party::Outsider && users.iter().all(|user| !self.is_forwarding(*user)))?;
         let is_paged = |user: Party| users.contains(&user) && user != caller.user() && !self.blocks(user, id);
         let is_meant = |phone: &Party| is_paged(phone.user()) && self.is_in_use(*phone);
-        let is_idle = |phone: &Party| self.find(|line| line.party == *phone).is_empty();
+        let is_idle = |phone: &Party| self.find(|line| line.owner() == *phone).is_empty();
         Some(Party::ALL.into_iter().filter(is_meant).filter(is_idle).collect())
     }
 

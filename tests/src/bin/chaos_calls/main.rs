@@ -1,7 +1,8 @@
 //! `make chaos-calls`: plays seeded offices on real Asterisks, and checks each step from the phones' side.
 //!
 //! [`model`] and [`expect`] say what users expect, [`plan`] draws and shrinks sequences, [`play`] performs them, and
-//! [`check`] and [`records`] compare. [`survival`] and [`faults`] add the failures of servers. See
+//! [`check`], [`records`], [`stream`] and [`stories`] compare.
+//! [`survival`] and [`faults`] add the failures of servers. See
 //! `docs/reference/fault-testing.md`.
 
 mod action;
@@ -15,6 +16,8 @@ mod office;
 mod plan;
 mod play;
 mod records;
+mod stories;
+mod stream;
 mod survival;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -58,8 +61,8 @@ struct Arguments {
     /// Failures of a server in each generated sequence
     #[arg(long, default_value_t = 0, conflicts_with = "control", value_parser = clap::value_parser!(u8).range(0..=10))]
     faults: u8,
-    /// Give the phones of one sequence different codecs; see docs/getting-started/limits.md on Debian's Asterisk 22
-    #[arg(long)]
+    /// Give the phones of one sequence different codecs
+    #[arg(long, default_value_t = true, default_missing_value = "true", num_args = 0..=1, require_equals = true, action = clap::ArgAction::Set)]
     mixed_codecs: bool,
     /// Validate the model on one hand-configured Asterisk of this version instead
     #[arg(long, value_parser = ["16", "22"])]

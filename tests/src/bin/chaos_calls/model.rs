@@ -46,6 +46,17 @@ pub(crate) struct Line {
     pub(crate) is_mobile: bool,
 }
 
+impl Line {
+    /// Whose call it is: a mobile that has accepted one stands for its user.
+    pub(crate) fn owner(&self) -> Party {
+        if self.is_mobile && self.is_answered {
+            Party::AGENT
+        } else {
+            self.party
+        }
+    }
+}
+
 /// An action in terms of one phone's lines.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Gesture {
@@ -353,7 +364,7 @@ impl Model {
                 }
             }
             Target::Pull => {
-                let old = self.only(|line| line.party.user() == party.user() && line.party != party)?;
+                let old = self.only(|line| line.owner().user() == party.user() && line.party != party)?;
                 require(!self.lines[&old].is_held)?;
                 let other = self.leave(old)?;
                 self.connect(id, other)?;
@@ -442,7 +453,7 @@ impl Model {
         }
         if let Some((&(queue, _, first), &(last_queue, ..))) = waiting.first().zip(waiting.last()) {
             require(queue == last_queue)?;
-            if self.find(|line| line.party == Party::AGENT).is_empty() {
+            if self.find(|line| line.owner() == Party::AGENT).is_empty() {
                 self.add(Party::AGENT, State::Ringing(first), false);
             }
         }

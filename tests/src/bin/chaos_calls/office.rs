@@ -32,6 +32,8 @@ pub(crate) struct Office<'a> {
     pub(crate) has_sites: bool,
     /// Whether they have paging, blocklists, mobiles and recording.
     pub(crate) has_features: bool,
+    /// Whether they report the events of calls.
+    pub(crate) has_events: bool,
     _provider_network: Namespace,
 }
 
@@ -46,6 +48,12 @@ impl<'a> Office<'a> {
             has_records: lab.hosts.len() == SERVERS && has_menus(lab)?,
             has_sites: lab.hosts.len() == SERVERS && has_sites(lab)?,
             has_features: lab.hosts.len() == SERVERS && has_features(lab)?,
+            has_events: lab.hosts.len() == SERVERS
+                && lab.hosts[0]
+                    .node()?
+                    .try_run(&["call", "watch", "--help"])?
+                    .status
+                    .success(),
             _provider_network: network,
         })
     }

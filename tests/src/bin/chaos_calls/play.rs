@@ -15,6 +15,7 @@ use crate::model::{Gesture, LineId, Model};
 use crate::office::{DID_PREFIX, Office, SETUP};
 use crate::plan::{Plan, Quirk};
 use crate::records::Placed;
+use crate::stream::Stream;
 
 pub(crate) struct Desk {
     pub(crate) phone: Phone,
@@ -32,6 +33,7 @@ pub(crate) struct Run<'a> {
     pub(crate) legs: BTreeMap<LineId, (Party, Leg)>,
     pub(crate) placed: BTreeMap<LineId, Placed>,
     pub(crate) model: Model,
+    pub(crate) stream: Option<Stream>,
 }
 
 /// Returns the first failure, with the number of steps that were played.
@@ -58,15 +60,20 @@ pub(crate) fn play(
             Gesture::Suffer(server, fault) => run.suffer(server, fault, &before.find(|line| line.server == server))?,
             _ => (run.perform(action.0, gesture)).map_err(|why| Failure::new(Promise::Calls, format!("{why:#}"))),
         };
-        if let Err(why) = performed.and_then(|()| run.settle()) {
+        if let Some(stream) = &mut run.stream {
+            stream.notice(office, gesture)?;
+        }
+        if let Err(why) = performed.and_then(|()| run.settle()).and_then(|()| run.check_stream()) {
             failure = Some((count, why));
             break;
         }
     }
     let mut ended = run.finish(failure.is_none());
-    // A call that is reconnected gets another recording.
+    // A call that is reconnected gets another recording, and a node that crashes loses its last events.
     if failure.is_none() && office.has_features && plan.faults().is_empty() {
-        ended = ended.and_then(|()| run.check_recordings(second));
+        ended = ended
+            .and_then(|()| run.check_recordings(second))
+            .and_then(|()| run.check_stories());
     }
     if failure.is_some() || ended.is_err() {
         run.clear()?;
@@ -84,6 +91,10 @@ impl<'a> Run<'a> {
             legs: BTreeMap::new(),
             placed: BTreeMap::new(),
             model: plan.start(),
+            stream: office
+                .has_events
+                .then(|| Stream::open(office, plan.start().server(Party::Bob)))
+                .transpose()?,
         };
         if office.has_sites {
             office.log_in(true)?;
@@ -231,6 +242,7 @@ impl<'a> Run<'a> {
             return Ok(());
         }
         self.check_nothing_left()?;
+        self.check_stream()?;
         self.check_records(&model.plain)
     }
 
