@@ -64,7 +64,7 @@ pub(super) async fn answer(
     source: &Source,
     snapshot: MapSnapshot,
 ) -> io::Result<()> {
-    let variables = routing::decide(router, channel, ask, source, snapshot, |_, _| Vec::new()).await?;
+    let variables = routing::decide(router, channel, ask, source, snapshot, |_, _, _| Vec::new()).await?;
     channel.finish(variables).await
 }
 

@@ -1,5 +1,7 @@
 //! How the legs of a decided call are dialled: the options of `Dial`, and the variables for the pre-dial handler.
 
+use std::io;
+
 use fed_core::{
     call::Origin,
     ids::DeviceId,
@@ -11,6 +13,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::{
     Router, Source, Variables,
+    channel::{Channel, read},
     dialling::{Dialling, Leg, Stage},
     routing::Contacts,
 };
@@ -47,8 +50,6 @@ pub(super) struct Caller {
     pub(super) music: String,
     /// The value of [`LABEL`] that an earlier stage has left.
     pub(super) label: String,
-    /// Whether the stanzas have `fed-mobile-timer`.
-    pub(super) has_mobile_timer: bool,
 }
 
 /// Gives each local phone a `Dial` of its own if several users ring together, because a 302 restarts the `Dial`.
@@ -74,6 +75,7 @@ pub(super) fn leg_variables(
     source: &Source,
     caller: &Caller,
     decision: &mut Dialling,
+    ring_s: Option<u16>,
 ) -> Variables {
     let view = snapshot.view();
     let music = remote_music(&view, decision).unwrap_or_default();
@@ -103,7 +105,7 @@ pub(super) fn leg_variables(
             .and_then(|device| profile_of(&view, &device))
             .is_some_and(|profile| wants_direct_media(&profile));
     let marks = device_variables(&view, decision, is_direct);
-    let ring_s = caller.has_mobile_timer.then(|| extend_for_mobile(decision)).flatten();
+
     let is_plain = decision.devices().is_empty()
         && ring_s.is_none()
         && source.channel.starts_with("PJSIP/")
@@ -130,11 +132,10 @@ pub(super) fn leg_variables(
 }
 
 /// Lengthens the first stage if it rings mobiles, and returns its ring timeout. Each later stage is planned anew.
-fn extend_for_mobile(decision: &mut Dialling) -> Option<u16> {
+pub(super) async fn extend_for_mobile(channel: &mut dyn Channel, decision: &mut Dialling) -> io::Result<Option<u16>> {
     let Dialling::Dial { stages, .. } = decision else {
-        return None;
+        return Ok(None);
     };
-    let stage = stages.first_mut()?;
     let delay = |leg: &Leg| match leg {
         Leg::Outside { dial, .. } => dial
             .strip_suffix("@fed-mobile/n")?
@@ -144,15 +145,22 @@ fn extend_for_mobile(decision: &mut Dialling) -> Option<u16> {
             .ok(),
         _ => None,
     };
-    let ring_s = stage.timeout_s;
-    stage
-        .legs()
-        .iter()
-        .filter_map(delay)
-        .max()
-        .filter(|delay| *delay < ring_s)?;
-    stage.timeout_s = ring_s.saturating_add(ACCEPTANCE_S);
-    Some(ring_s)
+    let rings_mobile = |stage: &&mut Stage| {
+        stage
+            .legs()
+            .iter()
+            .filter_map(delay)
+            .max()
+            .is_some_and(|delay| delay < stage.timeout_s)
+    };
+    match stages.first_mut().filter(rings_mobile) {
+        // The stanzas may be older.
+        Some(stage) if read(channel, ["DIALPLAN_EXISTS(fed-mobile-timer)"]).await? == ["1"] => {
+            let longer = stage.timeout_s.saturating_add(ACCEPTANCE_S);
+            Ok(Some(std::mem::replace(&mut stage.timeout_s, longer)))
+        }
+        _ => Ok(None),
+    }
 }
 
 fn profile_of(view: &MapView<'_>, device: &DeviceId) -> Option<Profile> {

@@ -10,7 +10,7 @@ use super::{
     contacts,
     dialling::Dialling,
     in_vain,
-    legs::{Caller, LABEL, isolate_members, leg_variables},
+    legs::{Caller, LABEL, extend_for_mobile, isolate_members, leg_variables},
     router::NORMAL_UNSPECIFIED,
     variables::{dials, questions, refusal, render},
 };
@@ -80,7 +80,6 @@ pub(super) async fn answer(
         "CALLERID(num-pres)",
         LABEL,
         "FED_RECEIVED",
-        "DIALPLAN_EXISTS(fed-mobile-timer)",
     ];
     let first = if request == Request::Trunk {
         Question::Trunk
@@ -110,7 +109,6 @@ pub(super) async fn answer(
         presentation,
         label,
         received,
-        mobile_timer,
     ] = values;
     let mut source = Source::new(channel.name(), [&blind, &forwarder, &transferrer, &origin], router);
     source.is_shared = shared == "1";
@@ -138,7 +136,6 @@ pub(super) async fn answer(
         stays_shared: source.is_shared && (is_from_trunk || source.origin == Origin::Forwarded),
         music,
         label,
-        has_mobile_timer: mobile_timer == "1",
     };
     let mut ask = Ask {
         question: first,
@@ -149,9 +146,13 @@ pub(super) async fn answer(
         again: false,
     };
     let decide = async |channel: &mut dyn Channel, ask: &Ask| {
-        let complete = |decision: &mut Dialling, contacts: &mut Contacts| {
+        let complete = |decision: &mut Dialling, contacts: &mut Contacts, ring_s| {
             let members = isolate_members(&snapshot.view(), decision, contacts);
-            [members, leg_variables(router, &snapshot, &source, &caller, decision)].concat()
+            [
+                members,
+                leg_variables(router, &snapshot, &source, &caller, decision, ring_s),
+            ]
+            .concat()
         };
         let mut set = decide(router, channel, ask, &source, snapshot.clone(), complete).await?;
         if !is_from_trunk && returns_to_forwarder(&source, &set) {
@@ -200,14 +201,15 @@ pub(super) async fn answer(
     channel.finish(set).await
 }
 
-/// Decides a call and renders it. `complete` may change the dial strings, and returns further variables.
+/// Decides a call and renders it. `complete` may change the dial strings, and returns further variables. It also gets
+/// the result of [`extend_for_mobile`].
 pub(super) async fn decide(
     router: &Router,
     channel: &mut dyn Channel,
     ask: &Ask,
     source: &Source,
     snapshot: MapSnapshot,
-    complete: impl Fn(&mut Dialling, &mut Contacts) -> Variables,
+    complete: impl Fn(&mut Dialling, &mut Contacts, Option<u16>) -> Variables,
 ) -> io::Result<Variables> {
     let (mut decision, noting) = router.answer(ask, source, snapshot.clone()).await;
     if let Some(services) = router.services.get().filter(|_| source.is_new)
@@ -223,7 +225,8 @@ pub(super) async fn decide(
     let (mut found, ()) = tokio::join!(registered(router, channel, &devices), noting.done());
     loop {
         let mut contacts = found?;
-        let further = complete(&mut decision, &mut contacts);
+        let ring_s = extend_for_mobile(channel, &mut decision).await?;
+        let further = complete(&mut decision, &mut contacts, ring_s);
         let told = render(
             &decision,
             &contacts.iter().map(|(device, dial)| (device, dial.clone())).collect(),

@@ -6,7 +6,7 @@ use super::{Change, Channel, Fact, Kind, Model, Outcome, Party, State, channel::
 use crate::ami::text::call_id;
 
 /// Earlier ids of one call that are remembered.
-const MOST_IDS: usize = 32;
+pub(super) const MOST_IDS: usize = 32;
 /// Of further facts, as of a caller who waits for hours, only those are stored that change the outcome.
 const MOST_STORED: usize = 1_000;
 /// A new channel's id contains a time that is at most this far from now.
@@ -114,7 +114,10 @@ impl Model {
     /// Moves a leg from another server into the call whose id it has brought.
     pub(super) fn arrive(&mut self, leg: &str, id: &str) {
         let (own, id) = (self.channels[leg].call.clone(), self.begin_call(id));
-        self.absorb(&own, &id);
+        match self.calls[&own].facts {
+            0 => self.absorb(&own, &id),
+            _ => self.merge(&own, &id, false),
+        }
     }
 
     /// Two channels have met in a bridge, so they are in one call.
@@ -158,7 +161,7 @@ impl Model {
         }
         let fact = self.fact(from, Kind::Merged, &into, None);
         self.changes
-            .push(Change::Fact(Arc::new(Fact { is_restated, ..fact }), !is_restated));
+            .push(Change::Fact(Arc::new(Fact { is_restated, ..fact }), true));
         self.absorb(from, &into);
         let Some(call) = self.calls.get_mut(&into) else { return };
         call.merged.push(from.to_owned());

@@ -141,7 +141,7 @@ impl Event {
             "BlindTransfer" if is_success() => {
                 // This extension completes an attended transfer whose second call is at another server.
                 let target = Some(last("Extension")).filter(|target| *target != "external_replaces");
-                let target = printable(target.unwrap_or_default(), FIELD);
+                let target = printable(&target.and_then(redacted).unwrap_or_default(), FIELD);
                 ("Transferer", Self::BlindTransfer(target))
             }
             "AttendedTransfer" if is_success() => {

@@ -127,6 +127,33 @@ pub struct Fact {
     pub is_restated: bool,
 }
 
+/// Bytes of any text of a party, or of an id. Honest nodes stay far below it.
+const LONGEST_NAME: usize = 400;
+const LONGEST_DETAIL: usize = 4_000;
+
+pub(super) fn is_call_id(text: &str) -> bool {
+    text.len() <= LONGEST_NAME && text.bytes().all(|c| c.is_ascii_alphanumeric() || b"._-".contains(&c))
+}
+
+impl Party {
+    pub(super) fn is_plausible(&self) -> bool {
+        [&self.user, &self.device, &self.trunk, &self.number, &self.name]
+            .iter()
+            .all(|text| text.len() <= LONGEST_NAME)
+    }
+}
+
+impl Fact {
+    /// Whether an honest node can have stated it.
+    pub(crate) fn is_plausible(&self) -> bool {
+        let is_party = |(channel, party): &(String, Party)| channel.len() <= LONGEST_NAME && party.is_plausible();
+        is_call_id(&self.call)
+            && self.detail.len() <= LONGEST_DETAIL
+            && self.party.as_ref().is_none_or(is_party)
+            && (self.kind != Kind::Merged || is_call_id(&self.detail))
+    }
+}
+
 /// What a call handler knows about a channel, and no event shows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Note {

@@ -11,7 +11,7 @@ use std::{
 use fed_core::ids::{DeviceId, NodeId};
 use serde::{Deserialize, Serialize};
 
-use super::{Change, End, Model, Outcome, Party, Role, Side};
+use super::{Change, End, Model, Outcome, Party, Role, Side, calls::MOST_IDS, fact::is_call_id};
 use crate::digest::md5_hex;
 
 /// A report can arrive before this node has read its own end of the leg.
@@ -47,6 +47,17 @@ pub(crate) struct Report {
     /// The id of the call, and those of the calls that were joined into it.
     pub(crate) call: String,
     pub(crate) merged: Vec<String>,
+}
+
+impl Report {
+    fn is_plausible(&self) -> bool {
+        let is_end = match &self.end {
+            Some(End::Party(party)) => party.is_plausible(),
+            Some(End::Room(id)) => is_call_id(id),
+            _ => true,
+        };
+        is_end && self.merged.len() <= MOST_IDS && self.merged.iter().chain([&self.call]).all(|id| is_call_id(id))
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -210,7 +221,7 @@ impl Model {
     pub(crate) fn receive(&mut self, from: NodeId, key: Key, report: Report) {
         let link = self.legs.links.entry(from).or_default();
         let name = link.by_key.get(&key).cloned();
-        if name.is_none() && link.reports.len() >= link.by_key.len() + MOST_UNMATCHED {
+        if !report.is_plausible() || name.is_none() && link.reports.len() >= link.by_key.len() + MOST_UNMATCHED {
             return;
         }
         let before = link.reports.insert(key, (report.clone(), self.now_ms));
@@ -284,8 +295,8 @@ impl Model {
     pub(crate) fn has_dialogs(&self) -> bool {
         let legs = self.legs.links.values().flat_map(|link| &link.channels);
         let mut bridged = legs
-            .filter_map(|name| self.channels.get(name))
-            .filter(|leg| leg.bridge.is_some());
+            .filter(|name| self.is_connected(name))
+            .filter_map(|name| self.channels.get(name));
         bridged.all(|channel| channel.leg.as_ref().is_some_and(|leg| leg.dialog.is_some()))
     }
 

@@ -90,6 +90,11 @@ impl Model {
         }
     }
 
+    /// Whether a channel is in a bridge in which it can talk to another.
+    pub(crate) fn is_connected(&self, name: &str) -> bool {
+        self.across(name) != Err(Stop::Open)
+    }
+
     fn across(&self, name: &str) -> Result<&str, Stop> {
         let bridge = self.channels.get(name).and_then(|channel| channel.bridge.as_ref());
         let bridge = bridge.and_then(|id| self.bridges.get(id)).ok_or(Stop::Open)?;

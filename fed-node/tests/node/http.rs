@@ -208,6 +208,9 @@ fn bad_requests_get_a_json_error_and_change_nothing() {
         ("POST /v1/calls", r#"{"from": "a", "to": "1,2"}"#, 400, "to of the call"),
         ("POST /v1/hangup", r#"{"node": "n1", "channel": "1.1"}"#, 409, "no Asterisk"),
         ("POST /v1/hangup", r#"{"node": "n9", "channel": "1.1"}"#, 404, "n9"),
+        ("GET /v1/call-events?user=nobody", "", 404, "nobody"),
+        ("GET /v1/calls/1-7.1", "", 404, "no server has records"),
+        ("GET /v1/calls/a'b", "", 400, "id of the call"),
         ("POST /v1/rpc/Pipeline", "{}", 404, "no such RPC"),
         ("PATCH /v1/users/ann", "{}", 405, "method"),
     ];

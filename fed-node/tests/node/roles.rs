@@ -423,8 +423,22 @@ fn every_stream_ends_when_its_token_is_revoked() {
             ..pb::EventsRequest::default()
         };
         let events = operations.events(events).await.unwrap().into_inner();
+        let crm = fed_client::Client::builder([format!("127.0.0.1:{}", node.client)]);
+        let crm = crm
+            .ca_file(node.authority())
+            .token_file(&token)
+            .connect()
+            .await
+            .unwrap();
+        let calls = crm
+            .node()
+            .call_events()
+            .watch_calls(pb::WatchCallsRequest::default())
+            .await
+            .unwrap();
         node.asks(&["token", "revoke", id]).ok();
         let ends = [
+            ("WatchCalls", end_of(calls.into_inner(), "WatchCalls").await),
             ("Pipeline", end_of(pipeline, "Pipeline").await),
             ("Watch", end_of(watch.into_inner(), "Watch").await),
             ("Logs", end_of(logs, "Logs").await),

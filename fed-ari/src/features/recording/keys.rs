@@ -17,7 +17,6 @@ use super::{
 };
 use crate::{
     call::{Context, Ending, Result, Step},
-    live::{Side, Stop},
     runtime::Services,
 };
 
@@ -64,7 +63,7 @@ pub(super) async fn request(services: &Services, channel: &str, user: &UserId, a
     };
     let stored = snapshot.view().user(user)?.ok_or("the user does not exist")?;
     if !permits(&snapshot.view(), &stored.value, Feature::Record)?
-        || services.calls(|model| model.walk(channel, Side::Bridge)) == (vec![channel.to_owned()], Stop::Open)
+        || !services.calls(|model| model.is_connected(channel))
     {
         return Ok(false);
     }

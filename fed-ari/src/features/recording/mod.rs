@@ -83,11 +83,17 @@ async fn follow_calls(services: &Services, closed: &Notify) -> Result {
     // The receiver outlives the sender.
     let spawn = |channel: &str, job| drop(jobs.send((channel.to_owned(), job)));
     let follow = async {
-        recorder
-            .channels()
-            .await
-            .iter()
-            .for_each(|channel| spawn(channel, Job::Review));
+        let (recorded, deferred) = (recorder.channels().await, services.state::<Deferred>());
+        recorded.iter().for_each(|channel| spawn(channel, Job::Review));
+        // These have entered their bridges unseen, or their recording was deferred by an earlier process.
+        if has_policy(services) {
+            services.calls(|model| {
+                let missed = model
+                    .channels()
+                    .filter(|(name, _)| model.is_connected(name) && !recorded.contains(*name));
+                missed.for_each(|(name, _)| spawn(name, Job::Start));
+            });
+        }
         loop {
             let change = tokio::select! {
                 change = changes.recv() => change,
@@ -95,11 +101,12 @@ async fn follow_calls(services: &Services, closed: &Notify) -> Result {
                     if recorder.tidy(services, &ami).await {
                         closed.notify_one();
                     }
+                    // A node of an earlier release does not report each party that it connects.
+                    deferred.0.lock().drain().for_each(|channel| spawn(&channel, Job::Start));
                     continue;
                 }
             };
             let Some(change) = change else { return Result::Ok(()) };
-            let deferred = services.state::<Deferred>();
             match &change {
                 Change::Ended(name, channel) => {
                     keypads.forget(name);

@@ -116,9 +116,10 @@ impl Active {
 
     async fn restart(&mut self, ami: &Ami, gap: Duration) -> Result {
         let was_paused = self.is_paused;
-        self.pause(ami).await?;
-        sleep(gap).await;
+        let paused = self.pause(ami).await;
         self.is_paused = was_paused;
+        paused?;
+        sleep(gap).await;
         self.next_segment(ami).await
     }
 

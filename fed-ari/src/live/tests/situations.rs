@@ -6,8 +6,9 @@ use super::{NOW_MS, apply, facts};
 use crate::{
     ami::{genuine, tests::packets},
     live::{
-        Change, End, Event, Kind, Model, Note, Side, State,
+        Change, End, Event, Kind, Model, Note, Report, Side, State,
         event::{BridgeKind, Snapshot},
+        key_of,
     },
 };
 
@@ -88,6 +89,14 @@ fn after_an_attended_transfer_both_other_servers_know_the_parties_and_the_older_
     assert_eq!(user_of(servers[0].end("PJSIP/ann-1", Side::Bridge)), "cat");
     assert_eq!(user_of(servers[2].end("PJSIP/cat-4", Side::Bridge)), "ann");
     assert_eq!(servers[2].channels["PJSIP/cat-4"].call, "1-1798620760.1");
+
+    let forged = Report {
+        call: "../${x}".to_owned(),
+        merged: vec!["1-1798620760.1".to_owned()],
+        ..Report::default()
+    };
+    let ((), changes) = servers[0].at(NOW_MS, |model| model.receive(NodeId(2), key_of("1798620760.1"), forged));
+    assert_eq!(changes, []);
 }
 
 #[test]

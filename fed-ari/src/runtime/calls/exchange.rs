@@ -72,7 +72,8 @@ pub(super) fn serve(services: &Arc<Services>) {
 fn receive(services: &Services, from: NodeId, reports: Vec<(Key, Report)>) {
     let is_member = matches!(services.port.local().view().node(from), Ok(Some(node)) if !is_edge(&node.value));
     let is_small = |report: &_| is_member || serde_json::to_vec(report).is_ok_and(|json| json.len() <= LARGEST_REPORT);
-    for (key, mut report) in reports.into_iter().filter(is_small) {
+    // Only the last report about a leg counts.
+    for (key, mut report) in BTreeMap::from_iter(reports.into_iter().filter(is_small)) {
         // A stolen edge would choose whom a member calls back.
         report.next = report.next.filter(|_| is_member);
         services.update_calls(|model| model.receive(from, key, report));

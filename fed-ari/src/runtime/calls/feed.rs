@@ -163,7 +163,12 @@ impl Services {
     /// If the node does not answer, or does not know its calls.
     pub async fn call_facts_of(&self, node: NodeId, cursor: Option<Cursor>) -> Result<Batch, PeerError> {
         let limit = if cursor.is_some() { 2 * HOLD } else { HOLD };
-        self.peers.ask(node, REQUEST, &cursor, limit).await
+        let mut batch = self.peers.ask(node, REQUEST, &cursor, limit).await?;
+        if !batch.is_snapshot && batch.facts.len() > MOST_SENT {
+            return Err(PeerError::Failed("it has sent too many events at once".to_owned()));
+        }
+        batch.facts.retain(Fact::is_plausible);
+        Ok(batch)
     }
 
     /// Waits until there are facts to store, and takes them.

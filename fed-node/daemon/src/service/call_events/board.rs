@@ -20,6 +20,11 @@ const MOST_ENDED: usize = 10_000;
 /// Bounds on what an edge node can make this node keep.
 const MOST_CALLS: usize = 200_000;
 const MOST_ITEMS: usize = 1_000;
+const MOST_EARLY: usize = 50;
+/// Calls, parties and tags of one node.
+const MOST_HELD: usize = 200_000;
+/// Parties in one event. A page can have more.
+const MOST_LISTED: usize = 50;
 
 const RINGING: &str = "ringing";
 const ACTIVE: &str = "active";
@@ -87,6 +92,16 @@ impl Board {
         for (id, name) in names {
             name.clone_into(&mut self.nodes.entry(*id).or_default().name);
         }
+        let mut held = BTreeMap::<NodeId, usize>::new();
+        for call in self.calls.values() {
+            let items = 1 + call.parties.len() + call.tags.len() + call.joined.len();
+            call.parts
+                .iter()
+                .for_each(|(node, _)| *held.entry(*node).or_default() += items);
+        }
+        for (node, _) in held.into_iter().filter(|(_, items)| *items > MOST_HELD) {
+            self.interrupt(node, "it reports more calls than a server can carry");
+        }
         let is_lost = |node: &Node| {
             node.gap
                 .as_ref()
@@ -138,12 +153,19 @@ impl Board {
     }
 
     pub(super) fn receive(&mut self, node: NodeId, fact: Fact) {
+        if self.nodes.get(&node).is_some_and(|node| node.gap.is_some()) {
+            return;
+        }
         let origin = fact.call.split('-').next().and_then(|id| id.parse().ok()).map(NodeId);
         let is_reporting = |id: NodeId| id != node && self.nodes.get(&id).is_some_and(|origin| origin.gap.is_none());
         let is_known = self.calls.contains_key(&self.present_id(&fact.call)) || self.ended.0.contains(&fact.call);
-        if !is_known && fact.kind != Kind::Merged && origin.is_some_and(is_reporting) && self.early.len() < MOST_CALLS {
+        if !is_known && fact.kind != Kind::Merged && origin.is_some_and(is_reporting) && self.early.len() < MOST_ITEMS {
             let (_, facts) = self.early.entry(fact.call.clone()).or_insert((self.now_ms, Vec::new()));
-            return facts.extend((facts.len() < MOST_ITEMS).then_some((node, fact)));
+            facts.push((node, fact.clone()));
+            if facts.len() == MOST_EARLY {
+                self.release(&fact.call);
+            }
+            return;
         }
         self.apply(node, &fact, true);
         self.release(&fact.call);
@@ -368,7 +390,10 @@ impl Call {
         let mut event = pb::CallEvent::default();
         (event.kind, event.call_id, event.node, event.at_unix_ms) =
             (kind.to_owned(), id.to_owned(), node.to_owned(), at_ms);
-        (event.caller, event.parties) = (self.caller.clone(), self.parties.clone());
+        (event.caller, event.parties) = (
+            self.caller.clone(),
+            self.parties.iter().take(MOST_LISTED).cloned().collect(),
+        );
         (event.dialled, event.queue) = (self.dialled.clone(), self.queue.clone());
         let tags = Some(Arc::clone(&self.tags));
         Tagged { event, tags }
