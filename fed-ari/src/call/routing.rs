@@ -2,7 +2,11 @@
 
 use std::{collections::HashMap, io};
 
-use fed_core::{call::Origin, ids::DeviceId};
+use fed_core::{
+    call::Origin,
+    ids::DeviceId,
+    route::{Dialled, resolve},
+};
 
 use super::{
     Ask, Ending, Question, Router, Source, Turn, Variables, admission,
@@ -14,7 +18,10 @@ use super::{
     router::NORMAL_UNSPECIFIED,
     variables::{dials, questions, refusal, render},
 };
-use crate::{live::Note, port::MapSnapshot};
+use crate::{
+    live::{Kind, Note},
+    port::MapSnapshot,
+};
 
 /// How often one call follows a phone that moves, or leaves a server that fails.
 const REROUTES: usize = 2;
@@ -235,7 +242,12 @@ pub(super) async fn decide(
             // A queue offers its call again and again, and the plan of the first stage explains the later ones.
             let is_news = ask.question == Question::Route && ask.rang.is_empty() && source.origin != Origin::Queue;
             if let Some(services) = router.services.get().filter(|_| is_news) {
-                services.note(&source.channel, decision.note());
+                let note = |note| services.note(&source.channel, note);
+                note(Note::Step(Kind::Dialled, ask.dialled.clone()));
+                if let Ok(Some(Dialled::User(user))) = resolve(&snapshot.view(), &ask.dialled) {
+                    note(Note::Step(Kind::Sought, user.into()));
+                }
+                note(decision.note());
             }
             let further = if dials(&told.set) { further } else { Vec::new() };
             return Ok([router.ticket_variables(ask), further, told.set].concat());

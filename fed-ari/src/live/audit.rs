@@ -33,6 +33,7 @@ pub(crate) struct Adopted {
     /// Its variable `FED_CALL`.
     pub(crate) call: String,
     pub(crate) is_holding: bool,
+    pub(crate) is_withheld: bool,
 }
 
 impl Listed {
@@ -119,6 +120,7 @@ impl Model {
             listed,
             call,
             is_holding,
+            is_withheld,
         } in found
         {
             let Listed { name, snapshot, .. } = &listed;
@@ -134,6 +136,10 @@ impl Model {
                 continue;
             };
             (channel.is_holding, channel.is_waiting) = (is_holding, listed.queue.is_some());
+            channel
+                .party
+                .iter_mut()
+                .for_each(|party| party.is_withheld = is_withheld);
             channel.is_caller = channel.party.is_some() && (channel.call == own || channel.state == State::Calling);
             if channel.party.is_some() && (channel.is_caller || channel.state != State::Down) {
                 channel.attendance = Attendance::Present;

@@ -89,7 +89,7 @@ impl Model {
             return;
         };
         call.channels.remove(name);
-        call.is_caller_answered |= channel.is_caller && channel.answered_ms.is_some();
+        call.is_caller_answered |= channel.is_caller && !channel.is_originated && channel.answered_ms.is_some();
         if !call.channels.is_empty() {
             return;
         }
@@ -262,10 +262,14 @@ impl Model {
             return;
         };
         let is_stored = call.facts < MOST_STORED || fact.outcome > call.outcome || fact.kind == Kind::Ended;
+        let is_stored = is_stored && fact.kind != Kind::Sought;
         (call.facts, call.outcome) = (call.facts + 1, call.outcome.max(fact.outcome));
         match (fact.kind, &fact.party, &mut call.caller) {
             (Kind::Started, Some(party), caller) => *caller = Some((party.clone(), fact.detail.clone())),
-            (Kind::Inbound, Some(party), Some((caller, _))) if caller.0 == party.0 => caller.clone_from(party),
+            (Kind::Inbound | Kind::Dialled, Some(party), Some(caller)) if caller.0.0 == party.0 => {
+                *caller = (party.clone(), fact.detail.clone());
+            }
+
             (Kind::Queued, ..) => call.queue = Some(fact.detail.clone()),
             _ => {}
         }

@@ -37,6 +37,8 @@ pub(crate) struct Channel {
     pub(super) answered_ms: Option<u64>,
     pub(super) attendance: Attendance,
     pub(super) is_caller: bool,
+    /// A caller whose phone was called first, and whose number has not been routed yet.
+    pub(super) is_originated: bool,
     pub(super) has_hung_up: bool,
     /// In a queue or menu.
     pub(super) is_waiting: bool,

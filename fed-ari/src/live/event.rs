@@ -66,10 +66,8 @@ pub(crate) enum Event {
     Holding(bool),
     /// Its party has hung up.
     HangupRequested,
-    HungUp {
-        cause: u8,
-        linked: String,
-    },
+    /// With the Q.850 cause.
+    HungUp(u8, Snapshot),
     /// With the id of the bridge.
     Entered(String, BridgeKind),
     Left(String),
@@ -125,10 +123,10 @@ impl Event {
             "Newstate" => ("", Self::Changed(Snapshot::of(packet))),
             name @ ("Hold" | "Unhold") => ("", Self::Holding(name == "Hold")),
             "HangupRequest" => ("", Self::HangupRequested),
-            "Hangup" => {
-                let (cause, linked) = (last("Cause").parse().unwrap_or(0), Snapshot::of(packet).linked);
-                ("", Self::HungUp { cause, linked })
-            }
+            "Hangup" => (
+                "",
+                Self::HungUp(last("Cause").parse().unwrap_or(0), Snapshot::of(packet)),
+            ),
             "BridgeEnter" => {
                 let kind = match (packet.get("BridgeType"), packet.get("BridgeCreator")) {
                     ("parking" | "holding", _) => BridgeKind::Holding,

@@ -20,6 +20,8 @@ pub struct Party {
     pub name: String,
     /// Whether it is the user's mobile.
     pub is_mobile: bool,
+    /// Whether a provider's caller has withheld the number.
+    pub is_withheld: bool,
 }
 
 /// What became of a call. Of those that its facts have, the greatest counts.
@@ -44,8 +46,12 @@ pub enum Outcome {
 pub enum Kind {
     /// The party has dialled the detail.
     Started,
-    /// The DID and its route.
+    /// The DID.
     Inbound,
+    /// The number, if the party's phone was called first to place the call.
+    Dialled,
+    /// The user whom the call is for. It is not stored.
+    Sought,
     /// The explanation of a routing decision.
     Routed,
     /// The id of a menu.
@@ -162,7 +168,11 @@ pub(crate) enum Note {
     /// A routing decision, and what it alone makes of the call.
     Routed(String, Option<Outcome>),
     /// The trunk and the number of a provider's caller, after the trunk's rules.
-    Caller { trunk: String, number: String },
+    Caller {
+        trunk: String,
+        number: String,
+        is_withheld: bool,
+    },
     /// The channel is about to dial a user's mobile.
     DialsMobile,
 }

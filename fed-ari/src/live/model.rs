@@ -25,6 +25,7 @@ const EARLY_NOTE_MS: u64 = 5_000;
 const LONGEST_DETAIL: usize = 1_000;
 
 /// Q.850 causes.
+const NORMAL: u8 = 16;
 const BUSY: u8 = 17;
 /// With this one, a queue's former owner sends a caller on to the next.
 const RELEASED: u8 = 7;
@@ -110,10 +111,16 @@ impl Model {
                 }
             }
             Event::HangupRequested => channel.has_hung_up = true,
-            Event::HungUp { cause, linked } => {
-                if !linked.is_empty() {
-                    channel.linked = linked;
+            Event::HungUp(cause, snapshot) => {
+                if !snapshot.linked.is_empty() {
+                    channel.linked.clone_from(&snapshot.linked);
                 }
+                if channel.attendance == Attendance::Unannounced {
+                    channel.show(&snapshot);
+                }
+                // The channel of a party who hangs up can still have the cause of an earlier `Dial`.
+                let is_own_choice = channel.has_hung_up && (channel.is_caller || channel.answered_ms.is_some());
+                let cause = if is_own_choice { NORMAL } else { cause };
                 self.remove(name, cause);
             }
             Event::Entered(bridge, kind) => {
@@ -160,10 +167,16 @@ impl Model {
             call.is_routed = true;
         }
         let (kind, detail, outcome) = match note {
+            Note::Step(Kind::Dialled, _) if !std::mem::take(&mut channel.is_originated) => return,
             Note::Step(kind, detail) => (kind, detail, None),
             Note::Routed(why, outcome) => (Kind::Routed, why, outcome),
-            Note::Caller { trunk, number } => {
+            Note::Caller {
+                trunk,
+                number,
+                is_withheld,
+            } => {
                 if let Some(party) = &mut channel.party {
+                    party.is_withheld = is_withheld;
                     (party.trunk, party.number) = (trunk, printable(&number, LONGEST_DETAIL));
                 }
                 return;
@@ -232,6 +245,7 @@ impl Model {
             return;
         };
         channel.is_caller = is_first && channel.party.is_some();
+        channel.is_originated = channel.is_caller && !is_incoming;
         channel.awaits_id = is_incoming && channel.party.is_none();
         let is_outside = channel.leg.is_none() && channel.party.as_ref().is_some_and(|party| party.user.is_empty());
         if channel.is_caller {

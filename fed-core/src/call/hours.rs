@@ -109,7 +109,10 @@ impl Calendar<'_> {
             )
         })?;
         rules::list("holiday", self.holidays, 200, |text| {
-            require(Holiday::parse(text).is_some(), "write a date as 2030-04-19 or 12-25")
+            require(
+                Holiday::parse(text).is_some(),
+                "write a date as 2030-04-19 or 12-25, or a range of up to 200 days as 12-24..01-02",
+            )
         })?;
         rules::optional("time_zone", self.time_zone, |name| {
             let valid = name.len() <= 64 && name.chars().all(|c| c.is_ascii_alphanumeric() || "/_+-".contains(c));

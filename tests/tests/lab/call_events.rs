@@ -13,7 +13,7 @@ use fed_tests::phone::{Behaviour, Leg};
 use serde_json::{Value, json};
 
 use crate::runner::{Case, at_edge, bench, full, gate};
-use crate::support::carrier::{Scripted, contains, did, route, talk};
+use crate::support::carrier::{Scripted, contains, did, refused, route, talk};
 use crate::support::office::{add, ringing_user};
 use crate::support::parties::{dialogue, hear_each_other, speak, speak_for};
 use crate::support::records::{Menu, numbered};
@@ -227,6 +227,22 @@ fn the_history_tells_each_outcome_apart(t: &Roles<'_>) -> Result<()> {
         &format!("--key 1=forward:{}30123", route(t, &format!("--trunk {}", line.trunk))?),
     )?;
     talk(ann.call(&cat.number)?, &ann.phone, &cat.phone)?;
+
+    // A user's calls include those for which nothing rings.
+    let away = t.offline_user("away", "")?;
+    let watch = Watch::open(
+        t.third,
+        &t.user("probe", t.far, "--mailbox 1")?,
+        &format!("--user {}", away.id),
+    )?;
+    refused(t.user("fay", t.near, "")?.call(&away.number)?, 480)?;
+    ensure!(
+        watch
+            .until("ended")?
+            .pop()
+            .is_some_and(|end| end["outcome"] == "missed"),
+        "another outcome"
+    );
 
     let (mut missed, ringing) = (ann.call(&bob.number)?, bob.incoming()?);
     missed.cancel()?;

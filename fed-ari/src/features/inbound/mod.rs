@@ -20,7 +20,9 @@ pub(super) const FEATURE: Feature =
     Feature::new(&[entry!("fed-in/s", receive)]).with_dialplan(&[include_str!("inbound.conf")]);
 
 async fn receive(cx: &mut Context<'_>) -> Result<Step> {
-    let [trunk, did, to, caller] = cx.read(["FED_TRUNK", "FED_DID", "FED_TO", "CALLERID(num)"]).await?;
+    let [trunk, did, to, caller, presentation] = cx
+        .read(["FED_TRUNK", "FED_DID", "FED_TO", "CALLERID(num)", "CALLERID(num-pres)"])
+        .await?;
     let Some(line) = Line::find(&*cx.services.port, &trunk)? else {
         return Ok(Step::End(Ending::UNKNOWN));
     };
@@ -47,6 +49,7 @@ async fn receive(cx: &mut Context<'_>) -> Result<Step> {
     cx.note(Note::Caller {
         trunk: line.id.clone(),
         number: shown,
+        is_withheld: presentation.starts_with("prohib"),
     });
     let decided = destination(cx.services, &cx.map().view(), &line, &did, &to)?;
     cx.note(Note::Step(

@@ -105,6 +105,15 @@ async fn place(cx: &mut Context<'_>) -> Result<Step> {
             argument += &format!("{}m", "~".repeat(6 - argument.matches('~').count().min(5)));
         }
         cx.set("FED_ATTEMPT", &(index + 1).to_string()).await?;
+        let failed = if tried > 0 {
+            "the previous attempt has failed; "
+        } else {
+            ""
+        };
+        cx.note(Note::Routed(
+            format!("{failed}the trunk {} dials {}", attempt.trunk, attempt.number),
+            None,
+        ));
         let silent = cx.router.silent();
         if attempts[index..]
             .iter()

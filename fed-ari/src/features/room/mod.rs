@@ -8,6 +8,7 @@ pub(super) use self::hold::{LEADS_TO_ROOM, signal};
 use super::hosting;
 use crate::{
     call::{Context, Ending, Feature, Pin, Result, Router, Step, Then, entry},
+    live::{Note, Outcome},
     names::PREFIX,
     render::music_class,
     runtime::{Follower, Services, link},
@@ -72,6 +73,8 @@ async fn confer(cx: &mut Context<'_>) -> Result<Step> {
     let [id, max_members, role] = cx.arguments();
     hosting::receive::<Room>(cx, &id).await?;
     cx.answer().await?;
+    // The caller enters the bridge only after the prompts.
+    cx.note(Note::Routed(String::new(), Some(Outcome::Answered)));
     cx.set("CONFBRIDGE(bridge,max_members)", &max_members).await?;
     cx.set(MODERATOR, if role == "m" { "m" } else { "" }).await?;
     // The options stay on a channel that rejoins here, so each role sets all of them.

@@ -53,8 +53,7 @@ fn events() -> impl Strategy<Value = Vec<(&'static str, Event)>> {
 }
 
 fn hangup() -> Event {
-    let linked = String::new();
-    Event::HungUp { cause: 16, linked }
+    Event::HungUp(16, Snapshot::default())
 }
 
 /// What Asterisk would list.
@@ -107,7 +106,7 @@ proptest! {
         }
         for _ in 0..2 {
             lossy.at(NOW_MS, |lossy| {
-                let adopted = |listed| Adopted { listed, call: String::new(), is_holding: false };
+                let adopted = |listed| Adopted { listed, call: String::new(), is_holding: false, is_withheld: false };
                 let unknown = lossy.audit(list(&whole));
                 lossy.adopt(unknown.into_iter().map(adopted).collect(), &identify);
             });

@@ -136,8 +136,8 @@ fn a_note_waits_for_its_channel_and_a_caller_who_leaves_a_queue_has_abandoned_it
         model.note("PJSIP/ann-1", Note::Step(Kind::Queued, "q".into()))
     });
     let mut changes = create(&mut model, "PJSIP/ann-1", ["7", "7"]);
-    let linked = String::new();
-    for event in [Event::HangupRequested, Event::HungUp { cause: 16, linked }] {
+
+    for event in [Event::HangupRequested, Event::HungUp(21, Snapshot::default())] {
         changes.extend(apply(&mut model, NOW_MS, "PJSIP/ann-1", event));
     }
     let expected = [

@@ -63,7 +63,14 @@ async fn adopt(services: &Services, ami: &Ami, channels: Vec<Listed>) {
     // A channel that has ended meanwhile cannot be read.
     let describe = async |listed: Listed| {
         let has_media = listed.is_up() && listed.name.starts_with("PJSIP/");
+        let is_outside = matches!(Role::of(&listed.name), Role::Trunk(_));
         Some(Adopted {
+            is_withheld: is_outside
+                && ami
+                    .variable(&listed.name, "CALLERID(num-pres)")
+                    .await
+                    .ok()?
+                    .starts_with("prohib"),
             call: ami.variable(&listed.name, "FED_CALL").await.ok()?,
             is_holding: has_media && ami.variable(&listed.name, "CHANNEL(rtp,hold)").await.ok()? == "1",
             listed,

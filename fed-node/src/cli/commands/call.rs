@@ -106,7 +106,7 @@ fn line(event: &pb::CallEvent) -> String {
     let about = match event.kind.as_str() {
         "gap" if event.node.is_empty() => "all servers".to_owned(),
         "gap" => event.node.clone(),
-        "started" => format!("{party} dials {}", event.dialled),
+        "started" if !event.dialled.is_empty() => format!("{party} dials {}", event.dialled),
         "queued" => event.queue.clone(),
         "ongoing" | "joined" => Vec::from_iter(event.parties.iter().map(name)).join(", "),
         "ended" if !event.joined_into.is_empty() => format!("continues in {}", event.joined_into),
@@ -164,7 +164,7 @@ fn story_text(story: &pb::CallStory) -> String {
 fn party_json(party: &pb::CallParty) -> Value {
     json!({
         "user": party.user, "device": party.device, "trunk": party.trunk, "number": party.number, "name": party.name,
-        "mobile": party.mobile, "state": party.state, "node": party.node, "channel": party.channel,
+        "mobile": party.mobile, "withheld": party.withheld, "state": party.state, "node": party.node, "channel": party.channel,
     })
 }
 

@@ -55,6 +55,8 @@ struct Call {
     /// The ids of the calls that were joined into it.
     joined: Vec<String>,
     outcome: Option<Outcome>,
+    /// A provider's call is reported once its DID is known, and whether its caller is to be shown.
+    is_unreported: bool,
     hung_up_by: Option<pb::CallParty>,
     tags: Arc<BTreeSet<Tag>>,
 }
@@ -227,15 +229,20 @@ impl Board {
         call.outcome = call.outcome.max(fact.outcome);
         if fact.kind == Kind::Ended {
             call.parts.remove(&(node, fact.call.clone()));
+            let mut detail = "";
             // A node that does not answer cannot keep a call alive by itself.
             if call
                 .parts
                 .iter()
                 .all(|(at, _)| self.nodes.get(at).is_none_or(|at| at.gap.is_some()))
             {
-                call.parts.clear();
+                detail = if std::mem::take(&mut call.parts).is_empty() {
+                    ""
+                } else {
+                    "gap"
+                };
             }
-            self.end_if_over(&id, node, "");
+            self.end_if_over(&id, node, detail);
             return;
         }
         call.parts.insert((node, fact.call.clone()));
@@ -243,7 +250,22 @@ impl Board {
             .party
             .as_ref()
             .map(|(channel, party)| super::party(&name, channel, party));
-        if let Some((kind, detail)) = call.follow(fact, party.as_mut()).filter(|_| is_news) {
+        let is_early =
+            fact.kind == Kind::Started && !fact.is_restated && party.as_ref().is_some_and(|of| !of.trunk.is_empty());
+        let was_unreported = std::mem::replace(&mut call.is_unreported, is_early);
+        if let Some(party) = party
+            .as_mut()
+            .filter(|party| party.withheld || is_early || was_unreported && fact.kind != Kind::Inbound)
+        {
+            (party.number, party.name) = Default::default();
+        }
+        let event = call.follow(fact, party.as_mut()).filter(|_| is_news && !is_early);
+        if was_unreported && is_news {
+            self.emit("started", &id, node, fact.at_ms, |event| {
+                event.party = event.caller.clone()
+            });
+        }
+        if let Some((kind, detail)) = event {
             self.emit(kind, &id, node, fact.at_ms, |event| {
                 (event.party, event.detail) = (party, detail)
             });
@@ -345,7 +367,11 @@ impl Call {
                 self.queue = detail;
                 return Some(("queued", String::new()));
             }
-            Kind::Mailbox => {
+            Kind::Dialled => {
+                self.dialled = detail;
+                return None;
+            }
+            Kind::Mailbox | Kind::Sought => {
                 self.tag(Tag::User(detail));
                 return None;
             }

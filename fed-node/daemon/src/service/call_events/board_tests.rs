@@ -151,3 +151,34 @@ fn a_call_whose_origin_says_nothing_is_reported_after_a_second() {
         ["1-a ringing bob [bob]"]
     );
 }
+
+#[test]
+fn a_providers_call_starts_with_its_did_and_never_shows_a_withheld_number() {
+    for (is_withheld, shown) in [(false, "5550100"), (true, "")] {
+        let mut board = board();
+        let facts = [
+            ("1-a started - s", false),
+            ("1-a inbound - 600", is_withheld),
+            ("1-a hung_up", is_withheld),
+        ]
+        .map(|(text, is_withheld)| {
+            let party =
+                json!(["PJSIP/fed-line-t-1", { "trunk": "t", "number": "5550100", "is_withheld": is_withheld }]);
+            Fact {
+                party: serde_json::from_value(party).unwrap(),
+                ..fact(text)
+            }
+        });
+        let events = board.at(0, |board| {
+            facts.into_iter().for_each(|fact| board.receive(NodeId(1), fact))
+        });
+        assert_eq!(lines(&events), ["1-a started []", "1-a left []"]);
+        for Tagged { event, .. } in events {
+            let numbers = [event.party, event.caller].map(|party| party.unwrap().number);
+            assert_eq!(
+                (event.dialled.as_str(), numbers),
+                ("600", [shown; 2].map(str::to_owned))
+            );
+        }
+    }
+}

@@ -156,33 +156,34 @@ async fn follow(services: Arc<Services>, shared: Arc<Shared>) {
     let (mut names, mut asked, mut unheard) = (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
     loop {
         tokio::select! {
-            _ = ticks.tick() => {
-                names = servers(&services);
-                shared.update(|board| board.tick(&names));
-                for node in names.keys().copied().filter(|node| asked.insert(*node)) {
-                    unheard.insert(node);
-                    requests.push(ask(&services, node, None, Duration::ZERO));
-                }
-            }
-            Some((node, had_cursor, reply)) = requests.next() => {
-                unheard.remove(&node);
-                match reply {
-                    _ if !names.contains_key(&node) => drop(asked.remove(&node)),
-                    Ok(Batch { facts, is_snapshot, cursor }) => {
-                        requests.push(ask(&services, node, Some(cursor), Duration::ZERO));
-                        shared.update(|board| take(board, node, facts, (is_snapshot, had_cursor)));
+                    _ = ticks.tick() => {
+                        names = servers(&services);
+                        shared.update(|board| board.tick(&names));
+                        for node in names.keys().copied().filter(|node| asked.insert(*node)) {
+                            unheard.insert(node);
+                            requests.push(ask(&services, node, None, Duration::ZERO));
+                        }
                     }
-                    Err(error) => {
-                        let (why, pause) = match error {
-                            PeerError::Unsupported => ("it is starting, or runs a version without call events".to_owned(), 4 * RETRY),
-                            error => (error.to_string(), RETRY),
-                        };
-                        requests.push(ask(&services, node, None, pause));
-                        shared.update(|board| board.interrupt(node, &why));
+                    Some((node, had_cursor, reply)) = requests.next() => {
+                        unheard.remove(&node);
+                        match reply {
+                            _ if !names.contains_key(&node) => drop(asked.remove(&node)),
+                            Ok(Batch { facts, is_snapshot, cursor }) => {
+                                requests.push(ask(&services, node, Some(cursor), Duration::ZERO));
+                                shared.update(|board| take(board, node, facts, (is_snapshot, had_cursor)));
+                            }
+                            Err(error) => {
+                                let (why, pause) = match error {
+                                    PeerError::Unsupported => ("it is starting, or runs a version without call events".to_owned(), 4 * RETRY),
+                                    PeerError::Unreachable(_) => ("it does not answer".to_owned(), RETRY),
+        error => (error.to_string(), RETRY),
+                                };
+                                requests.push(ask(&services, node, None, pause));
+                                shared.update(|board| board.interrupt(node, &why));
+                            }
+                        }
                     }
                 }
-            }
-        }
         if unheard.is_empty() {
             shared
                 .is_complete

@@ -65,6 +65,6 @@ fn party(node: &str, channel: &str, party: &Party) -> pb::CallParty {
     let mut to = pb::CallParty::default();
     (to.node, to.channel, to.mobile) = (node.to_owned(), channel.to_owned(), party.is_mobile);
     (to.user, to.device, to.trunk) = (party.user.clone(), party.device.clone(), party.trunk.clone());
-    (to.number, to.name) = (party.number.clone(), party.name.clone());
+    (to.number, to.name, to.withheld) = (party.number.clone(), party.name.clone(), party.is_withheld);
     to
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use fed_ari::ami::text::endpoint;
 use fed_ari::services::{FactKind as Kind, Outcome, Party};
 use fed_node_base::records::convert::BadRequest;
 use fed_proto::client as pb;
@@ -85,7 +86,11 @@ fn tell(rows: Vec<Row>) -> pb::CallStory {
         match row {
             Row::Call(of_records) => outcome = outcome.max(of_records),
             Row::Leg(node, to, received, lost, jitter_ms, rtt_ms) => {
-                let mut leg = pb::CallLeg::default();
+                let trunk = endpoint(&to).and_then(|endpoint| endpoint.strip_prefix("fed-line-"));
+                let (to, mut leg) = (
+                    trunk.map(|trunk| format!("trunk {trunk}")).unwrap_or(to),
+                    pb::CallLeg::default(),
+                );
                 (leg.node, leg.to, leg.received, leg.lost) = (node, to, received, lost);
                 (leg.jitter_ms, leg.rtt_ms) = (jitter_ms, rtt_ms);
                 story.legs.push(leg);

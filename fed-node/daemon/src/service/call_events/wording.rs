@@ -16,6 +16,7 @@ pub(super) fn cause(code: &str) -> String {
         "18" | "19" => "no answer",
         "20" => "not reachable",
         "21" => "rejected",
+        "25" => "too many forwards",
         "26" => "answered elsewhere",
         "34" | "38" | "41" | "42" => "no line available",
         "44" => "no audio received",
@@ -61,7 +62,7 @@ pub(super) fn sentence(
     };
     Some(match kind {
         Kind::Started if detail.is_empty() => format!("{who} begins a call"),
-        Kind::Started => format!("{who} dials {detail}"),
+        Kind::Started | Kind::Dialled => format!("{who} dials {detail}"),
         Kind::Inbound => format!("The call arrives for the DID {detail}"),
         Kind::Routed if detail.is_empty() => return None,
         Kind::Routed => format!("Routing: {detail}"),
@@ -82,9 +83,11 @@ pub(super) fn sentence(
         Kind::Voicemail => format!("{who} leaves a message"),
         Kind::Reconnecting => "Another server has failed; the call waits to be reconnected".to_owned(),
         Kind::Joined => format!("The call {detail} is joined into this one"),
+        Kind::HungUp if detail == "17" => format!("{who} is busy"),
+        Kind::HungUp if detail == "21" => format!("{who} declines"),
         Kind::HungUp => format!("{who} hangs up{after}{}", why()),
         Kind::Released => format!("{who} is released{after}{}", why()),
-        Kind::Merged | Kind::Ended | Kind::Unknown => return None,
+        Kind::Sought | Kind::Merged | Kind::Ended | Kind::Unknown => return None,
     })
 }
 
