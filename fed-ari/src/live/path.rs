@@ -155,6 +155,15 @@ impl Model {
         }
     }
 
+    /// Whether either end of a channel's conversation holds it.
+    pub(crate) fn is_on_hold(&self, name: &str) -> bool {
+        let channels = self.path(name).channels;
+        channels
+            .iter()
+            .filter_map(|name| self.channels.get(name))
+            .any(|channel| channel.is_holding)
+    }
+
     pub(crate) fn path(&self, name: &str) -> Path {
         let ((mut channels, _), (ahead, _)) = (self.walk(name, Side::Behind), self.walk(name, Side::Bridge));
         channels.reverse();

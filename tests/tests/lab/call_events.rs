@@ -163,7 +163,7 @@ fn a_customers_call_is_followed_and_told_across_servers(t: &Roles<'_>) -> Result
     ];
     tells(t, id, &steps)?;
     let sql = format!(
-        "SELECT outcome, dialled FROM cdr_calls WHERE call_id = {}",
+        "SELECT call_outcome, dialled FROM cdr_calls WHERE call_id = {}",
         id.to_string().replace('"', "'")
     );
     expect(t, &sql, json!([["answered", did]]))
@@ -263,7 +263,7 @@ fn the_history_tells_each_outcome_apart(t: &Roles<'_>) -> Result<()> {
     dropped.wait_hang_up(DEADLINE)?;
 
     let sql = format!(
-        "SELECT dialled, outcome FROM cdr_calls WHERE caller_number = '{}' ORDER BY 1",
+        "SELECT dialled, call_outcome FROM cdr_calls WHERE caller_number = '{}' ORDER BY 1",
         ann.number
     );
     let expected = json!([

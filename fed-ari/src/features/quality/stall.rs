@@ -40,11 +40,9 @@ pub(super) async fn follow(services: &Services) -> Result {
 /// The channels of a conversation between two RTP streams, unless it is on hold.
 fn conversation(model: &Model, channel: &str) -> Option<Vec<String>> {
     let channels = model.path(channel).channels;
-    let is_talking = channels
-        .iter()
-        .all(|name| model.channel(name).is_some_and(|of| !of.is_holding));
+
     let has_rtp = matches!(&channels[..], [one, .., other] if one.starts_with("PJSIP/") && other.starts_with("PJSIP/"));
-    (is_talking && has_rtp).then_some(channels)
+    (has_rtp && !model.is_on_hold(channel)).then_some(channels)
 }
 
 async fn watch(services: &Services, ami: &Ami, channel: &str) -> Result {

@@ -168,7 +168,10 @@ async fn work(services: &Services, ami: &Ami, channel: String, job: Job) {
         Job::Restart => {
             let changed = Instant::now();
             sleep(DRAINING).await;
-            walk(services, &channel, &Act::Restart(changed.elapsed())).await;
+            // A restart would silence the music that still plays to the other party. Its end brings the next one.
+            if !services.calls(|model| model.is_on_hold(&channel)) {
+                walk(services, &channel, &Act::Restart(changed.elapsed())).await;
+            }
             Ok(())
         }
         Job::Code(user, act) => match keys::request(services, &channel, &user, &act).await {

@@ -106,7 +106,7 @@ const TABLE: LiveTable = LiveTable {
         Column::text("number", "Number of the party on that side"),
         Column::text("other_number", "Number of the other party"),
         Column::text(
-            "numbers",
+            "all_numbers",
             "JSON array of the numbers of all its parties, also after transfers",
         )
         .or_older("json_array(number, other_number)"),

@@ -61,11 +61,11 @@ pub(in crate::cli) fn select(matches: &clap::ArgMatches) -> Option<RecordingComm
 pub(crate) async fn run(client: &Client, command: RecordingCommand, intent: Intent) -> Outcome {
     let (text, data) = match command {
         RecordingCommand::List { of } => {
-            // At a node of an earlier release, `numbers` is the outer column.
+            // At a node of an earlier release, `all_numbers` is the outer column.
             let sql = "SELECT id, datetime(started, 'unixepoch') AS started_utc, seconds, kind, subject, number, other_number, node \
                        FROM recordings WHERE ?1 IN ('', subject, number, other_number, call_id) OR id IN (\
                        SELECT value FROM json_each((SELECT (SELECT json_group_array(id) FROM recordings \
-                       WHERE instr(numbers, json_quote(?1))) FROM (SELECT '' AS numbers)))) ORDER BY id DESC LIMIT 100";
+                       WHERE instr(all_numbers, json_quote(?1))) FROM (SELECT '' AS all_numbers)))) ORDER BY id DESC LIMIT 100";
             return Rows::query(client, sql, &[&of.unwrap_or_default()])
                 .await?
                 .print(intent.output);

@@ -52,7 +52,9 @@ pub(crate) fn cases() -> Vec<Case> {
             case
         })
     };
-    RELEASES.iter().flat_map(from).collect()
+    let mut cases = Vec::from_iter(RELEASES.iter().flat_map(from));
+    cases.push(full(&RELEASES[1]).once(services::new_columns_and_call_events_allow_for_an_earlier_release));
+    cases
 }
 
 fn in_each_direction(slot: Slot, body: impl Fn(&Roles<'_>) -> Result<()> + Send + Sync + 'static) -> Case {

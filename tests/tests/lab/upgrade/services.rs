@@ -1,12 +1,14 @@
 //! Calls and services between two servers of different versions.
 
 use anyhow::{Context, Result, ensure};
+use fed_tests::lab::Lab;
 use fed_tests::phone::Behaviour;
 use fed_tests::{eventually, write_private};
 
 use crate::support::carrier::{Scripted, applied, did, route, talk};
 use crate::support::office::{add, hears, refused, ringing_user, takes};
 use crate::support::parties::{dialogue, has_message, hear_each_other, speak};
+use crate::support::sql::expect;
 use crate::support::{DEADLINE, Roles, User};
 
 /// A user at the near server and one at the far server.
@@ -144,5 +146,22 @@ pub(crate) fn a_trunk_carries_calls_both_ways_within_the_class(t: &Roles<'_>) ->
     talk(ann.call(&format!("{prefix}30123"))?, &ann.phone, &provider.phone).context("outbound")?;
     let did = did(t, &format!("--to {}", ann.id))?;
     talk(provider.phone.call(t.far.sip(), &did)?, &provider.phone, &ann.phone).context("inbound")?;
+    Ok(())
+}
+
+/// The first host runs the earlier release.
+pub(crate) fn new_columns_and_call_events_allow_for_an_earlier_release(lab: &mut Lab) -> Result<()> {
+    let t = &Roles::new(lab, 1, 0);
+    let ((ann, bob), node) = (ann_and_bob(t)?, t.third.node()?);
+    reaches(&ann, &bob.number, &bob)?;
+    let sql = format!(
+        "SELECT call_outcome, records FROM cdr_calls WHERE caller_number = '{}'",
+        ann.number
+    );
+    expect(t, &sql, serde_json::json!([["answered", 2]]))?;
+    node.run(&["sql", "SELECT * FROM recordings"])?;
+    node.run(&["recording", "list", &ann.number])?;
+    let gap = node.json(&["call", "watch", "--count", "1"])?;
+    ensure!(gap["kind"] == "gap" && gap["node"] == t.far.name, "{gap}");
     Ok(())
 }

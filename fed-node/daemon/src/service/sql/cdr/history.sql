@@ -14,6 +14,6 @@ SELECT call_started, call_id,
     coalesce(max(ended) - min(answered), 0),
     count(*),
     max(context IS 'fed-reconnect' AND extension IS 'join' AND disposition = 'ANSWERED'),
-    json_group_array(outcome ORDER BY instr('failed missed abandoned voicemail answered', outcome) DESC) ->> 0
+    json_group_array(call_outcome ORDER BY instr('failed missed abandoned voicemail answered', call_outcome) DESC) ->> 0
 FROM cdr
 GROUP BY call_started, call_id

@@ -72,8 +72,9 @@ const COLUMNS: &[Column] = &[
         "CAST(iif(call_id GLOB '*-[1-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9].[0-9]*', \
          substr(rtrim(call_id, '0123456789'), -11, 10), started) AS INTEGER)",
     ),
+    // Not `outcome`, which would make that name ambiguous in a join with `queue_calls`.
     Column::text(
-        "outcome",
+        "call_outcome",
         "What became of the call as far as this server knows; see cdr_calls",
     )
     .derived(concat!(
@@ -112,7 +113,7 @@ const HISTORY_COLUMNS: &[Column] = &[
         "reconnected",
         "1 if its parties were joined again after a server had failed",
     ),
-    Column::text("outcome", "answered, missed, voicemail, abandoned or failed"),
+    Column::text("call_outcome", "answered, missed, voicemail, abandoned or failed"),
 ];
 
 pub(super) fn history() -> Table {

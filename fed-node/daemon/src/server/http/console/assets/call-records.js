@@ -18,7 +18,7 @@ const ORDERS = {
 /** From the least that can become of a call to the most. Of those that its servers know, the greatest counts. */
 export const OUTCOMES = { failed: "bad", missed: "warn", abandoned: "warn", voicemail: "info", answered: "good" };
 const RANKS = Object.keys(OUTCOMES).join(" ");
-/** Servers of earlier releases have no column `outcome`. */
+/** Servers of earlier releases have no column `call_outcome`. */
 const OLDER_OUTCOME = "iif(disposition = 'ANSWERED', 'answered', 'missed')";
 
 /**
@@ -59,7 +59,7 @@ const MOST_CANDIDATES = 20_000;
  * @type {(selection: Selection, request: Omit<ListQuery, "query">) => ReturnType<typeof search>}
  */
 export const findCalls = (selection, request) =>
-  search(selection, request, "outcome").catch((error) =>
+  search(selection, request, "call_outcome").catch((error) =>
     error.status === 400 ? search(selection, request, OLDER_OUTCOME) : Promise.reject(error),
   );
 
