@@ -120,6 +120,19 @@ impl Model {
         }
     }
 
+    /// The same for a leg that has taken a party's place in a call here, which then continues in the leg's.
+    pub(super) fn arrive_late(&mut self, leg: &str, id: &str) {
+        let Some(channel) = self.channels.get_mut(leg) else {
+            return;
+        };
+        channel.awaits_id = false;
+        let (own, id) = (channel.call.clone(), self.begin_call(id));
+        if own != id {
+            self.record(self.fact(&id, Kind::Joined, &own, None));
+            self.merge(&own, &id, false);
+        }
+    }
+
     /// Two channels have met in a bridge, so they are in one call.
     pub(super) fn meet(&mut self, one: &str, other: &str) {
         let is_dialled_by = |leg: &str, member: &str| {

@@ -237,6 +237,10 @@ impl Model {
         if report.merged.contains(&channel.call) && !report.call.is_empty() {
             let (from, into) = (channel.call.clone(), report.call.clone());
             self.merge(&from, &into, true);
+        } else if channel.awaits_id && self.is_connected(name) && !report.call.is_empty() {
+            // An INVITE with `Replaces` runs no dialplan, which would have brought the id.
+            let id = report.call.clone();
+            self.arrive_late(name, &id);
         }
         let path = self.path(name);
         // The call's records here then show the answer even if the other server is lost.

@@ -27,22 +27,24 @@ const SILENCE: &[u8; 33] = b"\xd8\x20\xa2\xe1\x5a\x50\x00\x49\x24\x92\x49\x24\x5
 pub(super) async fn follow(services: &Services) -> Result {
     let is_new_source = |change: &_| match change {
         Change::Bridged(path) => !path.is_first,
+        // After a transfer, the Local channel's music and prompts take the way of the voice.
+        Change::Ended(_, ended) => ended.last_peer.as_ref().is_some_and(|peer| peer.starts_with("Local/")),
         change => matches!(change, Change::MusicStopped(_)),
     };
     let check = async |ami: Ami, change: Change| match (change.path(), &change) {
         (Some(path), _) => watch(services, &ami, &path.channels[0]).await,
         (_, Change::MusicStopped(channel)) => watch(services, &ami, channel).await,
+        (_, Change::Ended(_, ended)) => watch(services, &ami, ended.last_peer.as_deref().unwrap_or_default()).await,
         _ => Ok(()),
     };
     services.react_to_calls(is_new_source, check).await
 }
 
-/// The channels of a conversation between two RTP streams, unless it is on hold.
+/// The bridged channels of a conversation, unless it is on hold.
 fn conversation(model: &Model, channel: &str) -> Option<Vec<String>> {
-    let channels = model.path(channel).channels;
-
-    let has_rtp = matches!(&channels[..], [one, .., other] if one.starts_with("PJSIP/") && other.starts_with("PJSIP/"));
-    (has_rtp && !model.is_on_hold(channel)).then_some(channels)
+    let mut channels = model.path(channel).channels;
+    channels.retain(|name| model.peer(name).is_some());
+    (!channels.is_empty() && !model.is_on_hold(channel)).then_some(channels)
 }
 
 async fn watch(services: &Services, ami: &Ami, channel: &str) -> Result {
@@ -56,7 +58,7 @@ async fn watch(services: &Services, ami: &Ami, channel: &str) -> Result {
             break;
         }
         let mut counts = Vec::new();
-        for end in [&channels[0], &channels[channels.len() - 1]] {
+        for end in channels.iter().filter(|name| name.starts_with("PJSIP/")) {
             counts.push(ami.variable(end, "CHANNEL(rtcp,txcount)").await?);
         }
         let is_stalled = |before: Vec<String>| before.iter().zip(&counts).any(|(before, now)| before == now);

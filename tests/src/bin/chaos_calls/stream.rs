@@ -37,6 +37,8 @@ pub(crate) struct Stream {
     server: usize,
     events: Following,
     calls: BTreeMap<String, Parties>,
+    /// The calls that have entered a room, or may have before the subscription.
+    in_rooms: BTreeSet<String>,
     /// The outcome of each call that has ended.
     pub(crate) ended: BTreeMap<String, String>,
     pub(crate) expected: BTreeMap<String, Expected>,
@@ -65,6 +67,7 @@ impl Stream {
             server,
             events: watch(office, server)?,
             calls: BTreeMap::new(),
+            in_rooms: BTreeSet::new(),
             ended: BTreeMap::new(),
             expected: BTreeMap::new(),
             has_pause: false,
@@ -103,10 +106,20 @@ impl Stream {
             };
             let mut parties = Vec::from_iter(event["parties"].as_array().into_iter().flatten().map(party));
             parties.sort();
+            if kind == "ongoing"
+                || event["detail"]
+                    .as_str()
+                    .is_some_and(|detail| detail.starts_with("room "))
+            {
+                self.in_rooms.insert(id.to_owned());
+            }
             match kind {
                 "gap" => {}
                 "ended" => {
                     self.calls.remove(id);
+                    if self.in_rooms.remove(id) {
+                        self.in_rooms.extend(event["joined_into"].as_str().map(str::to_owned));
+                    }
                     self.ended.insert(id.to_owned(), outcome.to_owned());
                 }
                 _ => drop(self.calls.insert(id.to_owned(), parties)),
@@ -194,8 +207,13 @@ impl Run<'_> {
         };
         let mut right = Vec::from_iter(calls.iter().map(|(parties, _)| parties));
         right.sort();
+        let members = self.model.find(|line| matches!(line.state, State::Room(_))).len();
         within_deadline(Duration::ZERO, || {
             stream.read(self.office);
+            let entered = stream.calls.keys().filter(|id| stream.in_rooms.contains(*id)).count();
+            expect(entered >= members, Promise::Events, || {
+                format!("{entered} of {members} calls have entered their room")
+            })?;
             let mut reported = Vec::from_iter(stream.calls.values());
             reported.sort();
             expect(reported == right, Promise::Events, || {

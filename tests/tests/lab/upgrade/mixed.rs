@@ -53,7 +53,11 @@ pub(crate) fn cases() -> Vec<Case> {
         })
     };
     let mut cases = Vec::from_iter(RELEASES.iter().flat_map(from));
-    cases.push(full(&RELEASES[1]).once(services::new_columns_and_call_events_allow_for_an_earlier_release));
+    cases.push(
+        full(&RELEASES[1])
+            .once(services::new_columns_and_call_events_allow_for_an_earlier_release)
+            .consuming(),
+    );
     cases
 }
 

@@ -152,6 +152,11 @@ pub(crate) fn a_trunk_carries_calls_both_ways_within_the_class(t: &Roles<'_>) ->
 /// The first host runs the earlier release.
 pub(crate) fn new_columns_and_call_events_allow_for_an_earlier_release(lab: &mut Lab) -> Result<()> {
     let t = &Roles::new(lab, 1, 0);
+
+    for host in &lab.hosts {
+        std::fs::write(host.asterisk.etc().join("cdr.conf"), "[general]\nenable=yes\n")?;
+        host.asterisk.cli("module reload cdr")?;
+    }
     let ((ann, bob), node) = (ann_and_bob(t)?, t.third.node()?);
     reaches(&ann, &bob.number, &bob)?;
     let sql = format!(
