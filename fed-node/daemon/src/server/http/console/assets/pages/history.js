@@ -7,7 +7,13 @@ import { listView } from "../list.js";
 /** @import {ListQuery, Page} from "../types.js" */
 
 const DAY_S = 86_400;
-const PERIODS = { 1: "Last 24 hours", 7: "Last 7 days", 30: "Last 30 days", 36500: "All calls", dates: "Between dates" };
+const PERIODS = {
+  1: "Last 24 hours",
+  7: "Last 7 days",
+  30: "Last 30 days",
+  36500: "All calls",
+  dates: "Between dates",
+};
 const SEARCHED =
   "fold(concat_ws(' ', caller_number, caller_name, caller_device, dialled, callee_device, trunk, direction))";
 const EXPORTED = ["call_id", "direction", "trunk", "caller_number", "caller_name", "dialled", "outcome", "billsec"];
@@ -63,7 +69,9 @@ export async function historyPage({ root, query }) {
     const lines = new Map([["", ["started", ...EXPORTED, "answered_by"]]]);
     for (let offset = 0, more = true; more; offset += EXPORT_PAGE) {
       if (offset === MOST_EXPORTED) {
-        toast(notice(`Only the latest ${MOST_EXPORTED.toLocaleString()} calls were exported. Choose a shorter period.`));
+        toast(
+          notice(`Only the latest ${MOST_EXPORTED.toLocaleString()} calls were exported. Choose a shorter period.`),
+        );
         break;
       }
       const { rows } = await load({ query: list.input.value, sort: "", descending: true, offset, limit: EXPORT_PAGE });
