@@ -28,11 +28,16 @@ suite("an office at work", {
     await user.screenshot("queue");
   },
 
-  async "finds calls, and plays a message"(user) {
+  async "finds calls, and plays a recording and a message"(user) {
     await user.open("Activity", "Call history");
     await user.fill({ "Search calls": `MULLER ${member.id}` });
     await user.sees(`Answered at ${member.id}`, user.row(member.number).filter({ hasText: agent.name }));
     await user.row(outside).first().waitFor({ state: "detached" });
+    await user.row(member.number).filter({ hasText: agent.name }).getByRole("link").click();
+    await user.click("Play", user.page.getByLabel("Recordings"));
+    await user.page.waitForFunction(() => document.querySelector("audio")?.duration > 1);
+
+    await user.open("Activity", "Call history");
     await user.fill({ "Search calls": did.slice(1) });
     await user.sees("Inbound", user.row(outside));
     await user.screenshot("history");

@@ -131,7 +131,7 @@ pub(super) fn leg_variables(
     [set, marks].concat()
 }
 
-/// Lengthens the first stage if it rings mobiles, and returns its ring timeout. Each later stage is planned anew.
+/// Lengthens the first stage if it rings mobiles, and returns its ring timeout. Each later stage is planned when it begins.
 pub(super) async fn extend_for_mobile(channel: &mut dyn Channel, decision: &mut Dialling) -> io::Result<Option<u16>> {
     let Dialling::Dial { stages, .. } = decision else {
         return Ok(None);

@@ -15,8 +15,12 @@ impl AriClient {
             return Ok(None);
         };
         let (dial, timeout) = (format!("PJSIP/{endpoint}"), timeout_s.to_string());
-        // The ringing phone shows the number that it is about to call, instead of its own.
-        let variables = serde_json::json!({ "CONNECTEDLINE(num,i)": number, "CONNECTEDLINE(name,i)": number });
+        // The ringing phone shows the number that it is about to call, and the call record has it as dialled.
+        let variables = serde_json::json!({
+            "CONNECTEDLINE(num,i)": number,
+            "CONNECTEDLINE(name,i)": number,
+            "CALLERID(dnid)": number,
+        });
         let call = Call::new(Method::POST, "channels".to_owned(), format!("a call from {endpoint}"))
             .query("endpoint", &dial)
             .query("context", fields.get("context").unwrap_or_default())

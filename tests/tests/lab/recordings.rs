@@ -1,4 +1,4 @@
-//! Recordings of calls, and the quality of their legs.
+//! Recordings of calls.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -31,7 +31,6 @@ pub(crate) fn cases() -> Vec<Case> {
         full(&OFFICE).both(a_call_that_a_users_mobile_accepts_is_recorded),
         full(&OFFICE).both(a_queues_call_is_announced_and_its_agent_can_pause_the_recording),
         full(&OFFICE).both(a_user_starts_a_recording_only_if_a_policy_allows_it),
-        full(&OFFICE).both(the_loss_of_a_leg_is_in_the_records_and_that_between_servers_in_the_metrics),
         full(&OFFICE).both(a_customer_who_is_transferred_into_a_recording_hears_its_announcement_and_finds_it),
         full(&OFFICE).both(a_trunks_announcement_waits_for_the_greeting_of_a_queue),
         full(&OFFICE).once(a_recording_and_a_queue_row_outlast_fed_node),
@@ -466,37 +465,6 @@ fn a_user_starts_a_recording_only_if_a_policy_allows_it(t: &Roles<'_>) -> Result
         t,
         &format!("SELECT number, other_number FROM recordings WHERE id = '{id}'"),
         json!([[bob.number, ann.number]]),
-    )
-}
-
-fn the_loss_of_a_leg_is_in_the_records_and_that_between_servers_in_the_metrics(t: &Roles<'_>) -> Result<()> {
-    let (ann, bob) = (speaker(t, t.near, 0)?, speaker(t, t.far, 1)?);
-    let mut call = ann.connect(&bob.number)?;
-    let answered = bob.incoming()?;
-    converse(&call, &answered, [0, 1])?;
-    // Skips 20 sequence numbers.
-    call.rtp().step_back(0_u16.wrapping_sub(20));
-    // Until the second reading, by which each server has had the other's RTCP report.
-    speak_for(call.rtp(), 650)?;
-    call.hang_up()?;
-
-    let call_id = format!("(SELECT call_id FROM cdr_legs WHERE device = '{}')", ann.id);
-    let sql = format!(
-        "SELECT coalesce(device, peer), received > 400, iif(device IS NOT '{}', lost, NULL), jitter_ms < 500, rtt_ms IS NOT NULL \
-         FROM cdr_legs WHERE call_id = {call_id} ORDER BY node != '{}', peer IS NULL",
-        bob.id, t.near.name
-    );
-    let expected = json!([
-        [t.far.name, 1, 0, 1, 1],
-        [ann.id, 1, 20, 1, 0],
-        [t.near.name, 1, 0, 1, 1],
-        [bob.id, 1, null, 1, 0]
-    ]);
-    expect(t, &sql, expected)?;
-    let (_, metrics) = http_request(&t.near.namespace, 7402, "GET", "/metrics", None)?;
-    contains(
-        &metrics,
-        &format!("fed_node_audio_round_trip_seconds_count{{peer=\"{}\"}} ", t.far.name),
     )
 }
 

@@ -1,4 +1,4 @@
-//! Gives a party the music of whoever may hold it. A hold from another server does not name a class.
+//! Gives a party the music of the other party, who may hold it. A hold from another server does not name a class.
 
 use fed_core::kinds::{Music, Schema};
 

@@ -58,3 +58,20 @@ fn place_of(view: &MapView<'_>, device: &DeviceId, by: NodeId) -> Result<Option<
     let place = Place::of(view, Some(device), by)?;
     Ok(place.map(|place| format!("{}~{}~{device}", place.id, place.own_callback().unwrap_or_default())))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::call::testing::Office;
+
+    #[test]
+    fn only_a_member_names_a_device_that_is_registered_elsewhere() {
+        let office = Office::new();
+        office.put("site", "berlin", r#"{"node":["n1","n2"],"network":["192.0.2.0/24"]}"#);
+        let snapshot = office.map.snapshot();
+        let place = |device, by| place_of(&snapshot.view(), &DeviceId::new(device).unwrap(), NodeId(by)).unwrap();
+        assert_eq!(place("ann", 2).as_deref(), Some("berlin~~ann"));
+        assert_eq!(place("ann", 9), None);
+        assert_eq!(place("nobody", 2), None);
+    }
+}

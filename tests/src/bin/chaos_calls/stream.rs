@@ -76,7 +76,7 @@ impl Stream {
         })
     }
 
-    /// Follows a gesture that has been performed. Only a fault of its own server makes it subscribe anew.
+    /// Follows a gesture that has been performed. Only a fault of its own server makes it subscribe again.
     pub(crate) fn notice(&mut self, office: &Office<'_>, gesture: Gesture) -> Result<()> {
         self.has_pause |= matches!(gesture, Gesture::Record(_, false));
         self.has_fault |= matches!(gesture, Gesture::Suffer(..));

@@ -6,6 +6,7 @@ pub(crate) mod fax;
 mod forwards;
 mod media;
 pub(crate) mod originate;
+pub(crate) mod quality;
 pub(crate) mod transfer;
 
 use std::thread;

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use crate::pickup::talk;
 use crate::runner::{Case, at_edge, full, gate};
 use crate::support::office::{OUTSIDE, prepare, ringing_user};
+use crate::support::sql::expect;
 use crate::support::{DEADLINE, Roles};
 use crate::topologies::OFFICE;
 
@@ -93,6 +94,11 @@ fn a_call_is_originated_and_hung_up_from_a_third_server(t: &Roles<'_>) -> Result
     post("/v1/hangup", json!({"node": t.far.name, "channel": name}))?;
     second.wait_hang_up(DEADLINE)?;
     first.wait_hang_up(DEADLINE)?;
+    let sql = format!(
+        "SELECT dialled, call_outcome FROM cdr_calls WHERE caller_number = '{}' AND call_outcome = 'answered'",
+        ann.number
+    );
+    expect(t, &sql, json!([[bob.number, "answered"]]))?;
     eventually(DEADLINE, || {
         let audit = post("/v1/rpc/ListAudit", json!({}))?.to_string();
         ensure!(

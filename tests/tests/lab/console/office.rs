@@ -9,9 +9,10 @@ use serde_json::json;
 
 use crate::runner::{Case, gate};
 use crate::support::browser::browse;
-use crate::support::carrier::{PASSWORD, Public, applied, talk};
+use crate::support::carrier::{PASSWORD, Public, applied};
 use crate::support::office::wait_extension;
 use crate::support::parties::{dialogue, hear_each_other, speak};
+use crate::support::sql::expect;
 use crate::support::{DEADLINE, Roles, User};
 use crate::topologies::OFFICE;
 
@@ -60,7 +61,20 @@ fn calls_follow_an_office_that_was_set_up_in_the_console(lab: &mut Lab) -> Resul
     };
     let (anna, boris) = (register(PEOPLE[0], t.far)?, register(PEOPLE[1], t.third)?);
     wait_extension(&t, "7900")?;
-    talk(anna.call(&boris.number)?, &anna.phone, &boris.phone)?;
+    t.run(&format!("recording-policy add sales --user {}", boris.id))?;
+    applied(&t)?;
+    let mut recorded = anna.connect(&boris.number)?;
+    let answered = boris.incoming()?;
+    hear_each_other((&anna.phone, recorded.rtp()), (&boris.phone, answered.rtp()))?;
+    speak(&recorded)?;
+    recorded.hang_up()?;
+    answered.wait_hang_up(DEADLINE)?;
+    expect(
+        &t,
+        "SELECT count(*) FROM recordings WHERE policy = 'sales'",
+        json!([[1]]),
+    )?;
+    t.run("recording-policy remove sales --yes")?;
     anna.phone.behave(Behaviour::Ring);
     let mut abandoned = boris.connect("7600")?;
     let ringing = anna.incoming()?;

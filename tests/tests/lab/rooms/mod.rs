@@ -9,6 +9,7 @@ use fed_tests::{eventually, write_private};
 
 use crate::runner::{Case, at_edge, full, gate};
 use crate::support::office::{add, shows};
+use crate::support::parties::speak;
 use crate::support::{DEADLINE, Roles, User, isolate, kill_server, restore};
 use crate::topologies::OFFICE;
 
@@ -17,6 +18,7 @@ pub(crate) fn cases() -> Vec<Case> {
         at_edge().near(callers_with_the_pin_meet_from_any_server),
         gate(&OFFICE).both(callers_with_the_pin_meet_from_any_server),
         full(&OFFICE).once(a_conference_survives_its_owner_and_a_partition),
+        full(&OFFICE).once(the_call_back_of_a_member_who_has_rejoined_is_cancelled),
     ]
 }
 
@@ -101,13 +103,36 @@ fn a_conference_survives_its_owner_and_a_partition(lab: &mut Lab) -> Result<()> 
     talk().context("after the takeover")?;
 
     restore(lab)?;
-    // The majority calls him back. Answering would put him into the room twice.
-    bob.phone.behave(Behaviour::Refuse(486));
+    // The majority calls him back if it hosts the room.
+    bob.phone.behave(Behaviour::Ring);
     isolate(lab, 1)?;
     // The majority may return the room to its node before her call has joined it again.
     holds(&lab.hosts, &name, [0, 1, 1])?;
     restore(lab)?;
     talk().context("after the partition")?;
+    first.hang_up()?;
+    second.hang_up()
+}
+
+fn the_call_back_of_a_member_who_has_rejoined_is_cancelled(lab: &mut Lab) -> Result<()> {
+    let t = Roles::new(lab, 0, 1);
+    let (ann, bob) = (t.user("ann", t.near, "")?, t.user("bob", t.far, "")?);
+    let (name, number) = add(&t, "room", &format!("--node {}", t.near.name))?;
+    let (mut first, mut second) = (ann.connect(&number)?, bob.connect(&number)?);
+    let talk = || {
+        first.rtp().wait_voice(&bob.phone, DEADLINE)?;
+        second.rtp().wait_voice(&ann.phone, DEADLINE)
+    };
+    talk()?;
+    speak(&second)?;
+    bob.phone.behave(Behaviour::Ring);
+    isolate(lab, 1)?;
+    let call_back = bob.incoming()?;
+    holds(&lab.hosts, &name, [0, 1, 1])?;
+    restore(lab)?;
+    call_back.wait_cancel(DEADLINE)?;
+    talk().context("after the partition")?;
+    holds(&lab.hosts, &name, [0, 0, 2])?;
     first.hang_up()?;
     second.hang_up()
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Weak};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use fed_ari::services::{Batch, Cursor, PeerError, Services};
 use fed_core::ids::NodeId;
@@ -15,6 +15,7 @@ use tokio::time::{interval, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::board::{Board, Tag, Tagged, gap};
+use crate::service::diagnostics::node_info::unix_ms;
 
 /// Events that wait for a subscriber. One that falls further behind gets a gap.
 const BACKLOG: usize = 8_192;
@@ -40,10 +41,6 @@ struct Shared {
 }
 
 type Subscription = (VecDeque<Arc<Tagged>>, broadcast::Receiver<Arc<Tagged>>);
-
-fn now_ms() -> u64 {
-    UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
-}
 
 impl Hub {
     pub(super) async fn subscribe(
@@ -109,7 +106,7 @@ impl Shared {
         }
         own.1.recv().await.unwrap_or_else(|_| {
             *own = self.begin();
-            Arc::new(gap(now_ms(), "", "the events were not read in time"))
+            Arc::new(gap(unix_ms(), "", "the events were not read in time"))
         })
     }
 
@@ -117,7 +114,7 @@ impl Shared {
         let mut board = self.board.lock();
         // There may be no receiver yet.
         board
-            .at(now_ms(), inputs)
+            .at(unix_ms(), inputs)
             .into_iter()
             .for_each(|event| drop(self.events.send(Arc::new(event))));
     }
@@ -156,39 +153,46 @@ async fn follow(services: Arc<Services>, shared: Arc<Shared>) {
     let (mut names, mut asked, mut unheard) = (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
     loop {
         tokio::select! {
-                    _ = ticks.tick() => {
-                        names = servers(&services);
-                        shared.update(|board| board.tick(&names));
-                        for node in names.keys().copied().filter(|node| asked.insert(*node)) {
-                            unheard.insert(node);
-                            requests.push(ask(&services, node, None, Duration::ZERO));
-                        }
+            _ = ticks.tick() => {
+                names = servers(&services);
+                shared.update(|board| board.tick(&names));
+                for node in names.keys().copied().filter(|node| asked.insert(*node)) {
+                    unheard.insert(node);
+                    requests.push(ask(&services, node, None, Duration::ZERO));
+                }
+            }
+            Some((node, had_cursor, reply)) = requests.next() => {
+                unheard.remove(&node);
+                match reply {
+                    _ if !names.contains_key(&node) => drop(asked.remove(&node)),
+                    Ok(Batch { facts, is_snapshot, cursor }) => {
+                        requests.push(ask(&services, node, Some(cursor), Duration::ZERO));
+                        shared.update(|board| take(board, node, facts, (is_snapshot, had_cursor)));
                     }
-                    Some((node, had_cursor, reply)) = requests.next() => {
-                        unheard.remove(&node);
-                        match reply {
-                            _ if !names.contains_key(&node) => drop(asked.remove(&node)),
-                            Ok(Batch { facts, is_snapshot, cursor }) => {
-                                requests.push(ask(&services, node, Some(cursor), Duration::ZERO));
-                                shared.update(|board| take(board, node, facts, (is_snapshot, had_cursor)));
-                            }
-                            Err(error) => {
-                                let (why, pause) = match error {
-                                    PeerError::Unsupported => ("it is starting, or runs a version without call events".to_owned(), 4 * RETRY),
-                                    PeerError::Unreachable(_) => ("it does not answer".to_owned(), RETRY),
-        error => (error.to_string(), RETRY),
-                                };
-                                requests.push(ask(&services, node, None, pause));
-                                shared.update(|board| board.interrupt(node, &why));
-                            }
-                        }
+                    Err(error) => {
+                        let (why, pause) = reason_and_pause(&error);
+                        requests.push(ask(&services, node, None, pause));
+                        shared.update(|board| board.interrupt(node, &why));
                     }
                 }
+            }
+        }
         if unheard.is_empty() {
             shared
                 .is_complete
                 .send_if_modified(|is_complete| !std::mem::replace(is_complete, true));
         }
+    }
+}
+
+fn reason_and_pause(error: &PeerError) -> (String, Duration) {
+    match error {
+        PeerError::Unsupported => (
+            "it is starting, or runs a version without call events".to_owned(),
+            4 * RETRY,
+        ),
+        PeerError::Unreachable(_) => ("it does not answer".to_owned(), RETRY),
+        error => (error.to_string(), RETRY),
     }
 }
 
@@ -204,8 +208,66 @@ fn take(board: &mut Board, node: NodeId, facts: Vec<fed_ari::services::Fact>, (i
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+    use bytes::Bytes;
+    use fed_ari::port::memory::MemoryMap;
+    use fed_ari::services::PeerTransport;
+    use fed_core::command::{Command, Expect};
+    use fed_core::records::{Node, NodeState};
+
     use super::super::board_tests::fact;
     use super::*;
+
+    struct Counting(Arc<AtomicUsize>);
+
+    #[async_trait::async_trait]
+    impl PeerTransport for Counting {
+        async fn request(&self, _: NodeId, _: &str, _: Bytes, _: Duration) -> Result<Bytes, PeerError> {
+            self.0.fetch_add(1, Relaxed);
+            Err(PeerError::Unsupported)
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn other_nodes_are_asked_only_while_there_is_a_subscriber() {
+        let (map, sent, folder) = (
+            MemoryMap::new(),
+            Arc::new(AtomicUsize::new(0)),
+            tempfile::tempdir().unwrap(),
+        );
+        let node = Node {
+            id: NodeId(2),
+            name: "far".to_owned(),
+            peer_address: "192.0.2.2:7401".to_owned(),
+            client_address: "192.0.2.2:7400".to_owned(),
+            sip_address: "192.0.2.2:5060".to_owned(),
+            asterisk_version: Some("22.10.1".to_owned()),
+            capabilities: Vec::new(),
+            state: NodeState::Up,
+            weight: 100,
+            zone: None,
+        };
+        map.apply(Command::PutNode {
+            node,
+            expect: Expect::Any,
+        });
+        let transport = Box::new(Counting(Arc::clone(&sent)));
+        let services = Services::new(Arc::new(map.port(NodeId(1))), None, transport, folder.path().into());
+        let sent_in_a_minute = async || {
+            sent.store(0, Relaxed);
+            sleep(Duration::from_secs(60)).await;
+            sent.load(Relaxed)
+        };
+
+        let hub = Hub::default();
+        let first = hub.subscribe(&services, pb::WatchCallsRequest::default()).await;
+        let second = hub.subscribe(&services, pb::WatchCallsRequest::default()).await;
+        drop(first);
+        assert_ne!(sent_in_a_minute().await, 0);
+        drop(second);
+        assert_eq!(sent_in_a_minute().await, 0);
+    }
 
     #[tokio::test]
     async fn a_slow_reader_gets_a_gap_and_then_the_calls_in_progress() {

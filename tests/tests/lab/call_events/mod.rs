@@ -1,29 +1,23 @@
 //! The events of calls, their stories and their outcomes.
 
-use std::fs;
-use std::os::unix::fs::OpenOptionsExt;
-use std::sync::mpsc;
-use std::time::{Duration, Instant};
-use std::{io::Write, thread};
+pub(crate) mod client;
 
-use anyhow::{Context, Result, anyhow, ensure};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
 use fed_tests::eventually;
 use fed_tests::lab::{Following, Host, Lab};
 use fed_tests::phone::{Behaviour, Leg};
 use serde_json::{Value, json};
 
 use crate::runner::{Case, at_edge, bench, full, gate};
-use crate::support::carrier::{Scripted, contains, did, refused, route, talk};
+use crate::support::carrier::{Scripted, did, refused, route, talk};
 use crate::support::office::{add, ringing_user};
 use crate::support::parties::{dialogue, hear_each_other, speak, speak_for};
 use crate::support::records::{Menu, numbered};
 use crate::support::sql::expect;
 use crate::support::{DEADLINE, Roles, User, restore};
 use crate::topologies::OFFICE;
-
-#[allow(dead_code, reason = "its main reads the process's arguments")]
-#[path = "../../../proto/client/examples/who_is_calling.rs"]
-mod example;
 
 pub(crate) fn cases() -> Vec<Case> {
     vec![
@@ -32,7 +26,6 @@ pub(crate) fn cases() -> Vec<Case> {
         full(&OFFICE).both(a_consultation_continues_in_the_call_that_it_joins),
         full(&OFFICE).both(the_history_tells_each_outcome_apart),
         gate(&OFFICE).once(a_dead_node_leaves_a_gap_and_then_reports_its_calls_again),
-        gate(&OFFICE).once(the_example_prints_who_is_calling_wherever_the_phone_is),
         bench(&OFFICE).once(events_arrive_soon).consuming(),
     ]
 }
@@ -304,60 +297,6 @@ fn a_dead_node_leaves_a_gap_and_then_reports_its_calls_again(lab: &mut Lab) -> R
         "another outcome"
     );
     tells(&Roles::new(lab, 0, 1), &id, &["dials", "holds", "hangs up"])
-}
-
-fn the_example_prints_who_is_calling_wherever_the_phone_is(lab: &mut Lab) -> Result<()> {
-    let t = Roles::new(lab, 0, 1);
-    let (ann, mut bob) = (t.user("ann", t.near, "--name Ann")?, ringing_user(&t, "bob", t.far)?);
-    let (token, ca) = (
-        lab.folder().join(t.name("token")),
-        t.near.node()?.data_dir().join("security/ca.crt"),
-    );
-    let mut file = fs::OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(&token)?;
-    file.write_all(
-        t.run(&format!("token create --name {} --role reader", t.name("crm")))?
-            .as_bytes(),
-    )?;
-    let args = [
-        bob.id.clone(),
-        ca.display().to_string(),
-        token.display().to_string(),
-        format!("{}:7400", t.near.ip),
-    ];
-    let ((print, lines), (stop, stopped)) = (mpsc::channel(), tokio::sync::oneshot::channel::<()>());
-    let run = move || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        runtime.block_on(async {
-            tokio::select! {
-                result = example::run(&args, |line| drop(print.send(line))) => result.map_err(|why| anyhow!("{why}")),
-                _ = stopped => Ok(()),
-            }
-        })
-    };
-    thread::scope(|scope| {
-        let example = scope.spawn(|| t.near.namespace.enter(run));
-        let mut calls = || {
-            contains(&lines.recv_timeout(DEADLINE)?, "waiting")?;
-            [t.far, t.third].into_iter().try_for_each(|host| {
-                t.register(&mut bob, host)?;
-                let mut call = ann.call(&bob.number)?;
-                let (line, expected) = (
-                    lines.recv_timeout(DEADLINE)?,
-                    format!("Ann <{}> is calling {} at {}", ann.number, bob.id, host.name),
-                );
-                ensure!(line == expected, "{line}");
-                call.cancel().map(drop)
-            })
-        };
-        let called = calls();
-        drop(stop);
-        example.join().map_err(|_| anyhow!("the example panicked"))???;
-        called
-    })
 }
 
 /// From a phone's action at one server to the line that `call watch` prints at another. No time is a criterion.
