@@ -33,7 +33,7 @@ pub(crate) struct Channel {
     pub(crate) leg: Option<Leg>,
     pub(super) bridge: Option<String>,
     /// The channel that takes its place after an attended transfer.
-    pub(super) successor: Option<String>,
+    pub(crate) successor: Option<String>,
     pub(super) answered_ms: Option<u64>,
     pub(super) attendance: Attendance,
     pub(super) is_caller: bool,

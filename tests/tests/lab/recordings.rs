@@ -27,6 +27,7 @@ pub(crate) fn cases() -> Vec<Case> {
         full(&OFFICE).once(a_speaker_stays_in_a_trunks_recording_after_holding),
         gate(&OFFICE).once(an_unreadable_spool_is_reported_and_collected_once_it_can_be_read),
         full(&OFFICE).both(a_pause_outlasts_an_attended_transfer_into_an_older_call),
+        full(&OFFICE).both(a_recording_in_a_room_follows_the_party_who_is_transferred_into_it),
         full(&OFFICE).both(both_parties_stay_in_a_queues_recording_after_its_members_attended_transfer),
         full(&OFFICE).both(a_call_that_a_users_mobile_accepts_is_recorded),
         full(&OFFICE).both(a_queues_call_is_announced_and_its_agent_can_pause_the_recording),
@@ -291,6 +292,35 @@ fn a_pause_outlasts_an_attended_transfer_into_an_older_call(t: &Roles<'_>) -> Re
     let parts = [only_recording(t, &older)?.1, only_recording(t, &newer)?.1];
     ensure!(parts == [[[0, 1]], [[0, 2]]], "{parts:?}");
     Ok(())
+}
+
+fn a_recording_in_a_room_follows_the_party_who_is_transferred_into_it(t: &Roles<'_>) -> Result<()> {
+    let [ann, bob, cat] = [speaker(t, t.near, 0)?, speaker(t, t.far, 1)?, speaker(t, t.near, 2)?];
+    let (_, room) = add(t, "room", &format!("--node {}", t.near.name))?;
+    let name = policy(t, &format!("--user {}", ann.id))?;
+    let (mut stays, mut first) = (cat.connect(&room)?, ann.connect(&room)?);
+    hears_only(stays.rtp(), &[0])?;
+    speak(&first)?;
+    first.hold(true)?;
+    let second = ann.connect(&bob.number)?;
+    let guest = bob.incoming()?;
+    converse(&second, &guest, [0, 1])?;
+    let first = Leg::Placed(first.into());
+    Leg::Placed(second.into()).transfer(&first.replacing_uri()?)?;
+    hears_only(stays.rtp(), &[1])?;
+    speak(&stays)?;
+    guest.rtp().press("*33")?;
+    let before_pause_s = stays.rtp().sent() / 50;
+    speak_for(stays.rtp(), 250)?;
+    guest.hang_up()?;
+    stays.hang_up()?;
+
+    let sql = format!(
+        "SELECT all_numbers LIKE '%{}%', seconds <= {} FROM recordings WHERE policy = '{name}' ORDER BY id",
+        bob.number,
+        before_pause_s + 1
+    );
+    expect(t, &sql, json!([[1, 1], [1, 1]]))
 }
 
 fn both_parties_stay_in_a_queues_recording_after_its_members_attended_transfer(t: &Roles<'_>) -> Result<()> {

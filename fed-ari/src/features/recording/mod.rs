@@ -111,7 +111,7 @@ async fn follow_calls(services: &Services, closed: &Notify) -> Result {
                 Change::Ended(name, channel) => {
                     keypads.forget(name);
                     deferred.0.lock().remove(name);
-                    if let Some(heir) = recorder.hung_up(services, &ami, name, channel.last_peer.as_ref()).await {
+                    if let Some(heir) = recorder.hung_up(services, &ami, name, channel).await {
                         spawn(&heir, Job::Review);
                     }
                 }
@@ -168,10 +168,7 @@ async fn work(services: &Services, ami: &Ami, channel: String, job: Job) {
         Job::Restart => {
             let changed = Instant::now();
             sleep(DRAINING).await;
-            // A restart would silence the music that still plays to the other party. Its end brings the next one.
-            if !services.calls(|model| model.is_on_hold(&channel)) {
-                walk(services, &channel, &Act::Restart(changed.elapsed())).await;
-            }
+            walk(services, &channel, &Act::Restart(changed.elapsed())).await;
             Ok(())
         }
         Job::Code(user, act) => match keys::request(services, &channel, &user, &act).await {

@@ -21,6 +21,7 @@ use super::{
 use crate::{
     ami::{Action, Ami, AmiError},
     call::Result,
+    live::Channel,
     runtime::Services,
 };
 
@@ -45,6 +46,8 @@ struct Active {
     parties: Option<BTreeSet<String>>,
     is_announced: bool,
     segment: u32,
+    /// The id of the segment's `MixMonitor`. Without it, the administrator's own could be stopped.
+    monitor: String,
     segment_began: Instant,
     is_paused: bool,
     /// Whether it is known to be the call's only recording. Otherwise it may be a duplicate, which is discarded.
@@ -72,6 +75,7 @@ impl Active {
             parties: Some(BTreeSet::new()),
             is_announced: false,
             segment: 0,
+            monitor: String::new(),
             segment_began: Instant::now(),
             is_paused: false,
             is_confirmed: false,
@@ -94,24 +98,26 @@ impl Active {
             let start = Action::new("MixMonitor")
                 .with("Channel", &self.channel)
                 .with("File", file);
-            ami.send(start.with("Options", format!("i({MONITOR})"))).await?;
+            let started = ami.send(start.with("Options", format!("i({MONITOR})"))).await?;
+            started.get("MixMonitorID").clone_into(&mut self.monitor);
         }
         Ok(())
     }
 
     async fn pause(&mut self, ami: &Ami) -> Result {
         if !self.is_paused {
-            // Without the id, the administrator's own MixMonitor could be stopped.
-            let id = ami.variable(&self.channel, MONITOR).await?;
-            ami.send(
-                Action::new("StopMixMonitor")
-                    .with("Channel", &self.channel)
-                    .with("MixMonitorID", id),
-            )
-            .await?;
+            // A frame hook keeps the bridge from becoming native. Its return to a simple one would end the hold music.
+            let _ = ami.set_variable(&self.channel, "FRAME_TRACE(white)", "none").await;
+            self.stop_monitor(ami).await?;
             self.is_paused = true;
         }
         self.save(ami).await
+    }
+
+    async fn stop_monitor(&self, ami: &Ami) -> Result {
+        let stop = Action::new("StopMixMonitor").with("Channel", &self.channel);
+        ami.send(stop.with("MixMonitorID", &self.monitor)).await?;
+        Ok(())
     }
 
     async fn restart(&mut self, ami: &Ami, gap: Duration) -> Result {
@@ -178,15 +184,17 @@ impl Recorder {
             .filter(|status| status.all("Variable").any(|state| state.contains('/')))
         {
             // A caller's text can pose as a header of the list.
-            let state = match ami.variable(status.get("Channel"), STATE).await {
-                Err(AmiError::Closed) => return Err(AmiError::Closed.into()),
-                state => state.unwrap_or_default(),
+            let read = async |name| match ami.variable(status.get("Channel"), name).await {
+                Err(AmiError::Closed) => Err(AmiError::Closed),
+                value => Ok(value.unwrap_or_default()),
             };
+            let (state, monitor) = (read(STATE).await?, read(MONITOR).await?);
             if let [name, segment, paused] = Vec::from_iter(state.split('/'))[..]
                 && let Some((recording, segment)) = Recording::parse(name).zip(segment.parse().ok())
             {
                 found.push(Active {
                     segment,
+                    monitor,
                     is_paused: paused == "true",
                     is_confirmed: true,
                     parties: None,
@@ -313,13 +321,14 @@ impl Recorder {
         Ok(is_due.then(|| (one.channel.clone(), one.recording.policy.clone())))
     }
 
-    /// Moves the recordings of a channel that has hung up to its last peer, if that still exists. Returns that channel.
+    /// Moves the recording of a channel that has hung up to its successor or last peer, if that still exists. Returns
+    /// that channel.
     pub(super) async fn hung_up(
         &self,
         services: &Services,
         ami: &Ami,
         channel: &str,
-        heir: Option<&String>,
+        ended: &Channel,
     ) -> Option<String> {
         let mut active = self.active.lock().await;
         let all = active.as_mut()?;
@@ -327,7 +336,11 @@ impl Recorder {
             all.iter()
                 .position(|one| one.ended.is_none() && one.channel == channel)?,
         );
-        one.channel = heir.cloned().unwrap_or_default();
+        one.channel = ended.successor.clone().or(ended.last_peer.clone()).unwrap_or_default();
+        if ended.successor.is_some() && !one.is_paused {
+            // The masquerade has left the MixMonitor on the successor, unless that has hung up too.
+            let _ = one.stop_monitor(ami).await;
+        }
         // A channel has one recording: the older, which is paused if either was.
         if let Some(other) = all
             .iter_mut()

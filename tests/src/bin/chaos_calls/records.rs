@@ -99,9 +99,12 @@ impl Run<'_> {
                 })
             })
         })?;
+        // The recording of a call that was joined into another can have the id of either.
         let query = format!(
-            "SELECT call_id, group_concat(id || ' ' || subject || ' ' || seconds) FROM recordings \
-             WHERE policy = '{office}' AND started > {since} GROUP BY 1 HAVING count(*) > 1"
+            "SELECT call_id, group_concat(id || ' ' || subject || ' ' || seconds) FROM recordings r \
+             WHERE policy = '{office}' AND started > {since} GROUP BY 1 HAVING count(*) > 1 + \
+             (SELECT count(DISTINCT detail) FROM call_events e WHERE e.started > {since} - 1 AND e.call_id = r.call_id \
+             AND event = 'joined' AND detail NOT IN (SELECT call_id FROM recordings WHERE started > {since}))"
         );
         let reply = self
             .office
