@@ -292,7 +292,13 @@ async fn start_repair(
             .await?;
         return Ok(true);
     }
-    let survives = |model: &Model| model.terminal(leg, Side::Bridge).is_none_or(|end| !dead.contains(&end));
+    // The call may return to the failed server, from here or from the next one.
+    let survives = |model: &Model| {
+        model.terminal(leg, Side::Bridge).is_none_or(|end| {
+            let next = model.report(&end).and_then(|report| report.next.as_ref());
+            !dead.contains(&end) && !matches!(next, Some(Next::Leg(to, _)) if *to == node)
+        })
+    };
     let Some(survivor) = services.calls(|model| model.peer(leg).filter(|_| survives(model)).map(str::to_owned)) else {
         return Ok(false);
     };
