@@ -69,7 +69,8 @@ mod tests {
         let office = Office::new();
         office.put("site", "berlin", r#"{"node":["n1","n2"],"network":["192.0.2.0/24"]}"#);
         let snapshot = office.map.snapshot();
-        let place = |device, by| place_of(&snapshot.view(), &DeviceId::new(device).unwrap(), NodeId(by)).unwrap();
+        let place =
+            |device, by| place_of(&snapshot.view(), &DeviceId::new(device).expect("an id"), NodeId(by)).expect("reads");
         assert_eq!(place("ann", 2).as_deref(), Some("berlin~~ann"));
         assert_eq!(place("ann", 9), None);
         assert_eq!(place("nobody", 2), None);
