@@ -18,6 +18,8 @@ use crate::digest::md5_hex;
 const UNMATCHED_MS: u64 = 60_000;
 /// From one node. An edge is not trusted to bound them.
 const MOST_UNMATCHED: usize = 5_000;
+/// Each transfer or pickup can add a server to a call.
+const MOST_HOPS: usize = 32;
 
 /// Names a leg at both of its ends.
 pub(crate) type Key = String;
@@ -43,6 +45,9 @@ pub(crate) enum Next {
 pub(crate) struct Report {
     /// `None` for an application, such as a room or a mailbox.
     pub(crate) next: Option<Next>,
+    /// If `next` is a leg, what follows at each further server.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) onward: Vec<Next>,
     pub(crate) end: Option<End>,
     /// The id of the call, and those of the calls that were joined into it.
     pub(crate) call: String,
@@ -50,13 +55,21 @@ pub(crate) struct Report {
 }
 
 impl Report {
+    /// The rest of the call, server by server. It ends in a leg if an application or an earlier release is at that leg's end.
+    pub(crate) fn route(&self) -> impl Iterator<Item = &Next> {
+        self.next.iter().chain(&self.onward)
+    }
+
     fn is_plausible(&self) -> bool {
         let is_end = match &self.end {
             Some(End::Party(party)) => party.is_plausible(),
             Some(End::Room(id)) => is_call_id(id),
             _ => true,
         };
-        is_end && self.merged.len() <= MOST_IDS && self.merged.iter().chain([&self.call]).all(|id| is_call_id(id))
+        is_end
+            && self.onward.len() <= MOST_HOPS
+            && self.merged.len() <= MOST_IDS
+            && self.merged.iter().chain([&self.call]).all(|id| is_call_id(id))
     }
 }
 
@@ -182,8 +195,11 @@ impl Model {
     /// The report about a leg with its node and key, unless that node has it already.
     pub(crate) fn next_report(&mut self, name: &str) -> Option<(NodeId, Key, Report)> {
         let call = self.channels.get(name)?.call.clone();
+        let last = self.terminal(name, Side::Bridge);
+        let onward = last.iter().filter_map(|last| self.report(last)).flat_map(Report::route);
         let report = Report {
-            next: self.terminal(name, Side::Bridge).and_then(|last| self.next(&last)),
+            onward: onward.take(MOST_HOPS).cloned().collect(),
+            next: last.and_then(|last| self.next(&last)),
             end: Some(self.end(name, Side::Bridge)),
             merged: self.calls.get(&call)?.merged.clone(),
             call,

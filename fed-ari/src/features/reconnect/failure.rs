@@ -14,12 +14,15 @@ use futures::future::join_all;
 use serde_json::json;
 use tokio::time::sleep;
 
-use super::{DIALLED, Policy, REPAIR, has_quorum, repairs::Repairs};
+use super::{
+    DIALLED, Policy, REPAIR, has_quorum,
+    repairs::{Lost, Repairs},
+};
 use crate::{
     ami::{Action, Ami, AmiError},
     call::{Result, Router},
     features::hosting::RELEASED,
-    live::{self, Change, Key, Kind, Model, Next, Note, Side, State},
+    live::{self, Change, Key, Kind, Model, Next, Note, Report, Side, State},
     names::node_of_channel,
     port::MapPort,
     runtime::{Services, peers::PeerError},
@@ -231,11 +234,9 @@ async fn release(services: &Services, ami: &Ami, node: NodeId, dead: &[String]) 
         let key = key_of(services, ami, leg).await?;
         let repairs = services.state::<Repairs>();
         let is_up = services.calls(|model| model.channel(leg).is_some_and(|leg| leg.state == State::Up));
-        let started = match services
-            .calls(|model| model.report(leg)?.next.clone())
-            .filter(|_| is_up)
-        {
-            Some(party) => start_repair(services, ami, (node, &key, party), leg, dead).await,
+        let lost = services.calls(|model| Lost::behind(node, &key, model.report(leg)?.route()));
+        let started = match lost.filter(|_| is_up) {
+            Some(lost) => start_repair(services, ami, (&key, lost), leg, dead).await,
             None => Ok(false),
         };
         if !matches!(started, Ok(true)) {
@@ -261,7 +262,7 @@ async fn release(services: &Services, ami: &Ami, node: NodeId, dead: &[String]) 
 async fn start_repair(
     services: &Services,
     ami: &Ami,
-    (node, key, party): (NodeId, &Key, Next),
+    (key, lost): (&Key, Lost),
     leg: &str,
     dead: &[String],
 ) -> Result<bool> {
@@ -269,7 +270,7 @@ async fn start_repair(
     if !policy.is_on {
         return Ok(false);
     }
-    let begin = |party| services.state::<Repairs>().begin(key, node, party, policy.timeout);
+    let begin = |lost| services.state::<Repairs>().begin(key, lost, policy.timeout);
     let in_room = |model: &Model| {
         let call = model.conference(leg).and(model.channel(leg))?.call.clone();
         let has_rejoined = (model.channels_of(&call)).any(|other| {
@@ -279,24 +280,24 @@ async fn start_repair(
     };
     if let Some((call, has_rejoined)) = services.calls(in_room) {
         let room = ami.variable(leg, "FED_HOSTED").await?;
-        let is_member = party != Next::Outside && room.starts_with("room/") && !has_rejoined;
+        let is_member = lost.party != Next::Outside && room.starts_with("room/") && !has_rejoined;
         let Some(ari) = services.ari.as_ref().filter(|_| is_member) else {
             return Ok(false);
         };
         // A Local channel waits in the member's place, and enters the room once it is answered.
         let number = super::room_number(services, &room)?;
         let variables = json!({ REPAIR: key, "FED_HOSTED": room, "__FED_CALL": call });
-        begin(party);
+        begin(lost);
         services.state::<Repairs>().replace_member(key, call);
         ari.originate_for(leg, ["Local/s@fed-reconnect/nm", "fed-hosted", &number], variables)
             .await?;
         return Ok(true);
     }
-    // The call may return to the failed server, from here or from the next one.
+    // The call may return to the failed server, from here or from a further one. Only its ends are repaired.
     let survives = |model: &Model| {
         model.terminal(leg, Side::Bridge).is_none_or(|end| {
-            let next = model.report(&end).and_then(|report| report.next.as_ref());
-            !dead.contains(&end) && !matches!(next, Some(Next::Leg(to, _)) if *to == node)
+            let mut route = model.report(&end).into_iter().flat_map(Report::route);
+            !dead.contains(&end) && !route.any(|next| matches!(next, Next::Leg(to, _) if *to == lost.node))
         })
     };
     let Some(survivor) = services.calls(|model| model.peer(leg).filter(|_| survives(model)).map(str::to_owned)) else {
@@ -306,7 +307,7 @@ async fn start_repair(
     if !ami.variable(&survivor, "FED_ROUND").await?.is_empty() {
         return Ok(false);
     }
-    begin(party);
+    begin(lost);
     services.note(&survivor, Note::Step(Kind::Reconnecting, String::new()));
     // The leg of a remote caller carries a paid call's place in the channel limits.
     for group in ["GROUP(fed-trunk)", "GROUP(fed-route)"] {

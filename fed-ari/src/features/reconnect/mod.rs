@@ -173,8 +173,9 @@ fn next_move(party: &Next, reply: Option<Reply>, is_away: bool) -> Move {
 
 /// Returns the move, with the node and leg that it is for.
 async fn claim(services: &Services, key: &Key, repair: &Repair) -> (Move, NodeId, Key) {
-    let mut next = (Move::Wait, repair.node, key.clone());
-    for (node, leg) in repair.others(key) {
+    let lost = &repair.lost;
+    let (mut next, mut has_calls) = ((Move::Wait, lost.node, key.clone()), false);
+    for (node, leg) in lost.places.iter().cloned() {
         let has_session = || services.sessions().contains_key(&node);
         // The replica is current only after the read.
         let is_away = !has_session() && has_quorum(services).await && !has_session();
@@ -183,7 +184,12 @@ async fn claim(services: &Services, key: &Key, repair: &Repair) -> (Move, NodeId
             let timeout = CLAIM_TIMEOUT + services.port.round_trip(node);
             reply = services.peers.ask(node, CLAIM_SERVICE, &leg, timeout).await.ok();
         }
-        next = (next_move(&repair.party, reply, is_away), node, leg);
+        // A server that remembers one leg of the call has not lost another with its Asterisk.
+        has_calls |= node == lost.node && reply == Some(Reply::Over);
+        if has_calls && reply == Some(Reply::Unknown) {
+            reply = Some(Reply::Over);
+        }
+        next = (next_move(&lost.party, reply, is_away), node, leg);
         if matches!(reply, Some(Reply::Granted | Reply::Later)) {
             break;
         }
@@ -214,14 +220,14 @@ async fn wait(cx: &mut Context<'_>) -> Result<Step> {
             return execute(cx, &format!("Dial({leg},,gib(fed-remote^leg^1({target})))")).await;
         }
         repairs.wait(&key, &channel);
-        let step = match (next, &repair.party) {
+        let step = match (next, &repair.lost.party) {
             (Move::GiveUp, _) => break,
             (Move::CallBack, Next::Outside) => match call_outside(cx).await? {
                 Some(step) => Some(step),
                 None => break,
             },
             (Move::CallBack, Next::Phone(device)) => {
-                let dial = callback::dial_string(cx, device, repair.node).await?;
+                let dial = callback::dial_string(cx, device, repair.lost.node).await?;
                 let seconds = repair
                     .deadline
                     .saturating_duration_since(Instant::now())
@@ -377,10 +383,11 @@ mod tests {
     async fn a_lost_phone_rings_at_its_other_registration_until_it_rejects_the_call() {
         let (office, key) = (Office::new(), "k".to_owned());
         let cat = Next::Phone(DeviceId::new("cat").expect("an id"));
+        let lost = repairs::Lost::behind(NodeId(3), &key, [cat].iter()).expect("a phone");
         office
             .services
             .state::<Repairs>()
-            .begin(&key, NodeId(3), cat, Duration::from_secs(30));
+            .begin(&key, lost, Duration::from_secs(30));
         let mut script = Script::of("ann").with(REPAIR, "k").with("CHANNEL(state)", "Up");
         for handler in ["fed-reconnect/s", "fed-reconnect/dialled"] {
             let step = office.call(&mut script, handler, "").await;

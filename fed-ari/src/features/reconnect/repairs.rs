@@ -11,6 +11,8 @@ use crate::live::{Key, Next};
 
 /// How long a party that was claimed waits for the other's call.
 const CLAIM: Duration = Duration::from_secs(3);
+/// A party that has not reached its handler by then has hung up, or was a leg that has failed too.
+const ARRIVAL: Duration = Duration::from_secs(4);
 /// Outlasts the longest wait of the other side, which may begin later.
 const KEPT: Duration = Duration::from_secs(600);
 
@@ -27,11 +29,39 @@ pub(super) enum Reply {
     Unknown,
 }
 
-#[derive(Clone, Debug)]
-pub(super) struct Repair {
-    pub(super) party: Next,
+/// The part of a call that lay behind a failed leg.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Lost {
     /// The other end of the failed leg.
     pub(super) node: NodeId,
+    /// The party if it was at that server, and otherwise the last leg towards it.
+    pub(super) party: Next,
+    /// The nodes where the other party may wait and for which leg, nearest first. A call can pass a server several times,
+    /// and a server that is only cut off has lost other legs than its peers have.
+    pub(super) places: Vec<(NodeId, Key)>,
+}
+
+impl Lost {
+    /// `route` followed the leg `key` at `node`. Returns `None` if only an application did.
+    pub(super) fn behind<'a>(node: NodeId, key: &Key, route: impl Iterator<Item = &'a Next>) -> Option<Self> {
+        let (mut places, mut end) = (vec![(node, key.clone())], None);
+        for next in route {
+            match next {
+                Next::Leg(to, key) => places.push((*to, key.clone())),
+                party => end = Some(party.clone()),
+            }
+        }
+        // Nobody waits at an application of the failed server.
+        places.pop_if(|(last, _)| *last == node && end.is_none());
+        let (last, key) = places.last()?.clone();
+        let party = end.filter(|_| last == node).unwrap_or(Next::Leg(last, key));
+        Some(Self { node, party, places })
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Repair {
+    pub(super) lost: Lost,
     pub(super) deadline: Instant,
     /// The channel that waits here, once its handler runs.
     pub(super) channel: Option<String>,
@@ -41,27 +71,14 @@ pub(super) struct Repair {
     claimed: Option<Instant>,
 }
 
-impl Repair {
-    /// The nodes where the other party may wait, and for which leg. A node that was only cut off waits in its place.
-    pub(super) fn others(&self, key: &Key) -> Vec<(NodeId, Key)> {
-        let mut others = vec![(self.node, key.clone())];
-        if let Next::Leg(node, key) = &self.party {
-            others.push((*node, key.clone()));
-        }
-        others
-    }
-}
-
 /// By the key of the failed leg. `None` stands for a leg that was ended.
 #[derive(Default)]
 pub(super) struct Repairs(Mutex<HashMap<Key, (Instant, Option<Repair>)>>);
 
 impl Repairs {
-    /// `party` was behind the leg `key` to `node`.
-    pub(super) fn begin(&self, key: &Key, node: NodeId, party: Next, timeout: Duration) {
+    pub(super) fn begin(&self, key: &Key, lost: Lost, timeout: Duration) {
         let repair = Repair {
-            party,
-            node,
+            lost,
             deadline: Instant::now() + timeout,
             channel: None,
             member: None,
@@ -122,27 +139,64 @@ impl Repairs {
 
     /// Answers a claim by `from` for the party that waits for the leg `key`. Of two that claim at once, the lower wins.
     pub(super) fn grant(&self, here: NodeId, key: &Key, from: NodeId) -> Reply {
-        match self.0.lock().get_mut(key) {
-            None => Reply::Unknown,
-            Some((_, Some(repair))) => {
-                let Some((_, theirs)) = repair.others(key).into_iter().find(|(node, _)| *node == from) else {
-                    return Reply::Over;
-                };
-                let wins = (from, &theirs) < (here, key);
-                if repair.channel.is_none() || repair.is_claiming && !wins {
-                    return Reply::Later;
-                }
-                repair.claimed = Some(Instant::now());
-                Reply::Granted
-            }
-            Some((_, None)) => Reply::Over,
+        let mut all = self.0.lock();
+        let repair = match all.get(key) {
+            None => return Reply::Unknown,
+            Some((_, None)) => return Reply::Over,
+            Some((begun, Some(repair))) if repair.channel.is_none() && begun.elapsed() > ARRIVAL => return Reply::Over,
+            Some((_, Some(repair))) => repair,
+        };
+        let waits_here = |leg| matches!(all.get(leg), Some((_, Some(_))));
+        let mut places = repair.lost.places.iter();
+        let Some((_, theirs)) = places.find(|(node, leg)| *node == from && (from != here || waits_here(leg))) else {
+            return Reply::Over;
+        };
+        let wins = (from, theirs) < (here, key);
+        if repair.channel.is_none() || repair.is_claiming && !wins {
+            return Reply::Later;
         }
+        if let Some((_, Some(repair))) = all.get_mut(key) {
+            repair.claimed = Some(Instant::now());
+        }
+        Reply::Granted
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn leg(node: u64, key: &str) -> Next {
+        Next::Leg(NodeId(node), key.to_owned())
+    }
+
+    /// What is lost behind the leg `k` to a node.
+    fn lost(node: u64, route: &[Next]) -> Option<Lost> {
+        Lost::behind(NodeId(node), &"k".to_owned(), route.iter())
+    }
+
+    #[test]
+    fn the_lost_party_is_found_however_often_the_call_passes_the_failed_server() {
+        let far = Next::Outside;
+        for (route, party, places) in [
+            (vec![far.clone()], far.clone(), vec![2]),
+            (vec![leg(3, "a"), far.clone()], leg(3, "a"), vec![2, 3]),
+            (vec![leg(3, "a"), leg(2, "b"), far.clone()], far.clone(), vec![2, 3, 2]),
+            (
+                vec![leg(3, "a"), leg(2, "b"), leg(4, "c"), far.clone()],
+                leg(4, "c"),
+                vec![2, 3, 2, 4],
+            ),
+            // An application of the failed server, and an earlier release.
+            (vec![leg(3, "a"), leg(2, "b")], leg(3, "a"), vec![2, 3]),
+            (vec![leg(3, "a")], leg(3, "a"), vec![2, 3]),
+        ] {
+            let lost = lost(2, &route).expect("somebody to reconnect");
+            assert_eq!(lost.party, party, "{route:?}");
+            assert_eq!(Vec::from_iter(lost.places.iter().map(|(node, _)| node.0)), places);
+        }
+        assert_eq!(lost(2, &[]), None);
+    }
 
     #[test]
     fn of_two_parties_that_claim_each_other_exactly_one_dials() {
@@ -158,7 +212,7 @@ mod tests {
         ] {
             let sides = [1, 0].map(|other| {
                 let side = Repairs::default();
-                side.begin(&key, nodes[other], Next::Outside, CLAIM);
+                side.begin(&key, lost(nodes[other].0, &[Next::Outside]).expect("a party"), CLAIM);
                 side.wait(&key, "PJSIP/a-01");
                 side
             });
@@ -174,11 +228,19 @@ mod tests {
         }
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn a_party_that_never_arrives_does_not_keep_the_other_waiting() {
+        let (repairs, key) = (Repairs::default(), "k".to_owned());
+        repairs.begin(&key, lost(2, &[Next::Outside]).expect("a party"), KEPT);
+        tokio::time::advance(2 * ARRIVAL).await;
+        assert_eq!(repairs.grant(NodeId(1), &key, NodeId(2)), Reply::Over);
+    }
+
     #[test]
     fn only_the_other_partys_node_can_claim_a_party_that_waits() {
         let (repairs, key, here) = (Repairs::default(), "k".to_owned(), NodeId(1));
         assert_eq!(repairs.grant(here, &key, NodeId(3)), Reply::Unknown);
-        repairs.begin(&key, NodeId(2), Next::Leg(NodeId(3), "j".into()), CLAIM);
+        repairs.begin(&key, lost(2, &[leg(3, "j")]).expect("a leg"), CLAIM);
         assert_eq!(repairs.grant(here, &key, NodeId(3)), Reply::Later);
         repairs.wait(&key, "PJSIP/a-01");
         assert_eq!(repairs.grant(here, &key, NodeId(4)), Reply::Over);

@@ -6,7 +6,7 @@ use super::{NOW_MS, apply, facts};
 use crate::{
     ami::{genuine, tests::packets},
     live::{
-        Change, End, Event, Kind, Model, Note, Report, Side, State,
+        Change, End, Event, Kind, Model, Next, Note, Report, Side, State,
         event::{BridgeKind, Snapshot},
         key_of,
     },
@@ -89,6 +89,12 @@ fn after_an_attended_transfer_both_other_servers_know_the_parties_and_the_older_
     assert_eq!(user_of(servers[0].end("PJSIP/ann-1", Side::Bridge)), "cat");
     assert_eq!(user_of(servers[2].end("PJSIP/cat-4", Side::Bridge)), "ann");
     assert_eq!(servers[2].channels["PJSIP/cat-4"].call, "1-1798620760.1");
+    let route = servers[0].report("PJSIP/fed-node-2-a").expect("reported").route();
+    let cat = Next::Phone("cat".parse().expect("an id"));
+    assert_eq!(
+        Vec::from_iter(route),
+        [&Next::Leg(NodeId(3), key_of("1798620765.1")), &cat]
+    );
 
     let forged = Report {
         call: "../${x}".to_owned(),

@@ -75,7 +75,9 @@ fn receive(services: &Services, from: NodeId, reports: Vec<(Key, Report)>) {
     // Only the last report about a leg counts.
     for (key, mut report) in BTreeMap::from_iter(reports.into_iter().filter(is_small)) {
         // A stolen edge would choose whom a member calls back.
-        report.next = report.next.filter(|_| is_member);
+        if !is_member {
+            (report.next, report.onward) = (None, Vec::new());
+        }
         services.update_calls(|model| model.receive(from, key, report));
     }
 }
@@ -213,14 +215,15 @@ mod tests {
         office.event("Newchannel", leg, "Up", "");
         office.services.update_calls(|model| model.set_dialog(leg, "x"));
         let report = Report {
-            next: Some(Next::Outside),
+            next: Some(Next::Leg(NodeId(2), key_of("y"))),
+            onward: vec![Next::Outside],
             end: Some(End::Open),
             ..Report::default()
         };
         receive(&office.services, NodeId(9), vec![(key_of("x"), report)]);
         office.services.calls(|model| {
             assert_eq!(model.end(leg, Side::Behind), End::Open);
-            assert_eq!(model.report(leg).expect("received").next, None);
+            assert_eq!(model.report(leg).expect("received").route().count(), 0);
         });
     }
 }
