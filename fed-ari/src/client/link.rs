@@ -121,7 +121,32 @@ impl AriClient {
             .await
     }
 
-    /// Has events of this source sent to the configured application, for as long as its socket is open. `false` where Asterisk does not know
+    /// Ends the subscription to an endpoint or technology. Asterisk counts how often it was made.
+    pub(crate) async fn unsubscribe(&self, source: &str) -> Result<(), AriError> {
+        #[derive(serde::Deserialize)]
+        struct Application {
+            endpoint_ids: Vec<String>,
+        }
+        let app = &self.config().app;
+        let (path, object) = (
+            format!("applications/{}", encode(app)),
+            format!("the subscriptions of application {app}"),
+        );
+        let mut call = Call::new(Method::GET, path.clone(), object.clone());
+        loop {
+            let Application { endpoint_ids } = self.fetch(call).await?;
+            if !endpoint_ids
+                .iter()
+                .any(|id| source.strip_prefix("endpoint:") == Some(id))
+            {
+                return Ok(());
+            }
+            call =
+                Call::new(Method::DELETE, format!("{path}/subscription"), object.clone()).query("eventSource", source);
+        }
+    }
+
+    /// Has events of this source sent to the configured application. `false` where Asterisk does not know
     /// the source: a technology is known from its first endpoint on, and as long as Asterisk runs. Asterisk logs a warning then.
     ///
     /// # Errors

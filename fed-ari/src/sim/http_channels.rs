@@ -233,7 +233,7 @@ fn change(shared: &Shared, name: &str, sources: &str, on: bool) -> Response {
     };
     let is_there = |what: &str| match what.strip_prefix("PJSIP/") {
         Some(endpoint) => online.contains_key(endpoint),
-        None => what == "PJSIP" && *knows_technology,
+        None => what.is_empty() || what == "PJSIP" && *knows_technology,
     };
     for source in sources.split(',') {
         match source.split_once(':') {

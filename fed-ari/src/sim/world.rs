@@ -231,7 +231,9 @@ impl World {
     pub(crate) fn announce_contact(&mut self, endpoint: &str, aor: &str, uri: &str, status: &str) {
         let online = self.online.get(endpoint).copied().unwrap_or(false);
         let event = announce::contact_status(endpoint, online, aor, uri, status);
-        self.announce(&announce::endpoint_sources(endpoint), &event);
+        let mut sources = announce::endpoint_sources(endpoint);
+        sources.push("endpoint:".to_owned());
+        self.announce(&sources, &event);
     }
 
     /// Announces the state of `PJSIP/{endpoint}`.

@@ -34,7 +34,7 @@ async fn the_first_user_of_all_is_heard() {
             .requests()
             .into_iter()
             .filter(|r| r.path.contains("/subscription"));
-        assert_eq!(asked.map(|r| r.status).collect::<Vec<_>>(), [422, 200]);
+        assert_eq!(asked.map(|r| r.status).collect::<Vec<_>>(), [200]);
     }
 }
 

@@ -10,7 +10,7 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
-use super::{follow::Supervisor, health, qualify::Unqualified};
+use super::{copies::Copies, follow::Supervisor, health, qualify::Unqualified};
 use crate::{
     bridge::{
         BridgeFault, Phase,
@@ -27,7 +27,10 @@ use crate::{
     },
 };
 
-const SOURCES: [&str; 1] = ["endpoint:PJSIP"];
+/// Carries the events of contacts, and none of channels.
+const CONTACTS: &str = "endpoint:";
+/// Also reports that a realtime endpoint was loaded, but queues every dialplan step of every call.
+const ENDPOINTS: &str = "endpoint:PJSIP";
 
 /// The event filter. Without it, Asterisk also sends every dialplan step of every call.
 const EVENTS: [&str; 4] = [
@@ -161,20 +164,20 @@ impl Supervisor {
         crate::standby::wait_until_loaded(&self.client).await.map_err(fault)?;
         // On the new socket, the echo of an earlier write would look like a REGISTER.
         let _ = timeout(DRAIN_TIMEOUT, self.registrations.drain()).await;
-        let mut events = self.client.events(&SOURCES);
+        let is_realtime = self.client.is_realtime().await.map_err(fault)?;
+        let mut events = self.client.events(&[if is_realtime { ENDPOINTS } else { CONTACTS }]);
         match events.next().await {
             Link::Disconnected { why } => return Err(BridgeFault::NoAri(why)),
             Link::Connected { unknown } => self.registrations.connected(unknown),
             Link::Event(_) => {}
         }
         let mut allowed = EVENTS.to_vec();
-        allowed.extend(
-            self.client
-                .is_realtime()
-                .await
-                .map_err(fault)?
-                .then_some(ENDPOINT_EVENT),
-        );
+        if is_realtime {
+            allowed.push(ENDPOINT_EVENT);
+        } else {
+            // That of an earlier release outlives its socket, and would deliver each event twice.
+            self.client.unsubscribe(ENDPOINTS).await.map_err(fault)?;
+        }
         if Capabilities::of_version(info.version).has(Feature::EventFilter)
             && let Err(error) = self.client.allow_events(&allowed).await
         {
@@ -223,7 +226,7 @@ async fn dispatch(
     mut events: EventStream,
     fatal: mpsc::Sender<BridgeFault>,
 ) {
-    let mut unqualified = Unqualified::default();
+    let (mut copies, mut unqualified) = (Copies::default(), Unqualified::default());
     let fault = loop {
         match events.next().await {
             Link::Disconnected { why } => break BridgeFault::NoAri(why),
@@ -240,7 +243,7 @@ async fn dispatch(
             }
             Link::Event(AriEvent::ContactStatusChange {
                 aor, uri, status, told, ..
-            }) if unqualified.is_relevant(&aor, &uri, status) => {
+            }) if !copies.is_copy(&aor, &uri, status, told) && unqualified.is_relevant(&aor, &uri, status) => {
                 registrations.contact_changed(&aor, &uri, status, told);
             }
             Link::Event(AriEvent::Other { type_ }) if type_ == PROBE_EVENT => {
