@@ -116,3 +116,16 @@ fn one_refused_object_of_a_json_line_leaves_the_others() {
         [0, 4]
     );
 }
+
+#[test]
+fn a_large_import_advises_realtime_before_it_writes() {
+    let federation = idle_federation();
+    let node = &federation.nodes[0];
+    for (users, is_advised) in [(200, false), (2_001, true)] {
+        let rows = String::from_iter((0..users).map(|n| format!("u{n},longpassword\n")));
+        let line = import(node, "user", &format!("user,password\n{rows}"));
+        let said = run(node, &format!("{line} --dry-run"));
+        let advises = said.err.contains("--provisioning realtime");
+        assert!(said.code == 0 && advises == is_advised, "{said:?}");
+    }
+}

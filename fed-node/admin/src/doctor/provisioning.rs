@@ -7,9 +7,7 @@ use fed_node_base::config::Config;
 use fed_node_base::install::realtime::{self, Provisioning};
 
 use super::{Facts, Finding, fail, ok, skipped, warn};
-
-/// With more pushed devices than this, adding users and restarting Asterisk take many seconds.
-const PUSH_LIMIT: u64 = 2_000;
+use crate::engine::size::PUSH_LIMIT;
 
 const RESTART: &str = "systemctl restart asterisk";
 const INSTALL: &str = "fed-node asterisk-config --write --provisioning realtime, then: systemctl restart asterisk";

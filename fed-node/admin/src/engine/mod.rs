@@ -7,6 +7,7 @@ mod audio;
 mod batches;
 mod change;
 mod order;
+pub(crate) mod size;
 #[cfg(test)]
 mod tests;
 
@@ -116,6 +117,7 @@ impl Draft {
                 break self.problems.len() == known;
             }
         };
+        self.notes.extend(size::advice(client, &self.changes).await);
         self.problems.sort();
         let only_conflicts = self.problems.iter().all(|problem| problem.is_conflict);
         Ok(Plan {
