@@ -7,6 +7,8 @@
 mod classic;
 mod dialplan;
 pub mod edge;
+#[doc(hidden)]
+pub mod events;
 mod realtime;
 mod refreshes;
 mod services;

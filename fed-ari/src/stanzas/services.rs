@@ -60,7 +60,7 @@ pub const SERVICE_MODULES: &[&str] = &[
 ];
 
 /// The AMI events that fed-node receives, by the start of their names.
-const EVENTS: &str = "Newchannel|Newstate|Hold|Unhold|Hangup|ParkedCall|UnParkedCall|ExtensionStatus|MessageWaiting|\
+pub(super) const EVENTS: &str = "Newchannel|Newstate|Hold|Unhold|Hangup|ParkedCall|UnParkedCall|ExtensionStatus|MessageWaiting|\
                       UserEvent|Cdr|AttendedTransfer|BridgeEnter|BridgeLeave|DTMFEnd";
 
 const AMI_PORT: u16 = 5038;

@@ -33,6 +33,8 @@ pub struct Setup {
     pub edge: bool,
     /// Whether the dialplan asks for routes through Stasis instead of FastAGI.
     pub stasis: bool,
+    /// Whether Asterisk raises only the events that fed-node uses. `FED_LAB_EVENTS=used` says so for all hosts.
+    pub fewer_events: bool,
     /// How devices get into Asterisk, unless the product's default applies.
     pub provisioning: Option<Provisioning>,
     /// A value of `asterisk-config --drivers`. Without `pjsip`, Asterisk loads no module of PJSIP or ARI.
@@ -51,6 +53,7 @@ impl Setup {
             clear: false,
             edge: false,
             stasis: false,
+            fewer_events: false,
             provisioning: None,
             drivers: None,
         }
@@ -80,6 +83,9 @@ impl Setup {
         let provisioning = self.provisioning.map(|mode| mode.name().to_owned());
         if let Some(mode) = provisioning.or_else(|| std::env::var("FED_LAB_PROVISIONING").ok()) {
             line += &format!(" --provisioning {mode}");
+        }
+        if self.fewer_events || std::env::var("FED_LAB_EVENTS").is_ok_and(|which| which == "used") {
+            line += " --events used";
         }
         if let Some(drivers) = self.drivers {
             line += &format!(" --drivers {drivers}");

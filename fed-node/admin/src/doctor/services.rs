@@ -86,6 +86,15 @@ pub(super) const PROBES: &[Probe] = &[
 ];
 
 async fn wiring(config: &Config, asterisk: &AsteriskFacts) -> Finding {
+    let folder = &config.asterisk.config_dir;
+    if install::events::are_reduced(folder)
+        && let Ok(others @ [_, ..]) = install::events::other_clients(folder).as_deref()
+    {
+        return warn(
+            format!("events are switched off, also for {}", others.join(", ")),
+            INSTALL,
+        );
+    }
     let files = asterisk.files.iter().flatten().flatten();
     let outdated = files.filter(|(file, outdated)| *outdated && SERVICE_FILES.contains(&file.as_str()));
     let outdated: Vec<&str> = outdated.map(|(file, _)| file.as_str()).collect();

@@ -7,7 +7,7 @@ use fed_ari::classic::Drivers;
 use fed_ari::client::AsteriskVersion;
 use fed_ari::stanzas::{
     ConfigFile, END, FILES, REALTIME_FILES, REALTIME_MODULES, SERVICE_FILES, Stanza, StanzaError, StanzaOptions,
-    WIZARD_FILE, add_driver_stanzas, add_realtime_stanzas, add_service_stanzas, edge, install, remove, standby,
+    WIZARD_FILE, add_driver_stanzas, add_realtime_stanzas, add_service_stanzas, edge, events, install, remove, standby,
     stanzas_for_version,
 };
 use fed_ari::trunk_encryption::{FOLDER, TRANSPORT_FILE};
@@ -63,20 +63,34 @@ pub struct Change {
 /// # Errors
 /// When a file cannot be read, or not be extended without changing what it means.
 pub fn plan(folder: &Path, options: &StanzaOptions) -> Result<Plan, InstallError> {
-    plan_for_version(folder, options, None, None, None, Drivers::default(), false)
+    plan_for_version(folder, options, None, &Extras::default())
 }
 
-/// As [`plan`], for the given version of Asterisk, with realtime provisioning if there is a `database`, and with a
-/// standby configuration if it has a folder.
+/// What an installation has beyond the stanzas of every server.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Extras<'a> {
+    /// That of realtime provisioning.
+    pub(super) database: Option<&'a Path>,
+    pub(super) standby_folder: Option<&'a Path>,
+    pub(super) drivers: Drivers,
+    pub(super) is_edge: bool,
+    pub(super) reduces_events: bool,
+}
+
+/// As [`plan`], for the given version of Asterisk.
 pub(super) fn plan_for_version(
     folder: &Path,
     options: &StanzaOptions,
     version: Option<AsteriskVersion>,
-    database: Option<&Path>,
-    standby_folder: Option<&Path>,
-    drivers: Drivers,
-    is_edge: bool,
+    extras: &Extras<'_>,
 ) -> Result<Plan, InstallError> {
+    let Extras {
+        database,
+        standby_folder,
+        drivers,
+        is_edge,
+        reduces_events,
+    } = *extras;
     require_folder(folder)?;
     let managed = freepbx::manages(folder);
     let (mut files, mut targets, mut parsed) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
@@ -87,12 +101,13 @@ pub(super) fn plan_for_version(
     };
     let mut names = [&FILES[..], SERVICE_FILES, realtime_files, &drivers.files()].concat();
     names.extend(standby_folder.map(|_| standby::FILE));
+    names.extend(reduces_events.then_some(events::FILE));
     if database.is_none() && Provisioning::installed(folder) == Provisioning::Realtime {
         for name in REALTIME_FILES.iter().filter(|name| !names.contains(name)) {
             files.extend(without_block(folder.join(name), name)?);
         }
     }
-    for unused in ["sip.conf", "iax.conf", standby::FILE]
+    for unused in ["sip.conf", "iax.conf", standby::FILE, events::FILE]
         .into_iter()
         .filter(|name| !names.contains(name))
     {
@@ -136,6 +151,9 @@ pub(super) fn plan_for_version(
             return Err(unusable(&folder.join(name), why));
         }
         edge::add_stanzas(&mut needed, file)?;
+    }
+    if reduces_events {
+        events::add_stanzas(&mut needed, file);
     }
     let mut more_modules = realtime_modules.to_vec();
     if let Some(standby_folder) = standby_folder {

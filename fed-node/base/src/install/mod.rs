@@ -4,6 +4,7 @@
 //! file is replaced atomically.
 
 pub mod drivers;
+pub mod events;
 mod files;
 mod freepbx;
 pub mod modules;

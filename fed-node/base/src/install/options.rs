@@ -12,6 +12,7 @@ use fed_ari::stanzas::{Asking, StanzaOptions};
 use super::files::{InstallError, Plan, plan_for_version};
 use super::realtime::{self, Provisioning};
 use super::{drivers, standby, version};
+use super::{events, files::Extras};
 use crate::address::Address;
 use crate::config::{Config, GENERATED_PASSWORD};
 use crate::datadir::owner;
@@ -27,6 +28,7 @@ pub struct Request {
     pub provisioning: Option<Provisioning>,
     pub drivers: Option<Drivers>,
     pub standby: Option<bool>,
+    pub reduces_events: Option<bool>,
 }
 
 /// The options, and the password file that is still to be written.
@@ -39,6 +41,7 @@ pub struct Options {
     /// The folder of the standby configuration; `None` if it is off.
     pub standby: Option<PathBuf>,
     is_edge: bool,
+    pub reduces_events: bool,
     new_password: Option<(PathBuf, String)>,
     /// How the dialplan asks and why, for a person.
     pub asking_because: String,
@@ -91,7 +94,21 @@ pub async fn options(config: &Config, request: &Request) -> Outcome<Options> {
         ));
     }
     let has_standby = drivers.has_pjsip() && request.standby.unwrap_or_else(|| standby::is_default(config));
+    let mut reduces_events = request
+        .reduces_events
+        .unwrap_or_else(|| events::are_reduced(&asterisk.config_dir));
+    if reduces_events {
+        let others = events::other_clients(&asterisk.config_dir).map_err(|error| Failure::usage(error.to_string()))?;
+        if request.reduces_events.is_some() && !others.is_empty() {
+            return Err(Failure::usage(format!(
+                "--events used would withhold events from {}",
+                others.join(", ")
+            )));
+        }
+        reduces_events = others.is_empty();
+    }
     Ok(Options {
+        reduces_events,
         standby: has_standby.then(|| standby::folder(config)),
         is_edge,
         drivers,
@@ -115,15 +132,14 @@ pub async fn options(config: &Config, request: &Request) -> Outcome<Options> {
 impl Options {
     /// What has to change in Asterisk's configuration folder.
     pub fn plan(&self, folder: &Path) -> Result<Plan, InstallError> {
-        plan_for_version(
-            folder,
-            &self.stanzas,
-            self.version,
-            self.database.as_deref(),
-            self.standby.as_deref(),
-            self.drivers,
-            self.is_edge,
-        )
+        let extras = Extras {
+            database: self.database.as_deref(),
+            standby_folder: self.standby.as_deref(),
+            drivers: self.drivers,
+            is_edge: self.is_edge,
+            reduces_events: self.reduces_events,
+        };
+        plan_for_version(folder, &self.stanzas, self.version, &extras)
     }
 
     /// Saves a generated password where `run` finds it, with mode 0600, and returns that path.

@@ -9,7 +9,7 @@ use fed_ari::stanzas::{ami_address, http_warning};
 use fed_node_base::config::{Config, RedirectTransport};
 use fed_node_base::install::realtime::{self, Provisioning};
 use fed_node_base::install::{
-    Installed, Plan, TlsFolder, drivers, has_transport, modules, options, plan_removal, redirect_transport,
+    Installed, Plan, TlsFolder, drivers, events, has_transport, modules, options, plan_removal, redirect_transport,
     second_node, sounds, standby,
 };
 use fed_node_base::{Exit, Failure, Outcome, talk};
@@ -49,6 +49,15 @@ pub(in crate::cli) fn extend(root: clap::Command) -> clap::Command {
                     ),
             )
             .arg(
+                Arg::new("events")
+                    .long("events")
+                    .value_name("WHICH")
+                    .value_parser(["all", "used"])
+                    .conflicts_with("remove")
+                    .help_heading(None::<&str>)
+                    .help("Events that Asterisk raises; used: only for fed-node [default: as installed, or all]"),
+            )
+            .arg(
                 Arg::new("drivers")
                     .long("drivers")
                     .value_name("LIST")
@@ -73,6 +82,7 @@ pub(in crate::cli) async fn execute(call: &table::Invocation<'_>, own: &clap::Ar
         provisioning: own.get_one("provisioning").copied(),
         drivers: own.get_one("drivers").copied(),
         standby: own.get_one::<String>("standby").map(|state| state == "on"),
+        reduces_events: own.get_one::<String>("events").map(|which| which == "used"),
         ..Default::default()
     };
     run(&config, table::arguments(own)?, choices, call.intent).await
@@ -113,6 +123,9 @@ async fn install(config: &Config, args: &AsteriskConfigArgs, choices: options::R
     let folder = &config.asterisk.config_dir;
     let plan = options.plan(folder).map_err(|error| Failure::of(Exit::Usage, &error))?;
     talk!("{}", options.asking_because);
+    if request.reduces_events.is_none() && !options.reduces_events && events::are_reduced(folder) {
+        talk!("AMI or ARI has another user now, so all events are switched on again");
+    }
     if options.drivers.has_pjsip() {
         if has_transport(config) == Ok(false) {
             talk!("{NO_TRANSPORT}");
