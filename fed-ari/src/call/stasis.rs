@@ -27,6 +27,10 @@ pub async fn answer_stasis(
     args: &[String],
 ) -> Result<(), AriError> {
     let _request = std::sync::Arc::clone(&router.requests);
+    router
+        .services
+        .get()
+        .inspect(|services| services.overload.asked_through_stasis());
     let (name, mut over_ari) = (args.first().map_or("", String::as_str), OverAri(client, channel));
     let done = match (
         name.strip_prefix("call/").and_then(Request::named),

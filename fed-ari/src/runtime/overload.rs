@@ -10,7 +10,7 @@ use std::{
     pin::pin,
     sync::{
         Arc,
-        atomic::{AtomicU32, AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed},
     },
     time::{Duration, Instant},
 };
@@ -50,6 +50,8 @@ pub(crate) struct Overload {
     /// Counts the calls at this server.
     arrivals: watch::Sender<u64>,
     echo: Notify,
+    /// Whether the dialplan asks through Stasis. No other call waits for an ARI event.
+    uses_stasis: AtomicBool,
     overloaded: Recent<NodeId>,
     allowances: Mutex<HashMap<NodeId, Allowance>>,
     logged: Recent<NodeId>,
@@ -62,6 +64,7 @@ impl Default for Overload {
         Self {
             arrivals: watch::Sender::new(0),
             echo: Notify::new(),
+            uses_stasis: AtomicBool::new(false),
             overloaded: Recent::new(HOLD),
             allowances: Mutex::default(),
             logged: Recent::new(LOG_EVERY),
@@ -74,6 +77,10 @@ impl Default for Overload {
 impl Overload {
     pub(crate) fn call_arrived(&self) {
         self.arrivals.send_modify(|count| *count += 1);
+    }
+
+    pub(crate) fn asked_through_stasis(&self) {
+        self.uses_stasis.store(true, Relaxed);
     }
 
     /// Called for each [`PROBE_EVENT`](crate::client::PROBE_EVENT) on the event socket.
@@ -112,19 +119,23 @@ pub(super) fn serve(services: &Arc<Services>) {
     });
 }
 
-/// While calls are frequent, times a SIP request and an ARI event, and reports overload for as long as one is late.
-///
-/// Every dialplan step passes the queue of ARI events, so that is usually the first to grow.
+/// While calls are frequent, times what they wait for, and reports overload for as long as that is late: a SIP request,
+/// and with Stasis an ARI event.
 pub(super) async fn run(services: &Arc<Services>, ari: &AriClient, account: &Account<'_>) -> Result<(), Fault> {
     let publisher = account.publisher().await?;
     let probe = || {
         timeout(GIVE_UP, async {
             let echo = services.overload.echo.notified();
-            ari.send_probe_event().await?;
+            let uses_stasis = services.overload.uses_stasis.load(Relaxed);
+            if uses_stasis {
+                ari.send_probe_event().await?;
+            }
             while publisher.probe().await.is_err() {
                 sleep(INTERVAL).await;
             }
-            echo.await;
+            if uses_stasis {
+                echo.await;
+            }
             Ok::<(), Fault>(())
         })
     };
