@@ -109,7 +109,7 @@ bench-calls: lab-prerequisites ## time and CPU per call, and REGISTER rate, besi
 	$(ENV); "$$CARGO_TARGET_DIR/release/bench_calls"
 
 .PHONY: bench-rate
-bench-rate: lab-prerequisites ## highest call rate, calls with audio and overload, beside plain Asterisk (ROWS=, SERVERS=, SECONDS=, RATE=, SOAK=)
+bench-rate: lab-prerequisites ## CPU per call, call rate, calls with audio and overload, beside plain Asterisk (ROWS=, SERVERS=, SECONDS=, RATE=, SOAK=, USERS=)
 	$(ENV); $(BENCHMARK) bench_rate
 	$(ENV); "$$CARGO_TARGET_DIR/release/bench_rate"
 

@@ -14,6 +14,8 @@ use crate::phone::Transport;
 
 /// A call that is answered later than this has failed.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+/// About what a call takes at a server whose overload control begins to refuse calls.
+pub const PROMPT: Duration = Duration::from_millis(500);
 /// SIPp gives a call up after this long without a response.
 const GIVE_UP_MS: &str = "8000";
 const FOREVER: &str = "1000000000";
@@ -69,6 +71,10 @@ pub struct Outcome {
     pub refused: usize,
     /// The time until each 503.
     pub refusals: Figures,
+    /// The time until each call rang.
+    pub rings: Figures,
+    /// The completed calls that were answered later than [`PROMPT`].
+    pub slow: usize,
 }
 
 impl Outcome {
@@ -89,7 +95,12 @@ impl Outcome {
             let took = at - *began.entry(call).or_insert(at);
             match event {
                 "answered" => drop(answered.insert(call, took)),
-                "ended" => self.completed += usize::from(answered.get(call).is_some_and(|took| *took <= ANSWER_WITHIN)),
+                "ringing" => self.rings.add(took),
+                "ended" => {
+                    let took = answered.get(call).filter(|took| **took <= ANSWER_WITHIN);
+                    self.completed += usize::from(took.is_some());
+                    self.slow += usize::from(took.is_some_and(|took| *took > PROMPT));
+                }
                 "refused" => {
                     self.refused += 1;
                     self.refusals.add(took);

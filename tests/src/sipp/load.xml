@@ -60,7 +60,7 @@ a=rtpmap:0 PCMU/8000
 
 ]]></send>
   <recv response="100" optional="true"/>
-  <recv response="180" optional="true"/>
+  <recv response="180" optional="true"><action><log message="ringing [call_number] [clock_tick]"/></action></recv>
   <recv response="183" optional="true"/>
   <recv response="503" optional="true" next="refused"/>
   <recv response="200" rrs="true"><action><log message="answered [call_number] [clock_tick]"/></action></recv>

@@ -5,11 +5,28 @@ use std::{fs, thread};
 
 use anyhow::{Result, ensure};
 use fed_tests::eventually;
-use fed_tests::lab::{Lab, Version};
+use fed_tests::lab::{Lab, Setup, Version};
 use fed_tests::phone::{Call, Phone, Transport};
 use fed_tests::sipp::load::{self, Caller, Load, Outcome};
 
 pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Kind {
+    Plain,
+    Federated,
+    FewerEvents,
+}
+
+impl Kind {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Plain => "static trunks, no fed-node",
+            Self::Federated => "federated",
+            Self::FewerEvents => "federated, --events used",
+        }
+    }
+}
 
 pub(crate) struct Office<'a> {
     pub(crate) lab: &'a Lab,
@@ -21,8 +38,16 @@ pub(crate) struct Office<'a> {
 }
 
 impl Office<'_> {
-    pub(crate) fn with(servers: usize, is_federated: bool, run: impl FnOnce(&Office<'_>) -> Result<()>) -> Result<()> {
-        let versions = vec![Version::V22; servers];
+    pub(crate) fn with(servers: usize, kind: Kind, run: impl FnOnce(&Office<'_>) -> Result<()>) -> Result<()> {
+        let is_federated = kind != Kind::Plain;
+        let versions = vec![
+            Setup {
+                call_records: true,
+                fewer_events: kind == Kind::FewerEvents,
+                ..Setup::of(Version::V22)
+            };
+            servers
+        ];
         let mut lab = if is_federated {
             Lab::start_federated(&versions)?
         } else {

@@ -9,7 +9,7 @@ use fed_tests::sipp::load::Load;
 use crate::office::{Office, audio_during, calls, join};
 
 /// Calls with audio begin at this rate, far below any limit.
-const RAMP: f64 = 40.0;
+const RAMP: f64 = 10.0;
 const LISTEN: Duration = Duration::from_secs(5);
 
 /// The highest value that passes, to within an eighth.
@@ -30,9 +30,9 @@ pub(crate) fn highest_rate(office: &Office<'_>, step: Duration) -> Result<f64> {
     let rate = highest(64.0, |rate| {
         let outcome = office.offer(office.callers.len(), calls(rate, step))?;
         office.clear()?;
-        let (failed, all) = (outcome.calls - outcome.completed, outcome.calls);
+        let (failed, all) = (outcome.calls - outcome.completed + outcome.slow, outcome.calls);
         println!(
-            "    {rate:.0} calls/s: {failed} of {all} failed, {} with 503",
+            "    {rate:.0} calls/s: {failed} of {all} failed or slow, {} with 503",
             outcome.refused
         );
         Ok(failed * 1_000 < all)
@@ -41,7 +41,7 @@ pub(crate) fn highest_rate(office: &Office<'_>, step: Duration) -> Result<f64> {
     Ok(rate)
 }
 
-pub(crate) fn most_calls(office: &Office<'_>) -> Result<()> {
+pub(crate) fn most_calls(office: &Office<'_>) -> Result<f64> {
     let most = highest(200.0, |count| {
         let time = Duration::from_secs_f64(count / RAMP);
         let load = Load {
@@ -67,7 +67,7 @@ pub(crate) fn most_calls(office: &Office<'_>) -> Result<()> {
         Ok((failed as f64) < count / 1_000.0 && audio >= 0.99)
     })?;
     println!("  most concurrent calls with 99 % of their audio: {most:.0}");
-    Ok(())
+    Ok(most)
 }
 
 #[cfg(test)]

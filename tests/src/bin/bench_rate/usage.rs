@@ -5,11 +5,15 @@ use std::{fs, thread};
 
 use anyhow::{Result, ensure};
 use fed_tests::machine::{memory_kib, processor_time};
+use fed_tests::sipp::load::{Load, Outcome};
 
 use crate::office::{Office, calls, join};
 
 /// Far below the limit, so that the servers do not compete for the CPU.
 const LIGHT: f64 = 30.0;
+/// Calls whose audio is measured.
+const TALKING: f64 = 90.0;
+const SETTLING: Duration = Duration::from_secs(2);
 const SAMPLES: u32 = 6;
 
 /// The CPU milliseconds per second of each process while `during` runs, and how many seconds that took.
@@ -29,32 +33,82 @@ fn cpu(office: &Office<'_>, during: impl FnOnce() -> Result<()>) -> Result<(Vec<
     Ok((used.collect(), seconds))
 }
 
-/// Only the first server calls, so all but the second take no part.
-pub(crate) fn per_call(office: &Office<'_>, step: Duration) -> Result<()> {
-    let (idle, _) = cpu(office, || {
-        // The window in which idle CPU time is measured.
-        thread::sleep(step);
+/// The CPU milliseconds per second of the Asterisks and of the fed-nodes while `during` runs, and how many seconds that
+/// took. Only the first server calls, so all but the second take no part.
+fn involved(office: &Office<'_>, during: impl FnOnce() -> Result<()>) -> Result<([f64; 2], f64)> {
+    let (used, seconds) = cpu(office, during)?;
+    let sum = |process: usize| used[..2].iter().filter_map(|server| server.get(process)).sum();
+    Ok(([sum(0), sum(1)], seconds))
+}
+
+/// The same during a measuring window.
+fn during(office: &Office<'_>, window: Duration) -> Result<[f64; 2]> {
+    let wait = || {
+        thread::sleep(window);
         Ok(())
-    })?;
-    let mut count = 0;
-    let (busy, seconds) = cpu(office, || {
-        let outcome = office.offer(1, calls(LIGHT, 2 * step))?;
-        count = outcome.calls;
-        ensure!(outcome.completed == count, "calls failed at a light load: {outcome:?}");
-        Ok(())
-    })?;
-    println!("  CPU ms per call above idle, Asterisk + fed-node:");
-    for (index, (busy, idle)) in busy.iter().zip(idle).enumerate() {
-        let each = busy.iter().zip(idle);
-        let each = each.map(|(busy, idle)| format!("{:.2}", (busy - idle) * seconds / count as f64));
-        let part = ["caller's", "callee's"].get(index).unwrap_or(&"uninvolved");
-        println!(
-            "    server {} ({part}): {}",
-            index + 1,
-            Vec::from_iter(each).join(" + ")
+    };
+    Ok(involved(office, wait)?.0)
+}
+
+/// Above idle.
+pub(crate) struct SetUp {
+    pub(crate) cpu_ms: f64,
+    /// The part of that in fed-node.
+    pub(crate) node_ms: f64,
+    /// The median time until the caller hears ringing.
+    pub(crate) ring_ms: f64,
+}
+
+pub(crate) fn per_call(office: &Office<'_>, step: Duration) -> Result<SetUp> {
+    let (idle, mut outcome) = (during(office, step)?, Outcome::default());
+    let (busy, seconds) = involved(office, || {
+        outcome = office.offer(1, calls(LIGHT, 2 * step))?;
+        ensure!(
+            outcome.completed == outcome.calls,
+            "calls failed at a light load: {outcome:?}"
         );
-    }
-    Ok(())
+        Ok(())
+    })?;
+    let [asterisk_ms, node_ms] = [0, 1].map(|of| (busy[of] - idle[of]) * seconds / outcome.calls as f64);
+    Ok(SetUp {
+        cpu_ms: asterisk_ms + node_ms,
+        node_ms,
+        ring_ms: outcome.rings.percentile(0.5),
+    })
+}
+
+/// The CPU milliseconds above idle for each second of a call's audio.
+pub(crate) fn per_second_of_audio(office: &Office<'_>, step: Duration) -> Result<f64> {
+    let (idle, ramp) = (during(office, step)?, Duration::from_secs_f64(TALKING / LIGHT));
+    let load = Load {
+        rate: LIGHT,
+        time: ramp,
+        length: ramp + step + 2 * SETTLING,
+        has_audio: true,
+    };
+    let (busy, outcome) = thread::scope(|scope| {
+        let run = scope.spawn(|| office.offer(1, load));
+        // Until every call is up.
+        thread::sleep(ramp + SETTLING);
+        (during(office, step), join(run))
+    });
+    let outcome = outcome?;
+    ensure!(
+        outcome.completed == outcome.calls,
+        "calls with audio failed: {outcome:?}"
+    );
+    Ok((busy?.iter().sum::<f64>() - idle.iter().sum::<f64>()) / outcome.calls as f64)
+}
+
+/// The same when the callee's server steps out.
+pub(crate) fn with_one_hop(office: &Office<'_>, step: Duration) -> Result<f64> {
+    let run = |line: &str| office.lab.hosts[0].node()?.run(&Vec::from_iter(line.split(' ')));
+    let callee = &office.callers[1].device;
+    run("setting set trunk_media one-hop")?;
+    run("profile add direct --set direct_media=yes")?;
+    run(&format!("user set {callee} --profile direct"))?;
+    // Its idle window lets the servers apply that.
+    per_second_of_audio(office, step)
 }
 
 pub(crate) fn soak(office: &Office<'_>, rate: f64, time: Duration) -> Result<()> {

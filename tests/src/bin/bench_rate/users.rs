@@ -1,0 +1,42 @@
+//! Many pushed users with mailboxes, beside which a call should cost no more.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use fed_tests::lab::password_of;
+use fed_tests::phone::Transport;
+use fed_tests::{eventually, write_private};
+
+use crate::office::Office;
+
+const PROVISIONING: Duration = Duration::from_secs(900);
+
+/// Returns when every server has provisioned them.
+pub(crate) fn import(office: &Office<'_>, users: usize) -> Result<()> {
+    let (lab, id) = (office.lab, |user| format!("u{user:07}"));
+    let row = |user| {
+        format!(
+            "{0},{0},{1},{2},{0}\n",
+            id(user),
+            1_000_000 + user,
+            password_of(&id(user))
+        )
+    };
+    let path = lab.folder().join("users.csv");
+    let rows = String::from_iter((1..=users).map(row));
+    write_private(&path, &format!("user,device,numbers,password,mailbox\n{rows}"))?;
+    lab.hosts[0].node()?.run(&["user", "import", &path.to_string_lossy()])?;
+    let last = lab.phone_of(&id(users), Transport::Udp)?;
+    for host in &lab.hosts {
+        eventually(PROVISIONING, || last.register(host.sip()))?;
+        eventually(PROVISIONING, || {
+            // The variables are written after the devices, in the order of their names.
+            let name = format!("FED_MAILBOX_{}", id(users));
+            let entry = host.asterisk.cli(&format!("database get fed-variables {name}"))?;
+            ensure!(entry.starts_with("Value:"), "{} lacks {name}", host.name);
+            Ok(())
+        })?;
+        host.wait_short_path(PROVISIONING)?;
+    }
+    lab.wait_healthy(PROVISIONING)
+}
