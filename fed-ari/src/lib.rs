@@ -27,3 +27,5 @@ pub mod sip;
 mod standby;
 pub mod stanzas;
 pub mod trunk_encryption;
+#[doc(hidden)]
+pub mod trunk_media;

@@ -136,6 +136,10 @@ impl Dialling {
         })
     }
 
+    pub(super) fn legs_mut(&mut self) -> impl Iterator<Item = &mut Leg> {
+        self.rings().flatten()
+    }
+
     /// The node and the dial string of each leg to another node.
     pub(super) fn remote_legs(&mut self) -> Vec<(NodeId, &mut String)> {
         let remote = self.rings().flatten().filter_map(|leg| match leg {

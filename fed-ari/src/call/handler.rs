@@ -225,6 +225,7 @@ impl<'a> Context<'a> {
 pub(super) async fn run(router: &Router, channel: &mut dyn Channel) -> Result {
     let request = read(channel, ["FED_HANDLER", "FED_ARG", "FED_USER"]).await?;
     let mut cx = Context::new(router, channel, request, Timer::Running)?;
+    cx.services.hook_far_end(cx.channel.name()).await;
     let step = match cx.steps(false).await {
         Ok(Step::Send {
             node,

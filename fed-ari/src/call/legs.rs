@@ -15,18 +15,22 @@ use super::{
     Router, Source, Variables,
     channel::{Channel, read},
     dialling::{Dialling, Leg, Stage},
+    media::{self, Audio},
     routing::Contacts,
 };
 use crate::{
     client::{Capabilities, Feature},
     names::{PREFIX, device_of_channel},
     port::MapSnapshot,
-    render::{has_direct_media, is_foreign_music, music_of, wants_direct_media},
+    render::{has_direct_media, hooks_every_leg, is_foreign_music, music_of, wants_direct_media},
+    runtime::hooks::{NATIVE_MARK, PLAIN_MARK},
 };
 
 /// The options of `Dial` with and without the pre-dial handler, which costs the call about a millisecond.
-const PRE_DIAL: &str = "ib(fed-leg^s^1)";
+pub(super) const PRE_DIAL: &str = "ib(fed-leg^s^1)";
 const PLAIN: &str = "i";
+/// With the part of that handler that every PJSIP phone needs.
+const TO_PHONES: &str = "ib(fed-phone^s^1)";
 
 /// How much longer than the ring timeout a user may take to accept a call on the mobile; see `fed-mobile-timer`.
 const ACCEPTANCE_S: u16 = 15;
@@ -50,6 +54,9 @@ pub(super) struct Caller {
     pub(super) music: String,
     /// The value of [`LABEL`] that an earlier stage has left.
     pub(super) label: String,
+    pub(super) audio: Audio,
+    /// The stanzas may be older than `fed-phone`.
+    pub(super) has_dialplan: bool,
 }
 
 /// Gives each local phone a `Dial` of its own if several users ring together, because a 302 restarts the `Dial`.
@@ -106,15 +113,24 @@ pub(super) fn leg_variables(
             .is_some_and(|profile| wants_direct_media(&profile));
     let marks = device_variables(&view, decision, is_direct);
 
-    let is_plain = decision.devices().is_empty()
-        && ring_s.is_none()
-        && source.channel.starts_with("PJSIP/")
-        && !caller.has_headers
-        && !is_shared
-        && label.is_empty()
+    let is_bare = !caller.has_headers && !is_shared && label.is_empty();
+    let (here, mark) = (router.port.here(), if is_bare { PLAIN_MARK } else { NATIVE_MARK });
+    let is_relayed = marks.is_empty()
+        && decision.nodes().next().is_some()
+        && media::is_relayed(router, &view, source, &caller.audio).unwrap_or(false);
+    let mut needs_hook = false;
+    for leg in decision.legs_mut() {
+        let Some(node) = leg.node() else { continue };
+        let is_native = is_relayed && media::mark(&view, here, leg, mark).unwrap_or(false);
+        needs_hook |= !is_native && !hooks_every_leg(&view, [here, node]).unwrap_or(false);
+    }
+
+    let is_simple = is_bare && ring_s.is_none() && source.channel.starts_with("PJSIP/");
+    let is_plain = is_simple
+        && decision.devices().is_empty()
         && music.is_none()
         && marks.is_empty()
-        && !has_direct_media
+        && !needs_hook
         && caller
             .call_id
             .chars()
@@ -123,9 +139,18 @@ pub(super) fn leg_variables(
     for (_, dial) in decision.remote_legs().into_iter().filter(|_| is_plain) {
         dial.push_str(&format!("?X-Fed-Call={}", caller.call_id));
     }
+    let rings_only_phones = is_simple
+        && caller.has_dialplan
+        && router.drivers().classic().next().is_none()
+        && decision.legs_mut().all(|leg| matches!(leg, Leg::Registered(_)));
+    let handler = match (is_plain, rings_only_phones) {
+        (true, _) => PLAIN,
+        (_, true) => TO_PHONES,
+        _ => PRE_DIAL,
+    };
     let options = match ring_s {
         Some(ring_s) => format!("ib(fed-mobile-timer^leg^1({ring_s}))U(fed-mobile-timer)"),
-        None => (if is_plain { PLAIN } else { PRE_DIAL }).to_owned(),
+        None => format!("{handler}{}", caller.audio.answer_option(router, &source.channel)),
     };
     set.push(("FED_OPTIONS".to_owned(), options));
     [set, marks].concat()

@@ -17,6 +17,7 @@ mod guesses;
 mod handler;
 mod legacy;
 mod legs;
+mod media;
 mod offer;
 mod places;
 mod relay;

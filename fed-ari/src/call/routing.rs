@@ -14,13 +14,16 @@ use super::{
     contacts,
     dialling::Dialling,
     in_vain,
-    legs::{Caller, LABEL, extend_for_mobile, isolate_members, leg_variables},
+    legs::{Caller, LABEL, PRE_DIAL, extend_for_mobile, isolate_members, leg_variables},
+    media::Audio,
     router::NORMAL_UNSPECIFIED,
     variables::{dials, questions, refusal, render},
 };
 use crate::{
     live::{Kind, Note},
     port::MapSnapshot,
+    runtime::hooks::{HAS_DIALPLAN, NATIVE},
+    trunk_encryption,
 };
 
 /// How often one call follows a phone that moves, or leaves a server that fails.
@@ -38,6 +41,8 @@ pub(super) enum Request {
     Route,
     /// A call from another node.
     Trunk,
+    /// The same by the short path of `fed-trunk`, which leaves the check for TLS and its own timeout to this node.
+    Plain,
     /// A stage ended unanswered.
     Ended,
     /// A stage is dialled again after a phone's 302, and needs new capabilities.
@@ -49,6 +54,7 @@ impl Request {
         let all = [
             ("route", Self::Route),
             ("trunk", Self::Trunk),
+            ("plain", Self::Plain),
             ("ended", Self::Ended),
             ("redial", Self::Redial),
         ];
@@ -65,6 +71,10 @@ pub(super) async fn answer(
     channel: &mut dyn Channel,
     asked: impl FnOnce() + Send,
 ) -> io::Result<()> {
+    let (is_plain, request) = match request {
+        Request::Plain => (true, Request::Trunk),
+        other => (false, other),
+    };
     let [blind, forwarder, transferrer, origin] = Source::VARIABLES;
     let names = [
         blind,
@@ -87,6 +97,10 @@ pub(super) async fn answer(
         "CALLERID(num-pres)",
         LABEL,
         "FED_RECEIVED",
+        "CHANNEL(audionativeformat)",
+        "MIXMONITOR_FILENAME",
+        NATIVE,
+        HAS_DIALPLAN,
     ];
     let first = if request == Request::Trunk {
         Question::Trunk
@@ -116,7 +130,19 @@ pub(super) async fn answer(
         presentation,
         label,
         received,
+        formats,
+        monitor,
+        native,
+        has_dialplan,
     ] = values;
+    // Encrypted legs take the other path.
+    if is_plain && !matches!(trunk_encryption::port(&snapshot.view()), Ok(None)) {
+        return channel.finish(refusal(Ending::FAILED.cause)).await;
+    }
+    // A transfer may lead anywhere.
+    if let Some(services) = router.services.get().filter(|_| request == Request::Route) {
+        services.hook_far_end(channel.name()).await;
+    }
     let mut source = Source::new(channel.name(), [&blind, &forwarder, &transferrer, &origin], router);
     source.is_shared = shared == "1";
     source.received = Some(received).filter(|number| !number.is_empty());
@@ -143,6 +169,12 @@ pub(super) async fn answer(
         stays_shared: source.is_shared && (is_from_trunk || source.origin == Origin::Forwarded),
         music,
         label,
+        audio: Audio {
+            formats,
+            is_monitored: !monitor.is_empty(),
+            is_native: native == "1" && request != Request::Route,
+        },
+        has_dialplan: has_dialplan == "1",
     };
     let mut ask = Ask {
         question: first,
@@ -172,6 +204,15 @@ pub(super) async fn answer(
         io::Result::Ok(set)
     };
     let mut set = Variables::new();
+    if is_plain {
+        let restored = [("TIMEOUT(absolute)", "0"), ("AGIEXITONHANGUP", "no")];
+        set.extend(restored.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    }
+    // A Local channel takes the place of the phone.
+    if request == Request::Redial && is_from_trunk {
+        let answer = caller.audio.answer_option(router, channel.name());
+        set.push(("FED_OPTIONS".to_owned(), format!("{PRE_DIAL}{answer}")));
+    }
     if request == Request::Ended {
         let names = ["HANGUPCAUSE", "DIALSTATUS", "FED_WHO_${FED_STAGE}", "FED_AGAIN"];
         let [cause, status, who, reroutes] = read(channel, names).await?;

@@ -184,6 +184,16 @@ impl AriClient {
         .await
     }
 
+    /// An empty variable would stay in Asterisk's list.
+    pub(crate) async fn remove_global(&self, name: &str) -> Result<(), AriError> {
+        let call = Call::new(
+            Method::POST,
+            "asterisk/variable".to_owned(),
+            format!("global variable {name}"),
+        );
+        self.perform(call.query("variable", name)).await
+    }
+
     /// Reads a global variable; an unset one is empty.
     ///
     /// # Errors

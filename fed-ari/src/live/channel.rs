@@ -31,7 +31,7 @@ pub(crate) struct Channel {
     /// The last channel with which it was alone in a bridge.
     pub(crate) last_peer: Option<String>,
     pub(crate) leg: Option<Leg>,
-    pub(super) bridge: Option<String>,
+    pub(crate) bridge: Option<String>,
     /// The channel that takes its place after an attended transfer.
     pub(crate) successor: Option<String>,
     pub(super) answered_ms: Option<u64>,

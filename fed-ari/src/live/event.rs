@@ -85,6 +85,8 @@ pub(crate) enum Event {
     /// A leg from another server has brought this call id.
     Arrived(String),
     MessageRecorded,
+    /// It has answered this leg from another server in another codec.
+    Decodes(String),
     /// It has entered or left a parking slot.
     Slot(u32, bool),
 }
@@ -155,6 +157,7 @@ impl Event {
             "DTMFEnd" if packet.get("Direction") == "Received" => ("", Self::Key(packet.get("Digit").chars().next()?)),
             "UserEvent" => match packet.get("UserEvent") {
                 "FedCall" => ("", Self::Arrived(printable(present(last("FedCall"))?, ID))),
+                "FedDecode" => ("", Self::Decodes(printable(last("Leg"), ID))),
                 "FedVoicemail" => ("", Self::MessageRecorded),
                 _ => return None,
             },

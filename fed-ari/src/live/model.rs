@@ -89,6 +89,37 @@ impl Model {
         self.channels.iter()
     }
 
+    /// The channels on a PJSIP endpoint.
+    fn on_endpoint<'a>(&'a self, id: &'a str) -> impl Iterator<Item = (&'a String, &'a Channel)> {
+        let prefix = format!("PJSIP/{id}-");
+        let named = self.channels.range(prefix.clone()..);
+        named
+            .take_while(move |(name, _)| name.starts_with(&prefix))
+            .filter(move |(name, _)| endpoint(name) == Some(id))
+    }
+
+    /// The unique ids of the channels on a PJSIP endpoint that have had no response. `None` if one of them is unknown.
+    pub(crate) fn silent_on(&self, id: &str) -> Option<Vec<String>> {
+        let silent = self.on_endpoint(id).filter(|(_, channel)| channel.state == State::Down);
+        silent
+            .map(|(_, channel)| Some(channel.id.clone()).filter(|id| !id.is_empty()))
+            .collect()
+    }
+
+    /// The other channels of a phone, which it may join with this one by an attended transfer. An endpoint with several
+    /// others that are not on hold is a gateway.
+    pub(crate) fn consulted<'a>(&'a self, name: &'a str) -> Vec<&'a str> {
+        let Some(id) = endpoint(name).filter(|_| Role::of(name) == Role::Endpoint) else {
+            return Vec::new();
+        };
+        let others = || self.on_endpoint(id).filter(|(other, _)| *other != name);
+        let is_phone = others().nth(1).is_none() || self.on_endpoint(id).any(|(_, channel)| channel.is_holding);
+        others()
+            .take_while(|_| is_phone)
+            .map(|(name, _)| name.as_str())
+            .collect()
+    }
+
     pub(crate) fn apply(&mut self, name: &str, event: Event, identify: Identify<'_>) {
         self.suspects.remove(name);
         if let Event::Slot(slot, is_taken) = event {
@@ -146,6 +177,7 @@ impl Model {
                 self.tell_of_party(name, Kind::Transferred, "");
             }
             Event::MusicStopped => self.changes.push(Change::MusicStopped(name.to_owned())),
+            Event::Decodes(leg) => self.changes.push(Change::Decodes(leg)),
             Event::Key(key) => self.changes.push(Change::Key(name.to_owned(), key)),
             Event::Arrived(call) => {
                 if std::mem::take(&mut channel.awaits_id) {

@@ -35,10 +35,10 @@ pub use device::LOCATE_DIRECTLY;
 pub(crate) use device::allowed_codecs;
 pub(crate) use meaning::one_address;
 pub use meaning::same_meaning;
-pub(crate) use numbers::NUMBERS_LOADED;
+pub(crate) use numbers::{CODES, NUMBERS_LOADED, may_outlive_its_number};
 pub(crate) use profile::{is_foreign_music, music_class, music_of};
 pub use scope::Scope;
-pub(crate) use trunk::{NO_NATIVE_BRIDGE, has_direct_media, wants_direct_media};
+pub(crate) use trunk::{NO_NATIVE_BRIDGE, has_direct_media, hooks_every_leg, wants_direct_media};
 
 /// Which object: auths sort before aors, aors before endpoints, endpoints before identifies, the order in which they are to be made.
 pub type Key = (ObjectType, String);
@@ -161,11 +161,7 @@ pub(crate) fn render_part(
                 device::all(view, target, &device::Settings::read(view)?, &mut desired)?;
             }
             desired.globals.extend(numbers::of_records(view)?);
-            for node in view.nodes()? {
-                if node.value.id != target.here {
-                    desired.add(trunk::to_node(view, target, &node.value)?);
-                }
-            }
+            desired.add(trunk::to_all(view, target)?);
             desired.add(trunk::from_peers(view, target)?);
         }
         Scope::User(id) => {
@@ -190,10 +186,10 @@ pub(crate) fn render_part(
                 }
             }
         }
+        // Each trunk depends on this node's capabilities too.
+        Scope::Node(id) if *id == target.here => desired.add(trunk::to_all(view, target)?),
         Scope::Node(id) => {
-            if *id != target.here
-                && let Some(node) = view.node(*id)?
-            {
+            if let Some(node) = view.node(*id)? {
                 desired.add(trunk::to_node(view, target, &node.value)?);
             }
         }

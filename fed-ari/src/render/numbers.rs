@@ -1,4 +1,4 @@
-//! The global variables by which the dialplan knows the federation's numbers, with or without fed-node.
+//! The variables by which the dialplan knows the federation's numbers, with or without fed-node.
 
 use fed_core::{
     features::site::{Location, short_numbers},
@@ -15,6 +15,9 @@ use super::{Global, devices_variable};
 /// Set once all numbers are written. Until then the dialplan asks a running fed-node about every number.
 pub(crate) const NUMBERS_LOADED: &str = "FED_NUMBERS_LOADED";
 
+/// The feature codes that a number may follow.
+pub(crate) const CODES: &str = "FED_CODES";
+
 /// The device list of a user without devices; an empty variable would count as unset.
 const NO_DEVICES: &str = "&";
 
@@ -23,6 +26,11 @@ const LONGEST_EXTENSION: usize = 8;
 
 /// The nominal owner of prefixes. Users share them, so only a reconciliation of the whole map removes one.
 const SHARED: &str = "fed-prefixes";
+
+/// Whether a variable of this name stays until the next such reconciliation.
+pub(crate) fn may_outlive_its_number(name: &str) -> bool {
+    name.starts_with("FED_PREFIX_") || name.starts_with("FED_SHORT_")
+}
 
 impl Global {
     /// Whether the variable belongs to no single user.
@@ -87,7 +95,7 @@ pub(super) fn of_records(view: &MapView<'_>) -> Result<Vec<(String, Global)>, St
     let sets = view.records::<FeatureCodes>()?;
     if !sets.is_empty() {
         let codes = Patterns::of(sets.iter().flat_map(|(_, set)| set.value.prefixes()));
-        globals.push(("FED_CODES".to_owned(), shared(&format!("|{}", codes.regex()))));
+        globals.push((CODES.to_owned(), shared(&format!("|{}", codes.regex()))));
     }
     Ok(globals)
 }

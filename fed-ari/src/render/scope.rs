@@ -13,7 +13,7 @@ use fed_core::{
 };
 
 use super::{Key, PEERS, identify, redirect_aor, trunk};
-use crate::{client::ObjectType, trunk_encryption};
+use crate::{client::ObjectType, trunk_encryption, trunk_media};
 
 /// A part of the map that one change can make differ from Asterisk.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -80,7 +80,10 @@ impl Scope {
                 setting::DIALPLAN_CONTEXT | setting::LOCATE | setting::QUALIFY_FREQUENCY | setting::TRUNK_CODECS => {
                     Some(Self::All)
                 }
-                trunk_encryption::SETTING | trunk_encryption::PORT_SETTING | EMERGENCY_NUMBERS => Some(Self::All),
+                trunk_encryption::SETTING
+                | trunk_encryption::PORT_SETTING
+                | trunk_media::SETTING
+                | EMERGENCY_NUMBERS => Some(Self::All),
                 setting::SIP_PEERS => Some(Self::Peers),
                 _ => None,
             },

@@ -1,9 +1,9 @@
 //! Trunks: the objects through which other nodes, and other SIP software, reach this Asterisk.
 
-use fed_core::{kinds::Profile, kv::StoreError, map::MapView, records::Node};
+use fed_core::{ids::NodeId, kinds::Profile, kv::StoreError, map::MapView, records::Node};
 
 use super::{NO_MESSAGES, Object, PEERS, TRUNK_CONTEXT, Target, identify, music_class, profile::MUSIC, trunk};
-use crate::{classic, client::ObjectType, trunk_encryption};
+use crate::{classic, client::ObjectType, trunk_encryption, trunk_media};
 
 /// A frame hook that traces nothing, and so keeps the leg off the native RTP bridge.
 ///
@@ -15,11 +15,25 @@ pub(crate) fn wants_direct_media(profile: &Profile) -> bool {
     profile.options.get("direct_media").is_some_and(|value| value == "yes")
 }
 
-/// Whether trunks allow direct media. The dialplan then adds [`NO_NATIVE_BRIDGE`] to every leg that must not use it.
+/// Whether the trunk between two nodes gives every leg [`NO_NATIVE_BRIDGE`]. Otherwise the dialplan adds it.
+pub(crate) fn hooks_every_leg(view: &MapView<'_>, nodes: [NodeId; 2]) -> Result<bool, StoreError> {
+    Ok(!has_direct_media(view)? && !trunk_media::is_native_between(view, nodes)?)
+}
+
+/// Whether trunks allow direct media.
 pub(crate) fn has_direct_media(view: &MapView<'_>) -> Result<bool, StoreError> {
     let profiles = view.records::<Profile>()?;
     Ok(profiles.iter().any(|(_, profile)| wants_direct_media(&profile.value))
         && trunk_encryption::port(view)?.is_none())
+}
+
+/// The objects of [`to_node`] for every other node.
+pub(super) fn to_all(view: &MapView<'_>, target: &Target) -> Result<Vec<Object>, StoreError> {
+    let mut objects = Vec::new();
+    for node in view.nodes()?.iter().filter(|node| node.value.id != target.here) {
+        objects.extend(to_node(view, target, &node.value)?);
+    }
+    Ok(objects)
 }
 
 /// Endpoint, aor and identify for another node.
@@ -43,7 +57,8 @@ pub(super) fn to_node(view: &MapView<'_>, target: &Target, node: &Node) -> Resul
         if has_direct_media(view)? {
             endpoint.fields.retain(|(name, _)| *name != "direct_media");
             endpoint.fields.push(("direct_media", "yes".into()));
-        } else {
+        }
+        if hooks_every_leg(view, [target.here, node.id])? {
             endpoint.fields.push(("set_var", NO_NATIVE_BRIDGE.into()));
         }
         endpoint

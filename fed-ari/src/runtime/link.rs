@@ -150,6 +150,8 @@ async fn serve(services: &Arc<Services>, ari: &AriClient, written: &Written) -> 
     }
     tracing::debug!("connected to AMI");
     super::native_bridging::suspend_if_needed(&ami).await?;
+    // First, so that the node's record keeps its capabilities across a restart.
+    super::hooks::inspect(services, &ami).await?;
     services.ami.send_replace(Some(ami.clone()));
     let account = Account::new(ari, &ami);
     let busy_lamps = async {

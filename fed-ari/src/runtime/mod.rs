@@ -49,6 +49,7 @@ use jiff::{Timestamp, tz::TimeZone};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+pub(crate) use self::calls::hooks;
 use self::{
     bridge_status::BridgeStatus,
     calls::LiveCalls,

@@ -48,10 +48,17 @@ const MACROS: &[(&str, &str, &str)] = &[
         "${AST_SORCERY(res_pjsip,aor,%1-fed,max_contacts)}",
         "${DB(@VARIABLES@/FED_DEVICE_%1)}",
     ),
-    // With realtime provisioning, a user's variables are in the database.
+    // A number's variable is in the realtime file, or global, or else in AstDB. An earlier release would leave a stale
+    // entry there, so a global variable spoils its key.
     (
         "@OF_USER<",
-        "${AST_SORCERY(res_pjsip,aor,~%1,mailboxes)}${GLOBAL(%1)}",
+        "${AST_SORCERY(res_pjsip,aor,~%1,mailboxes)}${GLOBAL(%1)}${DB(@VARIABLES@/${IF(${EXISTS(${GLOBAL(%1)})}?-)}%1)}",
+        "${DB(@VARIABLES@/%1)}",
+    ),
+    // Not empty if it exists. For switches, which also run in the threads of AMI and ARI, where Asterisk refuses `DB`.
+    (
+        "@HAS<",
+        "${AST_SORCERY(res_pjsip,aor,~%1,mailboxes)}${GLOBAL(%1)}${IF(${DB_EXISTS(@VARIABLES@/%1)}?1)}",
         "${DB(@VARIABLES@/%1)}",
     ),
     ("@VARIABLE<", "${GLOBAL(%1)}", "${DB(@VARIABLES@/%1)}"),
@@ -82,10 +89,10 @@ pub(super) fn contexts(options: &StanzaOptions, drivers: Drivers, file: &ConfigF
         });
     }
     let ask = match options.asking {
-        Asking::FastAgi => "AGI(agi://@AGI@/call/${EXTEN})".to_owned(),
-        Asking::Stasis => format!("Stasis({},call/${{EXTEN}})", options.app),
+        Asking::FastAgi => "AGI(agi://@AGI@/".to_owned(),
+        Asking::Stasis => format!("Stasis({},", options.app),
     };
-    Ok(format!("{STAMP}\n") + &expand(drivers).replace("@ASK@", &ask).replace("@AGI@", &options.agi))
+    Ok(format!("{STAMP}\n") + &expand(drivers).replace("@ASK@(", &ask).replace("@AGI@", &options.agi))
 }
 
 fn expand(drivers: Drivers) -> String {
@@ -132,6 +139,13 @@ fn expand(drivers: Drivers) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Lower the bound when the dialplan shrinks. A new decision belongs in Rust, unless it must work without fed-node.
+    #[test]
+    fn the_dialplan_does_not_grow() {
+        let is_step = |line: &&str| line.starts_with("exten =>") || line.starts_with(" same =>");
+        assert_eq!(expand(Drivers::default()).lines().filter(is_step).count(), 601);
+    }
 
     #[test]
     fn every_macro_is_used_and_expanded_and_chan_sip_gets_no_pjsip_function() {

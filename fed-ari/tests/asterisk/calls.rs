@@ -156,9 +156,9 @@ async fn a_call_from_an_unknown_address_is_not_taken() {
 }
 
 #[tokio::test]
-#[should_panic(expected = r#"does not support {"application Queue", "function DB(queues/sales)"}"#)]
+#[should_panic(expected = r#"does not support {"application Queue", "function CURL(queues/sales)"}"#)]
 async fn an_unsupported_application_or_function_fails_the_test() {
     let (sim, _client) = office(SimVersion::V22, "127.0.0.1:9").await;
-    sim.load_dialplan("[fed-users]\nexten => 100,1,Queue(${DB(queues/sales)})\n");
+    sim.load_dialplan("[fed-users]\nexten => 100,1,Queue(${CURL(queues/sales)})\n");
     outcome(&sim, "100").await;
 }

@@ -27,6 +27,8 @@ const KEY_PACKETS: u16 = 6;
 
 /// DTMF packets waiting to be sent.
 type KeyPackets = VecDeque<Option<(u8, u16)>>;
+/// Keys, each with the timestamp of its packets.
+type Presses = Vec<([u8; 4], char)>;
 
 /// One side of a conversation. Every packet it sends is filled with its `voice`, so that the other side can tell whom it hears.
 #[derive(Debug)]
@@ -42,6 +44,7 @@ pub struct Rtp {
     prompts: Arc<Mutex<Prompts>>,
     /// For each of the next packets: an event code and the packet's position in the key press, or `None` for voice.
     keys: Arc<Mutex<KeyPackets>>,
+    received_keys: Arc<Mutex<Presses>>,
     /// The next sequence number. It starts at random (RFC 3550).
     sequence: Arc<AtomicU16>,
     sent: Arc<AtomicU64>,
@@ -68,6 +71,7 @@ impl Rtp {
             heard: Arc::new(std::array::from_fn(|_| AtomicU64::new(0))),
             prompts: Arc::default(),
             keys: Arc::default(),
+            received_keys: Arc::default(),
             sequence: Arc::new(AtomicU16::new(RandomState::new().hash_one(0) as u16)),
             sent: Arc::default(),
             stop: Arc::default(),
@@ -148,6 +152,11 @@ impl Rtp {
     /// The tones that it hears now. Needs [`Phone::send_tone`].
     pub fn tones(&self) -> BTreeSet<Tone> {
         self.tones.lock().current()
+    }
+
+    /// The keys that it has received.
+    pub fn keys(&self) -> String {
+        self.received_keys.lock().iter().map(|(_, key)| key).collect()
     }
 
     /// The next sequence number.
@@ -245,12 +254,23 @@ impl Rtp {
     fn listen(&self) {
         let (socket, heard, stop) = (self.socket.clone(), self.heard.clone(), self.stop.clone());
         let (prompts, tones) = (self.prompts.clone(), self.tone.map(|_| self.tones.clone()));
+        let keys = self.received_keys.clone();
         thread::spawn(move || {
             let mut packet = [0u8; 2048];
             while !stop.load(Ordering::Relaxed) {
+                let Ok((length, _)) = socket.recv_from(&mut packet) else {
+                    continue;
+                };
+                if packet[1] & 0x7f == TELEPHONE_EVENT
+                    && let Some(key) = KEYS.chars().nth(packet[HEADER].into())
+                {
+                    let (press, mut keys) = (([packet[4], packet[5], packet[6], packet[7]], key), keys.lock());
+                    if !keys.contains(&press) {
+                        keys.push(press);
+                    }
+                }
                 // The middle of the payload: what the speaker filled it with. RTCP and comfort noise are not speech.
-                if let Ok((length, _)) = socket.recv_from(&mut packet)
-                    && let Some(codec) = Codec::of(packet[1] & 0x7f)
+                if let Some(codec) = Codec::of(packet[1] & 0x7f)
                     && length == HEADER + codec.payload()
                 {
                     prompts.lock().receive(&packet[HEADER..length]);

@@ -94,7 +94,11 @@ fn has_variable(host: &Host, name: &str) -> Result<()> {
     eventually(DEADLINE, || {
         let value = |name: &str| host.asterisk.ari("GET", &format!("/asterisk/variable?variable={name}"));
         let is_set = |name: &str| value(name).is_ok_and(|(code, body)| code == 200 && !body.contains(r#""""#));
-        ensure!(is_set(name) || is_set(&stored), "{} lacks {name}", host.name);
+        ensure!(
+            is_set(&stored) || !crate::support::office::number_variable(host, name)?.is_empty(),
+            "{} lacks {name}",
+            host.name
+        );
         Ok(())
     })
 }

@@ -14,8 +14,7 @@ pub(super) async fn silent(client: &AriClient, router: &Router, node: NodeId) ->
     let mut silent = Vec::new();
     let over_trunk = trunk(node);
     for name in router.endpoints_to(node) {
-        let endpoint = client.endpoint("PJSIP", &name).await?;
-        for leg in endpoint.map(|endpoint| endpoint.channel_ids).unwrap_or_default() {
+        for leg in candidates(client, router, &name).await? {
             if let Some(channel) = client.channel(&leg).await?
                 && channel.leg() == Some(LegState::Silent)
                 // A device's endpoint has legs to its phones here as well.
@@ -26,6 +25,16 @@ pub(super) async fn silent(client: &AriClient, router: &Router, node: NodeId) ->
         }
     }
     Ok(silent)
+}
+
+/// The ids of the channels on an endpoint that may be silent. Without the live model, those are all of them.
+async fn candidates(client: &AriClient, router: &Router, endpoint: &str) -> Result<Vec<String>, AriError> {
+    let services = router.services.get().filter(|services| services.knows_calls());
+    if let Some(ids) = services.and_then(|services| services.calls(|model| model.silent_on(endpoint))) {
+        return Ok(ids);
+    }
+    let endpoint = client.endpoint("PJSIP", endpoint).await?;
+    Ok(endpoint.map(|endpoint| endpoint.channel_ids).unwrap_or_default())
 }
 
 /// Cancels a leg. The generated dialplan then asks for a new route; a custom dialplan repeats its `Dial`.

@@ -231,11 +231,7 @@ impl Applier {
         desired.objects.retain(|_, object| !self.is_known(object));
         let mut applied = self.reconcile(desired.objects, look, &|_| false).await?;
         applied.looked_at = Some(looked_at);
-        for user in users {
-            let part = render_scope(&snapshot.view(), &self.target, &Scope::User(user.clone()))?;
-            self.write_globals(part.globals, |global| global.user == user, Vec::new(), &mut applied)
-                .await?;
-        }
+        self.apply_globals_of(&snapshot, &users, &mut applied).await?;
         Ok(applied)
     }
 
@@ -254,7 +250,8 @@ impl Applier {
             // Whoever had it, if it was deleted or is another's now.
             Scope::Device(id) => {
                 let known = self.known.lock();
-                users.extend(known.globals.values().filter(|g| g.names(id)).map(|g| g.user.clone()));
+                let all = known.stored.iter().chain([&known.globals]).flat_map(BTreeMap::values);
+                users.extend(all.filter(|g| g.names(id)).map(|g| g.user.clone()));
             }
             Scope::All | Scope::Node(_) | Scope::Peers => {}
         }

@@ -4,13 +4,16 @@ use std::collections::BTreeSet;
 
 use futures::{StreamExt, TryStreamExt, stream};
 
-use super::read;
+use super::{database::Database, read};
+
 use crate::{
     bridge::{blocking, registration::drift::DriftError},
     client::{AriClient, Capabilities, Fields, IN_BULK, ObjectType},
     plan::{differing, left_out},
     port::MapPort,
-    render::{Desired, Key, Object, PROBE, PULSE, Scope, Target, annotation::WRITTEN, render_scope},
+    render::{
+        Desired, Key, Object, PROBE, PULSE, Scope, Target, annotation::WRITTEN, may_outlive_its_number, render_scope,
+    },
 };
 
 /// The `attribute` of the drift of an object that Asterisk cannot return.
@@ -116,7 +119,10 @@ pub async fn check_objects(
 
 async fn once(port: &dyn MapPort, client: &AriClient, target: &Target) -> Result<Compared, DriftError> {
     let realtime = client.is_realtime().await?;
-    let Desired { mut objects, globals } = blocking::render(&port.local(), target, realtime).await?;
+    let Desired {
+        mut objects,
+        mut globals,
+    } = blocking::render(&port.local(), target, realtime).await?;
     let listed = client.endpoints("PJSIP").await?;
     // Reading any other realtime device would load it.
     for endpoint in if realtime { listed.as_slice() } else { &[] } {
@@ -138,6 +144,14 @@ async fn once(port: &dyn MapPort, client: &AriClient, target: &Target) -> Result
         })
         .buffer_unordered(IN_BULK);
     let mut drift: Vec<ObjectDrift> = read.try_concat().await?;
+    if let Some(database) = Database::open(client).await {
+        let stored = database.read().await.unwrap_or_default();
+        let obsolete = stored
+            .keys()
+            .filter(|name| !globals.contains_key(*name) && !may_outlive_its_number(name));
+        drift.extend(obsolete.cloned().map(ObjectDrift::Global));
+        globals.retain(|name, global| stored.get(name).map(String::as_str) != Some(global.value()));
+    }
     let read = stream::iter(globals)
         .map(|(name, global)| async move {
             let there = read::global(client, &name).await?;

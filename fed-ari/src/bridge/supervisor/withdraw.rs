@@ -13,6 +13,7 @@ use crate::{
         BridgeFault,
         provision::{
             apply::{keys_of_endpoint, told},
+            database::Database,
             owner::{Owner, REFRESH},
             read::is_federation_endpoint,
         },
@@ -90,11 +91,16 @@ async fn take_out(client: &AriClient) -> Result<usize, AriError> {
         .map(Ok)
         .try_for_each_concurrent(IN_BULK, |id| take_out_endpoint(client, id))
         .await?;
+    if let Some(database) = Database::open(client).await
+        && let Err(error) = database.clear().await
+    {
+        tracing::warn!(%error, "failed to remove the numbers: run `database deltree fed-variables` in Asterisk");
+    }
     let lists = told::read(client).await?;
     let numbers: BTreeSet<String> = told::names(&lists);
     stream::iter(&numbers)
         .map(Ok)
-        .try_for_each_concurrent(IN_BULK, |name| client.set_global(name, ""))
+        .try_for_each_concurrent(IN_BULK, |name| client.remove_global(name))
         .await?;
     stream::iter(lists.into_keys())
         .map(Ok)

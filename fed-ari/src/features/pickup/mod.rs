@@ -71,6 +71,7 @@ async fn take_over(cx: &mut Context<'_>) -> Result<Step> {
     let Some(peer) = cx.services.calls(|model| other_party(model, &cx.argument)) else {
         return Ok(Step::End(NOTHING));
     };
+    cx.services.hook_far_end(&peer).await;
     // The name of a Local channel can hold dialled text, which Asterisk must not expand.
     cx.set("FED_WAITING", &peer).await?;
     cx.show_party_of("${FED_WAITING}").await?;

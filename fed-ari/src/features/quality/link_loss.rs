@@ -26,7 +26,7 @@ pub(super) fn serve(services: &Arc<Services>) {
         async move {
             let read = async {
                 let ami = services.ami().ok_or("AMI is not connected")?;
-                Sample::read(&ami, &services.leg_to(&ami, from, &dialog).await?).await
+                Sample::read(&services, &ami, &services.leg_to(&ami, from, &dialog).await?).await
             };
             read.await.map(Sample::counts).map_err(|why| why.to_string())
         }
@@ -41,5 +41,5 @@ pub(super) async fn verify(services: &Services, ami: &Ami, leg: &str, last: Samp
     };
     let dialog = services.dialog_of(ami, leg).await?;
     let counts = services.peers.ask(node, COUNTS, &dialog, PEER_TIMEOUT).await?;
-    Ok(Sample::read(ami, leg).await?.bounded(sample, counts))
+    Ok(Sample::read(services, ami, leg).await?.bounded(sample, counts))
 }

@@ -134,7 +134,7 @@ async fn read_due(
     for (channel, leg) in due.into_iter().take(READS_A_SECOND) {
         leg.due = now + (leg.since.elapsed() / 4).clamp(SHORTEST_PAUSE, LONGEST_PAUSE);
         // A leg that has just ended cannot be read.
-        if let Ok(sample) = Sample::read(reader, channel).await {
+        if let Ok(sample) = Sample::read(services, reader, channel).await {
             let last = leg.last;
             checks.push(async move {
                 let own = link_loss::verify(services, reader, channel, last, sample).await;

@@ -1,6 +1,6 @@
 //! The RTP statistics of one leg.
 
-use crate::{ami::Ami, call::Result};
+use crate::{ami::Ami, call::Result, runtime::Services};
 
 /// What `CHANNEL(rtcp,all)` returns. The counters start again when a stream changes its SSRC.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -14,7 +14,19 @@ pub(super) struct Sample {
 }
 
 impl Sample {
-    pub(super) async fn read(ami: &Ami, channel: &str) -> Result<Self> {
+    /// The native bridge does not count the packets that it sends, which are those that the leg's peer has received.
+    pub(super) async fn read(services: &Services, ami: &Ami, channel: &str) -> Result<Self> {
+        let mut sample = Self::as_counted(ami, channel).await?;
+        let peer = services.calls(|model| model.peer(channel).map(str::to_owned));
+        if let Some(peer) = peer.filter(|peer| peer.starts_with("PJSIP/") && sample.sent < sample.received / 2)
+            && let Ok(relayed) = Self::as_counted(ami, &peer).await
+        {
+            sample.sent = sample.sent.max(relayed.received);
+        }
+        Ok(sample)
+    }
+
+    async fn as_counted(ami: &Ami, channel: &str) -> Result<Self> {
         let text = ami.variable(channel, "CHANNEL(rtcp,all)").await?;
         Ok(Self::parse(&text).ok_or("the leg has no media")?)
     }

@@ -82,6 +82,9 @@ pub(super) async fn begin(
     subject: [&str; 2],
     policy: &(String, RecordingPolicy),
 ) -> Result {
+    for channel in services.calls(|model| model.path(channel).channels) {
+        services.hook_far_end(&channel).await;
+    }
     let recorder = services.state::<Recorder>();
     let Some(id) = recorder.start(services, ami, channel, subject, policy).await? else {
         return Ok(());

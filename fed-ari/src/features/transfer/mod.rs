@@ -71,6 +71,7 @@ async fn target(services: &Services, channel: &str, call_id: &str) -> Result<Tar
     let party = services
         .calls(|model| model.terminal(channel, Side::Bridge))
         .unwrap_or_default();
+    services.hook_far_end(&party).await;
     let leads_to_room = !party.is_empty() && ami.variable(&party, LEADS_TO_ROOM).await.is_ok_and(|set| set == "1");
     Ok(Target::Party(caller_id, leads_to_room))
 }

@@ -2,6 +2,7 @@
 
 mod exchange;
 pub(crate) mod feed;
+pub(crate) mod hooks;
 mod reader;
 
 use std::{collections::HashMap, future::ready, sync::Arc, time::UNIX_EPOCH};
@@ -73,6 +74,7 @@ fn now_ms() -> u64 {
 pub(super) fn serve(services: &Arc<Services>) {
     exchange::serve(services);
     feed::serve(services);
+    hooks::serve(services);
 }
 
 impl Services {

@@ -13,7 +13,7 @@ use fed_core::{
 use futures::future::join_all;
 use tokio::time::sleep;
 
-use super::{State, exchange, now_ms};
+use super::{State, exchange, hooks, now_ms};
 use crate::{
     ami::{Action, Ami, AmiError, Packet},
     live::{self, Adopted, Change, EVENTS, Event, Listed, Party, Role},
@@ -51,6 +51,7 @@ pub(in crate::runtime) async fn run(services: &Services, ami: &Ami) -> Result<()
         result = audit(services, ami) => Ok(result?),
         () = exchange::run(services, ami) => Ok(()),
         result = relabel(services) => result,
+        result = hooks::run(services, ami) => result,
     }
 }
 

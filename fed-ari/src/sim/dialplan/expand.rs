@@ -113,10 +113,12 @@ impl Expander<'_> {
             "CHANNEL" if matches!(args, "endpoint" | "pjsip,secure") => String::new(),
             // Nor have they media, or realtime provisioning.
             "CHANNEL" if matches!(args, "audionativeformat" | "musicclass") => String::new(),
-            "AST_SORCERY" => String::new(),
+            "AST_SORCERY" | "DB" | "DB_EXISTS" => String::new(),
             "PJSIP_ENDPOINT" if args.ends_with(",transport") || args.ends_with(",direct_media") => String::new(),
             // Only asked for a number that the federation has refused, and there is no other dialplan.
             "DIALPLAN_EXISTS" if args.starts_with("fed-users,") => "0".to_owned(),
+            // Without media there are no native legs.
+            "DIALPLAN_EXISTS" if args == "fed-decode" => "0".to_owned(),
             "PJSIP_DIAL_CONTACTS" => self.dial_contacts(args),
             _ => {
                 self.shared.record_unsupported(format!("function {function}({args})"));

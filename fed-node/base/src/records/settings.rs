@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use fed_ari::render::{DEVICES_CONTEXT, LOCATE_DIRECTLY};
 use fed_ari::stanzas::context_names;
-use fed_ari::trunk_encryption;
+use fed_ari::{trunk_encryption, trunk_media};
 use fed_core::kv::StoreError;
 use fed_core::map::MapView;
 use fed_core::records::setting;
@@ -93,6 +93,13 @@ pub const KNOWN: &[Known] = &[
         default: setting::DEFAULT_TRUNK_CODECS,
         help: "comma-separated codecs for calls between servers; if phones prefer one that Asterisk cannot \
             transcode, such as g729, list it first",
+        secret: false,
+    },
+    Known {
+        key: trunk_media::SETTING,
+        default: trunk_media::NATIVE,
+        help: "how servers pass audio to each other. native: by the native RTP bridge where that is safe; relay: never; \
+            one-hop: as native, and a server steps out of the calls of its phones with direct_media",
         secret: false,
     },
     Known {

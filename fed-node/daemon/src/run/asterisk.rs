@@ -308,7 +308,9 @@ pub(super) async fn tell(
 ) {
     services.resumed().await;
     let mut has_services = services.ari.is_some() && services.ami().is_some();
+    let mut native = services.takes_native_legs();
     loop {
+        let is_native = *native.borrow_and_update() && has_services;
         if let Some(version) = status.borrow_and_update().version {
             let capabilities = Capabilities::of_version(version)
                 .names()
@@ -320,6 +322,7 @@ pub(super) async fn tell(
                         .then_some(fed_ari::trunk_encryption::SETTING),
                 )
                 .chain(has_services.then_some(fed_core::services::CAPABILITY))
+                .chain(is_native.then_some(fed_ari::trunk_media::CAPABILITY))
                 .chain(services.ari.is_none().then_some(fed_ari::classic::WITHOUT_PJSIP))
                 .map(str::to_owned)
                 .collect();
@@ -336,6 +339,7 @@ pub(super) async fn tell(
         let changed = tokio::select! {
             changed = status.changed() => changed,
             changed = encryption.changed() => changed,
+            changed = native.changed() => changed,
             _ = services.connected(), if !has_services && services.ari.is_some() => {
                 has_services = true;
                 Ok(())

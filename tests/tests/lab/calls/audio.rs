@@ -25,7 +25,7 @@ pub(crate) fn cases() -> Vec<Case> {
 pub(crate) const MUSIC: &str = "tt-weasels";
 
 /// An affected Asterisk drops this many packets, which is 200 s of audio.
-const STEP: u16 = 10_000;
+pub(super) const STEP: u16 = 10_000;
 
 fn hold_and_resume_keep_every_voice_and_play_no_music_into_a_room(lab: &mut Lab) -> Result<()> {
     let originals = lab.hosts.iter().map(install_music).collect::<Result<Vec<_>>>()?;
@@ -189,7 +189,7 @@ fn held_colleague(t: &Roles<'_>) -> Result<()> {
     disturb(&mut call, || incoming.rtp().wait_prompt(MUSIC, DEADLINE), talk)
 }
 
-fn receives_a_second(rtp: &fed_tests::phone::Rtp) -> Result<()> {
+pub(super) fn receives_a_second(rtp: &fed_tests::phone::Rtp) -> Result<()> {
     let enough = rtp.heard() + 50;
     eventually(DEADLINE, || {
         (rtp.heard() >= enough).then_some(()).context("no audio arrives")

@@ -213,20 +213,25 @@ fn a_starting_server_leaves_other_numbers_to_the_own_dialplan(t: &Roles<'_>) -> 
         t.user("bob", t.far, "")?,
     );
     // The variables as they are until fed-node has written all numbers.
-    has_global(t.near, &format!("FED_DEVICES_{}", bob.number), &bob.id)?;
+    let variable = format!("FED_DEVICES_{}", bob.number);
+    eventually(DEADLINE, || {
+        contains(&crate::support::office::number_variable(t.near, &variable)?, &bob.id)
+    })?;
     let set = |name: &str, value: &str| {
         t.near
             .asterisk
             .ari("POST", &format!("/asterisk/variable?variable={name}&value={value}"))
     };
     set("FED_NUMBERS_LOADED", "")?;
-    set(&format!("FED_DEVICES_{}", bob.number), "")?;
+    t.near.asterisk.cli(&format!("database del fed-variables {variable}"))?;
     let calls = (|| {
         ann.connect("933")?.rtp().wait_prompt("hello-world", DEADLINE)?;
         refused(ann.call("934")?, 404)?;
         talk(ann.call(&bob.number)?, &ann.phone, &bob.phone).map(drop)
     })();
-    set(&format!("FED_DEVICES_{}", bob.number), &bob.id)?;
+    t.near
+        .asterisk
+        .cli(&format!("database put fed-variables {variable} {}", bob.id))?;
     set("FED_NUMBERS_LOADED", "1")?;
     calls
 }

@@ -24,6 +24,7 @@ pub(crate) fn cases() -> Vec<Case> {
         with_users(gate(&MIXED), calls_after_coming)
             .named("calls_placed_right_after_she_came_from_nowhere_are_answered"),
         with_users(full(&MIXED), stale_contact).named("the_stale_contact_is_gone_from_the_old_server_after_a_move"),
+        with_users(gate(&MIXED), added_again).named("a_user_who_was_removed_during_calls_and_added_again_moves"),
         with_users(gate(&MIXED), own_dialplans::unmodified)
             .named("unmodified_dialplan_and_queue_reach_her_before_and_after_a_move"),
         with_users(full(&MIXED), own_dialplans::at_the_server_she_left)
@@ -185,6 +186,30 @@ fn stale_contact(lab: &mut Lab) -> Result<()> {
     lab.expect_no_drift(lab.hosts.len())
 }
 
+/// The calls keep her former endpoints alive, so Asterisk repeats each event of the new ones.
+fn added_again(lab: &mut Lab) -> Result<()> {
+    let (before, carols, mut calls) = (alices(lab)?, carols(lab)?, Vec::new());
+    for (at, phone) in before.iter().enumerate() {
+        lab.register(phone, at)?;
+        let mut call = carols[at].call(lab.hosts[at].sip(), "1001")?;
+        call.wait_answer(SOON)?;
+        calls.push(call);
+    }
+    lab.hosts[0].node()?.run(&["user", "remove", "alice", "--yes"])?;
+    lab.add_user(0, "alice", &["--number", "1001"])?;
+    let phones = alices(lab)?;
+    for at in [0, 2, 1, 0] {
+        lab.register(&phones[at], at)?;
+        one_contact(lab, at)?;
+        let mut call = carols[at].call(lab.hosts[at].sip(), "1001")?;
+        call.wait_answer(SOON)?;
+        both_hear(&call, &carols[at], &phones[at].incoming(SOON)?, &phones[at])?;
+        call.hang_up()?;
+        one_contact(lab, at)?;
+    }
+    calls.iter_mut().try_for_each(|call| call.hang_up())
+}
+
 /// Waits until alice has one contact, at this host, and none elsewhere.
 fn one_contact(lab: &Lab, at: usize) -> Result<()> {
     for (number, host) in lab.hosts.iter().enumerate() {
@@ -255,11 +280,7 @@ fn number_taken_away(lab: &mut Lab) -> Result<()> {
         .node()?
         .run(&["user", "set", "alice", "--number", NUMBER])?;
     let there = |lab: &Lab| -> Result<bool> {
-        let globals = lab.hosts[at].asterisk.cli("dialplan show globals")?;
-        let name = format!("FED_DEVICES_{NUMBER}=");
-        Ok(globals
-            .lines()
-            .any(|line| line.trim().strip_prefix(&name).is_some_and(|value| !value.is_empty())))
+        Ok(!crate::support::office::number_variable(&lab.hosts[at], &format!("FED_DEVICES_{NUMBER}"))?.is_empty())
     };
     eventually(SOON, || {
         ensure!(there(lab)?, "the number is not known in Asterisk");

@@ -50,13 +50,24 @@ pub(crate) fn add(t: &Roles<'_>, kind: &str, flags: &str) -> Result<(String, Str
     Ok((name, number))
 }
 
+/// What the dialplan finds in a number's variable: the global one, or else that in AstDB.
+pub(crate) fn number_variable(host: &Host, name: &str) -> Result<String> {
+    let (_, body) = host
+        .asterisk
+        .ari("GET", &format!("/asterisk/variable?variable={name}"))?;
+    let global: serde_json::Value = serde_json::from_str(&body)?;
+    if let Some(value) = global["value"].as_str().filter(|value| !value.is_empty()) {
+        return Ok(value.to_owned());
+    }
+    let entry = host.asterisk.cli(&format!("database get fed-variables {name}"))?;
+    Ok(entry.trim().strip_prefix("Value: ").unwrap_or_default().to_owned())
+}
+
 fn known_everywhere(t: &Roles<'_>, number: &str) -> Result<()> {
     t.members().try_for_each(|host| {
         eventually(DEADLINE, || {
-            let (_, body) = host
-                .asterisk
-                .ari("GET", &format!("/asterisk/variable?variable=FED_DEVICES_{number}"))?;
-            ensure!(body.contains('&'), "{} does not know {number}", host.name);
+            let devices = number_variable(host, &format!("FED_DEVICES_{number}"))?;
+            ensure!(!devices.is_empty(), "{} does not know {number}", host.name);
             Ok(())
         })
     })

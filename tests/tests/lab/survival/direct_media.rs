@@ -19,7 +19,7 @@ pub(crate) fn cases() -> Vec<Case> {
 }
 
 /// Reads a variable of the channels whose names start with `prefix`.
-fn variables(host: &Host, prefix: &str, name: &str) -> Result<Vec<String>> {
+pub(crate) fn variables(host: &Host, prefix: &str, name: &str) -> Result<Vec<String>> {
     let listing = host.asterisk.cli("core show channels concise")?;
     let read = |line: &str| {
         let id = line.rsplit('!').next().unwrap_or_default();

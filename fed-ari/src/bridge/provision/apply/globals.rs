@@ -1,30 +1,96 @@
-//! The global variables of numbers: whom they ring while fed-node is down.
+//! The variables of numbers: whom they ring while fed-node is down.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use fed_core::ids::UserId;
 use futures::{StreamExt, TryStreamExt, stream};
 
 use super::{Applied, Applier, ApplyError, told, told::Lists};
 use crate::{
-    bridge::blocking,
+    ami::AmiError,
+    bridge::{
+        blocking,
+        provision::database::{self, Database},
+    },
     client::{AriError, IN_BULK},
     port::MapSnapshot,
-    render::{Global, NUMBERS_LOADED},
+    render::{Global, NUMBERS_LOADED, Scope, render_scope},
 };
 
 impl Applier {
-    /// Writes the global variables of all numbers.
+    /// Writes the variables of all numbers.
     ///
     /// # Errors
     /// What an ARI call met, or the map.
     pub(crate) async fn apply_globals(&self, snapshot: &MapSnapshot, applied: &mut Applied) -> Result<(), ApplyError> {
         self.recall().await?;
         let left = self.known.lock().left.clone();
-        let globals = blocking::render(snapshot, &self.target, self.realtime).await?.globals;
+        let mut globals = blocking::render(snapshot, &self.target, self.realtime).await?.globals;
+        self.known.lock().stored = None;
+        if let Some(database) = Database::open(&self.client).await {
+            let wanted = take_fitting(&mut globals);
+            match async { database.replace(&database.read().await?, &wanted).await }.await {
+                Ok(written) => (applied.written, self.known.lock().stored) = (applied.written + written, Some(wanted)),
+                Err(error) => {
+                    tracing::warn!(%error, "failed to write Asterisk's database; numbers are kept in global variables");
+                    globals.extend(wanted);
+                }
+            }
+        }
         let gone = left.into_iter().filter(|name| !globals.contains_key(name));
         let gone: Vec<String> = gone.collect();
         self.write_globals(globals, |_| true, gone, applied).await?;
         Ok(self.client.set_global(NUMBERS_LOADED, "1").await?)
+    }
+
+    /// Writes the variables of some users.
+    pub(super) async fn apply_globals_of(
+        &self,
+        snapshot: &MapSnapshot,
+        users: &BTreeSet<UserId>,
+        applied: &mut Applied,
+    ) -> Result<(), ApplyError> {
+        if users.is_empty() {
+            return Ok(());
+        }
+        let mut globals = BTreeMap::new();
+        for user in users {
+            globals.extend(render_scope(&snapshot.view(), &self.target, &Scope::User(user.clone()))?.globals);
+        }
+        let covers = |global: &Global| users.contains(&global.user);
+        match self.store(&mut globals, covers).await {
+            Ok(written) => applied.written += written,
+            Err(_) => return self.apply_globals(snapshot, applied).await,
+        }
+        Ok(self.write_globals(globals, covers, Vec::new(), applied).await?)
+    }
+
+    /// Moves what fits from `globals` into the database, if that is in use, and deletes the rest of what it `covers`.
+    async fn store(
+        &self,
+        globals: &mut BTreeMap<String, Global>,
+        covers: impl Fn(&Global) -> bool,
+    ) -> Result<u64, AmiError> {
+        let (wanted, present) = {
+            let known = self.known.lock();
+            let Some(stored) = &known.stored else { return Ok(0) };
+            let wanted = take_fitting(globals);
+            let present = stored
+                .iter()
+                .filter(|(name, global)| covers(global) || wanted.contains_key(*name));
+            if present.clone().eq(&wanted) {
+                return Ok(0);
+            }
+            let present = BTreeMap::from_iter(present.map(|(name, global)| (name.clone(), global.value().to_owned())));
+            (wanted, present)
+        };
+        let database = Database::open(&self.client).await.ok_or(AmiError::Closed)?;
+        let written = database.replace(&present, &wanted).await?;
+        if let Some(stored) = &mut self.known.lock().stored {
+            stored.retain(|name, _| !present.contains_key(name));
+            stored.extend(wanted);
+        }
+        Ok(written)
     }
 
     /// Asks Asterisk, once, which variables somebody before this process set.
@@ -39,8 +105,8 @@ impl Applier {
         Ok(())
     }
 
-    /// Sets the variables that are not as wanted, and empties those that it `covers` and nobody wants, and those that are `gone`.
-    pub(super) async fn write_globals(
+    /// Sets the variables that are not as wanted, and removes those that it `covers` and nobody wants, and those that are `gone`.
+    async fn write_globals(
         &self,
         wanted: BTreeMap<String, Global>,
         covers: impl Fn(&Global) -> bool,
@@ -78,7 +144,7 @@ impl Applier {
             })
             .await?;
         for name in &unset {
-            self.client.set_global(name, "").await?;
+            self.client.remove_global(name).await?;
             let mut known = self.known.lock();
             known.globals.remove(name);
             known.left.remove(name);
@@ -111,4 +177,10 @@ impl Applier {
             })
             .await
     }
+}
+
+fn take_fitting(globals: &mut BTreeMap<String, Global>) -> BTreeMap<String, Global> {
+    globals
+        .extract_if(.., |name, global| database::fits(name, global))
+        .collect()
 }

@@ -72,6 +72,8 @@ pub(crate) struct Known {
     /// Aors that turned out to come from Asterisk's own files. Their registrations are left alone from then on.
     pub(super) read_only: HashSet<Key>,
     pub(super) globals: BTreeMap<String, Global>,
+    /// The variables in Asterisk's database; `None` while that is not used.
+    pub(super) stored: Option<BTreeMap<String, Global>>,
     /// Which variables Asterisk says it holds; none until it was asked.
     pub(super) told: Option<Lists>,
     /// Those that somebody before this process set.

@@ -1,0 +1,205 @@
+//! Has the other server hook a native leg before this one decodes its audio.
+//!
+//! See "Audio between servers" in `docs/internals/routing-design.md`.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use fed_core::ids::NodeId;
+use futures::future::join_all;
+use tokio::{sync::watch, time::sleep};
+
+use crate::{
+    ami::Ami,
+    live::{Change, Model},
+    names::node_of_channel,
+    runtime::{
+        Fault, Services,
+        config_file::unless_refused,
+        peers::{PeerRequest, Senders},
+    },
+};
+
+/// On a leg from another server: 1 while that server may bridge it natively. On any leg: 0 once it does not.
+pub(crate) const NATIVE: &str = "FED_NATIVE";
+/// The first characters of the user part in a native leg's URI; see `fed-trunk`.
+pub(crate) const PLAIN_MARK: char = '*';
+pub(crate) const NATIVE_MARK: char = '+';
+/// Exists in a dialplan that takes native legs.
+pub(crate) const HAS_DIALPLAN: &str = "DIALPLAN_EXISTS(fed-decode)";
+
+/// The leg's Call-ID, and whether the hook is only a precaution. Returns whether the leg is hooked.
+const HOOK: PeerRequest<(String, bool), bool> = PeerRequest::new("hook-leg", Senders::AllNodes);
+const PEER_TIMEOUT: Duration = Duration::from_secs(1);
+const PACKET_TIME: Duration = Duration::from_millis(20);
+const MOST_POLLS: usize = 25;
+/// `dialplan reload` raises no event.
+const RECHECK: Duration = Duration::from_secs(5);
+
+#[derive(Default)]
+struct Build {
+    is_unpatched: AtomicBool,
+    has_dialplan: watch::Sender<bool>,
+}
+
+/// Whether this version has Debian's patch, with which a translator drops audio after its RTP numbering steps back.
+fn is_patched(version: &str) -> bool {
+    version.contains("dfsg") && !version.starts_with("16.")
+}
+
+pub(super) fn serve(services: &Arc<Services>) {
+    let shared = Arc::clone(services);
+    services.peers.handle(HOOK, move |from, (dialog, is_precaution)| {
+        let services = Arc::clone(&shared);
+        async move {
+            let hooked = hook(&services, from, &dialog, is_precaution).await;
+            hooked.map_err(|why| why.to_string())
+        }
+    });
+}
+
+/// Returns once the leg carries Asterisk's own numbering.
+async fn hook(services: &Services, node: NodeId, dialog: &str, is_precaution: bool) -> Result<bool, Fault> {
+    let ami = services.ami().ok_or("AMI is not connected")?;
+    let leg = services.leg_to(&ami, node, dialog).await?;
+    // The change of bridge would stop the hold music.
+    if is_precaution && services.calls(|model| model.is_on_hold(&leg)) {
+        return Ok(false);
+    }
+    // Without that function, native bridging is suspended.
+    unless_refused(ami.set_variable(&leg, "FRAME_TRACE(white)", "none").await)?;
+    for _ in 0..MOST_POLLS {
+        let Some(bridge) = services.calls(|model| model.channel(&leg)?.bridge.clone()) else {
+            break;
+        };
+        let shown = unless_refused(ami.command(&format!("bridge show {bridge}")).await)?;
+        // Also lets the last relayed packet arrive.
+        sleep(PACKET_TIME).await;
+        if !shown.is_some_and(|lines| lines.contains("native_rtp")) {
+            break;
+        }
+    }
+    Ok(true)
+}
+
+/// Reads what this Asterisk and its dialplan are.
+pub(in crate::runtime) async fn inspect(services: &Services, ami: &Ami) -> Result<(), Fault> {
+    let version = unless_refused(ami.variable("", "VERSION()").await)?.filter(|version| !version.is_empty());
+    let is_unpatched = version.is_some_and(|version| !is_patched(&version));
+    services.state::<Build>().is_unpatched.store(is_unpatched, Relaxed);
+    check_dialplan(services, ami).await
+}
+
+async fn check_dialplan(services: &Services, ami: &Ami) -> Result<(), Fault> {
+    let has = unless_refused(ami.variable("", HAS_DIALPLAN).await)?.is_some_and(|exists| exists == "1");
+    let known = &services.state::<Build>().has_dialplan;
+    known.send_if_modified(|had| std::mem::replace(had, has) != has);
+    Ok(())
+}
+
+/// Runs as long as the AMI connection.
+pub(super) async fn run(services: &Services, ami: &Ami) -> Result<(), Fault> {
+    let recheck = async {
+        loop {
+            sleep(RECHECK).await;
+            check_dialplan(services, ami).await?;
+        }
+    };
+    let is_followed = |change: &Change| matches!(change, Change::State(_) | Change::Entered(_) | Change::Decodes(_));
+    let prepare = async |_, change| {
+        match change {
+            Change::Decodes(leg) => services.hook_far_end(&leg).await,
+            Change::State(name) | Change::Entered(name) => {
+                let (peers, is_precaution) = services.calls(|model| may_be_transferred(model, &name));
+                join_all(peers.iter().map(|peer| ask(services, peer, is_precaution))).await;
+            }
+            _ => {}
+        }
+        Ok(())
+    };
+    tokio::select! {
+        result = recheck => result,
+        result = services.react_to_calls(is_followed, prepare) => result,
+    }
+}
+
+/// The channels that this one's party may transfer without any request to fed-node, and whether it only holds.
+fn may_be_transferred(model: &Model, name: &str) -> (Vec<String>, bool) {
+    let mut calls = model.consulted(name);
+    let is_alone = calls.is_empty();
+    if !is_alone || model.channel(name).is_some_and(|channel| channel.is_holding) {
+        calls.push(name);
+    }
+    let peers = calls.into_iter().filter_map(|name| model.peer(name));
+    (peers.map(str::to_owned).collect(), is_alone)
+}
+
+/// A failure leaves the call as it would be between two hand-configured servers.
+async fn ask(services: &Services, leg: &str, is_precaution: bool) {
+    let Some(node) = node_of_channel(leg).filter(|_| services.drops_audio()) else {
+        return;
+    };
+    let asked = async {
+        let ami = services.ami().ok_or("AMI is not connected")?;
+        let state = ami.variable(leg, NATIVE).await?;
+        let is_incoming = state == "1";
+        let is_native = is_incoming || state.is_empty() && is_marked(&ami.variable(leg, "DIALEDPEERNUMBER").await?);
+        if is_native && services.live_nodes().contains(&node) {
+            // Hold music must not share a translator with the voice. Music that is playing would never be stopped.
+            if is_incoming && services.calls(|model| model.peer(leg).is_none()) {
+                ami.set_variable(leg, "PJSIP_MOH_PASSTHROUGH()", "yes").await?;
+            }
+            let request = (services.dialog_of(&ami, leg).await?, is_precaution);
+            if !services.peers.ask(node, HOOK, &request, PEER_TIMEOUT).await? {
+                return Ok(());
+            }
+        }
+        if state != "0" {
+            ami.set_variable(leg, NATIVE, "0").await?;
+        }
+        Ok::<_, Fault>(())
+    };
+    if let Err(error) = asked.await {
+        tracing::debug!(leg, %error, "the other server has not hooked a leg");
+    }
+}
+
+fn is_marked(dialled: &str) -> bool {
+    dialled
+        .split_once("/sip:")
+        .is_some_and(|(_, user)| user.starts_with([PLAIN_MARK, NATIVE_MARK]))
+}
+
+impl Services {
+    /// Whether this node's Asterisk may drop audio that it decodes from a native leg.
+    pub(crate) fn drops_audio(&self) -> bool {
+        !self.state::<Build>().is_unpatched.load(Relaxed)
+    }
+
+    /// Call this before Asterisk may decode a channel's audio. It waits for the other server if that is a native leg.
+    pub(crate) async fn hook_far_end(&self, channel: &str) {
+        ask(self, channel, false).await;
+    }
+
+    /// Whether this node has [`trunk_media::CAPABILITY`](crate::trunk_media::CAPABILITY).
+    #[doc(hidden)]
+    pub fn takes_native_legs(&self) -> watch::Receiver<bool> {
+        self.state::<Build>().has_dialplan.subscribe()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_debians_later_builds_are_patched() {
+        let versions = ["22.10.1~dfsg+~cs6.17.60671434-1", "16.28.0~dfsg-0+deb11u4", "22.10.1"];
+        assert_eq!(versions.map(is_patched), [true, false, false]);
+    }
+}
