@@ -1,10 +1,12 @@
 //! One federation of real Asterisks 22, 22 and 16: provision once, register anywhere, call anyone.
 
 pub(crate) mod audio;
+pub(crate) mod cost;
 pub(crate) mod extensions;
 pub(crate) mod fax;
 mod forwards;
 mod media;
+pub(crate) mod native;
 pub(crate) mod originate;
 pub(crate) mod quality;
 pub(crate) mod transfer;
