@@ -31,7 +31,7 @@ pub(crate) fn cases() -> Vec<Case> {
         gate(&COUNTED).once(a_call_stays_within_its_counts_beside_users_and_standing_calls),
         gate(&COUNTED)
             .once(another_client_of_ami_gets_its_events_back)
-            .owning("manager.conf stasis.conf"),
+            .consuming(),
     ]
 }
 

@@ -26,6 +26,7 @@ pub(super) const EFFECTS: &[(&str, Effect)] = &[
     ("reconnect", On(&["setting set reconnect off"])),
     ("reconnect_timeout", On(&["setting set reconnect_timeout 5"])),
     ("trunk_codecs", On(&["setting set trunk_codecs ulaw"])),
+    ("trunk_media", On(&["setting set trunk_media one-hop"])),
     ("trunk_encryption", On(&["setting set trunk_encryption on"])),
     ("qualify_frequency", On(&["setting set qualify_frequency 5"])),
     ("trunk_tls_port", None("it only moves the listener of trunk_encryption")),
