@@ -89,6 +89,16 @@ pub(crate) fn node_of_channel(channel: &str) -> Option<NodeId> {
     node.parse().ok().map(NodeId)
 }
 
+/// The first characters of the user part in a native leg's URI; see `fed-trunk`.
+pub(crate) const PLAIN_MARK: char = '*';
+pub(crate) const NATIVE_MARK: char = '+';
+
+/// An extension without the mark that may precede a capability.
+pub(crate) fn unmarked(extension: &str) -> &str {
+    let capability = extension.strip_prefix([PLAIN_MARK, NATIVE_MARK]);
+    capability.filter(|rest| rest.contains('~')).unwrap_or(extension)
+}
+
 /// The identify of a trunk. Its name comes after all others: where an administrator has a trunk of his own from the same address, Asterisk, which goes
 /// through them in that order, takes a call for his.
 pub fn identify(trunk: &str) -> String {

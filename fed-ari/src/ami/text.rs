@@ -14,7 +14,9 @@ pub fn call_id(node: NodeId, linked_id: &str) -> String {
 
 /// An extension or channel name without the capability or ticket that follows a `~`.
 pub fn redacted(text: &str) -> Option<String> {
-    let (before, secret) = present(text)?.split_once('~').unwrap_or((text, ""));
+    let (before, secret) = crate::names::unmarked(present(text)?)
+        .split_once('~')
+        .unwrap_or((text, ""));
     Some(format!("{before}{}", secret.rfind('@').map_or("", |at| &secret[at..])))
 }
 

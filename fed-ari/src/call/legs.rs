@@ -20,10 +20,9 @@ use super::{
 };
 use crate::{
     client::{Capabilities, Feature},
-    names::{PREFIX, device_of_channel},
+    names::{NATIVE_MARK, PLAIN_MARK, PREFIX, device_of_channel},
     port::MapSnapshot,
     render::{has_direct_media, hooks_every_leg, is_foreign_music, music_of, wants_direct_media},
-    runtime::hooks::{NATIVE_MARK, PLAIN_MARK},
 };
 
 /// The options of `Dial` with and without the pre-dial handler, which costs the call about a millisecond.

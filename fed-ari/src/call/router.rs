@@ -285,7 +285,7 @@ impl Router {
 
     /// Records that a call to `dialled` is being cancelled for rerouting, so that it may be routed again.
     pub fn recalling(&self, dialled: &str) {
-        self.recalled.note(dialled.to_owned());
+        self.recalled.note(crate::names::unmarked(dialled).to_owned());
     }
 
     /// Records that the redirect server sent a call on the endpoint `device` to its current location, at the node `to`.

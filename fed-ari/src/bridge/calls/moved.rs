@@ -8,6 +8,7 @@ use crate::{
     bridge::backend::CallControl,
     call::Router,
     client::{AriClient, AriError, Channel, Dialplan, HangupReason, LegState},
+    names::unmarked,
     port::MapPort,
     render::{ASKING_CONTEXT, PUT_EXTEN},
 };
@@ -154,7 +155,9 @@ pub(super) async fn dial_again(client: &AriClient, caller: &Channel, leg: &str) 
 
 /// Whether a call came with a target that another node gave for the device.
 fn is_capability(exten: &str, device: &DeviceId) -> bool {
-    exten.split_once('~').is_some_and(|(name, _)| name == device.as_str())
+    unmarked(exten)
+        .split_once('~')
+        .is_some_and(|(name, _)| name == device.as_str())
 }
 
 /// Whether a leg to the device was dialled by the generated dialplan: `Dial` gives it the extension of the caller, which is a target of another
@@ -177,6 +180,13 @@ pub(super) fn sent_here(port: &dyn MapPort, device: &DeviceId, exten: &str) -> b
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_native_leg_has_a_capability_too() {
+        let alice = DeviceId::new("alice").expect("an id");
+        let found = ["alice~1", "*alice~1", "+alice~1", "*bob~1"].map(|exten| is_capability(exten, &alice));
+        assert_eq!(found, [true, true, true, false]);
+    }
 
     #[test]
     fn who_waits_for_the_device_is_known_by_what_it_dials() {

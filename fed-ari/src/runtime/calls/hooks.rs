@@ -17,7 +17,7 @@ use tokio::{sync::watch, time::sleep};
 use crate::{
     ami::Ami,
     live::{Change, Model},
-    names::node_of_channel,
+    names::{NATIVE_MARK, PLAIN_MARK, node_of_channel},
     runtime::{
         Fault, Services,
         config_file::unless_refused,
@@ -27,9 +27,6 @@ use crate::{
 
 /// On a leg from another server: 1 while that server may bridge it natively. On any leg: 0 once it does not.
 pub(crate) const NATIVE: &str = "FED_NATIVE";
-/// The first characters of the user part in a native leg's URI; see `fed-trunk`.
-pub(crate) const PLAIN_MARK: char = '*';
-pub(crate) const NATIVE_MARK: char = '+';
 /// Exists in a dialplan that takes native legs.
 pub(crate) const HAS_DIALPLAN: &str = "DIALPLAN_EXISTS(fed-decode)";
 
