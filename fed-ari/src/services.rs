@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use futures::future::join_all;
+use futures::{StreamExt, stream::FuturesUnordered};
 
 use crate::{bridge::Bridge, call::Router, features};
 #[doc(hidden)]
@@ -59,8 +59,9 @@ impl Services {
     pub fn route_with(self: Arc<Self>, router: Arc<Router>) -> impl Future<Output = ()> + Send + use<> {
         self.register_handlers(&router);
         let starts = features::ALL.iter().filter_map(|feature| feature.start);
-        let tasks = join_all(starts.map(|start| start(Arc::clone(&self), Arc::clone(&router))));
-        async move { drop(tasks.await) }
+        // Unlike `join_all`, this polls only the task that was woken.
+        let tasks = FuturesUnordered::from_iter(starts.map(|start| start(Arc::clone(&self), Arc::clone(&router))));
+        tasks.collect()
     }
 }
 

@@ -250,8 +250,15 @@ impl Receivers {
             return;
         }
         if let Some(event) = genuine::event(packet) {
-            self.subscribers
-                .retain(|(names, sender)| !names.contains(&event.event()) || sender.send(event.clone()).is_ok());
+            let wanted = self
+                .subscribers
+                .iter()
+                .filter(|(names, _)| names.contains(&event.event()));
+            let senders = Vec::from_iter(wanted.map(|(_, sender)| sender));
+            // The last one gets the original. `events` removes those who have gone.
+            for (copy, sender) in std::iter::repeat_n(event, senders.len()).zip(senders) {
+                let _ = sender.send(copy);
+            }
         }
     }
 }

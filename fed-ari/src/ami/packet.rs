@@ -9,7 +9,8 @@ use super::AmiError;
 /// Asterisk discards the start of a line of more than 1,024 bytes, and reads the rest as a header of its own.
 const MAX_LINE: usize = 1_000;
 
-const MAX_PACKET: u64 = 4 << 20;
+/// One response lists all variables of numbers, with about 100 bytes each.
+const MAX_PACKET: u64 = 64 << 20;
 
 /// A request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,7 +89,10 @@ impl Packet {
                 return Ok(packet);
             }
             if let Some((name, value)) = String::from_utf8_lossy(&bytes).split_once(": ") {
-                let one_line = |text: &str| text.replace('\n', "\u{fffd}");
+                let one_line = |text: &str| match text.contains('\n') {
+                    true => text.replace('\n', "\u{fffd}"),
+                    false => text.to_owned(),
+                };
                 packet.0.push((one_line(name), one_line(value.trim_ascii())));
             }
         }

@@ -16,7 +16,7 @@ use fed_core::records::Role;
 use fed_node_base::records::sql_settings::RETENTION_DAYS;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use self::store::{Entry, Store, StoreResult};
 use super::Column;
@@ -31,6 +31,8 @@ const RETRY: Duration = Duration::from_secs(10);
 const COLLECT_AFTER: Duration = Duration::from_secs(5);
 /// Batches the events, and lets a story be read just after its call.
 const EVENTS_EVERY: Duration = Duration::from_millis(500);
+/// Batches the records of a busy server.
+const RECORDS_EVERY: Duration = Duration::from_millis(250);
 const PRUNE_EVERY: Duration = Duration::from_secs(60);
 const ARRIVAL_DAYS: u64 = 7;
 
@@ -159,11 +161,11 @@ pub(super) async fn run(services: &Services) {
         open: Arc::default(),
         disk: services.disk.clone(),
     };
-    let received = Notify::new();
+    let (received, arrived) = (Notify::new(), Notify::new());
     let (queue, backlog) = mpsc::channel(BACKLOG);
     tokio::join!(
-        receive(services, queue, &received),
-        write(&store, backlog),
+        receive(services, queue, &received, &arrived),
+        write(&store, backlog, &arrived),
         collect(services, &store, &received),
         collect_legs(services, &store),
         collect_events(services, &store),
@@ -277,14 +279,14 @@ async fn collect_events(services: &Services, store: &LazyStore) {
     }
 }
 
-async fn receive(services: &Services, queue: mpsc::Sender<Entry>, received: &Notify) {
+async fn receive(services: &Services, queue: mpsc::Sender<Entry>, received: &Notify, arrived: &Notify) {
     loop {
         let mut events = services.connected_for_cdr().await.events(&["Cdr", "UserEvent"]);
         while let Some(event) = events.recv().await {
             received.notify_one();
             let entry = match (event.event(), event.get("UserEvent")) {
                 ("Cdr", _) => new_record(services, &event),
-                (_, "FedCall") => arrival(services.port.here(), &event),
+                (_, "FedCall") => arrival(services.port.here(), &event).inspect(|_| arrived.notify_one()),
                 _ => continue,
             };
             match entry.map(|entry| queue.try_send(entry)) {
@@ -354,13 +356,17 @@ fn record(here: NodeId, view: &MapView<'_>, event: &Packet) -> Option<Entry> {
     })
 }
 
-async fn write(store: &LazyStore, mut backlog: mpsc::Receiver<Entry>) {
+async fn write(store: &LazyStore, mut backlog: mpsc::Receiver<Entry>, arrived: &Notify) {
     let mut received = Vec::new();
     while backlog.recv_many(&mut received, 1_000).await > 0 {
         let batch = Arc::new(std::mem::take(&mut received));
         while !store.append(batch.clone()).await {
             // Gives the administrator time to free space or replace the file.
             sleep(RETRY).await;
+        }
+        // Asterisk saves a copy of each record, but an arrival would be lost if this node stopped.
+        if backlog.is_empty() {
+            let _ = timeout(RECORDS_EVERY, arrived.notified()).await;
         }
     }
 }
