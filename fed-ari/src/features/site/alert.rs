@@ -167,6 +167,8 @@ async fn deliver(services: &Services, call: &Emergency, to: &str) -> Result<(), 
                 "FED_ALERTED": caller.map_or(user.to_owned(), |device| format!("{user}:{device}")),
                 format!("__{}", super::IS_EMERGENCY): "1",
                 "FED_ORIGIN": "inbound",
+                "FED_SOUNDS": announcement(&dialled, &number),
+                // For the stanzas of 3f22859.
                 "FED_DIALLED": dialled.as_str(),
                 "FED_CALLER": number.as_str(),
             });
@@ -176,6 +178,19 @@ async fn deliver(services: &Services, call: &Emergency, to: &str) -> Result<(), 
         }
         _ => Err("this node does not know the kind of recipient".into()),
     }
+}
+
+/// The stock sounds that say which number was dialled, and by whom.
+fn announcement(dialled: &Number, caller: &Number) -> String {
+    let say = |number: &Number| {
+        let sounds = number.as_str().chars().filter_map(|key| match key {
+            '*' => Some("digits/star&".to_owned()),
+            '#' => Some("digits/pound&".to_owned()),
+            _ => key.is_ascii_digit().then(|| format!("digits/{key}&")),
+        });
+        String::from_iter(sounds)
+    };
+    format!("beep&beep&{}vm-from&{}silence/1", say(dialled), say(caller))
 }
 
 /// At least one.
@@ -201,6 +216,15 @@ mod tests {
 
     use super::*;
     use crate::call::testing::Office;
+
+    #[test]
+    fn an_alert_says_the_keys_of_both_numbers() {
+        let [dialled, caller] = ["*9", "+41"].map(|number| Number::new(number).expect("a number"));
+        assert_eq!(
+            announcement(&dialled, &caller),
+            "beep&beep&digits/star&digits/9&vm-from&digits/4&digits/1&silence/1"
+        );
+    }
 
     #[tokio::test]
     async fn an_alert_names_the_caller_and_the_place_and_goes_only_to_the_sites_recipients() {

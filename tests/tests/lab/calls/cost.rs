@@ -42,6 +42,7 @@ const AT_CALLER: Counts = [15, 2, 0, 280];
 const AT_CALLEE: Counts = [16, 3, 0, 280];
 const AT_QUIET_CALLEE: Counts = [16, 3, 0, 170];
 const WITHIN_SERVER: Counts = [21, 3, 0, 300];
+const WITH_CLASS: Counts = [31, 6, 0, 350];
 
 const USERS: usize = 100;
 const STANDING: usize = 4;
@@ -140,6 +141,9 @@ fn a_call_stays_within_its_counts_beside_users_and_standing_calls(lab: &mut Lab)
     t.run(&format!("user import {}", file.display()))?;
     let (ann, bob) = (t.user("ann", t.near, "")?, t.user("bob", t.far, "")?);
     let (eve, fay) = (t.user("eve", t.near, "")?, t.user("fay", t.third, "")?);
+    let class = t.name("class");
+    t.run(&format!("class add {class} --allow X."))?;
+    let gil = t.user("gil", t.near, &format!("--service-class {class}"))?;
     hosts.iter().try_for_each(|host| host.wait_short_path(DEADLINE))?;
     talk(ann.call(&bob.number)?, &ann.phone, &bob.phone)?;
     let added = globals(t.near)?.saturating_sub(before);
@@ -152,6 +156,7 @@ fn a_call_stays_within_its_counts_beside_users_and_standing_calls(lab: &mut Lab)
         excess(&ann, &bob, &[(t.near, AT_CALLER), (t.far, AT_CALLEE)])?,
         excess(&ann, &fay, &[(t.third, AT_QUIET_CALLEE)])?,
         excess(&ann, &eve, &[(t.near, WITHIN_SERVER)])?,
+        excess(&gil, &bob, &[(t.near, WITH_CLASS)])?,
     ]
     .concat();
     standing.iter_mut().try_for_each(|(call, _)| call.hang_up())?;

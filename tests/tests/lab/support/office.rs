@@ -67,7 +67,7 @@ fn known_everywhere(t: &Roles<'_>, number: &str) -> Result<()> {
     t.members().try_for_each(|host| {
         eventually(DEADLINE, || {
             let devices = number_variable(host, &format!("FED_DEVICES_{number}"))?;
-            ensure!(!devices.is_empty(), "{} does not know {number}", host.name);
+            ensure!(devices.contains('&'), "{} does not know {number}", host.name);
             Ok(())
         })
     })
