@@ -50,6 +50,13 @@ fn during(office: &Office<'_>, window: Duration) -> Result<[f64; 2]> {
     Ok(involved(office, wait)?.0)
 }
 
+/// Fails while the servers use a tenth of a core or more.
+pub(crate) fn are_idle(office: &Office<'_>) -> Result<()> {
+    let used: f64 = during(office, SETTLING)?.iter().sum();
+    ensure!(used < 100.0, "the servers use {used:.0} ms of CPU a second");
+    Ok(())
+}
+
 /// Above idle.
 pub(crate) struct SetUp {
     pub(crate) cpu_ms: f64,
@@ -88,9 +95,8 @@ pub(crate) fn per_second_of_audio(office: &Office<'_>, step: Duration) -> Result
     };
     let (busy, outcome) = thread::scope(|scope| {
         let run = scope.spawn(|| office.offer(1, load));
-        // Until every call is up.
         thread::sleep(ramp + SETTLING);
-        (during(office, step), join(run))
+        (all_are_up(office).and_then(|()| during(office, step)), join(run))
     });
     let outcome = outcome?;
     ensure!(
@@ -100,13 +106,20 @@ pub(crate) fn per_second_of_audio(office: &Office<'_>, step: Duration) -> Result
     Ok((busy?.iter().sum::<f64>() - idle.iter().sum::<f64>()) / outcome.calls as f64)
 }
 
+fn all_are_up(office: &Office<'_>) -> Result<()> {
+    let channels = office.lab.hosts[0].asterisk.cli("core show channels concise")?;
+    let up = channels.matches("!Up!").count() / 2;
+    ensure!(up as f64 >= TALKING, "only {up} of {TALKING} calls are up");
+    Ok(())
+}
+
 /// The same when the callee's server steps out.
 pub(crate) fn with_one_hop(office: &Office<'_>, step: Duration) -> Result<f64> {
     let run = |line: &str| office.lab.hosts[0].node()?.run(&Vec::from_iter(line.split(' ')));
     let callee = &office.callers[1].device;
     run("setting set trunk_media one-hop")?;
     run("profile add direct --set direct_media=yes")?;
-    run(&format!("user set {callee} --profile direct"))?;
+    run(&format!("device set {callee} --profile direct"))?;
     // Its idle window lets the servers apply that.
     per_second_of_audio(office, step)
 }

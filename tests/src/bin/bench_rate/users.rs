@@ -8,6 +8,7 @@ use fed_tests::phone::Transport;
 use fed_tests::{eventually, write_private};
 
 use crate::office::Office;
+use crate::usage::are_idle;
 
 const PROVISIONING: Duration = Duration::from_secs(900);
 
@@ -38,5 +39,7 @@ pub(crate) fn import(office: &Office<'_>, users: usize) -> Result<()> {
         })?;
         host.wait_short_path(PROVISIONING)?;
     }
-    lab.wait_healthy(PROVISIONING)
+    lab.wait_healthy(PROVISIONING)?;
+    // New devices are checked once in the background.
+    eventually(PROVISIONING, || are_idle(office))
 }
