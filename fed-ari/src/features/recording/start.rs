@@ -4,6 +4,7 @@ use std::{collections::HashSet, time::Duration};
 
 use fed_core::{
     features::recording::RecordingPolicy,
+    ids::DeviceId,
     kinds::{Kind, Owner, Queue, Trunk},
 };
 use parking_lot::Mutex;
@@ -18,7 +19,8 @@ use crate::{
     call::Result,
     features::{page::BROADCAST, queue::QUEUED},
     live::{Role, other_half},
-    runtime::Services,
+    render::wants_direct_media,
+    runtime::{Services, config_file::unless_refused},
 };
 
 /// The caller's server bridges a call after the callee's, and may start a recording of its own.
@@ -34,7 +36,7 @@ pub(super) async fn by_policy(services: &Services, ami: &Ami, channel: &str) -> 
         return Ok(());
     };
     let Some(policy) = RecordingPolicy::recording(&services.port.local().view(), kind, &id)? else {
-        return Ok(());
+        return hear_keys(services, ami, channel).await;
     };
     if !ami.variable(channel, BROADCAST).await.is_ok_and(|set| set.is_empty()) {
         return Ok(());
@@ -54,6 +56,21 @@ pub(super) async fn by_policy(services: &Services, ami: &Ami, channel: &str) -> 
         deferred.0.lock().remove(channel);
     }
     begin(services, ami, channel, [kind, &id], &policy).await
+}
+
+/// Takes a phone that may start a recording out of the native bridge, in which keys raise no events.
+async fn hear_keys(services: &Services, ami: &Ami, channel: &str) -> Result {
+    let party = services.calls(|model| model.channel(channel)?.party.clone());
+    let Some((device, user)) = party.and_then(|party| Some((DeviceId::new(&party.device).ok()?, party.user))) else {
+        return Ok(());
+    };
+    let snapshot = services.port.local();
+    if RecordingPolicy::on_request(&snapshot.view(), &user)?.is_some()
+        && !wants_direct_media(&snapshot.view().profile_of(&snapshot.view().device_options(&device)?)?)
+    {
+        unless_refused(ami.set_variable(channel, "FRAME_TRACE(white)", "none").await)?;
+    }
+    Ok(())
 }
 
 /// The user, queue or trunk that a channel belongs to.
