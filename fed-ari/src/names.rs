@@ -89,13 +89,15 @@ pub(crate) fn node_of_channel(channel: &str) -> Option<NodeId> {
     node.parse().ok().map(NodeId)
 }
 
-/// The first characters of the user part in a native leg's URI; see `fed-trunk`.
-pub(crate) const PLAIN_MARK: char = '*';
-pub(crate) const NATIVE_MARK: char = '+';
+/// The first characters of the user part in a native leg's URI; see `fed-trunk`. No number begins with them.
+pub(crate) const PLAIN_MARK: &str = "*+";
+pub(crate) const NATIVE_MARK: &str = "++";
 
 /// An extension without the mark that may precede a capability.
 pub(crate) fn unmarked(extension: &str) -> &str {
-    let capability = extension.strip_prefix([PLAIN_MARK, NATIVE_MARK]);
+    let capability = extension
+        .strip_prefix(PLAIN_MARK)
+        .or(extension.strip_prefix(NATIVE_MARK));
     capability.filter(|rest| rest.contains('~')).unwrap_or(extension)
 }
 

@@ -2,13 +2,17 @@
 //!
 //! See "Audio between servers" in `docs/internals/routing-design.md`.
 
-use fed_core::{ids::NodeId, kv::StoreError, map::MapView};
+use fed_core::{
+    ids::NodeId,
+    kv::StoreError,
+    map::MapView,
+    records::{Node, Record, setting::TRUNK_MEDIA},
+};
 
-/// The key of the setting.
-pub const SETTING: &str = "trunk_media";
-/// Its default.
+/// The value with which a new federation starts.
 pub const NATIVE: &str = "native";
-const RELAY: &str = "relay";
+/// The default, so that an upgrade changes the audio of no call.
+pub const RELAY: &str = "relay";
 const ONE_HOP: &str = "one-hop";
 
 /// The capability of a node whose dialplan takes native legs, and that hooks a leg on request.
@@ -26,7 +30,9 @@ pub fn check(value: &str) -> Result<(), String> {
 }
 
 fn is_set_to(view: &MapView<'_>, value: &str) -> Result<bool, StoreError> {
-    Ok(view.setting(SETTING)?.is_some_and(|set| set.value.as_str() == value))
+    Ok(view
+        .setting(TRUNK_MEDIA)?
+        .is_some_and(|set| set.value.as_str() == value))
 }
 
 /// Whether a server may leave the media path of a call in which only its own phone has `direct_media`.
@@ -34,13 +40,8 @@ pub(crate) fn is_one_hop(view: &MapView<'_>) -> Result<bool, StoreError> {
     is_set_to(view, ONE_HOP)
 }
 
-/// Whether legs between two nodes may be native. If so, their dialplans add the frame hook to the other legs.
-pub(crate) fn is_native_between(view: &MapView<'_>, nodes: [NodeId; 2]) -> Result<bool, StoreError> {
-    for node in nodes {
-        let capabilities = view.node(node)?.map(|node| node.value.capabilities);
-        if !capabilities.is_some_and(|names| names.iter().any(|name| name == CAPABILITY)) {
-            return Ok(false);
-        }
-    }
-    Ok(!is_set_to(view, RELAY)?)
+/// Whether a node's legs may be native. If so, its dialplan adds the frame hook to the other legs.
+pub(crate) fn is_native_at(view: &MapView<'_>, node: NodeId) -> Result<bool, StoreError> {
+    let is_capable = |node: Record<Node>| node.value.capabilities.iter().any(|name| name == CAPABILITY);
+    Ok((is_set_to(view, NATIVE)? || is_one_hop(view)?) && view.node(node)?.is_some_and(is_capable))
 }

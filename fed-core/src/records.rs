@@ -280,6 +280,8 @@ pub mod setting {
     pub const TRUNK_CODECS: &str = "trunk_codecs";
     /// How often Asterisk asks each registered phone whether it is there, in seconds, 0 to [`MOST_QUALIFY_FREQUENCY`]; 0, the default: never.
     pub const QUALIFY_FREQUENCY: &str = "qualify_frequency";
+    /// Whether calls between servers may use Asterisk's native RTP bridge.
+    pub const TRUNK_MEDIA: &str = "trunk_media";
     /// The key of the capabilities, 64 hexadecimal digits.
     pub const CAPABILITY_KEY: &str = "capability_key";
     /// How many nodes a call may cross, 1 to 70; see [`DEFAULT_HOP_LIMIT`].

@@ -106,23 +106,31 @@ pub(super) fn leg_variables(
         set.push((format!("_{LABEL}"), label.clone()));
     }
     let has_direct_media = has_direct_media(&view).unwrap_or(true);
-    let is_direct = has_direct_media
-        && device_of_channel(&source.channel)
-            .and_then(|device| profile_of(&view, &device))
-            .is_some_and(|profile| wants_direct_media(&profile));
+    let profile = device_of_channel(&source.channel).and_then(|device| profile_of(&view, &device));
+    let is_direct = has_direct_media && profile.as_ref().is_some_and(wants_direct_media);
     let marks = device_variables(&view, decision, is_direct);
 
     let is_bare = !caller.has_headers && !is_shared && label.is_empty();
-    let (here, mark) = (router.port.here(), if is_bare { PLAIN_MARK } else { NATIVE_MARK });
+    let mark = if is_bare { PLAIN_MARK } else { NATIVE_MARK };
+    // On a native leg the callee's server plays its own hold music.
+    let chooses_music = is_foreign_music(&caller.music) || profile.as_ref().is_some_and(passes_hold);
     let is_relayed = marks.is_empty()
+        && !chooses_music
         && decision.nodes().next().is_some()
         && media::is_relayed(router, &view, source, &caller.audio).unwrap_or(false);
-    let mut needs_hook = false;
-    for leg in decision.legs_mut() {
-        let Some(node) = leg.node() else { continue };
-        let is_native = is_relayed && media::mark(&view, here, leg, mark).unwrap_or(false);
-        needs_hook |= !is_native && !hooks_every_leg(&view, [here, node]).unwrap_or(false);
+    let mut has_other_legs = false;
+    for leg in decision.legs_mut().filter(|leg| leg.node().is_some()) {
+        has_other_legs |= !(is_relayed && media::mark(&view, leg, mark).unwrap_or(false));
     }
+    // The trunk may not have its hook yet.
+    let is_behind = || {
+        router
+            .services
+            .get()
+            .is_some_and(|services| services.is_behind(snapshot.revision))
+    };
+    let needs_hook = has_other_legs
+        && (caller.has_dialplan && is_behind() || !hooks_every_leg(&view, router.port.here()).unwrap_or(false));
 
     let is_simple = is_bare && ring_s.is_none() && source.channel.starts_with("PJSIP/");
     let is_plain = is_simple
@@ -192,6 +200,13 @@ fn profile_of(view: &MapView<'_>, device: &DeviceId) -> Option<Profile> {
     view.profile_of(&view.device_options(device).ok()?).ok()
 }
 
+fn passes_hold(profile: &Profile) -> bool {
+    profile
+        .options
+        .get("moh_passthrough")
+        .is_some_and(|value| value == "yes")
+}
+
 /// Marks the remote devices with `moh_passthrough`, and those that share `direct_media` with the caller, for the pre-dial
 /// handler. Reading the endpoint there instead would load it at a realtime server.
 fn device_variables(view: &MapView<'_>, decision: &Dialling, is_caller_direct: bool) -> Variables {
@@ -201,11 +216,7 @@ fn device_variables(view: &MapView<'_>, decision: &Dialling, is_caller_direct: b
         let Some(profile) = profile_of(view, device) else {
             continue;
         };
-        if profile
-            .options
-            .get("moh_passthrough")
-            .is_some_and(|value| value == "yes")
-        {
+        if passes_hold(&profile) {
             set.push((format!("_FED_PASS_HOLD_{device}"), "yes".to_owned()));
         }
         if is_caller_direct && wants_direct_media(&profile) {
@@ -299,6 +310,22 @@ mod tests {
             let script = office.route(Script::of("ann"), "1002").await;
             assert_eq!(script.get("CHANNEL(musicclass)"), "fed-jazz", "stale: {is_stale}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_caller_who_chooses_the_hold_music_gets_no_native_leg() {
+        let office = Office::new();
+        office.allow_native_legs();
+        let is_native = async |class| {
+            let script = Script::of("ann").with("CHANNEL(audionativeformat)", "(ulaw)");
+            let routed = office.route(script.with("CHANNEL(musicclass)", class), "1002").await;
+            routed.get("FED_DIAL_1").contains(PLAIN_MARK)
+        };
+        assert_eq!([is_native("default").await, is_native("own").await], [true, false]);
+        office.put("profile", "default", r#"{"options":{"moh_passthrough":"yes"}}"#);
+        office.put("profile", "plain", "{}");
+        office.put("device-options", "bob", r#"{"profile":"plain"}"#);
+        assert!(!is_native("default").await);
     }
 
     #[test]

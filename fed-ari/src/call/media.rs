@@ -5,7 +5,7 @@
 use fed_core::{
     call::Origin,
     features::recording::RecordingPolicy,
-    ids::{DeviceId, NodeId},
+    ids::DeviceId,
     kinds::{Kind, Owner, Trunk},
     kv::StoreError,
     map::MapView,
@@ -63,6 +63,7 @@ pub(super) fn is_relayed(
     Ok(source.channel.starts_with("PJSIP/")
         && matches!(source.origin, Origin::Dialled | Origin::Inbound)
         && !(is_recorded || is_consulting || audio.is_monitored)
+        && trunk_media::is_native_at(view, router.port.here())?
         && view.trunk_codecs()?.split(',').any(|codec| Some(codec) == audio.codec())
         // Asterisk never bridges SRTP natively.
         && trunk_encryption::port(view)?.is_none()
@@ -80,17 +81,21 @@ fn may_be_recorded(view: &MapView<'_>, device: &DeviceId) -> Result<bool, StoreE
 }
 
 /// Puts `mark` before the user part of a leg to another server, if that leg can be native.
-pub(super) fn mark(view: &MapView<'_>, here: NodeId, leg: &mut Leg, mark: char) -> Result<bool, StoreError> {
+pub(super) fn mark(view: &MapView<'_>, leg: &mut Leg, mark: &str) -> Result<bool, StoreError> {
     let Leg::There { device, node, dial } = leg else {
         return Ok(false);
     };
     let user = dial.find("/sip:").map(|at| at + "/sip:".len());
-    let Some(user) = user.filter(|user| dial[*user..].find('@').is_some_and(|length| length < EXTENSION)) else {
+    let Some(user) = user.filter(|user| {
+        dial[*user..]
+            .find('@')
+            .is_some_and(|length| length + mark.len() <= EXTENSION)
+    }) else {
         return Ok(false);
     };
-    let is_native = trunk_media::is_native_between(view, [here, *node])? && !may_be_recorded(view, device)?;
+    let is_native = trunk_media::is_native_at(view, *node)? && !may_be_recorded(view, device)?;
     if is_native {
-        dial.insert(user, mark);
+        dial.insert_str(user, mark);
     }
     Ok(is_native)
 }

@@ -230,6 +230,15 @@ impl Office {
         });
     }
 
+    pub(crate) fn allow_native_legs(&self) {
+        self.setting("trunk_media", "native");
+        for mut node in self.map.snapshot().view().nodes().expect("reads") {
+            node.value.capabilities.push(crate::trunk_media::CAPABILITY.to_owned());
+            let (node, expect) = (node.value, Expect::Any);
+            self.apply(Command::PutNode { node, expect });
+        }
+    }
+
     pub(crate) fn edit_user(&self, id: &str, edit: impl FnOnce(&mut User)) {
         let mut user = self.user(id);
         edit(&mut user);

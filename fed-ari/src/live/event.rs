@@ -72,7 +72,10 @@ pub(crate) enum Event {
     Entered(String, BridgeKind),
     Left(String),
     /// Its party has transferred the call to this extension.
-    BlindTransfer(String),
+    BlindTransfer {
+        target: String,
+        moved: Option<String>,
+    },
     /// Its party has joined the call with that of its `second` channel. If one of the two runs an application, the
     /// other's peer takes that one's place.
     AttendedTransfer {
@@ -142,7 +145,8 @@ impl Event {
                 // This extension completes an attended transfer whose second call is at another server.
                 let target = Some(last("Extension")).filter(|target| *target != "external_replaces");
                 let target = printable(&target.and_then(redacted).unwrap_or_default(), FIELD);
-                ("Transferer", Self::BlindTransfer(target))
+                let moved = genuine::channel(packet, "Transferee").map(str::to_owned);
+                ("Transferer", Self::BlindTransfer { target, moved })
             }
             "AttendedTransfer" if is_success() => {
                 let event = Self::AttendedTransfer {

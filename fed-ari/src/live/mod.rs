@@ -45,6 +45,8 @@ pub(crate) enum Change {
     /// The dialplan would give this channel's next legs another call id than this one.
     Relabelled(String, String),
     MusicStopped(String),
+    /// A blind transfer has sent this channel to this number.
+    Sent(String, String),
     /// Asterisk is about to decode the audio of this leg from another server.
     Decodes(String),
     /// A key that the channel's party has pressed.

@@ -17,6 +17,9 @@ use super::{
 };
 use crate::{ami::text::endpoint, names::PREFIX};
 
+/// The most calls that one phone has at a time.
+const PHONE_LINES: usize = 8;
+
 /// Further channels are ignored. One Asterisk carries far fewer.
 const MOST_CHANNELS: usize = 50_000;
 /// A handler's note can overtake the events of its channel, and waits for them.
@@ -106,14 +109,15 @@ impl Model {
             .collect()
     }
 
-    /// The other channels of a phone, which it may join with this one by an attended transfer. An endpoint with several
-    /// others that are not on hold is a gateway.
+    /// The other channels of a phone, which it may join with this one by an attended transfer. An endpoint with many
+    /// others, or with several and none on hold, is a gateway.
     pub(crate) fn consulted<'a>(&'a self, name: &'a str) -> Vec<&'a str> {
         let Some(id) = endpoint(name).filter(|_| Role::of(name) == Role::Endpoint) else {
             return Vec::new();
         };
         let others = || self.on_endpoint(id).filter(|(other, _)| *other != name);
-        let is_phone = others().nth(1).is_none() || self.on_endpoint(id).any(|(_, channel)| channel.is_holding);
+        let is_holding = || self.on_endpoint(id).any(|(_, channel)| channel.is_holding);
+        let is_phone = others().nth(1).is_none() || others().nth(PHONE_LINES - 1).is_none() && is_holding();
         others()
             .take_while(|_| is_phone)
             .map(|(name, _)| name.as_str())
@@ -164,7 +168,10 @@ impl Model {
                     self.leave(name);
                 }
             }
-            Event::BlindTransfer(target) => self.tell_of_party(name, Kind::Transferred, &target),
+            Event::BlindTransfer { target, moved } => {
+                self.tell_of_party(name, Kind::Transferred, &target);
+                self.changes.extend(moved.map(|moved| Change::Sent(moved, target)));
+            }
             Event::AttendedTransfer { second, moved } => {
                 // A caller's text in the event could name any channel.
                 let second = second.filter(|second| second != name && endpoint(second) == endpoint(name));

@@ -13,7 +13,7 @@ use fed_core::{
 };
 
 use super::{Key, PEERS, identify, redirect_aor, trunk};
-use crate::{client::ObjectType, trunk_encryption, trunk_media};
+use crate::{client::ObjectType, trunk_encryption};
 
 /// A part of the map that one change can make differ from Asterisk.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,7 +82,7 @@ impl Scope {
                 }
                 trunk_encryption::SETTING
                 | trunk_encryption::PORT_SETTING
-                | trunk_media::SETTING
+                | setting::TRUNK_MEDIA
                 | EMERGENCY_NUMBERS => Some(Self::All),
                 setting::SIP_PEERS => Some(Self::Peers),
                 _ => None,

@@ -15,9 +15,11 @@ pub(crate) fn wants_direct_media(profile: &Profile) -> bool {
     profile.options.get("direct_media").is_some_and(|value| value == "yes")
 }
 
-/// Whether the trunk between two nodes gives every leg [`NO_NATIVE_BRIDGE`]. Otherwise the dialplan adds it.
-pub(crate) fn hooks_every_leg(view: &MapView<'_>, nodes: [NodeId; 2]) -> Result<bool, StoreError> {
-    Ok(!has_direct_media(view)? && !trunk_media::is_native_between(view, nodes)?)
+/// Whether a node's trunks give every leg [`NO_NATIVE_BRIDGE`]. Otherwise its dialplan adds it.
+///
+/// This does not depend on the other nodes, because Asterisk refuses calls while an endpoint is replaced to remove it.
+pub(crate) fn hooks_every_leg(view: &MapView<'_>, here: NodeId) -> Result<bool, StoreError> {
+    Ok(!has_direct_media(view)? && !trunk_media::is_native_at(view, here)?)
 }
 
 /// Whether trunks allow direct media.
@@ -58,7 +60,7 @@ pub(super) fn to_node(view: &MapView<'_>, target: &Target, node: &Node) -> Resul
             endpoint.fields.retain(|(name, _)| *name != "direct_media");
             endpoint.fields.push(("direct_media", "yes".into()));
         }
-        if hooks_every_leg(view, [target.here, node.id])? {
+        if hooks_every_leg(view, target.here)? {
             endpoint.fields.push(("set_var", NO_NATIVE_BRIDGE.into()));
         }
         endpoint

@@ -1,8 +1,13 @@
 //! The lifecycle of the AMI connections, and of the tasks that depend on them.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    net::SocketAddr,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use fed_core::ids::Revision;
+use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
 use tokio::{
     sync::watch,
     time::{sleep, timeout},
@@ -31,6 +36,14 @@ const PING_EVERY: Duration = Duration::from_secs(10);
 
 /// The revision up to which the bridge has provisioned Asterisk; `None` while it has no link.
 pub(crate) type Written = watch::Receiver<Option<Revision>>;
+
+impl Services {
+    /// Whether Asterisk may still lack a change up to this revision.
+    pub(crate) fn is_behind(&self, revision: Revision) -> bool {
+        let written = self.state::<OnceLock<Written>>();
+        written.get().is_some_and(|written| *written.borrow() < Some(revision))
+    }
+}
 
 /// Checks that the running Asterisk has the service stanzas and accepts the AMI login.
 ///
@@ -67,6 +80,7 @@ pub(super) async fn run(
     written: Written,
     mut status: watch::Receiver<BridgeStatus>,
 ) {
+    services.state::<OnceLock<Written>>().get_or_init(|| written.clone());
     let connections = || {
         repeat("AMI", || async {
             let result = serve(services, ari, &written).await;
@@ -158,16 +172,23 @@ async fn serve(services: &Arc<Services>, ari: &AriClient, written: &Written) -> 
         services.resumed().await;
         repeat("busy lamps", || busy_lamps::run(services, &ami, &account)).await;
     };
+    // These are polled only when they are woken, not for each event of a call.
+    let mut others = FuturesUnordered::new();
+    others.push(repeat("the short call path", || extensions::keep(services, &ami)).boxed());
     // Lamps and overload control need PJSIP.
+    if ari.has_ari() {
+        let message_lamps = || message_lamps::run(services, ari, &ami, &account, written.clone());
+        others.extend([
+            busy_lamps.boxed(),
+            repeat("overload control", || overload::run(services, ari, &account)).boxed(),
+            repeat("message lamps", message_lamps).boxed(),
+        ]);
+    }
     tokio::select! {
         biased;
         () = ami.closed() => Ok(()),
         result = calls::run(services, &ami) => result,
-        () = repeat("the short call path", || extensions::keep(services, &ami)) => Ok(()),
-        () = busy_lamps, if ari.has_ari() => Ok(()),
-        () = repeat("overload control", || overload::run(services, ari, &account)), if ari.has_ari() => Ok(()),
-        () = repeat("message lamps", || message_lamps::run(services, ari, &ami, &account, written.clone())),
-            if ari.has_ari() => Ok(()),
+        _ = others.next() => Ok(()),
     }
 }
 

@@ -20,7 +20,12 @@ use crate::records::{User, setting};
 const NAMED: u32 = 2;
 
 /// What the founder of a federation sets in its own name, once.
-const FOUNDED: [&str; 3] = [setting::REALM, setting::QUALIFY_FREQUENCY, setting::CAPABILITY_KEY];
+const FOUNDED: [&str; 4] = [
+    setting::REALM,
+    setting::QUALIFY_FREQUENCY,
+    setting::TRUNK_MEDIA,
+    setting::CAPABILITY_KEY,
+];
 
 /// A member on whose behalf commands come in.
 pub(super) struct Powers<'s> {

@@ -198,6 +198,15 @@ fn beside_own_trunks(lab: &mut Lab) -> Result<()> {
         )?;
         host.asterisk.cli("core reload")?;
     }
+    // A leg that arrives on such a trunk could not be hooked later.
+    eventually(PATIENCE, || {
+        let nodes = lab.hosts[0].node()?.run(&["node", "list", "-o", "json"])?;
+        ensure!(
+            nodes.contains("\"services\"") && !nodes.contains("native_legs"),
+            "{nodes}"
+        );
+        Ok(())
+    })?;
     for at in 0..lab.hosts.len() {
         let to = (at + 1) % lab.hosts.len();
         let ann = lab.registered("ann", Transport::Udp, at)?;

@@ -206,6 +206,12 @@ fn transferred_emergency(lab: &mut Lab, [near, far]: [usize; 2], company: &Compa
         "sip:+15550497@",
     )?;
     hear_each_other((&ann.phone, call.rtp()), (&company.near.phone, dispatcher.rtp()))?;
+    // Debian's 22 would lose the caller's audio if it had to transcode a native leg.
+    eventually(DEADLINE, || {
+        let bridges = t.near.asterisk.cli("bridge show all")?;
+        ensure!(far != 0 || !bridges.contains("native_rtp"), "{bridges}");
+        Ok(())
+    })?;
     call.hang_up()
 }
 

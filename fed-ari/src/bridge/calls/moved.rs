@@ -184,7 +184,7 @@ mod tests {
     #[test]
     fn a_native_leg_has_a_capability_too() {
         let alice = DeviceId::new("alice").expect("an id");
-        let found = ["alice~1", "*alice~1", "+alice~1", "*bob~1"].map(|exten| is_capability(exten, &alice));
+        let found = ["alice~1", "*+alice~1", "++alice~1", "*+bob~1"].map(|exten| is_capability(exten, &alice));
         assert_eq!(found, [true, true, true, false]);
     }
 

@@ -33,7 +33,7 @@ pub enum ObjectDrift {
     },
     /// An endpoint of the federation's that the map does not want.
     Unknown(Key),
-    /// The global variable of a number differs from the map: without fed-node the number would ring somebody else, or nobody.
+    /// The variable of a number differs from the map: without fed-node the number would ring somebody else, or nobody.
     Global(String),
 }
 
@@ -66,7 +66,7 @@ impl std::fmt::Display for ObjectDrift {
                 write!(f, "{kind} {id}: {attribute} differs from the map")
             }
             Self::Unknown((kind, id)) => write!(f, "{kind} {id} is in Asterisk, but not in the map"),
-            Self::Global(name) => write!(f, "the global variable {name} differs from the map"),
+            Self::Global(name) => write!(f, "the variable {name} differs from the map"),
         }
     }
 }

@@ -40,7 +40,10 @@ fn events() -> impl Strategy<Value = Vec<(&'static str, Event)>> {
             10 => Event::Left((other % 5).to_string()),
             11 => Event::Holding(other < 4),
             12 => Event::Arrived(format!("2-{}", other % 3)),
-            13 => Event::BlindTransfer(String::new()),
+            13 => Event::BlindTransfer {
+                target: String::new(),
+                moved: None,
+            },
             14 => Event::AttendedTransfer {
                 second: Some(NAMES[other].to_owned()),
                 moved: Some(NAMES[(own + other) % NAMES.len()].to_owned()),

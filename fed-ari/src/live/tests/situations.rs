@@ -182,3 +182,16 @@ fn dialled_text_neither_joins_another_call_nor_moves_its_channels() {
         assert_eq!((model.calls.len(), model.bridges.len()), (index + 2, 0), "{text}");
     }
 }
+
+#[test]
+fn a_gateway_with_a_held_call_consults_nobody() {
+    let mut model = Model::new(NodeId(1));
+    let names = Vec::from_iter((1..=9).map(|line| format!("PJSIP/gateway-0{line}")));
+    let mut consulted = Vec::new();
+    for name in &names {
+        create(&mut model, name, [name, name]);
+        apply(&mut model, NOW_MS, name, Event::Holding(true));
+        consulted.push(model.consulted(name).len());
+    }
+    assert_eq!(consulted, [0, 1, 2, 3, 4, 5, 6, 7, 0]);
+}

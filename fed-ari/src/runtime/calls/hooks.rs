@@ -10,13 +10,14 @@ use std::{
     time::Duration,
 };
 
-use fed_core::ids::NodeId;
+use fed_core::{ids::NodeId, services::emergency_numbers};
 use futures::future::join_all;
 use tokio::{sync::watch, time::sleep};
 
+use super::own_trunks;
 use crate::{
     ami::Ami,
-    live::{Change, Model},
+    live::{Change, Model, State},
     names::{NATIVE_MARK, PLAIN_MARK, node_of_channel},
     runtime::{
         Fault, Services,
@@ -41,7 +42,7 @@ const RECHECK: Duration = Duration::from_secs(5);
 #[derive(Default)]
 struct Build {
     is_unpatched: AtomicBool,
-    has_dialplan: watch::Sender<bool>,
+    takes_native_legs: watch::Sender<bool>,
 }
 
 /// Whether this version has Debian's patch, with which a translator drops audio after its RTP numbering steps back.
@@ -89,13 +90,15 @@ pub(in crate::runtime) async fn inspect(services: &Services, ami: &Ami) -> Resul
     let version = unless_refused(ami.variable("", "VERSION()").await)?.filter(|version| !version.is_empty());
     let is_unpatched = version.is_some_and(|version| !is_patched(&version));
     services.state::<Build>().is_unpatched.store(is_unpatched, Relaxed);
-    check_dialplan(services, ami).await
+    check_configuration(services, ami).await
 }
 
-async fn check_dialplan(services: &Services, ami: &Ami) -> Result<(), Fault> {
+async fn check_configuration(services: &Services, ami: &Ami) -> Result<(), Fault> {
     let has = unless_refused(ami.variable("", HAS_DIALPLAN).await)?.is_some_and(|exists| exists == "1");
-    let known = &services.state::<Build>().has_dialplan;
-    known.send_if_modified(|had| std::mem::replace(had, has) != has);
+    if let Some(is_intercepted) = own_trunks::match_a_node(services, ami).await? {
+        let (known, takes) = (&services.state::<Build>().takes_native_legs, has && !is_intercepted);
+        known.send_if_modified(|took| std::mem::replace(took, takes) != takes);
+    }
     Ok(())
 }
 
@@ -104,13 +107,26 @@ pub(super) async fn run(services: &Services, ami: &Ami) -> Result<(), Fault> {
     let recheck = async {
         loop {
             sleep(RECHECK).await;
-            check_dialplan(services, ami).await?;
+            check_configuration(services, ami).await?;
         }
     };
-    let is_followed = |change: &Change| matches!(change, Change::State(_) | Change::Entered(_) | Change::Decodes(_));
+    let is_followed = |change: &Change| {
+        matches!(
+            change,
+            Change::State(_) | Change::Entered(_) | Change::Decodes(_) | Change::Sent(..)
+        )
+    };
     let prepare = async |_, change| {
         match change {
             Change::Decodes(leg) => services.hook_far_end(&leg).await,
+            // The dialplan routes an emergency call without a request.
+            Change::Sent(leg, number)
+                if emergency_numbers(&services.port.local().view())?
+                    .find(&number)
+                    .is_some() =>
+            {
+                services.hook_far_end(&leg).await;
+            }
             Change::State(name) | Change::Entered(name) => {
                 let (peers, is_precaution) = services.calls(|model| may_be_transferred(model, &name));
                 join_all(peers.iter().map(|peer| ask(services, peer, is_precaution))).await;
@@ -127,7 +143,13 @@ pub(super) async fn run(services: &Services, ami: &Ami) -> Result<(), Fault> {
 
 /// The channels that this one's party may transfer without any request to fed-node, and whether it only holds.
 fn may_be_transferred(model: &Model, name: &str) -> (Vec<String>, bool) {
+    // A call that only waits at the phone cannot be joined yet.
+    let is_taken = |name: &str| {
+        let state = model.channel(name).map(|channel| channel.state);
+        matches!(state, Some(State::Calling | State::Up))
+    };
     let mut calls = model.consulted(name);
+    calls.retain(|other| is_taken(name) && is_taken(other));
     let is_alone = calls.is_empty();
     if !is_alone || model.channel(name).is_some_and(|channel| channel.is_holding) {
         calls.push(name);
@@ -169,7 +191,7 @@ async fn ask(services: &Services, leg: &str, is_precaution: bool) {
 fn is_marked(dialled: &str) -> bool {
     dialled
         .split_once("/sip:")
-        .is_some_and(|(_, user)| user.starts_with([PLAIN_MARK, NATIVE_MARK]))
+        .is_some_and(|(_, user)| [PLAIN_MARK, NATIVE_MARK].iter().any(|mark| user.starts_with(mark)))
 }
 
 impl Services {
@@ -186,7 +208,7 @@ impl Services {
     /// Whether this node has [`trunk_media::CAPABILITY`](crate::trunk_media::CAPABILITY).
     #[doc(hidden)]
     pub fn takes_native_legs(&self) -> watch::Receiver<bool> {
-        self.state::<Build>().has_dialplan.subscribe()
+        self.state::<Build>().takes_native_legs.subscribe()
     }
 }
 

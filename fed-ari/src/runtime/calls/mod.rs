@@ -3,6 +3,7 @@
 mod exchange;
 pub(crate) mod feed;
 pub(crate) mod hooks;
+mod own_trunks;
 mod reader;
 
 use std::{collections::HashMap, future::ready, sync::Arc, time::UNIX_EPOCH};

@@ -96,10 +96,11 @@ pub const KNOWN: &[Known] = &[
         secret: false,
     },
     Known {
-        key: trunk_media::SETTING,
-        default: trunk_media::NATIVE,
+        key: setting::TRUNK_MEDIA,
+        default: trunk_media::RELAY,
         help: "how servers pass audio to each other. native: by the native RTP bridge where that is safe; relay: never; \
-            one-hop: as native, and a server steps out of the calls of its phones with direct_media",
+            one-hop: as native, and a server steps out of the calls of its phones with direct_media. \
+            A new federation starts with native",
         secret: false,
     },
     Known {

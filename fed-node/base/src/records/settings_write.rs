@@ -44,7 +44,7 @@ pub fn put_setting(request: pb::PutSettingRequest) -> Result<Command, BadRequest
         setting::LOCATE => settings::check_locate(value),
         setting::OUTSIDE_CONTEXT => settings::check_outside_context(value),
         setting::TRUNK_CODECS => settings::check_trunk_codecs(value),
-        fed_ari::trunk_media::SETTING => fed_ari::trunk_media::check(value),
+        setting::TRUNK_MEDIA => fed_ari::trunk_media::check(value),
         setting::QUALIFY_FREQUENCY => settings::check_qualify_frequency(value),
         key if key == RETENTION_DAYS.key => RETENTION_DAYS.parse(value).map(drop),
         key if key == MEMORY_MB.key => MEMORY_MB.parse(value).map(drop),

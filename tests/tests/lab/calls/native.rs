@@ -3,9 +3,10 @@
 use anyhow::{Context, Result, ensure};
 use fed_tests::eventually;
 use fed_tests::lab::{Host, Lab};
+use fed_tests::phone::Behaviour;
 use fed_tests::phone::Codec::{Alaw, Ulaw};
 
-use super::audio::{STEP, receives_a_second};
+use super::audio::{MUSIC, STEP, install_music, receives_a_second};
 use crate::runner::{Case, full, gate};
 use crate::support::office::shows;
 use crate::support::{DEADLINE, Roles, in_roles, no_channels};
@@ -17,6 +18,9 @@ pub(crate) fn cases() -> Vec<Case> {
     vec![
         gate(&OFFICE).once(a_native_call_keeps_its_audio_after_a_transfer_to_another_codec),
         full(&OFFICE).once(keys_cross_a_native_call),
+        full(&OFFICE)
+            .once(hold_music_outlasts_a_call_that_waits_at_the_held_phone)
+            .owning("musiconhold.conf"),
         full(&OFFICE)
             .once(trunk_media_chooses_the_bridge_and_the_hops)
             .owning("hop trunk_media"),
@@ -84,8 +88,32 @@ fn keys(t: &Roles<'_>) -> Result<()> {
     no_channels(&[t.near, t.far])
 }
 
+fn hold_music_outlasts_a_call_that_waits_at_the_held_phone(lab: &mut Lab) -> Result<()> {
+    lab.hosts.iter().try_for_each(|host| install_music(host).map(drop))?;
+    each_way(lab, |t| {
+        let (ann, bob) = (t.user("ann", t.near, "")?, t.user("bob", t.far, "")?);
+        let cat = t.user("cat", t.far, "")?;
+        let (mut call, held) = (ann.connect(&bob.number)?, bob.incoming()?);
+        held.rtp().wait_voice(&ann.phone, DEADLINE)?;
+        call.hold(true)?;
+        held.rtp().wait_prompt(MUSIC, DEADLINE)?;
+        bob.phone.behave(Behaviour::Ring);
+        let mut waiting = cat.call(&bob.number)?;
+        waiting.wait_ringing(DEADLINE)?;
+        let enough = held.rtp().prompts().len() + 3;
+        eventually(DEADLINE, || {
+            ensure!(held.rtp().prompts().len() >= enough, "the music has stopped");
+            Ok(())
+        })?;
+        waiting.cancel()?;
+        call.hang_up()?;
+        no_channels(&[t.near, t.far])
+    })
+}
+
 fn trunk_media_chooses_the_bridge_and_the_hops(lab: &mut Lab) -> Result<()> {
-    Roles::new(lab, 0, 1).run("setting set trunk_media relay")?;
+    // As in an upgraded federation.
+    Roles::new(lab, 0, 1).run("setting unset trunk_media")?;
     each_way(lab, |t| {
         let (ann, bob) = (t.user("ann", t.near, "")?, t.user("bob", t.far, "")?);
         let mut call = Conversation::by(&bob.number.clone(), ann, bob)?;
@@ -99,7 +127,7 @@ fn trunk_media_chooses_the_bridge_and_the_hops(lab: &mut Lab) -> Result<()> {
     t.run("setting set trunk_media one-hop")?;
     t.run("profile add hop --set direct_media=yes")?;
     each_way(lab, one_hop)?;
-    Roles::new(lab, 0, 1).run("setting unset trunk_media").map(drop)
+    Roles::new(lab, 0, 1).run("setting set trunk_media native").map(drop)
 }
 
 fn one_hop(t: &Roles<'_>) -> Result<()> {
