@@ -8,6 +8,7 @@ x-mailbox: &mailbox
 setting:
   emergency_numbers: "911"
   qualify_frequency: 25
+  trunk_media: native
 
 user:
   alice: {name: Alice, numbers: ["1001"]}

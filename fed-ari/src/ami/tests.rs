@@ -87,7 +87,7 @@ async fn text_in_a_list_item_neither_ends_the_list_nor_becomes_an_event() {
 fn overlong_lines_and_packets_are_refused() {
     let action = Action::new("A").with("Value", "x".repeat(1_024));
     assert_eq!(action.encode("1"), Err(AmiError::InvalidHeader("Value".into())));
-    assert_eq!(packets(format!("A: {}\r\n\r\n", "x".repeat(5 << 20)).as_bytes()), []);
+    assert_eq!(packets(format!("A: {}\r\n\r\n", "x".repeat(65 << 20)).as_bytes()), []);
 }
 
 proptest! {
