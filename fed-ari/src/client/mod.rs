@@ -69,6 +69,7 @@ struct Inner {
     call_places: Semaphore,
     scratch: tokio::sync::Mutex<()>,
     shadows: shadows::Shadows,
+    endpoint_written: Mutex<Option<std::time::SystemTime>>,
 }
 
 /// REST calls about objects at the same time; further ones wait. Asterisk has a queue of ten for new connections (`main/tcptls.c`), a thread for each, and
@@ -119,6 +120,7 @@ impl AriClient {
             inner: Arc::new(Inner {
                 scratch: tokio::sync::Mutex::default(),
                 shadows: Mutex::default(),
+                endpoint_written: Mutex::default(),
                 password: Mutex::new(config.password.clone()),
                 config,
                 http,

@@ -4,16 +4,9 @@
 //! `endpoint:` then delivers each of its events several times in a row, and a copy of the echo of a deletion would pass
 //! for a REGISTER.
 
-use std::{
-    collections::HashMap,
-    time::{Duration, SystemTime},
-};
+use std::{collections::HashMap, time::SystemTime};
 
 use crate::client::ContactStatus;
-
-/// A real REGISTER can share its millisecond with an echo. So after an event without a copy, nothing is dropped for this
-/// long, in which the endpoint is hardly created again.
-const TRUSTED: Duration = Duration::from_secs(5);
 
 struct Last {
     event: (String, ContactStatus, SystemTime),
@@ -26,7 +19,16 @@ struct Last {
 pub(crate) struct Copies(HashMap<String, Last>);
 
 impl Copies {
-    pub(crate) fn is_copy(&mut self, aor: &str, uri: &str, status: ContactStatus, at: Option<SystemTime>) -> bool {
+    /// A real REGISTER can share its millisecond with an echo. So a repeat is kept if the previous event had no copy, and
+    /// no endpoint has been `written` since.
+    pub(crate) fn is_copy(
+        &mut self,
+        aor: &str,
+        uri: &str,
+        status: ContactStatus,
+        at: Option<SystemTime>,
+        written: Option<SystemTime>,
+    ) -> bool {
         let Some(at) = at else { return false };
         let (event, last) = ((uri.to_owned(), status, at), self.0.get_mut(aor));
         let is_trusted = match last {
@@ -34,7 +36,7 @@ impl Copies {
                 last.was_repeated = true;
                 return !last.is_trusted;
             }
-            last => last.is_some_and(|last| !last.was_repeated && at < last.event.2 + TRUSTED),
+            last => last.is_some_and(|last| !last.was_repeated && written < Some(last.event.2)),
         };
         let last = Last {
             event,
@@ -48,16 +50,22 @@ impl Copies {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[test]
-    fn a_repeat_is_a_copy_unless_the_event_just_before_had_none() {
+    fn a_repeat_is_a_copy_unless_an_event_since_the_last_write_had_none() {
+        let time = |second| Some(SystemTime::UNIX_EPOCH + Duration::from_secs(second));
         let mut copies = Copies::default();
-        let seconds = [1, 1, 2, 2, 2, 3, 4, 4, 5, 20, 20];
-        let dropped = seconds.map(|second| {
-            let at = SystemTime::UNIX_EPOCH + Duration::from_secs(second);
-            u8::from(copies.is_copy("ann", "sip:ann", ContactStatus::Reachable, Some(at)))
-        });
-        assert_eq!(dropped, [0, 1, 0, 1, 1, 0, 0, 0, 0, 0, 1]);
+        let mut dropped = |seconds: &[u64], written| -> Vec<u8> {
+            let is_copy = |at: &u64| copies.is_copy("ann", "sip:ann", ContactStatus::Reachable, time(*at), written);
+            seconds.iter().map(is_copy).map(u8::from).collect()
+        };
+        assert_eq!(
+            dropped(&[1, 1, 2, 2, 2, 3, 90, 90, 91], None),
+            [0, 1, 0, 1, 1, 0, 0, 0, 0]
+        );
+        assert_eq!(dropped(&[93, 93, 94, 95, 95], time(92)), [0, 1, 0, 0, 0]);
     }
 }

@@ -243,7 +243,9 @@ async fn dispatch(
             }
             Link::Event(AriEvent::ContactStatusChange {
                 aor, uri, status, told, ..
-            }) if !copies.is_copy(&aor, &uri, status, told) && unqualified.is_relevant(&aor, &uri, status) => {
+            }) if !copies.is_copy(&aor, &uri, status, told, client.endpoint_written())
+                && unqualified.is_relevant(&aor, &uri, status) =>
+            {
                 registrations.contact_changed(&aor, &uri, status, told);
             }
             Link::Event(AriEvent::Other { type_ }) if type_ == PROBE_EVENT => {

@@ -37,6 +37,9 @@ pub(crate) fn cases() -> Vec<Case> {
             .once(profiles::an_acl_is_enforced_and_survives_other_changes)
             .owning("inside"),
         gate(&PROVISIONING)
+            .once(profiles::a_phone_moves_just_after_its_endpoint_was_recreated_during_a_call)
+            .owning("tagged"),
+        gate(&PROVISIONING)
             .once(profiles::a_rejected_security_option_is_never_left_out)
             .owning("secure"),
         full(&PROVISIONING).once(profiles::the_default_profile_reaches_registered_phones_during_a_call),

@@ -109,25 +109,50 @@ pub(crate) fn an_option_that_one_version_lacks_is_left_out_there_and_reported(la
 
 pub(crate) fn an_acl_is_enforced_and_survives_other_changes(lab: &mut Lab) -> Result<()> {
     run(lab, "profile add inside --set deny=0.0.0.0/0 --set permit=192.0.2.0/24")?;
-    lab.add_user(0, "guarded", &["--profile", "inside"])?;
-    let phone = lab.phone_of("guarded", Transport::Udp)?;
-    for host in &lab.hosts {
-        wait_for_value(host, "endpoint/guarded", "acl", "deny/permit")?;
+    let mut phones = Vec::new();
+    for (host, id) in lab.hosts.iter().zip(["guarded1", "guarded2"]) {
+        lab.add_user(0, id, &["--profile", "inside"])?;
+        let phone = lab.phone_of(id, Transport::Udp)?;
+        wait_for_value(host, &format!("endpoint/{id}"), "acl", "deny/permit")?;
         ensure!(phone.register(host.sip()).is_err(), "registered from a denied address");
+        phones.push(phone);
     }
     run(lab, &format!("profile set inside --set permit={}/32", lab.phones_ip()))?;
-    for (at, host) in lab.hosts.iter().enumerate() {
-        lab.register(&phone, at)?;
-        run(lab, &format!("user set guarded --name Guard{at}"))?;
+    for (at, (host, phone)) in lab.hosts.iter().zip(&phones).enumerate() {
+        let id = phone.id();
+        lab.register(phone, at)?;
+        run(lab, &format!("user set {id} --name Guard"))?;
         wait_for_value(
             host,
-            "endpoint/guarded",
+            &format!("endpoint/{id}"),
             "callerid",
-            &format!("\"Guard{at}\" <guarded>"),
+            &format!("\"Guard\" <{id}>"),
         )?;
         phone.register(host.sip())?;
     }
     wait_for_no_drift(lab)
+}
+
+/// The call holds the deleted endpoint, so Asterisk repeats each event of the new one.
+pub(crate) fn a_phone_moves_just_after_its_endpoint_was_recreated_during_a_call(lab: &mut Lab) -> Result<()> {
+    run(lab, "profile add tagged --set set_var=SITE=north")?;
+    for (from, to) in [(0, 1), (1, 0)] {
+        let (id, old) = (format!("rover{from}"), &lab.hosts[from]);
+        lab.add_user(0, &id, &["--profile", "tagged"])?;
+        let caller = lab.phone_of(&format!("static{}", from + 1), Transport::Udp)?;
+        let phone = lab.registered(&id, Transport::Udp, from)?;
+        let mut talk = caller.call(old.sip(), &id)?;
+        talk.wait_answer(DEADLINE)?;
+        let incoming = phone.incoming(DEADLINE)?;
+        run(lab, &format!("user set {id} --name Rover"))?;
+        wait_for_value(old, &format!("endpoint/{id}"), "callerid", &format!("\"Rover\" <{id}>"))?;
+        lab.register(&phone, to)?;
+        both_hear(&talk, &caller, &incoming, &phone)?;
+        talk.hang_up()?;
+        wait_for_no_drift(lab)?;
+        lab.hosts[from].expect_located(&id, &lab.hosts[to])?;
+    }
+    Ok(())
 }
 
 pub(crate) fn a_rejected_security_option_is_never_left_out(lab: &mut Lab) -> Result<()> {
