@@ -150,6 +150,11 @@ impl Ami {
         self.send(action.with("Value", value)).await.map(drop)
     }
 
+    /// Adds a frame hook that traces nothing. It takes the channel off the native RTP bridge.
+    pub(crate) async fn add_frame_hook(&self, channel: &str) -> Result<(), AmiError> {
+        self.set_variable(channel, "FRAME_TRACE(white)", "none").await
+    }
+
     /// A family of Asterisk's database.
     pub(crate) async fn database(&self, family: &str) -> Result<BTreeMap<String, String>, AmiError> {
         let (text, prefix) = (

@@ -68,7 +68,7 @@ async fn watch(services: &Services, ami: &Ami, channel: &str) -> Result {
             for channel in &channels {
                 ami.set_variable(channel, "BRIDGE_PLAY_SOUND", &silence).await?;
                 // A new frame hook makes the bridge read that variable.
-                ami.set_variable(channel, "FRAME_TRACE(white)", "none").await?;
+                ami.add_frame_hook(channel).await?;
             }
             // The file itself is sent too.
             (resets, before) = (resets + 1, None);

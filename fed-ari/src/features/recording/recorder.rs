@@ -107,7 +107,7 @@ impl Active {
     async fn pause(&mut self, ami: &Ami) -> Result {
         if !self.is_paused {
             // A frame hook keeps the bridge from becoming native. Its return to a simple one would end the hold music.
-            let _ = ami.set_variable(&self.channel, "FRAME_TRACE(white)", "none").await;
+            let _ = ami.add_frame_hook(&self.channel).await;
             self.stop_monitor(ami).await?;
             self.is_paused = true;
         }

@@ -68,7 +68,7 @@ async fn hear_keys(services: &Services, ami: &Ami, channel: &str) -> Result {
     if RecordingPolicy::on_request(&snapshot.view(), &user)?.is_some()
         && !wants_direct_media(&snapshot.view().profile_of(&snapshot.view().device_options(&device)?)?)
     {
-        unless_refused(ami.set_variable(channel, "FRAME_TRACE(white)", "none").await)?;
+        unless_refused(ami.add_frame_hook(channel).await)?;
     }
     Ok(())
 }

@@ -70,7 +70,7 @@ async fn hook(services: &Services, node: NodeId, dialog: &str, is_precaution: bo
         return Ok(false);
     }
     // Without that function, native bridging is suspended.
-    unless_refused(ami.set_variable(&leg, "FRAME_TRACE(white)", "none").await)?;
+    unless_refused(ami.add_frame_hook(&leg).await)?;
     for _ in 0..MOST_POLLS {
         let Some(bridge) = services.calls(|model| model.channel(&leg)?.bridge.clone()) else {
             break;
