@@ -1,5 +1,7 @@
 //! Recordings of calls.
 
+mod on_request;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::DirBuilderExt;
@@ -31,8 +33,8 @@ pub(crate) fn cases() -> Vec<Case> {
         full(&OFFICE).both(both_parties_stay_in_a_queues_recording_after_its_members_attended_transfer),
         full(&OFFICE).both(a_call_that_a_users_mobile_accepts_is_recorded),
         full(&OFFICE).both(a_queues_call_is_announced_and_its_agent_can_pause_the_recording),
-        full(&OFFICE).both(a_user_starts_a_recording_only_if_a_policy_allows_it),
-        full(&OFFICE).both(a_user_starts_a_recording_of_a_local_or_transferred_call),
+        full(&OFFICE).both(on_request::a_user_starts_a_recording_only_if_a_policy_allows_it),
+        full(&OFFICE).both(on_request::a_user_starts_a_recording_of_a_local_or_transferred_call),
         full(&OFFICE).both(a_customer_who_is_transferred_into_a_recording_hears_its_announcement_and_finds_it),
         full(&OFFICE).both(a_trunks_announcement_waits_for_the_greeting_of_a_queue),
         full(&OFFICE).once(a_recording_and_a_queue_row_outlast_fed_node),
@@ -474,52 +476,6 @@ fn a_trunks_announcement_waits_for_the_greeting_of_a_queue(t: &Roles<'_>) -> Res
     call.hang_up()?;
     let (_, parts) = only_recording(t, &name)?;
     ensure!(parts == [[0, 1]], "{parts:?}");
-    Ok(())
-}
-
-fn a_user_starts_a_recording_only_if_a_policy_allows_it(t: &Roles<'_>) -> Result<()> {
-    let (ann, bob) = (speaker(t, t.near, 0)?, speaker(t, t.far, 1)?);
-    let name = policy(t, &format!("--on-request true --user {}", bob.id))?;
-    for is_bob in [false, true] {
-        let mut call = ann.connect(&bob.number)?;
-        let answered = bob.incoming()?;
-        converse(&call, &answered, [0, 1])?;
-        if is_bob { answered.rtp() } else { call.rtp() }.press("*32")?;
-        speak(&call)?;
-        converse(&call, &answered, [0, 1])?;
-        call.hang_up()?;
-        answered.wait_hang_up(DEADLINE)?;
-    }
-    let (id, parts) = only_recording(t, &name)?;
-    ensure!(parts == [[0, 1]], "{parts:?}");
-    expect(
-        t,
-        &format!("SELECT number, other_number FROM recordings WHERE id = '{id}'"),
-        json!([[bob.number, ann.number]]),
-    )
-}
-
-/// Both would be bridged natively.
-fn a_user_starts_a_recording_of_a_local_or_transferred_call(t: &Roles<'_>) -> Result<()> {
-    for is_local in [false, true] {
-        let ann = speaker(t, if is_local { t.far } else { t.near }, 0)?;
-        let (bob, cat) = (speaker(t, t.far, 1)?, speaker(t, t.far, 2)?);
-        let name = policy(t, &format!("--on-request true --user {}", cat.id))?;
-        let mut call = ann.connect(if is_local { &cat.number } else { &bob.number })?;
-        if !is_local {
-            let first = bob.incoming()?;
-            converse(&call, &first, [0, 1])?;
-            first.transfer(&format!("sip:{}@{}", cat.number, t.far.ip))?;
-        }
-        let answered = cat.incoming()?;
-        converse(&call, &answered, [0, 2])?;
-        answered.rtp().press("*32")?;
-        speak(&call)?;
-        converse(&call, &answered, [0, 2])?;
-        call.hang_up()?;
-        let (_, parts) = only_recording(t, &name).with_context(|| format!("local: {is_local}"))?;
-        ensure!(parts == [[0, 2]], "{parts:?}");
-    }
     Ok(())
 }
 
