@@ -27,10 +27,11 @@ use crate::client::AriClient;
 
 const SERVICE: PeerRequest<(), ()> = PeerRequest::new("overload", Senders::AllNodes);
 
-/// Asterisk is probed after each such interval with more than one call, and must answer within another.
-///
-/// A longer limit lets so many calls into an overloaded server that they take seconds to connect.
+/// Asterisk is probed after each such interval with more than one call.
 const INTERVAL: Duration = Duration::from_millis(100);
+
+/// A probe that takes longer is late. A call waits in many such queues, so with 100 ms some take seconds to connect.
+const LIMIT: Duration = Duration::from_millis(50);
 
 /// How long a report holds: until the next probe would be late.
 const HOLD: Duration = Duration::from_millis(300);
@@ -152,7 +153,7 @@ pub(super) async fn run(services: &Arc<Services>, ari: &AriClient, account: &Acc
         }
         let mut probe = pin!(probe());
         let result = loop {
-            match timeout(INTERVAL, &mut probe).await {
+            match timeout(LIMIT, &mut probe).await {
                 Ok(result) => break result,
                 Err(_) => announce(services),
             }
