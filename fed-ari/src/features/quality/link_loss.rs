@@ -4,6 +4,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use tokio::time::sleep;
+
 use super::sample::Sample;
 use crate::{
     ami::Ami,
@@ -18,6 +20,8 @@ use crate::{
 /// Returns [`Sample::counts`] for the leg with this Call-ID.
 const COUNTS: PeerRequest<String, (u32, u32)> = PeerRequest::new("leg-counts", Senders::AllNodes);
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
+/// A packet that a busy Asterisk has not read from its socket yet looks lost, but not for this long.
+const SECOND_READING: Duration = Duration::from_millis(100);
 
 pub(super) fn serve(services: &Arc<Services>) {
     let shared = Arc::clone(services);
@@ -35,11 +39,18 @@ pub(super) fn serve(services: &Arc<Services>) {
 
 /// A sample with only the leg's own loss. `last` is the previous result.
 pub(super) async fn verify(services: &Services, ami: &Ami, leg: &str, last: Sample, sample: Sample) -> Result<Sample> {
-    let more = sample.since(last);
-    let Some(node) = node_of_channel(leg).filter(|_| more.lost + more.sent_lost > 0) else {
+    let Some(node) = node_of_channel(leg).filter(|_| sample.has_loss_since(last)) else {
         return Ok(sample);
     };
     let dialog = services.dialog_of(ami, leg).await?;
-    let counts = services.peers.ask(node, COUNTS, &dialog, PEER_TIMEOUT).await?;
-    Ok(Sample::read(services, ami, leg).await?.bounded(sample, counts))
+    let compare = async |before| -> Result<Sample> {
+        let counts = services.peers.ask(node, COUNTS, &dialog, PEER_TIMEOUT).await?;
+        Ok(Sample::read(services, ami, leg).await?.bounded(before, counts))
+    };
+    let first = compare(sample).await?;
+    if !first.has_loss_since(last) {
+        return Ok(first);
+    }
+    sleep(SECOND_READING).await;
+    Ok(compare(first).await.map_or(first, |second| second.confirming(first)))
 }

@@ -52,6 +52,20 @@ impl Sample {
         }
     }
 
+    /// With only the losses that an earlier [bounded](Self::bounded) sample has too.
+    pub(super) fn confirming(self, earlier: Self) -> Self {
+        Self {
+            lost: self.lost.min(earlier.lost),
+            sent_lost: self.sent_lost.min(earlier.sent_lost),
+            ..self
+        }
+    }
+
+    pub(super) fn has_loss_since(self, earlier: Self) -> bool {
+        let more = self.since(earlier);
+        more.lost + more.sent_lost > 0
+    }
+
     pub(super) fn parse(text: &str) -> Option<Self> {
         let field = |name: &str| {
             text.split(';')
@@ -157,6 +171,14 @@ mod tests {
     fn a_gap_in_the_numbering_is_no_loss_if_the_other_end_never_sent_those_packets() {
         for (sent, lost) in [(400, 0), (399, 0), (410, 10), (900, 47), (20, 47)] {
             assert_eq!(sample(400, 47).bounded(sample(399, 47), (sent, 7)).lost, lost, "{sent}");
+        }
+    }
+
+    #[test]
+    fn a_packet_is_lost_only_if_two_readings_miss_it() {
+        let reading = |received, sent| sample(received, 47).bounded(sample(399, 47), (sent, 7));
+        for (first, second, lost) in [(401, 405, 0), (400, 406, 0), (411, 415, 10)] {
+            assert_eq!(reading(405, second).confirming(reading(400, first)).lost, lost);
         }
     }
 
