@@ -5,7 +5,10 @@
 //!
 //! With realtime provisioning, only the users of the devices that Asterisk has loaded have a lamp here.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::{
+    collections::{BTreeSet, HashMap, HashSet},
+    time::Duration,
+};
 
 use fed_core::{
     event::Change,
@@ -15,11 +18,13 @@ use fed_core::{
     kv::StoreError,
     presence::{Entry, Subject},
 };
+use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
 use parking_lot::Mutex;
-use tokio::sync::mpsc;
+use tokio::{sync::mpsc, time::sleep};
 
 use super::{
     Fault, Services,
+    config_file::unless_refused,
     dirty::Dirty,
     link::Written,
     publisher::{Account, Publisher},
@@ -27,8 +32,15 @@ use super::{
 use crate::{
     ami::{Action, Ami, AmiError, Packet},
     client::AriClient,
-    render::lamps::{LAMP_SUFFIX, Mailboxes},
+    render::{
+        Meaning,
+        lamps::{LAMP_SUFFIX, Mailboxes},
+        same_meaning,
+    },
 };
+
+/// From an authenticated SUBSCRIBE to its subscription.
+const SUBSCRIBED: Duration = Duration::from_millis(300);
 
 /// New and old messages.
 type Counts = (u32, u32);
@@ -130,6 +142,8 @@ pub(super) async fn run(
     let shared = &services.presence.message_lamps;
     let queue = &shared.stale;
     let mut events = ami.events(&["MessageWaiting"]);
+    let (mut logins, mut subscribing) = (logins_if_polling(ami).await?, FuturesUnordered::new());
+
     let (sender, mut loads) = mpsc::unbounded_channel();
     let mut worker = Worker {
         services,
@@ -146,7 +160,16 @@ pub(super) async fn run(
                 worker.observe(&event);
                 continue;
             }
+                        Some(login) = logins.recv() => {
+                subscribing.extend(worker.lit_by(login.get("AccountID"))?.map(|user| sleep(SUBSCRIBED).map(|()| user)));
+                continue;
+            }
+            Some(user) = subscribing.next() => {
+                worker.republish(user);
+                continue;
+            }
             stale = queue.take() => stale,
+
             Some(endpoint) = loads.recv() => {
                 worker.endpoint_loaded(ami, endpoint).await?;
                 continue;
@@ -201,7 +224,32 @@ pub(super) async fn run(
     }
 }
 
+/// With `pollmailboxes`, Asterisk silently forgets a published count when its last subscription ends or is replaced. A
+/// phone authenticates before it gets another one. Without that option, the result has no events.
+async fn logins_if_polling(ami: &Ami) -> Result<mpsc::UnboundedReceiver<Packet>, AmiError> {
+    let read = Action::new("GetConfig").with("Filename", "voicemail.conf");
+    let general = unless_refused(ami.send(read.with("Category", "general")).await)?.unwrap_or_default();
+    let mut values = general
+        .headers()
+        .filter_map(|(_, line)| line.strip_prefix("pollmailboxes="));
+    if !values.any(|value| same_meaning(Meaning::Flag, "yes", value)) {
+        return Ok(ami.events(&[]));
+    }
+    let filter = Action::new("Filter").with("Operation", "Add");
+    ami.send(filter.with("Filter", "^Event: SuccessfulAuth")).await?;
+    Ok(ami.events(&["SuccessfulAuth"]))
+}
+
 impl Worker<'_> {
+    /// The user of a device, if a count other than zero is published for it.
+    fn lit_by(&self, device: &str) -> Result<Option<UserId>, StoreError> {
+        let Ok(device) = DeviceId::new(device) else {
+            return Ok(None);
+        };
+        let user = self.services.port.local().view().user_at_id(&device)?;
+        Ok(user.filter(|user| self.published.get(user).is_some_and(|counts| *counts != (0, 0))))
+    }
+
     async fn affected(&self, stale: &BTreeSet<Stale>) -> Result<BTreeSet<UserId>, Fault> {
         let snapshot = self.services.port.local();
         let (mut users, mut mailboxes) = (BTreeSet::new(), BTreeSet::new());
