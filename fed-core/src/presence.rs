@@ -1,4 +1,4 @@
-//! Live state that is shared outside the Raft log: calls, parked calls and the counts of `app_voicemail`.
+//! Live state that is shared outside the Raft log: calls, parked calls, the counts of `app_voicemail` and the hints of homes.
 //!
 //! Each node owns the entries of its Asterisk and sends its peers a snapshot, then deltas. A peer's entries count only
 //! while the session in which they were sent is open.
@@ -29,6 +29,8 @@ pub enum Subject {
     Slot(u32),
     /// A mailbox of `app_voicemail`, as `box@context`.
     Mailbox(String),
+    /// The hint of a number or user in the dialplan of its home.
+    Hint(String),
 }
 
 /// Identifies an entry within a node: its subject, and the channel name if the subject is a device.
@@ -44,6 +46,8 @@ pub enum Entry {
     Parked,
     /// The numbers of new and old messages.
     Messages(u32, u32),
+    /// The state of a hint.
+    Lamp(Lamp),
 }
 
 /// The state of a device's channel.

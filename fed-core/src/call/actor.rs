@@ -3,6 +3,7 @@
 
 use super::{Call, Origin};
 use crate::features::class::{admit, class_of};
+use crate::features::home;
 use crate::ids::{DeviceId, Number, UserId};
 use crate::kv::StoreError;
 use crate::map::MapView;
@@ -67,6 +68,9 @@ pub fn authorize(view: &MapView<'_>, call: &Call<'_>) -> Result<Result<UserId, S
             "only a device of the federation can use an outbound route".to_owned()
         ));
     };
+    if let Some(why) = home::restriction(view, call.actor.as_ref())? {
+        return Ok(Err(why));
+    }
     // The class's call limit was checked when the call began.
     let barred = admit(
         view,

@@ -6,6 +6,7 @@ use super::pattern::{Pattern, Patterns};
 use super::{Clock, Destination, Entry, Reach, destination};
 use crate::command::{Command, Reply};
 use crate::features::class::{EMERGENCY_NUMBERS, EMERGENCY_PROGRESS_TIMEOUT, emergency_numbers};
+use crate::features::home;
 use crate::features::mobile::Mobile;
 use crate::features::outbound::{Outbound, forward_context, hidden_numbers, is_internal};
 use crate::ids::{Number, Revision};
@@ -143,6 +144,9 @@ impl<'s> Checker<'s> {
     /// [`StoreError`] when the store fails.
     pub fn objection(&mut self, command: &Command) -> Objection {
         let (before, record) = (self.view(), RecordCommand::of(command));
+        if let Some(why) = home::objection(&before, command)? {
+            return Ok(Some(why));
+        }
         for number in claims(command, record.as_ref()) {
             if self.emergency.find(&number).is_some() && shadows(&before, &number, record.is_some())? {
                 return Ok(Some(format!(

@@ -6,7 +6,7 @@ use super::{Action, Call, Destination, Origin, Plan, Step};
 use crate::features::Permission;
 use crate::features::class::allows;
 use crate::features::codes::Code;
-use crate::features::{blocklist, outbound, recording, site};
+use crate::features::{blocklist, home, outbound, recording, site};
 use crate::ids::{DeviceId, NodeId, Number, UserId};
 use crate::kinds::{self, Owner, RecordRef};
 use crate::kv::StoreError;
@@ -202,10 +202,12 @@ impl Planner<'_> {
     pub(crate) fn dial(&mut self, dialled: &str, follows: Follows) -> Decided {
         match resolve(self.view, dialled)? {
             // The queue ends a member's leg by its own timeout.
-            Some(Dialled::User(id)) if self.call.origin == Origin::Queue => match self.member(&id)? {
-                Ok(targets) => self.ring(targets, LONGEST_RING_S, None).map(|_| Ok(())),
-                Err(cause) => Ok(Err(cause)),
-            },
+            Some(Dialled::User(id)) if self.call.origin == Origin::Queue && !home::lacks_device(self.view, &id)? => {
+                match self.member(&id)? {
+                    Ok(targets) => self.ring(targets, LONGEST_RING_S, None).map(|_| Ok(())),
+                    Err(cause) => Ok(Err(cause)),
+                }
+            }
             Some(Dialled::User(id)) => {
                 self.explain(format!("{dialled} leads to user {id}"));
                 self.visit(Owner::User.reference(id.as_str()), |planner| planner.user(&id, follows))
@@ -219,7 +221,10 @@ impl Planner<'_> {
             None => {
                 if let Some((code, number)) = Code::parse(self.view, dialled)? {
                     self.explain(format!("{dialled} is the feature code {}", code.action));
-                    return (code.plan)(self, code, number, follows);
+                    return match home::restriction(self.view, self.call.actor.as_ref())? {
+                        Some(why) => Ok(self.bar(why, follows)),
+                        None => (code.plan)(self, code, number, follows),
+                    };
                 }
                 let Some(record) = self.view.record_of_number(&Number::stored(dialled.to_owned()))? else {
                     return outbound::dial(self, dialled, follows);

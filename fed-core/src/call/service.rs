@@ -80,6 +80,7 @@ services! {
     PauseRecording = "fed-feature/record-pause", "pause recording the other call";
     Page = "fed-page/one-way", "page";
     Intercom = "fed-page/two-way", "open an intercom call";
+    Home = "fed-home/s", "continue in the dialplan of the home";
 }
 
 /// A service with its arguments.

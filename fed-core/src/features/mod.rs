@@ -9,6 +9,7 @@ pub(crate) mod codes;
 mod declaration;
 pub mod desk;
 pub(crate) mod group;
+pub mod home;
 pub(crate) mod inbound;
 pub mod menu;
 pub mod mobile;
@@ -72,6 +73,7 @@ const ALL: &[Declaration] = &[
     ban::FEATURE,
     texts::FEATURE,
     voicemail::MESSAGES,
+    home::FEATURE,
     Declaration::new(&[|| Schema::new::<crate::call::hosting::HostReturns>(AtEdges::All)]),
     #[cfg(test)]
     Declaration::new(&[|| Schema::new::<kinds::tests::Room>(AtEdges::All)]),

@@ -38,6 +38,13 @@ impl Profile {
         options::syntax_of(option).is_ok_and(|syntax| syntax.check(value).is_ok())
     }
 
+    /// Whether an endpoint has an option of this name.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_option(name: &str) -> bool {
+        options::static_name(name).is_some() || options::is_owned(name)
+    }
+
     /// The endpoint's options in name order, which puts `deny` before `permit`. `set_var` repeats for each variable.
     pub fn endpoint_options(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let options = self.known().filter(|(name, _)| !name.starts_with(AOR));

@@ -2,7 +2,7 @@
 //!
 //! A node proposes two kinds of things. What it observes, bare: its own registrations, its own session, its own record.
 //! And what somebody asked it for, in their name ([`Command::By`]), so that it is in the audit log whoever it was. In its own name it
-//! founds a federation and stores what users change from their phones.
+//! founds a federation, stores what users change from their phones, and mirrors its own extensions.
 //! A member that was taken over can still say that its administrator asked for something:
 //! but not without an entry that names the member.
 
@@ -10,6 +10,7 @@ use std::fmt::Display;
 
 use crate::audit::{Actor, Origin};
 use crate::command::{Command, Expect};
+use crate::features::home;
 use crate::ids::{NodeId, Revision};
 use crate::kinds::RecordCommand;
 use crate::kv::ReadStore;
@@ -41,7 +42,8 @@ type Judged = Result<(), String>;
 impl Powers<'_> {
     /// Whether the member may propose this.
     pub(super) fn judge(&self, command: &Command) -> Judged {
-        if let Some(command) = RecordCommand::of(command).filter(|command| command.schema.internal) {
+        let is_bookkeeping = |command: &RecordCommand| command.schema.internal && !home::is_mirror(command.schema);
+        if let Some(command) = RecordCommand::of(command).filter(is_bookkeeping) {
             return sound(command.check());
         }
         match command {
@@ -129,6 +131,11 @@ impl Powers<'_> {
                 expect: Expect::Revision(revision),
             } if self.is_self_service(user, *revision) => as_of_today(user),
             Command::PutSetting { key, expect, .. } if FOUNDED.contains(&key.as_str()) && *expect == Expect::Absent => {
+                Ok(())
+            }
+            Command::Batch(commands)
+                if home::may_mirror(&MapView::new(self.store), self.member, commands) == Ok(true) =>
+            {
                 Ok(())
             }
             Command::Batch(commands) => commands.iter().try_for_each(|command| self.by_itself(command)),

@@ -1,5 +1,7 @@
 //! What a busy lamp shows.
 
+use serde::{Deserialize, Serialize};
+
 use super::{Call, CallState, Slot, Table};
 use crate::ids::DeviceId;
 use crate::kv::StoreError;
@@ -7,7 +9,7 @@ use crate::map::MapView;
 use crate::route::{Dialled, resolve};
 
 /// The state of a busy lamp.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Lamp {
     /// Unknown, or not registered at any live node.
@@ -64,6 +66,9 @@ impl Lamp {
     /// # Errors
     /// [`StoreError`] when the store fails.
     pub fn of_name(view: &MapView<'_>, table: &Table, name: &str) -> Result<Self, StoreError> {
+        if let Some(lamp) = table.hint(name) {
+            return Ok(lamp);
+        }
         let (devices, user) = match resolve(view, name)? {
             Some(Dialled::User(user)) => (view.phones_of(&user)?, view.user(&user)?),
             Some(Dialled::Device(device)) => (vec![device], None),

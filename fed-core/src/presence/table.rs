@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Call, Entry, Key, Subject};
+use super::{Call, Entry, Key, Lamp, Subject};
 use crate::ids::{DeviceId, NodeId, SessionId};
 
 type Entries = BTreeMap<Key, Entry>;
@@ -278,6 +278,14 @@ impl Table {
             Entry::Messages(new, old) if node != self.here => (sum.0.saturating_add(new), sum.1.saturating_add(old)),
             _ => sum,
         })
+    }
+
+    /// What the home of a number or user shows for it.
+    pub(super) fn hint(&self, name: &str) -> Option<Lamp> {
+        match self.entries(Subject::Hint(name.to_owned())).first()? {
+            (.., Entry::Lamp(lamp)) => Some(*lamp),
+            _ => None,
+        }
     }
 
     fn live(&self) -> impl Iterator<Item = (NodeId, &Entries)> {

@@ -155,7 +155,12 @@ fn members_write_only_internal_kinds_without_an_audit_entry() {
     for schema in kinds::all() {
         let put = Command::Batch(vec![schema.put("example", schema.example, Expect::Any).unwrap().into()]);
         let allowed = FederationMap.may_propose(NodeId(1), 6, &federation.store, &put).is_ok();
-        assert_eq!(allowed, schema.internal, "{}", schema.name);
+        assert_eq!(
+            allowed,
+            schema.internal && !schema.name.starts_with("home-"),
+            "{}",
+            schema.name
+        );
     }
 }
 

@@ -6,7 +6,7 @@ use crate::call::actor::diverter;
 use crate::call::service::Service;
 use crate::features::class::{class_of, may_forward};
 use crate::features::voicemail::{has_mailbox, with_mailbox};
-use crate::features::{blocklist, mobile};
+use crate::features::{blocklist, home, mobile};
 use crate::ids::{DeviceId, Number, UserId};
 use crate::kinds::UserOptions;
 use crate::kv::StoreError;
@@ -30,6 +30,9 @@ impl Planner<'_> {
             } else {
                 self.enter(Service::Blocked, "", follows)
             });
+        }
+        if let Some(decided) = home::enter(self, id, follows)? {
+            return Ok(decided);
         }
         let user = self.existing_user(id)?;
         let mailbox = (self.call.services && has_mailbox(self.view, &user)?).then(|| id.clone());

@@ -125,6 +125,12 @@ pub(super) fn static_name(option: &str) -> Option<&'static str> {
     BY_NAME.get_key_value(option).map(|(name, _)| *name)
 }
 
+pub(super) fn is_owned(option: &str) -> bool {
+    OWNED
+        .iter()
+        .any(|(names, _)| names.split(' ').any(|name| name == option))
+}
+
 /// The syntax of an option's value, or why a profile cannot hold the option.
 pub(super) fn syntax_of(option: &str) -> Result<Syntax, String> {
     if let Some(syntax) = BY_NAME.get(option) {
