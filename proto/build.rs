@@ -29,6 +29,9 @@ fn main() -> Result<(), Box<dyn Error>> {
         "CallStory",
         "CallStep",
         "CallLeg",
+        "SurveyHomeRequest",
+        "SurveyHomeReply",
+        "HomeEntry",
     ];
     let builder = extensible.iter().fold(tonic_prost_build::configure(), |builder, name| {
         builder.type_attribute(format!(".federated.client.v1.{name}"), "#[non_exhaustive]")

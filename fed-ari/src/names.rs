@@ -26,6 +26,23 @@ pub const ASKING_CONTEXT: &str = "fed-ask";
 /// Extension of [`ASKING_CONTEXT`] that puts a channel (`FED_CHANNEL`) to a place in the dialplan (`FED_PLACE`: context, extension and priority).
 pub const PUT_EXTEN: &str = "put";
 
+/// The context of a phone that is away from its home.
+pub(crate) const GUEST_CONTEXT: &str = "fed-guest";
+
+/// A context without extensions.
+pub(crate) const NOWHERE: &str = "fed-nowhere";
+
+/// The endpoint and context that take a home's calls to such a phone.
+pub(crate) const VISIT: &str = "fed-visit";
+
+/// How the contact begins that stands in for it at its home.
+pub(crate) const STAND_IN: &str = "sip:0~v~";
+
+/// Whether a contact is no registration, because it stands in for one at another server.
+pub(crate) fn is_stand_in(contact: &str) -> bool {
+    contact.starts_with(STAND_IN)
+}
+
 /// Endpoint and identify of other SIP software.
 pub const PEERS: &str = "fed-peers";
 

@@ -7,7 +7,7 @@ use futures::{StreamExt, stream::FuturesUnordered};
 use crate::{bridge::Bridge, call::Router, features};
 #[doc(hidden)]
 pub use crate::{
-    features::phone::PHONE_RESYNC,
+    features::{home::HomeReport, phone::PHONE_RESYNC},
     live::{Fact, Kind as FactKind, Outcome, Party},
     metrics::Metric,
     runtime::{
@@ -76,7 +76,7 @@ mod tests {
         let services = Office::new().services;
         let router = Arc::new(Router::new(services.port.clone()));
         let _running = (services.clone().run(None), services.clone().route_with(router));
-        let open = "daily-usage emergency-alert emergency-calls failed-authentications group-turn leg-counts \
+        let open = "daily-usage emergency-alert emergency-calls failed-authentications group-turn home-ready leg-counts \
             leg-reports missing-legs overload parking presence presence-poll reconnect recording restart signal-hold text \
             transfer-target trunk-channels";
         for name in open.split_whitespace() {

@@ -155,7 +155,9 @@ impl Bridge {
         if !client.has_ari() {
             return stored;
         }
-        Ok(withdraw::withdraw_patiently(&client.without_realtime(), &identity).await? + stored?)
+        let pushed = withdraw::withdraw_patiently(&client.clone().without_realtime(), &identity).await?;
+        crate::features::withdraw_home(&client).await;
+        Ok(pushed + stored?)
     }
 
     /// Prepares a restart: calls wait for the next process, and [`Bridge::stop`] leaves the session to it. Takes about

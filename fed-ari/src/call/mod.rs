@@ -50,8 +50,9 @@ pub use router::{READ_BUDGET, Router, RouterCounts};
 pub use session::{Handler, Session};
 pub(crate) use source::Source;
 pub use stasis::answer_stasis;
-pub(crate) use step::{Ending, Step, Then};
+pub(crate) use step::{Ending, MOST_PASSES, Step, Then};
 pub use ticket::OwnDial;
+pub(crate) use ticket::passed_on_headers;
 pub use turns::Turn;
 pub use variables::{Told, Variables, at_once, contacts, question};
 

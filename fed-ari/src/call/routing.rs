@@ -101,6 +101,8 @@ pub(super) async fn answer(
         "MIXMONITOR_FILENAME",
         NATIVE,
         HAS_DIALPLAN,
+        "FED_FROM_HOME",
+        Source::GUEST,
     ];
     let first = if request == Request::Trunk {
         Question::Trunk
@@ -134,6 +136,8 @@ pub(super) async fn answer(
         monitor,
         native,
         has_dialplan,
+        from_home,
+        guest,
     ] = values;
     // Encrypted legs take the other path.
     if is_plain && !matches!(trunk_encryption::port(&snapshot.view()), Ok(None)) {
@@ -144,6 +148,13 @@ pub(super) async fn answer(
         services.hook_far_end(channel.name()).await;
     }
     let mut source = Source::new(channel.name(), [&blind, &forwarder, &transferrer, &origin], router);
+    let mut set = Variables::new();
+    if from_home == "1" {
+        let published = source
+            .at_home(&snapshot.view(), router.port.here(), &guest, &number)
+            .map_err(io::Error::other)?;
+        set.extend(published.map(|number| ("CALLERID(num)".to_owned(), number)));
+    }
     source.is_shared = shared == "1";
     source.received = Some(received).filter(|number| !number.is_empty());
     source.is_withheld =
@@ -203,7 +214,6 @@ pub(super) async fn answer(
         }
         io::Result::Ok(set)
     };
-    let mut set = Variables::new();
     if is_plain {
         let restored = [("TIMEOUT(absolute)", "0"), ("AGIEXITONHANGUP", "no")];
         set.extend(restored.map(|(name, value)| (name.to_owned(), value.to_owned())));

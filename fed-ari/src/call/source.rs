@@ -4,13 +4,19 @@ use std::sync::Arc;
 
 use fed_core::{
     call::{Diversions, Live, LocalTime, Origin},
-    ids::{DeviceId, UserId},
+    features::home::{Home, HomeExtension},
+    ids::{DeviceId, NodeId, UserId},
+    kv::StoreError,
+    map::MapView,
     presence::CallState,
+    route::{Dialled, resolve},
 };
 
 use super::Ask;
 use crate::{
+    ami::text::endpoint,
     call::Router,
+    names::node_of_channel,
     runtime::{Services, local_time},
 };
 
@@ -42,6 +48,9 @@ impl Source {
     /// What [`Source::new`] takes the values of.
     pub(super) const VARIABLES: [&str; 4] = ["BLINDTRANSFER", "FORWARDERNAME", "TRANSFERERNAME", "FED_ORIGIN"];
 
+    /// On a leg from another server: the phone of this home that has dialled there.
+    pub(crate) const GUEST: &str = "FED_GUEST";
+
     pub(super) fn new(channel: &str, [blind, forwarder, transferrer, origin]: [&str; 4], router: &Router) -> Self {
         let known = ORIGINS.into_iter().find(|(name, _)| *name == origin);
         let undiverted = known.map_or(Origin::Dialled, |(_, origin)| origin);
@@ -57,6 +66,36 @@ impl Source {
             is_withheld: false,
             received: None,
         }
+    }
+
+    /// Completes the source of a call from a home's own dialplan, which outside callers reach too. Returns the caller's
+    /// number in the federation if it differs from `shown`.
+    pub(super) fn at_home(
+        &mut self,
+        view: &MapView<'_>,
+        here: NodeId,
+        guest: &str,
+        shown: &str,
+    ) -> Result<Option<String>, StoreError> {
+        let is_dialled = self.origin == Origin::Dialled;
+        if is_dialled && node_of_channel(&self.channel).is_some() {
+            self.device = DeviceId::new(guest).ok();
+        }
+        let own = HomeExtension::user_at(view, here, endpoint(&self.channel).unwrap_or_default())?;
+        let user = self.device.as_ref().map(|device| view.user_at_id(device)).transpose()?;
+        if is_dialled && own.or(user.flatten()).is_none() {
+            (self.origin, self.device) = (Origin::Inbound, None);
+        }
+        let Some((name, home)) = Home::of(view, here)?.filter(|(_, home)| home.prefix.is_some()) else {
+            return Ok(None);
+        };
+        let published = home.published(shown);
+        Ok(match resolve(view, &published)? {
+            Some(Dialled::User(user)) => HomeExtension::of(view, user.as_str())?
+                .filter(|of| of.home == name)
+                .and(Some(published)),
+            _ => None,
+        })
     }
 
     pub(super) fn actor(&self, ask: &Ask) -> Option<DeviceId> {

@@ -8,7 +8,7 @@ use fed_core::{
 use super::{Context, Result, Source, Variables};
 
 /// Consecutive forwards, overflows and menu timeouts of one call; see `fed-outside`.
-const MOST_PASSES: usize = 5;
+pub(crate) const MOST_PASSES: usize = 5;
 
 /// What a call does next.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use fed_core::{
 };
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
-use super::{Ask, Question, Router, Variables, offer, router::unix_s};
+use super::{Ask, Context, Question, Result, Router, Variables, offer, router::unix_s};
 use crate::render::{FORWARDING_CONTACT, TRUNK_CONTEXT, allowed_codecs};
 
 /// Seconds for which a ticket can start or reroute a call.
@@ -20,15 +20,16 @@ pub(super) const LIFETIME_S: u32 = 30;
 
 /// Headers that are passed on to the phone, besides `X-*`. Asterisk adds none of them by itself.
 const PASSED_ON: [&str; 8] = [
-    "alert-info",
-    "answer-mode",
-    "call-info",
-    "p-auto-answer",
-    "priority",
-    "priv-answer-mode",
-    "subject",
-    "user-to-user",
+    "Alert-Info",
+    "Answer-Mode",
+    "Call-Info",
+    "P-Auto-Answer",
+    "Priority",
+    "Priv-Answer-Mode",
+    "Subject",
+    "User-to-User",
 ];
+const MOST_CUSTOM: usize = 8;
 
 /// Bytes of encoded headers per call. They must fit into one AGI command and, with the INVITE, into one SIP packet.
 const MAX_HEADER_BYTES: usize = 1_200;
@@ -50,14 +51,9 @@ impl OwnDial {
     pub fn from_headers(headers: &[(String, String)]) -> Option<Self> {
         let find = |wanted: &str| headers.iter().find(|(name, _)| name.eq_ignore_ascii_case(wanted));
         let (_, contact) = find("Contact")?;
-        let encode =
-            |(name, value): &(String, String)| format!("{name}={}", utf8_percent_encode(value, NON_ALPHANUMERIC));
+
         contact.contains(&format!(":{FORWARDING_CONTACT}@")).then(|| Self {
-            headers: headers
-                .iter()
-                .filter(|(name, value)| is_passed_on(name, value))
-                .map(encode)
-                .collect(),
+            headers: encoded(headers),
             diverted: find("Diversion").is_some(),
             caller: find("From").and_then(|(_, from)| caller_id(from)),
             offer: Vec::new(),
@@ -72,21 +68,7 @@ impl OwnDial {
     }
 
     fn variables(&self, has_caller: bool) -> Variables {
-        let mut kept: Vec<&str> = Vec::new();
-        let mut free = MAX_HEADER_BYTES;
-        for header in &self.headers {
-            if let Some(left) = free.checked_sub(header.len() + 1) {
-                free = left;
-                kept.push(header);
-            } else {
-                let name = header.split('=').next();
-                tracing::warn!(
-                    name,
-                    "SIP header not passed on: the call's headers exceed {MAX_HEADER_BYTES} bytes"
-                );
-            }
-        }
-        let mut variables = vec![("_FED_LEG_HEADERS".to_owned(), kept.join("&"))];
+        let mut variables = vec![("_FED_LEG_HEADERS".to_owned(), leg_headers(&self.headers))];
         // An Originate loses its caller ID when it is forwarded.
         if let Some(caller) = self.caller.clone().filter(|_| !has_caller) {
             variables.push(("CALLERID(all)".to_owned(), caller));
@@ -100,6 +82,50 @@ impl OwnDial {
     }
 }
 
+/// Those of the headers that are passed on, as `name=value`.
+fn encoded(headers: &[(String, String)]) -> Vec<String> {
+    let encode = |(name, value): &(String, String)| format!("{name}={}", utf8_percent_encode(value, NON_ALPHANUMERIC));
+    headers
+        .iter()
+        .filter(|(name, value)| is_passed_on(name, value))
+        .map(encode)
+        .collect()
+}
+
+/// The value of `FED_LEG_HEADERS`, with as many as fit.
+fn leg_headers(headers: &[String]) -> String {
+    let mut kept: Vec<&str> = Vec::new();
+    let mut free = MAX_HEADER_BYTES;
+    for header in headers {
+        if let Some(left) = free.checked_sub(header.len() + 1) {
+            free = left;
+            kept.push(header);
+        } else {
+            let name = header.split('=').next();
+            tracing::warn!(
+                name,
+                "SIP header not passed on: the call's headers exceed {MAX_HEADER_BYTES} bytes"
+            );
+        }
+    }
+    kept.join("&")
+}
+
+/// The value of `FED_LEG_HEADERS` that passes on the headers of the INVITE with which a channel began.
+pub(crate) async fn passed_on_headers(cx: &mut Context<'_>) -> Result<String> {
+    let [custom] = cx.read(["PJSIP_HEADERS(X-)"]).await?;
+    let custom = custom
+        .split(',')
+        .filter(|name| is_passed_on(name, name))
+        .take(MOST_CUSTOM);
+    let names = Vec::from_iter(PASSED_ON.into_iter().chain(custom));
+    let reads = Vec::from_iter(names.iter().map(|name| format!("${{PJSIP_HEADER(read,{name})}}")));
+    let values = cx.channel.evaluate(&reads).await?;
+    Ok(leg_headers(&encoded(&Vec::from_iter(
+        names.into_iter().map(str::to_owned).zip(values),
+    ))))
+}
+
 /// The caller in a `From` header as Asterisk writes it, unless the call is anonymous.
 fn caller_id(from: &str) -> Option<String> {
     let (name, uri) = from.rsplit_once("<sip:")?;
@@ -111,7 +137,9 @@ fn caller_id(from: &str) -> Option<String> {
 fn is_passed_on(name: &str, value: &str) -> bool {
     let name = name.to_ascii_lowercase();
     let custom = name.starts_with("x-") && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b));
-    (custom || PASSED_ON.contains(&name.as_str())) && !value.is_empty() && !value.contains(char::is_control)
+    (custom || PASSED_ON.iter().any(|known| known.eq_ignore_ascii_case(&name)))
+        && !value.is_empty()
+        && !value.contains(char::is_control)
 }
 
 /// What a ticket stands for.

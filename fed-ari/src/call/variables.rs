@@ -9,7 +9,7 @@ use super::dialling::{Dialling, Does, Leg, Stage, service_text};
 use crate::{
     client::harmless,
     limits::{COMMAND_VALUE, DEVICES_PER_QUERY, VARIABLE, split_list},
-    names::OUTSIDE_CONTEXT,
+    names::{OUTSIDE_CONTEXT, is_stand_in},
 };
 
 /// Stands between the answers to one combined question; no contact that is dialled holds it.
@@ -44,7 +44,7 @@ pub fn contacts<'a>(devices: &'a [DeviceId], answer: &str) -> HashMap<&'a Device
             if own.is_none() {
                 tracing::warn!(%device, "device skipped: its contact is not safe to dial");
             }
-            Some((device, own?))
+            Some((device, own.filter(|own| !own.is_empty())?))
         })
         .collect()
 }
@@ -54,7 +54,11 @@ pub fn contacts<'a>(devices: &'a [DeviceId], answer: &str) -> HashMap<&'a Device
 fn own_contacts(device: &DeviceId, dial: &str) -> Option<String> {
     let before = format!("PJSIP/{device}/");
     let next = format!("&{before}");
-    let legs = dial.strip_prefix(&before)?.split(&next).map(|contact| {
+    let registered = dial
+        .strip_prefix(&before)?
+        .split(&next)
+        .filter(|contact| !is_stand_in(contact));
+    let legs = registered.map(|contact| {
         let contact = ContactUri::new(harmless(contact)).ok()?;
         Some(format!("{before}{contact}"))
     });

@@ -15,6 +15,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use md5::{Digest, Md5};
 
 use super::{AriClient, AriError, Fields, IN_BULK, ObjectType, patiently};
+use crate::names::is_stand_in;
 
 /// An expiration in the past; 0 would be taken for none.
 const RUN_OUT: &str = "1";
@@ -243,7 +244,7 @@ impl AriClient {
     /// One that is static as well is named twice.
     async fn distinct_uris(&self, aor: &str) -> Result<BTreeSet<String>, AriError> {
         let uris = patiently(|| self.contact_uris(aor)).await?;
-        Ok(uris.unwrap_or_default().into_iter().collect())
+        Ok(uris.into_iter().flatten().filter(|uri| !is_stand_in(uri)).collect())
     }
 }
 

@@ -5,7 +5,11 @@
 
 use std::collections::HashMap;
 
-use fed_core::{ids::DeviceId, map::MapView};
+use fed_core::{
+    features::home::HomeExtension,
+    ids::{DeviceId, NodeId},
+    map::MapView,
+};
 use parking_lot::Mutex;
 
 use super::{AriClient, AriError, Fields, ObjectType};
@@ -30,6 +34,18 @@ fn is_auth_of(auth: &Fields, view: &MapView<'_>, id: &DeviceId) -> Option<bool> 
     (is_same || is_comparable).then_some(is_same)
 }
 
+/// Whether this node is the device's home. If not, an endpoint of that name here is another phone whatever its password
+/// if the device has another home, or (`true`) if the endpoint is mirrored as another user.
+fn mirrored(view: &MapView<'_>, here: NodeId, device: &DeviceId) -> (bool, Option<bool>) {
+    match HomeExtension::user_at(view, here, device.as_str()) {
+        Ok(Some(user)) => (user.as_str() == device.as_str(), Some(true)),
+        _ => (
+            false,
+            matches!(HomeExtension::of(view, device.as_str()), Ok(Some(_))).then_some(false),
+        ),
+    }
+}
+
 impl AriClient {
     /// Notes that Asterisk's own files have an object with this name. Returns whether that is new.
     pub(crate) fn note_shadow(&self, device: &DeviceId) -> bool {
@@ -44,6 +60,15 @@ impl AriClient {
 
     /// Whether the endpoint of this name is another phone. Asks Asterisk only about the names that were noted.
     pub(crate) async fn check_foreign(&self, port: &dyn MapPort, device: &DeviceId) -> Result<bool, AriError> {
+        let (is_own, is_other) = mirrored(&port.local().view(), port.here(), device);
+        if is_own && self.is_foreign(device) {
+            self.set_global(&format!("FED_FOREIGN_{device}"), "").await?;
+        }
+        if is_own {
+            self.inner.shadows.lock().remove(device);
+        } else if is_other == Some(true) {
+            self.note_shadow(device);
+        }
         if !self.inner.shadows.lock().contains_key(device) {
             return Ok(false);
         }
@@ -59,6 +84,7 @@ impl AriClient {
                 is_foreign &= is_auth_of(&auth, &port.local().view(), device) == Some(false);
             }
         }
+        is_foreign |= is_other.is_some();
         // For `fed-site`. The value stops matching once the endpoint is replaced by the device's.
         if is_foreign || self.is_foreign(device) {
             let mark = is_foreign.then(|| md5_hex(&format!("~{}", endpoint.joined("aors"))));
@@ -66,7 +92,7 @@ impl AriClient {
                 .await?;
         }
         if self.inner.shadows.lock().insert(device.clone(), is_foreign) == Some(false) && is_foreign {
-            tracing::warn!(%device, "an endpoint of Asterisk's own has this name and another password; it stays local");
+            tracing::warn!(%device, "an endpoint of Asterisk's own has this name, but is another phone; it stays local");
         }
         Ok(is_foreign)
     }

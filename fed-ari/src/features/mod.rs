@@ -7,6 +7,7 @@ mod blocklist;
 mod class;
 mod codes;
 mod desk;
+pub(crate) mod home;
 mod hosting;
 mod inbound;
 mod menu;
@@ -43,6 +44,7 @@ pub(crate) static ALL: &[Feature] = &[
     class::FEATURE,
     codes::FEATURE,
     desk::FEATURE,
+    home::FEATURE,
     hosting::FEATURE,
     inbound::FEATURE,
     menu::FEATURE,
@@ -81,5 +83,18 @@ pub(crate) async fn withdraw(ari: &AriClient) {
     };
     if let Err(error) = removed.await {
         tracing::warn!(%error, "failed to remove the trunks: delete fed-iax-trunks.conf and restart Asterisk");
+    }
+}
+
+/// Removes what the Asterisk of a home has gained. Unlike [`withdraw`], it needs the client's store.
+pub(crate) async fn withdraw_home(ari: &AriClient) {
+    let removed = async {
+        match link::connect(ari).await? {
+            Some(ami) => home::withdraw(ari, &ami).await,
+            None => Ok(()),
+        }
+    };
+    if let Err(error) = removed.await {
+        tracing::warn!(%error, "failed to remove the other servers' numbers: run `fed-node asterisk-config --remove`");
     }
 }

@@ -89,7 +89,8 @@ impl Model {
             return;
         };
         call.channels.remove(name);
-        call.is_caller_answered |= channel.is_caller && !channel.is_originated && channel.answered_ms.is_some();
+        let is_caller = channel.is_caller && !channel.is_originated || channel.is_in_own_dialplan;
+        call.is_caller_answered |= is_caller && channel.answered_ms.is_some();
         if !call.channels.is_empty() {
             return;
         }

@@ -1,6 +1,6 @@
 //! One channel, and what its name tells.
 
-use fed_core::ids::NodeId;
+use fed_core::ids::{DeviceId, NodeId};
 
 use super::{Party, legs::Leg};
 use crate::ami::text::endpoint;
@@ -34,6 +34,11 @@ pub(crate) struct Channel {
     pub(crate) bridge: Option<String>,
     /// The channel that takes its place after an attended transfer.
     pub(crate) successor: Option<String>,
+    /// The other half of a leg that this Asterisk has sent to itself. The two pass the call on like a Local pair.
+    pub(crate) partner: Option<String>,
+    /// The phone at another server for which the channel stands at its home.
+    pub(super) visitor: Option<DeviceId>,
+    pub(super) is_in_own_dialplan: bool,
     pub(super) answered_ms: Option<u64>,
     pub(super) attendance: Attendance,
     pub(super) is_caller: bool,

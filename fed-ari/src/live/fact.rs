@@ -2,6 +2,7 @@
 //!
 //! Nodes of different versions exchange and store these types, so their names are frozen.
 
+use fed_core::ids::DeviceId;
 use serde::{Deserialize, Serialize};
 
 /// A person at one end of a call. Unknown values are empty.
@@ -175,6 +176,10 @@ pub(crate) enum Note {
     },
     /// The channel is about to dial a user's mobile.
     DialsMobile,
+    /// The channel takes the call that this other one has made to the stand-in contact of a device.
+    StandsIn(String, DeviceId),
+    /// The channel continues in a home's own dialplan, for this reason. The device has dialled from another server.
+    EntersDialplan(String, Option<DeviceId>),
 }
 
 /// At most `most` characters, none of which controls a terminal.

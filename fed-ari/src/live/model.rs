@@ -220,6 +220,20 @@ impl Model {
                 }
                 return;
             }
+            Note::StandsIn(leg, device) => {
+                (channel.partner, channel.visitor) = (Some(leg.clone()), Some(device));
+                // The server at which the phone is states its facts.
+                if let Some(leg) = self.channels.get_mut(&leg) {
+                    (leg.partner, leg.party) = (Some(name.to_owned()), None);
+                }
+                return;
+            }
+            Note::EntersDialplan(why, visitor) => {
+                channel.is_in_own_dialplan = true;
+                channel.visitor = visitor.or(channel.visitor.take());
+                (self.calls.entry(channel.call.clone())).and_modify(|call| call.is_routed = false);
+                (Kind::Routed, why, Some(Outcome::Failed))
+            }
             Note::DialsMobile => {
                 channel.dials_mobile = true;
                 return self.announce(&other_half(name).unwrap_or_default(), Kind::Ringing, "");

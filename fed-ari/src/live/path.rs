@@ -113,7 +113,8 @@ impl Model {
     pub(crate) fn walk(&self, name: &str, mut side: Side) -> (Vec<String>, Stop) {
         let mut channels = vec![name.to_owned()];
         while let Some(last) = channels.last().filter(|_| channels.len() <= MOST_CHANNELS) {
-            let next = match (side, other_half(last)) {
+            let partner = || self.channels.get(last)?.partner.clone();
+            let next = match (side, other_half(last).or_else(partner)) {
                 (Side::Bridge, _) => self.across(last).map(str::to_owned),
                 (Side::Behind, None) => Err(Stop::Terminal),
                 (Side::Behind, Some(half)) => self.channels.contains_key(&half).then_some(half).ok_or(Stop::Open),
@@ -153,6 +154,26 @@ impl Model {
                 .map_or(End::Unknown, |id| End::Room(id.to_owned())),
             Stop::Several => End::Unknown,
         }
+    }
+
+    /// Whether a channel stands for a phone at another server, but that server has connected it to something else.
+    pub(crate) fn has_lost_visitor(&self, name: &str) -> bool {
+        let Some((channel, visitor)) = self.channels.get(name).and_then(|of| Some((of, of.visitor.as_ref()?))) else {
+            return false;
+        };
+        let side = if channel.partner.is_some() {
+            Side::Bridge
+        } else {
+            Side::Behind
+        };
+        let end = self.terminal(name, side).map(|leg| self.far_end(&leg));
+        end.is_some_and(|end| end != End::Unknown && end.device().as_ref() != Some(visitor))
+    }
+
+    /// [`Model::has_lost_visitor`], once.
+    pub(crate) fn forget_lost_visitor(&mut self, name: &str) -> bool {
+        let is_lost = self.has_lost_visitor(name);
+        (self.channels.get_mut(name)).is_some_and(|channel| channel.visitor.take_if(|_| is_lost).is_some())
     }
 
     /// Whether either end of a channel's conversation holds it.

@@ -78,6 +78,12 @@ impl Store {
         self.folder.join("standby")
     }
 
+    /// The file with what the dialplan of a home gains.
+    #[doc(hidden)]
+    pub fn directory_file(&self) -> PathBuf {
+        self.folder.join("directory.conf")
+    }
+
     /// Creates the database for the folder's owner, or corrects the permissions of the existing one.
     ///
     /// # Errors

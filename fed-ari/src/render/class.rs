@@ -43,7 +43,7 @@ pub(super) fn apply(view: &MapView<'_>, user: &User, objects: &mut [Object]) -> 
     Ok(())
 }
 
-fn set(endpoint: &mut Object, name: &'static str, value: &str) {
+pub(super) fn set(endpoint: &mut Object, name: &'static str, value: &str) {
     endpoint.fields.retain(|(other, _)| *other != name);
     endpoint.fields.insert(0, (name, value.to_owned()));
 }

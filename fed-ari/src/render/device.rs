@@ -1,6 +1,7 @@
 //! Devices: auth, aors and endpoint of each, and the global variables of its user's numbers.
 
 use fed_core::{
+    features::home::HomeExtension,
     ids::DeviceId,
     kv::StoreError,
     map::MapView,
@@ -95,7 +96,8 @@ pub(super) fn objects(
 ) -> Result<Vec<Object>, StoreError> {
     let id = device.id.as_str();
     let credentials = &device.credentials;
-    if !fed_core::edge::has_digest(device) {
+    let extension = HomeExtension::of(view, id)?;
+    if !fed_core::edge::has_digest(device) || super::home::is_own_file(view, target.here, id, extension.as_ref())? {
         return Ok(Vec::new());
     }
     let locate = redirect_aor(id);
@@ -163,9 +165,15 @@ pub(super) fn objects(
         let endpoints = objects.iter_mut().filter(|object| object.kind == ObjectType::Endpoint);
         endpoints.for_each(|endpoint| endpoint.fields.push(("set_var", super::NO_NATIVE_BRIDGE.into())));
     }
-    profile::apply(view, device, &options, &mut objects)?;
+    let profile = extension
+        .as_ref()
+        .map_or_else(|| view.profile_of(&options), |of| Ok(of.profile()))?;
+    profile::apply(view, device, (options.profile_name(), &profile), &mut objects)?;
     super::lamps::apply(view, user, id, &mut objects)?;
-    super::class::apply(view, user, &mut objects)?;
+    if extension.is_none() {
+        super::class::apply(view, user, &mut objects)?;
+    }
+    super::home::apply(view, target.here, extension.as_ref(), &mut objects)?;
     Ok(objects)
 }
 

@@ -7,6 +7,7 @@ mod attribute;
 pub(crate) mod caller_id;
 mod class;
 mod device;
+mod home;
 pub(crate) mod lamps;
 mod meaning;
 mod numbers;

@@ -2,7 +2,7 @@
 
 use fed_core::{
     ids::DeviceId,
-    kinds::{DeviceOptions, Music},
+    kinds::{Music, Profile},
     kv::StoreError,
     map::MapView,
     records::Device,
@@ -19,14 +19,13 @@ use crate::{client::ObjectType, names::PREFIX};
 pub(super) fn apply(
     view: &MapView<'_>,
     device: &Device,
-    settings: &DeviceOptions,
+    (name, profile): (&str, &Profile),
     objects: &mut [Object],
 ) -> Result<(), StoreError> {
     let id = device.id.as_str();
-    let profile = view.profile_of(settings)?;
-    let music = music_class(view, Music::choice(&profile))?;
+    let music = music_class(view, Music::choice(profile))?;
     for object in objects.iter_mut().filter(|object| object.id == id) {
-        if object.kind == ObjectType::Endpoint && Music::choice(&profile).is_none() {
+        if object.kind == ObjectType::Endpoint && Music::choice(profile).is_none() {
             object.fields.extend(music.clone().map(|class| (MUSIC, class)));
         }
         let options: Vec<Field> = match object.kind {
@@ -41,7 +40,7 @@ pub(super) fn apply(
             _ => continue,
         };
         if !options.is_empty() {
-            object.fields.push((PROFILE, settings.profile_name().to_owned()));
+            object.fields.push((PROFILE, name.to_owned()));
             object.fields.extend(options);
         }
     }

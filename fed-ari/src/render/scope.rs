@@ -4,6 +4,7 @@ use fed_core::{
     event::Change,
     features::{
         desk::DeskLogin,
+        home::{Home, HomeExtension},
         site::{Location, Site},
     },
     ids::{DeviceId, NodeId, UserId},
@@ -63,6 +64,8 @@ impl Scope {
         if let Some(RecordChange { record, schema, .. }) = RecordChange::of(change) {
             return match record.kind {
                 Profile::NAME | Class::NAME | FeatureCodes::NAME | Music::NAME | Site::NAME => Some(Self::All),
+                // An extension can hide the objects of a device with another id.
+                Home::NAME | HomeExtension::NAME => Some(Self::All),
                 // Its numbers may have changed.
                 _ if schema.takes_calls() => Some(Self::All),
                 Mailbox::NAME => UserId::new(record.id).ok().map(Self::User),

@@ -9,7 +9,7 @@ use std::{
 
 use fed_core::{
     event::Change,
-    features::desk::DeskLogin,
+    features::{desk::DeskLogin, home::HomeNumber},
     ids::{DeviceId, Number},
     kinds::{FeatureCodes, Group, Kind, ParkingLot, Queue, RecordChange, Schedule, UserOptions, VoiceMessage},
     kv::StoreError,
@@ -53,6 +53,7 @@ impl Name {
         Ok(match self {
             Self::Fed(name) => {
                 resolve(view, name)?.is_some()
+                    || view.record::<HomeNumber>(name)?.is_some()
                     || Slot::named(view, name)?.is_some()
                     || Lamp::of_code(view, name, local_time)?.is_some()
             }

@@ -36,7 +36,7 @@ const LOOKUP: &str = "fed-lookup";
 
 /// An extension that no call can reach. It is missing after a reload, which raises no AMI event.
 const SENTINEL: &str = "~loaded";
-pub(super) const CHECK_EVERY: Duration = Duration::from_secs(2);
+pub(crate) const CHECK_EVERY: Duration = Duration::from_secs(2);
 
 /// Asterisk searches a context linearly, which takes about 1 ms for this many.
 const MOST: usize = 25_000;
@@ -266,12 +266,12 @@ async fn exists(ami: &Ami, place: &str) -> Result<bool, AmiError> {
     Ok(ami.variable("", &format!("DIALPLAN_EXISTS({place})")).await? == "1")
 }
 
-pub(super) async fn add_sentinel(ami: &Ami, context: &str) -> Result<(), AmiError> {
+pub(crate) async fn add_sentinel(ami: &Ami, context: &str) -> Result<(), AmiError> {
     add(ami, context, SENTINEL).await
 }
 
 /// Whether the dialplan was reloaded since [`add_sentinel`].
-pub(super) async fn was_reloaded(ami: &Ami, context: &str) -> Result<bool, AmiError> {
+pub(crate) async fn was_reloaded(ami: &Ami, context: &str) -> Result<bool, AmiError> {
     Ok(!exists(ami, &format!("{context},{SENTINEL},1")).await?)
 }
 

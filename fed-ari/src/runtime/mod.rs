@@ -59,7 +59,7 @@ use self::{
     restart::Restart,
     turns::Turns,
 };
-pub(crate) use self::{follower::Follower, poll::Calls, recent::Recent};
+pub(crate) use self::{follower::Follower, poll::Calls, publisher::udp_transports, recent::Recent};
 use crate::{ami::Ami, client::AriClient, port::MapPort};
 
 /// Why a handler or a background task failed. It is only logged.

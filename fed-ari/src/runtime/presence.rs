@@ -165,6 +165,7 @@ impl Presence {
                     self.reservations.lock().remove(&slot);
                     self.busy_lamps.name_changed(Name::Fed(slot.to_string()));
                 }
+                Subject::Hint(name) => self.busy_lamps.name_changed(Name::Fed(name)),
                 Subject::Mailbox(mailbox) => self.message_lamps.mailbox_changed(mailbox),
                 _ => {}
             }

@@ -74,15 +74,20 @@ impl<'a> Account<'a> {
     }
 }
 
-/// The address of a UDP transport in the output of `pjsip show transports`, preferring IPv4 and a wildcard.
+/// The address of a UDP transport, preferring IPv4 and a wildcard.
 fn udp_transport(listing: &str) -> Option<SocketAddr> {
+    udp_transports(listing).into_iter().min().map(reachable)
+}
+
+/// Where the UDP transports in the output of `pjsip show transports` are bound.
+pub(crate) fn udp_transports(listing: &str) -> Vec<SocketAddr> {
     let bound = listing
         .lines()
         .filter_map(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
             ["Transport:", .., "udp", _, _, address] => address.parse::<SocketAddr>().ok(),
             _ => None,
         });
-    bound.min().map(reachable)
+    bound.collect()
 }
 
 /// Sends one request at a time, which keeps the states of a device in order.

@@ -177,7 +177,7 @@ pub(super) fn ami_account(user: &str, password: &str, host: IpAddr) -> String {
 fn ami_user(password: &str, host: IpAddr) -> String {
     let account = ami_account(AMI_USER, password, host);
     format!(
-        "{account}read=call,agent,user,cdr,security,dtmf\n\
+        "{account}read=system,call,agent,user,cdr,security,dtmf\n\
          write=system,call,agent,config,command,reporting\neventfilter=^Event: ({EVENTS})\n"
     )
 }

@@ -34,7 +34,7 @@ macro_rules! table {
 }
 
 table! {
-    at_node: call, voicemail, phone, sound, room, recording, migration, web, sql, health;
+    at_node: adopt, call, voicemail, phone, sound, room, recording, migration, web, sql, health;
     others: addresses, asterisk_config, backup, capacity, configuration, init, job, roster, version;
 }
 

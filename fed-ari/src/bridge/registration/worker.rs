@@ -28,6 +28,7 @@ use crate::{
     call::Router,
     classic::Driver,
     client::{AriClient, AriError, ContactStatus, Ended},
+    names::is_stand_in,
     port::{MapPort, Proposed, Registration, SEEN_AT},
     render::is_redirect_aor,
 };
@@ -210,8 +211,11 @@ impl Registrations {
         status: ContactStatus,
         timestamp: Option<SystemTime>,
     ) {
-        // The static contacts of redirect aors raise the same events.
-        let Some(device) = DeviceId::new(aor).ok().filter(|_| !is_redirect_aor(aor)) else {
+        // The static contacts of redirect aors raise the same events, as do the stand-ins at a home.
+        let Some(device) = DeviceId::new(aor)
+            .ok()
+            .filter(|_| !is_redirect_aor(aor) && !is_stand_in(uri))
+        else {
             return;
         };
         let uri = match ContactUri::new(uri) {

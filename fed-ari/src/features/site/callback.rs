@@ -23,7 +23,7 @@ const SERVICE: PeerRequest<Vec<Emergency>, ()> = PeerRequest::new("emergency-cal
 const REPEAT: Duration = Duration::from_secs(5);
 
 /// Seconds after an emergency call for which its callback number leads to its phone.
-const WINDOW_S: i64 = 3_600;
+pub(crate) const WINDOW_S: i64 = 3_600;
 
 /// A call with a later time would hold its number for too long.
 const CLOCK_ERROR_S: i64 = 60;
@@ -105,7 +105,7 @@ pub(super) async fn announce(services: &Services) {
 }
 
 /// Providers send a number with or without its country code and the trunk prefix.
-fn is_same_number(one: &str, other: &str) -> bool {
+pub(crate) fn is_same_number(one: &str, other: &str) -> bool {
     let mut both = [one, other].map(|number| number.trim_start_matches(['+', '0']));
     both.sort_by_key(|digits| digits.len());
     let [short, long] = both;

@@ -18,7 +18,10 @@ use fed_core::{
 };
 
 use self::emergency::Emergency;
-pub(super) use self::{callback::called_back, emergency::report};
+pub(super) use self::{
+    callback::{WINDOW_S, called_back, is_same_number},
+    emergency::report,
+};
 use crate::{
     ami::Ami,
     call::Feature,

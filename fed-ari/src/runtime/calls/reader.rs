@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use fed_core::{
+    features::home::HomeExtension,
     ids::{DeviceId, UserId},
     kv::StoreError,
     presence::{CallState, Entry, Subject},
@@ -15,8 +16,9 @@ use tokio::time::sleep;
 
 use super::{State, exchange, hooks, now_ms};
 use crate::{
-    ami::{Action, Ami, AmiError, Packet},
+    ami::{Action, Ami, AmiError, Packet, text::endpoint},
     live::{self, Adopted, Change, EVENTS, Event, Listed, Party, Role},
+    names::VISIT,
     runtime::{Fault, Services, presence},
 };
 
@@ -149,13 +151,17 @@ fn identify(services: &Services, channel: &str) -> Option<Party> {
             trunk: trunk.to_owned(),
             ..Party::default()
         }),
+        Role::Endpoint if endpoint(channel) == Some(VISIT) => None,
         Role::Endpoint => {
             let phone = services.device_of(channel).and_then(|device| {
                 let user = of_user(&view.user_at_id(&device).ok()??)?;
                 let device = device.to_string();
                 Some(Party { device, ..user })
             });
-            Some(phone.unwrap_or_default())
+            // An extension of this home has no device if another holds its name.
+            let name = endpoint(channel).unwrap_or_default();
+            let extension = || of_user(&HomeExtension::user_at(&view, services.port.here(), name).ok()??);
+            Some(phone.or_else(extension).unwrap_or_default())
         }
     }
 }

@@ -79,10 +79,14 @@ pub(crate) async fn parts(client: &Client, schema: &Schema) -> Outcome<Vec<Fetch
     if schema.name != Blocklist::NAME {
         return Ok(Vec::new());
     }
-    match stored(client, Schema::of::<BlocklistPart>(), false).await {
-        // A node of an earlier release.
+    if_known(client, Schema::of::<BlocklistPart>()).await
+}
+
+/// The records of a kind; none if the node is of a release that lacks it.
+pub(crate) async fn if_known(client: &Client, schema: &Schema) -> Outcome<Vec<Fetched>> {
+    match stored(client, schema, false).await {
         Err(failure) if matches!(failure.exit, Exit::NotFound | Exit::Usage) => Ok(Vec::new()),
-        parts => parts,
+        records => records,
     }
 }
 

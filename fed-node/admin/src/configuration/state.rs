@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use fed_core::features::blocklist::{Blocklist, BlocklistPart};
+use fed_core::features::home::HomeExtension;
 use fed_core::kinds::Schema;
 use fed_core::kinds::{Body, DeviceOptions, Iax2Secret, Kind};
 use fed_core::records::setting;
@@ -59,7 +60,17 @@ impl State {
             }
             state.sections.insert(schema.name, by_id(objects));
         }
-        Ok(state)
+        Ok(state.without(&read(Schema::of::<HomeExtension>())?))
+    }
+
+    /// Leaves out mirrored extensions, which their homes configure.
+    fn without(mut self, mirrored: &[Fetched]) -> Self {
+        for section in [USER, DEVICE, DeviceOptions::NAME] {
+            if let Some(objects) = self.sections.get_mut(section) {
+                mirrored.iter().for_each(|of| drop(objects.remove(&of.id)));
+            }
+        }
+        self
     }
 
     pub(super) fn get(&self, section: &str, id: &str) -> Option<&Body> {
@@ -111,7 +122,8 @@ async fn read(client: &Client, wanted: Vec<(&'static Shape, bool)>) -> Outcome<S
     for (shape, with_secrets) in wanted {
         sections.insert(shape.name, by_id(objects(client, shape, with_secrets, &context).await?));
     }
-    Ok(State { sections, context })
+    let mirrored = records::if_known(client, Schema::of::<HomeExtension>()).await?;
+    Ok(State { sections, context }.without(&mirrored))
 }
 
 async fn objects(client: &Client, shape: &Shape, with_secrets: bool, context: &Context) -> Outcome<Vec<Fetched>> {

@@ -3,32 +3,61 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use fed_ari::trunk_encryption::{FOLDER, IDENTITY_FILE};
-use fed_node_base::install;
+use fed_ari::client::AriClient;
+use fed_ari::stanzas::{BEGIN, ConfigFile};
+use fed_ari::trunk_encryption::{self, FOLDER, IDENTITY_FILE, TRANSPORT_FILE};
+use fed_node_base::config::Config;
+use fed_node_base::install::{self, freepbx::IAX_TRUNKS};
 
-use super::{Finding, ok, warn};
-
-const IAX_TRUNKS: &str = "fed-iax-trunks.conf";
+use super::{Finding, fail, ok, skipped, warn};
 
 pub(super) fn secrets(folder: &Path) -> Finding {
     let allows = |path: &Path, bits: u32| path.metadata().is_ok_and(|found| found.mode() & bits != 0);
     // The IAX2 file stays when its last trunk is removed.
-    let has_content = |file: &Path| std::fs::read_to_string(file).is_ok_and(|text| text.contains("secret"));
-    let iax = Some(folder.join(IAX_TRUNKS)).filter(|file| has_content(file));
-    let exposed: Vec<String> = (iax.into_iter().chain([folder.join(FOLDER).join(IDENTITY_FILE)]))
-        .filter(|file| allows(file, 0o004) && file.ancestors().skip(1).all(|parent| allows(parent, 0o001)))
-        .map(|file| file.display().to_string())
-        .collect();
+    let has = |file: &Path, word| std::fs::read_to_string(file).is_ok_and(|text| text.contains(word));
+    let iax = Some(folder.join(IAX_TRUNKS)).filter(|file| has(file, "secret"));
+    let mut logins = install::included_paths(folder, "*.conf*").unwrap_or_default();
+    logins.retain(|file| install::holds_password(file) && has(file, BEGIN));
+    let exposed: Vec<String> = (iax
+        .into_iter()
+        .chain(logins)
+        .chain([folder.join(FOLDER).join(IDENTITY_FILE)]))
+    .filter(|file| allows(file, 0o004) && file.ancestors().skip(1).all(|parent| allows(parent, 0o001)))
+    .map(|file| file.display().to_string())
+    .collect();
     if exposed.is_empty() {
         return ok("other accounts cannot read them");
     }
     warn(
         format!("every account can read {}", exposed.join(" and ")),
         format!(
-            "chmod o-rwx {}; on FreePBX, also exclude them in freepbx_chown.conf",
+            "chmod o-rwx {}; on FreePBX, `fed-node asterisk-config --write` keeps fwconsole from opening them",
             exposed.join(" ")
         ),
     )
+}
+
+/// `None` while trunks are not encrypted.
+pub(super) async fn transport(config: &Config) -> Option<Finding> {
+    let folder = config.asterisk.config_dir.join(FOLDER);
+    let file = ConfigFile::parse(&std::fs::read_to_string(folder.join(TRANSPORT_FILE)).ok()?, |_| {
+        Vec::new()
+    });
+    let (name, client) = (
+        file.objects().next()?.name(),
+        AriClient::new(config.asterisk.ari()).ok()?,
+    );
+    Some(match trunk_encryption::is_loaded(&client, name).await {
+        None => skipped("AMI does not answer"),
+        Some(true) => ok(format!("Asterisk has loaded {name}")),
+        Some(false) => fail(
+            format!("Asterisk has not loaded {name}"),
+            format!(
+                "chgrp -R asterisk {0}; chmod g+s {0}; asterisk -rx 'module reload res_pjsip.so'; then see its log",
+                folder.display()
+            ),
+        ),
+    })
 }
 
 /// AMI refuses a file unless its resolved path starts with the text of `astetcdir`.

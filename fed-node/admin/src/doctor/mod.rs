@@ -19,6 +19,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use fed_node_base::config::Config;
+use fed_node_base::install::freepbx;
 use fed_proto::client as pb;
 use futures::future::BoxFuture;
 use tokio::time::timeout;
@@ -155,6 +156,16 @@ pub async fn examine(config: Option<&Path>, flags: &ConfigFlags, access: &Access
         report.worst = report.worst.max(row.grade);
         report.checks.push(row);
     }
+    if known
+        .asterisk()
+        .is_some_and(|(config, _)| freepbx::manages(&config.asterisk.config_dir))
+    {
+        report
+            .checks
+            .iter_mut()
+            .for_each(|row| row.mend = freepbx::adapt(&row.mend));
+    }
+
     report
 }
 

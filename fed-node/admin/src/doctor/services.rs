@@ -65,13 +65,18 @@ pub(super) const PROBES: &[Probe] = &[
     },
     Probe {
         name: "trunk secrets",
-        why: "Asterisk's configuration folder holds this node's TLS key and the passwords of IAX2 trunks",
+        why: "Asterisk's configuration folder holds this node's TLS key and the passwords of ARI, AMI and IAX2 trunks",
         run: |known| {
             Box::pin(async {
                 let (config, _) = known.asterisk()?;
                 Some(super::config_folder::secrets(&config.asterisk.config_dir))
             })
         },
+    },
+    Probe {
+        name: "TLS transport",
+        why: "with trunk_encryption, every call between servers needs it",
+        run: |known| Box::pin(async { super::config_folder::transport(known.asterisk()?.0).await }),
     },
     Probe {
         name: "Asterisk's folder",

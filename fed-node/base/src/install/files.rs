@@ -72,6 +72,8 @@ pub(super) struct Extras<'a> {
     /// That of realtime provisioning.
     pub(super) database: Option<&'a Path>,
     pub(super) standby_folder: Option<&'a Path>,
+    /// What the dialplan of a home gains.
+    pub(super) directory: Option<&'a Path>,
     pub(super) drivers: Drivers,
     pub(super) is_edge: bool,
     pub(super) reduces_events: bool,
@@ -87,6 +89,7 @@ pub(super) fn plan_for_version(
     let Extras {
         database,
         standby_folder,
+        directory,
         drivers,
         is_edge,
         reduces_events,
@@ -184,6 +187,14 @@ pub(super) fn plan_for_version(
                 .text
                 .push_str(&format!("#tryinclude {FOLDER}/{TRANSPORT_FILE}\n"));
         }
+        if let Some(directory) = directory.filter(|_| stanza.file == "extensions.conf") {
+            stanza
+                .text
+                .push_str(&format!("\n#tryinclude \"{}\"\n", directory.display()));
+        }
+        if managed && stanza.file == "ari.conf" {
+            stanza.text += &freepbx::dormant_users(&file(stanza.file), &options.ari_password);
+        }
         let after = install(&text, &stanza.text)?;
         files.push(Change {
             path,
@@ -192,6 +203,25 @@ pub(super) fn plan_for_version(
             after,
         });
     }
+    if managed {
+        let secret = files.iter().filter(|file| !file.stanza.text.is_empty());
+        let secret = secret.map(|file| file.path.as_path());
+        let stanza = Stanza {
+            file: freepbx::CHOWN_FILE,
+            text: freepbx::blacklist(folder, secret.filter(|path| staged::holds_password(path))),
+            reload: None,
+        };
+        let path = folder.join(stanza.file);
+        let before = read_checked(&path)?;
+        let after = install(before.as_deref().unwrap_or_default(), &stanza.text)?;
+        files.push(Change {
+            path,
+            stanza,
+            before,
+            after,
+        });
+    }
+
     Ok(Plan { files, read: parsed })
 }
 
@@ -213,7 +243,13 @@ pub fn plan_removal(folder: &Path) -> Result<Plan, InstallError> {
 /// The change that removes our block, if the file has one.
 fn without_block(path: PathBuf, file: &'static str) -> Result<Option<Change>, InstallError> {
     let before = read_checked(&path)?.unwrap_or_default();
-    let after = remove(&before)?;
+    let mut after = remove(&before)?;
+    // Installing has ended the last line of a file that lacked that.
+    let original = read(&staged::first_backup(&path)).ok().flatten();
+    if after != before && original.is_some() && after.strip_suffix('\n') == original.as_deref() {
+        after.pop();
+    }
+
     let stanza = Stanza {
         file,
         text: String::new(),

@@ -3,6 +3,16 @@
 use std::path::Path;
 
 use fed_ari::stanzas::ConfigFile;
+use fed_ari::trunk_encryption::FOLDER;
+
+/// Lists what `fwconsole chown` leaves alone. It makes everything else in the folder readable by all.
+pub(super) const CHOWN_FILE: &str = "freepbx_chown.conf";
+
+/// Holds the passwords of IAX2 trunks.
+pub const IAX_TRUNKS: &str = "fed-iax-trunks.conf";
+
+/// Where FreePBX's transports are set; it erases others from `pjsip.conf`.
+pub const TRANSPORTS: &str = "on FreePBX, enable transports in Settings > Asterisk SIP Settings instead";
 
 /// Whether the text has FreePBX's notice.
 pub(super) fn is_generated(text: &str) -> bool {
@@ -11,7 +21,7 @@ pub(super) fn is_generated(text: &str) -> bool {
 }
 
 /// Whether FreePBX manages the folder. Some of its files, such as `manager.conf`, have no notice.
-pub(super) fn manages(folder: &Path) -> bool {
+pub fn manages(folder: &Path) -> bool {
     let names = [
         "pjsip.conf",
         "extensions.conf",
@@ -36,4 +46,32 @@ pub(super) fn custom_file(name: &str, text: &str) -> Option<String> {
         Vec::new()
     });
     last
+}
+
+/// The block of [`CHOWN_FILE`]. `secret` are the files with fed-node's password, which their backups may have too.
+pub(super) fn blacklist<'a>(folder: &Path, secret: impl Iterator<Item = &'a Path>) -> String {
+    let mut text = format!("[blacklist]\ndirectory={}\n", folder.join(FOLDER).display());
+    text += &format!("item={}\n", folder.join(IAX_TRUNKS).display());
+    for path in secret.map(Path::display) {
+        text += &format!("item={path}\nitem={path}.before-fed-node*\n");
+    }
+    text
+}
+
+/// While FreePBX has ARI off, its own ARI users must not come to life with fed-node's. They get `password` instead of
+/// theirs. The template takes the addition if FreePBX has renamed the user; otherwise Asterisk would reject the file.
+pub(super) fn dormant_users(ari: &ConfigFile, password: &str) -> String {
+    let is_off = ari.option("general", "enabled").is_some_and(|value| value == "no");
+    let users = ari.objects().filter(|of| is_off && of.option("type") == Some("user"));
+    let lines = format!("password={password}\npassword_format=plain");
+    String::from_iter(users.map(|user| format!("\n[{0}](!)\n[{0}](+TEMPLATES=include)\n{lines}\n", user.name())))
+}
+
+/// Advice for a server that FreePBX manages.
+pub fn adapt(advice: &str) -> String {
+    let advice = advice.replace("systemctl restart asterisk", "fwconsole restart");
+    match advice.starts_with("add") && advice.contains("transport") {
+        true => format!("{advice}; {TRANSPORTS}"),
+        false => advice,
+    }
 }

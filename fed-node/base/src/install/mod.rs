@@ -6,7 +6,7 @@
 pub mod drivers;
 pub mod events;
 mod files;
-mod freepbx;
+pub mod freepbx;
 pub mod modules;
 pub mod options;
 pub mod realtime;
@@ -26,7 +26,7 @@ use crate::config::Config;
 
 pub use files::{InstallError, Plan, plan};
 pub use files::{included_paths, parsed, plan_removal};
-pub use staged::Installed;
+pub use staged::{Installed, holds_password};
 pub use tls_folder::TlsFolder;
 pub use transport::{has_transport, redirect_transport};
 

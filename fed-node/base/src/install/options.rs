@@ -40,6 +40,7 @@ pub struct Options {
     pub drivers: Drivers,
     /// The folder of the standby configuration; `None` if it is off.
     pub standby: Option<PathBuf>,
+    directory: PathBuf,
     is_edge: bool,
     pub reduces_events: bool,
     new_password: Option<(PathBuf, String)>,
@@ -110,6 +111,7 @@ pub async fn options(config: &Config, request: &Request) -> Outcome<Options> {
     Ok(Options {
         reduces_events,
         standby: has_standby.then(|| standby::folder(config)),
+        directory: realtime::store(config).directory_file(),
         is_edge,
         drivers,
         database: (provisioning == Provisioning::Realtime).then(|| realtime::store(config).path()),
@@ -135,6 +137,7 @@ impl Options {
         let extras = Extras {
             database: self.database.as_deref(),
             standby_folder: self.standby.as_deref(),
+            directory: Some(self.directory.as_path()).filter(|_| self.drivers.has_pjsip() && !self.is_edge),
             drivers: self.drivers,
             is_edge: self.is_edge,
             reduces_events: self.reduces_events,

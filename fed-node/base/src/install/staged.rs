@@ -159,11 +159,14 @@ impl Staged {
     }
 }
 
+pub(super) fn first_backup(path: &Path) -> PathBuf {
+    path.with_added_extension("before-fed-node")
+}
+
 /// Copies the file to `NAME.before-fed-node`, or `.2`, `.3` ... where an earlier copy stands; true where the copy was made now.
 fn keep_copy(path: &Path, text: &str, secret: bool) -> std::io::Result<(PathBuf, bool)> {
     for number in 1..1_000 {
-        let mut name = path.as_os_str().to_owned();
-        name.push(".before-fed-node");
+        let mut name = first_backup(path).into_os_string();
         if number > 1 {
             name.push(format!(".{number}"));
         }
@@ -229,7 +232,7 @@ fn folder_of(path: &Path) -> &Path {
 }
 
 /// Also true for FreePBX's custom files, such as `manager_custom.conf`.
-fn holds_password(path: &Path) -> bool {
+pub fn holds_password(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     matches!(name.split(['.', '_']).next(), Some("ari" | "manager"))
 }

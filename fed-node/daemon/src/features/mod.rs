@@ -6,6 +6,7 @@ pub(crate) mod api;
 mod base;
 mod call_events;
 mod calls;
+mod homes;
 mod queues;
 mod recordings;
 mod rooms;
@@ -25,6 +26,7 @@ pub(crate) const ALL: &[Feature] = &[
     base::FEATURE,
     calls::FEATURE,
     call_events::FEATURE,
+    homes::FEATURE,
     queues::FEATURE,
     rooms::FEATURE,
     recordings::FEATURE,

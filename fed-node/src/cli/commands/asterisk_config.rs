@@ -9,8 +9,8 @@ use fed_ari::stanzas::{ami_address, http_warning};
 use fed_node_base::config::{Config, RedirectTransport};
 use fed_node_base::install::realtime::{self, Provisioning};
 use fed_node_base::install::{
-    Installed, Plan, TlsFolder, drivers, events, has_transport, modules, options, plan_removal, redirect_transport,
-    second_node, sounds, standby,
+    Installed, Plan, TlsFolder, drivers, events, freepbx, has_transport, modules, options, plan_removal,
+    redirect_transport, second_node, sounds, standby,
 };
 use fed_node_base::{Exit, Failure, Outcome, talk};
 use serde::Serialize;
@@ -131,6 +131,9 @@ async fn install(config: &Config, args: &AsteriskConfigArgs, choices: options::R
             talk!("{NO_TRANSPORT}");
         }
         talk!("{}", transport_because(config));
+        if freepbx::manages(folder) && redirect_transport(config).0 != RedirectTransport::Tcp {
+            talk!("{}", freepbx::TRANSPORTS);
+        }
         if let Some(warning) = plan
             .read("http.conf")
             .and_then(|file| http_warning(&options.stanzas, file))
@@ -215,6 +218,8 @@ pub(crate) fn remove(config: &Config, intent: Intent) -> Outcome {
     let removed = removed.map_err(|error| Failure::of(Exit::Failed, &error))?;
     warn_of_database(config, realtime::store(config).delete());
     warn_of_database(config, standby::delete(config));
+    // It holds only numbers, and no file includes it any longer.
+    let _ = std::fs::remove_file(realtime::store(config).directory_file());
     if let Err(error) = sounds::delete(config) {
         talk!("warning: failed to remove Asterisk's copies of the sounds: {error}");
     }

@@ -1,6 +1,7 @@
 //! The commands, one file each by the object they are about.
 
 pub(super) mod addresses;
+pub(super) mod adopt;
 pub(crate) mod asterisk_config;
 mod audit;
 pub(crate) mod backup;

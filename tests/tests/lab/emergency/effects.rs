@@ -90,4 +90,7 @@ pub(super) const EFFECTS: &[(&str, Effect)] = &[
     ("voicemail-message", MANAGED),
     ("voicemail-receipts", MANAGED),
     ("host-returns", MANAGED),
+    ("home", None("the cases of `homes` place emergency calls at homes, also from visitors")),
+    ("home-extension", MANAGED),
+    ("home-number", MANAGED),
 ];

@@ -5,8 +5,9 @@ pub(crate) use fed_ari::ami::text::{call_id, present, redacted, unescaped};
 use fed_core::ids::DeviceId;
 use fed_core::map::MapView;
 
+/// Also true for the leg by which a home reaches a phone that is away.
 pub(super) fn is_between_nodes(channel: &str) -> bool {
-    endpoint(channel).is_some_and(|endpoint| endpoint.starts_with("fed-node-"))
+    endpoint(channel).is_some_and(|endpoint| endpoint.starts_with("fed-node-") || endpoint == "fed-visit")
 }
 
 /// The far half of a Local channel, whose record repeats that of the near half.

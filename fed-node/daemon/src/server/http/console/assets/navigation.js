@@ -76,6 +76,7 @@ const TASKS = [
     entries: [
       { path: "settings", title: "Settings" },
       { path: "files", title: "Import and export" },
+      list("home", "Homes"),
       list("domain", "DNS domains"),
       list("assignment", "Assigned servers"),
       list("smtp", "Mail servers"),

@@ -1,0 +1,158 @@
+//! A call to a published number: it goes to the home's own dialplan, with the caller's identity and no further right.
+
+use fed_core::{
+    call::{Destination, Origin},
+    features::home::{Home, HomeExtension, HomeNumber},
+    ids::{DeviceId, NodeId, UserId},
+    map::MapView,
+    route::Cause,
+};
+
+use super::{NOWHERE, freepbx, is_vouched_for, outcome_at, seems_up};
+use crate::{
+    ami::text::endpoint,
+    call::{Context, Ending, MOST_PASSES, Result, Source, Step, Then},
+    live::Note,
+    names::node_of_channel,
+};
+
+/// The home, and the number there, of the user or published number with this id.
+fn place(view: &MapView<'_>, id: &str) -> Result<Option<(String, String)>> {
+    if let Some(extension) = HomeExtension::of(view, id)? {
+        return Ok(Some(extension.home).zip(extension.number));
+    }
+    Ok(view
+        .record::<HomeNumber>(id)?
+        .map(|of| (of.value.home, of.value.number)))
+}
+
+fn node(view: &MapView<'_>, id: &str) -> Result<Option<NodeId>> {
+    Ok(place(view, id)?
+        .map(|(home, _)| Home::node(view, &home))
+        .transpose()?
+        .flatten())
+}
+
+/// The user whose own channel this is. A caller ID proves nothing.
+async fn party(cx: &mut Context<'_>) -> Result<Option<UserId>> {
+    let ([guest], snapshot) = (cx.read([Source::GUEST]).await?, cx.map());
+    let (view, name) = (snapshot.view(), endpoint(cx.channel_name()).unwrap_or_default());
+    if let Some(user) = HomeExtension::user_at(&view, cx.services.port.here(), name)? {
+        return Ok(Some(user));
+    }
+    let device = cx
+        .device()
+        .or(node_of_channel(cx.channel_name()).and(DeviceId::new(guest).ok()));
+    Ok(device.map(|device| view.user_at_id(&device)).transpose()?.flatten())
+}
+
+/// The argument is the id of a user or a published number.
+pub(super) async fn send(cx: &mut Context<'_>) -> Result<Step> {
+    let node = node(&cx.map().view(), &cx.argument)?;
+    let Some(node) = node else { return without_home(cx) };
+    if !seems_up(cx, node).await? {
+        return without_home(cx);
+    }
+    // The dialplans of two homes can forward to each other. A transfer starts a new row.
+    let [passes, transferrer] = cx.read(["FED_FORWARDS", "BLINDTRANSFER"]).await?;
+    let is_transferred = !transferrer.is_empty() && node != cx.services.port.here();
+    let passes = if is_transferred { String::new() } else { passes };
+    if passes.len() >= MOST_PASSES {
+        return Ok(Step::End(Ending::cause(Cause::Loop.q850())));
+    }
+    cx.set("__FED_FORWARDS", &(passes + "1")).await?;
+    cx.user = party(cx).await?;
+    Ok(Step::Send {
+        node,
+        context: "fed-home",
+        argument: cx.argument.clone(),
+        then: Then::ask("fed-home/ended", Ending::FAILED),
+    })
+}
+
+pub(super) async fn ended(cx: &mut Context<'_>) -> Result<Step> {
+    let node = node(&cx.map().view(), &cx.argument)?;
+    outcome_at(cx, node)
+        .await?
+        .map_or_else(|| without_home(cx), |ending| Ok(Step::End(ending)))
+}
+
+/// A phone that is at another server still rings.
+fn without_home(cx: &Context<'_>) -> Result<Step> {
+    Ok(match HomeExtension::of(&cx.map().view(), &cx.argument)? {
+        Some(_) => Step::Route(Destination::Phones(cx.argument.clone()), Origin::Inbound),
+        None => Step::End(Ending::UNAVAILABLE),
+    })
+}
+
+/// The caller's number as this home shows it, and whether it is one of its own extensions.
+fn caller(view: &MapView<'_>, home: &str, user: &UserId) -> Result<Option<(String, bool)>> {
+    let extension = HomeExtension::of(view, user.as_str())?;
+    if let Some(own) = extension.as_ref().filter(|of| of.home == home) {
+        return Ok(own.number.clone().map(|number| (number, true)));
+    }
+    let Some(user) = view.user(user)?.map(|user| user.value) else {
+        return Ok(None);
+    };
+    let number = user.numbers.first().map_or(user.id.as_str(), |number| number.as_str());
+    // This dialplan would take the caller for its own extension with that number.
+    let record: Option<Home> = view.record(home)?.map(|record| record.value);
+    let namesakes = [record.map(|of| of.published(number)), Some(format!("{home}.{number}"))];
+    for name in namesakes.iter().flatten() {
+        let holder = fed_core::ids::Number::new(name.as_str()).map(|number| view.number(&number));
+        let holder = holder.ok().transpose()?.flatten().map_or(name.clone(), String::from);
+        if HomeExtension::of(view, &holder)?.is_some_and(|of| of.home == home && of.number.as_deref() == Some(number)) {
+            let site = extension.map_or("fed".to_owned(), |of| of.home);
+            return Ok(Some((format!("{site}.{number}"), false)));
+        }
+    }
+    Ok(Some((number.to_owned(), false)))
+}
+
+/// At the home. The user is the caller, if that is a phone.
+pub(super) async fn arrive(cx: &mut Context<'_>) -> Result<Step> {
+    let (snapshot, here) = (cx.map(), cx.services.port.here());
+    let target = Home::of(&snapshot.view(), here)?.zip(place(&snapshot.view(), &cx.argument)?);
+    let Some(((name, home), (_, number))) = target.filter(|((name, _), (of, _))| name == of) else {
+        return Ok(Step::End(Ending::UNKNOWN));
+    };
+    let identity = match &cx.user {
+        Some(user) if is_vouched_for(&snapshot.view(), cx.channel_name(), &snapshot.view().phones_of(user)?)? => {
+            caller(&snapshot.view(), &name, user)?
+        }
+        _ => None,
+    };
+    match &identity {
+        Some((shown, _)) => cx.set("CALLERID(num)", shown).await?,
+        None => cx.set(freepbx::FROM_OUTSIDE, &number).await?,
+    }
+    if !identity.as_ref().is_some_and(|(_, is_own)| *is_own) {
+        cx.set(freepbx::CANNOT_TRANSFER.0, freepbx::CANNOT_TRANSFER.1).await?;
+    }
+    // A phone's own channel keeps the context of its endpoint, and a guest's that of its home.
+    let [guest] = cx.read([Source::GUEST]).await?;
+    if identity.is_none() || node_of_channel(cx.channel_name()).is_some() && guest.is_empty() {
+        cx.set("TRANSFER_CONTEXT", NOWHERE).await?;
+    }
+    enter(cx, &home.context, &number, None).await
+}
+
+/// Hands the call to the home's dialplan. `visitor` is the phone of this home that has dialled.
+pub(super) async fn enter(
+    cx: &mut Context<'_>,
+    context: &str,
+    number: &str,
+    visitor: Option<DeviceId>,
+) -> Result<Step> {
+    if cx.read([&format!("DIALPLAN_EXISTS({context},{number},1)")]).await? != ["1"] {
+        return Ok(Step::End(Ending::UNKNOWN));
+    }
+    if node_of_channel(cx.channel_name()).is_some() {
+        cx.set("CALLERID(dnid)", number).await?;
+    }
+    cx.note(Note::EntersDialplan(
+        format!("{number} is dialled in the context {context}"),
+        visitor,
+    ));
+    Ok(Step::Goto(format!("{context},{number},1")))
+}

@@ -1,0 +1,184 @@
+//! What a phone dials, forwards to and transfers to while it is away: its home's dialplan decides, as if it were there.
+
+use fed_core::{
+    call::Origin,
+    features::home::{Home, HomeExtension, is_digits},
+    ids::{DeviceId, NodeId, Number},
+    kinds::Profile,
+    map::MapView,
+    route::resolve,
+    services::Patterns,
+    trunks::emergency_routes,
+};
+
+use super::{NOWHERE, directory::EMERGENCY, entry::enter, freepbx, is_vouched_for, outcome_at, seems_up};
+use crate::{
+    call::{Context, Ending, Result, Source, Step, Then},
+    client::{Fields, ObjectType},
+};
+
+/// How a call came to its number, as it crosses to the home.
+const WAYS: [(&str, Origin); 3] = [
+    ("dial", Origin::Dialled),
+    ("transfer", Origin::Transferred),
+    ("forward", Origin::Forwarded),
+];
+
+/// The options of an endpoint that Asterisk gives to the channel of each call from it.
+const OF_CHANNEL: [(&str, &str); 8] = [
+    ("callerid", "CALLERID(all)"),
+    ("accountcode", "CHANNEL(accountcode)"),
+    ("language", "CHANNEL(language)"),
+    ("tone_zone", "CHANNEL(tonezone)"),
+    ("call_group", "CHANNEL(callgroup)"),
+    ("pickup_group", "CHANNEL(pickupgroup)"),
+    ("named_call_group", "CHANNEL(namedcallgroup)"),
+    ("named_pickup_group", "CHANNEL(namedpickupgroup)"),
+];
+
+/// The visitor who answers for a call.
+struct Visitor {
+    device: DeviceId,
+    origin: Origin,
+    home: Home,
+    node: Option<NodeId>,
+}
+
+impl Visitor {
+    async fn of(cx: &mut Context<'_>) -> Result<Option<Self>> {
+        let (source, snapshot) = (cx.source().await?, cx.map());
+        let view = snapshot.view();
+        let Some(device) = source.device else { return Ok(None) };
+        let Some(extension) = HomeExtension::of(&view, device.as_str())?.filter(|of| of.roams) else {
+            return Ok(None);
+        };
+        Ok(Some(Self {
+            device,
+            origin: source.origin,
+            home: view.record(&extension.home)?.map(|of| of.value).unwrap_or_default(),
+            node: Home::node(&view, &extension.home)?,
+        }))
+    }
+}
+
+/// Where this server sends an emergency call whose number only the caller's home knows.
+fn local_emergency(view: &MapView<'_>, here: NodeId) -> Result<Option<String>> {
+    let own = Home::of(view, here)?.and_then(|(_, home)| home.emergency_routes.into_iter().find(|of| is_digits(of)));
+    let of_trunks = emergency_routes(view)?.into_keys().next();
+    let own = own.map(|number| format!("{EMERGENCY},{number},1"));
+    Ok(own.or(of_trunks.map(|number| format!("fed-emergency,{number},1"))))
+}
+
+/// At the visited server. The argument is the number.
+pub(super) async fn send(cx: &mut Context<'_>) -> Result<Step> {
+    let Some(visitor) = Visitor::of(cx).await? else {
+        return Ok(Step::End(Ending::BARRED));
+    };
+    if Patterns::of(&visitor.home.emergency_routes)
+        .find(&cx.argument)
+        .is_some()
+        && let Some(place) = local_emergency(&cx.map().view(), cx.services.port.here())?
+    {
+        return Ok(Step::Goto(place));
+    }
+    let (way, _) = WAYS
+        .into_iter()
+        .find(|(_, of)| *of == visitor.origin)
+        .unwrap_or(WAYS[0]);
+    match visitor.node {
+        Some(node) if seems_up(cx, node).await? => Ok(Step::Send {
+            node,
+            context: "fed-guest",
+            argument: format!("{}~{way}~{}", visitor.device, cx.argument),
+            then: Then::ask("fed-guest/ended", Ending::FAILED),
+        }),
+        _ => without_home(cx, &visitor).await,
+    }
+}
+
+pub(super) async fn ended(cx: &mut Context<'_>) -> Result<Step> {
+    let visitor = Visitor::of(cx).await?;
+    match (outcome_at(cx, visitor.as_ref().and_then(|of| of.node)).await?, visitor) {
+        (None, Some(visitor)) => without_home(cx, &visitor).await,
+        (ending, _) => Ok(Step::End(ending.unwrap_or(Ending::FAILED))),
+    }
+}
+
+/// The federation's numbers, and others only if this server's policy allows them.
+async fn without_home(cx: &mut Context<'_>, visitor: &Visitor) -> Result<Step> {
+    let (snapshot, dialled) = (cx.map(), cx.argument.clone());
+    for number in [visitor.home.published(&dialled), dialled.clone()] {
+        let record = Number::new(number.as_str()).map(|number| snapshot.view().record_of_number(&number));
+        if resolve(&snapshot.view(), &number)?.is_some() || record.ok().transpose()?.flatten().is_some() {
+            return Ok(Step::Goto(format!("fed-users,{number},9001")));
+        }
+    }
+    let policy = Home::of(&snapshot.view(), cx.services.port.here())?.and_then(|(_, home)| home.visitor_context);
+    match policy {
+        Some(context) => {
+            cx.set(freepbx::CANNOT_TRANSFER.0, freepbx::CANNOT_TRANSFER.1).await?;
+            enter(cx, &context, &dialled, None).await
+        }
+        None => Ok(Step::Goto("fed-announce,barred,1".to_owned())),
+    }
+}
+
+/// An endpoint's `set_var`. ARI lists each variable like an option.
+fn variables(endpoint: &Fields) -> impl Iterator<Item = (&str, &str)> {
+    let is_variable = |name: &str| !(Profile::is_option(name) || name.starts_with('@'));
+    endpoint
+        .iter()
+        .filter(move |(name, value)| is_variable(name) && !value.is_empty())
+}
+
+/// At the home. The argument is `device~way~number`.
+pub(super) async fn arrive(cx: &mut Context<'_>) -> Result<Step> {
+    let ([device, way, number], snapshot) = (cx.arguments(), cx.map());
+    let device = DeviceId::new(device)?;
+    let user = HomeExtension::user_at(&snapshot.view(), cx.services.port.here(), device.as_str())?;
+    let is_own = user.is_some_and(|user| user.as_str() == device.as_str())
+        && HomeExtension::of(&snapshot.view(), device.as_str())?.is_some_and(|of| of.roams)
+        && is_vouched_for(&snapshot.view(), cx.channel_name(), std::slice::from_ref(&device))?;
+    let ari = cx.services.ari.as_ref().ok_or("this node has no ARI")?;
+    let (true, Some(endpoint)) = (is_own, ari.get_object(ObjectType::Endpoint, device.as_str()).await?) else {
+        return Ok(Step::End(Ending::BARRED));
+    };
+    let own = endpoint.get("context").unwrap_or_default();
+    let (marker, setting) = match way.as_str() {
+        "dial" => {
+            let options = OF_CHANNEL
+                .iter()
+                .filter_map(|(option, name)| Some((*name, endpoint.get(option)?)));
+            let options = options.filter(|(_, value)| !["", "<unknown>"].contains(value));
+            for (name, value) in options.chain(variables(&endpoint)) {
+                cx.set(name, value).await?;
+            }
+            if endpoint
+                .get("callerid")
+                .is_none_or(|id| ["", "<unknown>"].contains(&id))
+            {
+                cx.set("CALLERID(num)", device.as_str()).await?;
+            }
+            if let Some(privacy) = endpoint.get("callerid_privacy").filter(|of| !of.starts_with("allowed")) {
+                cx.set("CALLERID(pres)", privacy).await?;
+            }
+            cx.set(Source::GUEST, device.as_str()).await?;
+            return enter(cx, own, &number, Some(device)).await;
+        }
+        "transfer" => ("BLINDTRANSFER", "TRANSFER_CONTEXT"),
+        _ => ("FORWARDERNAME", "FORWARD_CONTEXT"),
+    };
+    let [global] = cx.read([&format!("GLOBAL({setting})")]).await?;
+    let chosen = variables(&endpoint).find(|(name, _)| name.trim_start_matches('_') == setting);
+    let context = [chosen.map_or("", |(_, context)| context), &global, own];
+    cx.set(marker, &format!("PJSIP/{device}-00000000")).await?;
+    cx.set("TRANSFER_CONTEXT", NOWHERE).await?;
+    cx.set(freepbx::CANNOT_TRANSFER.0, freepbx::CANNOT_TRANSFER.1).await?;
+    enter(
+        cx,
+        context.into_iter().find(|name| !name.is_empty()).unwrap_or(own),
+        &number,
+        None,
+    )
+    .await
+}

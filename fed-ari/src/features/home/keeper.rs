@@ -1,0 +1,327 @@
+//! The tasks of a home's node: they keep the mirror and the directory in line with Asterisk and the map.
+
+use std::{
+    collections::BTreeSet,
+    io,
+    path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::{Duration, Instant},
+};
+
+use fed_core::{
+    command::{Command, Reply},
+    event::Change,
+    features::home::{Home, HomeExtension, Mirror},
+    ids::DeviceId,
+    kinds::{Kind, RecordChange},
+    services::EMERGENCY_NUMBERS,
+};
+use tokio::{
+    sync::watch,
+    task::spawn_blocking,
+    time::{sleep, timeout},
+};
+
+use super::{
+    callback, contact,
+    directory::Directory,
+    handover, lamps,
+    survey::{Found, Listing},
+};
+use crate::{
+    ami::{Action, Ami},
+    call::Result,
+    client::AriClient,
+    port::{MapEvent, MapPort},
+    runtime::{
+        Follower, Services,
+        extensions::{CHECK_EVERY, add_sentinel, was_reloaded},
+        link,
+    },
+};
+
+/// The context whose sentinel shows a reload of the dialplan alone, which raises no event.
+const WATCHED: &str = crate::names::NOWHERE;
+
+/// Changes and reloads come in bursts.
+const SETTLE: Duration = Duration::from_millis(100);
+
+/// For what changes without a reload, such as the objects in a database.
+const SURVEY_EVERY: Duration = Duration::from_secs(600);
+
+const READ_TIMEOUT: Duration = Duration::from_secs(2);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
+const PER_PROPOSAL: usize = 200;
+
+pub(super) fn file(ari: &AriClient) -> Result<PathBuf> {
+    Ok(ari
+        .store()
+        .ok_or("this node shares no folder with Asterisk")?
+        .directory_file())
+}
+
+/// Runs until the AMI connection ends.
+pub(super) async fn run(services: &Arc<Services>, ari: &AriClient) -> Result {
+    let ami = services.connected().await;
+    let mut follower = Follower::new(services, &ami);
+    loop {
+        let is_home = || Home::of(&services.port.local().view(), services.port.here()).map(|home| home.is_some());
+        let was_home = is_home()?;
+        let changed = async {
+            while is_home()? == was_home {
+                if !follower
+                    .next(None, |change| Follower::is_of(change, &[Home::NAME]))
+                    .await
+                {
+                    return Result::Ok(false);
+                }
+            }
+            Ok(true)
+        };
+        let work = async {
+            match was_home {
+                true => keep(services, ari, &ami).await,
+                false if file(ari).is_ok_and(|file| file.exists()) => withdraw(ari, &ami).await?,
+                false => {}
+            }
+            std::future::pending().await
+        };
+        tokio::select! {
+            continues = changed => if !continues? { return Ok(()) },
+            failed = work => return failed,
+        }
+    }
+}
+
+async fn keep(services: &Arc<Services>, ari: &AriClient, ami: &Ami) {
+    let found = watch::Sender::new(Arc::default());
+    tokio::join!(
+        link::repeat("the mirror of this home", || follow(services, ari, &found)),
+        link::repeat("the contacts of phones that are away", || contact::keep(
+            services, ari, ami
+        )),
+        link::repeat("the lamps of this home", || lamps::share(
+            services,
+            ami,
+            found.subscribe()
+        )),
+        link::repeat("the transfers of phones that are away", || handover::follow(services)),
+        link::repeat("emergency calls back", || callback::follow(services)),
+    );
+}
+
+/// Removes all that a home has gained in Asterisk.
+pub(in crate::features) async fn withdraw(ari: &AriClient, ami: &Ami) -> Result {
+    let Some(file) = file(ari).ok().filter(|file| file.exists()) else {
+        return Ok(());
+    };
+    let none = Directory::default();
+    none.apply(ami, &mut none.loaded(ami, &file).await?).await?;
+    contact::withdraw(ari, ami).await?;
+    Ok(std::fs::remove_file(file)?)
+}
+
+/// Whether a change can alter the mirror or the directory.
+fn matters(change: &Change) -> bool {
+    match change {
+        Change::UserPut { .. } | Change::UserDeleted { .. } => true,
+        Change::DevicePut { .. } | Change::DeviceDeleted { .. } => true,
+        Change::SettingPut { key } | Change::SettingDeleted { key } if key == EMERGENCY_NUMBERS => true,
+        // A deleted record may have needed a user that is to go.
+        _ => RecordChange::of(change)
+            .is_some_and(|of| of.schema.takes_calls() || [Home::NAME, HomeExtension::NAME].contains(&of.record.kind)),
+    }
+}
+
+/// Uses an AMI connection of its own, because a long listing holds back the events of calls.
+async fn follow(services: &Services, ari: &AriClient, latest: &watch::Sender<Arc<Found>>) -> Result {
+    let ami = link::connect(ari).await?.ok_or("Asterisk lacks the service stanzas")?;
+    let mut reloads = ami.events(&["Reload"]);
+    let filter = Action::new("Filter").with("Operation", "Add");
+    ami.send(filter.with(
+        "Filter",
+        "^Event: Reload.*Module: (All|res_pjsip|pbx_[a-z]*)(.so)?[[:cntrl:]]",
+    ))
+    .await?;
+    ami.send(Action::new("Events").with("EventMask", "system")).await?;
+    let (mut follower, has_changed) = (Follower::new(services, &ami), AtomicBool::new(false));
+    // What the previous listing lacked too. A single one may have met a reload half way.
+    let mut missing = BTreeSet::new();
+    loop {
+        let Some((_, home)) = Home::of(&services.port.local().view(), services.port.here())? else {
+            return Ok(());
+        };
+        while reloads.try_recv().is_ok() {}
+        add_sentinel(&ami, WATCHED).await?;
+        let (listing, listed) = (Arc::new(Listing::read(ari, &ami, &home.context).await?), Instant::now());
+        let (confirmed, mut loaded, mut is_due) = (std::mem::take(&mut missing), None, true);
+        while listed.elapsed() < SURVEY_EVERY {
+            if is_due {
+                let Some(round) = Round::new(&*services.port, &listing, &home.context).await? else {
+                    break;
+                };
+                let saved = round.install(ari, &ami, &mut loaded).await?;
+                latest.send_replace(Arc::clone(&round.found));
+                let mirrored = round.mirror(services, &confirmed).await;
+                round.note_namesakes(services, ari).await?;
+                saved.map_err(|error| format!("failed to save the numbers of the other servers: {error}"))?;
+                is_due = mirrored.is_err();
+                match mirrored {
+                    Ok(lacking) if !lacking.is_subset(&confirmed) => {
+                        missing = lacking;
+                        break;
+                    }
+                    Ok(_) => {}
+                    Err(error) => tracing::debug!(%error, "the mirror of this home is behind"),
+                }
+            }
+            let note = |change: &Change| matters(change).then(|| has_changed.store(true, Relaxed)).is_some();
+            tokio::select! {
+                Some(_) = reloads.recv() => break,
+                continues = follower.next(Some(CHECK_EVERY), note) => if !continues { return Ok(()) },
+            }
+            if was_reloaded(&ami, WATCHED).await? {
+                break;
+            }
+            is_due |= has_changed.swap(false, Relaxed);
+            sleep(SETTLE).await;
+        }
+        sleep(SETTLE).await;
+    }
+}
+
+/// One listing, applied to the present map.
+struct Round {
+    name: String,
+    home: Home,
+    found: Arc<Found>,
+    directory: Directory,
+}
+
+impl Round {
+    /// `None` if the listing is not for the home's present context.
+    async fn new(port: &dyn MapPort, listing: &Arc<Listing>, context: &str) -> Result<Option<Self>> {
+        let (snapshot, listing) = (port.local(), Arc::clone(listing));
+        let Some((name, home)) = Home::of(&snapshot.view(), port.here())?.filter(|(_, of)| of.context == context)
+        else {
+            return Ok(None);
+        };
+        spawn_blocking(move || {
+            let found = Arc::new(listing.survey(&snapshot.view(), &home)?);
+            let (directory, _) = Directory::of(&snapshot.view(), (&name, &home), &found)?;
+            Ok(Some(Self {
+                name,
+                home,
+                found,
+                directory,
+            }))
+        })
+        .await?
+    }
+
+    /// Needs no quorum. The inner error is that of the file, without which the numbers last until the next reload.
+    async fn install(&self, ari: &AriClient, ami: &Ami, loaded: &mut Option<Directory>) -> Result<io::Result<()>> {
+        let (file, directory) = (file(ari)?, self.directory.clone());
+        let loaded = match loaded {
+            Some(loaded) => loaded,
+            none => none.insert(self.directory.loaded(ami, &file).await?),
+        };
+        let saved = spawn_blocking(move || directory.save(&file)).await?;
+        self.directory.apply(ami, loaded).await?;
+        Ok(saved)
+    }
+
+    /// Removes only what is `confirmed` as missing. Returns all that is missing and not yet retired.
+    async fn mirror(&self, services: &Services, confirmed: &BTreeSet<String>) -> Result<BTreeSet<String>> {
+        let snapshot = services.port.linearizable(READ_TIMEOUT).await?;
+        let (name, home, found) = (self.name.clone(), self.home.clone(), Arc::clone(&self.found));
+        let mut mirror = spawn_blocking(move || Mirror::of(&snapshot.view(), &name, &home, &found.survey)).await??;
+        let missing = BTreeSet::from_iter(mirror.removals.iter().map(|of| of.name.clone()));
+        mirror.removals.retain(|of| confirmed.contains(&of.name));
+        match write(&*services.port, mirror).await {
+            // It may have been refused because of what is still to be removed.
+            Err(_) if !missing.is_subset(confirmed) => Ok(missing),
+            written => written.map(|()| missing),
+        }
+    }
+
+    /// Keeps the phones of this server from being taken for the devices that have their names.
+    async fn note_namesakes(&self, services: &Services, ari: &AriClient) -> Result {
+        for device in self
+            .found
+            .survey
+            .phones
+            .iter()
+            .filter_map(|of| DeviceId::new(of.endpoint.as_str()).ok())
+        {
+            let user = HomeExtension::user_at(&services.port.local().view(), services.port.here(), device.as_str())?;
+            if user.is_some_and(|user| user.as_str() != device.as_str()) != ari.is_foreign(&device) {
+                ari.check_foreign(&*services.port, &device).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The replies that are refusals, by the position of their command.
+async fn propose(port: &dyn MapPort, commands: Vec<Command>) -> Result<Vec<Option<String>>> {
+    let mut refusals = Vec::new();
+    for part in commands.chunks(PER_PROPOSAL) {
+        let replies = timeout(WRITE_TIMEOUT, port.propose_many(part.to_vec())).await??;
+        refusals.extend(replies.into_iter().map(|proposed| match proposed.reply {
+            Reply::Refused(refusal) => Some(refusal.to_string()),
+            _ => None,
+        }));
+    }
+    Ok(refusals)
+}
+
+async fn write(port: &dyn MapPort, mirror: Mirror) -> Result {
+    let refusals = propose(port, mirror.removals.iter().map(|of| of.command.clone()).collect()).await?;
+    let mut commands = Vec::new();
+    for (removal, why) in mirror.removals.into_iter().zip(refusals) {
+        if let Some((retirement, why)) = removal.retirement.zip(why) {
+            tracing::warn!(
+                user = removal.name,
+                why,
+                "a user whose extension is gone stays, without number or password"
+            );
+            commands.push(retirement);
+        }
+    }
+    commands.extend(mirror.commands);
+    let refusal = propose(port, commands).await?.into_iter().flatten().next();
+    refusal.map_or(Ok(()), |why| Err(why.into()))
+}
+
+/// At the first member: removes the mirror of a home that was undone, or whose server has left.
+pub(super) async fn remove_former(services: &Services) -> Result {
+    let port = &*services.port;
+    let mut watch = port.watch(port.applied());
+    let mut has_leftovers;
+    loop {
+        let former = Mirror::of_former_homes(&port.local().view())?;
+        has_leftovers = !(former.removals.is_empty() && former.commands.is_empty());
+        if has_leftovers && services.members().first() == Some(&port.here()) {
+            let snapshot = port.linearizable(READ_TIMEOUT).await?;
+            let former = Mirror::of_former_homes(&snapshot.view())?;
+            write(port, former).await?;
+        }
+        let matters = |change: &Change| match change {
+            Change::NodeDeleted { .. } => true,
+            Change::SessionOpened { .. } | Change::SessionEnded { .. } => has_leftovers,
+            _ => RecordChange::of(change)
+                .is_some_and(|of| of.record.kind == Home::NAME || has_leftovers && of.schema.takes_calls()),
+        };
+        loop {
+            match watch.next().await {
+                MapEvent::Changes { changes, .. } if changes.iter().any(matters) => break,
+                MapEvent::Changes { .. } => {}
+                MapEvent::Compacted | MapEvent::Stopped => return Ok(()),
+            }
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! At its home: takes a call for a stand-in [contact](super::contact) to the server at which the phone is.
+
+use std::collections::BTreeSet;
+
+use fed_core::{ids::DeviceId, route::Cause};
+use subtle::ConstantTimeEq;
+
+use super::{contact, handover, outcome};
+use crate::{
+    ami::text::{call_id, endpoint},
+    call::{Context, Ending, Result, Step, Then, passed_on_headers},
+    live::Note,
+    names::VISIT,
+};
+
+/// The argument is `device~proof`.
+pub(super) async fn ring(cx: &mut Context<'_>) -> Result<Step> {
+    let ([device, proof], offline) = (cx.arguments(), Ending::cause(Cause::Offline.q850()));
+    let device = DeviceId::new(device)?;
+    let away = contact::away(&cx.map().view(), cx.services.port.here(), &device)?;
+    let is_proven = away
+        .iter()
+        .any(|(_, valid)| valid.as_bytes().ct_eq(proof.as_bytes()).into());
+    if !is_proven || endpoint(cx.channel_name()) != Some(VISIT) {
+        return Ok(Step::End(offline));
+    }
+    let nodes = BTreeSet::from_iter(away.into_iter().map(|(node, _)| node));
+    let mut legs = Vec::new();
+    for node in nodes.difference(&cx.router.still_silent(nodes.iter().copied()).await) {
+        legs.push(cx.router.device_leg(*node, &device).await?);
+    }
+    if legs.is_empty() {
+        return Ok(Step::End(offline));
+    }
+    join_call(cx, &device).await?;
+    let (headers, parent) = (passed_on_headers(cx).await?, cx.channel_name().to_owned());
+    cx.set("_FED_LEG_HEADERS", &headers).await?;
+    cx.set("_FED_PARENT", &parent).await?;
+    let dial = format!("Dial({},,gib(fed-leg^s^1))", legs.join("&"));
+    Ok(Step::Execute(dial, Then::ask("fed-visit/ended", offline)))
+}
+
+/// Makes this channel part of the call whose leg has dialled the contact. That leg has the same SIP Call-ID.
+async fn join_call(cx: &mut Context<'_>, device: &DeviceId) -> Result {
+    let listing = format!("CHANNELS(^PJSIP/{device}-)");
+    let [dialog, listed] = cx.read(["CHANNEL(pjsip,call-id)", &listing]).await?;
+    for leg in listed.split(' ').filter(|leg| endpoint(leg) == Some(device.as_str())) {
+        let names = [
+            "CHANNEL(pjsip,call-id)",
+            "FED_CALL",
+            "CHANNEL(linkedid)",
+            "FED_FORWARDS",
+        ];
+        let names = names.map(|name| format!("IMPORT({leg},{name})"));
+        let [its_dialog, known, linked, forwards] = cx.read(names.each_ref().map(String::as_str)).await?;
+        if its_dialog == dialog {
+            let call = if known.is_empty() {
+                call_id(cx.services.port.here(), &linked)
+            } else {
+                known
+            };
+            cx.set("__FED_CALL", &call).await?;
+            cx.set("__FED_FORWARDS", &forwards).await?;
+            cx.note(Note::StandsIn(leg.to_owned(), device.clone()));
+            cx.command("EXEC", &["UserEvent", &format!("FedCall,FedCall: {call}")])
+                .await?;
+            break;
+        }
+    }
+    Ok(())
+}
+
+pub(super) async fn ended(cx: &mut Context<'_>) -> Result<Step> {
+    // Hanging up now would end the call that is about to be taken from the other leg.
+    if cx.read([handover::IS_TAKEN]).await? == ["1"] {
+        return Ok(Step::Execute("Wait(3)".to_owned(), Then::end(Ending::NORMAL)));
+    }
+    Ok(Step::End(outcome(cx).await?.0))
+}
