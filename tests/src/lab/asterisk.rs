@@ -266,6 +266,15 @@ impl Asterisk {
         )
     }
 
+    /// The status with which ARI answers this user.
+    ///
+    /// # Errors
+    /// When the HTTP server does not answer.
+    pub fn ari_status_as(&self, user: &str, password: &str) -> Result<u16> {
+        let login = Some((user, password));
+        Ok(http::request_with_body(&self.namespace, 8088, "GET", "/ari/asterisk/info", login, "")?.0)
+    }
+
     /// The names of the loaded endpoints. `pjsip show endpoints` would crash Asterisk if one is deleted meanwhile.
     ///
     /// # Errors
@@ -389,7 +398,7 @@ impl Asterisk {
                     section = name.split(']').next().unwrap_or_default().to_owned();
                 } else if let Some((key, value)) = line.split_once('=')
                     && key.trim() == "password"
-                    && section != "general"
+                    && !["general", "dormant"].contains(&section.as_str())
                 {
                     return Ok((section, value.trim().trim_start_matches('>').trim().to_owned()));
                 }

@@ -43,6 +43,10 @@ pub(super) fn write(etc: &Path, place: &Place<'_>) -> Result<()> {
     for module in NO_LOAD.split_whitespace() {
         writeln!(modules, "noload => {module}.so")?;
     }
+    // Debian 11 installs it only on request.
+    if place.setup.version == super::Version::V16 {
+        modules.push_str("noload => app_voicemail.so\n");
+    }
     fs::write(etc.join("modules.conf"), modules)?;
     fs::write(
         etc.join("asterisk.conf"),

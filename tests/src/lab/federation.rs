@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 
 use super::node::REDIRECT_PORT;
-use super::{CONTEXT, FedNode, Host, Lab, password_of};
+use super::{FedNode, Host, Lab, password_of};
 use crate::eventually;
 use crate::phone::{Phone, Registered, Transport};
 
@@ -137,8 +137,11 @@ impl Host {
 
 impl Lab {
     /// Founds the federation at the first host, joins the others, and installs the stanzas, in the tutorial's order.
-    /// No Asterisk is running yet.
-    pub(super) fn federate(&mut self, program: &Path) -> Result<()> {
+    /// An Asterisk that runs already needs a restart.
+    ///
+    /// # Errors
+    /// If one of these steps fails.
+    pub fn federate(&mut self, program: &Path) -> Result<()> {
         for number in 0..self.hosts.len() {
             let invitation = (number > 0).then(|| self.hosts[0].node()?.invitation());
             let host = &mut self.hosts[number];
@@ -158,10 +161,7 @@ impl Lab {
             }
             host.node = Some(node);
         }
-        // The customer's context includes the federation's, so his own extensions work for federated phones too.
-        self.hosts[0]
-            .node()?
-            .run(&["setting", "set", "dialplan_context", CONTEXT])?;
+
         Ok(())
     }
 

@@ -16,6 +16,8 @@ mod locate;
 mod namespace;
 mod network;
 mod node;
+pub mod pbx;
+
 mod provisioning;
 mod roots;
 mod run_id;
@@ -110,7 +112,7 @@ impl Lab {
     /// # Errors
     /// When anything cannot be made or an Asterisk does not boot; what was made until then is removed again.
     pub fn start(hosts: &[impl Into<Setup> + Copy]) -> Result<Self> {
-        Self::make(hosts, |_| Ok(()))
+        Self::start_configured(hosts, |_| Ok(()))
     }
 
     /// As [`Lab::start`], with a fed-node beside each Asterisk, all one federation, everything up.
@@ -126,12 +128,26 @@ impl Lab {
     /// # Errors
     /// As [`Lab::start_federated`].
     pub fn start_with_program(hosts: &[impl Into<Setup> + Copy], program: &Path) -> Result<Self> {
-        let mut lab = Self::make(hosts, |lab| lab.federate(program))?;
+        let mut lab = Self::start_configured(hosts, |lab| {
+            lab.federate(program)?;
+            // The customer's context includes the federation's, so his own extensions work for federated phones too.
+            lab.hosts[0]
+                .node()?
+                .run(&["setting", "set", "dialplan_context", CONTEXT])
+                .map(drop)
+        })?;
         lab.wait_healthy(BOOT).inspect_err(|_| lab.keep_logs())?;
         Ok(lab)
     }
 
-    fn make(hosts: &[impl Into<Setup> + Copy], before_boot: impl FnOnce(&mut Self) -> Result<()>) -> Result<Self> {
+    /// As [`Lab::start`], after `before_boot` has changed the configuration.
+    ///
+    /// # Errors
+    /// As [`Lab::start`], or that of `before_boot`.
+    pub fn start_configured(
+        hosts: &[impl Into<Setup> + Copy],
+        before_boot: impl FnOnce(&mut Self) -> Result<()>,
+    ) -> Result<Self> {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let mut wanted = Vec::from_iter(hosts.iter().map(|host| (*host).into()));
         for (host, version) in wanted.iter_mut().zip(roots::replacements()?.into_iter().cycle()) {

@@ -21,6 +21,7 @@ mod encryption;
 mod faults;
 mod fraud;
 mod groups;
+mod homes;
 mod injection;
 mod lamps;
 mod legacy;
@@ -101,6 +102,7 @@ fn cases() -> Vec<Case> {
         fraud::capabilities::cases,
         fraud::caps::cases,
         groups::cases,
+        homes::cases,
         injection::cases,
         lamps::cases,
         lamps::interest::cases,

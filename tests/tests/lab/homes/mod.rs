@@ -1,0 +1,48 @@
+//! Servers that keep their own extensions and dialplan: `fed-node adopt`.
+
+mod faults;
+mod mirror;
+mod rights;
+mod site;
+mod table;
+mod visitors;
+
+use self::site::{ALONE, HOMES, SWAPPED};
+use crate::runner::{Case, bench, full, gate};
+
+pub(crate) fn cases() -> Vec<Case> {
+    let whole = table::an_extension_keeps_everything_from_joining_to_leaving;
+    vec![
+        gate(&ALONE).once(whole).consuming(),
+        full(&SWAPPED)
+            .once(whole)
+            .named("the_same_with_the_versions_swapped")
+            .consuming(),
+        gate(&ALONE)
+            .once(faults::each_of_two_sites_works_alone_and_keeps_its_emergency_calls)
+            .consuming(),
+        gate(&HOMES)
+            .once(mirror::the_mirror_follows_each_reload)
+            .owning("pjsip extensions voicemail"),
+        gate(&HOMES)
+            .once(mirror::sites_with_the_same_number_dial_a_prefix)
+            .owning("h1 h2"),
+        gate(&HOMES).once(mirror::mirrored_and_native_users_share_groups_queues_and_records),
+        bench(&HOMES).once(mirror::a_thousand_extensions).consuming(),
+        gate(&HOMES)
+            .once(visitors::a_visitor_holds_and_transfers_and_is_free_again)
+            .owning("musiconhold"),
+        gate(&HOMES).once(visitors::a_visitor_uses_srtp_or_is_behind_nat),
+        full(&HOMES)
+            .once(visitors::a_visitor_crosses_encrypted_trunks)
+            .owning("trunk_encryption"),
+        gate(&HOMES)
+            .once(visitors::a_visitors_codes_and_message_lamp_are_those_of_its_home)
+            .owning("voicemail"),
+        gate(&HOMES).once(visitors::a_phone_returns_to_an_aor_that_replaces_no_contact),
+        gate(&HOMES).once(rights::no_fraud_by_crossing_to_another_site),
+        gate(&HOMES)
+            .once(rights::emergency_calls_leave_where_the_phone_is)
+            .owning("h2"),
+    ]
+}
