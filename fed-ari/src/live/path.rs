@@ -170,6 +170,16 @@ impl Model {
         end.is_some_and(|end| end != End::Unknown && end.device().as_ref() != Some(visitor))
     }
 
+    /// The channel that takes a call for this phone's stand-in contact, in the same call as `name`. It is returned once.
+    pub(crate) fn release_stand_in(&mut self, name: &str, device: &DeviceId) -> Option<String> {
+        let call = self.channels.get(name)?.call.clone();
+        let mut stand_ins = self
+            .channels
+            .iter_mut()
+            .filter(|(_, of)| of.call == call && of.partner.is_some());
+        stand_ins.find_map(|(name, of)| of.visitor.take_if(|visitor| visitor == device).map(|_| name.clone()))
+    }
+
     /// [`Model::has_lost_visitor`], once.
     pub(crate) fn forget_lost_visitor(&mut self, name: &str) -> bool {
         let is_lost = self.has_lost_visitor(name);

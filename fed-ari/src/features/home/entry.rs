@@ -137,6 +137,10 @@ pub(super) async fn arrive(cx: &mut Context<'_>) -> Result<Step> {
     enter(cx, &home.context, &number, None).await
 }
 
+pub(super) async fn exists(cx: &mut Context<'_>, context: &str, number: &str) -> Result<bool> {
+    Ok(cx.read([&format!("DIALPLAN_EXISTS({context},{number},1)")]).await? == ["1"])
+}
+
 /// Hands the call to the home's dialplan. `visitor` is the phone of this home that has dialled.
 pub(super) async fn enter(
     cx: &mut Context<'_>,
@@ -144,7 +148,7 @@ pub(super) async fn enter(
     number: &str,
     visitor: Option<DeviceId>,
 ) -> Result<Step> {
-    if cx.read([&format!("DIALPLAN_EXISTS({context},{number},1)")]).await? != ["1"] {
+    if !exists(cx, context, number).await? {
         return Ok(Step::End(Ending::UNKNOWN));
     }
     if node_of_channel(cx.channel_name()).is_some() {

@@ -11,10 +11,17 @@ use fed_core::{
     trunks::emergency_routes,
 };
 
-use super::{NOWHERE, directory::EMERGENCY, entry::enter, freepbx, is_vouched_for, outcome_at, seems_up};
+use super::{
+    NOWHERE,
+    directory::EMERGENCY,
+    entry::{enter, exists},
+    freepbx, is_vouched_for, outcome_at, seems_up, visit,
+};
 use crate::{
+    ami::text::endpoint,
     call::{Context, Ending, Result, Source, Step, Then},
     client::{Fields, ObjectType},
+    names::GUEST_CONTEXT,
 };
 
 /// How a call came to its number, as it crosses to the home.
@@ -72,7 +79,7 @@ fn local_emergency(view: &MapView<'_>, here: NodeId) -> Result<Option<String>> {
 /// At the visited server. The argument is the number.
 pub(super) async fn send(cx: &mut Context<'_>) -> Result<Step> {
     let Some(visitor) = Visitor::of(cx).await? else {
-        return Ok(Step::End(Ending::BARRED));
+        return after_pickup(cx).await;
     };
     if Patterns::of(&visitor.home.emergency_routes)
         .find(&cx.argument)
@@ -96,10 +103,28 @@ pub(super) async fn send(cx: &mut Context<'_>) -> Result<Step> {
     }
 }
 
+/// A phone that has picked up a visitor's call has its `TRANSFER_CONTEXT` too, and gets its own context back.
+async fn after_pickup(cx: &mut Context<'_>) -> Result<Step> {
+    let [transferrer] = cx.read(["BLINDTRANSFER"]).await?;
+    let Some(name) = endpoint(&transferrer).and_then(|name| DeviceId::new(name).ok()) else {
+        return Ok(Step::End(Ending::BARRED));
+    };
+    let [context] = cx.read([&format!("PJSIP_ENDPOINT({name},context)")]).await?;
+    Ok(match context.as_str() {
+        "" | GUEST_CONTEXT => Step::End(Ending::BARRED),
+        _ => Step::Goto(format!("{context},{},1", cx.argument)),
+    })
+}
+
 pub(super) async fn ended(cx: &mut Context<'_>) -> Result<Step> {
     let visitor = Visitor::of(cx).await?;
     match (outcome_at(cx, visitor.as_ref().and_then(|of| of.node)).await?, visitor) {
         (None, Some(visitor)) => without_home(cx, &visitor).await,
+        (Some(ending), Some(visitor))
+            if visitor.origin == Origin::Transferred && ending.cause == Ending::UNKNOWN.cause =>
+        {
+            Ok(Step::Goto("fed-recall,s,1".to_owned()))
+        }
         (ending, _) => Ok(Step::End(ending.unwrap_or(Ending::FAILED))),
     }
 }
@@ -171,14 +196,12 @@ pub(super) async fn arrive(cx: &mut Context<'_>) -> Result<Step> {
     let [global] = cx.read([&format!("GLOBAL({setting})")]).await?;
     let chosen = variables(&endpoint).find(|(name, _)| name.trim_start_matches('_') == setting);
     let context = [chosen.map_or("", |(_, context)| context), &global, own];
+    let context = context.into_iter().find(|name| !name.is_empty()).unwrap_or(own);
+    if exists(cx, context, &number).await? && visit::divert(cx, &device, &number).await? {
+        return Ok(Step::End(Ending::NORMAL));
+    }
     cx.set(marker, &format!("PJSIP/{device}-00000000")).await?;
     cx.set("TRANSFER_CONTEXT", NOWHERE).await?;
     cx.set(freepbx::CANNOT_TRANSFER.0, freepbx::CANNOT_TRANSFER.1).await?;
-    enter(
-        cx,
-        context.into_iter().find(|name| !name.is_empty()).unwrap_or(own),
-        &number,
-        None,
-    )
-    .await
+    enter(cx, context, &number, None).await
 }

@@ -44,6 +44,7 @@ pub(super) const FEATURE: Feature = Feature::new(&[
     entry!("fed-guest/ended", guest::ended).unprivileged(),
     entry!("fed-visit/s", visit::ring),
     entry!("fed-visit/ended", visit::ended).unprivileged(),
+    entry!("fed-visit/divert", visit::diverted).unprivileged(),
     entry!("fed-callback/s", callback::ring).unprivileged(),
     entry!("fed-callback/ended", callback::ended).unprivileged(),
 ])

@@ -77,3 +77,24 @@ pub(super) async fn ended(cx: &mut Context<'_>) -> Result<Step> {
     }
     Ok(Step::End(outcome(cx).await?.0))
 }
+
+/// If the home's dialplan has called the phone that forwards or transfers this call, its stand-in does the same there.
+/// That frees the extension, and leaves the decision to the options of that `Dial`.
+pub(super) async fn divert(cx: &mut Context<'_>, device: &DeviceId, number: &str) -> Result<bool> {
+    let stand_in = cx
+        .services
+        .update_calls(|model| model.release_stand_in(cx.channel_name(), device));
+    let Some((channel, ami)) = stand_in.zip(cx.services.ami()) else {
+        return Ok(false);
+    };
+    ami.set_variable(&channel, "FED_HANDLER", "fed-visit/divert").await?;
+    ami.set_variable(&channel, "FED_ARG", number).await?;
+    ami.send(handover::redirect(&channel)).await?;
+    Ok(true)
+}
+
+/// Answers with a 302 or, in an established call, sends a REFER. The argument is the number.
+pub(super) async fn diverted(cx: &mut Context<'_>) -> Result<Step> {
+    let transfer = format!("Transfer(PJSIP/sip:{}@127.0.0.1)", cx.argument.replace('#', "%23"));
+    Ok(Step::Execute(transfer, Then::end(Ending::NORMAL)))
+}

@@ -8,7 +8,7 @@ use fed_core::{
 use crate::{
     call::{Context, Ending, Feature, Result, Step, Then, entry},
     live::{Model, Role, State},
-    runtime::Calls,
+    runtime::{Calls, config_file::unless_refused},
 };
 
 pub(super) const FEATURE: Feature = Feature::new(&[
@@ -60,6 +60,12 @@ fn channel(argument: &str) -> String {
 
 /// `PickupChan` returns only if it fails.
 async fn pick_up(cx: &mut Context<'_>) -> Result<Step> {
+    // The variables of the ringing channel will take precedence.
+    let [own] = cx.read(["TRANSFER_CONTEXT"]).await?;
+    if let Some(ami) = cx.services.ami().filter(|_| !own.is_empty()) {
+        unless_refused(ami.set_variable(&channel(&cx.argument), "TRANSFER_CONTEXT", &own).await)?;
+    }
+
     Ok(Step::Execute(
         format!("PickupChan({})", channel(&cx.argument)),
         Then::end(NOTHING),

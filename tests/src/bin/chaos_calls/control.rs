@@ -9,7 +9,8 @@ use fed_tests::lab::{Host, password_of};
 use crate::action::{Party, Target};
 use crate::office::{DID_PREFIX, Office, RING_SECONDS};
 
-const ENDPOINT: &str = "type=endpoint\nallow=!all,ulaw,alaw\ndirect_media=no\nrtp_symmetric=yes\nsend_pai=yes";
+pub(crate) const ENDPOINT: &str =
+    "type=endpoint\nallow=!all,ulaw,alaw\ndirect_media=no\nrtp_symmetric=yes\nsend_pai=yes";
 
 pub(crate) fn configure(host: &Host, offices: &[Office<'_>]) -> Result<()> {
     type Section = fn(&Office<'_>) -> Result<String>;
@@ -20,12 +21,33 @@ pub(crate) fn configure(host: &Host, offices: &[Office<'_>]) -> Result<()> {
         ("res_parking.conf", "module reload res_parking.so", parking),
     ];
     for (name, reload, section) in files {
-        let file = host.asterisk.etc().join(name);
-        let added = offices.iter().map(section).collect::<Result<String>>()?;
-        fs::write(&file, fs::read_to_string(&file)? + "\n" + &added)?;
-        host.asterisk.cli(reload)?;
+        append(
+            host,
+            name,
+            &offices.iter().map(section).collect::<Result<String>>()?,
+            reload,
+        )?;
     }
     Ok(())
+}
+
+pub(crate) fn append(host: &Host, name: &str, text: &str, reload: &str) -> Result<()> {
+    let file = host.asterisk.etc().join(name);
+    fs::write(&file, fs::read_to_string(&file)? + "\n" + text)?;
+    host.asterisk.cli(reload).map(drop)
+}
+
+/// The sections of one phone.
+pub(crate) fn extension(office: &Office<'_>, id: &str, party: Party, context: &str) -> Result<String> {
+    let (password, number, mut text) = (password_of(id), office.number(Target::Person(party)), String::new());
+    writeln!(text, "[{id}]\ntype=auth\nusername={id}\npassword={password}")?;
+    writeln!(text, "[{id}]\ntype=aor\nmax_contacts=1\nremove_existing=yes")?;
+    writeln!(
+        text,
+        "[{id}]\n{ENDPOINT}\nrewrite_contact=yes\nauth={id}\naors={id}\ncontext={context}"
+    )?;
+    writeln!(text, "callerid=\"{}\" <{number}>", party.display_name())?;
+    Ok(text)
 }
 
 fn endpoints(office: &Office<'_>) -> Result<String> {
@@ -35,15 +57,8 @@ fn endpoints(office: &Office<'_>) -> Result<String> {
         .map(|party| (office.id(party), party))
         .chain([(office.id("watcher"), Party::Ann)])
     {
-        let (password, number) = (password_of(&id), office.number(Target::Person(party)));
-        let context = if party == Party::Dan { "-barred" } else { "" };
-        writeln!(text, "[{id}]\ntype=auth\nusername={id}\npassword={password}")?;
-        writeln!(text, "[{id}]\ntype=aor\nmax_contacts=1\nremove_existing=yes")?;
-        writeln!(
-            text,
-            "[{id}]\n{ENDPOINT}\nrewrite_contact=yes\nauth={id}\naors={id}\ncontext={name}{context}"
-        )?;
-        writeln!(text, "callerid=\"{}\" <{number}>", party.display_name())?;
+        let class = if party == Party::Dan { "-barred" } else { "" };
+        text += &extension(office, &id, party, &format!("{name}{class}"))?;
     }
     writeln!(text, "[{name}]\ntype=aor\ncontact=sip:{provider}")?;
     writeln!(

@@ -6,6 +6,7 @@
 //! `docs/reference/fault-testing.md`.
 
 mod action;
+mod adopted;
 mod check;
 mod control;
 mod expect;
@@ -67,6 +68,9 @@ struct Arguments {
     /// Validate the model on one hand-configured Asterisk of this version instead
     #[arg(long, value_parser = ["16", "22"])]
     control: Option<String>,
+    /// Make two users extensions of hand-configured homes; plays without sites, paging, mobiles and recording
+    #[arg(long, conflicts_with_all = ["control", "faults"])]
+    adopted: bool,
     /// Seconds for shrinking each failure
     #[arg(long, default_value_t = 180)]
     shrink: u64,
@@ -112,12 +116,14 @@ fn run(arguments: &Arguments) -> Result<Verdict> {
         Some(_) => Lab::start(&[Version::V22])?,
         None => Lab::start_federated(&[Version::V22, Version::V16, Version::V22].map(Setup::labelled))?,
     };
+    let is_native = arguments.control.is_none() && !arguments.adopted;
     let scope = Scope {
         steps: arguments.steps.into(),
         is_control: arguments.control.is_some(),
         has_menus: arguments.control.is_some() || office::has_menus(&lab)?,
-        has_sites: arguments.control.is_none() && office::has_sites(&lab)?,
-        has_features: arguments.control.is_none() && office::has_features(&lab)?,
+        has_sites: is_native && office::has_sites(&lab)?,
+        has_features: is_native && office::has_features(&lab)?,
+        has_homes: arguments.adopted,
         mixes_codecs: arguments.mixed_codecs,
         faults: arguments.faults.into(),
     };
@@ -135,13 +141,16 @@ fn run(arguments: &Arguments) -> Result<Verdict> {
 
 fn play_all(lab: &RwLock<Lab>, plans: Vec<Plan>, arguments: &Arguments) -> Result<Vec<Played>> {
     let offices = (0..arguments.offices)
-        .map(|index| Office::new(lab, index))
+        .map(|index| Office::new(lab, index, arguments.adopted))
         .collect::<Result<Vec<_>>>()?;
     lab.read().hosts.iter().try_for_each(office::prepare)?;
     if arguments.control.is_some() {
         control::configure(&lab.read().hosts[0], &offices)?;
     } else {
         lab.read().hosts[0].node()?.run(&["feature-codes", "add", "default"])?;
+        if arguments.adopted {
+            adopted::adopt(&lab.read(), &offices)?;
+        }
         offices.iter().try_for_each(Office::provision)?;
     }
     let mut lamps = offices.iter().map(Lamps::subscribe).collect::<Result<Vec<_>>>()?;

@@ -11,6 +11,7 @@ use fed_tests::phone::{Phone, Tone, Transport, labelled_wav};
 use parking_lot::{MappedRwLockReadGuard, RwLock, RwLockReadGuard};
 
 use crate::action::{Party, SERVERS, Target};
+use crate::adopted;
 
 pub(crate) const MUSIC: Tone = Tone(Party::ALL.len());
 /// No timer may expire during a sequence.
@@ -32,13 +33,15 @@ pub(crate) struct Office<'a> {
     pub(crate) has_sites: bool,
     /// Whether they have paging, blocklists, mobiles and recording.
     pub(crate) has_features: bool,
+    /// Whether the [`adopted::USERS`] are mirrored.
+    has_homes: bool,
     /// Whether they report the events of calls.
     pub(crate) has_events: bool,
     _provider_network: Namespace,
 }
 
 impl<'a> Office<'a> {
-    pub(crate) fn new(shared: &'a RwLock<Lab>, index: u8) -> Result<Self> {
+    pub(crate) fn new(shared: &'a RwLock<Lab>, index: u8, has_homes: bool) -> Result<Self> {
         let lab = &*shared.read();
         let (network, ip): (_, IpAddr) = lab.extra_place(&format!("p{index}"), 100 + index)?;
         Ok(Self {
@@ -46,8 +49,9 @@ impl<'a> Office<'a> {
             index,
             provider: Phone::new(&network, ip, "provider", "none", Transport::Udp)?,
             has_records: lab.hosts.len() == SERVERS && has_menus(lab)?,
-            has_sites: lab.hosts.len() == SERVERS && has_sites(lab)?,
-            has_features: lab.hosts.len() == SERVERS && has_features(lab)?,
+            has_homes,
+            has_sites: lab.hosts.len() == SERVERS && !has_homes && has_sites(lab)?,
+            has_features: lab.hosts.len() == SERVERS && !has_homes && has_features(lab)?,
             has_events: lab.hosts.len() == SERVERS
                 && lab.hosts[0]
                     .node()?
@@ -162,7 +166,10 @@ impl<'a> Office<'a> {
         };
         let (office, ring) = (self.id(""), format!("--ring-timeout {RING_SECONDS}"));
         run(format!("class add {office} --deny 0."))?;
-        for user in Party::USERS {
+        for user in Party::USERS
+            .into_iter()
+            .filter(|user| !(self.has_homes && adopted::USERS.contains(user)))
+        {
             let (id, number) = (self.id(user), self.number(Target::Person(user)));
             let class = if user == Party::Dan { &office } else { "unrestricted" };
             let line = format!("user add {id} --number {number} {ring} --service-class {class}");

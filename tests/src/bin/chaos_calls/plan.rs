@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::action::{Action, Fault, Party, SERVERS, Target, Verb};
+use crate::adopted;
 use crate::model::{Model, State};
 
 /// The provider reaches the first two servers.
@@ -56,6 +57,7 @@ pub(crate) struct Scope {
     pub(crate) has_menus: bool,
     pub(crate) has_sites: bool,
     pub(crate) has_features: bool,
+    pub(crate) has_homes: bool,
     pub(crate) mixes_codecs: bool,
     /// In each sequence.
     pub(crate) faults: usize,
@@ -87,7 +89,15 @@ fn kind(verb: Verb) -> impl PartialEq {
 
 impl Scope {
     fn allows(self, action: Action) -> bool {
+        let is_code = |target| matches!(target, Target::Park | Target::Pickup(_) | Target::Pull);
         match action {
+            // An adopted user has the feature codes of its home, and these homes have none.
+            Action(party, Verb::Call(to) | Verb::Blind(to))
+                if is_code(to) && adopted::USERS.contains(&party) && self.has_homes =>
+            {
+                false
+            }
+            Action(_, Verb::Suffer(..)) if self.has_homes => false,
             Action(_, Verb::Call(Target::Menu) | Verb::Blind(Target::Menu)) => self.has_menus,
             // The model does not know which emergency calls survive a fault.
             Action(_, Verb::Call(Target::Emergency)) => self.has_sites && self.faults == 0,
@@ -285,6 +295,7 @@ mod tests {
         has_menus: true,
         has_sites: true,
         has_features: true,
+        has_homes: false,
         mixes_codecs: true,
         faults: 2,
     };
