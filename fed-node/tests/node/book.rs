@@ -474,8 +474,8 @@ const RUN: &[&str] = &[
 #[test]
 fn no_other_page_has_blocks_that_nobody_runs() {
     for name in pages() {
-        // The lab runs this page on real Asterisks.
-        if name != "getting-started/existing-servers.md" && !RUN.contains(&name.as_str()) {
+        // The lab runs the two guides for existing servers on real Asterisks.
+        if !name.ends_with("ing-servers.md") && !RUN.contains(&name.as_str()) {
             assert_eq!(
                 blocks(&std::fs::read_to_string(book().join(&name)).unwrap()),
                 [],

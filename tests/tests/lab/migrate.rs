@@ -1,4 +1,4 @@
-//! Two stand-alone Asterisks with registered phones follow `docs/getting-started/existing-servers.md`, into a
+//! Two stand-alone Asterisks with registered phones follow the manual's two guides for existing servers, into a
 //! federation and back. The first also has a mailbox of `app_voicemail` and a queue of `app_queue`.
 
 use std::fs;
@@ -11,10 +11,14 @@ use fed_tests::phone::{Phone, Transport};
 use fed_tests::{both_hear, eventually};
 use md5::{Digest, Md5};
 
+use crate::homes::has_stand_in;
 use crate::runner::{Case, gate};
 use crate::topologies::{EMPTY, Topology};
 
-const PAGE: &str = include_str!("../../../docs/getting-started/existing-servers.md");
+const PAGES: &str = concat!(
+    include_str!("../../../docs/getting-started/existing-servers.md"),
+    include_str!("../../../docs/getting-started/importing-servers.md"),
+);
 const TIMEOUT: Duration = Duration::from_secs(40);
 /// What a small stand-alone server with `autoload=no` loads.
 const MODULES: &str = "res_pjproject res_sorcery_config res_sorcery_memory res_sorcery_astdb res_pjsip chan_pjsip \
@@ -34,6 +38,9 @@ pub(crate) fn cases() -> Vec<Case> {
     vec![
         gate(&STANDALONE)
             .once(unchanged_phones_call_each_other_swap_servers_and_return)
+            .consuming(),
+        gate(&STANDALONE)
+            .once(adopted_phones_call_each_other_swap_servers_and_return)
             .consuming(),
     ]
 }
@@ -80,7 +87,8 @@ fn start() -> Result<Lab> {
     Ok(lab)
 }
 
-fn unchanged_phones_call_each_other_swap_servers_and_return(lab: &mut Lab) -> Result<()> {
+/// The phones, each registered at its own server, and the nodes that will be installed.
+fn offices(lab: &Lab) -> Result<([Phone; 2], [FedNode; 2])> {
     let phones = [
         lab.phone("101", "fir;st", Transport::Udp)?,
         lab.phone("201", "second", Transport::Udp)?,
@@ -92,11 +100,45 @@ fn unchanged_phones_call_each_other_swap_servers_and_return(lab: &mut Lab) -> Re
         phones[0].register(lab.hosts[1].sip()).is_err(),
         "the servers already share users"
     );
-    leave_message(&lab.hosts[0], &phones[0])?;
-    let mut nodes = [
+    let nodes = [
         lab.hosts[0].prepare_node("pbx1", 0)?,
         lab.hosts[1].prepare_node("pbx2", 0)?,
     ];
+    Ok((phones, nodes))
+}
+
+fn adopted_phones_call_each_other_swap_servers_and_return(lab: &mut Lab) -> Result<()> {
+    let (phones, mut nodes) = offices(lab)?;
+    leave_message(&lab.hosts[0], &phones[0])?;
+    follow(lab, &mut nodes, "1. Create")?;
+    follow(lab, &mut nodes, "2. Adopt")?;
+    in_sync(lab, &nodes, &phones, [0, 1])?;
+    call_each_other(lab, &phones, [0, 1]).context("without registering again")?;
+    let report = String::from_utf8(nodes[0].try_run(&["doctor"])?.stdout)?;
+    ensure!(report.contains("ok    dialplan applications"), "{report}");
+
+    register(lab, &phones, [1, 0])?;
+    in_sync(lab, &nodes, &phones, [1, 0])?;
+    for (host, phone) in lab.hosts.iter().zip(&phones) {
+        eventually(TIMEOUT, || {
+            has_stand_in(host, phone.id())?.then_some(()).context("no stand-in")
+        })?;
+    }
+    call_each_other(lab, &phones, [1, 0]).context("after the swap")?;
+
+    follow(lab, &mut nodes, "Leave again")?;
+    nodes[0].kill()?;
+    phones[1].register(lab.hosts[1].sip())?;
+    ensure!(
+        phones[0].register(lab.hosts[1].sip()).is_err(),
+        "the servers still share users"
+    );
+    Ok(())
+}
+
+fn unchanged_phones_call_each_other_swap_servers_and_return(lab: &mut Lab) -> Result<()> {
+    let (phones, mut nodes) = offices(lab)?;
+    leave_message(&lab.hosts[0], &phones[0])?;
 
     follow(lab, &mut nodes, "1. Create")?;
     disable(&follow(lab, &mut nodes, "2. Import")?)?;
@@ -132,7 +174,7 @@ fn unchanged_phones_call_each_other_swap_servers_and_return(lab: &mut Lab) -> Re
 
 /// Runs the shell blocks below a heading, and returns their output.
 fn follow(lab: &mut Lab, nodes: &mut [FedNode; 2], heading: &str) -> Result<String> {
-    let section = PAGE.split("\n## ").find(|section| section.starts_with(heading));
+    let section = PAGES.split("\n## ").find(|section| section.starts_with(heading));
     let mut output = String::new();
     for block in section.context("no such heading")?.split("<!-- run: ").skip(1) {
         let (place, rest) = block.split_once(" -->\n```sh\n").context("no shell block")?;

@@ -87,6 +87,10 @@ pub(super) async fn divert(cx: &mut Context<'_>, device: &DeviceId, number: &str
     let Some((channel, ami)) = stand_in.zip(cx.services.ami()) else {
         return Ok(false);
     };
+    // Only an answer makes the visited server report a transfer as complete.
+    if cx.services.calls(|model| model.is_connected(&channel)) {
+        cx.answer().await?;
+    }
     ami.set_variable(&channel, "FED_HANDLER", "fed-visit/divert").await?;
     ami.set_variable(&channel, "FED_ARG", number).await?;
     ami.send(handover::redirect(&channel)).await?;

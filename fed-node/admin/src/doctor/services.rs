@@ -49,7 +49,7 @@ pub(super) const PROBES: &[Probe] = &[
         run: |known| {
             Box::pin(async {
                 let (config, _) = known.asterisk()?;
-                Some(super::applications::check(config))
+                Some(super::applications::check(config, known).await)
             })
         },
     },

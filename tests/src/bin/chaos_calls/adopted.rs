@@ -22,8 +22,14 @@ pub(crate) fn adopt(lab: &Lab, offices: &[Office<'_>]) -> Result<()> {
             writeln!(endpoints, "[{line}]\ntype=aor\ncontact=sip:{provider}")?;
             writeln!(endpoints, "[{line}]\n{ENDPOINT}\ntransport=transport-udp\naors={line}")?;
             writeln!(dialplan, "exten => {number},hint,PJSIP/{id}")?;
-            writeln!(dialplan, "exten => {number},1,Dial(PJSIP/{id},{RING_SECONDS})")?;
-            writeln!(dialplan, "exten => {outside},1,Dial(PJSIP/{outside}@{line})")?;
+            writeln!(
+                dialplan,
+                "exten => {number},1,Dial(PJSIP/{id},{RING_SECONDS})\n same => n,Hangup()"
+            )?;
+            writeln!(
+                dialplan,
+                "exten => {outside},1,Dial(PJSIP/{outside}@{line})\n same => n,Hangup()"
+            )?;
         }
         append(host, "pjsip.conf", &endpoints, "module reload res_pjsip.so")?;
         append(host, "extensions.conf", &dialplan, "dialplan reload")?;

@@ -7,6 +7,7 @@ mod site;
 mod table;
 mod visitors;
 
+pub(crate) use self::site::has_stand_in;
 use self::site::{ALONE, HOMES, SWAPPED};
 use crate::runner::{Case, bench, full, gate};
 

@@ -112,7 +112,7 @@ pub(super) fn dialable(lab: &Lab, number: &str) -> Result<()> {
 }
 
 /// Whether the aor of an extension has a stand-in contact that Asterisk would dial.
-pub(super) fn has_stand_in(home: &Host, extension: &str) -> Result<bool> {
+pub(crate) fn has_stand_in(home: &Host, extension: &str) -> Result<bool> {
     let shown = home.asterisk.cli(&format!("pjsip show aor {extension}"))?;
     let is_usable = |line: &str| line.contains("Avail") || line.contains("NonQual");
     let mut contacts = shown
