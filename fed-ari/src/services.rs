@@ -65,6 +65,18 @@ impl Services {
     }
 }
 
+/// Whether Asterisk has loaded a transport; `None` without AMI.
+#[doc(hidden)]
+pub async fn has_transport(client: &crate::client::AriClient, transport: &str) -> Option<bool> {
+    let listed = crate::runtime::link::connect(client)
+        .await
+        .ok()??
+        .command("pjsip show transports")
+        .await
+        .ok()?;
+    Some(listed.split_whitespace().any(|word| word == transport))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -7,7 +7,6 @@ use std::net::SocketAddr;
 use fed_core::{kv::StoreError, map::MapView};
 
 use crate::conf::{ConfigFile, ConfigObject};
-use crate::{client::AriClient, runtime::link};
 
 /// The setting that turns encryption `on` or `off`. Also the capability of a node that is ready for it.
 pub const SETTING: &str = "trunk_encryption";
@@ -72,18 +71,6 @@ pub fn transport(bind: SocketAddr, config_dir: &str, pjsip: &ConfigFile) -> Stri
         }
     }
     text
-}
-
-/// Whether Asterisk has loaded a transport; `None` without AMI.
-#[doc(hidden)]
-pub async fn is_loaded(client: &AriClient, transport: &str) -> Option<bool> {
-    let listed = link::connect(client)
-        .await
-        .ok()??
-        .command("pjsip show transports")
-        .await
-        .ok()?;
-    Some(listed.split_whitespace().any(|word| word == transport))
 }
 
 #[cfg(test)]

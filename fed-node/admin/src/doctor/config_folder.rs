@@ -5,7 +5,7 @@ use std::path::Path;
 
 use fed_ari::client::AriClient;
 use fed_ari::stanzas::{BEGIN, ConfigFile};
-use fed_ari::trunk_encryption::{self, FOLDER, IDENTITY_FILE, TRANSPORT_FILE};
+use fed_ari::trunk_encryption::{FOLDER, IDENTITY_FILE, TRANSPORT_FILE};
 use fed_node_base::config::Config;
 use fed_node_base::install::{self, freepbx::IAX_TRUNKS};
 
@@ -31,7 +31,7 @@ pub(super) fn secrets(folder: &Path) -> Finding {
     warn(
         format!("every account can read {}", exposed.join(" and ")),
         format!(
-            "chmod o-rwx {}; on FreePBX, `fed-node asterisk-config --write` keeps fwconsole from opening them",
+            "chmod o-rwx {}; on FreePBX, `fed-node asterisk-config --write` keeps fwconsole from opening them, except old backups: delete those",
             exposed.join(" ")
         ),
     )
@@ -47,7 +47,7 @@ pub(super) async fn transport(config: &Config) -> Option<Finding> {
         file.objects().next()?.name(),
         AriClient::new(config.asterisk.ari()).ok()?,
     );
-    Some(match trunk_encryption::is_loaded(&client, name).await {
+    Some(match fed_ari::services::has_transport(&client, name).await {
         None => skipped("AMI does not answer"),
         Some(true) => ok(format!("Asterisk has loaded {name}")),
         Some(false) => fail(

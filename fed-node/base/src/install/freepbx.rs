@@ -48,14 +48,11 @@ pub(super) fn custom_file(name: &str, text: &str) -> Option<String> {
     last
 }
 
-/// The block of [`CHOWN_FILE`]. `secret` are the files with fed-node's password, which their backups may have too.
+/// The block of [`CHOWN_FILE`]. `secret` are the files with fed-node's password.
 pub(super) fn blacklist<'a>(folder: &Path, secret: impl Iterator<Item = &'a Path>) -> String {
     let mut text = format!("[blacklist]\ndirectory={}\n", folder.join(FOLDER).display());
     text += &format!("item={}\n", folder.join(IAX_TRUNKS).display());
-    for path in secret.map(Path::display) {
-        text += &format!("item={path}\nitem={path}.before-fed-node*\n");
-    }
-    text
+    text + &String::from_iter(secret.map(|path| format!("item={}\n", path.display())))
 }
 
 /// While FreePBX has ARI off, its own ARI users must not come to life with fed-node's. They get `password` instead of

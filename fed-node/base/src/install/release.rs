@@ -10,7 +10,7 @@ use crate::config::Config;
 pub enum Release {
     /// 8f4c0ed or 8137379, whose stanzas serve the features up to this level.
     UpToLevel(u32),
-    /// A later one, whose stanzas serve all features, and differ only in `extensions.conf`.
+    /// A later one, whose stanzas serve all features but homes, and differ only in `extensions.conf` and `manager.conf`.
     Earlier,
     /// This one, or there are none.
     This,
@@ -43,6 +43,6 @@ pub(super) fn explains_difference(config: &Config, plan: &Plan, file: &str) -> b
             agi(&block) == plan.shown().get(file).and_then(|text| agi(text))
         }
         (Release::UpToLevel(_), block) => block.is_some() || !FILES.contains(&file),
-        (Release::Earlier, _) => false,
+        (Release::Earlier, block) => block.is_some() && file == "manager.conf",
     }
 }

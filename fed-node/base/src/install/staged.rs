@@ -4,6 +4,7 @@ use std::io::{ErrorKind, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
+use fed_ari::stanzas::remove;
 use serde::Serialize;
 
 use super::files::{Change, InstallError};
@@ -165,6 +166,9 @@ pub(super) fn first_backup(path: &Path) -> PathBuf {
 
 /// Copies the file to `NAME.before-fed-node`, or `.2`, `.3` ... where an earlier copy stands; true where the copy was made now.
 fn keep_copy(path: &Path, text: &str, secret: bool) -> std::io::Result<(PathBuf, bool)> {
+    // Other tools may open a copy to all, so it must not have fed-node's password.
+    let without = remove(text).ok().filter(|_| secret);
+    let text = without.as_deref().unwrap_or(text);
     for number in 1..1_000 {
         let mut name = first_backup(path).into_os_string();
         if number > 1 {
@@ -183,6 +187,7 @@ fn keep_copy(path: &Path, text: &str, secret: bool) -> std::io::Result<(PathBuf,
         if secret {
             let mode = std::fs::metadata(&copy)?.permissions().mode();
             std::fs::set_permissions(&copy, std::fs::Permissions::from_mode(mode & 0o770))?;
+            std::fs::write(&copy, text::to_bytes(text)).inspect_err(|_| drop(std::fs::remove_file(&copy)))?;
         }
         return Ok((copy, true));
     }
