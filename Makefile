@@ -49,7 +49,8 @@ test-fast: test-programs ## everything that needs no Asterisk
 test-full: ## all that `test` leaves out: the other cases in the order of SEED=, package, upgrades, API, simulation, stress
 	@scripts/with-downloads lab $(MAKE) --no-print-directory test-programs
 	@CI=true scripts/steps upgrade-test 'test-lab TIER=full SEED=$(or $(SEED),$(shell date +%Y%m%d))' test-stress test-package \
-	  chaos-ci 'chaos-calls SEED=1 SEQUENCES=12' test-outside test-benchmarks traces chaos-unchecked \
+	  chaos-ci 'chaos-calls SEED=1 SEQUENCES=12' 'chaos-calls SEED=1 SEQUENCES=6 FLAGS=--adopted' \
+	  test-outside test-benchmarks traces chaos-unchecked \
 	  --meanwhile 'sim-seeds SEED=1 SEEDS=10' semver
 
 test-programs: prerequisites

@@ -29,6 +29,9 @@ pub const PUT_EXTEN: &str = "put";
 /// The context of a phone that is away from its home.
 pub(crate) const GUEST_CONTEXT: &str = "fed-guest";
 
+/// The context with a home's own emergency routes.
+pub(crate) const LOCAL_EMERGENCY: &str = "fed-local-emergency";
+
 /// A context without extensions.
 pub(crate) const NOWHERE: &str = "fed-nowhere";
 

@@ -1,17 +1,18 @@
 //! What homes change in the objects of a device.
 
 use fed_core::{
-    features::home::{Home, HomeExtension},
+    features::home::{Home, HomeExtension, is_digits},
     ids::NodeId,
     kv::StoreError,
     map::MapView,
     services::{Patterns, emergency_numbers},
+    trunks::emergency_routes,
 };
 
 use super::{DEVICES_CONTEXT, Object, class::set};
 use crate::{
     client::ObjectType,
-    names::{GUEST_CONTEXT, HINTS_CONTEXT, NOWHERE},
+    names::{GUEST_CONTEXT, HINTS_CONTEXT, LOCAL_EMERGENCY, NOWHERE},
 };
 
 /// Whether a device gets no objects here, because its endpoint is in the files of this server or may only be in another's.
@@ -22,6 +23,23 @@ pub(super) fn is_own_file(
     extension: Option<&HomeExtension>,
 ) -> Result<bool, StoreError> {
     Ok(extension.is_some_and(|of| !of.roams) || HomeExtension::user_at(view, here, device)?.is_some())
+}
+
+/// Where this server sends an emergency call whose number only the caller's home knows, such as 9911 for its 911.
+pub(crate) fn local_emergency(view: &MapView<'_>, here: NodeId, dialled: &str) -> Result<Option<String>, StoreError> {
+    let own = Home::of(view, here)?
+        .into_iter()
+        .flat_map(|(_, home)| home.emergency_routes);
+    let own = own
+        .filter(|number| is_digits(number))
+        .map(|number| (LOCAL_EMERGENCY, number));
+    let all = own.chain(
+        emergency_routes(view)?
+            .into_keys()
+            .map(|number| ("fed-emergency", number.to_string())),
+    );
+    let best = all.min_by_key(|(context, number)| (*context != LOCAL_EMERGENCY, !dialled.ends_with(number)));
+    Ok(best.map(|(context, number)| format!("{context},{number},1")))
 }
 
 /// Runs last, and overrides the rest.
@@ -41,8 +59,11 @@ pub(super) fn apply(
         let routes = view
             .record::<Home>(&extension.home)?
             .map(|home| home.value.emergency_routes);
-        let numbers = [emergency_numbers(view)?, Patterns::of(routes.unwrap_or_default())];
-        let regex = numbers.map(|numbers| numbers.regex()).join("|");
+        let routes = routes.unwrap_or_default();
+        let (of_home, first) = (Patterns::of(&routes).regex(), routes.first().map_or("", String::as_str));
+        let regex = format!("{}|{of_home}", emergency_numbers(view)?.regex());
+        let local = local_emergency(view, here, first)?.unwrap_or("fed-announce,unavailable,1".to_owned());
+        endpoint.fields.extend([("@fed_sos", of_home), ("@fed_sos_to", local)]);
         endpoint
             .fields
             .extend([("@fed_context", own), ("@fed_emergency", regex)]);

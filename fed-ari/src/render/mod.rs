@@ -15,6 +15,8 @@ mod profile;
 mod scope;
 mod trunk;
 
+pub(crate) use home::local_emergency;
+
 use std::collections::BTreeMap;
 
 use fed_core::{

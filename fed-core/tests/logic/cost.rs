@@ -116,6 +116,6 @@ fn to_locate_a_device_or_route_a_call_costs_the_same_among_thousands() {
     assert_eq!(cost(3000), few);
     // Bindings, session, node.
     assert_eq!(few.0, (3, 0, 0));
-    // Two of them look for desk logins, and one each for the user's blocklist and mobile.
-    assert!(few.1.0 <= 12 && few.1.1 == 1, "{:?}", few.1);
+    // Two of them look for desk logins, and one each for the user's blocklist, mobile and home.
+    assert!(few.1.0 <= 13 && few.1.1 == 1, "{:?}", few.1);
 }

@@ -60,7 +60,8 @@ fn every_kind_has_api_roles_audit_watch_export_and_backup() {
         (role, runtime.block_on(records(node, &token)))
     });
     let mut exports = Vec::new();
-    for schema in kinds::all() {
+    // No client may write the mirror of a home.
+    for schema in kinds::all().iter().filter(|schema| !schema.name.starts_with("home-")) {
         let id = match schema.name {
             "phone" => "001565aabbcc",
             "ban" => "192.0.2.1",

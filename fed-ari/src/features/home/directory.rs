@@ -23,10 +23,9 @@ use super::{
 };
 use crate::{
     ami::{Action, Ami, AmiError},
+    names::LOCAL_EMERGENCY,
     runtime::config_file::unless_refused,
 };
-
-pub(super) const EMERGENCY: &str = "fed-local-emergency";
 
 /// Asterisk searches a context linearly.
 const MOST: usize = 25_000;
@@ -50,11 +49,16 @@ impl Directory {
     ) -> Result<(Self, Vec<String>), StoreError> {
         let (mut directory, mut conflicts, mut numbers) = (Self::default(), Vec::new(), Vec::new());
         for (extension, context) in &found.emergency {
-            let callback = home.callback.as_deref().unwrap_or_default();
+            // If `fed-users` precedes the route, the home's own phones come this way too, and must keep their numbers.
+            let callback = home
+                .callback
+                .as_deref()
+                .filter(|_| *context == home.context)
+                .unwrap_or_default();
             let target = format!("{}${{EXTEN}}~{context}~{callback},1", ADDED[1]);
             directory
                 .jumps
-                .insert((EMERGENCY.to_owned(), extension.clone()), target);
+                .insert((LOCAL_EMERGENCY.to_owned(), extension.clone()), target);
         }
         for user in view.users(None, usize::MAX)?.into_iter().map(|user| user.value) {
             let of = HomeExtension::of(view, user.id.as_str())?.map(|of| of.home);

@@ -8,7 +8,7 @@ use fed_core::{
     route::Cause,
 };
 
-use super::{NOWHERE, freepbx, is_vouched_for, outcome_at, seems_up};
+use super::{NOWHERE, freepbx, is_vouched_for, keeper::Latest, outcome_at, seems_up, survey::Found};
 use crate::{
     ami::text::endpoint,
     call::{Context, Ending, MOST_PASSES, Result, Source, Step, Then},
@@ -86,7 +86,7 @@ fn without_home(cx: &Context<'_>) -> Result<Step> {
 }
 
 /// The caller's number as this home shows it, and whether it is one of its own extensions.
-fn caller(view: &MapView<'_>, home: &str, user: &UserId) -> Result<Option<(String, bool)>> {
+fn caller(view: &MapView<'_>, home: &str, found: &Found, user: &UserId) -> Result<Option<(String, bool)>> {
     let extension = HomeExtension::of(view, user.as_str())?;
     if let Some(own) = extension.as_ref().filter(|of| of.home == home) {
         return Ok(own.number.clone().map(|number| (number, true)));
@@ -96,15 +96,9 @@ fn caller(view: &MapView<'_>, home: &str, user: &UserId) -> Result<Option<(Strin
     };
     let number = user.numbers.first().map_or(user.id.as_str(), |number| number.as_str());
     // This dialplan would take the caller for its own extension with that number.
-    let record: Option<Home> = view.record(home)?.map(|record| record.value);
-    let namesakes = [record.map(|of| of.published(number)), Some(format!("{home}.{number}"))];
-    for name in namesakes.iter().flatten() {
-        let holder = fed_core::ids::Number::new(name.as_str()).map(|number| view.number(&number));
-        let holder = holder.ok().transpose()?.flatten().map_or(name.clone(), String::from);
-        if HomeExtension::of(view, &holder)?.is_some_and(|of| of.home == home && of.number.as_deref() == Some(number)) {
-            let site = extension.map_or("fed".to_owned(), |of| of.home);
-            return Ok(Some((format!("{site}.{number}"), false)));
-        }
+    if found.numbers.is_empty() || found.numbers.contains_key(number) {
+        let site = extension.map_or("fed".to_owned(), |of| of.home);
+        return Ok(Some((format!("{site}.{number}"), false)));
     }
     Ok(Some((number.to_owned(), false)))
 }
@@ -118,7 +112,7 @@ pub(super) async fn arrive(cx: &mut Context<'_>) -> Result<Step> {
     };
     let identity = match &cx.user {
         Some(user) if is_vouched_for(&snapshot.view(), cx.channel_name(), &snapshot.view().phones_of(user)?)? => {
-            caller(&snapshot.view(), &name, user)?
+            caller(&snapshot.view(), &name, &cx.services.state::<Latest>().0.borrow(), user)?
         }
         _ => None,
     };

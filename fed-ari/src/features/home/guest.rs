@@ -2,18 +2,15 @@
 
 use fed_core::{
     call::Origin,
-    features::home::{Home, HomeExtension, is_digits},
+    features::home::{Home, HomeExtension},
     ids::{DeviceId, NodeId, Number},
     kinds::Profile,
-    map::MapView,
     route::resolve,
     services::Patterns,
-    trunks::emergency_routes,
 };
 
 use super::{
     NOWHERE,
-    directory::EMERGENCY,
     entry::{enter, exists},
     freepbx, is_vouched_for, outcome_at, seems_up, visit,
 };
@@ -22,6 +19,7 @@ use crate::{
     call::{Context, Ending, Result, Source, Step, Then},
     client::{Fields, ObjectType},
     names::GUEST_CONTEXT,
+    render::local_emergency,
 };
 
 /// How a call came to its number, as it crosses to the home.
@@ -68,14 +66,6 @@ impl Visitor {
     }
 }
 
-/// Where this server sends an emergency call whose number only the caller's home knows.
-fn local_emergency(view: &MapView<'_>, here: NodeId) -> Result<Option<String>> {
-    let own = Home::of(view, here)?.and_then(|(_, home)| home.emergency_routes.into_iter().find(|of| is_digits(of)));
-    let of_trunks = emergency_routes(view)?.into_keys().next();
-    let own = own.map(|number| format!("{EMERGENCY},{number},1"));
-    Ok(own.or(of_trunks.map(|number| format!("fed-emergency,{number},1"))))
-}
-
 /// At the visited server. The argument is the number.
 pub(super) async fn send(cx: &mut Context<'_>) -> Result<Step> {
     let Some(visitor) = Visitor::of(cx).await? else {
@@ -84,7 +74,7 @@ pub(super) async fn send(cx: &mut Context<'_>) -> Result<Step> {
     if Patterns::of(&visitor.home.emergency_routes)
         .find(&cx.argument)
         .is_some()
-        && let Some(place) = local_emergency(&cx.map().view(), cx.services.port.here())?
+        && let Some(place) = local_emergency(&cx.map().view(), cx.services.port.here(), &cx.argument)?
     {
         return Ok(Step::Goto(place));
     }

@@ -52,9 +52,16 @@ const SETTLE: Duration = Duration::from_millis(100);
 /// For what changes without a reload, such as the objects in a database.
 const SURVEY_EVERY: Duration = Duration::from_secs(600);
 
+/// A node whose `leave` is refused is back in the map within this time.
+const REFUSED_LEAVE: Duration = Duration::from_secs(10);
+
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 const PER_PROPOSAL: usize = 200;
+
+/// The last survey; empty until there is one.
+#[derive(Default)]
+pub(super) struct Latest(pub(super) watch::Sender<Arc<Found>>);
 
 pub(super) fn file(ari: &AriClient) -> Result<PathBuf> {
     Ok(ari
@@ -97,9 +104,9 @@ pub(super) async fn run(services: &Arc<Services>, ari: &AriClient) -> Result {
 }
 
 async fn keep(services: &Arc<Services>, ari: &AriClient, ami: &Ami) {
-    let found = watch::Sender::new(Arc::default());
+    let Latest(found) = &*services.state();
     tokio::join!(
-        link::repeat("the mirror of this home", || follow(services, ari, &found)),
+        link::repeat("the mirror of this home", || follow(services, ari, found)),
         link::repeat("the contacts of phones that are away", || contact::keep(
             services, ari, ami
         )),
@@ -241,11 +248,14 @@ impl Round {
         let mut mirror = spawn_blocking(move || Mirror::of(&snapshot.view(), &name, &home, &found.survey)).await??;
         let missing = BTreeSet::from_iter(mirror.removals.iter().map(|of| of.name.clone()));
         mirror.removals.retain(|of| confirmed.contains(&of.name));
-        match write(&*services.port, mirror).await {
-            // It may have been refused because of what is still to be removed.
-            Err(_) if !missing.is_subset(confirmed) => Ok(missing),
-            written => written.map(|()| missing),
+        // A refusal may be due to what is still to be removed. Otherwise only a change can help.
+        if let Some(why) = write(&*services.port, mirror)
+            .await?
+            .filter(|_| missing.is_subset(confirmed))
+        {
+            tracing::warn!(why, "a part of this home is not mirrored");
         }
+        Ok(missing)
     }
 
     /// Keeps the phones of this server from being taken for the devices that have their names.
@@ -279,7 +289,8 @@ async fn propose(port: &dyn MapPort, commands: Vec<Command>) -> Result<Vec<Optio
     Ok(refusals)
 }
 
-async fn write(port: &dyn MapPort, mirror: Mirror) -> Result {
+/// Returns the first refusal.
+async fn write(port: &dyn MapPort, mirror: Mirror) -> Result<Option<String>> {
     let refusals = propose(port, mirror.removals.iter().map(|of| of.command.clone()).collect()).await?;
     let mut commands = Vec::new();
     for (removal, why) in mirror.removals.into_iter().zip(refusals) {
@@ -293,8 +304,7 @@ async fn write(port: &dyn MapPort, mirror: Mirror) -> Result {
         }
     }
     commands.extend(mirror.commands);
-    let refusal = propose(port, commands).await?.into_iter().flatten().next();
-    refusal.map_or(Ok(()), |why| Err(why.into()))
+    Ok(propose(port, commands).await?.into_iter().flatten().next())
 }
 
 /// At the first member: removes the mirror of a home that was undone, or whose server has left.
@@ -304,8 +314,15 @@ pub(super) async fn remove_former(services: &Services) -> Result {
     let mut has_leftovers;
     loop {
         let former = Mirror::of_former_homes(&port.local().view())?;
-        has_leftovers = !(former.removals.is_empty() && former.commands.is_empty());
+        has_leftovers = !former.removals.is_empty();
         if has_leftovers && services.members().first() == Some(&port.here()) {
+            let homes = port.local().view().records::<Home>()?;
+            if homes
+                .iter()
+                .any(|(name, _)| Home::node(&port.local().view(), name) == Ok(None))
+            {
+                sleep(REFUSED_LEAVE).await;
+            }
             let snapshot = port.linearizable(READ_TIMEOUT).await?;
             let former = Mirror::of_former_homes(&snapshot.view())?;
             write(port, former).await?;

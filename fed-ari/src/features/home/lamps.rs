@@ -69,13 +69,14 @@ impl Drop for Shared<'_> {
 /// Runs until the connection ends. `found` changes after each round of the mirror.
 pub(super) async fn share(services: &Services, ami: &Ami, mut found: watch::Receiver<Arc<Found>>) -> Result {
     let (mut events, mut shared) = (ami.events(&["ExtensionStatus"]), Shared(services, BTreeSet::new()));
+    let mut listed = HashMap::new();
     loop {
         let (hints, snapshot) = (Arc::clone(&found.borrow_and_update()), services.port.local());
         let mut known = HashMap::new();
         if let Some(home) = Home::of(&snapshot.view(), services.port.here())? {
             for (number, context) in &hints.hints {
                 known.insert(
-                    (context.as_str(), number.as_str()),
+                    (context.clone(), number.clone()),
                     names(&snapshot.view(), &home, number)?,
                 );
             }
@@ -86,18 +87,22 @@ pub(super) async fn share(services: &Services, ami: &Ami, mut found: watch::Rece
             .for_each(|name| shared.set(name, None));
         let mut show = |hint: &Packet| {
             for name in known
-                .get(&(hint.get("Context"), hint.get("Exten")))
+                .get(&(hint.get("Context").to_owned(), hint.get("Exten").to_owned()))
                 .into_iter()
                 .flatten()
             {
                 shared.set(name.clone(), lamp(hint.get("Status")));
             }
         };
-        while events.try_recv().is_ok() {}
-        ami.list(Action::new("ExtensionStateList"))
-            .await?
-            .iter()
-            .for_each(&mut show);
+        // The listing is long, and holds back the events of calls.
+        if known != listed {
+            while events.try_recv().is_ok() {}
+            ami.list(Action::new("ExtensionStateList"))
+                .await?
+                .iter()
+                .for_each(&mut show);
+            listed.clone_from(&known);
+        }
         loop {
             tokio::select! {
                 event = events.recv() => match event {

@@ -270,6 +270,10 @@ impl Listing {
             return Err(format!("the context {context} does not exist or is empty").into());
         }
         let (phones, is_freepbx) = (self.numbered(&tree), freepbx::manages(&tree));
+        // A database that is down looks the same.
+        if phones.is_empty() {
+            return Err(format!("no phone has a number in the context {context}").into());
+        }
         if let Some((_, number, taker)) = phones.iter().find(|(.., taker)| tree.follows_federation(taker)) {
             let own = &taker.context;
             return Err(format!("{context} includes fed-users before {own}, which has {number}: reverse that").into());
@@ -291,7 +295,17 @@ impl Listing {
         };
         let rings_phones = BTreeSet::from_iter(phones.iter().map(|(.., taker)| (&taker.context, &taker.name)));
         let is_for_phones = |of: &Extension| rings_phones.contains(&(&of.context, &of.name));
-        found.find_emergency_routes(view, home, &tree, is_for_phones)?;
+        let endpoints = BTreeSet::from_iter(phones.iter().map(|(endpoint, ..)| endpoint.name.as_str()));
+        let is_service = |of: &Extension| match is_freepbx {
+            true => freepbx::SERVICES.contains(&of.context.as_str()),
+            false => {
+                of.call().is_some_and(|(application, _)| application == "Queue")
+                    || of
+                        .rings()
+                        .is_some_and(|all| all.iter().all(|of| endpoints.contains(of)))
+            }
+        };
+        found.find_emergency_routes(view, home, &tree, |of| is_for_phones(of) || is_service(of))?;
         let hidden = Patterns::of(home.hide.iter().chain(&found.survey.emergency));
         let realm = view.realm()?;
         for (endpoint, number, _) in phones.iter().filter(|(_, number, _)| hidden.find(number).is_none()) {
@@ -304,16 +318,6 @@ impl Listing {
             found.survey.phones.push(phone);
         }
         let of_phones = BTreeSet::from_iter(phones.iter().map(|(_, number, _)| *number));
-        let endpoints = BTreeSet::from_iter(phones.iter().map(|(endpoint, ..)| endpoint.name.as_str()));
-        let is_service = |of: &Extension| match is_freepbx {
-            true => freepbx::SERVICES.contains(&of.context.as_str()),
-            false => {
-                of.call().is_some_and(|(application, _)| application == "Queue")
-                    || of
-                        .rings()
-                        .is_some_and(|all| all.iter().all(|of| endpoints.contains(of)))
-            }
-        };
         let asked = Patterns::of(&home.publish);
         let names = tree.extensions.iter().map(|of| &of.name).chain(&home.publish);
         for number in BTreeSet::from_iter(names.filter(|name| is_digits(name) && !of_phones.contains(name.as_str()))) {
@@ -352,6 +356,14 @@ impl Listing {
     }
 }
 
+/// Whether a number, or a pattern of so few digits that it opens no outside line.
+fn is_short(name: &str) -> bool {
+    let positions = name
+        .split('[')
+        .map(|part| part.split_once(']').map_or(part.len(), |(_, rest)| 1 + rest.len()));
+    !name.starts_with('_') || !name.ends_with(['.', '!']) && positions.sum::<usize>() <= 1 + LONGEST_BY_PATTERN
+}
+
 impl Found {
     /// The surest routes come first: the first number also takes the calls to other homes' emergency numbers.
     fn find_emergency_routes(
@@ -359,7 +371,7 @@ impl Found {
         view: &MapView<'_>,
         home: &Home,
         tree: &Tree<'_>,
-        is_for_phones: impl Fn(&Extension) -> bool,
+        is_internal: impl Fn(&Extension) -> bool,
     ) -> Result {
         let setting = view.setting(EMERGENCY_NUMBERS)?;
         let listed = setting
@@ -368,7 +380,7 @@ impl Found {
         let routed = |number: &str| {
             let taker = tree
                 .find(number)
-                .filter(|of| of.context != freepbx::CATCH_ALL && !is_for_phones(of))?;
+                .filter(|of| of.context != freepbx::CATCH_ALL && !is_internal(of))?;
             is_digits(number).then(|| (number.to_owned(), taker))
         };
         for number in home.emergency.iter().filter(|number| routed(number).is_none()) {
@@ -378,7 +390,10 @@ impl Found {
         let marked = tree.extensions.iter().filter(|of| freepbx::is_emergency_route(of));
         let marked = marked.map(|of| (dialplan::without_dashes(&of.name), *of));
         let mut guessed = Vec::from_iter(listed.split(',').map(str::trim).filter_map(routed));
-        guessed.sort_by_key(|(number, taker)| taker.name != *number);
+        // A pattern such as `_9X.` is for a prefix, which its route takes off.
+        let has_prefix = |name: &str| name.ends_with(['.', '!']) && name[1..].starts_with(|c: char| c.is_ascii_digit());
+        guessed.retain(|(_, taker)| !has_prefix(&taker.name));
+        guessed.sort_by_key(|(number, taker)| (taker.name != *number, !["112", "911"].contains(&number.as_str())));
         for (name, taker) in home
             .emergency
             .iter()
@@ -391,6 +406,12 @@ impl Found {
             } else {
                 &home.context
             };
+            if !is_short(&name) {
+                self.notes.push(format!(
+                    "the emergency route {name} is too broad for visitors; name its numbers with --emergency"
+                ));
+                continue;
+            }
             let is_usable = name.len() <= 20 && Pattern::parse(&name).is_ok() && is_context(context);
             if is_usable && !self.survey.emergency.contains(&name) {
                 self.survey.emergency.push(name.clone());

@@ -15,7 +15,7 @@ pub(super) const FEATURE: Feature = Feature::new(&[
     entry!("fed-pickup/group", find),
     entry!("fed-pickup/directed", find),
     entry!("fed-pull/s", find),
-    entry!("fed-pickup/here", pick_up).unprivileged(),
+    entry!("fed-pickup/here", pick_up),
     entry!("fed-pull/here", take_over),
     entry!("fed-pull/ended", pulled).unprivileged(),
 ]);

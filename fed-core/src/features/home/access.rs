@@ -86,7 +86,7 @@ pub(crate) fn may_mirror(view: &MapView<'_>, member: NodeId, commands: &[Command
                         && record.value::<HomeNumber>().is_none_or(|put| is_own(&put.home))
                 }
                 (Home::NAME, id) => match record.value::<Home>() {
-                    None => view.node_by_name(id)?.is_none(),
+                    None => false,
                     Some(mut put) => own.as_ref().is_some_and(|(name, stored)| {
                         put.emergency_routes.clone_from(&stored.emergency_routes);
                         name == id && put == *stored

@@ -143,19 +143,12 @@ impl Mirror {
         Ok(mirror)
     }
 
-    /// Removes what is left of the homes whose record or node is gone.
+    /// Removes the mirrors of the homes whose record or node is gone. A record stays for a node that may return.
     ///
     /// # Errors
     /// [`StoreError`] when the store fails.
     pub fn of_former_homes(view: &MapView<'_>) -> Result<Self, StoreError> {
-        let mut mirror = Self::of_undoing(view, |home| Ok(Home::node(view, home)?.is_none()))?;
-        for (name, _) in view.records::<Home>()? {
-            if view.node_by_name(&name)?.is_none() {
-                let delete = RecordCommand::delete::<Home>(&name, Expect::Any);
-                mirror.commands.push(Command::Batch(vec![delete.into()]));
-            }
-        }
-        Ok(mirror)
+        Self::of_undoing(view, |home| Ok(Home::node(view, home)?.is_none()))
     }
 
     /// Removes the mirrors of some homes.

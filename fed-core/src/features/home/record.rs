@@ -113,16 +113,22 @@ impl Kind for Home {
     }
 
     fn objection(&self, check: &Check<'_>) -> Objection {
-        Ok(match check.view.node_by_name(&check.record.id)? {
-            None => Some("no node has this name; run `fed-node adopt` on the server".to_owned()),
-            Some(node) => is_edge(&node.value).then(|| "an edge node cannot be a home".to_owned()),
-        })
+        let edge = check
+            .view
+            .node_by_name(&check.record.id)?
+            .filter(|node| is_edge(&node.value));
+        Ok(edge.map(|_| "an edge node cannot be a home".to_owned()))
     }
 
-    fn warnings(&self, _: &Check<'_>) -> Warnings {
+    fn warnings(&self, check: &Check<'_>) -> Warnings {
         let text = "its dialplan has no known emergency number, so the emergency calls of visitors leave through \
                     their home; name it with --emergency";
-        Ok(rules::warnings([(self.emergency_routes.is_empty(), text)]))
+        let is_missing = check.view.node_by_name(&check.record.id)?.is_none();
+        let missing = "no node has this name, so it has no effect until one joins";
+        Ok(rules::warnings([
+            (is_missing, missing),
+            (self.emergency_routes.is_empty(), text),
+        ]))
     }
 }
 

@@ -21,6 +21,9 @@ use crate::cli::table::below;
 const TIMEOUT: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(300);
 
+const CALLBACK: &str = "note: for an hour after a visitor's emergency call, calls to the number that it presented ring that \
+    phone first; to spare the main number, give another with --callback";
+
 /// Mirror this server's own extensions into the federation
 ///
 /// The server keeps its configuration, and becomes the home of its extensions. Other servers reach them, its ring groups
@@ -185,6 +188,9 @@ fn render(report: &pb::SurveyHomeReply, undo: bool, is_dry_run: bool) -> Rendere
             }
             routes => format!("emergency numbers for visitors: {routes}"),
         });
+        if home.callback.is_none() && !home.emergency_routes.is_empty() {
+            lines.push(CALLBACK.to_owned());
+        }
     }
     lines.extend(report.conflicts.iter().map(|text| format!("conflict: {text}")));
     lines.extend(report.notes.iter().map(|text| format!("note: {text}")));

@@ -60,6 +60,8 @@ pub(super) fn each_of_two_sites_works_alone_and_keeps_its_emergency_calls(lab: &
         .context("without fed-node")?;
     reaches(&one.first, "202", &two.second, "101")?;
     two.goes_out(one.first.call("911")?, &one.first.phone, "555x0000")?;
+    two.goes_out(one.first.call("9911")?, &one.first.phone, "555x0000")
+        .context("a number of its home")?;
     let before = one.carrier.phone.invites();
     refused(one.second.call("202")?, 480)?;
     ensure!(

@@ -194,11 +194,14 @@ fn is_one_call(t: &Roles<'_>, caller: &User, callee: &User) -> Result<()> {
     expect(t, &row, json!([[caller.id, callee.id, "answered"]]))
 }
 
+/// Each number with its password.
+type Extensions = Vec<(String, String)>;
+
 /// Prints how long a change takes from the end of the reload to the other site.
 pub(super) fn a_thousand_extensions(lab: &mut Lab) -> Result<()> {
     let (home, mut pbx) = (&lab.hosts[0], pbx(0));
     let with_password = |number: u32| (number.to_string(), password_of(&number.to_string()));
-    let mut measure = |what: &str, number: &str, change: &dyn Fn(&mut Vec<(String, String)>), registers: bool| {
+    let mut measure = |what: &str, number: &str, change: &dyn Fn(&mut Extensions), registers: bool| {
         change(&mut pbx.extensions);
         pbx.apply(home)?;
         let (started, phone) = (Instant::now(), lab.phone(number, "changed-password", Transport::Udp)?);
