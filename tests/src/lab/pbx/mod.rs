@@ -89,7 +89,8 @@ impl Pbx {
                 fs::OpenOptions::new()
                     .create(true)
                     .append(true)
-                    .open(etc.join(custom))?;
+                    .open(etc.join(&custom))?;
+                host.asterisk.account().give(&etc.join(custom))?;
             } else if !fs::read_to_string(&main).is_ok_and(|text| text.starts_with(&includes)) {
                 fs::write(main, includes)?;
             }
@@ -99,7 +100,7 @@ impl Pbx {
             etc.join("modules.conf"),
             modules.replace("noload => app_voicemail.so\n", ""),
         )?;
-        host.asterisk.account().give(&etc)
+        Ok(())
     }
 
     /// Rewrites the files and reloads everything, as "Apply Config" does.
