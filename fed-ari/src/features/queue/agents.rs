@@ -1,11 +1,12 @@
 //! Gives a member one call at a time and one wrap-up, across all queues and their owners.
 //!
 //! An owner claims the member at the arbiter before it rings. The arbiter follows that call in presence, and releases the
-//! claim when the call and its wrap-up are over, so an owner that dies leaves no claim behind.
+//! claim when the call and its wrap-up are over, so an owner that dies leaves no claim behind. Presence may never
+//! show a call that ends early, so the owner reports that.
 
 use crate::runtime::peers::{PeerRequest, Senders};
 use std::{
-    collections::{HashMap, HashSet},
+    collections::HashMap,
     future::ready,
     sync::{Arc, Weak},
     time::Duration,
@@ -20,15 +21,21 @@ use fed_core::{
 };
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep};
+use tokio::{
+    sync::mpsc::UnboundedReceiver,
+    task::AbortHandle,
+    time::{Instant, sleep, timeout},
+};
 
 use super::{QUEUED, queue_or_default};
 use crate::{
+    ami::Packet,
     call::{Context, Result, Step},
     runtime::Services,
 };
 
 const SERVICE: PeerRequest<Offer, bool> = PeerRequest::new("queue-claim", Senders::Members);
+const WITHDRAW: PeerRequest<UserId, ()> = PeerRequest::new("queue-withdraw", Senders::Members);
 /// How long a claim waits for the phone to ring.
 const UNTIL_RINGING: Duration = Duration::from_secs(2);
 /// The queue's timer starts a little before the claim.
@@ -38,7 +45,23 @@ const POLL: Duration = Duration::from_millis(100);
 const LONGEST_WRAP_UP_S: u64 = 3_600;
 
 #[derive(Default)]
-struct Claims(Mutex<HashSet<UserId>>);
+struct Claims(Mutex<HashMap<UserId, (Stage, AbortHandle)>>);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Offered,
+    /// The next offer replaces it. It stays until then, in case the report was about an earlier one.
+    Withdrawn,
+    Rung,
+}
+
+impl Claims {
+    fn advance(&self, user: &UserId, to: Stage) {
+        if let Some((stage, _)) = self.0.lock().get_mut(user).filter(|(stage, _)| *stage != Stage::Rung) {
+            *stage = to;
+        }
+    }
+}
 
 /// The calls that each member has missed since the last answer.
 #[derive(Default)]
@@ -57,6 +80,11 @@ pub(super) fn serve(services: &Arc<Services>) {
     services
         .peers
         .handle(SERVICE, move |_, offer| ready(Ok(claim(&arbiter, offer))));
+    let claims = services.state::<Claims>();
+    services.peers.handle(WITHDRAW, move |_, user| {
+        claims.advance(&user, Stage::Withdrawn);
+        ready(Ok(()))
+    });
 }
 
 pub(super) async fn offer(cx: &mut Context<'_>) -> Result<Step> {
@@ -69,36 +97,70 @@ pub(super) async fn offer(cx: &mut Context<'_>) -> Result<Step> {
         pausing,
     );
     let alone = || claim(cx.services, request.clone());
-    let is_granted = cx.services.arbitrate(SERVICE, &request, alone).await;
-    Ok(Step::Goto(if is_granted { "ring" } else { "busy" }.to_owned()))
+    let hangups = cx.services.ami().map(|ami| ami.events(&["Hangup"]));
+    if !cx.services.arbitrate(SERVICE, &request, alone).await {
+        return Ok(Step::Goto("busy".to_owned()));
+    }
+    if let Some(hangups) = hangups {
+        let (services, channel) = (Arc::clone(cx.services), cx.channel_name().to_owned());
+        tokio::spawn(timeout(UNTIL_RINGING, withdraw(services, hangups, channel, request.0)));
+    }
+    Ok(Step::Goto("ring".to_owned()))
 }
 
-fn claim(services: &Arc<Services>, Offer(user, wrap_up, pausing): Offer) -> bool {
+/// Reports the end of the channel that calls a member.
+async fn withdraw(services: Arc<Services>, mut hangups: UnboundedReceiver<Packet>, channel: String, user: UserId) {
+    while let Some(hangup) = hangups.recv().await {
+        if hangup.get("Channel") == channel {
+            let alone = || services.state::<Claims>().advance(&user, Stage::Withdrawn);
+            return services.arbitrate(WITHDRAW, &user, alone).await;
+        }
+    }
+}
+
+fn claim(services: &Arc<Services>, offer: Offer) -> bool {
+    let (user, claims) = (offer.0.clone(), services.state::<Claims>());
     services.watch(user.as_str());
-    let claims = services.state::<Claims>();
     let devices = services.port.local().view().phones_of(&user).unwrap_or_default();
-    if !services.presence.table.lock().calls(&devices).is_empty() || !claims.0.lock().insert(user.clone()) {
+    if !services.presence.table.lock().calls(&devices).is_empty() {
         return false;
     }
-    let services = Arc::downgrade(services);
-    tokio::spawn(async move {
-        let offered = Instant::now();
-        match (is_answered(&services, &devices).await, services.upgrade(), pausing) {
-            (Some(true), Some(services), _) => {
-                services.state::<Missed>().0.lock().remove(&user);
-                drop(services);
-                sleep(Duration::from_secs(wrap_up.min(LONGEST_WRAP_UP_S))).await;
-            }
-            (Some(false), Some(services), Some(queue)) => {
-                if let Err(error) = count_miss(&services, &user, &queue, offered.elapsed()).await {
-                    tracing::warn!(%user, queue, %error, "failed to pause a member who misses calls");
-                }
-            }
-            _ => {}
-        }
-        claims.0.lock().remove(&user);
-    });
+    let mut claims = claims.0.lock();
+    match claims.get(&user) {
+        Some((Stage::Withdrawn, task)) => task.abort(),
+        Some(_) => return false,
+        None => {}
+    }
+    let task = tokio::spawn(hold(Arc::downgrade(services), devices, offer));
+    claims.insert(user, (Stage::Offered, task.abort_handle()));
     true
+}
+
+/// Keeps a claim during its call and wrap-up.
+async fn hold(services: Weak<Services>, devices: Vec<DeviceId>, Offer(user, wrap_up, pausing): Offer) {
+    let offered = Instant::now();
+    match (
+        is_answered(&services, &user, &devices).await,
+        services.upgrade(),
+        pausing,
+    ) {
+        (Some(true), Some(services), _) => {
+            services.state::<Missed>().0.lock().remove(&user);
+            drop(services);
+            sleep(Duration::from_secs(wrap_up.min(LONGEST_WRAP_UP_S))).await;
+        }
+        (Some(false), Some(services), Some(queue)) => {
+            if let Err(error) = count_miss(&services, &user, &queue, offered.elapsed()).await {
+                tracing::warn!(%user, queue, %error, "failed to pause a member who misses calls");
+            }
+        }
+        _ => {}
+    }
+    if let Some(claims) = services.upgrade().map(|services| services.state::<Claims>()) {
+        // An abort may come too late.
+        let is_own = |task: &AbortHandle| task.id() == tokio::task::id();
+        claims.0.lock().retain(|_, (_, task)| !is_own(task));
+    }
 }
 
 /// Pauses a member who has let too many calls ring out. A call that ended earlier was given up, or taken by another.
@@ -153,11 +215,12 @@ fn is_last_member(view: &MapView<'_>, user: &UserId) -> Result<bool> {
 }
 
 /// Waits until the call that was offered has ended. `None` if the node stops.
-async fn is_answered(services: &Weak<Services>, devices: &[DeviceId]) -> Option<bool> {
+async fn is_answered(services: &Weak<Services>, user: &UserId, devices: &[DeviceId]) -> Option<bool> {
     let (mut waits_until, mut is_answered) = (Instant::now() + UNTIL_RINGING, false);
     loop {
         let calls = services.upgrade()?.presence.table.lock().calls(devices);
         if !calls.is_empty() {
+            services.upgrade()?.state::<Claims>().advance(user, Stage::Rung);
             waits_until = Instant::now();
             is_answered |= calls
                 .iter()
@@ -175,6 +238,19 @@ mod tests {
 
     use super::*;
     use crate::call::testing::Office;
+
+    #[tokio::test]
+    async fn a_withdrawn_claim_is_replaced_unless_the_phone_has_rung() {
+        let (office, bob) = (Office::new(), UserId::new("bob").expect("an id"));
+        let (claims, offer) = (office.services.state::<Claims>(), Offer(bob.clone(), 0, None));
+        let is_granted = || claim(&office.services, offer.clone());
+        assert!(is_granted() && !is_granted());
+        claims.advance(&bob, Stage::Withdrawn);
+        assert!(is_granted() && !is_granted());
+        claims.advance(&bob, Stage::Rung);
+        claims.advance(&bob, Stage::Withdrawn);
+        assert!(!is_granted());
+    }
 
     #[tokio::test]
     async fn only_calls_that_ring_out_lead_to_a_pause_and_the_last_member_stays() {

@@ -4,13 +4,15 @@ pub(crate) mod options;
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use fed_tests::eventually;
 use fed_tests::lab::Lab;
+use fed_tests::phone::Incoming;
 
 use crate::runner::{Case, at_edge, full, gate};
 use crate::support::office::{OUTSIDE, add, hears, prepare, ringing_user, shows, takes};
-use crate::support::{DEADLINE, Roles, kill_server};
+use crate::support::parties::hear_each_other;
+use crate::support::{DEADLINE, Roles, User, kill_server};
 use crate::topologies::OFFICE;
 
 pub(crate) fn cases() -> Vec<Case> {
@@ -18,6 +20,7 @@ pub(crate) fn cases() -> Vec<Case> {
         at_edge().near(callers_at_different_servers_wait_in_one_order),
         gate(&OFFICE).both(callers_at_different_servers_wait_in_one_order),
         full(&OFFICE).both(an_agent_of_two_owners_gets_one_call_at_a_time_and_one_wrap_up),
+        full(&OFFICE).both(a_member_whose_offer_ended_before_it_rang_gets_the_next_call),
         full(&OFFICE).both(callers_overflow_when_no_member_can_take_them),
         gate(&OFFICE).once(callers_keep_their_order_when_the_owner_dies),
     ]
@@ -98,6 +101,53 @@ fn an_agent_of_two_owners_gets_one_call_at_a_time_and_one_wrap_up(t: &Roles<'_>)
     offered.hang_up()?;
     let rest = takes(&agent, &calls[1 - first], &callers[1 - first].0)?.at - ended;
     ensure!(rest >= Duration::from_secs(3), "the agent rang again after {rest:?}");
+    Ok(())
+}
+
+fn a_member_whose_offer_ended_before_it_rang_gets_the_next_call(t: &Roles<'_>) -> Result<()> {
+    let (ann, bob, quick) = (
+        t.user("ann", t.near, "")?,
+        t.user("bob", t.near, "")?,
+        t.user("quick", t.near, "")?,
+    );
+    let (agent, other) = (ringing_user(t, "agent", t.far)?, ringing_user(t, "other", t.near)?);
+    let queue = |second: &User| {
+        let members = format!("--member {} --member {}", agent.id, second.id);
+        add(
+            t,
+            "queue",
+            &format!("{members} --node {} --ring-timeout 60", t.near.name),
+        )
+    };
+    let ((_, first), (name, second)) = (queue(&quick)?, queue(&other)?);
+    let status = format!("queue show fed-{name}");
+    shows(t.near, &status, &other.id)?;
+    for _ in 0..3 {
+        eventually(DEADLINE, || {
+            let shown = t.near.asterisk.cli(&status)?;
+            ensure!(shown.matches("(Not in use)").count() == 2, "{shown}");
+            Ok(())
+        })?;
+        let (mut taken, answered) = (ann.connect(&first)?, quick.incoming()?);
+        hear_each_other((&ann.phone, taken.rtp()), (&quick.phone, answered.rtp()))?;
+        // The queue rings the other member for a minute before it tries again.
+        let mut waiting = bob.connect(&second)?;
+        let is_bobs = |call: &Incoming| {
+            call.invite
+                .header("From")
+                .is_some_and(|from| from.contains(&bob.number))
+        };
+        let mut ringing = agent.incoming().context("the member was skipped")?;
+        if !is_bobs(&ringing) {
+            ringing = agent.incoming().context("the member was skipped")?;
+        }
+        ringing.answer()?;
+        hear_each_other((&bob.phone, waiting.rtp()), (&agent.phone, ringing.rtp()))?;
+        taken.hang_up()?;
+        waiting.hang_up()?;
+        ringing.wait_hang_up(DEADLINE)?;
+        answered.wait_hang_up(DEADLINE)?;
+    }
     Ok(())
 }
 
