@@ -2,6 +2,7 @@
 
 mod callback;
 mod contact;
+mod database;
 mod dialplan;
 mod directory;
 mod entry;

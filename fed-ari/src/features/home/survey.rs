@@ -12,6 +12,7 @@ use fed_core::{
 use futures::{StreamExt, TryStreamExt, stream};
 
 use super::{
+    database::Families,
     dialplan::{self, Dialplan, Extension, Tree},
     freepbx,
 };
@@ -195,6 +196,8 @@ impl Endpoint {
 impl Listing {
     /// Fails unless all of it was read, so that nothing is taken for deleted.
     pub(super) async fn read(ari: &AriClient, ami: &Ami, context: &str) -> Result<Self> {
+        let families = Families::read(ami).await?;
+        families.load(ami).await?;
         let names = Vec::from_iter(ari.endpoints("PJSIP").await?.into_iter().map(|of| of.resource));
         if !names.iter().any(|name| name == PUBLISHER) {
             return Err("Asterisk has not loaded its PJSIP endpoints".into());
@@ -202,6 +205,7 @@ impl Listing {
         let own = names.into_iter().filter(|name| !name.starts_with(PREFIX));
         let reads = stream::iter(own).map(|name| Endpoint::read(ari, name));
         let endpoints: Vec<_> = reads.buffered(IN_BULK).try_collect().await?;
+        families.check(ami).await?;
         let (mut endpoints, mut tied) = (Vec::from_iter(endpoints.into_iter().flatten()), HashMap::new());
         for endpoint in endpoints.iter_mut().filter(|of| !of.get("transport").is_empty()) {
             let transport = endpoint.get("transport").to_owned();
@@ -270,7 +274,7 @@ impl Listing {
             return Err(format!("the context {context} does not exist or is empty").into());
         }
         let (phones, is_freepbx) = (self.numbered(&tree), freepbx::manages(&tree));
-        // A database that is down looks the same.
+        // More likely a configuration that has failed to load.
         if phones.is_empty() {
             return Err(format!("no phone has a number in the context {context}").into());
         }

@@ -3,7 +3,7 @@ use fed_core::ids::NodeId;
 use proptest::{prelude::*, test_runner::RngSeed};
 
 use super::{
-    callback,
+    callback, database,
     dialplan::Dialplan,
     directory::Directory,
     survey::{Endpoint, Found, Listing},
@@ -208,6 +208,19 @@ proptest! {
     }
 }
 
+#[test]
+fn only_the_administrators_tables_of_phones_are_probed() {
+    for (mapping, family) in [
+        ("endpoint=realtime,ps_endpoints", Some("ps_endpoints")),
+        ("auth=realtime,own,allow_unqualified_fetch=no", Some("own")),
+        ("aor=realtime,fed_aor", None),
+        ("contact=realtime,ps_contacts", None),
+        ("endpoint=config,pjsip.conf,criteria=type=endpoint", None),
+    ] {
+        assert_eq!(database::family(mapping), family, "{mapping}");
+    }
+}
+
 mod fuzz {
     use super::*;
 
@@ -243,6 +256,22 @@ mod fuzz {
             }
             true
         });
+    }
+
+    #[test]
+    fn a_damaged_mapping_puts_no_syntax_into_a_command() {
+        let corpus = [b"endpoint=realtime,ps_endpoints,allow_unqualified_fetch=no".to_vec()];
+        crate::fuzzing::fuzz(
+            "a sorcery mapping",
+            &corpus,
+            &["auth", "fed_", " ", "\"", ","],
+            |bytes| {
+                let text = String::from_utf8_lossy(bytes);
+                let family = database::family(&text);
+                assert!(family.is_none_or(|name| !name.contains([' ', '"', '\\', '\r', '\n'])));
+                family.is_some()
+            },
+        );
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Servers that keep their own extensions and dialplan: `fed-node adopt`.
 
+mod database;
 mod faults;
 mod mirror;
 mod rights;
@@ -25,6 +26,9 @@ pub(crate) fn cases() -> Vec<Case> {
         gate(&HOMES)
             .once(mirror::the_mirror_follows_each_reload)
             .owning("pjsip extensions voicemail"),
+        gate(&database::WITH_DATABASE)
+            .once(database::a_database_that_is_down_deletes_nothing)
+            .consuming(),
         gate(&HOMES)
             .once(mirror::sites_with_the_same_number_dial_a_prefix)
             .owning("h1 h2"),

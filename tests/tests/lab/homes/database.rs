@@ -1,0 +1,99 @@
+//! Homes that keep some of their extensions in a database.
+
+use std::fs;
+
+use anyhow::{Context, Result, ensure};
+use fed_tests::eventually;
+use fed_tests::lab::Version::{V16, V22};
+use fed_tests::lab::pbx::{Pbx, Style};
+use fed_tests::lab::{Host, Lab, Setup, password_of};
+use fed_tests::phone::Transport;
+use rusqlite::Connection;
+
+use super::site::{join, run};
+use crate::support::DEADLINE;
+use crate::support::carrier::contains;
+use crate::topologies::Topology;
+
+/// Two hand-written PBXs, both adopted. The extension x04 of each is in SQLite.
+pub(super) static WITH_DATABASE: Topology = Topology {
+    name: "homes with a database",
+    start: || {
+        let mut lab = Lab::start_configured(&[V22, V16].map(Setup::labelled), |lab| {
+            (1..).zip(&lab.hosts).try_for_each(|(site, host)| configure(site, host))
+        })?;
+        join(&mut lab).map(|()| lab)
+    },
+};
+
+const KINDS: [&str; 3] = ["endpoint", "auth", "aor"];
+
+fn execute(host: &Host, statements: &str) -> Result<()> {
+    Ok(Connection::open(host.asterisk.spool().join("own.db"))?.execute_batch(statements)?)
+}
+
+fn configure(site: u8, host: &Host) -> Result<()> {
+    Pbx::new(site, Style::Written).write(host)?;
+    let each = |line: &str| KINDS.map(|kind| line.replace("{}", kind)).concat();
+    // `asterisk-config` demands the memory wizard before a database.
+    let wizards = each("{}=config,pjsip.conf,criteria=type={}\n{}=memory\n{}=realtime,ps_{}s\n");
+    for (file, text) in [
+        ("sorcery", format!("[res_pjsip]\n{wizards}")),
+        ("extconfig", format!("[settings]\n{}", each("ps_{}s => sqlite3,own\n"))),
+        (
+            "res_config_sqlite3",
+            "[own]\ndbfile=/var/spool/asterisk/own.db\nbatch=0\n".to_owned(),
+        ),
+    ] {
+        fs::write(host.asterisk.etc().join(format!("{file}.conf")), text)?;
+    }
+    let (id, password) = (format!("{site}04"), password_of(&format!("{site}04")));
+    execute(
+        host,
+        &format!(
+            "CREATE TABLE ps_endpoints AS SELECT '{id}' id, 'office' context, '{id}' aors, '{id}' auth, 'ulaw' allow;
+             CREATE TABLE ps_auths AS SELECT '{id}' id, '{id}' username, '{password}' password;
+             CREATE TABLE ps_aors AS SELECT '{id}' id, '1' max_contacts;"
+        ),
+    )?;
+    host.asterisk.account().give(&host.asterisk.spool().join("own.db"))
+}
+
+pub(super) fn a_database_that_is_down_deletes_nothing(lab: &mut Lab) -> Result<()> {
+    for (at, id) in ["104", "204"].into_iter().enumerate() {
+        let registers = |lab: &Lab| lab.phone_of(id, Transport::Udp)?.register(lab.hosts[1 - at].sip());
+        eventually(DEADLINE, || registers(lab))?;
+        let stored = |home: &Host| {
+            let user = home.node()?.json(&["user", "show", id]).context("the user is gone")?;
+            user["devices"][0]["revision"].as_u64().context("no device")
+        };
+        let before = stored(&lab.hosts[at])?;
+        for table in ["ps_auths", "ps_endpoints"] {
+            let home = &mut lab.hosts[at];
+            execute(home, &format!("ALTER TABLE {table} RENAME TO down"))?;
+            home.asterisk.cli("module reload res_pjsip.so")?;
+            let reported = eventually(DEADLINE, || {
+                contains(&home.node()?.said()?, &format!("realtime family {table}"))
+            });
+            stored(home)?;
+            registers(lab).with_context(|| format!("without {table}"))?;
+            reported?;
+            let home = &mut lab.hosts[at];
+            // An Asterisk that starts without its database does not list those endpoints later.
+            if table == "ps_endpoints" {
+                home.asterisk.process()?.stop(DEADLINE)?;
+                home.asterisk.start()?;
+                home.asterisk.wait_ready(2 * DEADLINE)?;
+            }
+            execute(home, &format!("ALTER TABLE down RENAME TO {table}"))?;
+            contains(&run(home, "adopt")?, id)?;
+            ensure!(stored(home)? == before, "the device was written again");
+        }
+        // An empty table is no outage.
+        let home = &lab.hosts[at];
+        execute(home, &KINDS.map(|kind| format!("DELETE FROM ps_{kind}s;")).concat())?;
+        home.asterisk.cli("module reload res_pjsip.so")?;
+        eventually(DEADLINE, || stored(home).err().map(drop).context("the user stays"))?;
+    }
+    Ok(())
+}
