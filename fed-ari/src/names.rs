@@ -145,6 +145,14 @@ pub fn device_of_channel(channel: &str) -> Option<DeviceId> {
     DeviceId::new(endpoint).ok()
 }
 
+/// The variables that make a channel's party see a home's numbers with its prefix.
+pub(crate) fn prefix_display(prefix: &str) -> [(&'static str, &str); 2] {
+    [
+        ("CONNECTED_LINE_SEND_SUB", "fed-prefix,s,1"),
+        ("CONNECTED_LINE_SEND_SUB_ARGS", prefix),
+    ]
+}
+
 /// The global variable that lists, with `&` between them, the devices that a number (or user id) rings while fed-node is down.
 pub fn devices_variable(number: &str) -> String {
     format!("FED_DEVICES_{number}")

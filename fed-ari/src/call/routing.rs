@@ -150,10 +150,9 @@ pub(super) async fn answer(
     let mut source = Source::new(channel.name(), [&blind, &forwarder, &transferrer, &origin], router);
     let mut set = Variables::new();
     if from_home == "1" {
-        let published = source
+        set = source
             .at_home(&snapshot.view(), router.port.here(), &guest, &number)
             .map_err(io::Error::other)?;
-        set.extend(published.map(|number| ("CALLERID(num)".to_owned(), number)));
     }
     source.is_shared = shared == "1";
     source.received = Some(received).filter(|number| !number.is_empty());

@@ -12,11 +12,11 @@ use fed_core::{
     route::{Dialled, resolve},
 };
 
-use super::Ask;
+use super::{Ask, Variables};
 use crate::{
     ami::text::endpoint,
     call::Router,
-    names::node_of_channel,
+    names::{node_of_channel, prefix_display},
     runtime::{Services, local_time},
 };
 
@@ -68,15 +68,15 @@ impl Source {
         }
     }
 
-    /// Completes the source of a call from a home's own dialplan, which outside callers reach too. Returns the caller's
-    /// number in the federation if it differs from `shown`.
+    /// Completes the source of a call from a home's own dialplan, which outside callers reach too. Returns the variables
+    /// that add the home's prefix to the caller ID `shown`, and to later updates on the call's legs.
     pub(super) fn at_home(
         &mut self,
         view: &MapView<'_>,
         here: NodeId,
         guest: &str,
         shown: &str,
-    ) -> Result<Option<String>, StoreError> {
+    ) -> Result<Variables, StoreError> {
         let is_dialled = self.origin == Origin::Dialled;
         if is_dialled && node_of_channel(&self.channel).is_some() {
             self.device = DeviceId::new(guest).ok();
@@ -86,16 +86,23 @@ impl Source {
         if is_dialled && own.or(user.flatten()).is_none() {
             (self.origin, self.device) = (Origin::Inbound, None);
         }
-        let Some((name, home)) = Home::of(view, here)?.filter(|(_, home)| home.prefix.is_some()) else {
-            return Ok(None);
+        let Some((
+            name,
+            home @ Home {
+                prefix: Some(prefix), ..
+            },
+        )) = &Home::of(view, here)?
+        else {
+            return Ok(Variables::new());
         };
-        let published = home.published(shown);
-        Ok(match resolve(view, &published)? {
-            Some(Dialled::User(user)) => HomeExtension::of(view, user.as_str())?
-                .filter(|of| of.home == name)
-                .and(Some(published)),
-            _ => None,
-        })
+        let inherited = prefix_display(prefix).map(|(name, value)| (format!("_{name}"), value.to_owned()));
+        let (published, mut set) = (home.published(shown), Variables::from(inherited));
+        if let Some(Dialled::User(user)) = resolve(view, &published)?
+            && HomeExtension::of(view, user.as_str())?.is_some_and(|of| of.home == *name)
+        {
+            set.push(("CALLERID(num)".to_owned(), published));
+        }
+        Ok(set)
     }
 
     pub(super) fn actor(&self, ask: &Ask) -> Option<DeviceId> {

@@ -13,7 +13,7 @@ use crate::{
     ami::text::endpoint,
     call::{Context, Ending, MOST_PASSES, Result, Source, Step, Then},
     live::Note,
-    names::node_of_channel,
+    names::{node_of_channel, prefix_display},
 };
 
 /// The home, and the number there, of the user or published number with this id.
@@ -120,6 +120,7 @@ pub(super) async fn arrive(cx: &mut Context<'_>) -> Result<Step> {
         Some((shown, _)) => cx.set("CALLERID(num)", shown).await?,
         None => cx.set(freepbx::FROM_OUTSIDE, &number).await?,
     }
+    show_callee(cx, &home, &number, identity.is_some()).await?;
     if !identity.as_ref().is_some_and(|(_, is_own)| *is_own) {
         cx.set(freepbx::CANNOT_TRANSFER.0, freepbx::CANNOT_TRANSFER.1).await?;
     }
@@ -129,6 +130,20 @@ pub(super) async fn arrive(cx: &mut Context<'_>) -> Result<Step> {
         cx.set("TRANSFER_CONTEXT", NOWHERE).await?;
     }
     enter(cx, &home.context, &number, None).await
+}
+
+/// FreePBX shows its extensions only to each other. An outside caller learns no name here.
+async fn show_callee(cx: &mut Context<'_>, home: &Home, number: &str, is_internal: bool) -> Result {
+    for (name, value) in home.prefix.iter().flat_map(|prefix| prefix_display(prefix)) {
+        cx.set(name, value).await?;
+    }
+    if is_internal {
+        let user = UserId::new(cx.argument.as_str()).map(|id| cx.map().view().user(&id));
+        let name = user.ok().transpose()?.flatten().map(|user| user.value.display_name);
+        cx.set("CONNECTEDLINE(name,i)", &name.unwrap_or_default()).await?;
+        cx.set("CONNECTEDLINE(num)", &home.published(number)).await?;
+    }
+    Ok(())
 }
 
 pub(super) async fn exists(cx: &mut Context<'_>, context: &str, number: &str) -> Result<bool> {

@@ -5,10 +5,10 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use fed_tests::eventually;
 use fed_tests::lab::{Lab, password_of};
-use fed_tests::phone::{Behaviour, Transport};
+use fed_tests::phone::{Behaviour, Leg, Transport};
 use serde_json::{Value, json};
 
-use super::site::{Site, dialable, native, pbx, phone, reaches, run, visit};
+use super::site::{Site, dialable, displays, native, pbx, phone, reaches, run, visit};
 use crate::support::carrier::{contains, refused, talk};
 use crate::support::parties::hear_each_other;
 use crate::support::sql::expect;
@@ -115,6 +115,27 @@ pub(super) fn sites_with_the_same_number_dial_a_prefix(lab: &mut Lab) -> Result<
     reaches(&one.second, "150", &here, "102")?;
     reaches(&two.second, "150", &there, "202")?;
     talk(two.second.call("7610")?, &two.second.phone, &one.first.phone).context("a group")?;
+    // Whichever side has dialled, the display has the prefix, also after a transfer.
+    for is_caller in [true, false] {
+        let (mut line, mut other) = match is_caller {
+            true => (
+                Leg::Placed(here.connect("8150")?.into()),
+                Leg::Received(there.incoming()?.into()),
+            ),
+            false => {
+                let call = there.connect("7150")?;
+                (Leg::Received(here.incoming()?.into()), Leg::Placed(call.into()))
+            }
+        };
+        hear_each_other((&here.phone, line.rtp()), (&there.phone, other.rtp()))?;
+        displays(&mut line, 2, "150", "8150")?;
+        other.transfer(&format!("sip:202@{}", there.server))?;
+        let passed = two.second.incoming()?;
+        displays(&mut line, 2, "202", "8202").with_context(|| format!("after a transfer; caller: {is_caller}"))?;
+        hear_each_other((&here.phone, line.rtp()), (&two.second.phone, passed.rtp()))?;
+        line.end()?;
+        passed.wait_hang_up(DEADLINE)?;
+    }
     let mut call = there.connect("201")?;
     lamp.wait_for("confirmed", DEADLINE)?;
     call.hang_up()?;
@@ -133,6 +154,12 @@ pub(super) fn mirrored_and_native_users_share_groups_queues_and_records(lab: &mu
     for user in [&one.first, &one.second, &two.second] {
         reaches(&ann, &user.id, user, &ann.number)?;
         reaches(user, &ann.number, &ann, &user.id)?;
+    }
+    for (site, user) in [(1, &one.first), (1, &one.second), (2, &two.second)] {
+        let (mut line, taken) = (Leg::Placed(ann.connect(&user.id)?.into()), user.incoming()?);
+        displays(&mut line, site, &user.id, &user.id)?;
+        line.end()?;
+        taken.wait_hang_up(DEADLINE)?;
     }
     talk(ann.call("420")?, &ann.phone, &two.first.phone).context("a home's queue")?;
     for (kind, member) in [("group", &two.first), ("queue", &one.first)] {

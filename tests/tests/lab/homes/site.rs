@@ -7,7 +7,7 @@ use fed_tests::eventually;
 use fed_tests::lab::Version::{V16, V22};
 use fed_tests::lab::pbx::{Pbx, Style};
 use fed_tests::lab::{Host, Lab, Setup, Version, fed_node_binary, password_of};
-use fed_tests::phone::{Call, Phone, Transport};
+use fed_tests::phone::{Call, Leg, Phone, Transport};
 
 use crate::support::carrier::{contains, talk};
 use crate::support::{DEADLINE, User};
@@ -204,4 +204,15 @@ pub(super) fn reaches(caller: &User, dialled: &str, callee: &User, shown: &str) 
         &from.with_context(|| format!("{} dials {dialled}", caller.id))?,
         &format!("sip:{shown}@"),
     )
+}
+
+/// Waits until a line shows this extension of a site, under the number `shown`.
+pub(super) fn displays(line: &mut Leg, site: u8, extension: &str, shown: &str) -> Result<()> {
+    eventually(DEADLINE, || {
+        line.poll()?;
+        let party = line.display().context("no display")?;
+        let is_right = party.name == format!("Site {site} {extension}") && party.number == shown;
+        ensure!(is_right, "{party:?} instead of {shown}");
+        Ok(())
+    })
 }

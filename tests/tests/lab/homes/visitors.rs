@@ -3,11 +3,12 @@
 use anyhow::{Context, Result, ensure};
 use fed_tests::eventually;
 use fed_tests::lab::{Baresip, Lab};
-use fed_tests::phone::Behaviour;
+use fed_tests::phone::{Behaviour, Leg};
 
 use super::site::{Site, has_stand_in, reaches, run, visit};
 use crate::calls::audio::{MUSIC, install_music};
 use crate::support::carrier::contains;
+use crate::support::office::shows;
 use crate::support::parties::{hear_each_other, speak};
 use crate::support::{DEADLINE, no_channels};
 
@@ -68,6 +69,31 @@ pub(super) fn a_visitor_holds_and_transfers_and_is_free_again(lab: &mut Lab) -> 
         lamp.wait_for("terminated", DEADLINE)?;
         hear_each_other((&colleague.phone, call.rtp()), (&customer.phone, outside.rtp()))?;
         call.hang_up()?;
+    }
+    Ok(())
+}
+
+pub(super) fn a_visitor_parks_a_call_at_home_and_is_free_again(lab: &mut Lab) -> Result<()> {
+    let mut sites = Site::both(lab)?;
+    for (home, site) in sites.iter_mut().enumerate() {
+        visit(lab, &mut site.first, 1 - home)?;
+        let (visitor, colleague, customer) = (&site.first, &site.second, &site.carrier);
+        let lamp = colleague.subscribe("dialog", &visitor.id)?;
+        for _ in 0..5 {
+            let (mut call, taken) = (customer.connect(&site.number("555x0001"))?, visitor.incoming()?);
+            hear_each_other((&customer.phone, call.rtp()), (&visitor.phone, taken.rtp()))?;
+            lamp.wait_for("confirmed", DEADLINE)?;
+            Leg::Received(taken.into()).transfer(&format!("sip:700@{}", visitor.server))?;
+            lamp.wait_for("terminated", DEADLINE)
+                .context("the visitor stays busy")?;
+            shows(&lab.hosts[home], "parking show default", "PJSIP/")?;
+            let mut fetched = colleague.connect("701")?;
+            speak(&call)?;
+            hear_each_other((&customer.phone, call.rtp()), (&colleague.phone, fetched.rtp()))?;
+            call.hang_up()?;
+            fetched.wait_hang_up(DEADLINE)?;
+            no_channels(&Vec::from_iter(&lab.hosts))?;
+        }
     }
     Ok(())
 }
