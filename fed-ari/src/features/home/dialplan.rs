@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// How the first step of each extension that fed-node adds begins.
-pub(super) const ADDED: [&str; 2] = ["fed-directory,", "fed-emergency-here,"];
+pub(super) const ADDED: [&str; 3] = ["fed-directory,", "fed-emergency-here,", "fed-transfer,"];
 
 #[derive(Debug, Default)]
 pub(super) struct Extension {

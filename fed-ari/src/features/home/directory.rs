@@ -30,6 +30,9 @@ use crate::{
 /// Asterisk searches a context linearly.
 const MOST: usize = 25_000;
 
+/// Where Asterisk sends an attended transfer whose other call is at another server.
+const REPLACES: &str = "external_replaces";
+
 /// A context and an extension.
 type Place = (String, String);
 
@@ -59,6 +62,10 @@ impl Directory {
             directory
                 .jumps
                 .insert((LOCAL_EMERGENCY.to_owned(), extension.clone()), target);
+        }
+        if !found.numbers.contains_key(REPLACES) {
+            let place = (found.directory.clone(), REPLACES.to_owned());
+            directory.jumps.insert(place, format!("{}s,1", ADDED[2]));
         }
         for user in view.users(None, usize::MAX)?.into_iter().map(|user| user.value) {
             let of = HomeExtension::of(view, user.id.as_str())?.map(|of| of.home);

@@ -148,7 +148,10 @@ fn the_directory_precedes_an_outbound_pattern_and_replaces_no_own_number() {
     let (directory, conflicts) =
         Directory::of(&office.map.snapshot().view(), ("n1", &home("{}")), &found).expect("read");
     let own = directory.jumps.keys().filter(|(context, _)| context == "extensions");
-    assert_eq!(Vec::from_iter(own.map(|(_, number)| number)), ["1001", "1002"]);
+    assert_eq!(
+        Vec::from_iter(own.map(|(_, number)| number)),
+        ["1001", "1002", "external_replaces"]
+    );
     assert_eq!(
         conflicts,
         ["the federation's 1003 cannot be dialled here, because this dialplan has 1003 in extensions"]
