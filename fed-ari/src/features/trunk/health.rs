@@ -124,6 +124,19 @@ pub(super) async fn registration(ami: &Ami, trunk: &str) -> Result<String, AmiEr
         .unwrap_or_default())
 }
 
+/// The status of a SIP trunk's contact. `PJSIPShowEndpoint` crashes Asterisk 16 if the endpoint has just been replaced.
+async fn contact_status(ami: &Ami, name: &str) -> Result<Option<String>, AmiError> {
+    let aor = unless_refused(ami.variable("", &format!("PJSIP_ENDPOINT({name},aors)")).await)?;
+    if aor.as_deref() != Some(name) {
+        return Ok(None);
+    }
+    let shown = unless_refused(ami.command(&format!("pjsip show aor {name}")).await)?.unwrap_or_default();
+    let row = shown.lines().find(|row| row.contains(&format!("Contact:  {name}/")));
+    Ok(row
+        .and_then(|row| row.split_whitespace().nth_back(1))
+        .map(str::to_ascii_lowercase))
+}
+
 async fn observe(services: &Services, line: &Line) -> Result<Observed, Fault> {
     let ami = services
         .ami()
@@ -133,16 +146,11 @@ async fn observe(services: &Services, line: &Line) -> Result<Observed, Fault> {
     }
     let (name, is_iax2) = (line.name(), line.provider.is_iax2());
     let probe = match is_iax2 {
-        true => find(&ami, Action::new("IAXpeerlist"), ("ObjectName", &name), "Status"),
-        false => find(
-            &ami,
-            Action::new("PJSIPShowEndpoint").with("Endpoint", &name),
-            ("Event", "ContactStatusDetail"),
-            "Status",
-        ),
+        true => find(&ami, Action::new("IAXpeerlist"), ("ObjectName", &name), "Status").await?,
+        false => contact_status(&ami, &name).await?,
     };
     Ok(Observed {
-        probe: probe.await?,
+        probe,
         registration: match (line.registers, is_iax2) {
             (false, _) => String::new(),
             (true, false) => registration(&ami, &line.id).await?,
@@ -165,7 +173,7 @@ fn judge(line: &Line, observed: &Observed) -> (&'static str, Option<String>) {
     };
     let password = format!("check the username, and run `fed-node trunk set {id} --password-file FILE`");
     match (probe, observed.registration.as_str()) {
-        ("unreachable" | "lagged", _) | (_, "timeout") => {
+        ("unavail" | "unreachable" | "lagged", _) | (_, "timeout") => {
             let remedy = "check its host, its port and the firewall, or set --qualify 0 if it ignores probes";
             (
                 "unreachable",
@@ -191,7 +199,7 @@ fn judge(line: &Line, observed: &Observed) -> (&'static str, Option<String>) {
                 Some(format!("provider {provider} refused the last call: {remedy}")),
             )
         }
-        ("reachable" | "ok", _) => ("up", None),
+        ("avail" | "ok", _) => ("up", None),
         _ if line.provider.qualify == 0 => ("unmonitored", None),
         _ => ("pending", None),
     }

@@ -146,5 +146,7 @@ fn a_disabled_trunk_keeps_its_calls_and_gets_no_new_ones(t: &Roles<'_>) -> Resul
     refused(bob.call(&number)?, 503)?;
     t.run(&format!("trunk set {} --disabled false", first.trunk))?;
     reaches(t, &first.trunk, "unmonitored")?;
+    t.run(&format!("provider set {} --qualify 10", first.trunk))?;
+    reaches(t, &first.trunk, "up")?;
     talk(bob.call(&number)?, &bob.phone, &first.phone).map(drop)
 }
