@@ -65,16 +65,20 @@ pub(super) const FEATURE: Feature = Feature::new(&[
     })
 });
 
-/// Whether a node's Asterisk has the contexts of this feature.
-const READY: PeerRequest<(), bool> = PeerRequest::new("home-ready", Senders::AllNodes);
+/// Whether a node's Asterisk has the contexts of this feature. With `true`, a node that has not reconnected yet logs in to ask.
+const READY: PeerRequest<bool, bool> = PeerRequest::new("home-ready", Senders::AllNodes);
 /// Within the time that a handler has.
 const READY_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 fn serve(services: &Arc<Services>) {
     let shared = Arc::clone(services);
-    services.peers.handle(READY, move |_, ()| {
-        let ami = shared.ami();
+    services.peers.handle(READY, move |_, may_log_in| {
+        let shared = Arc::clone(&shared);
         async move {
+            let ami = match (shared.ami(), &shared.ari) {
+                (None, Some(ari)) if may_log_in => link::connect(ari).await.ok().flatten(),
+                (ami, _) => ami,
+            };
             let Some(ami) = ami else { return Ok(false) };
             let exists = ami.variable("", &format!("DIALPLAN_EXISTS({GUEST_CONTEXT})")).await;
             Ok(exists.is_ok_and(|exists| exists == "1"))
@@ -106,8 +110,8 @@ async fn outcome_at(cx: &mut Context<'_>, home: Option<NodeId>) -> Result<Option
     let Some(node) = home.filter(|_| has_failed) else {
         return Ok(Some(ending));
     };
-    let is_up =
-        !cx.router.silent().contains(&node) && cx.services.peers.ask(node, READY, &(), READY_TIMEOUT).await == Ok(true);
+    let is_up = !cx.router.silent().contains(&node)
+        && cx.services.peers.ask(node, READY, &false, READY_TIMEOUT).await == Ok(true);
     Ok(is_up.then_some(ending))
 }
 

@@ -100,7 +100,7 @@ impl Services {
         let ready = join_all(
             nodes
                 .iter()
-                .map(|node| self.peers.ask(node.id, READY, &(), READY_TIMEOUT)),
+                .map(|node| self.peers.ask(node.id, READY, &true, READY_TIMEOUT)),
         )
         .await;
         for (node, _) in nodes.iter().zip(ready).filter(|(_, is_ready)| *is_ready != Ok(true)) {
