@@ -1,34 +1,68 @@
 //! Tells a realtime database that is down from one whose rows were deleted. Sorcery finds no object in either.
 
 use crate::{
-    ami::{Action, Ami},
+    ami::{Action, Ami, AmiError},
     call::Result,
     runtime::config_file::unless_refused,
 };
 
+/// The names in Asterisk's own schema.
+const USUAL_FAMILIES: [&str; 3] = ["ps_endpoints", "ps_auths", "ps_aors"];
+
 /// The realtime families that hold the administrator's endpoints, auths and aors.
-pub(super) struct Families(Vec<String>);
+#[derive(Default)]
+pub(super) struct Families {
+    names: Vec<String>,
+    /// Sorcery may refuse to fetch all rows.
+    needs_pattern: bool,
+}
 
 impl Families {
     pub(super) async fn read(ami: &Ami) -> Result<Self> {
         let read = Action::new("GetConfig").with("Filename", "sorcery.conf");
-        let section = unless_refused(ami.send(read.with("Category", "res_pjsip")).await)?.unwrap_or_default();
-        let families = section.headers().filter_map(|(_, line)| family(line));
-        Ok(Self(families.map(str::to_owned).collect()))
+        let mut families = Self::default();
+        match ami.send(read.with("Category", "res_pjsip")).await {
+            Ok(section) => {
+                for (line, name) in section.headers().filter_map(|(_, line)| Some((line, family(line)?))) {
+                    families.names.push(name.to_owned());
+                    families.needs_pattern |= line.starts_with("endpoint") && line.contains("allow_unqualified_fetch");
+                }
+            }
+            Err(AmiError::Refused { message, .. }) if message.contains("not found") => {}
+            // Asterisk does not show a file that links out of its configuration folder.
+            Err(AmiError::Refused { .. }) => {
+                let mappings = ami.command("core show config mappings").await?;
+                let is_mapped = |name: &&str| mappings.contains(&format!("===> {name} ("));
+                families.names = USUAL_FAMILIES
+                    .into_iter()
+                    .filter(is_mapped)
+                    .map(str::to_owned)
+                    .collect();
+            }
+            Err(error) => return Err(error.into()),
+        }
+        Ok(families)
     }
 
     /// Makes Asterisk list the endpoints that it has not used since it started.
+    ///
+    /// Asterisk crashes if it prints an endpoint that has just been deleted. Completing a name prints none. The pattern `%`
+    /// matches all rows in SQL, and no endpoint in memory, where it is a regular expression.
     pub(super) async fn load(&self, ami: &Ami) -> Result {
-        if !self.0.is_empty() {
+        if !self.names.is_empty() {
             self.check(ami).await?;
-            ami.command("pjsip list endpoints like ^").await?;
+            let command = match self.needs_pattern {
+                true => "pjsip list endpoints like %",
+                false => "_command matchesarray \"pjsip show endpoint %\" %",
+            };
+            ami.command(command).await?;
         }
         Ok(())
     }
 
     /// Fails unless each one answers.
     pub(super) async fn check(&self, ami: &Ami) -> Result {
-        for family in &self.0 {
+        for family in &self.names {
             let row = unless_refused(ami.command(&format!("realtime load {family} \"id LIKE\" %")).await)?;
             let row = row.ok_or("a home with a realtime database needs the module res_realtime.so")?;
             // Only an update reports an error. This one matches no row.

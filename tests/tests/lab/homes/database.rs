@@ -1,6 +1,8 @@
 //! Homes that keep some of their extensions in a database.
 
 use std::fs;
+use std::os::unix::fs::symlink;
+use std::thread;
 
 use anyhow::{Context, Result, ensure};
 use fed_tests::eventually;
@@ -36,7 +38,10 @@ fn configure(site: u8, host: &Host) -> Result<()> {
     Pbx::new(site, Style::Written).write(host)?;
     let each = |line: &str| KINDS.map(|kind| line.replace("{}", kind)).concat();
     // `asterisk-config` demands the memory wizard before a database.
-    let wizards = each("{}=config,pjsip.conf,criteria=type={}\n{}=memory\n{}=realtime,ps_{}s\n");
+    let option = if site == 2 { ",allow_unqualified_fetch=no" } else { "" };
+    let wizards = each(&format!(
+        "{{}}=config,pjsip.conf,criteria=type={{}}\n{{}}=memory\n{{}}=realtime,ps_{{}}s{option}\n"
+    ));
     for (file, text) in [
         ("sorcery", format!("[res_pjsip]\n{wizards}")),
         ("extconfig", format!("[settings]\n{}", each("ps_{}s => sqlite3,own\n"))),
@@ -68,8 +73,17 @@ pub(super) fn a_database_that_is_down_deletes_nothing(lab: &mut Lab) -> Result<(
             user["devices"][0]["revision"].as_u64().context("no device")
         };
         let before = stored(&lab.hosts[at])?;
-        for table in ["ps_auths", "ps_endpoints"] {
+        for table in ["ps_auths", "ps_aors", "ps_endpoints"] {
             let home = &mut lab.hosts[at];
+            let (file, moved) = (
+                home.asterisk.etc().join("sorcery.conf"),
+                home.asterisk.spool().join("sorcery.conf"),
+            );
+            // Asterisk 22 does not show a file outside its configuration folder.
+            if table == "ps_aors" {
+                fs::rename(&file, &moved)?;
+                symlink("/var/spool/asterisk/sorcery.conf", &file)?;
+            }
             execute(home, &format!("ALTER TABLE {table} RENAME TO down"))?;
             home.asterisk.cli("module reload res_pjsip.so")?;
             let reported = eventually(DEADLINE, || {
@@ -88,12 +102,38 @@ pub(super) fn a_database_that_is_down_deletes_nothing(lab: &mut Lab) -> Result<(
             execute(home, &format!("ALTER TABLE down RENAME TO {table}"))?;
             contains(&run(home, "adopt")?, id)?;
             ensure!(stored(home)? == before, "the device was written again");
+            if table == "ps_aors" {
+                fs::rename(&moved, &file)?;
+            }
         }
         // An empty table is no outage.
         let home = &lab.hosts[at];
         execute(home, &KINDS.map(|kind| format!("DELETE FROM ps_{kind}s;")).concat())?;
         home.asterisk.cli("module reload res_pjsip.so")?;
         eventually(DEADLINE, || stored(home).err().map(drop).context("the user stays"))?;
+    }
+    Ok(())
+}
+
+/// Asterisk crashes if a console command prints an endpoint that has just been deleted.
+pub(super) fn a_survey_survives_endpoints_that_are_deleted_meanwhile(lab: &mut Lab) -> Result<()> {
+    for (home, id) in lab.hosts.iter().zip(["104", "204"]) {
+        let each = |method: &str| {
+            (0..400).try_for_each(|n| {
+                let path = format!("/asterisk/config/dynamic/res_pjsip/endpoint/temporary-{n}");
+                let (status, body) = home.asterisk.ari(method, &path)?;
+                ensure!(status < 300, "{method} {path}: {status} {body}");
+                Ok(())
+            })
+        };
+        each("PUT")?;
+        thread::scope(|scope| {
+            let deletions = scope.spawn(|| each("DELETE"));
+            while !deletions.is_finished() {
+                contains(&run(home, "adopt --dry-run")?, id)?;
+            }
+            deletions.join().expect("the thread ends")
+        })?;
     }
     Ok(())
 }

@@ -26,6 +26,7 @@ pub(crate) fn cases() -> Vec<Case> {
         gate(&HOMES)
             .once(mirror::the_mirror_follows_each_reload)
             .owning("pjsip extensions voicemail"),
+        full(&database::WITH_DATABASE).once(database::a_survey_survives_endpoints_that_are_deleted_meanwhile),
         gate(&database::WITH_DATABASE)
             .once(database::a_database_that_is_down_deletes_nothing)
             .consuming(),
