@@ -196,7 +196,7 @@ impl BusyLamps {
     }
 }
 
-/// Runs until the connection ends, or the dialplan changes whether it reads every device.
+/// Runs until the connection ends.
 pub(super) async fn run(services: &Services, ami: &Ami, account: &Account<'_>) -> Result<(), Fault> {
     /// Without this task nothing keeps the readers current, so the node follows every device.
     struct Selection<'a>(&'a Presence);
@@ -205,13 +205,16 @@ pub(super) async fn run(services: &Services, ami: &Ami, account: &Account<'_>) -
             self.0.set_selective(false);
         }
     }
-    let _selection = Selection(&services.presence);
-    let readers = readers::Readers::list(services, ami).await?;
-    let is_selective = !readers.reads_all && services.presence.busy_lamps.may_select.load(Ordering::Relaxed);
-    tokio::select! {
-        result = readers.follow(services, ami) => result,
-        result = publish(services, ami, account, is_selective) => result,
-        result = follow_clock(services) => result,
+    // Starts again at once if the dialplan changes whether it reads every device: lamps and queues wait meanwhile.
+    loop {
+        let _selection = Selection(&services.presence);
+        let readers = readers::Readers::list(services, ami).await?;
+        let is_selective = !readers.reads_all && services.presence.busy_lamps.may_select.load(Ordering::Relaxed);
+        tokio::select! {
+            result = readers.follow(services, ami) => result?,
+            result = publish(services, ami, account, is_selective) => result?,
+            result = follow_clock(services) => result?,
+        }
     }
 }
 
