@@ -40,6 +40,11 @@ impl Worker {
         if let Err(why) = caught(|| site.run(case)) {
             site.lab.keep_logs();
             let mut report = format!("{why:#}\nlogs: {}\n{repeat}", site.lab.logs().display());
+            for host in &mut site.lab.hosts {
+                if let Ok(Err(ended)) = host.asterisk.process().map(|process| process.check()) {
+                    let _ = write!(report, "\n{ended}");
+                }
+            }
             if let Some(last) = site.history.last() {
                 let _ = write!(
                     report,
