@@ -20,11 +20,16 @@ pub(crate) const SOON: Duration = Duration::from_secs(15);
 pub(crate) fn cases() -> Vec<Case> {
     vec![
         with_users(full(&MIXED), measured::coming_back).named("who_comes_back_at_once_stays"),
+        with_users(full(&MIXED), |lab| {
+            with_repeated_events(lab, |lab, _| measured::coming_back(lab))
+        })
+        .named("a_user_who_was_added_again_and_comes_back_at_once_stays"),
         with_users(gate(&MIXED), calls_after_moves).named("calls_placed_right_after_a_move_ring_only_the_new_phone"),
         with_users(gate(&MIXED), calls_after_coming)
             .named("calls_placed_right_after_she_came_from_nowhere_are_answered"),
         with_users(full(&MIXED), stale_contact).named("the_stale_contact_is_gone_from_the_old_server_after_a_move"),
-        with_users(gate(&MIXED), added_again).named("a_user_who_was_removed_during_calls_and_added_again_moves"),
+        with_users(gate(&MIXED), |lab| with_repeated_events(lab, added_again))
+            .named("a_user_who_was_removed_during_calls_and_added_again_moves"),
         with_users(gate(&MIXED), own_dialplans::unmodified)
             .named("unmodified_dialplan_and_queue_reach_her_before_and_after_a_move"),
         with_users(full(&MIXED), own_dialplans::at_the_server_she_left)
@@ -186,8 +191,9 @@ fn stale_contact(lab: &mut Lab) -> Result<()> {
     lab.expect_no_drift(lab.hosts.len())
 }
 
-/// The calls keep her former endpoints alive, so Asterisk repeats each event of the new ones.
-fn added_again(lab: &mut Lab) -> Result<()> {
+/// Removes alice during calls and adds her again. They keep her former endpoints alive, so Asterisk repeats each event of
+/// the new ones. `body` gets carol's phones.
+fn with_repeated_events(lab: &mut Lab, body: impl FnOnce(&mut Lab, &[Phone]) -> Result<()>) -> Result<()> {
     let (before, carols, mut calls) = (alices(lab)?, carols(lab)?, Vec::new());
     for (at, phone) in before.iter().enumerate() {
         lab.register(phone, at)?;
@@ -197,6 +203,11 @@ fn added_again(lab: &mut Lab) -> Result<()> {
     }
     lab.hosts[0].node()?.run(&["user", "remove", "alice", "--yes"])?;
     lab.add_user(0, "alice", &["--number", "1001"])?;
+    body(lab, &carols)?;
+    calls.iter_mut().try_for_each(|call| call.hang_up())
+}
+
+fn added_again(lab: &mut Lab, carols: &[Phone]) -> Result<()> {
     let phones = alices(lab)?;
     for at in [0, 2, 1, 0] {
         lab.register(&phones[at], at)?;
@@ -207,7 +218,7 @@ fn added_again(lab: &mut Lab) -> Result<()> {
         call.hang_up()?;
         one_contact(lab, at)?;
     }
-    calls.iter_mut().try_for_each(|call| call.hang_up())
+    Ok(())
 }
 
 /// Waits until alice has one contact, at this host, and none elsewhere.
