@@ -6,8 +6,7 @@ use crate::{
     runtime::config_file::unless_refused,
 };
 
-/// The names in Asterisk's own schema.
-const USUAL_FAMILIES: [&str; 3] = ["ps_endpoints", "ps_auths", "ps_aors"];
+const OBJECTS: [&str; 3] = ["endpoint", "auth", "aor"];
 
 /// The realtime families that hold the administrator's endpoints, auths and aors.
 #[derive(Default)]
@@ -19,27 +18,12 @@ pub(super) struct Families {
 
 impl Families {
     pub(super) async fn read(ami: &Ami) -> Result<Self> {
-        let read = Action::new("GetConfig").with("Filename", "sorcery.conf");
         let mut families = Self::default();
-        match ami.send(read.with("Category", "res_pjsip")).await {
-            Ok(section) => {
-                for (line, name) in section.headers().filter_map(|(_, line)| Some((line, family(line)?))) {
-                    families.names.push(name.to_owned());
-                    families.needs_pattern |= line.starts_with("endpoint") && line.contains("allow_unqualified_fetch");
-                }
+        for line in mappings(ami).await? {
+            if let Some(name) = family(&line) {
+                families.names.push(name.to_owned());
+                families.needs_pattern |= line.starts_with("endpoint") && line.contains("allow_unqualified_fetch");
             }
-            Err(AmiError::Refused { message, .. }) if message.contains("not found") => {}
-            // Asterisk does not show a file that links out of its configuration folder.
-            Err(AmiError::Refused { .. }) => {
-                let mappings = ami.command("core show config mappings").await?;
-                let is_mapped = |name: &&str| mappings.contains(&format!("===> {name} ("));
-                families.names = USUAL_FAMILIES
-                    .into_iter()
-                    .filter(is_mapped)
-                    .map(str::to_owned)
-                    .collect();
-            }
-            Err(error) => return Err(error.into()),
         }
         Ok(families)
     }
@@ -75,10 +59,36 @@ impl Families {
     }
 }
 
+/// The lines of `sorcery.conf` for PJSIP. Fails if the file exists but cannot be read.
+async fn mappings(ami: &Ami) -> Result<Vec<String>> {
+    let read = Action::new("GetConfig").with("Filename", "sorcery.conf");
+    match ami.send(read.with("Category", "res_pjsip")).await {
+        Ok(section) => return Ok(section.headers().map(|(_, line)| line.to_owned()).collect()),
+        Err(AmiError::Refused { message, .. }) if message.contains("not found") => return Ok(Vec::new()),
+        // `GetConfig` takes no file that links out of the configuration folder.
+        Err(AmiError::Refused { .. }) => {}
+        Err(error) => return Err(error.into()),
+    }
+    let mut lines = Vec::new();
+    for object in OBJECTS {
+        for index in 0.. {
+            let wizard = format!("AST_CONFIG(sorcery.conf,res_pjsip,{object},{index})");
+            match ami.variable("", &wizard).await? {
+                wizard if wizard.is_empty() => break,
+                wizard => lines.push(format!("{object}={wizard}")),
+            }
+        }
+    }
+    // Every member maps these objects.
+    Ok(Some(lines)
+        .filter(|lines| !lines.is_empty())
+        .ok_or("failed to read sorcery.conf: if it is a link, load the module func_config.so")?)
+}
+
 /// The family of a mapping such as `endpoint=realtime,ps_endpoints`, unless it is fed-node's.
 pub(super) fn family(mapping: &str) -> Option<&str> {
     let (object, wizard) = mapping.split_once("=realtime,")?;
     let family = wizard.split(',').next()?;
     let is_word = !family.is_empty() && family.bytes().all(|c| c.is_ascii_alphanumeric() || b"_-.".contains(&c));
-    (["endpoint", "auth", "aor"].contains(&object) && is_word && !family.starts_with("fed_")).then_some(family)
+    (OBJECTS.contains(&object) && is_word && !family.starts_with("fed_")).then_some(family)
 }

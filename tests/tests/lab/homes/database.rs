@@ -40,11 +40,11 @@ fn configure(site: u8, host: &Host) -> Result<()> {
     // `asterisk-config` demands the memory wizard before a database.
     let option = if site == 2 { ",allow_unqualified_fetch=no" } else { "" };
     let wizards = each(&format!(
-        "{{}}=config,pjsip.conf,criteria=type={{}}\n{{}}=memory\n{{}}=realtime,ps_{{}}s{option}\n"
+        "{{}}=config,pjsip.conf,criteria=type={{}}\n{{}}=memory\n{{}}=realtime,own_{{}}s{option}\n"
     ));
     for (file, text) in [
         ("sorcery", format!("[res_pjsip]\n{wizards}")),
-        ("extconfig", format!("[settings]\n{}", each("ps_{}s => sqlite3,own\n"))),
+        ("extconfig", format!("[settings]\n{}", each("own_{}s => sqlite3,own\n"))),
         (
             "res_config_sqlite3",
             "[own]\ndbfile=/var/spool/asterisk/own.db\nbatch=0\n".to_owned(),
@@ -56,9 +56,9 @@ fn configure(site: u8, host: &Host) -> Result<()> {
     execute(
         host,
         &format!(
-            "CREATE TABLE ps_endpoints AS SELECT '{id}' id, 'office' context, '{id}' aors, '{id}' auth, 'ulaw' allow;
-             CREATE TABLE ps_auths AS SELECT '{id}' id, '{id}' username, '{password}' password;
-             CREATE TABLE ps_aors AS SELECT '{id}' id, '1' max_contacts;"
+            "CREATE TABLE own_endpoints AS SELECT '{id}' id, 'office' context, '{id}' aors, '{id}' auth, 'ulaw' allow;
+             CREATE TABLE own_auths AS SELECT '{id}' id, '{id}' username, '{password}' password;
+             CREATE TABLE own_aors AS SELECT '{id}' id, '1' max_contacts;"
         ),
     )?;
     host.asterisk.account().give(&host.asterisk.spool().join("own.db"))
@@ -73,14 +73,14 @@ pub(super) fn a_database_that_is_down_deletes_nothing(lab: &mut Lab) -> Result<(
             user["devices"][0]["revision"].as_u64().context("no device")
         };
         let before = stored(&lab.hosts[at])?;
-        for table in ["ps_auths", "ps_aors", "ps_endpoints"] {
+        for table in ["own_auths", "own_aors", "own_endpoints"] {
             let home = &mut lab.hosts[at];
             let (file, moved) = (
                 home.asterisk.etc().join("sorcery.conf"),
                 home.asterisk.spool().join("sorcery.conf"),
             );
-            // Asterisk 22 does not show a file outside its configuration folder.
-            if table == "ps_aors" {
+            // `GetConfig` refuses a file outside the configuration folder.
+            if table == "own_aors" {
                 fs::rename(&file, &moved)?;
                 symlink("/var/spool/asterisk/sorcery.conf", &file)?;
             }
@@ -94,7 +94,7 @@ pub(super) fn a_database_that_is_down_deletes_nothing(lab: &mut Lab) -> Result<(
             reported?;
             let home = &mut lab.hosts[at];
             // An Asterisk that starts without its database does not list those endpoints later.
-            if table == "ps_endpoints" {
+            if table == "own_endpoints" {
                 home.asterisk.process()?.stop(DEADLINE)?;
                 home.asterisk.start()?;
                 home.asterisk.wait_ready(2 * DEADLINE)?;
@@ -102,13 +102,13 @@ pub(super) fn a_database_that_is_down_deletes_nothing(lab: &mut Lab) -> Result<(
             execute(home, &format!("ALTER TABLE down RENAME TO {table}"))?;
             contains(&run(home, "adopt")?, id)?;
             ensure!(stored(home)? == before, "the device was written again");
-            if table == "ps_aors" {
+            if table == "own_endpoints" {
                 fs::rename(&moved, &file)?;
             }
         }
         // An empty table is no outage.
         let home = &lab.hosts[at];
-        execute(home, &KINDS.map(|kind| format!("DELETE FROM ps_{kind}s;")).concat())?;
+        execute(home, &KINDS.map(|kind| format!("DELETE FROM own_{kind}s;")).concat())?;
         home.asterisk.cli("module reload res_pjsip.so")?;
         eventually(DEADLINE, || stored(home).err().map(drop).context("the user stays"))?;
     }
