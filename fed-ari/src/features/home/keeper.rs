@@ -20,7 +20,7 @@ use fed_core::{
     services::EMERGENCY_NUMBERS,
 };
 use tokio::{
-    sync::watch,
+    sync::{OnceCell, watch},
     task::spawn_blocking,
     time::{sleep, timeout},
 };
@@ -38,6 +38,7 @@ use crate::{
     port::{MapEvent, MapPort},
     runtime::{
         Follower, Services,
+        config_file::unless_refused,
         extensions::{CHECK_EVERY, add_sentinel, was_reloaded},
         link,
     },
@@ -104,9 +105,9 @@ pub(super) async fn run(services: &Arc<Services>, ari: &AriClient) -> Result {
 }
 
 async fn keep(services: &Arc<Services>, ari: &AriClient, ami: &Ami) {
-    let Latest(found) = &*services.state();
+    let (Latest(found), qualified) = (&*services.state(), OnceCell::new());
     tokio::join!(
-        link::repeat("the mirror of this home", || follow(services, ari, found)),
+        link::repeat("the mirror of this home", || follow(services, ari, found, &qualified)),
         link::repeat("the contacts of phones that are away", || contact::keep(
             services, ari, ami
         )),
@@ -144,7 +145,12 @@ fn matters(change: &Change) -> bool {
 }
 
 /// Uses an AMI connection of its own, because a long listing holds back the events of calls.
-async fn follow(services: &Services, ari: &AriClient, latest: &watch::Sender<Arc<Found>>) -> Result {
+async fn follow(
+    services: &Services,
+    ari: &AriClient,
+    latest: &watch::Sender<Arc<Found>>,
+    qualified: &OnceCell<()>,
+) -> Result {
     let ami = link::connect(ari).await?.ok_or("Asterisk lacks the service stanzas")?;
     let mut reloads = ami.events(&["Reload"]);
     let filter = Action::new("Filter").with("Operation", "Add");
@@ -164,6 +170,7 @@ async fn follow(services: &Services, ari: &AriClient, latest: &watch::Sender<Arc
         while reloads.try_recv().is_ok() {}
         add_sentinel(&ami, WATCHED).await?;
         let (listing, listed) = (Arc::new(Listing::read(ari, &ami, &home.context).await?), Instant::now());
+        qualified.get_or_try_init(|| qualify(&ami, &listing)).await?;
         let (confirmed, mut loaded, mut is_due) = (std::mem::take(&mut missing), None, true);
         while listed.elapsed() < SURVEY_EVERY {
             if is_due {
@@ -198,6 +205,17 @@ async fn follow(services: &Services, ari: &AriClient, latest: &watch::Sender<Arc
         }
         sleep(SETTLE).await;
     }
+}
+
+/// After a start, Asterisk's queues skip a phone until its first qualify, which may take a whole interval.
+async fn qualify(ami: &Ami, listing: &Listing) -> Result {
+    for endpoint in listing.endpoints.iter().filter(|of| of.awaits_qualify()) {
+        unless_refused(
+            ami.send(Action::new("PJSIPQualify").with("Endpoint", &endpoint.name))
+                .await,
+        )?;
+    }
+    Ok(())
 }
 
 /// One listing, applied to the present map.

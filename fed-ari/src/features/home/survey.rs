@@ -19,7 +19,7 @@ use super::{
 use crate::{
     ami::Ami,
     call::Result,
-    client::{AriClient, AriError, Fields, IN_BULK, ObjectType, patiently},
+    client::{AriClient, AriError, EndpointState, Fields, IN_BULK, ObjectType, patiently},
     digest::md5_hex,
     names::{PREFIX, PUBLISHER, is_ours},
 };
@@ -41,6 +41,7 @@ pub(super) struct Endpoint {
     pub(super) aor: Option<Fields>,
     /// Whether it is tied to a transport other than UDP over IPv4.
     pub(super) is_tied: bool,
+    pub(super) state: EndpointState,
 }
 
 /// All that a survey reads.
@@ -71,6 +72,10 @@ impl Endpoint {
         self.fields.get(name).unwrap_or_default()
     }
 
+    pub(super) fn awaits_qualify(&self) -> bool {
+        self.state != EndpointState::Online && self.option("aor.qualify_frequency").is_some()
+    }
+
     /// The name and number of its caller ID.
     fn caller_id(&self) -> (&str, &str) {
         let (name, number) = self
@@ -80,7 +85,7 @@ impl Endpoint {
         (name.trim().trim_matches('"'), number.trim_end_matches('>'))
     }
 
-    async fn read(ari: &AriClient, name: String) -> std::result::Result<Option<Self>, AriError> {
+    async fn read(ari: &AriClient, name: String, state: EndpointState) -> std::result::Result<Option<Self>, AriError> {
         let get = async |kind, id: &str| match id.is_empty() || id.contains(',') {
             true => Ok(None),
             false => patiently(|| ari.get_object(kind, id)).await,
@@ -94,6 +99,7 @@ impl Endpoint {
             auth: get(ObjectType::Auth, &fields.joined("auth")).await?,
             aor: get(ObjectType::Aor, &fields.joined("aors")).await?,
             is_tied: false,
+            state,
             name,
             fields,
         }))
@@ -198,12 +204,12 @@ impl Listing {
     pub(super) async fn read(ari: &AriClient, ami: &Ami, context: &str) -> Result<Self> {
         let families = Families::read(ami).await?;
         families.load(ami).await?;
-        let names = Vec::from_iter(ari.endpoints("PJSIP").await?.into_iter().map(|of| of.resource));
-        if !names.iter().any(|name| name == PUBLISHER) {
+        let listed = ari.endpoints("PJSIP").await?;
+        if !listed.iter().any(|of| of.resource == PUBLISHER) {
             return Err("Asterisk has not loaded its PJSIP endpoints".into());
         }
-        let own = names.into_iter().filter(|name| !name.starts_with(PREFIX));
-        let reads = stream::iter(own).map(|name| Endpoint::read(ari, name));
+        let own = listed.into_iter().filter(|of| !of.resource.starts_with(PREFIX));
+        let reads = stream::iter(own).map(|of| Endpoint::read(ari, of.resource, of.state));
         let endpoints: Vec<_> = reads.buffered(IN_BULK).try_collect().await?;
         families.check(ami).await?;
         let (mut endpoints, mut tied) = (Vec::from_iter(endpoints.into_iter().flatten()), HashMap::new());

@@ -61,7 +61,7 @@ fn listing(text: &str) -> Listing {
         fields: Fields(pairs(&[("context", context), ("aors", name), ("allow", "(ulaw)")])),
         auth: Some(Fields(pairs(&[("username", name), ("password", "secret")]))),
         aor: Some(Fields(pairs(&[("max_contacts", "1"), ("remove_existing", "true")]))),
-        is_tied: false,
+        ..Endpoint::default()
     });
     Listing {
         endpoints: endpoints.into(),

@@ -174,7 +174,12 @@ impl Pbx {
                  [{number}-auth]\ntype=auth\nusername={number}\npassword={password}\n\
                  [{number}]\ntype=aor\nmax_contacts=1\nremove_existing={replaces}\nmailboxes={number}@default\n\
                  qualify_frequency={}",
-                if is_written { 0 } else { 60 }
+                match (is_written, last) {
+                    (true, _) => 0,
+                    // After a restart, Asterisk alone does not qualify it within a test.
+                    (false, "01") => 86_400,
+                    (false, _) => 60,
+                }
             )?;
         }
         Ok(text)

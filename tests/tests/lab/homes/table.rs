@@ -20,6 +20,8 @@ use crate::support::{DEADLINE, no_channels};
 fn table(site: &Site, at: &Site, other: Option<&Site>) -> Result<()> {
     let (user, colleague, carrier) = (&site.first, &site.second, &site.carrier);
     let rings = |row: &str, call, caller| talk(call, caller, &user.phone).context(row.to_owned());
+    // First, because another call can leave an unqualified phone marked as available.
+    rings("queue", colleague.call(&site.number("4x0"))?, &colleague.phone)?;
     reaches(colleague, &user.id, user, &colleague.id).context("from its own site")?;
     reaches(user, &colleague.id, colleague, &user.id).context("to its own site")?;
     if let Some(other) = other.map(|other| &other.second) {
@@ -30,7 +32,6 @@ fn table(site: &Site, at: &Site, other: Option<&Site>) -> Result<()> {
     rings("menu key", site.through_menu("9")?, &carrier.phone)?;
     rings("direct dial", site.through_menu(&user.id)?, &carrier.phone)?;
     rings("ring group", colleague.call(&site.number("6x0"))?, &colleague.phone)?;
-    rings("queue", colleague.call(&site.number("4x0"))?, &colleague.phone)?;
 
     let mut page = colleague.connect(&site.number("5x0"))?;
     let paged = user.incoming().context("page")?;
