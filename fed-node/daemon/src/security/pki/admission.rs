@@ -61,6 +61,8 @@ impl Doorkeeper for Admission {
             }
             looked?;
             if let Source::BuiltIn(folder) = &self.source {
+                // A rotation replaces the CA's certificate and key one after the other.
+                let _keeper = self.keeper.lock().await;
                 let signer = self
                     .source
                     .signer(self.cluster.identity().cluster)
