@@ -407,8 +407,10 @@ impl<M: Machine> Peer for Service<M> {
         let (node, badge) = self.admit(&request)?;
         let answer = node
             .requests
-            .answer(NodeId(badge.from), &request.into_inner().question)
+            .answer(NodeId(badge.from), &request.get_ref().question)
             .await?;
+        // The caller's CA may have been replaced meanwhile, and the reply may have been made with the new key.
+        node.members.check_proof(&badge, caller(&request))?;
         Ok(Response::new(proto::AskReply { answer }))
     }
 }
