@@ -235,6 +235,17 @@ fuzz: prerequisites ## every decoder under damaged input: RUNS=100000 for each, 
 package-prerequisites: prerequisites
 	@scripts/prerequisites package
 
+.PHONY: dist test-dist
+dist: ## the release for glibc 2.17 and later: a Debian package, a tarball and checksums (OUT=folder)
+	@scripts/prerequisites package
+	scripts/dist $(OUT)
+
+DIST = $(abspath $(or $(OUT),$(shell $(ENV); echo "$$CARGO_TARGET_DIR/dist")))
+
+test-dist: dist ## the release on the oldest and the newest Debian: the package, and `setup` under systemd (OUT=)
+	$(MAKE) --no-print-directory test-package PACKAGE=$(DIST)/$$(grep -o 'fed-node_.*deb' $(DIST)/SHA256SUMS)
+	FED_TARBALL=$(DIST)/$$(grep -o 'fed-node-.*gz' $(DIST)/SHA256SUMS) CI=true $(MAKE) --no-print-directory test-lab CASE=checks::setup
+
 # Planted bugs do not compile in this profile, and scripts/package refuses a program that has them. The features are
 # those of the whole workspace, as in the benchmarks, so nothing is built twice.
 package: package-prerequisites ## the Debian package of the release build, into the target folder (OUT=folder)

@@ -8,7 +8,7 @@ if command -v ccache >/dev/null 2>&1; then
   export CCACHE_MAXSIZE="${CCACHE_MAXSIZE:-5G}"
 fi
 # What scripts/rocksdb built for this Cargo.lock; without it, cargo builds RocksDB itself, in half an hour. Somebody's own stays.
-rocksdb_built="$federated_asterisk_cache/rocksdb/$(sed -n '/^name = "librocksdb-sys"$/{n;s/^version = "\(.*\)"$/\1/p}' Cargo.lock)"
+rocksdb_built="$federated_asterisk_cache/rocksdb/$(sed -n '/^name = "librocksdb-sys"$/{n;s/^version = "\(.*\)"$/\1/p}' Cargo.lock)${FED_TOOLCHAIN:+-$FED_TOOLCHAIN}"
 case "${ROCKSDB_LIB_DIR:-}" in
   "" | "$federated_asterisk_cache"/*)
     if [ -f "$rocksdb_built/librocksdb.a" ]; then

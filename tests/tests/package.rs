@@ -254,14 +254,14 @@ fn traces(server: &Server) -> Result<BTreeSet<String>> {
     Ok(found.lines().map(str::to_owned).collect())
 }
 
-fn installs_runs_and_goes() -> Result<()> {
+fn installs_runs_and_goes(version: Version) -> Result<()> {
     let folder = Folder::new("install")?;
     let package = package(&folder.0)?;
-    let server = Server::start(Version::V22)?;
+    let server = Server::start(version)?;
     ensure!(traces(&server)?.is_empty(), "the server is not fresh");
     server.bring(&package, "/root/fed-node.deb")?;
     let said = server.run("dpkg", &["--install", "/root/fed-node.deb"])?;
-    ensure!(said.contains("fed-node init"), "what comes next is said: {said}");
+    ensure!(said.contains("fed-node setup"), "what comes next is said: {said}");
 
     // Who may read what.
     let ids = server.run(
@@ -307,7 +307,7 @@ fn installs_runs_and_goes() -> Result<()> {
         ],
     )?;
 
-    // As the message says, by root; what is made belongs to the service all the same.
+    // By root; what is made belongs to the service all the same.
     server.run("fed-node", &["init"])?;
     server.run(
         "fed-node",
@@ -417,7 +417,11 @@ fn installs_runs_and_goes() -> Result<()> {
 #[test]
 fn the_package_installs_runs_as_its_own_user_beside_an_asterisk_and_leaves_nothing_when_purged() {
     if !skipped() {
-        installs_runs_and_goes().unwrap_or_else(|why| panic!("{why:#}"));
+        // A debug build needs the C library of this machine, which is newer than that of Debian 11.
+        let oldest = std::env::var_os("FED_PACKAGE").map(|_| Version::V16);
+        for version in oldest.into_iter().chain([Version::V22]) {
+            installs_runs_and_goes(version).unwrap_or_else(|why| panic!("{version:?}: {why:#}"));
+        }
     }
 }
 
