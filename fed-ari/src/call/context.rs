@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fed_core::{
-    features::site::expand_for,
+    features::site::expand_at,
     ids::{DeviceId, UserId},
     kinds::Kind,
 };
@@ -117,11 +117,9 @@ impl Context<'_> {
 
     pub(crate) async fn source(&mut self) -> Result<Source> {
         let values = self.read(Source::VARIABLES).await?;
-        Ok(Source::new(
-            self.channel.name(),
-            values.each_ref().map(String::as_str),
-            self.router,
-        ))
+        let mut source = Source::new(self.channel.name(), values.each_ref().map(String::as_str), self.router);
+        source.read_address(self.channel, &self.services.port.local()).await?;
+        Ok(source)
     }
 
     /// Reads channel variables and functions by name, in one round trip.
@@ -210,9 +208,10 @@ impl Context<'_> {
     /// Reads a number, which may be a short one of the caller's site.
     pub(crate) async fn read_number(&mut self, prompt: &str) -> Result<String> {
         let (digits, here) = (self.read_digits(prompt).await?, self.services.port.here());
+        let address = self.source().await?.address;
         let full = self
             .device()
-            .map(|device| expand_for(&self.map().view(), &device, here, &digits));
+            .map(|device| expand_at(&self.map().view(), (&device, address), here, &digits));
         Ok(full.transpose()?.flatten().unwrap_or(digits))
     }
 

@@ -134,7 +134,7 @@ fn route(
     (call.origin, call.actor, call.services) = (source.origin, source.actor(ask), source.services);
     (call.live, call.mailboxes) = (live, !(source.is_shared && source.origin == Origin::Forwarded));
     (call.withheld, call.is_new) = (source.is_withheld, source.is_new);
-    call.received = source.received.as_deref();
+    (call.received, call.address) = (source.received.as_deref(), source.address);
     // Without a session, the map has no live binding at this node.
     call.isolated = moment.stale || view.session_of(here)?.is_none();
     let Plan {

@@ -148,6 +148,7 @@ pub(super) async fn answer(
         services.hook_far_end(channel.name()).await;
     }
     let mut source = Source::new(channel.name(), [&blind, &forwarder, &transferrer, &origin], router);
+    source.read_address(channel, &snapshot).await?;
     let mut set = Variables::new();
     if from_home == "1" {
         set = source

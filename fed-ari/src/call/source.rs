@@ -1,10 +1,17 @@
 //! Where a call comes from, as the channel's variables tell it.
 
-use std::sync::Arc;
+use std::{
+    io,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+};
 
 use fed_core::{
     call::{Diversions, Live, LocalTime, Origin},
-    features::home::{Home, HomeExtension},
+    features::{
+        home::{Home, HomeExtension},
+        site::needs_address,
+    },
     ids::{DeviceId, NodeId, UserId},
     kv::StoreError,
     map::MapView,
@@ -12,11 +19,15 @@ use fed_core::{
     route::{Dialled, resolve},
 };
 
-use super::{Ask, Variables};
+use super::{
+    Ask, Variables,
+    channel::{Channel, read},
+};
 use crate::{
     ami::text::endpoint,
     call::Router,
     names::{node_of_channel, prefix_display},
+    port::MapSnapshot,
     runtime::{Services, local_time},
 };
 
@@ -34,6 +45,8 @@ pub(crate) struct Source {
     pub(crate) origin: Origin,
     /// The device that dialled, forwarded or transferred the call.
     pub(crate) device: Option<DeviceId>,
+    /// See [`Source::read_address`].
+    pub(crate) address: Option<IpAddr>,
     pub(super) services: bool,
     /// Whether the call was last sent to several users, or by a queue.
     pub(super) is_shared: bool,
@@ -60,12 +73,24 @@ impl Source {
             channel: channel.to_owned(),
             origin,
             device,
+            address: None,
             services: true,
             is_shared: false,
             is_new: false,
             is_withheld: false,
             received: None,
         }
+    }
+
+    /// Notes the address of a phone that has dialled, if its device has other registrations, which may be at other sites.
+    pub(super) async fn read_address(&mut self, channel: &mut dyn Channel, snapshot: &MapSnapshot) -> io::Result<()> {
+        let is_own_call = self.origin == Origin::Dialled && self.channel.starts_with("PJSIP/");
+        let device = self.device.as_ref().filter(|_| is_own_call);
+        if device.is_some_and(|device| needs_address(&snapshot.view(), device).unwrap_or(false)) {
+            let [address] = read(channel, ["CHANNEL(pjsip,remote_addr)"]).await?;
+            self.address = address.parse().ok().map(|from: SocketAddr| from.ip().to_canonical());
+        }
+        Ok(())
     }
 
     /// Completes the source of a call from a home's own dialplan, which outside callers reach too. Returns the variables

@@ -172,6 +172,12 @@ impl Walk<'_> {
                 .flat_map(|field| field.texts(&body))
                 .map(str::to_owned)
                 .collect();
+            if let Some(name) = body
+                .get(crate::features::DISPLAY_NAME.name)
+                .and_then(|name| name.as_str())
+            {
+                name.clone_into(&mut flow.title);
+            }
             flow.is_open = self.is_open(place)?;
             flow.is_cut = !(is_destination && self.expands(place));
             if !flow.is_cut {

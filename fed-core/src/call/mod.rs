@@ -42,6 +42,8 @@ pub struct Call<'a> {
     pub origin: Origin,
     /// The device that dialled, forwarded or transferred. Its user's class applies.
     pub actor: Option<DeviceId>,
+    /// The address from which the actor has called, if its registrations are at several sites.
+    pub address: Option<std::net::IpAddr>,
     /// The node is cut off; see [`route_alone`](crate::route::route_alone).
     pub isolated: bool,
     /// Whether the dialplan can run services. If not, the plan only rings.
@@ -70,6 +72,7 @@ impl<'a> Call<'a> {
             dialled,
             origin: Origin::Dialled,
             actor: caller.device.clone(),
+            address: None,
             isolated: false,
             services: true,
             mailboxes: true,

@@ -36,6 +36,17 @@ use crate::kinds::{self, Schema};
 /// The feature level that introduced paging, mobiles, blocklists and recording.
 pub(crate) const LEVEL: u32 = 11;
 
+/// The level of display names, of a menu's site, and of a phone's model, placement and administrator's password.
+pub(crate) const DETAILS_LEVEL: u32 = 13;
+
+/// The display name of a group, queue or menu.
+pub(crate) const DISPLAY_NAME: crate::kinds::Field = crate::kinds::Field::new(
+    "name",
+    crate::kinds::FieldType::Text,
+    DETAILS_LEVEL,
+    "Display name, for the console and lamp keys",
+);
+
 /// Every feature, in the order of its kinds in the help. Companions are deleted in this order, so it is frozen.
 const ALL: &[Declaration] = &[
     Declaration::new(&[
@@ -53,7 +64,6 @@ const ALL: &[Declaration] = &[
     music::FEATURE,
     queue::FEATURE,
     room::FEATURE,
-    menu::FEATURE,
     schedule::FEATURE,
     codes::USER_OPTIONS,
     mobile::FEATURE,
@@ -68,6 +78,7 @@ const ALL: &[Declaration] = &[
     inbound::FEATURE,
     recording::FEATURE,
     site::FEATURE,
+    menu::FEATURE,
     phone::FEATURE,
     desk::FEATURE,
     ban::FEATURE,

@@ -145,6 +145,13 @@ pub(crate) fn name_prefix(text: &str) -> Result<(), String> {
         .ok_or_else(|| "use 1 to 20 characters, without quotes, backslashes, < and >".to_owned())
 }
 
+pub(crate) fn display_name(text: &str) -> Result<(), String> {
+    let valid = !text.trim().is_empty() && text.chars().count() <= 60 && !text.contains(char::is_control);
+    valid
+        .then_some(())
+        .ok_or_else(|| "use one line of at most 60 characters".to_owned())
+}
+
 /// The texts whose condition holds.
 pub(crate) fn warnings<'t>(all: impl IntoIterator<Item = (bool, &'t str)>) -> Vec<String> {
     all.into_iter()

@@ -60,8 +60,9 @@ fn phones_are_read_by_mac_address_vendor_and_extension() {
     let node = &federation.nodes[0];
     let list =
         "Extension;Model;MAC Address;Brand\n1001;T54W;00:00:5E:00:53:A1;YEALINK\n1002;VVX 250;0000.5e00.53a2;Polycom\n";
-    assert!(import(node, "phone", "phones.csv", list).ok().err.contains("Model"));
+    import(node, "phone", "phones.csv", list).ok();
     let phones = records(node, "phone");
+    assert_eq!(phones["00005e0053a1"]["model"], "T54W");
     for (mac, vendor, device) in [("00005e0053a1", "yealink", "alice"), ("00005e0053a2", "poly", "bob")] {
         assert_eq!(
             [&phones[mac]["vendor"], &phones[mac]["device"]],

@@ -11,7 +11,7 @@ fn a_phone_owns_its_devices_password_through_changes_and_imports() {
         run(node, &format!("user add {user} --password-stdin")).ok();
     }
     let revision = |device: &str| node.json(&["device", "show", device])["revision"].as_u64().unwrap();
-    let secrets = || run(node, "phone export --with-secrets").ok().out;
+    let secrets = || node.json(&["phone", "export", "--with-secrets"])[0].clone();
     let changes = |line: &str| {
         let before = ["ann", "bob"].map(revision);
         run(node, line).ok();
@@ -30,15 +30,17 @@ fn a_phone_owns_its_devices_password_through_changes_and_imports() {
     assert_eq!(changes("phone set 0015.65aa.bbcc --vendor yealink"), [true, false]);
     let first = secrets();
     assert_eq!(changes("phone set 001565aabbcc --lamp 100"), [false, false]);
+    let with_lamp = secrets();
+    assert_eq!(with_lamp["password"], first["password"]);
     assert_eq!(changes("device set ann --codec alaw"), [true, false]);
     assert_eq!(
         changes(&import(node, "phone", &run(node, "phone export").ok().out)),
         [false, false]
     );
-    assert_eq!(secrets().rsplit(',').next(), first.rsplit(',').next());
+    assert_eq!(secrets(), with_lamp);
     let blank = "id,url_token,password\n001565aabbcc,,\n";
     assert_eq!(changes(&import(node, "phone", blank)), [false, false]);
-    assert_eq!(secrets().rsplit(',').nth(1), first.rsplit(',').nth(1));
+    assert_eq!(secrets(), with_lamp);
     fails(
         node,
         "phone set 001565aabbcc --password-file=",
@@ -48,7 +50,7 @@ fn a_phone_owns_its_devices_password_through_changes_and_imports() {
     fails(node, "user remove ann --yes", 3, "in use by phone 001565aabbcc");
 
     assert_eq!(changes("phone set 001565aabbcc --device bob"), [false, true]);
-    assert_ne!(secrets().rsplit(',').next(), first.rsplit(',').next());
+    assert_ne!(secrets()["password"], first["password"]);
     run(node, "device set ann --password-stdin").ok();
     fails(node, "device set bob --password-stdin", 3, "phone set 001565aabbcc");
     run(node, "phone add 000413000001 --vendor snom --device ann").ok();

@@ -101,6 +101,28 @@ impl Subscription {
         }
     }
 
+    /// Waits for the NOTIFY of this dialog that makes a phone subscribe again at once.
+    ///
+    /// # Errors
+    /// If none arrives in time, or it does not continue the dialog.
+    pub fn wait_deactivated(&self, timeout: Duration) -> Result<()> {
+        let (deadline, mut earlier) = (Instant::now() + timeout, None);
+        loop {
+            if let Some((_, notify)) = &*self.current.lock() {
+                let header = |name| notify.header(name).unwrap_or_default();
+                let tags = ["From", "To"].map(|name| header(name).split_once(";tag=").map(|(_, tag)| tag.to_owned()));
+                let cseq: u32 = header("CSeq").trim_end_matches(" NOTIFY").parse()?;
+                if header("Subscription-State") == "terminated;reason=deactivated" {
+                    let continues = earlier.is_some_and(|(own, last)| own == tags && last < cseq);
+                    ensure!(continues, "{notify:?}");
+                    return Ok(());
+                }
+                earlier = Some((tags, cseq));
+            }
+            self.receive(deadline).context("the subscription was not ended")?;
+        }
+    }
+
     /// The body of the latest NOTIFY.
     pub fn latest(&self) -> String {
         while self.receive(Instant::now()).is_ok() {}

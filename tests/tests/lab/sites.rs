@@ -315,6 +315,30 @@ fn short_numbers(lab: &mut Lab, [near, far]: [usize; 2], company: &Company) -> R
     reaches(&ann, &route, &company.near, "15550301")?;
     reaches(&bob, &route, &company.far, "15550302")?;
 
+    // One device has phones at both sites, and at one server. Each dials at its own, whichever has registered last.
+    let (place, ip) = lab.extra_place("annex", 61)?;
+    t.run(&format!("site set far --network {ip}/32"))?;
+    t.run(&format!("device set {} --max-contacts 2", ann.id))?;
+    let twin = Phone::new(
+        &place,
+        ip,
+        &ann.id,
+        &fed_tests::lab::password_of(&ann.id),
+        Transport::Udp,
+    )?;
+    twin.register(ann.server)?;
+    eventually(DEADLINE, || {
+        let found = t.run(&format!("where {}", ann.id))?;
+        ensure!(
+            found.contains(&twin.contact()) && found.contains(&ann.phone.contact()),
+            "{found}"
+        );
+        Ok(())
+    })?;
+    talk(twin.call(ann.server, &short)?, &twin, &other.phone)?;
+    talk(ann.call(&short)?, &ann.phone, &reception.phone).context("the older registration")?;
+    twin.unregister(ann.server)?;
+
     // A blind transfer follows the transferrer's site.
     let mut call = bob.connect(&ann.number)?;
     let transferred = ann.incoming()?;

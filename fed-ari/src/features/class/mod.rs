@@ -12,7 +12,7 @@ async fn check(cx: &mut Context<'_>) -> Result<Step> {
     let (source, nobody) = (cx.source().await?, Caller::default());
     let live = cx.router.live(cx.channel_name());
     let mut call = Call::new(cx.services.port.here(), &nobody, &cx.argument);
-    (call.actor, call.origin) = (source.device, source.origin);
+    (call.actor, call.origin, call.address) = (source.device, source.origin, source.address);
     call.live = Some(&live);
     let Some(verdict) = admit(&cx.map().view(), &call)?.filter(|verdict| !verdict.allowed) else {
         return Ok(Step::Goto("allowed".to_owned()));

@@ -34,13 +34,7 @@ async fn run(cx: &mut Context<'_>) -> Result<Step> {
                 continue;
             };
             let typed = rest_of_number(cx, &menu, key).await?;
-            let fetched = if typed.len() > 1 {
-                cx.services.port.lookup(&typed).await
-            } else {
-                None
-            };
-            let choice = menu.choice(&fetched.unwrap_or_else(|| cx.map()).view(), &typed)?;
-            match choice {
+            match choice(cx, &menu, &typed).await? {
                 Some(to) => {
                     cx.note(Note::Step(live::Kind::Key, typed));
                     return cx.follow_choice(to).await;
@@ -53,6 +47,19 @@ async fn run(cx: &mut Context<'_>) -> Result<Step> {
         Some(to) => cx.pass_on(Destination::parse(to), Origin::Inbound, GOODBYE).await,
         None => Ok(Step::End(GOODBYE)),
     }
+}
+
+/// An edge node has to fetch the user first.
+async fn choice(cx: &Context<'_>, menu: &Menu, typed: &str) -> Result<Option<Destination>> {
+    let full = menu.with_prefix(&cx.map().view(), typed)?;
+    for number in [typed].into_iter().chain(full.as_deref()).filter(|_| typed.len() > 1) {
+        if let Some(fetched) = cx.services.port.lookup(number).await
+            && let Some(to) = menu.choice(&fetched.view(), typed)?
+        {
+            return Ok(Some(to));
+        }
+    }
+    Ok(menu.choice(&cx.map().view(), typed)?)
 }
 
 /// Reads keys for as long as they may continue a number. `#` ends it.
@@ -118,6 +125,26 @@ mod tests {
                 expected,
                 "{keys}"
             );
+        }
+    }
+
+    #[tokio::test]
+    async fn a_caller_may_omit_the_prefix_of_the_menus_site() {
+        let (office, _) = office("");
+        office.put("site", "ten", r#"{"prefix":"10"}"#);
+        for (site, keys, expected) in [
+            (r#","site":"ten""#, "02", route("1002")),
+            (r#","site":"ten""#, "1002", route("1002")),
+            (r#","site":"ten""#, "09", Step::End(GOODBYE)),
+            ("", "02", Step::End(GOODBYE)),
+        ] {
+            office.put(
+                "menu",
+                "main",
+                &format!(r#"{{"greeting":"hello","direct_dial":true{site}}}"#),
+            );
+            let step = office.call(&mut Script::of("ann").pressing(keys), "menu", "main").await;
+            assert_eq!(step, expected, "{site} {keys}");
         }
     }
 

@@ -160,7 +160,7 @@ async fn caller(cx: &mut Context<'_>, outbound: &Outbound) -> Result<std::result
     let ([number, forwards, diverter, trunk, refer_to, received], source) = (cx.read(names).await?, cx.source().await?);
     let (snapshot, nobody) = (cx.map(), Caller::default());
     let mut call = Call::new(cx.services.port.here(), &nobody, &cx.argument);
-    (call.actor, call.origin) = (source.device, source.origin);
+    (call.actor, call.origin, call.address) = (source.device, source.origin, source.address);
     let is_diverted = call.origin != Origin::Dialled || !trunk.is_empty();
     let (caller, is_forward) = match cx.handler.as_str() {
         TRUSTED if forwards.is_empty() => (Ok(number.replace(|c: char| !c.is_ascii_digit(), "")), false),

@@ -1,5 +1,7 @@
 //! Tells a phone at this server to fetch its configuration again, or ends its registration.
 
+mod subscriptions;
+
 use std::sync::Arc;
 
 use fed_core::ids::{DeviceId, NodeId};
@@ -8,7 +10,7 @@ use crate::runtime::peers::{PeerRequest, Senders};
 use crate::{
     ami::Action,
     call::Feature,
-    runtime::{Fault, Services},
+    runtime::{Fault, Services, link},
 };
 
 /// Tells a registered device to fetch its file, with this event.
@@ -26,7 +28,7 @@ pub(super) const FEATURE: Feature = Feature::new(&[]).with_task(|services, _| {
                     .map_err(|error| error.to_string())
             }
         });
-    Box::pin(std::future::ready(()))
+    Box::pin(async move { link::repeat("the lamps of moved phones", || subscriptions::follow(&services)).await })
 });
 
 async fn tell(services: &Services, from: NodeId, device: DeviceId, event: &str) -> Result<(), Fault> {

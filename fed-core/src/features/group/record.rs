@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::call::{Check, Destination, Entry, Objection, Reach, Warnings};
-use crate::features::{LEVEL, voicemail};
+use crate::features::{DISPLAY_NAME, LEVEL, voicemail};
 use crate::ids::Number;
 use crate::kinds::{Access, Field, FieldType, Input, InvalidField, Kind, Owner, RecordRef, rules};
 
@@ -12,6 +12,8 @@ use crate::kinds::{Access, Field, FieldType, Input, InvalidField, Kind, Owner, R
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Group {
+    /// Its display name.
+    pub name: Option<String>,
     /// Its numbers.
     pub number: Vec<String>,
     /// User ids, and `group:ID` for the members of another group.
@@ -31,6 +33,7 @@ pub struct Group {
 impl Default for Group {
     fn default() -> Self {
         Self {
+            name: None,
             number: Vec::new(),
             member: Vec::new(),
             strategy: Self::ALL.to_owned(),
@@ -114,8 +117,9 @@ impl Kind for Group {
             "Text that phones show before the caller's name",
         )
         .advanced(),
+        DISPLAY_NAME,
     ];
-    const EXAMPLE: &'static str = r#"{"mailbox":"example","member":["example"],"name_prefix":"Sales:","number":["500"],"overflow":"example","ring_timeout":10,"strategy":"in-order"}"#;
+    const EXAMPLE: &'static str = r#"{"mailbox":"example","member":["example"],"name":"Sales","name_prefix":"Sales:","number":["500"],"overflow":"example","ring_timeout":10,"strategy":"in-order"}"#;
     const ENTRY: Option<Entry> = Some(Entry {
         reach: Reach::Relay,
         feature: None,
@@ -123,6 +127,7 @@ impl Kind for Group {
     });
 
     fn validate(&self) -> Result<(), InvalidField> {
+        rules::optional("name", &self.name, rules::display_name)?;
         rules::list("number", &self.number, 100, rules::number)?;
         rules::list("member", &self.member, 100, Self::check_member)?;
         rules::optional("name_prefix", &self.name_prefix, rules::name_prefix)?;

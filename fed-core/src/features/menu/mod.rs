@@ -2,8 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::site::Site;
 use super::sound::Sound;
-use super::{AtEdges, Declaration};
+use super::{AtEdges, DETAILS_LEVEL, DISPLAY_NAME, Declaration};
 use crate::call::{Check, Destination, Entry, Objection, Reach, Warnings};
 use crate::edge::is_edge;
 use crate::ids::{NodeId, Number};
@@ -25,6 +26,8 @@ const KEYS: &str = "0123456789*#";
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Menu {
+    /// Its display name.
+    pub name: Option<String>,
     /// Its numbers.
     pub number: Vec<String>,
     /// The id of a sound.
@@ -39,11 +42,14 @@ pub struct Menu {
     pub fallback: Option<String>,
     /// Whether callers may type a user's number.
     pub direct_dial: bool,
+    /// The id of the [`Site`] whose prefix they may omit.
+    pub site: Option<String>,
 }
 
 impl Default for Menu {
     fn default() -> Self {
         Self {
+            name: None,
             number: Vec::new(),
             greeting: String::new(),
             key: Vec::new(),
@@ -51,6 +57,7 @@ impl Default for Menu {
             retries: 2,
             fallback: None,
             direct_dial: false,
+            site: None,
         }
     }
 }
@@ -69,9 +76,25 @@ impl Menu {
         let may_continue = if is_edge {
             typed.len() < LONGEST_NUMBER
         } else {
-            view.has_longer_number(typed)?
+            let full = self.with_prefix(view, typed)?.map(|full| view.has_longer_number(&full));
+            view.has_longer_number(typed)? || full.transpose()? == Some(true)
         };
         Ok(self.direct_dial && is_digits(typed) && may_continue)
+    }
+
+    /// The typed digits behind the prefix of its site, if that has one.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails.
+    #[doc(hidden)]
+    pub fn with_prefix(&self, view: &MapView<'_>, typed: &str) -> Result<Option<String>, StoreError> {
+        let site = self
+            .site
+            .as_ref()
+            .map(|id| view.record::<Site>(id))
+            .transpose()?
+            .flatten();
+        Ok(site.and_then(|site| site.value.prefix).map(|prefix| prefix + typed))
     }
 
     /// Where the typed keys lead. Direct dialling reaches users only, never a feature code or an outside line.
@@ -82,8 +105,16 @@ impl Menu {
         if let Some((_, to)) = self.keys().find(|(key, _)| *key == typed) {
             return Ok(Some(Destination::parse(to)));
         }
-        let is_user = self.direct_dial && is_digits(typed) && matches!(resolve(view, typed)?, Some(Dialled::User(_)));
-        Ok(is_user.then(|| Destination::Internal(typed.to_owned())))
+        if !self.direct_dial || !is_digits(typed) {
+            return Ok(None);
+        }
+        let full = self.with_prefix(view, typed)?.filter(|_| typed.len() > 1);
+        for number in [typed.to_owned()].into_iter().chain(full) {
+            if let Some(Dialled::User(_)) = resolve(view, &number)? {
+                return Ok(Some(Destination::Internal(number)));
+            }
+        }
+        Ok(None)
     }
 }
 
@@ -130,14 +161,19 @@ impl Kind for Menu {
         )
         .input(Input::Destination),
         Field::new("direct_dial", Boolean, LEVEL, "Callers may type a user's number"),
+        Field::new("site", Text, DETAILS_LEVEL, "Site whose short numbers callers may type")
+            .input(Input::Reference(&["site"]))
+            .advanced(),
+        DISPLAY_NAME,
     ];
     const EXAMPLE: &'static str = concat!(
         r#"{"direct_dial":true,"fallback":"mailbox:example","greeting":"example","key":["1=example"],"#,
-        r#""number":["700"],"retries":1,"timeout":3}"#
+        r#""name":"Main menu","number":["700"],"retries":1,"site":"example","timeout":3}"#
     );
     const ENTRY: Option<Entry> = Some(Entry::handler(Reach::Terminal));
 
     fn validate(&self) -> Result<(), InvalidField> {
+        rules::optional("name", &self.name, rules::display_name)?;
         rules::list("number", &self.number, 100, rules::number)?;
         if self.greeting.is_empty() {
             return Err(InvalidField::new("greeting", "name the sound that callers hear"));
@@ -152,6 +188,7 @@ impl Kind for Menu {
         })?;
         rules::range("timeout", self.timeout, 1..=60)?;
         rules::range("retries", self.retries, 0..=9)?;
+        rules::optional("site", &self.site, rules::id)?;
         rules::optional("fallback", &self.fallback, Destination::check)
     }
 
@@ -160,7 +197,8 @@ impl Kind for Menu {
     }
 
     fn references(&self) -> Vec<RecordRef> {
-        vec![RecordRef::new(Sound::NAME, &self.greeting)]
+        let site = self.site.iter().map(|id| RecordRef::new(Site::NAME, id));
+        site.chain([RecordRef::new(Sound::NAME, &self.greeting)]).collect()
     }
 
     fn destinations(&self) -> Vec<Destination> {

@@ -32,7 +32,12 @@ pub(crate) fn dial(planner: &mut Planner<'_>, dialled: &str, follows: Follows) -
     };
     let user = authorize(planner.view, planner.call)?;
     let sites = Sites::read(planner.view)?;
-    let site = sites.of_caller(planner.view, planner.call.actor.as_ref(), planner.call.here)?;
+    let site = sites.of_caller_at(
+        planner.view,
+        planner.call.actor.as_ref(),
+        planner.call.here,
+        planner.call.address,
+    )?;
     if let Some((id, _)) = site.filter(|_| outbound.emergency || outbound.route.prefer_site) {
         planner.explain(format!("the caller is at site {id}"));
     }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub use provisioning::Provisioning;
 
 use super::site::LEVEL;
-use super::{AtEdges, Declaration};
+use super::{AtEdges, DETAILS_LEVEL, Declaration};
 use crate::call::{Check, Objection};
 use crate::ids::DeviceId;
 use crate::kinds::FieldType::{List, Map, Text};
@@ -44,11 +44,20 @@ pub struct Phone {
     pub url_token: Option<String>,
     /// The device's password, from which the device's digest is computed.
     pub password: Option<String>,
+    /// Its model, such as `GRP2615`.
+    pub model: Option<String>,
+    /// `site` or `user`: whether its site's servers come first in its DNS name. `None` means `user`.
+    pub placement: Option<String>,
+    /// The password of its menu and web interface. `None` leaves the phone's own.
+    pub admin_password: Option<String>,
 }
 
 impl Phone {
     /// The vendors whose files the nodes can write.
     pub const VENDORS: [&str; 7] = ["cisco", "fanvil", "grandstream", "linphone", "poly", "snom", "yealink"];
+
+    /// The [`Phone::placement`] of a new phone.
+    pub const AT_SITE: &str = "site";
 
     /// The MAC address of the device's phone, if it has one.
     ///
@@ -70,6 +79,8 @@ impl Phone {
         deadline::time(&self.enrol).is_some_and(|end| now < end)
     }
 }
+
+const PLACEMENTS: &[&str] = &[Phone::AT_SITE, "user"];
 
 fn device_key(device: &str) -> String {
     format!("the phone of device |{device}")
@@ -120,10 +131,18 @@ impl Kind for Phone {
             let valid = (1..=64).contains(&text.len()) && text.bytes().all(|c| c.is_ascii_graphic());
             valid.then_some(()).ok_or("use 1 to 64 printable ASCII characters, without spaces")
         }).advanced(),
+        Field::new("model", Text, DETAILS_LEVEL, "Its model, such as GRP2615; it decides the keys for lamps"),
+        Field::new("placement", Text, DETAILS_LEVEL, "Its server: one of its site (site; at first) or its user's (user)")
+            .input(Input::Choice(PLACEMENTS)).advanced().set_by(SetBy::Node),
+        Field::secret("admin_password", DETAILS_LEVEL, "Password of its menu and web page (at first: random)", |text| {
+            let valid = (6..=30).contains(&text.len()) && text.bytes().all(|c| c.is_ascii_alphanumeric());
+            valid.then_some(()).ok_or("use 6 to 30 letters and digits")
+        }).labelled("Administrator's password").advanced(),
     ];
     const EXAMPLE: &'static str = concat!(
-        r#"{"device":"example","enrol":"2030-01-31T18:00:00Z","keys":{"lang.gui":"German"},"lamp":["1002"],"#,
-        r#""password":"correct-horse","url_token":"0123456789abcdefghij","vendor":"yealink"}"#
+        r#"{"admin_password":"246813579024","device":"example","enrol":"2030-01-31T18:00:00Z","#,
+        r#""keys":{"lang.gui":"German"},"lamp":["1002"],"model":"T54W","#,
+        r#""password":"correct-horse","placement":"site","url_token":"0123456789abcdefghij","vendor":"yealink"}"#
     );
 
     fn canonical_id(text: &str) -> Option<String> {
@@ -135,6 +154,8 @@ impl Kind for Phone {
         rules::value("device", &self.device, rules::id)?;
         rules::list("lamp", &self.lamp, 20, rules::number)?;
         rules::optional("enrol", &self.enrol, deadline::rule)?;
+        rules::optional("model", &self.model, rules::display_name)?;
+        rules::optional("placement", &self.placement, |text| rules::one_of(text, PLACEMENTS))?;
         self.keys.iter().try_for_each(|(key, value)| check_key(key, value))
     }
 

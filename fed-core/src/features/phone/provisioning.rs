@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
-use super::{LEVEL, Phone, check_key};
+use super::{DETAILS_LEVEL, LEVEL, Phone, check_key};
 use crate::call::hours::Calendar;
 use crate::call::{Check, Objection};
 use crate::kinds::FieldType::{List, Map, Text};
@@ -32,6 +32,8 @@ pub struct Provisioning {
     pub time_zone: Option<String>,
     /// Further keys, as `VENDOR.KEY`.
     pub keys: BTreeMap<String, String>,
+    /// The NTP server of all phones.
+    pub time_server: Option<String>,
 }
 
 impl Default for Provisioning {
@@ -45,6 +47,7 @@ impl Default for Provisioning {
             enrol_network: Vec::new(),
             time_zone: None,
             keys: BTreeMap::new(),
+            time_server: None,
         }
     }
 }
@@ -104,11 +107,12 @@ impl Kind for Provisioning {
             .labelled("Enrolment networks"),
         Field::new("time_zone", Text, LEVEL, "Time zone of phones whose site has none").input(Input::TimeZone),
         Field::new("keys", Map, LEVEL, "Further key for all phones of a vendor (yealink.lang.gui=German)").advanced(),
+        Field::new("time_server", Text, DETAILS_LEVEL, "NTP server of the phones (default: that of DHCP or the vendor)"),
     ];
     const EXAMPLE: &'static str = concat!(
         r#"{"certificate":"/etc/fed-node/phones.crt","domain":"example","enrol_network":["192.0.2.0/24"],"#,
         r#""keys":{"snom.language":"Deutsch"},"listen":"127.0.0.1:443","private_key":"/etc/fed-node/phones.key","#,
-        r#""time_zone":"Europe/Berlin","url":"https://sip.example.com"}"#
+        r#""time_server":"ntp.example.com","time_zone":"Europe/Berlin","url":"https://sip.example.com"}"#
     );
 
     fn validate(&self) -> Result<(), InvalidField> {
@@ -121,6 +125,10 @@ impl Kind for Provisioning {
             address.map_err(|_| "use an address and a port, such as 0.0.0.0:7443 or [::]:7443".to_owned())
         })?;
         rules::list("enrol_network", &self.enrol_network, 100, rules::network)?;
+        rules::optional("time_server", &self.time_server, |host| {
+            let valid = url(&format!("https://{host}")).is_ok() && !host.ends_with('/');
+            valid.then_some(()).ok_or("use a host name or an address".to_owned())
+        })?;
         for (name, value) in &self.keys {
             let (vendor, key) = name.split_once('.').unwrap_or((name, ""));
             rules::one_of(vendor, &Phone::VENDORS)

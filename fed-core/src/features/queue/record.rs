@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::call::{Check, Destination, Entry, Objection, Reach, Warnings};
-use crate::features::{LEVEL, voicemail};
+use crate::features::{DISPLAY_NAME, LEVEL, voicemail};
 use crate::ids::Number;
 use crate::kinds::{Access, Field, FieldType, Input, InvalidField, Kind, Music, Owner, RecordRef, Sound, rules};
 
@@ -12,6 +12,8 @@ use crate::kinds::{Access, Field, FieldType, Input, InvalidField, Kind, Music, O
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Queue {
+    /// Its display name.
+    pub name: Option<String>,
     /// Its numbers; at least one.
     pub number: Vec<String>,
     /// User ids.
@@ -53,6 +55,7 @@ pub struct Queue {
 impl Default for Queue {
     fn default() -> Self {
         Self {
+            name: None,
             number: Vec::new(),
             member: Vec::new(),
             strategy: "all".to_owned(),
@@ -217,11 +220,12 @@ impl Kind for Queue {
             "Text that phones show before the caller's name",
         )
         .advanced(),
+        DISPLAY_NAME,
     ];
     const EXAMPLE: &'static str = concat!(
         r#"{"announce_position":30,"auto_pause":3,"exit_key":"0","exit_to":"mailbox:example","greeting":"example","#,
         r#""mailbox":"example","max_callers":9,"max_wait":60,"member":["example"],"music":"example","#,
-        r#""name_prefix":"Support:","node":"n1","number":["600"],"overflow":"example","priority":["example=2"],"#,
+        r#""name":"Customer Service","name_prefix":"Support:","node":"n1","number":["600"],"overflow":"example","priority":["example=2"],"#,
         r#""ring_timeout":10,"strategy":"in-order","wrap_up":5}"#
     );
     const ENTRY: Option<Entry> = Some(Entry {
@@ -231,6 +235,7 @@ impl Kind for Queue {
     });
 
     fn validate(&self) -> Result<(), InvalidField> {
+        rules::optional("name", &self.name, rules::display_name)?;
         rules::required_numbers(&self.number)?;
         rules::list("member", &self.member, 200, rules::id)?;
         rules::one_of(&self.strategy, STRATEGIES).map_err(|why| InvalidField::new("strategy", why))?;

@@ -13,7 +13,7 @@ pub use location::Location;
 pub(crate) use record::description;
 pub use record::{Recipient, Site};
 pub(crate) use short::expand;
-pub use short::{expand_for, short_numbers};
+pub use short::{expand_at, expand_for, short_numbers};
 
 use super::{AtEdges, Declaration};
 use crate::ids::{DeviceId, NodeId};
@@ -102,9 +102,24 @@ impl Sites {
         device: Option<&DeviceId>,
         here: NodeId,
     ) -> Result<Option<(&str, &Site)>, StoreError> {
+        self.of_caller_at(view, device, here, None)
+    }
+
+    /// As [`Sites::of_caller`]. Of several registrations, that with the address of the call counts.
+    pub(crate) fn of_caller_at(
+        &self,
+        view: &MapView<'_>,
+        device: Option<&DeviceId>,
+        here: NodeId,
+        address: Option<IpAddr>,
+    ) -> Result<Option<(&str, &Site)>, StoreError> {
+        let is_source = |binding: &Binding| address.is_some() && address_of(binding.contact.as_str()) == address;
         let bindings = device.filter(|_| !self.is_empty()).map(|id| view.bindings_of(id));
         let bindings = bindings.transpose()?.unwrap_or_default();
-        match bindings.iter().max_by_key(|of| (of.value.node == here, of.modified)) {
+        match bindings
+            .iter()
+            .max_by_key(|of| (is_source(&of.value), of.value.node == here, of.modified))
+        {
             Some(binding) => self.of_binding(view, &binding.value),
             None => self.locate(view, device, "", here),
         }
@@ -148,6 +163,15 @@ impl Sites {
             networks.map(move |network| (network, id, site))
         })
     }
+}
+
+/// Whether the address of a device's call is needed to tell its site.
+///
+/// # Errors
+/// [`StoreError`] when the store fails.
+#[doc(hidden)]
+pub fn needs_address(view: &MapView<'_>, device: &DeviceId) -> Result<bool, StoreError> {
+    Ok(exist(view)? && view.bindings_of(device)?.len() > 1)
 }
 
 /// One read, which is all that a federation without sites pays for them.

@@ -1,5 +1,7 @@
 //! Short numbers: a phone may omit its site's prefix, unless the rest is a number of its own.
 
+use std::net::IpAddr;
+
 use super::record::{LONGEST_PREFIX, prefix_key};
 use super::{Sites, exist};
 use crate::call::{Call, Origin};
@@ -36,7 +38,7 @@ pub fn short_numbers<'n>(view: &MapView<'_>, number: &'n str) -> Result<Vec<&'n 
 pub(crate) fn expand(view: &MapView<'_>, call: &Call<'_>) -> Result<Option<String>, StoreError> {
     match (&call.actor, call.origin) {
         (Some(actor), Origin::Dialled | Origin::Forwarded | Origin::Transferred) => {
-            expand_for(view, actor, call.here, call.dialled)
+            expand_at(view, (actor, call.address), call.here, call.dialled)
         }
         _ => Ok(None),
     }
@@ -52,6 +54,20 @@ pub fn expand_for(
     here: NodeId,
     dialled: &str,
 ) -> Result<Option<String>, StoreError> {
+    expand_at(view, (device, None), here, dialled)
+}
+
+/// As [`expand_for`], with the address from which the device has called.
+///
+/// # Errors
+/// [`StoreError`] when the store fails.
+#[doc(hidden)]
+pub fn expand_at(
+    view: &MapView<'_>,
+    (device, address): (&DeviceId, Option<IpAddr>),
+    here: NodeId,
+    dialled: &str,
+) -> Result<Option<String>, StoreError> {
     if !exist(view)? {
         return Ok(None);
     }
@@ -60,7 +76,7 @@ pub fn expand_for(
         return Ok(None);
     }
     let sites = Sites::read(view)?;
-    let site = sites.of_caller(view, Some(device), here)?;
+    let site = sites.of_caller_at(view, Some(device), here, address)?;
     let Some(prefix) = site.and_then(|(_, site)| site.prefix.as_ref()) else {
         return Ok(None);
     };

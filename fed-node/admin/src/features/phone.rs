@@ -140,12 +140,15 @@ mod tests {
         let read = |text| testing::read(&FEATURE.list.unwrap(), text).unwrap();
         for text in [
             "MAC Address;Brand;Ext.\n00:00:5E:00:53:10;Polycom;1001",
-            "User,Model,MAC\nalice,Polycom VVX 450,0000.5e00.5310",
             "1001\t00-00-5E-00-53-10\tPoly",
             "mac,vendor,device\n00005e005310,poly,desk",
         ] {
             assert_eq!(read(text)[0], "00005e005310 {device:desk,vendor:poly}", "{text}");
         }
+        assert_eq!(
+            read("User,Model,MAC\nalice,Polycom VVX 450,0000.5e00.5310"),
+            ["00005e005310 {device:desk,model:Polycom VVX 450,vendor:poly}"]
+        );
         assert_eq!(
             read("00005e005310,snom,1002"),
             ["line 1: 1002 has several devices or none: name the device"]

@@ -27,6 +27,9 @@ pub(crate) fn cases() -> Vec<Case> {
         gate(&DRAIN).once(dns::names_lead_to_servers_by_weight_and_zone),
         full(&DRAIN).once(dns::a_domain_is_served_only_while_it_exists),
         full(&DRAIN).once(phones::mistakes_are_refused_and_change_nothing),
+        gate(&DRAIN)
+            .once(phones::a_phone_that_has_left_a_drained_server_is_told_to_subscribe_again)
+            .owning("h2 h3"),
         full(&DRAIN).once(phones::phones_that_do_not_follow_are_listed),
         full(&DRAIN)
             .once(phones::records_that_name_a_removed_node_are_reported_and_moved)

@@ -1,5 +1,7 @@
 //! Phones during `node drain` and `user move`.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result, ensure};
 use fed_tests::eventually;
 use fed_tests::lab::{Baresip, Lab};
@@ -56,6 +58,27 @@ pub(crate) fn phones_that_do_not_follow_are_listed(lab: &mut Lab) -> Result<()> 
     fixed.unregister(lab.hosts[2].sip())?;
     run(lab, "node drain h3 --deadline 30s")?;
     run(lab, "node undrain h3").map(drop)
+}
+
+pub(crate) fn a_phone_that_has_left_a_drained_server_is_told_to_subscribe_again(lab: &mut Lab) -> Result<()> {
+    for (from, name) in [(1, "h2"), (2, "h3")] {
+        let (moving, staying) = (
+            user(lab, &lab.name("moving"), from)?,
+            user(lab, &lab.name("staying"), from)?,
+        );
+        let [lamp, other] =
+            [&moving, &staying].map(|phone| phone.subscribe(lab.hosts[from].sip(), "dialog", staying.id()));
+        let (lamp, other) = (lamp?, other?);
+        run(lab, &format!("node drain {name} --no-wait"))?;
+        lab.register(&moving, 0)?;
+        lamp.wait_deactivated(DEADLINE)?;
+        ensure!(
+            other.wait_deactivated(Duration::from_secs(1)).is_err(),
+            "a phone that stays has lost its lamp"
+        );
+        run(lab, &format!("node undrain {name}"))?;
+    }
+    Ok(())
 }
 
 pub(crate) fn records_that_name_a_removed_node_are_reported_and_moved(lab: &mut Lab) -> Result<()> {

@@ -19,6 +19,7 @@ pub(crate) fn cases() -> Vec<Case> {
     vec![
         gate(&DRAIN).once(only_a_token_or_an_enrolment_gets_a_file_also_without_a_quorum),
         gate(&DRAIN).once(vendors::each_desk_phone_registers_with_what_it_fetches_and_is_told_of_changes),
+        gate(&DRAIN).once(a_new_phone_goes_to_its_sites_server).owning("annex"),
         full(&DRAIN)
             .once(linphone::linphone_configures_itself_calls_and_follows_a_move)
             .owning("brief"),
@@ -88,6 +89,32 @@ pub(crate) fn only_a_token_or_an_enrolment_gets_a_file_also_without_a_quorum(lab
     served(lab, access)
 }
 
+fn a_new_phone_goes_to_its_sites_server(lab: &mut Lab) -> Result<()> {
+    served(lab, |lab| {
+        run(
+            lab,
+            &format!("site add annex --node h2 --network {}/32", lab.phones_ip()),
+        )?;
+        for number in 1..=6 {
+            let (id, mac) = (lab.name("desk"), format!("00156500010{number}"));
+            lab.add_user(0, &id, &[])?;
+            run(lab, &format!("phone add {mac} --vendor yealink --device {id}"))?;
+            let server = || {
+                let (_, file) = get(lab, lab.phones(), 0, &format!("/{mac}.cfg"), "")?;
+                let name = file
+                    .lines()
+                    .find_map(|line| line.strip_prefix("account.1.sip_server.1.address = "));
+                name.map(str::to_owned).context(file.clone())
+            };
+            crate::drain::dns::expect(lab, &format!("{} A", server()?), &["ANSWER: 1,", "A 10.77.0.12"])?;
+            run(lab, &format!("phone set {mac} --placement user"))?;
+            ensure!(server()? == format!("{id}.user.sip.test"));
+            run(lab, &format!("phone remove {mac} --yes"))?;
+        }
+        Ok(())
+    })
+}
+
 fn access(lab: &mut Lab) -> Result<()> {
     let (mac, file) = ("001565000001", "/001565000001.cfg");
     let (_registered, secret) = (user(lab, "pia", 0)?, lab.folder().join("phone-password"));
@@ -122,10 +149,18 @@ fn access(lab: &mut Lab) -> Result<()> {
         Ok(())
     };
     is_refused(lab, &elsewhere, file)?;
+    let says = |why: &str| {
+        let shown = run(lab, &format!("phone show {mac}"))?;
+        ensure!(shown["last_refusal"]["detail"].to_string().contains(why), "{shown}");
+        Ok(())
+    };
+    says("--enrol-network")?;
     is_refused(lab, lab.phones(), "/001565000002.cfg")?;
     is_refused(lab, lab.phones(), &own.replacen("1-", "1-x", 1))?;
+    says("token")?;
     run(lab, &format!("phone set {mac} --enrol 0s"))?;
     is_refused(lab, lab.phones(), file)?;
+    says("window is closed")?;
 
     eventually(DEADLINE, || {
         let mut flood = elsewhere.command("curl");

@@ -73,7 +73,7 @@ const VENDORS: [Vendor; 6] = [
     Vendor {
         name: "snom",
         user_agent: "Mozilla/4.0 (compatible; snomD785-SIP 10.1.119.10 2010.12 {MAC})",
-        requests: "snomD785.htm +snomD785-{MAC}.htm",
+        requests: "+snomD785.htm +snomD785-{MAC}.htm",
         account: ["user_name", "user_pname", "user_hash", "user_host", "setting_server"],
         settings: &[
             "user_expiry=60",
@@ -99,7 +99,7 @@ const VENDORS: [Vendor; 6] = [
         settings: &[
             "RegisterTTL=60",
             "MWINum=*97",
-            "Value=4400@1/ba",
+            "Value=4400@1/ba**4400",
             "TimeZone=4",
             "DSTEndMon=10",
         ],
@@ -251,6 +251,17 @@ fn replay(lab: &Lab, index: usize, vendor: &Vendor) -> Result<()> {
     let notice = phone.wait_request("NOTIFY", "", DEADLINE)?;
     ensure!(notice.header("Event") == Some(vendor.event), "{notice:?}");
     ensure!(parse(lab, &fetch(2, &format!("{folder}/{file}"))?.1)?[vendor.extra] == ["fr"]);
+    run(lab, &format!("phone resync {mac}"))?;
+    phone
+        .wait_request("NOTIFY", "", DEADLINE)
+        .context("a resync on request")?;
+    let printed = run(lab, &format!("phone file {mac}"))?;
+    ensure!(printed["text"] == fetch(1, &format!("{folder}/{file}"))?.1, "{printed}");
+    let shown = run(lab, &format!("phone show {mac}"))?;
+    ensure!(
+        shown["last_fetch"]["node"] == "h2" && shown["last_refusal"].is_null(),
+        "{shown}"
+    );
     run(lab, &format!("phone remove {mac} --yes"))?;
     for name in [id, caller.id()] {
         run(lab, &format!("user remove {name} --yes"))?;

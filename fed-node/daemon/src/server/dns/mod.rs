@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use fed_ari::port::{MapEvent, MapPort, MapSnapshot};
 use fed_core::event::Change;
+use fed_core::features::site::{Site, Sites};
 use fed_core::ids::NodeId;
 use fed_core::kinds::{Assignment, Domain, Kind, RecordChange};
 use fed_core::records::{Node, NodeState};
@@ -25,6 +26,7 @@ use parking_lot::RwLock;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use self::listener::Listeners;
+pub(super) use self::select::zone_label;
 use self::select::{Availability, Server};
 pub(super) use self::zone::user_labels;
 use self::zone::{Catalog, Zone};
@@ -117,7 +119,7 @@ impl Follower {
                 None => catalog.assignments.remove(&user),
             };
         }
-        Ok(record.kind == Domain::NAME)
+        Ok([Domain::NAME, Site::NAME].contains(&record.kind))
     }
 
     async fn refresh(&mut self) -> Result<(), Fault> {
@@ -128,6 +130,7 @@ impl Follower {
         } else {
             snapshot.view().nodes()?
         };
+        let sites = Sites::read(&snapshot.view())?;
         let lookups: Vec<_> = nodes.iter().map(|node| resolve(&node.value)).collect();
         self.resolved.extend(join_all(lookups).await.into_iter().flatten());
         let (mut zones, mut listen, here) = (Vec::new(), BTreeSet::new(), self.port.here());
@@ -135,7 +138,7 @@ impl Follower {
             let (domain, mut servers) = (domain.value, Vec::new());
             for node in &nodes {
                 let is_live = snapshot.view().session_of(node.value.id)?.is_some();
-                servers.extend(self.server(&node.value, is_live, &domain));
+                servers.extend(self.server(&node.value, is_live, &domain, &sites));
             }
             let published = servers
                 .iter()
@@ -158,12 +161,13 @@ impl Follower {
     }
 
     /// `None` while the node has no known address.
-    fn server(&self, node: &Node, is_live: bool, domain: &Domain) -> Option<Server> {
+    fn server(&self, node: &Node, is_live: bool, domain: &Domain, sites: &Sites) -> Option<Server> {
         let resolved = || Some(self.resolved.get(&node.id)?.iter().map(SocketAddr::ip).collect());
         Some(Server {
             id: node.id,
             name: node.name.clone(),
             zone: node.zone.as_deref().map(select::zone_label),
+            site: sites.find(None, "", &node.name).map(|(id, _)| zone_label(id)),
             weight: node.weight,
             availability: match node.state {
                 _ if node.asterisk_version.is_none() || domain.exclude.contains(&node.name) => Availability::Never,

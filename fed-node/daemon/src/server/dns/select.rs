@@ -25,6 +25,8 @@ pub(super) struct Server {
     pub(super) name: String,
     /// As [`zone_label`] returns it.
     pub(super) zone: Option<String>,
+    /// The id of its site, in the same form.
+    pub(super) site: Option<String>,
     pub(super) weight: u16,
     pub(super) availability: Availability,
     pub(super) addresses: Vec<IpAddr>,
@@ -34,7 +36,7 @@ pub(super) struct Server {
 /// Servers with their SRV priorities, best first.
 pub(super) type Targets<'a> = Vec<(u16, &'a Server)>;
 
-pub(super) fn zone_label(zone: &str) -> String {
+pub(in crate::server) fn zone_label(zone: &str) -> String {
     zone.to_ascii_lowercase()
         .replace(|c: char| !c.is_ascii_alphanumeric(), "-")
 }
@@ -47,15 +49,23 @@ pub(super) fn shared<'a>(servers: &'a [Server], zone: Option<&str>, client: IpAd
     targets
 }
 
-/// The assigned server, then those in its zone, then the others.
-pub(super) fn for_user<'a>(servers: &'a [Server], user: &str, assigned: Option<&str>) -> Targets<'a> {
+/// The assigned server, then those of the phone's site, then those in the zone of either, then the others.
+pub(super) fn for_user<'a>(
+    servers: &'a [Server],
+    user: &str,
+    assigned: Option<&str>,
+    site: Option<&str>,
+) -> Targets<'a> {
+    let is_at_site = |server: &Server| site.is_some() && server.site.as_deref() == site;
     let is_assigned = |server: &Server| Some(server.name.as_str()) == assigned;
     let zone = servers
         .iter()
         .find(|server| is_assigned(server))
+        .or_else(|| servers.iter().find(|server| is_at_site(server)))
         .and_then(|server| server.zone.as_deref());
     let mut ranked = ranked(servers, user);
-    ranked.sort_by_key(|server| (!is_assigned(server), is_outside(server, zone)));
+    let is_far = |server: &Server| !is_at_site(server) && is_outside(server, zone);
+    ranked.sort_by_key(|server| (!is_assigned(server), !is_at_site(server), is_far(server)));
     (0..SERVERS_PER_USER).zip(ranked).collect()
 }
 

@@ -10,6 +10,7 @@ fn servers(count: u8) -> Vec<Server> {
         id: NodeId(n.into()),
         name: format!("n{n}"),
         zone: Some(["even", "odd"][usize::from(n % 2)].to_owned()),
+        site: (n > 3).then(|| "far-east".to_owned()),
         weight: n.into(),
         availability: Availability::InService,
         addresses: vec![[192, 0, 2, n].into()],
@@ -49,7 +50,30 @@ fn respond(catalog: &Catalog, bytes: &[u8], protocol: Protocol) -> Option<Vec<u8
 }
 
 fn first(servers: &[Server], user: u32, assigned: Option<&str>) -> u64 {
-    select::for_user(servers, &format!("user{user}"), assigned)[0].1.id.0
+    select::for_user(servers, &format!("user{user}"), assigned, None)[0]
+        .1
+        .id
+        .0
+}
+
+#[test]
+fn a_phone_goes_to_its_sites_servers_unless_its_user_is_assigned_or_they_are_drained() {
+    let mut catalog = catalog(5);
+    let firsts = |catalog: &Catalog| {
+        BTreeSet::from_iter((0..50).map(|user| {
+            let name = Name::from_ascii(format!("u{user}.far-east.site.sip.example.com.")).unwrap();
+            catalog.answer(&name, RecordType::A, [192, 0, 2, 99].into()).records[0]
+                .data
+                .to_string()
+        }))
+    };
+    assert!(firsts(&catalog).iter().eq(["192.0.2.4", "192.0.2.5"]));
+    catalog.assignments.insert("u7".to_owned(), "n1".to_owned());
+    assert!(firsts(&catalog).iter().eq(["192.0.2.1", "192.0.2.4", "192.0.2.5"]));
+    for server in &mut catalog.zones[0].servers[3..] {
+        server.availability = Availability::Drained;
+    }
+    assert!(firsts(&catalog).iter().eq(["192.0.2.1", "192.0.2.2", "192.0.2.3"]));
 }
 
 #[test]

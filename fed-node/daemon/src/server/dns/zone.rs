@@ -1,7 +1,7 @@
 //! The names and records of a domain (RFC 3263).
 //!
-//! `DOMAIN`, `ZONE.zone.DOMAIN` and `USER.user.DOMAIN` each have NAPTR, SRV and address records; `node-ID.DOMAIN` is a
-//! host. Every user and zone label is answered, so a query does not reveal whether a user exists.
+//! `DOMAIN`, `ZONE.zone.DOMAIN`, `USER.user.DOMAIN` and `USER.SITE.site.DOMAIN` each have NAPTR, SRV and address
+//! records; `node-ID.DOMAIN` is a host. Every label is answered, so a query does not reveal whether a user exists.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -102,15 +102,17 @@ impl Zone {
             .collect();
         let labels: Vec<&str> = labels.iter().map(String::as_str).collect();
         let (service, host) = labels.split_at(labels.iter().take_while(|label| label.starts_with('_')).count());
+        let for_user = |labels: &[&str], site| {
+            let user = user_of(labels);
+            select::for_user(&self.servers, &user, assignments.get(&user).map(String::as_str), site)
+        };
         let targets = match host {
             [] => select::shared(&self.servers, None, client),
             // NXDOMAIN would tell resolvers that nothing exists below these names (RFC 8020).
-            ["user" | "zone"] => return service.is_empty().then(Vec::new),
+            ["user" | "zone" | "site"] => return service.is_empty().then(Vec::new),
             [zone, "zone"] => select::shared(&self.servers, Some(*zone), client),
-            [user @ .., "user"] => {
-                let user = user_of(user);
-                select::for_user(&self.servers, &user, assignments.get(&user).map(String::as_str))
-            }
+            [user @ .., "user"] => for_user(user, None),
+            [user @ .., site, "site"] => for_user(user, Some(*site)),
             [host] if service.is_empty() => {
                 let id: NodeId = host.strip_prefix("node-")?.parse().ok()?;
                 return Some(addresses(self.servers.iter().filter(|server| server.id == id)))

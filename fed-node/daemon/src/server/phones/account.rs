@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use fed_core::features::phone::{Phone, Provisioning};
 use fed_core::features::site::{Location, Sites};
 use fed_core::ids::{DeviceId, Number, UserId};
-use fed_core::kinds::{Domain, FeatureCodes};
+use fed_core::kinds::{self, Domain, FeatureCodes};
 use fed_core::kv::StoreError;
 use fed_core::map::MapView;
 use fed_core::records::User;
@@ -15,10 +15,13 @@ use serde::Serialize;
 
 use super::Fault;
 use super::time_zone::Zone;
-use crate::server::dns::user_labels;
+use crate::server::dns::{user_labels, zone_label};
 
 /// Seconds. A phone follows a move or a failure at its next registration.
 const EXPIRY: u32 = 60;
+
+/// Seconds. A lamp works again at its next SUBSCRIBE if the server has lost the subscription.
+const LAMP_EXPIRY: u32 = 300;
 
 /// What the smallest of the vendors' phonebooks holds.
 const PHONEBOOK: usize = 1_000;
@@ -44,6 +47,8 @@ impl From<User> for Entry {
 #[derive(Hash, Serialize)]
 pub(super) struct Account {
     pub(super) vendor: String,
+    /// In upper case, without separators or the vendor's name; empty if it is unknown.
+    model: String,
     mac: String,
     /// The folder with the phone's token.
     url: String,
@@ -55,6 +60,10 @@ pub(super) struct Account {
     server: String,
     transport: String,
     expiry: u32,
+    lamp_expiry: u32,
+    /// Empty values leave the phone's own.
+    admin_password: String,
+    time_server: String,
     /// SRTP with SDES keys: 0 is off, 1 optional and 2 required.
     srtp: u8,
     dtls: bool,
@@ -97,6 +106,10 @@ impl Account {
         let zone = site
             .and_then(|(_, site)| site.time_zone.as_ref())
             .or(service.time_zone.as_ref());
+        let place = match site.filter(|_| phone.placement.as_deref() == Some(Phone::AT_SITE)) {
+            Some((id, site)) if !site.node.is_empty() => format!("{}.site", zone_label(id)),
+            _ => "user".to_owned(),
+        };
         let sets = view.records::<FeatureCodes>()?;
         let code = |action: &str| sets.iter().find_map(|(_, set)| set.value.codes.get(action)).cloned();
         let prefix = format!("{}.", phone.vendor);
@@ -116,7 +129,17 @@ impl Account {
             ha1: view.ha1(&device)?,
             password: phone.password.unwrap_or_default(),
             // The owner's, so that a login does not move the phone.
-            server: format!("{}.user.{}", user_labels(device.user.as_str()), service.domain).to_ascii_lowercase(),
+            server: format!("{}.{place}.{}", user_labels(device.user.as_str()), service.domain).to_ascii_lowercase(),
+            model: (phone
+                .model
+                .unwrap_or_default()
+                .replace([' ', '-'], "")
+                .to_ascii_uppercase())
+            .trim_start_matches(&phone.vendor.to_ascii_uppercase())
+            .to_owned(),
+            lamp_expiry: LAMP_EXPIRY,
+            admin_password: phone.admin_password.unwrap_or_default(),
+            time_server: service.time_server.clone().unwrap_or_default(),
             transport: domain.transport.into_iter().next().unwrap_or_default(),
             expiry: EXPIRY,
             srtp: match has(("media_encryption", "sdes")) {
@@ -156,8 +179,20 @@ fn lamp(view: &MapView<'_>, number: String) -> Result<Entry, StoreError> {
         Some(Dialled::User(id)) => view.user(&id)?,
         _ => None,
     };
-    let name = user.map_or(number.clone(), |user| Entry::from(user.value).name);
-    Ok(Entry { name, number })
+    let record = Number::new(&number).ok().map(|number| view.record_of_number(&number));
+    let body = record
+        .transpose()?
+        .flatten()
+        .and_then(|of| Some(view.record_body(kinds::named(of.kind)?, &of.id)));
+    let of_record = body
+        .transpose()?
+        .flatten()
+        .and_then(|body| Some(body.value.get("name")?.as_str()?.to_owned()));
+    let name = user.map(|user| Entry::from(user.value).name).or(of_record);
+    Ok(Entry {
+        name: name.unwrap_or_else(|| number.clone()),
+        number,
+    })
 }
 
 /// The first users by id, without those who have no number, by name.

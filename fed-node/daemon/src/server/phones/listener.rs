@@ -25,6 +25,7 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::activity::ActivityLog;
 use super::request::Request;
 use super::{Fault, account};
 use crate::server::sip::limiter::Limiter;
@@ -47,6 +48,7 @@ const LOG_RATE: (f64, f64) = (0.1, 10.0);
 
 struct Server {
     port: Arc<dyn MapPort>,
+    log: Arc<ActivityLog>,
     tls: Mutex<TlsAcceptor>,
     limiter: Mutex<Limiter>,
     log_budget: Mutex<Bucket>,
@@ -57,11 +59,14 @@ struct Server {
 /// The listener, and the address for which it was opened.
 type Open = Option<(String, Arc<Server>, AbortOnDropHandle<()>)>;
 
-pub(super) async fn run(port: Arc<dyn MapPort>) {
+pub(super) async fn run(port: Arc<dyn MapPort>, log: Arc<ActivityLog>) {
     let (mut open, mut logged) = (None, None);
     loop {
         let mut watch = port.watch(port.applied());
-        let fault = update(&port, &mut open).await.err().map(|fault| fault.to_string());
+        let fault = update(&port, &log, &mut open)
+            .await
+            .err()
+            .map(|fault| fault.to_string());
         if let Some(why) = fault.as_ref().filter(|_| fault != logged) {
             tracing::warn!("cannot provision phones: {why}; see `fed-node provisioning list`");
         }
@@ -80,7 +85,7 @@ pub(super) async fn run(port: Arc<dyn MapPort>) {
 }
 
 /// A certificate that cannot be read leaves the last one in use.
-async fn update(port: &Arc<dyn MapPort>, open: &mut Open) -> Result<(), Fault> {
+async fn update(port: &Arc<dyn MapPort>, log: &Arc<ActivityLog>, open: &mut Open) -> Result<(), Fault> {
     let service = account::service(&port.local().view())?;
     if let Some((.., task)) = open.take_if(|(address, ..)| service.as_ref().is_none_or(|of| of.listen != *address)) {
         task.abort();
@@ -99,6 +104,7 @@ async fn update(port: &Arc<dyn MapPort>, open: &mut Open) -> Result<(), Fault> {
         .map_err(|error| format!("{address}: {error}"))?;
     let server = Arc::new(Server {
         port: port.clone(),
+        log: log.clone(),
         tls: Mutex::new(tls),
         limiter: Mutex::new(Limiter::new(RATE.0, RATE.1)),
         log_budget: Mutex::new(Bucket::new(LOG_RATE.0, LOG_RATE.1)),
@@ -198,15 +204,20 @@ impl Server {
     }
 
     async fn answer(&self, request: Option<Request>, source: IpAddr) -> Result<String, StatusCode> {
-        let is_allowed = |request: &Request| request.authorize(&self.port.local().view(), SystemTime::now());
-        let request = request.filter(|request| matches!(is_allowed(request), Ok(Some(_))));
+        let request = request.filter(|request| {
+            let verdict = request.authorize(&self.port.local().view(), SystemTime::now());
+            if let Ok(Some(Err(why))) = verdict {
+                self.log.refused(&request.mac, source, why.to_owned());
+            }
+            matches!(verdict, Ok(Some(Ok(_))))
+        });
         if !request.as_ref().is_some_and(Request::has_token)
             && !self.limiter.lock().admit(source, self.started.elapsed())
         {
             return Err(StatusCode::TOO_MANY_REQUESTS);
         }
         let request = request.ok_or(StatusCode::NOT_FOUND)?;
-        let (mac, is_first) = (request.mac.clone(), !request.has_token());
+        let (mac, name, is_first) = (request.mac.clone(), request.file(), !request.has_token());
         // A node that is ahead of this one may have notified the phone of a change.
         let snapshot = fresh_or_stale(&*self.port, READ_BUDGET).await;
         let permit = self.rendering.clone().acquire_owned().await;
@@ -222,6 +233,7 @@ impl Server {
         if is_first && file.is_some() {
             tracing::info!(mac, %source, "a phone has fetched a file by its MAC address");
         }
+        self.log.answered(&mac, source, name, file.is_some());
         file.ok_or(StatusCode::NOT_FOUND)
     }
 }

@@ -20,6 +20,8 @@ pub(super) struct Request {
     source: IpAddr,
 }
 
+type Verdict = Result<(Provisioning, Phone), &'static str>;
+
 /// The last run of exactly twelve hex digits, which may have colons between them.
 fn mac_in(text: &str) -> Option<String> {
     let text = text.replace(':', "").to_ascii_lowercase();
@@ -52,26 +54,33 @@ impl Request {
         self.token.is_some()
     }
 
-    /// `None` both for an unknown phone and for one whose files this request may not have.
-    pub(super) fn authorize(
-        &self,
-        view: &MapView<'_>,
-        now: SystemTime,
-    ) -> Result<Option<(Provisioning, Phone)>, Fault> {
+    /// The file's name, safe to print.
+    pub(super) fn file(&self) -> String {
+        self.file.chars().take(60).flat_map(char::escape_debug).collect()
+    }
+
+    /// `None` for an unknown phone; otherwise the records, or why this request may not have its files.
+    pub(super) fn authorize(&self, view: &MapView<'_>, now: SystemTime) -> Result<Option<Verdict>, Fault> {
         let (Some(service), Some(phone)) = (account::service(view)?, view.record::<Phone>(&self.mac)?) else {
             return Ok(None);
         };
-        let is_allowed = match (&self.token, &phone.value.url_token) {
-            (Some(given), Some(own)) => given.as_bytes().ct_eq(own.as_bytes()).into(),
-            (Some(_), None) => false,
-            (None, _) => phone.value.enrols(now) && service.enrols_from(self.source),
-        };
-        Ok(is_allowed.then_some((service, phone.value)))
+        let is_own = |given: &String, own: &String| bool::from(given.as_bytes().ct_eq(own.as_bytes()));
+        Ok(Some(match (&self.token, &phone.value.url_token) {
+            (Some(given), Some(own)) if is_own(given, own) => Ok((service, phone.value)),
+            (Some(_), _) => Err("the token in its URL is wrong; enter what `fed-node phone url` prints"),
+            (None, _) if !service.enrols_from(self.source) => {
+                Err("it has no token, and its address is in no --enrol-network of the provisioning record")
+            }
+            (None, _) if !phone.value.enrols(now) => {
+                Err("it has no token, and its enrolment window is closed; open that with --enrol 1h")
+            }
+            (None, _) => Ok((service, phone.value)),
+        }))
     }
 
     /// The file, if the request may have it.
     pub(super) fn answer(&self, snapshot: &MapSnapshot, now: SystemTime) -> Result<Option<String>, Fault> {
-        let Some((service, phone)) = self.authorize(&snapshot.view(), now)? else {
+        let Some(Ok((service, phone))) = self.authorize(&snapshot.view(), now)? else {
             return Ok(None);
         };
         let account = Account::read(&snapshot.view(), &service, (&self.mac, phone), Some(self.source))?;

@@ -56,8 +56,18 @@ static TEMPLATES: LazyLock<Environment<'static>> = LazyLock::new(|| {
     templates
 });
 
-pub(super) fn resync_event(vendor: &str) -> Option<&'static str> {
+pub(crate) fn resync_event(vendor: &str) -> Option<&'static str> {
     VENDORS.iter().find(|(name, ..)| *name == vendor)?.2
+}
+
+/// The name of the file that holds a phone's account.
+pub(super) fn account_file(vendor: &str, mac: &str) -> String {
+    match vendor {
+        "fanvil" | "yealink" => format!("{mac}.cfg"),
+        "grandstream" => format!("cfg{mac}.xml"),
+        "poly" => format!("{mac}-account.cfg"),
+        _ => format!("{mac}.xml"),
+    }
 }
 
 /// No format can hold a line break or another control character.

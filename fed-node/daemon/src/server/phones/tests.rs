@@ -146,7 +146,10 @@ async fn slow_phones_behind_one_address_get_their_files_and_refused_handshakes_a
     let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
     let map = office("yealink");
     serve(&map, &address.to_string(), pem.path().to_str().unwrap());
-    let _server = AbortOnDropHandle::new(tokio::spawn(listener::run(Arc::new(map.port(NodeId(1))))));
+    let _server = AbortOnDropHandle::new(tokio::spawn(listener::run(
+        Arc::new(map.port(NodeId(1))),
+        Arc::default(),
+    )));
     let logged = |text| std::fs::read_to_string(&log).unwrap().matches(text).count();
     let listens = async {
         while logged("provisioning phones") == 0 {

@@ -213,7 +213,7 @@ impl ApiService {
             together.check(&command)?;
             keep_digest(&mut command, &view)?;
             default_realm(&mut command, &view)?;
-            implied.extend(phones::complete(&mut command, &view)?);
+            implied.extend(phones::complete(&mut command, &view, level)?);
             implied.extend(parts.implied_by(&command, &view)?);
             self.complete_record(&mut command, &view)?;
             checker.check(&command)?;

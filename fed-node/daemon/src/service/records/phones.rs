@@ -14,7 +14,7 @@ use crate::service::{ServiceError, ServiceResult};
 const FIRST_ENROLMENT: &str = "1h";
 
 /// Completes the put of a phone. Returns the put of its device that must accompany a new password.
-pub(super) fn complete(command: &mut Command, view: &MapView<'_>) -> ServiceResult<Option<Command>> {
+pub(super) fn complete(command: &mut Command, view: &MapView<'_>, level: u32) -> ServiceResult<Option<Command>> {
     let Some((mut phone, put)) = RecordCommand::of(command).and_then(|put| Some((put.value::<Phone>()?, put))) else {
         return Ok(None);
     };
@@ -24,10 +24,21 @@ pub(super) fn complete(command: &mut Command, view: &MapView<'_>) -> ServiceResu
     if stored.is_none() {
         phone.enrol.get_or_insert(FIRST_ENROLMENT.to_owned());
     }
+    // Only a new phone gets these, so that an upgrade neither moves nor locks one.
+    if stored.is_none() && put.schema.field("placement").is_some_and(|field| field.level <= level) {
+        phone.placement.get_or_insert(Phone::AT_SITE.to_owned());
+        // Some phones take only digits.
+        let digits = || format!("{:012}", rand::random_range(0..10_u64.pow(12)));
+        phone.admin_password.get_or_insert_with(digits);
+    }
     let stored = stored.map(|stored| stored.value).unwrap_or_default();
+    phone.placement = phone
+        .placement
+        .or_else(|| Some(stored.get("placement")?.as_str()?.to_owned()));
     let is_same_device = stored.get("device") == Some(&phone.device.as_str().into());
     // A secret that is omitted stays, because a new one would lock the phone out.
     let kept = |field| stored.contains_key(field).then(|| REDACTED.to_owned());
+    phone.admin_password = phone.admin_password.or(kept("admin_password"));
     phone.url_token = phone.url_token.or(kept("url_token")).or(Some(random()));
     phone.password = phone
         .password

@@ -6,7 +6,8 @@ mod live;
 
 use args::{Edits, RecordArgs, Verb};
 pub(in crate::cli) use args::{command, select};
-use fed_core::kinds::{Body, Field, FieldType, Schema};
+use fed_core::features::phone::Phone;
+use fed_core::kinds::{Body, Field, FieldType, Kind, Schema};
 use fed_node_admin::client::Client;
 use fed_node_admin::client::records::{self, Fetched};
 use fed_node_admin::engine::{self, Change};
@@ -61,6 +62,9 @@ pub(in crate::cli) async fn run(client: &Client, args: RecordArgs, intent: Inten
             );
             let mut shown = Rendered { text, data };
             live::add_to(&mut shown, client, schema, &id).await;
+            if kind == Phone::NAME {
+                super::phone::add_activity(&mut shown, client, &id).await;
+            }
             return print(intent.output, &shown);
         }
         Verb::List => {

@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 use std::time::SystemTime;
 
 use fed_ari::port::memory::MemoryMap;
-use fed_core::features::phone::Phone;
+use fed_core::features::phone::{Phone, Provisioning};
 use fed_core::kinds::FeatureCodes;
 use serde_json::json;
 
@@ -191,4 +191,88 @@ fn the_phonebook_has_at_most_1000_entries() {
     let map = office("yealink");
     (2_000..3_000).for_each(|number| add_user(&map, &format!("u{number}"), number));
     assert_eq!(phonebook(&map.snapshot().view()).unwrap().len(), 1_000);
+}
+
+#[test]
+fn a_phone_is_locked_and_gets_a_time_server_only_if_its_records_say_so() {
+    for name in Phone::VENDORS.into_iter().filter(|name| *name != "linphone") {
+        let (vendor, map) = (vendor(name), office(name));
+        let before = render(&map, &vendor).to_lowercase();
+        assert!(
+            !before.contains("admin") && !before.contains("<p2>") && !before.contains("menupass"),
+            "{before}"
+        );
+        let phone = json!({"vendor": name, "device": "anna_b", "url_token": TOKEN, "admin_password": "97531864"});
+        put(&map, "phone", MAC, &phone);
+        let mut service = json!(
+            map.snapshot()
+                .view()
+                .record::<Provisioning>("main")
+                .unwrap()
+                .unwrap()
+                .value
+        );
+        service["time_server"] = "ntp.test".into();
+        put(&map, "provisioning", "main", &service);
+        let after = render(&map, &vendor);
+        assert!(after.contains("97531864") && after.contains("ntp.test"), "{after}");
+    }
+}
+
+#[test]
+fn lamp_keys_follow_the_model_and_show_display_names() {
+    for (name, model, keys, expected) in [
+        ("grandstream", "GXP2170", json!({}), "<P1365>11<"),
+        ("grandstream", "grp-2615", json!({}), "<P1365>1<"),
+        (
+            "fanvil",
+            "X4U",
+            json!({}),
+            "<internal index=\"1\"><Fkey index=\"1\"><Title>Sales & Co",
+        ),
+        (
+            "fanvil",
+            "X3U Pro",
+            json!({}),
+            "<dssSide index=\"1\"><Fkey index=\"2\"><Title>Sales & Co",
+        ),
+        ("fanvil", "V64", json!({}), "<Value>500@1/ba**500<"),
+        (
+            "snom",
+            "D785",
+            json!({"fkey.1": "speed 7"}),
+            "<fkey idx=\"1\" context=\"1\" perm=\"\">speed 7</fkey>\n<fkey idx=\"2\"",
+        ),
+    ] {
+        let map = office(name);
+        put(
+            &map,
+            "group",
+            "sales",
+            &json!({"number": ["500"], "name": "Sales & Co"}),
+        );
+        let phone = json!({"vendor": name, "device": "anna_b", "url_token": TOKEN, "model": model, "lamp": ["500"], "keys": keys});
+        put(&map, "phone", MAC, &phone);
+        let file = render(&map, &vendor(name));
+        assert!(file.contains(&expected.replace('&', "&amp;")), "{model}: {file}");
+    }
+}
+
+#[test]
+fn a_long_phonebook_comes_to_a_cisco_in_pages() {
+    let map = office("cisco");
+    let fetch = |file| {
+        render(
+            &map,
+            &Vendor {
+                file,
+                ..vendor("cisco")
+            },
+        )
+    };
+    assert_eq!(fetch("phonebook.xml").matches("<DirectoryEntry>").count(), 1);
+    (2_000..2_032).for_each(|number| add_user(&map, &format!("u{number}"), number));
+    assert_eq!(fetch("phonebook.xml").matches("/phonebook-").count(), 2);
+    let pages = ["phonebook-1.xml", "phonebook-2.xml"].map(|page| fetch(page).matches("<DirectoryEntry>").count());
+    assert_eq!(pages, [32, 1]);
 }
