@@ -32,6 +32,21 @@ fn main() -> Result<(), Box<dyn Error>> {
         "SurveyHomeRequest",
         "SurveyHomeReply",
         "HomeEntry",
+        "PhoneRequest",
+        "PhoneActivity",
+        "PhoneContact",
+        "PhoneFileRequest",
+        "PhoneFile",
+        "ResyncPhoneReply",
+        "CheckCallsRequest",
+        "LastCallCheckRequest",
+        "CallCheck",
+        "CheckedCall",
+        "CheckedServer",
+        "CheckProblem",
+        "ListRefusalsRequest",
+        "ListRefusalsReply",
+        "RefusedRequest",
     ];
     let builder = extensible.iter().fold(tonic_prost_build::configure(), |builder, name| {
         builder.type_attribute(format!(".federated.client.v1.{name}"), "#[non_exhaustive]")

@@ -7,7 +7,12 @@ use futures::{StreamExt, stream::FuturesUnordered};
 use crate::{bridge::Bridge, call::Router, features};
 #[doc(hidden)]
 pub use crate::{
-    features::{home::HomeReport, phone::PHONE_RESYNC},
+    features::{
+        ban::Refusal,
+        check::{CallCheck, CheckedCall, CheckedServer, Problem},
+        home::HomeReport,
+        phone::PHONE_RESYNC,
+    },
     live::{Fact, Kind as FactKind, Outcome, Party},
     metrics::Metric,
     runtime::{

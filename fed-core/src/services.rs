@@ -1,6 +1,6 @@
 //! The released paths of the items in [`crate::call`] and [`crate::features`].
 
-pub use crate::call::hosting::{CAPABILITY, HOST_RETURNS, hosts, return_to_host};
+pub use crate::call::hosting::{CAPABILITY, HOST_RETURNS, hosts, inability, return_to_host};
 pub use crate::call::loops::find_loop;
 pub use crate::call::pattern::{Pattern, Patterns};
 pub use crate::call::service::{Service, ServiceCall};

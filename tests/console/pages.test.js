@@ -19,6 +19,11 @@ suite("the web console", {
     await user.sees("3 of 3");
     await user.sees("Healthy · Asterisk 16", user.page.getByLabel("Server h2"));
     await user.sees("leader", user.page.locator(".server-map"));
+    await user.sees("No test calls have been placed yet.");
+    await user.click("Test now");
+    await user.sees("OK", user.row("h3 → h2"));
+    await user.sees(/Fix: |None at this server/, user.page.getByLabel("Warnings"));
+    await user.sees("Trunk", user.page.getByLabel("Trunk state"));
     await user.screenshot("overview");
 
     await user.visit("users");

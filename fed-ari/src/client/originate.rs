@@ -1,5 +1,7 @@
 //! Calls that fed-node starts.
 
+use std::time::Duration;
+
 use reqwest::Method;
 
 use super::{AriClient, AriError, Channel, ObjectType, http::Call};
@@ -43,7 +45,28 @@ impl AriClient {
             .await
     }
 
-    /// The same as part of the call of the channel `originator`.
+    /// Dials a test call in a codec, and runs the service `FED_SERVICE` when it answers in time.
+    pub(crate) async fn originate_test(
+        &self,
+        dial: &str,
+        codec: Option<&str>,
+        within: Duration,
+        variables: serde_json::Value,
+    ) -> Result<Channel, AriError> {
+        let seconds = within.as_secs().to_string();
+        // A dial string can hold a capability, which no error may show.
+        let call = Call::new(Method::POST, "channels".to_owned(), "a test call")
+            .query("endpoint", dial)
+            .query("context", "fed-service")
+            .query("extension", "s")
+            .query("priority", "1")
+            .query("formats", codec.unwrap_or("slin"))
+            .query("timeout", &seconds)
+            .body(serde_json::json!({ "variables": variables }));
+        self.fetch(call).await
+    }
+
+    /// [`Self::originate_into`] as part of the call of the channel `originator`.
     pub(crate) async fn originate_for(
         &self,
         originator: &str,

@@ -2,8 +2,9 @@
 //!
 //! `docs/internals/adding-a-feature.md` describes how to add one.
 
-mod ban;
+pub(crate) mod ban;
 mod blocklist;
+pub(crate) mod check;
 mod class;
 mod codes;
 mod desk;
@@ -41,6 +42,7 @@ pub(crate) static ALL: &[Feature] = &[
     crate::call::BASE,
     ban::FEATURE,
     blocklist::FEATURE,
+    check::FEATURE,
     class::FEATURE,
     codes::FEATURE,
     desk::FEATURE,

@@ -26,6 +26,8 @@ pub(crate) struct Channel {
     /// `None` for a channel that only passes the call on.
     pub(crate) party: Option<Party>,
     pub(crate) state: State,
+    /// The Q.850 cause, once it has ended.
+    pub(crate) cause: u8,
     /// Whether it has put its peer on hold.
     pub(crate) is_holding: bool,
     /// The last channel with which it was alone in a bridge.

@@ -356,7 +356,8 @@ impl Model {
         };
         self.legs.remove(name, channel.leg.as_ref());
         self.remove_from_call(name, &channel);
-        self.changes.push(Change::Ended(name.to_owned(), Arc::new(channel)));
+        self.changes
+            .push(Change::Ended(name.to_owned(), Arc::new(Channel { cause, ..channel })));
     }
 
     /// Puts a channel into a bridge, without a fact. Returns whether the model has that channel.

@@ -24,7 +24,7 @@ pub use dialplan::STAMP;
 pub use dialplan::{DIALPLAN_MODULES, context_names};
 pub use realtime::{REALTIME_FILES, REALTIME_MODULES, RealtimeConflict, add_realtime_stanzas};
 pub use refreshes::{REFRESH_OPTION, Refreshes};
-pub use services::{SERVICE_FILES, SERVICE_MODULES, add_service_stanzas};
+pub use services::{FILES_WRITTEN_BY_AMI, SERVICE_FILES, SERVICE_MODULES, add_service_stanzas};
 pub use trunks::{OpenLine, OwnTrunk, open_lines, own_trunks};
 
 pub use crate::conf::{

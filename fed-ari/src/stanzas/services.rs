@@ -20,6 +20,10 @@ pub const SERVICE_FILES: &[&str] = &[
     "musiconhold.conf",
 ];
 
+/// The files that Asterisk writes when fed-node asks it over AMI.
+#[doc(hidden)]
+pub const FILES_WRITTEN_BY_AMI: [&str; 3] = [QUEUES_FILE, MUSIC_FILE, IAX_TRUNKS];
+
 /// Modules without which calls work, but a service does not.
 pub const SERVICE_MODULES: &[&str] = &[
     "app_chanspy.so",

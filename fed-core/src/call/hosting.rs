@@ -15,6 +15,13 @@ use crate::records::{NodeState, Role};
 /// The capability of a node whose Asterisk has the configuration for services.
 pub const CAPABILITY: &str = "services";
 
+/// The capability of a node whose Asterisk cannot run the records of a kind, such as `no_queues`.
+#[doc(hidden)]
+#[must_use]
+pub fn inability(kind: &str) -> String {
+    format!("no_{kind}s")
+}
+
 /// The queues and rooms that have returned to their configured node since they were last changed. Its id is the node's.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -79,7 +86,8 @@ fn candidates(view: &MapView<'_>, hosted: &RecordRef) -> Result<Vec<Candidate>, 
         let Some(node) = node.filter(|node| node.asterisk_version.is_some() && !is_edge(node)) else {
             continue;
         };
-        let ready = node.capabilities.iter().any(|name| name == CAPABILITY);
+        let ready = node.capabilities.iter().any(|name| name == CAPABILITY)
+            && !node.capabilities.contains(&inability(hosted.kind));
         let is_named = preferred == Some(node.name.as_str());
         let has_returned = || {
             let returns = view.record::<HostReturns>(&node.id.0.to_string())?;

@@ -264,6 +264,31 @@ pub(crate) struct WhereView {
     pub(crate) revision: u64,
     /// It may be old.
     pub(crate) stale: bool,
+    /// Why offline phones were last refused.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) refusals: Vec<RefusalView>,
+}
+
+/// See [`pb::RefusedRequest`].
+#[derive(Debug, Serialize)]
+pub(crate) struct RefusalView {
+    account: String,
+    time: String,
+    node: String,
+    source: String,
+    reason: String,
+}
+
+impl From<pb::RefusedRequest> for RefusalView {
+    fn from(refusal: pb::RefusedRequest) -> Self {
+        Self {
+            account: refusal.account,
+            time: fed_node_base::time::utc(refusal.unix_ms / 1_000),
+            node: refusal.node,
+            source: refusal.source,
+            reason: refusal.reason,
+        }
+    }
 }
 
 impl From<pb::WhereReply> for WhereView {
@@ -274,6 +299,7 @@ impl From<pb::WhereReply> for WhereView {
             devices: reply.devices.into_iter().map(Into::into).collect(),
             revision: freshness.revision,
             stale: freshness.stale,
+            refusals: Vec::new(),
         }
     }
 }
@@ -285,7 +311,21 @@ impl Show for WhereView {
         if self.devices.is_empty() {
             return format!("user {} has no device", self.user);
         }
-        format!("user {}\n{}", self.user, places(&self.devices))
+        let refusals = self.refusals.iter().map(
+            |RefusalView {
+                 account,
+                 time,
+                 node,
+                 source,
+                 reason,
+             }| { format!("\n{node} refused {account} from {source} at {time}: {reason}") },
+        );
+        format!(
+            "user {}\n{}{}",
+            self.user,
+            places(&self.devices),
+            String::from_iter(refusals)
+        )
     }
 }
 

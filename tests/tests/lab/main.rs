@@ -6,6 +6,7 @@ mod bench;
 mod blocklists;
 mod call_events;
 mod calls;
+mod checks;
 mod classes;
 mod codes;
 mod conformance;
@@ -82,6 +83,7 @@ fn cases() -> Vec<Case> {
         calls::originate::cases,
         calls::quality::cases,
         calls::transfer::cases,
+        checks::cases,
         classes::cases,
         codes::cases,
         conformance::cases,

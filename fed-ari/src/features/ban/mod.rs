@@ -6,6 +6,7 @@
 
 mod block;
 mod exempt;
+mod refusals;
 mod report;
 mod tally;
 
@@ -20,6 +21,7 @@ use fed_core::{command::Expect, features::ban::Ban, kinds::RecordCommand};
 use tokio::sync::Mutex;
 
 pub(super) use self::block::withdraw;
+pub use self::refusals::Refusal;
 use self::{
     exempt::Exempt,
     tally::{Failures, Tally},
@@ -30,6 +32,7 @@ use crate::{
 };
 
 pub(super) const FEATURE: Feature = Feature::new(&[]).with_task(|services, _| {
+    refusals::serve(&services);
     let shared = Arc::clone(&services);
     services.peers.handle(SERVICE, move |_, batch| {
         let services = Arc::clone(&shared);

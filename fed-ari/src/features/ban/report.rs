@@ -6,19 +6,26 @@ use fed_core::features::ban::Ban;
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::sleep};
 
-use super::{MOST_REPORTED, SERVICE, block::Blocked, exempt::Known, tally::Failures};
+use super::{MOST_REPORTED, SERVICE, block::Blocked, exempt::Known, refusals, tally::Failures};
 use crate::{
     ami::{Action, Packet},
     client::AriClient,
     runtime::{Fault, Services, link},
 };
 
-const FAILED: &str = "ChallengeResponseFailed";
-const SUCCEEDED: &str = "SuccessfulAuth";
+pub(super) const FAILED: &str = "ChallengeResponseFailed";
+pub(super) const SUCCEEDED: &str = "SuccessfulAuth";
+const EVENTS: &[&str] = &[
+    FAILED,
+    SUCCEEDED,
+    refusals::UNKNOWN,
+    refusals::DENIED,
+    refusals::UNSUPPORTED,
+];
 const BETWEEN_REPORTS: Duration = Duration::from_millis(200);
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The sender, as a ban covers it, and what the event counts for. `RemoteAddress` is like `IPV4/UDP/192.0.2.1/5060`.
+/// The sender, and what the event counts for. `RemoteAddress` is like `IPV4/UDP/192.0.2.1/5060`.
 fn failure(event: &Packet) -> Option<(IpAddr, Failures)> {
     let [_, transport, address, _] = Vec::from_iter(event.get("RemoteAddress").split('/'))[..] else {
         return None;
@@ -29,33 +36,35 @@ fn failure(event: &Packet) -> Option<(IpAddr, Failures)> {
         proven: is_proven.into(),
         is_exempt: false,
     };
-    // The other drivers do not obey bans.
-    (event.get("Service") == "PJSIP").then_some((Ban::network(address.parse().ok()?).addr(), failures))
+    // The other drivers do not obey bans. An unknown user name, of 36 bytes, cannot forge an event with this header.
+    (event.get("Service") == "PJSIP").then_some((address.parse().ok()?, failures))
 }
 
 /// Uses an AMI connection of its own, which a flood may overrun without harm to calls.
 pub(super) async fn run(services: &Services, ari: &AriClient) -> Result<(), Fault> {
     let main = services.connected().await;
     let ami = link::connect(ari).await?.ok_or("Asterisk lacks the service stanzas")?;
-    let mut events = ami.events(&[FAILED, SUCCEEDED]);
+    let mut events = ami.events(EVENTS);
     let filter = Action::new("Filter").with("Operation", "Add");
-    ami.send(filter.with("Filter", format!("^Event: ({FAILED}|{SUCCEEDED})")))
+    ami.send(filter.with("Filter", format!("^Event: ({})", EVENTS.join("|"))))
         .await?;
     ami.send(Action::new("Events").with("EventMask", "security")).await?;
     let (unreported, arrived) = (Mutex::new(HashMap::<IpAddr, Failures>::new()), Notify::new());
     let (blocked, known) = (services.state::<Blocked>(), services.state::<Known>());
     let collect = async {
         while let Some(event) = events.recv().await {
-            let mut unreported = unreported.lock();
-            let Some((address, failures)) = failure(&event) else {
+            let Some((source, failures)) = failure(&event) else {
                 continue;
             };
+            refusals::note(services, &event, source);
+            let (address, mut unreported) = (Ban::network(source).addr(), unreported.lock());
             if event.event() == SUCCEEDED {
                 // Without a password, the source could be forged.
                 if event.get("UsingPassword") == "1" {
                     known.note(address);
                 }
-            } else if !blocked.0.lock().contains(&address)
+            } else if event.event() == FAILED
+                && !blocked.0.lock().contains(&address)
                 && (unreported.len() < MOST_REPORTED || failures.proven > 0 && unreported.len() < 2 * MOST_REPORTED)
             {
                 let sum = unreported.entry(address).or_default();

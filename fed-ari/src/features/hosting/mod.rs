@@ -10,8 +10,9 @@ use fed_core::{
     ids::NodeId,
     kinds::{self, Kind, Queue, Room},
     records::NodeState,
-    services::{hosts, return_to_host},
+    services::{hosts, inability, return_to_host},
 };
+use parking_lot::Mutex;
 use tokio::{sync::watch, time::sleep};
 
 use crate::{
@@ -66,6 +67,32 @@ async fn owner(port: &dyn MapPort, router: &Router, kind: &str, id: &str) -> Res
 /// Notes on the channel which queue or room it is in, so that it can rejoin.
 pub(super) async fn remember(cx: &mut Context<'_>, kind: &str, id: &str) -> Result {
     cx.set("FED_HOSTED", &format!("{kind}/{id}")).await
+}
+
+#[derive(Default)]
+struct Inabilities {
+    /// The kinds whose last attempt has failed.
+    suspected: Mutex<BTreeSet<&'static str>>,
+    confirmed: watch::Sender<BTreeSet<String>>,
+}
+
+/// Notes whether Asterisk can run a kind. After two failures in a row, the other nodes host its records.
+pub(super) fn note_ability<K: Kind>(services: &Services, is_able: bool) {
+    let (state, name) = (services.state::<Inabilities>(), inability(K::NAME));
+    if is_able {
+        state.suspected.lock().remove(K::NAME);
+        state.confirmed.send_if_modified(|all| all.remove(&name));
+    } else if !state.suspected.lock().insert(K::NAME) {
+        state.confirmed.send_if_modified(|all| all.insert(name));
+    }
+}
+
+impl Services {
+    /// The capabilities by which this node's record says what it cannot host.
+    #[doc(hidden)]
+    pub fn inabilities(&self) -> watch::Receiver<BTreeSet<String>> {
+        self.state::<Inabilities>().confirmed.subscribe()
+    }
 }
 
 /// Changes when a caller is here although another node is the owner.

@@ -110,7 +110,10 @@ async fn measure(services: &Services) -> Result {
             biased;
             change = changes.recv() => match change {
                 Some(Change::Answered(name)) => drop(legs.entry(name).or_insert_with(Leg::new)),
-                Some(Change::Ended(name, channel)) => legs.remove(&name).into_iter().for_each(|leg| measured.finish(&name, &channel, &leg)),
+                Some(Change::Ended(name, channel)) => {
+                    let leg = legs.remove(&name).filter(|_| !super::check::is_test(services, &name));
+                    leg.into_iter().for_each(|leg| measured.finish(&name, &channel, &leg));
+                }
                 _ => return Ok(()),
             },
             now = ticks.tick() => {

@@ -19,11 +19,12 @@ pub(super) use self::log::QUEUED;
 pub use self::log::QueueEvent;
 use super::hosting;
 use crate::{
+    ami::AmiError,
     call::{Context, Ending, Feature, LABEL, Result, Router, Step, Then, entry, label},
     live::{self, Note},
     names::PREFIX,
     port::MapSnapshot,
-    runtime::{Follower, Services, link},
+    runtime::{Fault, Follower, Services, link},
 };
 
 pub(super) const FEATURE: Feature = Feature::new(&[
@@ -186,7 +187,12 @@ async fn keep(services: &Services, router: &Router) -> Result {
     let mut strays = hosting::strays(services);
     loop {
         let phones = overflow_phones(&services.port.local())?;
-        let dropped = file.sync(services, &ami).await?;
+        let synced = file.sync(services, &ami).await;
+        let is_refused = |error: &Fault| matches!(error.downcast_ref(), Some(AmiError::Refused { .. }));
+        if synced.as_ref().err().is_none_or(is_refused) {
+            hosting::note_ability::<Queue>(services, synced.is_ok());
+        }
+        let dropped = synced?;
         let recheck = hosting::hand_over::<Queue>(services, &ami, router, &dropped).await?;
         let matters = |change: &Change| match change {
             Change::Bound { binding } | Change::Unbound { binding, .. } => phones.contains(&binding.device),

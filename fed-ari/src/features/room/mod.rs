@@ -2,7 +2,7 @@
 
 mod hold;
 
-use fed_core::kinds::{Kind, Room};
+use fed_core::kinds::{Kind, Room, Schema};
 
 pub(super) use self::hold::{LEADS_TO_ROOM, signal};
 use super::hosting;
@@ -107,6 +107,12 @@ async fn keep(services: &Services, router: &Router) -> Result {
     let mut follower = Follower::new(services, &ami);
     let mut strays = hosting::strays(services);
     loop {
+        let is_unused = services.port.local().view().record_count(Schema::of::<Room>())? == 0;
+        let is_able = is_unused || ami.variable("", "IFMODULE(app_confbridge.so)").await? != "0";
+        hosting::note_ability::<Room>(services, is_able);
+        if !is_able {
+            return Err("app_confbridge.so is not running".into());
+        }
         let recheck = hosting::hand_over::<Room>(services, &ami, router, &[]).await?;
         let matters = |change: &_| Follower::is_of(change, &[Room::NAME]) || Follower::moves_hosts(change);
         tokio::select! {

@@ -73,7 +73,7 @@ impl Services {
     }
 }
 
-fn store(cx: &Context<'_>) -> Option<Arc<dyn VoicemailStore>> {
+pub(super) fn store(cx: &Context<'_>) -> Option<Arc<dyn VoicemailStore>> {
     cx.services.state::<Slot>().get().cloned()
 }
 

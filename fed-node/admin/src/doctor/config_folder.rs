@@ -9,7 +9,7 @@ use fed_ari::trunk_encryption::{FOLDER, IDENTITY_FILE, TRANSPORT_FILE};
 use fed_node_base::config::Config;
 use fed_node_base::install::{self, freepbx::IAX_TRUNKS};
 
-use super::{Finding, fail, ok, skipped, warn};
+use super::{Finding, Grade, fail, ok, skipped, warn};
 
 pub(super) fn secrets(folder: &Path) -> Finding {
     let allows = |path: &Path, bits: u32| path.metadata().is_ok_and(|found| found.mode() & bits != 0);
@@ -60,8 +60,21 @@ pub(super) async fn transport(config: &Config) -> Option<Finding> {
     })
 }
 
+pub(super) fn writable(config: &Config) -> Finding {
+    let missing = install::written_by_ami::missing(config);
+    let linked = link(&config.asterisk.config_dir);
+    // An Asterisk that runs as root can write anywhere, so only `check calls` can tell.
+    match missing.first().filter(|_| linked.grade == Grade::Ok) {
+        Some(file) => skipped(format!(
+            "only root can write {}; `fed-node check calls` tries it",
+            file.display()
+        )),
+        None => linked,
+    }
+}
+
 /// AMI refuses a file unless its resolved path starts with the text of `astetcdir`.
-pub(super) fn link(folder: &Path) -> Finding {
+fn link(folder: &Path) -> Finding {
     let configured = install::parsed(folder, "asterisk.conf").ok();
     let configured = configured.and_then(|file| file.options("directories", "astetcdir").into_iter().last());
     let named = configured.unwrap_or_else(|| folder.display().to_string());
@@ -82,7 +95,6 @@ mod tests {
     use std::fs::{self, Permissions};
     use std::os::unix::fs::{PermissionsExt, symlink};
 
-    use super::super::Grade;
     use super::*;
 
     #[test]

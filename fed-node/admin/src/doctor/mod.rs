@@ -12,6 +12,7 @@ mod probe;
 mod provisioning;
 mod release;
 mod report;
+mod server;
 mod services;
 mod standby;
 
@@ -140,6 +141,7 @@ pub async fn examine(config: Option<&Path>, flags: &ConfigFlags, access: &Access
     let mut rows = Vec::new();
     for probe in services::PROBES
         .iter()
+        .chain(server::PROBES)
         .chain(features::ALL.iter().flat_map(|feature| feature.checks))
     {
         let row = |Finding { grade, seen, mend }| Row {

@@ -84,7 +84,7 @@ pub(super) const PROBES: &[Probe] = &[
         run: |known| {
             Box::pin(async {
                 let (config, _) = known.asterisk()?;
-                Some(super::config_folder::link(&config.asterisk.config_dir))
+                Some(super::config_folder::writable(config))
             })
         },
     },

@@ -33,7 +33,7 @@ pub(super) async fn check(config: &Config, asterisk: &AsteriskFacts) -> Finding 
             format!("chmod 2750 {parent}"),
         );
     }
-    let group = asterisk_group(&config.asterisk.config_dir);
+    let group = asterisk_group(config);
     let running = asterisk.modules.iter().flatten().next();
     let is_missing = |module: &&&str| running.is_some_and(|running| !running.iter().any(|name| name == **module));
     match MODULES.iter().find(is_missing) {

@@ -77,7 +77,7 @@ fn check(config: &Config, wanted: &Wanted) -> Finding {
              there; if the audio is lost: fed-node sound set NAME --file FILE",
         );
     }
-    match asterisk_group(&config.asterisk.config_dir) {
+    match asterisk_group(config) {
         Some(asterisk) if asterisk != group => warn(
             format!("Asterisk's group cannot read {folder}"),
             format!("chgrp -R {asterisk} {}", realtime::folder(config).display()),

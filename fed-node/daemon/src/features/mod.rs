@@ -6,7 +6,9 @@ pub(crate) mod api;
 mod base;
 mod call_events;
 mod calls;
+mod checks;
 mod homes;
+mod phones;
 mod queues;
 mod recordings;
 mod rooms;
@@ -15,7 +17,9 @@ mod voicemail;
 
 use std::sync::Arc;
 
+use fed_ari::port::MapSnapshot;
 use fed_ari::services::Services;
+use fed_core::ids::NodeId;
 use fed_core::records::Role;
 
 use self::api::Api;
@@ -26,7 +30,9 @@ pub(crate) const ALL: &[Feature] = &[
     base::FEATURE,
     calls::FEATURE,
     call_events::FEATURE,
+    checks::FEATURE,
     homes::FEATURE,
+    phones::FEATURE,
     queues::FEATURE,
     rooms::FEATURE,
     recordings::FEATURE,
@@ -64,6 +70,11 @@ impl Feature {
     const fn serving_peers(self, serve_peers: fn(&Arc<Services>)) -> Self {
         Self { serve_peers, ..self }
     }
+}
+
+fn node_name(snapshot: &MapSnapshot, node: NodeId) -> String {
+    let record = snapshot.view().node(node).ok().flatten();
+    record.map_or_else(|| format!("node {node}"), |record| record.value.name)
 }
 
 pub(crate) fn apis() -> impl Iterator<Item = &'static Api> {

@@ -308,7 +308,7 @@ pub(super) async fn tell(
 ) {
     services.resumed().await;
     let mut has_services = services.ari.is_some() && services.ami().is_some();
-    let mut native = services.takes_native_legs();
+    let (mut native, mut inabilities) = (services.takes_native_legs(), services.inabilities());
     loop {
         let is_native = *native.borrow_and_update() && has_services;
         if let Some(version) = status.borrow_and_update().version {
@@ -325,6 +325,7 @@ pub(super) async fn tell(
                 .chain(is_native.then_some(fed_ari::trunk_media::CAPABILITY))
                 .chain(services.ari.is_none().then_some(fed_ari::classic::WITHOUT_PJSIP))
                 .map(str::to_owned)
+                .chain(inabilities.borrow_and_update().clone())
                 .collect();
             let now = Told {
                 version: Some(version.to_string()),
@@ -340,6 +341,7 @@ pub(super) async fn tell(
             changed = status.changed() => changed,
             changed = encryption.changed() => changed,
             changed = native.changed() => changed,
+            changed = inabilities.changed() => changed,
             _ = services.connected(), if !has_services && services.ari.is_some() => {
                 has_services = true;
                 Ok(())

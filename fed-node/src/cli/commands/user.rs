@@ -13,7 +13,7 @@ use super::edit;
 use crate::cli::args::{DeviceFields, Output, PasswordArgs, UserAddArgs, UserCommand, UserFields, UserSetArgs};
 use crate::cli::change::{Intent, change, change_with_records};
 use crate::cli::output::print;
-use crate::cli::views::{UserDetail, UserView, Users, WhereView};
+use crate::cli::views::{RefusalView, UserDetail, UserView, Users, WhereView};
 
 pub(super) async fn user(client: &Client, command: UserCommand, intent: Intent) -> Outcome {
     let output = intent.output;
@@ -228,10 +228,26 @@ pub(super) async fn whereabouts(client: &Client, who: &str, output: Output) -> O
     {
         fed_node_base::talk!("note: {banned}");
     }
+    let refusals = match place.devices.iter().all(|device| !device.bindings.is_empty()) {
+        true => Vec::new(),
+        false => refusals(client, &place.user).await,
+    };
     let (mut view, all) = (WhereView::from(place), sites::all(client).await?);
+    view.refusals = refusals;
     for device in view.devices.iter_mut().filter(|_| !all.is_empty()) {
         let location = sites::location(client, device.id()).await?;
         device.locate(&all, location.as_ref().map(|location| location.site.as_str()));
     }
     print(output, &view)
+}
+
+/// Empty for a reader, and at an earlier release.
+async fn refusals(client: &Client, user: &str) -> Vec<RefusalView> {
+    let mut request = pb::ListRefusalsRequest::default();
+    user.clone_into(&mut request.user);
+    let reply = pb::checks_client::ChecksClient::new(client.channel())
+        .list_refusals(request)
+        .await;
+    let refusals = reply.map(|reply| reply.into_inner().refusals).unwrap_or_default();
+    refusals.into_iter().map(Into::into).collect()
 }

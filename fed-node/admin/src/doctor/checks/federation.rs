@@ -207,14 +207,8 @@ fn voters(facts: &Facts) -> Finding {
     let wanted = facts.config.as_ref().map_or(3, |config| config.raft.voters);
     let seen = format!("{voters} voting, target {wanted}");
     match voters {
-        1 if wanted > 1 => warn(
-            format!("{seen}: no failure is tolerated"),
-            "fed-node token join here, and fed-node join TOKEN on two more servers",
-        ),
-        2 => warn(
-            format!("{seen}: no failure is tolerated, two voters are no safer than one"),
-            "fed-node token join here, and fed-node join TOKEN on one more server",
-        ),
+        // Every federation begins so, and some stay so.
+        1 | 2 => ok(format!("{seen}: no failure is tolerated until a third node joins")),
         few if few < wanted => warn(seen, "join more nodes; they are promoted automatically"),
         even if even % 2 == 0 => warn(
             format!("{seen}: an even number adds no fault tolerance"),

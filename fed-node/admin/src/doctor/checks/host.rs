@@ -229,10 +229,10 @@ fn time(facts: &Facts) -> Finding {
     match facts.host.time_synced {
         None => skipped("timedatectl does not report whether the clock is synchronized"),
         Some(true) => ok("the clock is synchronized"),
-        Some(false) => warn(
-            "the clock is not synchronized",
-            "apt-get install chrony, or: timedatectl set-ntp true",
-        ),
+        // A hypervisor may keep it right. The difference between the nodes has its own check.
+        Some(false) => {
+            ok("no time service runs here; unless the host keeps this clock right: timedatectl set-ntp true")
+        }
     }
 }
 
@@ -382,7 +382,7 @@ mod tests {
         };
         assert_eq!(data_folder(&facts).grade, Grade::Fail);
         facts.host.time_synced = Some(false);
-        assert_eq!(time(&facts).grade, Grade::Warn);
+        assert!(time(&facts).seen.contains("set-ntp"));
         facts.host.name_leads_to = Err("unknown".to_owned());
         assert!(host_name(&facts).mend.contains("/etc/hosts"));
         facts.host.advertised_leads_to = Ok(vec![IpAddr::from([127, 0, 0, 1])]);

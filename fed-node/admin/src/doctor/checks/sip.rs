@@ -30,12 +30,6 @@ pub(super) fn own(facts: &Facts) -> Finding {
             format!("nothing answers SIP at {address} from this host"),
             "check where PJSIP listens (asterisk -rx 'pjsip show transports'), and set sip.advertise accordingly",
         ),
-        (true, _) if older => warn(
-            format!(
-                "chan_sip is also loaded and may be answering at {address}; it cannot serve the federation's devices"
-            ),
-            "noload => chan_sip.so in modules.conf, unless it has a port of its own; restart Asterisk",
-        ),
         (true, Ok(false)) => warn(
             format!("something answers SIP at {address}, but pjsip.conf has no transport"),
             TRANSPORTS,
@@ -100,8 +94,7 @@ mod tests {
                 "nothing answers",
             ),
             // As Debian's Asterisk 16 is after its installation.
-            (of(true, Ok(false), "chan_sip.so"), Grade::Warn, "chan_sip"),
-            (of(true, Ok(true), "chan_sip.so"), Grade::Warn, "chan_sip"),
+            (of(true, Ok(false), "chan_sip.so"), Grade::Warn, "no transport"),
             (of(true, Ok(false), ""), Grade::Warn, "no transport"),
         ] {
             assert!(found.grade == grade && found.seen.contains(word), "{found:?}");

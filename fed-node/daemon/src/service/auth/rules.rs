@@ -126,7 +126,9 @@ mod tests {
     #[test]
     fn what_a_reader_may_not_do_is_a_change_or_only_looks() {
         // Neither changes anything nor hands out what opens lines.
-        const LOOKS: [&str; 10] = [
+        const LOOKS: [&str; 12] = [
+            "GetPhoneActivity",
+            "ListRefusals",
             "SurveyHome",
             "CheckBatches",
             "GetCall",

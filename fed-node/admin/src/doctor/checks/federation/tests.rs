@@ -78,10 +78,15 @@ fn sessions_lag_and_elections_are_judged() {
 
 #[test]
 fn the_number_of_voters_is_judged_by_what_may_be_lost() {
-    for (count, grade) in [(1, Grade::Warn), (2, Grade::Warn), (3, Grade::Ok)] {
+    for (count, tolerates_none) in [(1, true), (2, true), (3, false)] {
         let mut facts = facts();
         change(&mut facts, |node| node.status.members.truncate(count));
-        assert_eq!(voters(&facts).grade, grade, "{count}");
+        let found = voters(&facts);
+        assert_eq!(
+            (found.grade, found.seen.contains("no failure")),
+            (Grade::Ok, tolerates_none),
+            "{count}"
+        );
     }
 }
 

@@ -40,6 +40,7 @@ const FILES: &[(&str, &str, &str)] = &[
     asset!("objects.js", SCRIPT),
     asset!("picker.js", SCRIPT),
     asset!("poll.js", SCRIPT),
+    asset!("checks.js", SCRIPT),
     asset!("record-facts.js", SCRIPT),
     asset!("record-forms.js", SCRIPT),
     asset!("server-map.js", SCRIPT),

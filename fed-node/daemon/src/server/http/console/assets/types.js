@@ -106,4 +106,16 @@
  * @property {{file: string, line: number, section: string, type: string}[]} disable
  */
 
+/**
+ * @typedef {object} CallCheck
+ * @property {string} unix_ms
+ * @property {({from: string, to: string, delay_ms?: number} & Partial<Record<CallPart, boolean>>)[]} calls
+ * @property {{name: string, sound?: boolean, queue?: boolean, mailbox?: boolean}[]} servers
+ * @property {{is_failure: boolean, cause: string, remedy: string}[]} problems
+ */
+
+/** @typedef {"signalling" | "audio_out" | "audio_back" | "keys"} CallPart */
+
+/** @typedef {{checks: {check: string, grade: string, seen: string, mend: string}[]}} DoctorReport */
+
 export {};

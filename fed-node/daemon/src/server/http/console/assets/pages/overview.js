@@ -1,8 +1,10 @@
 // The live picture of the federation.
 
 import { getStatus, holds, listEvents, listKinds, listServers, runSql } from "../api.js";
+import { callCheckCard, warningsCard } from "../checks.js";
 import { card, h, heading, notice, timeline, update } from "../dom.js";
 import { setUpCard } from "../first-steps.js";
+import { liveCards } from "../live-cards.js";
 import { poll } from "../poll.js";
 import { serverMap, totalCalls } from "../server-map.js";
 
@@ -68,6 +70,8 @@ export async function overviewPage({ root, signal }) {
     troubles,
     figures,
     h("div", { class: "split" }, card("Servers", map, missing), card("Recent events", events)),
+    callCheckCard(),
+    ...(holds("operator") ? [...liveCards(signal, "trunk"), warningsCard()] : []),
   );
   const steps = holds("admin") && (await setUpCard(await listKinds()));
   if (steps) figures.after(steps);

@@ -18,7 +18,11 @@ export async function recordPage({ root, signal }, name, id) {
   if (["user", "device"].includes(name)) return location.replace(objectLink("user", record.body.user ?? id));
   const troubles = h("div");
   root.append(
-    heading(id, capitalize(nounOf(name)), recordActions(kind, record)),
+    heading(
+      String(record.body.name || id),
+      capitalize(nounOf(name)) + (record.body.name ? ` ${id}` : ""),
+      recordActions(kind, record),
+    ),
     troubles,
     card("Configuration", recordFacts(kind, record)),
     ...liveCards(signal, name, id),

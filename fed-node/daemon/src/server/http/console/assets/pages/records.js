@@ -51,12 +51,18 @@ const USER_COLUMNS = [
 /** @type {(kind: Kind) => Column<StoredRecord>[]} */
 function columnsOf(kind) {
   if (kind.name === "user") return USER_COLUMNS;
-  const fields = kind.fields.filter(({ type, need }) => type !== "secret" && need !== "advanced").slice(0, MAX_FIELDS);
+  const shown = kind.fields.filter(
+    ({ name, type, need }) => name !== "name" && type !== "secret" && need !== "advanced",
+  );
+  const fields = shown.slice(0, MAX_FIELDS);
   return [
     {
       label: fieldLabel(idField(kind)),
       sort: "id",
-      cell: ({ id }) => link(objectLink(kind.owner === "user" ? "user" : kind.name, id), id),
+      cell: ({ id, body }) => {
+        const title = link(objectLink(kind.owner === "user" ? "user" : kind.name, id), String(body.name || id));
+        return body.name ? twoLines(title, id) : title;
+      },
     },
     ...fields.map((field) => ({
       label: fieldLabel(field),

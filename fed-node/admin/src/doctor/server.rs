@@ -1,0 +1,101 @@
+//! Checks of an Asterisk that apply only to some installations.
+
+use fed_ari::client::AsteriskVersion;
+use fed_core::kinds::{Kind, Queue, Room};
+use fed_core::services::inability;
+use fed_node_base::install;
+use fed_proto::client as pb;
+
+use super::{Finding, Known, Probe, fail, warn};
+
+pub(super) const PROBES: &[Probe] = &[
+    Probe {
+        name: "chan_sip",
+        why: "it cannot serve the federation's devices or take calls from other servers",
+        run: |known| Box::pin(async { chan_sip(known) }),
+    },
+    Probe {
+        name: "read-only ARI users",
+        why: "some releases of Asterisk let them write",
+        run: |known| Box::pin(async { read_only_users(known) }),
+    },
+    Probe {
+        name: "hosted services",
+        why: "a server that cannot run queues or rooms leaves them to the others, if there are any",
+        run: |known| Box::pin(hosted(known)),
+    },
+];
+
+/// The oldest release of each branch without the hole: before it, users of ARI with `read_only` could write.
+const READ_ONLY_HOLDS: [AsteriskVersion; 4] = [
+    AsteriskVersion::new(20, 20, 1),
+    AsteriskVersion::new(21, 12, 3),
+    AsteriskVersion::new(22, 10, 1),
+    AsteriskVersion::new(23, 4, 1),
+];
+
+/// `None` unless it runs on the port that the other servers call.
+fn chan_sip(known: &Known) -> Option<Finding> {
+    let (config, asterisk) = known.asterisk()?;
+    let runs = asterisk
+        .modules
+        .iter()
+        .flatten()
+        .flatten()
+        .any(|module| module == "chan_sip.so");
+    let (port, _) = install::chan_sip(&config.asterisk.config_dir);
+    (runs && port == config.sip_advertised().port()).then(|| {
+        warn(
+            format!("chan_sip is loaded and may be answering on port {port}"),
+            "noload => chan_sip.so in modules.conf, or give it a port of its own; restart Asterisk",
+        )
+    })
+}
+
+fn read_only_users(known: &Known) -> Option<Finding> {
+    let (config, asterisk) = known.asterisk()?;
+    let version = *asterisk.version.as_ref()?.as_ref().ok()?;
+    let fixed = READ_ONLY_HOLDS
+        .iter()
+        .find(|fixed| fixed.major == version.major && version < **fixed)?;
+    let file = install::parsed(&config.asterisk.config_dir, "ari.conf").ok()?;
+    let user = file.objects().find(|user| {
+        user.option("read_only")
+            .is_some_and(|value| ["yes", "true", "on", "1"].contains(&value))
+    })?;
+    Some(warn(
+        format!("{} has read_only=yes, but can write in Asterisk {version}", user.name()),
+        format!("upgrade to {fixed} or later; until then, treat every ARI user as having write access"),
+    ))
+}
+
+/// Each node finds this out when it defines the queues and rooms in its Asterisk.
+async fn hosted(known: &Known) -> Option<Finding> {
+    let request = pb::ListRequest {
+        consistency: pb::Consistency::Local as i32,
+        ..pb::ListRequest::default()
+    };
+    let nodes = known
+        .client
+        .as_ref()?
+        .api
+        .clone()
+        .list_nodes(request)
+        .await
+        .ok()?
+        .into_inner()
+        .nodes;
+    let mut unable = Vec::new();
+    for node in nodes.into_iter().filter_map(|record| record.node) {
+        let kinds = [Queue::NAME, Room::NAME]
+            .into_iter()
+            .filter(|kind| node.capabilities.contains(&inability(kind)));
+        unable.extend(kinds.map(|kind| format!("{} cannot run {kind}s", node.name)));
+    }
+    (!unable.is_empty()).then(|| {
+        fail(
+            unable.join("; "),
+            "`fed-node check calls` names the cause for queues; rooms need app_confbridge.so",
+        )
+    })
+}

@@ -1,0 +1,53 @@
+// The overview's cards for the test calls and for the warnings of `doctor`.
+
+import { call, holds } from "./api.js";
+import { badge, button, capitalize, card, dateTime, empty, failure, h, notice, table, update } from "./dom.js";
+
+/** @import {CallCheck, DoctorReport} from "./types.js" */
+
+/** @param {boolean | null | undefined} result */
+const mark = (result) => (typeof result === "boolean" ? badge(result ? "OK" : "Failed", result ? "good" : "bad") : "–");
+
+/** @type {(cause: string, remedy: string, isFailure: boolean) => HTMLElement} */
+const problem = (cause, remedy, isFailure) =>
+  notice(`${capitalize(cause)}. Fix: ${remedy}`, isFailure ? "bad" : "warn");
+
+/** @param {CallCheck} check */
+function results({ unix_ms, calls, servers, problems }) {
+  if (!Number(unix_ms)) return [empty("No test calls have been placed yet.")];
+  const callRows = calls.map(({ from, to, signalling, audio_out, audio_back, keys, delay_ms }) => [
+    `${from} → ${to}`,
+    ...[signalling, audio_out, audio_back, keys].map(mark),
+    typeof delay_ms === "number" ? `${delay_ms} ms` : "–",
+  ]);
+  const serverRows = servers.map(({ name, sound, queue, mailbox }) => [name, ...[sound, queue, mailbox].map(mark)]);
+  return [
+    h("small", {}, `Tested on ${dateTime(Number(unix_ms) / 1000)}`),
+    ...problems.map(({ cause, remedy, is_failure }) => problem(cause, remedy, is_failure)),
+    calls.length > 0 && table(["Call", "Signalling", "Audio out", "Audio back", "Keys", "Delay"], callRows, ""),
+    table(["Server", "Sound", "Queue", "Mailbox"], serverRows, "No server has an Asterisk."),
+  ];
+}
+
+export function callCheckCard() {
+  const content = h("div");
+  /** @param {Promise<CallCheck>} check */
+  const show = async (check) => update(content, ...(await check.then(results, (error) => [failure(error)])));
+  show(call("checks/calls"));
+  return card("Test calls", content, holds("operator") && button("Test now", () => show(call("checks/calls", {}))));
+}
+
+/** It is not polled, because `doctor` measures the disk and compares the replicas. */
+export function warningsCard() {
+  const content = h("div", {}, empty("Checking…"));
+  /** @param {DoctorReport} report */
+  function warnings({ checks }) {
+    const found = checks.filter(({ grade }) => ["warn", "fail"].includes(grade));
+    const notices = found.map(({ check, seen, mend, grade }) => problem(`${check}: ${seen}`, mend, grade === "fail"));
+    return notices.length ? notices : [empty("None at this server.")];
+  }
+  /** @type {Promise<DoctorReport>} */
+  const report = call("doctor");
+  report.then(warnings, (error) => [failure(error)]).then((shown) => update(content, ...shown));
+  return card("Warnings", content);
+}
