@@ -393,7 +393,11 @@ fn a_node_that_is_given_another_address_is_told_to_start_again_and_then_found_th
             });
         }
         let log = federation.nodes[moved].log();
-        assert!(log.contains("address has changed"), "{log}");
+        // It does not warn if the members have its new address by the end of its start.
+        let is_logged = ["address has changed", "the members know the new address"]
+            .iter()
+            .any(|line| log.contains(line));
+        assert!(is_logged, "{log}");
         let (seen, _) = advertised(&federation.nodes[moved]);
         assert!(!seen.contains(&old), "{seen}");
     }
