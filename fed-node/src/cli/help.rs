@@ -10,6 +10,7 @@ use fed_node_base::config::FLAGS_HEADING;
 const EXAMPLES: &[&str] = &[
     "init --realm pbx.example.com",
     "join -",
+    "setup --join fed1j.TOKEN",
     "run --config /etc/fed-node/fed-node.toml",
     "leave pbx3",
     "recover --dry-run",
@@ -20,6 +21,7 @@ const EXAMPLES: &[&str] = &[
     "doctor",
     "check perf --here",
     "check replicas",
+    "check calls",
     "events --follow",
     "logs --node pbx2 --level warn --last 50",
     "debug bundle --file support.tar.gz",
@@ -77,7 +79,7 @@ const GROUPS: &[(&str, &str)] = &[
     ("Users and calls", ""),
     (
         "Setup",
-        "init join run config asterisk-config example-config dev version",
+        "setup init join run config asterisk-config example-config dev version",
     ),
     (
         "Cluster",

@@ -65,7 +65,11 @@ fn blocks(page: &str) -> Vec<Block> {
 /// Whether a line that stands in no fenced block, and so is only shown, should be run. What goes on until it is stopped cannot be, and a
 /// drawing is no command.
 fn is_unseen(line: &str) -> bool {
-    line.starts_with("fed-node ") && !line.starts_with("fed-node dev") && !line.contains("==")
+    // `setup` needs systemd: the lab's `checks::setup` runs it.
+    let is_exempt = ["fed-node dev", "fed-node setup"]
+        .iter()
+        .any(|start| line.starts_with(start));
+    line.starts_with("fed-node ") && !is_exempt && !line.contains("==")
 }
 
 /// Runs a script with the built program first in its path; fails the test with what it said.
@@ -286,12 +290,22 @@ const TOKEN: &str = "fed1j.TOKEN";
 
 /// Runs a page from its top to its end; how many blocks that were.
 fn run_page(name: &str) -> usize {
-    let blocks = blocks(&std::fs::read_to_string(book().join(name)).unwrap());
+    run_pages(&[name])
+}
+
+/// Each page continues on the servers of the one before.
+fn run_pages(names: &[&str]) -> usize {
+    let of_page = |name| {
+        blocks(&std::fs::read_to_string(book().join(name)).unwrap())
+            .into_iter()
+            .map(move |block| (name, block))
+    };
+    let blocks = Vec::from_iter(names.iter().flat_map(of_page));
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let root = tempfile::tempdir().unwrap();
     let (mut dev, mut token): (Option<Dev>, String) = (None, String::new());
     let mut servers: BTreeMap<String, Server> = BTreeMap::new();
-    for block in &blocks {
+    for (name, block) in &blocks {
         let place = format!("docs/{name}:{}", block.line);
         match block.place.split_once(' ') {
             Some(("server", number)) => {
@@ -351,7 +365,7 @@ fn what_goes_on_until_it_is_stopped_may_be_only_shown() {
 
 #[test]
 fn the_first_federation_comes_up_as_its_page_says() {
-    assert!(run_page("getting-started/first-federation.md") >= 7);
+    assert!(run_pages(&["getting-started/installation.md", "getting-started/first-federation.md"]) >= 7);
 }
 
 #[test]
@@ -461,6 +475,7 @@ const RUN: &[&str] = &[
     "telephony/trunks.md",
     "telephony/profiles.md",
     "integration/sql.md",
+    "getting-started/installation.md",
     "getting-started/first-federation.md",
     "administration/operations.md",
     "security/security.md",

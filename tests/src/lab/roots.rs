@@ -43,7 +43,10 @@ impl Installation {
 }
 
 /// The Asterisks in `FED_LAB_ASTERISKS`, which replace those of hosts 1, 2, 3 and so on in turn.
-pub(super) fn replacements() -> Result<Vec<Version>> {
+///
+/// # Errors
+/// If a folder has no working Asterisk.
+pub fn replacements() -> Result<Vec<Version>> {
     let list = std::env::var("FED_LAB_ASTERISKS").unwrap_or_default();
     let version = |folder: &str| {
         let found = Installation::at(Path::new(folder))
@@ -80,11 +83,20 @@ impl Version {
     /// # Errors
     /// When it cannot be made.
     pub(super) fn root(self) -> Result<PathBuf> {
+        self.root_with("")
+    }
+
+    /// The same with systemd.
+    pub(super) fn bootable_root(self) -> Result<PathBuf> {
+        self.root_with("-systemd")
+    }
+
+    fn root_with(self, suffix: &str) -> Result<PathBuf> {
         if let Self::Installed(found) = self {
             return Ok(found.root.clone());
         }
         let script = checkout().join("scripts/lab-roots");
-        let printed = command::finish(Command::new(&script).arg(self.number().to_string()))?;
+        let printed = command::finish(Command::new(&script).arg(format!("{}{suffix}", self.number())))?;
         Ok(PathBuf::from(
             printed.lines().last().context("lab-roots printed no folder")?,
         ))

@@ -8,6 +8,8 @@ use std::str::FromStr;
 use fed_ari::stanzas::ConfigFile;
 use nix::unistd::User;
 
+use super::Config;
+
 /// What packages call it.
 const USUAL: &str = "asterisk";
 
@@ -60,11 +62,15 @@ impl AsteriskUser {
 
 /// The group through which Asterisk reads its files: that of its configuration folder or, if that is root's, the
 /// primary group of its account.
-pub fn asterisk_group(config_dir: &Path) -> Option<u32> {
+pub fn asterisk_group(config: &Config) -> Option<u32> {
+    let config_dir = &config.asterisk.config_dir;
     let of_folder = std::fs::metadata(config_dir).ok().map(|folder| folder.gid());
     of_folder.filter(|group| *group != 0).or_else(|| {
-        let account = run_user(config_dir).unwrap_or_else(|| USUAL.to_owned());
-        Some(User::from_name(&account).ok()??.gid.as_raw())
+        let account = match config.asterisk.user {
+            AsteriskUser::Account(uid) if uid != 0 => User::from_uid(uid.into()),
+            _ => User::from_name(&run_user(config_dir).unwrap_or_else(|| USUAL.to_owned())),
+        };
+        Some(account.ok()??.gid.as_raw())
     })
 }
 

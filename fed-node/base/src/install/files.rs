@@ -240,6 +240,31 @@ pub fn plan_removal(folder: &Path) -> Result<Plan, InstallError> {
     })
 }
 
+/// Adds lines to a file outside our block, where they stay as the administrator's own. Keeps a backup.
+pub fn append(folder: &Path, file: &'static str, lines: &str) -> Result<(), InstallError> {
+    let path = folder.join(file);
+    let before = read_checked(&path)?;
+    let after = format!(
+        "{}\n; Added by fed-node setup.\n{lines}",
+        before.as_deref().unwrap_or_default()
+    );
+    let stanza = Stanza {
+        file,
+        text: String::new(),
+        reload: None,
+    };
+    let plan = Plan {
+        files: vec![Change {
+            path,
+            stanza,
+            before,
+            after,
+        }],
+        read: BTreeMap::new(),
+    };
+    plan.stage()?.commit().map(drop)
+}
+
 /// The change that removes our block, if the file has one.
 fn without_block(path: PathBuf, file: &'static str) -> Result<Option<Change>, InstallError> {
     let before = read_checked(&path)?.unwrap_or_default();
@@ -409,6 +434,11 @@ impl Plan {
     /// # Errors
     /// When a file cannot be written; nothing has been changed then.
     pub fn stage(self) -> Result<Staged, InstallError> {
+        let changed = self
+            .files
+            .iter()
+            .filter(|file| file.before.as_deref().unwrap_or_default() != file.after);
+        staged::refuse_open(changed.map(|file| file.path.as_path()))?;
         let mut staged = Staged::default();
         for file in self.files {
             let change = staged::prepare(&file.path, file.before.as_deref(), &file.after)?;

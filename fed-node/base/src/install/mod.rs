@@ -19,16 +19,17 @@ mod text;
 mod tls_folder;
 mod transport;
 mod version;
+pub mod written_by_ami;
 
 use fed_ari::stanzas::{OpenLine, OwnTrunk, Refreshes, http_warning, open_lines, own_trunks};
 
 use crate::config::Config;
 
 pub use files::{InstallError, Plan, plan};
-pub use files::{included_paths, parsed, plan_removal};
-pub use staged::{Installed, holds_password};
+pub use files::{append, included_paths, parsed, plan_removal};
+pub use staged::{Installed, holds_password, open_to_all_of};
 pub use tls_folder::TlsFolder;
-pub use transport::{has_transport, redirect_transport};
+pub use transport::{chan_sip, has_transport, redirect_transport, udp_transport};
 
 /// How Asterisk's files stand to what fed-node needs.
 pub struct Wiring {

@@ -19,7 +19,8 @@ const SUPPORTING: &str = "bridge_simple bridge_softmix res_ari_applications res_
     res_pjsip_caller_id res_pjsip_endpoint_identifier_ip res_pjsip_endpoint_identifier_user res_pjsip_nat \
     res_pjsip_outbound_publish res_pjsip_pubsub res_pjsip_rfc3326 res_pjsip_sdp_rtp res_pjsip_session res_rtp_asterisk \
     res_sorcery_astdb res_sorcery_config res_sorcery_memory res_speech res_stasis_answer res_stasis_playback \
-    res_stasis_recording res_stasis_snoop app_stasis app_confbridge app_playback app_queue codec_gsm format_gsm \
+    res_stasis_recording res_stasis_snoop app_stasis app_confbridge app_playback app_playtones app_queue app_senddtmf \
+    codec_gsm format_gsm \
     res_curl res_musiconhold res_timing_timerfd";
 
 fn file_name(module: &str) -> String {
@@ -89,4 +90,17 @@ pub fn not_loaded(folder: &Path) -> Vec<String> {
     }
     let disabled = &needed & &listed(&file, &["noload"]);
     disabled.union(&unlisted(&file, &needed)).cloned().collect()
+}
+
+/// Whether `modules.conf` has a `noload` for a module.
+pub fn is_disabled(folder: &Path, module: &str) -> bool {
+    listed(&super::parsed(folder, FILE).unwrap_or_default(), &["noload"]).contains(module)
+}
+
+/// The modules without which no call works, and which are disabled or not installed.
+pub fn unavailable(folder: &Path, module_dir: &Path) -> Vec<String> {
+    let required = MODULES_NEEDED.iter().chain(DIALPLAN_MODULES).copied().map(file_name);
+    required
+        .filter(|module| !module_dir.join(module).exists() || is_disabled(folder, module))
+        .collect()
 }

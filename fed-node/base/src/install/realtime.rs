@@ -86,7 +86,7 @@ fn share_with_asterisk(config: &Config, path: &Path, is_new: bool) -> io::Result
     // A group that the administrator has set since stays.
     if is_new {
         let owner = std::fs::metadata(&config.data_dir).ok().map(|data| data.uid());
-        fchown(&folder, owner, asterisk_group(&config.asterisk.config_dir))?;
+        fchown(&folder, owner, asterisk_group(config))?;
     }
     // With the set-group-ID bit, new files get the folder's group.
     folder.set_permissions(Permissions::from_mode(0o2750))

@@ -76,9 +76,6 @@ pub(super) fn prepare(path: &Path, before: Option<&str>, after: &str) -> Result<
     };
     let failed = |error: std::io::Error| failed(path, &target, &error);
     let secret = holds_password(path);
-    if secret {
-        refuse_open(path, &target)?;
-    }
     write_new(&prepared.new, &prepared.target, after, secret).map_err(failed)?;
     if let Some(before) = before {
         let (backup, is_new) = keep_copy(path, before, secret).map_err(failed)?;
@@ -247,20 +244,34 @@ fn is_somebodys(file: &std::fs::Metadata) -> bool {
     file.uid() != 0 || file.gid() != 0
 }
 
-/// No password is written into a file that everybody may read and that cannot be closed here.
-fn refuse_open(path: &Path, target: &Path) -> Result<(), InstallError> {
-    let Ok(there) = std::fs::metadata(target) else {
-        return Ok(());
-    };
-    if is_somebodys(&there) || there.permissions().mode() & 0o007 == 0 {
+/// Whether a file for the password is open to all, and cannot be closed without knowing Asterisk's account.
+fn is_roots_and_open(path: &Path) -> bool {
+    let is_open = |found: std::fs::Metadata| !is_somebodys(&found) && found.permissions().mode() & 0o007 != 0;
+    holds_password(path) && path.metadata().is_ok_and(is_open)
+}
+
+/// The files of a folder that [`Plan::stage`](super::Plan::stage) would refuse for their mode.
+pub fn open_to_all_of(folder: &Path) -> Vec<PathBuf> {
+    let files = ["ari.conf", "manager.conf"].map(|name| folder.join(name));
+    files.into_iter().filter(|file| is_roots_and_open(file)).collect()
+}
+
+/// Names all such files at once.
+pub(super) fn refuse_open<'a>(files: impl Iterator<Item = &'a Path>) -> Result<(), InstallError> {
+    let open = Vec::from_iter(
+        files
+            .filter(|file| is_roots_and_open(file))
+            .map(|file| file.display().to_string()),
+    );
+    if open.is_empty() {
         return Ok(());
     }
+    let all = open.join(" ");
     Err(InstallError::File {
-        path: path.display().to_string(),
+        path: open.join(" and "),
         why: format!(
-            "it is world-readable and would contain the ARI password; no file was changed. Assign it to Asterisk's \
-             group (chgrp asterisk {target}; not needed if Asterisk runs as root), then: chmod 640 {target}",
-            target = target.display()
+            "world-readable, and would contain the ARI password; no file was changed. Use Asterisk's group (chgrp \
+             asterisk {all}; not needed if Asterisk runs as root), then: chmod 640 {all}"
         ),
     })
 }

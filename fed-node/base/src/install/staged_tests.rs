@@ -18,6 +18,7 @@ fn change(path: PathBuf, before: Option<&str>, after: &str) -> Change {
 }
 
 fn stage(changes: Vec<Change>) -> Result<Staged, InstallError> {
+    refuse_open(changes.iter().map(|change| change.path.as_path()))?;
     let mut staged = Staged::default();
     for change in changes {
         let prepared = prepare(&change.path, change.before.as_deref(), &change.after)?;

@@ -30,7 +30,7 @@ impl TlsFolder {
         if rustix::process::geteuid().is_root() {
             let owner = std::fs::metadata(&config.data_dir).ok().map(|data| data.uid());
             // A group that the administrator has set stays.
-            fchown(&folder.0, owner, asterisk_group(config_dir).filter(|_| new))?;
+            fchown(&folder.0, owner, asterisk_group(config).filter(|_| new))?;
         }
         if new {
             // With the set-group-ID bit, new files get the folder's group.

@@ -3,13 +3,15 @@
 //! Over UDP a dead redirect server is noticed after 32 s (RFC 3261, timer B), over TCP at once: the connection is refused. But TCP
 //! needs a transport in the customer's `pjsip.conf`, so the file decides unless the configuration does.
 
-use std::net::Ipv6Addr;
+use std::net::{Ipv6Addr, SocketAddr};
 use std::path::Path;
 
 use fed_ari::stanzas::ConfigObject;
 
 use super::files;
 use crate::config::{Config, RedirectTransport};
+
+const SIP_PORT: u16 = 5060;
 
 /// UDP or TCP, never `Auto`, with the reason in words.
 #[must_use]
@@ -46,6 +48,46 @@ fn found(folder: &Path, over_ipv6: bool) -> (RedirectTransport, String) {
 pub fn has_transport(config: &Config) -> Result<bool, String> {
     let file = files::parsed(&config.asterisk.config_dir, "pjsip.conf").map_err(|error| error.to_string())?;
     Ok(file.objects().any(is_transport))
+}
+
+/// Where the first UDP transport for IPv4 is bound, and whether there is any transport.
+pub fn udp_transport(folder: &Path) -> (Option<SocketAddr>, bool) {
+    let file = files::parsed(folder, "pjsip.conf").unwrap_or_default();
+    let transports = || file.objects().filter(|object| is_transport(*object));
+    let udp = transports().filter(|of| {
+        of.option("protocol")
+            .is_none_or(|name| name.eq_ignore_ascii_case("udp"))
+    });
+    let mut bound = udp.filter_map(|transport| bound(transport.option("bind")?, SIP_PORT));
+    (bound.find(SocketAddr::is_ipv4), transports().next().is_some())
+}
+
+/// The UDP port of chan_sip, and whether anything is configured to use that driver.
+pub fn chan_sip(folder: &Path) -> (u16, bool) {
+    let [sip, users, extconfig] =
+        ["sip.conf", "users.conf", "extconfig.conf"].map(|name| files::parsed(folder, name).unwrap_or_default());
+    let option = |name| sip.option("general", name);
+    let default = option("bindport")
+        .and_then(|port| port.parse().ok())
+        .unwrap_or(SIP_PORT);
+    let address = option("udpbindaddr")
+        .or_else(|| option("bindaddr"))
+        .and_then(|text| bound(&text, default));
+    let has_peers = sip
+        .objects()
+        .chain(users.objects())
+        .any(|of| !["general", "authentication"].contains(&of.name()));
+    let is_used = has_peers || option("register").is_some() || extconfig.option("settings", "sippeers").is_some();
+    (
+        address.map_or(default, |address| address.port()),
+        is_used || sip.runs_programs(),
+    )
+}
+
+fn bound(text: &str, default_port: u16) -> Option<SocketAddr> {
+    text.parse()
+        .ok()
+        .or_else(|| Some(SocketAddr::new(text.parse().ok()?, default_port)))
 }
 
 fn is_transport(object: ConfigObject<'_>) -> bool {

@@ -10,7 +10,7 @@ use fed_node_base::config::{Config, RedirectTransport};
 use fed_node_base::install::realtime::{self, Provisioning};
 use fed_node_base::install::{
     Installed, Plan, TlsFolder, drivers, events, freepbx, has_transport, modules, options, plan_removal,
-    redirect_transport, second_node, sounds, standby,
+    redirect_transport, second_node, sounds, standby, written_by_ami,
 };
 use fed_node_base::{Exit, Failure, Outcome, talk};
 use serde::Serialize;
@@ -186,6 +186,9 @@ async fn install(config: &Config, args: &AsteriskConfigArgs, choices: options::R
     )?;
     if options.database.is_none() {
         warn_of_database(config, realtime::store(config).retire());
+    }
+    if let Err(error) = written_by_ami::prepare(config) {
+        talk!("warning: this server cannot host queues or play hold music: {error}");
     }
     if let Err(error) = sounds::create(config) {
         talk!("warning: this server cannot play sounds: {error}");

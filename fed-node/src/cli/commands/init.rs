@@ -52,7 +52,7 @@ pub fn init(config: &Config, realm: &str, output: Output) -> Outcome {
     finish(workplace, &config.data_dir)?;
     folder_made.stays()?;
     talk!(
-        "created federation {} with node {} in {}; start it with `fed-node run`",
+        "created federation {} with node {} in {}; start it with `systemctl start fed-node`, or `fed-node run`",
         identity.cluster,
         identity.node,
         config.data_dir.display()
@@ -90,7 +90,7 @@ pub async fn join(config: &Config, with: &str, output: Output) -> Outcome {
     };
     folder_made.stays()?;
     talk!(
-        "this is node {} of federation {}, in {}; start it with `fed-node run`",
+        "this is node {} of federation {}, in {}; start it with `systemctl start fed-node`, or `fed-node run`",
         identity.node,
         identity.cluster,
         config.data_dir.display()

@@ -1,0 +1,146 @@
+//! The Asterisk that runs on this host. It knows its own folders and account, however it was installed.
+
+use std::path::PathBuf;
+use std::thread::sleep;
+use std::time::{Duration, Instant, SystemTime};
+
+use fed_ari::client::AsteriskVersion;
+use fed_node_base::{Failure, Outcome, talk};
+use nix::unistd::User;
+use procfs::process::Process;
+
+use super::host;
+
+const BOOT: Duration = Duration::from_secs(180);
+const POLL: Duration = Duration::from_millis(500);
+
+#[derive(Debug, Clone)]
+pub(super) struct Asterisk {
+    program: PathBuf,
+    /// Its `-C` option.
+    options: Vec<String>,
+    pid: i32,
+    pub(super) account: User,
+    pub(super) config_dir: PathBuf,
+    pub(super) module_dir: PathBuf,
+    pub(super) version: Option<AsteriskVersion>,
+}
+
+impl Asterisk {
+    pub(super) fn find() -> Result<Self, String> {
+        let processes = procfs::process::all_processes().map_err(|error| error.to_string())?;
+        let mut found = Vec::from_iter(processes.flatten().filter_map(|process| Self::of(&process)));
+        match (found.pop(), found.is_empty()) {
+            (Some(asterisk), true) => Ok(asterisk),
+            (Some(_), false) => Err("several Asterisks run here: follow the steps by hand in the manual".to_owned()),
+            (None, _) => Err(
+                "no Asterisk was found: start it (systemctl start asterisk). Its program must belong to \
+                              root, and `asterisk -rx` must reach it"
+                    .to_owned(),
+            ),
+        }
+    }
+
+    /// `None` for any other process, for a console, and for an Asterisk in a container.
+    fn of(process: &Process) -> Option<Self> {
+        use std::os::unix::fs::MetadataExt;
+        let program = PathBuf::from(process.exe().ok()?.to_str()?.trim_end_matches(" (deleted)"));
+        // Root is about to run this program, and any account can start one of that name.
+        let is_roots = |path: &std::path::Path| path.metadata().is_ok_and(|of| of.uid() == 0 && of.mode() & 0o002 == 0);
+        let is_installed = program.ends_with("sbin/asterisk") && program.ancestors().all(is_roots);
+        let words = process.cmdline().ok().filter(|_| is_installed)?;
+        let is_console =
+            |word: &String| word.starts_with('-') && !word.starts_with("-C") && word.contains(['r', 'R', 'x']);
+        if words.iter().any(is_console) || process.root().ok()? != std::path::Path::new("/") {
+            return None;
+        }
+        let options = words
+            .windows(2)
+            .find(|pair| pair[0] == "-C")
+            .unwrap_or_default()
+            .to_vec();
+        let mut asterisk = Self {
+            version: host::run(&program, &["-V"]).ok()?.trim().parse().ok(),
+            account: User::from_uid(process.status().ok()?.euid.into()).ok()??,
+            pid: process.pid,
+            program,
+            options,
+            config_dir: PathBuf::new(),
+            module_dir: PathBuf::new(),
+        };
+        let settings = asterisk.cli("core show settings").ok()?;
+        let setting = |name: &str| {
+            settings
+                .lines()
+                .find_map(|line| Some(line.trim().strip_prefix(name)?.trim()))
+        };
+        // Asterisk forks for a script, and its options can name another instance.
+        let pid = std::fs::read_to_string(setting("PID file:")?).ok();
+        if pid.is_some_and(|pid| pid.trim() != process.pid.to_string()) {
+            return None;
+        }
+        asterisk.config_dir = setting("Configuration directory:")?.into();
+        asterisk.module_dir = setting("Module directory:")?.into();
+        Some(asterisk)
+    }
+
+    pub(super) fn cli(&self, line: &str) -> Outcome<String> {
+        let options = self.options.iter().map(String::as_str);
+        host::run(&self.program, &Vec::from_iter(options.chain(["-n", "-rx", line])))
+    }
+
+    pub(super) fn runs(&self, module: &str) -> bool {
+        let listed = self.cli(&format!("module show like {module}")).unwrap_or_default();
+        listed
+            .lines()
+            .any(|line| line.starts_with(module) && !line.contains("Not Running"))
+    }
+
+    pub(super) fn started(&self) -> Option<SystemTime> {
+        let printed = self.cli("core show uptime seconds").ok()?;
+        let seconds = printed
+            .lines()
+            .find_map(|line| line.strip_prefix("System uptime:"))?
+            .trim()
+            .parse()
+            .ok()?;
+        SystemTime::now().checked_sub(Duration::from_secs(seconds))
+    }
+
+    fn calls(&self) -> Outcome<usize> {
+        let listed = self.cli("core show channels concise")?;
+        // The channel for text messages never hangs up.
+        Ok(listed
+            .lines()
+            .filter(|line| line.contains('!') && !line.starts_with("Message/"))
+            .count())
+    }
+
+    /// Waits until it has no call, so that none is cut, and least of all an emergency call.
+    pub(super) fn restart(&self) -> Outcome {
+        if self.calls()? > 0 {
+            talk!("  waiting until its calls have ended; Ctrl-C interrupts setup");
+        }
+        while self.calls()? > 0 {
+            sleep(POLL);
+        }
+        let (asked, deadline) = (SystemTime::now(), Instant::now() + BOOT);
+        match host::property("asterisk", "MainPID") == self.pid.to_string() {
+            true => drop(host::run("systemctl", &["restart", "asterisk"])?),
+            // It keeps its process, whatever has started it. The connection ends with an error.
+            false => drop(self.cli("core restart when convenient")),
+        }
+        while Instant::now() < deadline {
+            let is_booted = self
+                .cli("core waitfullybooted")
+                .is_ok_and(|said| said.contains("fully booted"));
+            if is_booted && self.started().is_some_and(|started| started + POLL * 2 > asked) {
+                return Ok(());
+            }
+            sleep(POLL);
+        }
+        Err(Failure::failed(
+            "Asterisk has not come back: read its log, and start it",
+        ))
+    }
+}

@@ -1,0 +1,211 @@
+//! `setup` and the unit under a real systemd.
+//!
+//! `FED_TARBALL` names a release, which also runs on Debian 11. The debug build does not. The third server is the first
+//! of `FED_LAB_ASTERISKS`, or else Debian's with the file owners of `make install`.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use fed_tests::eventually;
+use fed_tests::lab::{Container, Lab, Version, fed_node_binary, password_of, replacements};
+use fed_tests::phone::{Phone, Transport};
+
+use super::is_green;
+use crate::support::DEADLINE;
+use crate::support::parties::hear_each_other;
+
+const SETUP: &str = "/root/release/fed-node setup";
+/// Every file that `setup` may write, and the processes that it may restart. Test calls rewrite the file of queues.
+const STATE: &str = "find /etc/asterisk /etc/fed-node /etc/systemd /usr/local -type f \
+    ! -name fed-queues.conf -printf '%p %T@ %m\\n'; systemctl show -p MainPID fed-node asterisk";
+
+fn boot(lab: &Lab, version: Version, number: u8) -> Result<Container> {
+    let server = Container::boot(lab, version, &format!("pbx{number}"), 30 + number)?;
+    server.sh("mkdir /root/release")?;
+    match std::env::var_os("FED_TARBALL") {
+        Some(tarball) => {
+            fs::copy(tarball, server.file("/root/release.tar.gz"))?;
+            server.sh("tar -xf /root/release.tar.gz --strip-components=1 -C /root/release")?;
+        }
+        None => drop(fs::copy(fed_node_binary()?, server.file("/root/release/fed-node"))?),
+    }
+    Ok(server)
+}
+
+/// The exit code, and both outputs.
+fn attempt(server: &Container, script: &str) -> Result<(i32, String)> {
+    let output = server.try_sh(&format!("exec 2>&1; {script}"))?;
+    Ok((
+        output.status.code().context("killed")?,
+        String::from_utf8(output.stdout)?,
+    ))
+}
+
+fn set_up(server: &Container, flags: &str) -> Result<String> {
+    let (code, said) = attempt(server, &format!("umask 077; {SETUP} --yes {flags}"))?;
+    let journal = || {
+        server
+            .sh("journalctl -u fed-node --no-pager | tail -n 30")
+            .unwrap_or_default()
+    };
+    ensure!(code == 0, "{said}\n{}", journal());
+    eprintln!(
+        "{}",
+        Vec::from_iter(said.lines().filter(|line| !line.starts_with("ok  "))).join("\n")
+    );
+    Ok(said)
+}
+
+fn phone(lab: &Lab, server: &Container, id: &str) -> Result<Phone> {
+    server.sh(&format!(
+        "echo {} | fed-node user add {id} --password-stdin",
+        password_of(id)
+    ))?;
+    let phone = lab.phone(id, &password_of(id), Transport::Udp)?;
+    phone.register(sip(server))?;
+    Ok(phone)
+}
+
+fn sip(server: &Container) -> SocketAddr {
+    SocketAddr::new(server.ip, 5060)
+}
+
+pub(super) fn three_servers_need_one_command_each(lab: &mut Lab) -> Result<()> {
+    let oldest = std::env::var_os("FED_TARBALL").map_or(Version::V22, |_| Version::V16);
+    let built = replacements()?.first().copied();
+    let [first, second, third] = [(oldest, 1), (Version::V22, 2), (built.unwrap_or(Version::V22), 3)]
+        .map(|(version, number)| boot(lab, version, number));
+    let (first, second, third) = (first?, second?, third?);
+    if built.is_none() {
+        third.sh("chown -R root: /etc/asterisk; chmod -R go+rX /etc/asterisk")?;
+    }
+
+    nothing_changes_without_consent_or_with_obstacles(&first)?;
+    set_up(&first, "")?;
+    ensure!(
+        first.sh("fed-node setting get realm")?.trim() == "asterisk",
+        "the realm of its phones is lost"
+    );
+    let join = || anyhow::Ok(format!("--join {}", first.sh("fed-node token join")?.trim()));
+    second.sh(&format!(
+        "printf '{OWN_EXTENSION}' >>/etc/asterisk/pjsip.conf; printf '{OWN_DIALPLAN}' >>/etc/asterisk/extensions.conf"
+    ))?;
+    let said = set_up(&second, &join()?)?;
+    ensure!(
+        said.contains("third voter") && said.contains("1 extension(s) of its own"),
+        "{said}"
+    );
+    let flags = join()?;
+    set_up(&third, &flags)?;
+    let check = first.sh("fed-node check calls -o json")?;
+    is_green(&serde_json::from_str(&check)?, 3)?;
+
+    let before = third.sh(STATE)?;
+    ensure!(set_up(&third, &flags)?.contains("Nothing needs to change"));
+    let after = third.sh(STATE)?;
+    let changed = Vec::from_iter(after.lines().filter(|line| !before.contains(line)));
+    ensure!(after == before, "a second run has changed {changed:?}");
+    third.sh("systemctl disable --now fed-node; rm /usr/local/bin/fed-node")?;
+    ensure!(!set_up(&third, "")?.contains("restart Asterisk"));
+
+    for (server, other) in [(&first, &second), (&second, &first)] {
+        the_unit_protects_the_host_and_the_calls(lab, server, other)?;
+    }
+    Ok(())
+}
+
+const OWN_EXTENSION: &str = "[200]\\ntype=endpoint\\ncontext=own\\nauth=200\\naors=200\\nallow=ulaw\\n[200]\\ntype=aor\\n\
+    max_contacts=1\\n[200]\\ntype=auth\\nusername=200\\npassword=own-secret\\n";
+const OWN_DIALPLAN: &str = "[own]\\nexten => 200,1,Dial(PJSIP/200)\\n";
+
+fn nothing_changes_without_consent_or_with_obstacles(server: &Container) -> Result<()> {
+    let state = || attempt(server, &format!("{STATE}; getent passwd fed-node"));
+    server.sh("cp -p /etc/asterisk/modules.conf /root; sed -i '/^.modules./a noload => app_dial.so' /etc/asterisk/modules.conf")?;
+    let (before, listener) = (
+        state()?,
+        server
+            .namespace
+            .enter(|| std::net::TcpListener::bind("0.0.0.0:7401"))??,
+    );
+    let (code, said) = attempt(server, &format!("{SETUP} --yes --join fed1j.nonsense"))?;
+    let names_all = ["app_dial.so", "7401 is not available", "invalid join token", "UDP 5060"]
+        .iter()
+        .all(|word| said.contains(word));
+    ensure!(code == 2 && names_all && state()? == before, "{said}");
+    drop(listener);
+    server.sh("mv /root/modules.conf /etc/asterisk")?;
+    let before = state()?;
+    for (flags, expected) in [("", 2), ("--dry-run", 0)] {
+        let (code, said) = attempt(server, &format!("{SETUP} {flags}"))?;
+        ensure!(
+            code == expected && said.contains("restart Asterisk") && state()? == before,
+            "{said}"
+        );
+    }
+    Ok(())
+}
+
+fn the_unit_protects_the_host_and_the_calls(lab: &Lab, server: &Container, other: &Container) -> Result<()> {
+    const PID: &str = "$(systemctl show --value -p MainPID fed-node)";
+    let status = server.sh(&format!("cat /proc/{PID}/status"))?;
+    for line in ["CapBnd:\t0000000000000400", "NoNewPrivs:\t1"] {
+        ensure!(
+            status.contains(line) && !status.contains("Uid:\t0\t"),
+            "no {line:?} in {status}"
+        );
+    }
+    let (code, said) = attempt(server, &format!("nsenter --mount --target {PID} touch /etc/asterisk/x"))?;
+    ensure!(
+        code != 0 && said.contains("Read-only"),
+        "the sandbox is not in effect: {said}"
+    );
+    // These start child processes under the filter for system calls.
+    server.sh("fed-node sql 'SELECT count(*) FROM channels'")?;
+
+    let (ann, bob) = (
+        phone(lab, other, &lab.name("ann"))?,
+        phone(lab, server, &lab.name("bob"))?,
+    );
+    let connect = || {
+        let mut call = ann.call(sip(other), bob.id())?;
+        call.wait_answer(DEADLINE)?;
+        let incoming = bob.incoming(DEADLINE)?;
+        hear_each_other((&ann, call.rtp()), (&bob, incoming.rtp())).map(|()| (call, incoming))
+    };
+    let is_located = || {
+        let said = other.sh(&format!("fed-node route {} --from {}", bob.id(), ann.id()))?;
+        ensure!(said.contains(&server.ip.to_string()) || said.contains("pbx"), "{said}");
+        Ok(())
+    };
+    eventually(DEADLINE, is_located)?;
+    let (mut call, incoming) = connect()?;
+    server.sh("systemctl restart fed-node")?;
+    connect()?.0.hang_up().context("a call just after the restart")?;
+
+    server.sh(&format!("kill -STOP {PID}"))?;
+    eventually(Duration::from_secs(150), || {
+        let shown = server.sh("systemctl show -p NRestarts -p ActiveState fed-node; fed-node health")?;
+        ensure!(
+            shown.contains("NRestarts=1") && shown.contains("=active"),
+            "the watchdog has not acted: {shown}"
+        );
+        Ok(())
+    })?;
+    let heard = || {
+        [
+            call.rtp().heard_from(bob.voice()),
+            incoming.rtp().heard_from(ann.voice()),
+        ]
+    };
+    let before = heard();
+    eventually(DEADLINE, || {
+        ensure!(
+            heard().iter().zip(before).all(|(now, before)| *now > before + 20),
+            "the first call is silent"
+        );
+        Ok(())
+    })?;
+    call.hang_up()
+}
