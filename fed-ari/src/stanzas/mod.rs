@@ -231,7 +231,10 @@ pub fn http_warning(options: &StanzaOptions, file: &ConfigFile) -> Option<String
         let away = !every && address.parse::<std::net::IpAddr>().is_ok_and(|ip| !ip.is_loopback());
         // fed-node asks on loopback alone.
         let (remedy, asked) = if away {
-            (format!("set bindaddr={home} there, and "), home.clone())
+            (
+                format!("set bindaddr={home} there (0.0.0.0 if other hosts use it), and "),
+                home.clone(),
+            )
         } else {
             (String::new(), if every { home.clone() } else { address.clone() })
         };

@@ -108,7 +108,7 @@ fn a_server_that_is_on_elsewhere_or_everywhere_is_told_of() {
     assert_eq!(warning("[general]\nenabled=yes\n"), None);
     let elsewhere = warning("[general]\nenabled=yes\nbindaddr=10.0.0.1\nbindport=8000\n").expect("a warning");
     assert!(
-        elsewhere.ends_with("set bindaddr=127.0.0.1 there, and set asterisk.url to http://127.0.0.1:8000"),
+        elsewhere.ends_with("set bindaddr=127.0.0.1 there (0.0.0.0 if other hosts use it), and set asterisk.url to http://127.0.0.1:8000"),
         "{elsewhere}"
     );
     let everywhere =

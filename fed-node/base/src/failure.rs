@@ -208,8 +208,8 @@ impl Failure {
     #[must_use]
     pub fn unreachable(address: &Address, why: impl std::fmt::Display) -> Self {
         let text = format!(
-            "no fed-node answers at {address}: {why}; start it with `fed-node run`, or select another node's client \
-             API (client.listen) with --server"
+            "no fed-node answers at {address}: {why}; start it with `systemctl start fed-node` or `fed-node run`, or select \
+             another node's client API (client.listen) with --server"
         );
         Self::new(Exit::Unavailable, text).coded(codes::Code::NoNodeThere)
     }

@@ -153,7 +153,13 @@ impl Lab {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let mut wanted = Vec::from_iter(hosts.iter().map(|host| (*host).into()));
         for (host, version) in wanted.iter_mut().zip(roots::replacements()?.into_iter().cycle()) {
-            host.version = version;
+            // Asterisk 21 has removed chan_sip.
+            let needs_chan_sip = host
+                .drivers
+                .is_some_and(|list| list.split(',').any(|driver| driver == "sip"));
+            if !needs_chan_sip || version.number() <= 20 {
+                host.version = version;
+            }
         }
         run_id::sweep()?;
         let run = RunId::new(NEXT.fetch_add(1, Ordering::Relaxed))?;

@@ -209,7 +209,10 @@ fn transferred_emergency(lab: &mut Lab, [near, far]: [usize; 2], company: &Compa
     // Debian's 22 would lose the caller's audio if it had to transcode a native leg.
     eventually(DEADLINE, || {
         let bridges = t.near.asterisk.cli("bridge show all")?;
-        ensure!(far != 0 || !bridges.contains("native_rtp"), "{bridges}");
+        ensure!(
+            t.far.asterisk.version() != fed_tests::lab::Version::V22 || !bridges.contains("native_rtp"),
+            "{bridges}"
+        );
         Ok(())
     })?;
     call.hang_up()
@@ -337,6 +340,7 @@ fn short_numbers(lab: &mut Lab, [near, far]: [usize; 2], company: &Company) -> R
     })?;
     talk(twin.call(ann.server, &short)?, &twin, &other.phone)?;
     talk(ann.call(&short)?, &ann.phone, &reception.phone).context("the older registration")?;
+    reaches(&ann, &route, &company.near, "15550301").context("the older registration")?;
     twin.unregister(ann.server)?;
 
     // A blind transfer follows the transferrer's site.

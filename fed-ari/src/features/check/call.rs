@@ -94,6 +94,7 @@ pub(super) async fn place(services: &Services, router: &Router, node: NodeId, id
     let (_, mut changes) = timeout(ANSWER_WITHIN, services.follow_calls(is_news)).await?;
     let variables = json!({
         "CDR_PROP(disable)": "1",
+        "PJSIP_MEDIA_OFFER(audio)": format!("!all,{}", codec.unwrap_or(&codecs)),
         "PJSIP_HEADER(add,X-Fed-Service)": target,
         "FED_SERVICE": format!("fed-check/caller/{id}/"),
     });
@@ -206,9 +207,13 @@ async fn begin(cx: &mut Context<'_>) -> Result<(mpsc::Receiver<Change>, Instant)
     Ok((keys, Instant::now()))
 }
 
-/// The tone goes on until the call ends.
+/// The tone goes on until the call ends. Without a translator for the codec, it would end the call.
 pub(super) async fn play_tone(cx: &mut Context<'_>) -> Result {
-    cx.command("EXEC", &["PlayTones", "440"]).await.map(drop)
+    let [format] = cx.read(["CHANNEL(audionativeformat)"]).await?;
+    if CODECS.iter().any(|codec| format.contains(codec)) {
+        cx.command("EXEC", &["PlayTones", "440"]).await?;
+    }
+    Ok(())
 }
 
 /// Returns false if Asterisk lacks the application.

@@ -81,7 +81,9 @@ fn host(address: &str) -> Option<std::net::IpAddr> {
 
 impl CallCheck {
     fn note(&mut self, is_failure: bool, cause: String, remedy: impl Into<String>) {
-        let remedy = remedy.into();
+        // Parts come from other nodes, and go to a terminal.
+        let [cause, remedy] =
+            [cause, remedy.into()].map(|text| text.chars().filter(|c| !c.is_control()).take(500).collect());
         let problem = Problem {
             is_failure,
             cause,
@@ -292,7 +294,7 @@ fn refusal(cause: u8, from: &Node, to: &Node) -> (String, String) {
         ),
         _ => (
             format!(
-                "either the dialplan of {b} does not reach its fed-node, {b} is overloaded, or a TLS connection fails"
+                "either the dialplan of {b} does not reach its fed-node, {b} is overloaded, or encryption fails at either"
             ),
             format!("run `fed-node doctor` at both, and read the log of the Asterisk of {b}"),
         ),

@@ -87,7 +87,10 @@ async fn place(cx: &mut Context<'_>) -> Result<Step> {
     let seed = BuildHasherDefault::<DefaultHasher>::default().hash_one(cx.unique_id());
     let servers = Servers::read(&snapshot.view(), here)?;
     let place = match outbound.emergency || outbound.route.prefer_site {
-        true => Place::of(&snapshot.view(), cx.device().as_ref(), here)?,
+        true => {
+            let address = cx.source().await?.address;
+            Place::at(&snapshot.view(), cx.device().as_ref(), here, address)?
+        }
         false => None,
     };
     if let Some(place) = place.as_ref().filter(|_| outbound.emergency && tried == 0) {

@@ -67,8 +67,18 @@ pub(super) struct Place {
 
 impl Place {
     pub(super) fn of(view: &MapView<'_>, device: Option<&DeviceId>, here: NodeId) -> Result<Option<Self>, StoreError> {
+        Self::at(view, device, here, None)
+    }
+
+    /// With the address from which the device has called.
+    pub(super) fn at(
+        view: &MapView<'_>,
+        device: Option<&DeviceId>,
+        here: NodeId,
+        address: Option<std::net::IpAddr>,
+    ) -> Result<Option<Self>, StoreError> {
         let sites = Sites::read(view)?;
-        let Some((id, site)) = sites.of_caller(view, device, here)? else {
+        let Some((id, site)) = sites.of_caller_at(view, device, here, address)? else {
             return Ok(None);
         };
         Ok(Some(Self {

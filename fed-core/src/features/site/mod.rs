@@ -106,7 +106,11 @@ impl Sites {
     }
 
     /// As [`Sites::of_caller`]. Of several registrations, that with the address of the call counts.
-    pub(crate) fn of_caller_at(
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails.
+    #[doc(hidden)]
+    pub fn of_caller_at(
         &self,
         view: &MapView<'_>,
         device: Option<&DeviceId>,

@@ -6,7 +6,7 @@ use fed_core::records::setting;
 use fed_node_base::config::Config;
 use fed_node_base::install;
 
-use super::{AsteriskFacts, Facts, Finding, Probe, ok, skipped, warn};
+use super::{AsteriskFacts, Facts, Finding, Probe, fail, ok, skipped, warn};
 
 const INSTALL: &str = "fed-node asterisk-config --write, then: systemctl restart asterisk";
 const HINTS: &str = "fed-hints";
@@ -76,7 +76,22 @@ pub(super) const PROBES: &[Probe] = &[
     Probe {
         name: "TLS transport",
         why: "with trunk_encryption, every call between servers needs it",
-        run: |known| Box::pin(async { super::config_folder::transport(known.asterisk()?.0).await }),
+        run: |known| {
+            Box::pin(async {
+                let (config, asterisk) = known.asterisk()?;
+                let transport = super::config_folder::transport(config).await?;
+                let modules = asterisk.modules.as_ref().and_then(|listed| listed.as_ref().ok());
+                Some(
+                    match modules.is_some_and(|all| all.iter().all(|module| module != "res_srtp.so")) {
+                        true => fail(
+                            "res_srtp.so is not running",
+                            "install it, and: asterisk -rx 'module load res_srtp.so'",
+                        ),
+                        false => transport,
+                    },
+                )
+            })
+        },
     },
     Probe {
         name: "Asterisk's folder",

@@ -27,7 +27,7 @@ use crate::config::Config;
 
 pub use files::{InstallError, Plan, plan};
 pub use files::{append, included_paths, parsed, plan_removal};
-pub use staged::{Installed, holds_password, open_to_all_of};
+pub use staged::{Installed, close, holds_password, open_to_all_of};
 pub use tls_folder::TlsFolder;
 pub use transport::{chan_sip, has_transport, redirect_transport, udp_transport};
 

@@ -58,6 +58,8 @@ pub fn stanza(file: &ConfigFile, version: Option<AsteriskVersion>, more: &[&str]
     let mut modules = needed();
     modules.extend(more.iter().copied().chain(drivers.modules()).map(file_name));
     modules.retain(|module| drivers.may_need(module));
+    // Trunk encryption can be turned on later, at any node.
+    modules.insert(file_name("res_srtp"));
     // Recent releases of these branches need it for ARI. Earlier ones log that it does not exist, and start.
     modules.extend(
         version

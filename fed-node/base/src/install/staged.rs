@@ -1,7 +1,8 @@
 //! Changes that stand ready beside the files, and take their places together: all of them, or none.
 
+use std::fs::{File, Permissions};
 use std::io::{ErrorKind, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, chown};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 use fed_ari::stanzas::remove;
@@ -65,7 +66,10 @@ pub(super) fn prepare(path: &Path, before: Option<&str>, after: &str) -> Result<
     if before.unwrap_or_default() == after {
         return Ok(None);
     }
-    let target = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+    let target = target_of(path).map_err(|error| InstallError::File {
+        path: path.display().to_string(),
+        why: error.to_string(),
+    })?;
     let name = target.file_name().unwrap_or_default().to_string_lossy();
     let mut prepared = Prepared {
         new: folder_of(&target).join(format!(".{name}.fed-node-new")),
@@ -82,6 +86,43 @@ pub(super) fn prepare(path: &Path, before: Option<&str>, after: &str) -> Result<
         (prepared.backup, prepared.backup_is_new) = (Some(backup), is_new);
     }
     Ok(Some(prepared))
+}
+
+/// The file, or the target of a link in its place. Asterisk's account may own the folder, and must not lead root to a file
+/// of somebody else.
+fn target_of(path: &Path) -> std::io::Result<PathBuf> {
+    let Ok(target) = path.canonicalize() else {
+        return Ok(path.to_owned());
+    };
+    if folder_of(&target) == folder_of(path).canonicalize()? {
+        return Ok(target);
+    }
+    let link = path.symlink_metadata()?;
+    let owners = [
+        0,
+        rustix::process::geteuid().as_raw(),
+        folder_of(&target).metadata()?.uid(),
+        target.symlink_metadata()?.uid(),
+    ];
+    match link.is_symlink() && owners.contains(&link.uid()) {
+        true => Ok(target),
+        false => Err(std::io::Error::other(format!(
+            "it links to {}, which has another owner; no file was changed. If that is intended: chown -h root {}",
+            target.display(),
+            path.display()
+        ))),
+    }
+}
+
+/// Leaves a file of [`open_to_all_of`] to root and a group.
+///
+/// # Errors
+/// If it has become a link to a file of somebody else, or cannot be changed.
+pub fn close(path: &Path, group: Option<u32>) -> std::io::Result<()> {
+    let flags = rustix::fs::OFlags::NOFOLLOW | rustix::fs::OFlags::NONBLOCK;
+    let file = File::from(rustix::fs::open(target_of(path)?, flags, rustix::fs::Mode::empty())?);
+    fchown(&file, None, group)?;
+    file.set_permissions(Permissions::from_mode(0o640))
 }
 
 fn failed(path: &Path, target: &Path, error: &std::io::Error) -> InstallError {
@@ -179,13 +220,7 @@ fn keep_copy(path: &Path, text: &str, secret: bool) -> std::io::Result<(PathBuf,
             }
             continue;
         }
-        // What a full disk leaves would count as a copy next time.
-        std::fs::copy(path, &copy).inspect_err(|_| drop(std::fs::remove_file(&copy)))?;
-        if secret {
-            let mode = std::fs::metadata(&copy)?.permissions().mode();
-            std::fs::set_permissions(&copy, std::fs::Permissions::from_mode(mode & 0o770))?;
-            std::fs::write(&copy, text::to_bytes(text)).inspect_err(|_| drop(std::fs::remove_file(&copy)))?;
-        }
+        write_new(&copy, path, text, secret)?;
         return Ok((copy, true));
     }
     Err(std::io::Error::other(
@@ -195,26 +230,23 @@ fn keep_copy(path: &Path, text: &str, secret: bool) -> std::io::Result<(PathBuf,
 
 /// Writes the text to `new` with the owner and mode of `target`, synced. Nothing is left behind where it fails.
 fn write_new(new: &Path, target: &Path, text: &str, secret: bool) -> std::io::Result<()> {
+    // A link in its place must not be followed.
+    let _ = std::fs::remove_file(new);
     let write = || -> std::io::Result<()> {
         // ari.conf holds a password: a file made here is not for everybody.
-        let mut file = std::fs::OpenOptions::new()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o640)
-            .open(new)?;
+        let mut file = File::options().write(true).create_new(true).mode(0o640).open(new)?;
         file.write_all(&text::to_bytes(text))?;
         let like = match std::fs::metadata(target) {
             Ok(like) => {
                 let closed = secret && is_somebodys(&like);
-                let mode = like.permissions().mode() & if closed { 0o770 } else { 0o7777 };
+                let mode = like.permissions().mode() & if closed { 0o770 } else { 0o777 };
                 file.set_permissions(std::fs::Permissions::from_mode(mode))?;
                 like
             }
             Err(_) => std::fs::metadata(folder_of(target))?,
         };
         // Asterisk often runs as its own user; without the right to give the file away it stays ours.
-        let _ = chown(new, Some(like.uid()), Some(like.gid()));
+        let _ = fchown(&file, Some(like.uid()), Some(like.gid()));
         file.sync_all()
     };
     let written = write();

@@ -1,4 +1,5 @@
 use std::collections::BTreeMap;
+use std::os::unix::fs::{chown, lchown, symlink};
 
 use fed_ari::stanzas::Stanza;
 
@@ -104,4 +105,31 @@ fn a_password_is_taken_from_everybody_or_the_administrator_is_told() {
     assert_eq!(owner(&path), before);
     let copy = std::fs::metadata(folder.path().join("ari.conf.before-fed-node")).unwrap();
     assert_eq!(copy.permissions().mode() & 0o007, 0, "a copy may hold one too");
+}
+
+#[test]
+fn links_of_asterisks_account_do_not_lead_root_to_other_files() {
+    let [folder, other] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let (path, victim) = (folder.path().join("pjsip.conf"), other.path().join("passwd"));
+    for file in [&path, &victim] {
+        std::fs::write(file, "a=1\n").unwrap();
+    }
+    symlink(&victim, folder.path().join(".pjsip.conf.fed-node-new")).unwrap();
+    symlink(other.path().join("new"), first_backup(&path)).unwrap();
+    let before = everything(other.path());
+    let write = || stage(vec![change(path.clone(), Some("a=1\n"), "a=2\n")]).and_then(Staged::commit);
+    write().unwrap();
+    assert_eq!(everything(other.path()), before);
+
+    std::fs::remove_file(&path).unwrap();
+    symlink(&victim, &path).unwrap();
+    // Only root can give the link away.
+    if lchown(&path, Some(65_534), None).is_ok() {
+        assert!(write().unwrap_err().to_string().contains("chown -h root"));
+        assert!(close(&path, None).is_err());
+        assert_eq!(everything(other.path()), before);
+        lchown(&path, Some(0), None).unwrap();
+    }
+    write().unwrap();
+    assert_eq!(std::fs::read_to_string(&victim).unwrap(), "a=2\n");
 }

@@ -64,8 +64,12 @@ pub fn udp_transport(folder: &Path) -> (Option<SocketAddr>, bool) {
 
 /// The UDP port of chan_sip, and whether anything is configured to use that driver.
 pub fn chan_sip(folder: &Path) -> (u16, bool) {
-    let [sip, users, extconfig] =
-        ["sip.conf", "users.conf", "extconfig.conf"].map(|name| files::parsed(folder, name).unwrap_or_default());
+    let read = ["sip.conf", "users.conf", "extconfig.conf"].map(|name| files::parsed(folder, name).map_err(|_| name));
+    // What cannot be read may define peers.
+    let is_unread = read
+        .iter()
+        .any(|file| file.as_ref().is_err_and(|name| folder.join(name).exists()));
+    let [sip, users, extconfig] = read.map(Result::unwrap_or_default);
     let option = |name| sip.option("general", name);
     let default = option("bindport")
         .and_then(|port| port.parse().ok())
@@ -80,7 +84,7 @@ pub fn chan_sip(folder: &Path) -> (u16, bool) {
     let is_used = has_peers || option("register").is_some() || extconfig.option("settings", "sippeers").is_some();
     (
         address.map_or(default, |address| address.port()),
-        is_used || sip.runs_programs(),
+        is_used || is_unread || sip.runs_programs(),
     )
 }
 
@@ -169,5 +173,15 @@ mod tests {
             transport == RedirectTransport::Udp && why.ends_with("has no TCP transport bound to an IPv4 address"),
             "{why}"
         );
+    }
+
+    #[test]
+    fn chan_sip_counts_as_used_if_its_files_cannot_be_read() {
+        let folder = tempfile::tempdir().unwrap();
+        std::fs::write(folder.path().join("sip.conf"), "[general]\n#include sip.d/*\n").unwrap();
+        assert_eq!(chan_sip(folder.path()), (5060, false));
+        std::fs::create_dir_all(folder.path().join("sip.d/old")).unwrap();
+        std::fs::write(folder.path().join("sip.d/peers"), "[100]\ntype=friend\n").unwrap();
+        assert_eq!(chan_sip(folder.path()), (5060, true));
     }
 }

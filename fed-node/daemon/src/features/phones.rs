@@ -45,28 +45,33 @@ impl ApiService {
         Ok((snapshot, id, phone))
     }
 
+    async fn activity(&self, snapshot: &MapSnapshot, mac: String) -> pb::PhoneActivity {
+        let services = &self.0.services;
+        let ask = async |node| Some((node, services.peers.ask(node, ACTIVITY, &mac, TIMEOUT).await.ok()?));
+        let (mut fetches, mut refusals) = (Vec::new(), Vec::new());
+        for (node, activity) in join_all(services.members().into_iter().map(ask))
+            .await
+            .into_iter()
+            .flatten()
+        {
+            fetches.extend(activity.fetch.map(|of| contact(snapshot, node, of)));
+            refusals.extend(activity.refusal.map(|of| contact(snapshot, node, of)));
+        }
+        let mut reply = pb::PhoneActivity::default();
+        [reply.fetch, reply.refusal] = [fetches, refusals].map(|all| all.into_iter().max_by_key(|of| of.unix_ms));
+        let fetched = reply.fetch.as_ref().map_or(0, |fetch| fetch.unix_ms);
+        reply.refusal.take_if(|refusal| refusal.unix_ms < fetched);
+        reply
+    }
+
     pub(crate) async fn get_phone_activity(
         &self,
         caller: &Caller,
         request: pb::PhoneRequest,
     ) -> ServiceResult<pb::PhoneActivity> {
         let run = async {
-            let ((snapshot, mac, _), services) = (self.phone(&request.mac).await?, &self.0.services);
-            let ask = async |node| Some((node, services.peers.ask(node, ACTIVITY, &mac, TIMEOUT).await.ok()?));
-            let (mut fetches, mut refusals) = (Vec::new(), Vec::new());
-            for (node, activity) in join_all(services.members().into_iter().map(ask))
-                .await
-                .into_iter()
-                .flatten()
-            {
-                fetches.extend(activity.fetch.map(|of| contact(&snapshot, node, of)));
-                refusals.extend(activity.refusal.map(|of| contact(&snapshot, node, of)));
-            }
-            let mut reply = pb::PhoneActivity::default();
-            [reply.fetch, reply.refusal] = [fetches, refusals].map(|all| all.into_iter().max_by_key(|of| of.unix_ms));
-            let fetched = reply.fetch.as_ref().map_or(0, |fetch| fetch.unix_ms);
-            reply.refusal.take_if(|refusal| refusal.unix_ms < fetched);
-            Ok(reply)
+            let (snapshot, mac, _) = self.phone(&request.mac).await?;
+            Ok(self.activity(&snapshot, mac).await)
         };
         self.call(caller, "GetPhoneActivity", run).await
     }
@@ -81,7 +86,9 @@ impl ApiService {
             let (snapshot, mac, phone) = self.phone(&request.mac).await?;
             self.0.door.did(&caller.who, &format!("read the file of phone {mac}"));
             let mut reply = pb::PhoneFile::default();
-            let text = tokio::task::block_in_place(|| file(&snapshot, (&mac, phone), &request.name));
+            let fetch = self.activity(&snapshot, mac.clone()).await.fetch;
+            let source = fetch.and_then(|fetch| fetch.source.parse().ok());
+            let text = tokio::task::block_in_place(|| file(&snapshot, (&mac, phone), &request.name, source));
             reply.text = text.map_err(|why| ServiceError::failed_precondition(why.to_string()))?;
             Ok(reply)
         };

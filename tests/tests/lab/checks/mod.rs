@@ -19,6 +19,9 @@ pub(crate) fn cases() -> Vec<Case> {
         gate(&OFFICE).once(test_calls_pass_and_leave_nothing_and_blocked_audio_is_named),
         at_edge().once(test_calls_pass_and_leave_nothing_and_blocked_audio_is_named),
         full(&PAIR).once(test_calls_pass_over_encrypted_trunks).consuming(),
+        full(&PAIR)
+            .once(test_calls_use_a_codec_that_has_a_tone)
+            .owning("trunk_codecs"),
         gate(&OFFICE).serial(a_server_that_cannot_write_queues_hosts_none),
         gate(&OFFICE).serial(where_says_why_a_phone_was_refused),
         full(&exam::EXAM).once(exam::each_fault_of_calls_is_named).consuming(),
@@ -109,7 +112,21 @@ fn test_calls_pass_over_encrypted_trunks(lab: &mut Lab) -> Result<()> {
         crate::support::office::shows(host, "pjsip show transports", "fed-tls")?;
     }
     node.run(&["drift"])?;
-    is_green(&node.json(&["check", "calls"])?, 2)
+    is_green(&node.json(&["check", "calls"])?, 2)?;
+    lab.hosts[1].asterisk.cli("module unload -f res_srtp.so")?;
+    let (code, text) = outcome(&lab.hosts[1], "doctor")?;
+    ensure!(code == 10 && text.contains("res_srtp.so is not running"), "{text}");
+    Ok(())
+}
+
+fn test_calls_use_a_codec_that_has_a_tone(lab: &mut Lab) -> Result<()> {
+    let node = lab.hosts[0].node()?;
+    node.run(&["setting", "set", "trunk_codecs", "g729,ulaw"])?;
+    is_green(&node.json(&["check", "calls"])?, 2)?;
+    node.run(&["setting", "set", "trunk_codecs", "g729"])?;
+    let (code, text) = outcome(&lab.hosts[0], "check calls")?;
+    ensure!(code == 9 && text.contains("cannot generate the test tone"), "{text}");
+    Ok(())
 }
 
 /// As after `make install`, where Asterisk's folder is root's.

@@ -107,6 +107,13 @@ pub(super) fn three_servers_need_one_command_each(lab: &mut Lab) -> Result<()> {
     let after = third.sh(STATE)?;
     let changed = Vec::from_iter(after.lines().filter(|line| !before.contains(line)));
     ensure!(after == before, "a second run has changed {changed:?}");
+    let own = "/etc/systemd/system/fed-node.service.d/20-own.conf";
+    third.sh(&format!(
+        "printf '[Service]\\nEnvironment=FED_DATA_DIR=/srv\\n' >{own}; systemctl daemon-reload"
+    ))?;
+    let (code, said) = attempt(&third, &format!("{SETUP} --yes"))?;
+    ensure!(code == 2 && said.contains("settings of its own"), "{said}");
+    third.sh(&format!("rm {own}; systemctl daemon-reload"))?;
     third.sh("systemctl disable --now fed-node; rm /usr/local/bin/fed-node")?;
     ensure!(!set_up(&third, "")?.contains("restart Asterisk"));
 

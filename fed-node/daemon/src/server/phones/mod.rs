@@ -33,7 +33,12 @@ pub(crate) async fn run(services: Arc<Services>) {
 }
 
 /// A file as the phone would get it from where it is registered; by default that with its account.
-pub(crate) fn file(snapshot: &MapSnapshot, (mac, phone): (&str, Phone), name: &str) -> Result<String, Fault> {
+pub(crate) fn file(
+    snapshot: &MapSnapshot,
+    (mac, phone): (&str, Phone),
+    name: &str,
+    last_source: Option<std::net::IpAddr>,
+) -> Result<String, Fault> {
     let view = snapshot.view();
     let service = account::service(&view)?.ok_or("provisioning is off: see `fed-node provisioning add --help`")?;
     let name = match name {
@@ -41,7 +46,7 @@ pub(crate) fn file(snapshot: &MapSnapshot, (mac, phone): (&str, Phone), name: &s
         name => name.to_ascii_lowercase(),
     };
     let binding = view.live_bindings_of(&DeviceId::new(&phone.device)?)?.pop();
-    let address = binding.and_then(|binding| address_of(binding.value.contact.as_str()));
+    let address = last_source.or_else(|| address_of(binding?.value.contact.as_str()));
     let account = account::Account::read(&view, &service, (mac, phone), address)?;
     let missing = || format!("a phone of {} has no file {name:?}", account.vendor).into();
     template::render(&account, &name, snapshot)?.ok_or_else(missing)

@@ -1,5 +1,8 @@
 //! The Asterisk that runs on this host. It knows its own folders and account, however it was installed.
 
+use std::fs::File;
+use std::io::Read;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::PathBuf;
 use std::thread::sleep;
 use std::time::{Duration, Instant, SystemTime};
@@ -19,7 +22,8 @@ pub(super) struct Asterisk {
     program: PathBuf,
     /// Its `-C` option.
     options: Vec<String>,
-    pid: i32,
+    /// Its console runs with these ids, because any account can start an Asterisk with a configuration of its own.
+    ids: (u32, u32),
     pub(super) account: User,
     pub(super) config_dir: PathBuf,
     pub(super) module_dir: PathBuf,
@@ -43,7 +47,6 @@ impl Asterisk {
 
     /// `None` for any other process, for a console, and for an Asterisk in a container.
     fn of(process: &Process) -> Option<Self> {
-        use std::os::unix::fs::MetadataExt;
         let program = PathBuf::from(process.exe().ok()?.to_str()?.trim_end_matches(" (deleted)"));
         // Root is about to run this program, and any account can start one of that name.
         let is_roots = |path: &std::path::Path| path.metadata().is_ok_and(|of| of.uid() == 0 && of.mode() & 0o002 == 0);
@@ -59,10 +62,11 @@ impl Asterisk {
             .find(|pair| pair[0] == "-C")
             .unwrap_or_default()
             .to_vec();
+        let status = process.status().ok()?;
         let mut asterisk = Self {
             version: host::run(&program, &["-V"]).ok()?.trim().parse().ok(),
-            account: User::from_uid(process.status().ok()?.euid.into()).ok()??,
-            pid: process.pid,
+            account: User::from_uid(status.euid.into()).ok()??,
+            ids: (status.euid, status.egid),
             program,
             options,
             config_dir: PathBuf::new(),
@@ -75,7 +79,11 @@ impl Asterisk {
                 .find_map(|line| Some(line.trim().strip_prefix(name)?.trim()))
         };
         // Asterisk forks for a script, and its options can name another instance.
-        let pid = std::fs::read_to_string(setting("PID file:")?).ok();
+        let file = File::options()
+            .read(true)
+            .custom_flags(nix::libc::O_NONBLOCK)
+            .open(setting("PID file:")?);
+        let pid = file.and_then(|file| std::io::read_to_string(file.take(16))).ok();
         if pid.is_some_and(|pid| pid.trim() != process.pid.to_string()) {
             return None;
         }
@@ -86,7 +94,11 @@ impl Asterisk {
 
     pub(super) fn cli(&self, line: &str) -> Outcome<String> {
         let options = self.options.iter().map(String::as_str);
-        host::run(&self.program, &Vec::from_iter(options.chain(["-n", "-rx", line])))
+        host::run_as(
+            self.ids,
+            &self.program,
+            &Vec::from_iter(options.chain(["-n", "-rx", line])),
+        )
     }
 
     pub(super) fn runs(&self, module: &str) -> bool {
@@ -124,13 +136,13 @@ impl Asterisk {
         while self.calls()? > 0 {
             sleep(POLL);
         }
-        let (asked, deadline) = (SystemTime::now(), Instant::now() + BOOT);
-        match host::property("asterisk", "MainPID") == self.pid.to_string() {
-            true => drop(host::run("systemctl", &["restart", "asterisk"])?),
-            // It keeps its process, whatever has started it. The connection ends with an error.
-            false => drop(self.cli("core restart when convenient")),
-        }
+        let (asked, mut deadline) = (SystemTime::now(), Instant::now() + BOOT);
+        // It waits for a call that has begun meanwhile, and keeps its process. The connection ends with an error.
+        let _ = self.cli("core restart when convenient");
         while Instant::now() < deadline {
+            if self.calls().is_ok_and(|calls| calls > 0) {
+                deadline = Instant::now() + BOOT;
+            }
             let is_booted = self
                 .cli("core waitfullybooted")
                 .is_ok_and(|said| said.contains("fully booted"));

@@ -3,6 +3,7 @@
 use std::ffi::OsStr;
 use std::io::Write;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -16,10 +17,20 @@ pub(super) fn run(program: impl AsRef<OsStr>, words: &[&str]) -> Outcome<String>
 }
 
 pub(super) fn run_with_input(program: impl AsRef<OsStr>, words: &[&str], input: &str) -> Outcome<String> {
-    let line = format!("`{} {}`", program.as_ref().display(), words.join(" "));
+    finish(Command::new(program), words, input)
+}
+
+/// As [`run`], with the user and group id of another account.
+pub(super) fn run_as((uid, gid): (u32, u32), program: &Path, words: &[&str]) -> Outcome<String> {
+    let mut command = Command::new(program);
+    command.uid(uid).gid(gid);
+    finish(command, words, "")
+}
+
+fn finish(mut command: Command, words: &[&str], input: &str) -> Outcome<String> {
+    let line = format!("`{} {}`", command.get_program().display(), words.join(" "));
     // `su` without a login leaves these folders out.
     let path = format!("{}:/usr/sbin:/sbin", std::env::var("PATH").unwrap_or_default());
-    let mut command = Command::new(program);
     command.args(words).env("PATH", path).current_dir("/");
     let child = command
         .stdin(Stdio::piped())

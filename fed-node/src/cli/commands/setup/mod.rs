@@ -31,14 +31,14 @@ const READY_WITHIN: Duration = Duration::from_secs(180);
 /// completes what is missing, or upgrades the installed program to this one.
 #[derive(Debug, Args)]
 pub(crate) struct SetupArgs {
-    /// Join a federation with the output of `fed-node token join`; - reads stdin [default: found one]
+    /// Join a federation with the output of `fed-node token join`; - asks for it, or reads stdin [default: found one]
     #[arg(long, value_name = "TOKEN")]
     join: Option<String>,
     /// IP address or name at which the other servers reach this one [default: by its routes]
     #[arg(long, value_name = "HOST")]
     address: Option<String>,
     /// Name of this node, unique in the federation [default: the host name]
-    #[arg(long)]
+    #[arg(long, alias = "node-name")]
     name: Option<String>,
 }
 
@@ -60,7 +60,10 @@ pub(in crate::cli) async fn execute(call: &Invocation<'_>, mut args: SetupArgs) 
         return Err(Failure::usage("run setup as root"));
     }
     if args.join.as_deref() == Some("-") {
-        args.join = Some(std::io::read_to_string(std::io::stdin())?);
+        args.join = Some(match std::io::stdin().is_terminal() {
+            true => crate::cli::password::prompt("Join token: ")?.reveal().to_owned(),
+            false => std::io::read_to_string(std::io::stdin())?,
+        });
     }
     let (plan, intent) = (Plan::make(&args).await?, call.intent);
     print(intent.output, &plan)?;
@@ -79,7 +82,10 @@ pub(in crate::cli) async fn execute(call: &Invocation<'_>, mut args: SetupArgs) 
     for step in &plan.steps {
         talk!("* {step}");
         let again = |failure: Failure| Failure {
-            message: format!("{}\nsetup is incomplete; run it again to continue", failure.message),
+            message: format!(
+                "{}\nsetup is incomplete; once that is corrected, run it again to continue",
+                failure.message
+            ),
             ..failure
         };
         step.apply(&plan.program, intent).map_err(again)?;

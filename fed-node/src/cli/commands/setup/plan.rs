@@ -131,7 +131,7 @@ impl Plan {
         if !keys.is_empty() || !Path::new(DEFAULT_FILE).exists() {
             plan.steps.push(Step::Configure(file.with(&keys), keys));
         }
-        plan.service(&config)?;
+        plan.service(&config, identity.is_some())?;
         plan.steps.extend(identity);
         if let Some(asterisk) = &asterisk {
             plan.wiring(&config, asterisk, at_asterisk).await;
@@ -261,9 +261,13 @@ impl Plan {
         let rtp = parsed(asterisk, "rtp.conf");
         let [first, last] = [("rtpstart", "5000"), ("rtpend", "31000")]
             .map(|(name, default)| rtp.option("general", name).unwrap_or(default.to_owned()));
-        self.ports.push(format!(
-            "UDP {port} (SIP) and {first} to {last} (RTP), to the other servers, phones and providers"
-        ));
+        self.ports.extend([
+            format!("UDP {port} (SIP) and {first} to {last} (RTP), to the other servers, phones and providers"),
+            "those of your other SIP transports, such as TCP, to the phones that use them".to_owned(),
+            "with trunk_encryption, TCP 5062 (trunk_tls_port), to the other servers".to_owned(),
+            "with provisioning and a domain, TCP 7443 and port 53 (DNS) or those of their records, to the phones"
+                .to_owned(),
+        ]);
         existing.or(Some(SocketAddr::from(([0, 0, 0, 0], port))))
     }
 
@@ -329,7 +333,12 @@ impl Plan {
         }
     }
 
-    fn service(&mut self, config: &Config) -> Outcome {
+    fn service(&mut self, config: &Config, is_new: bool) -> Outcome {
+        let [command, environment] = ["ExecStart", "Environment"].map(|name| host::property(ACCOUNT, name));
+        let has_options = !command.is_empty() && !command.contains("fed-node run ;") || environment.contains("FED_");
+        if has_options || is_new && host::is_active(ACCOUNT) {
+            self.obstacles.push(format!("the unit fed-node has settings of its own: move them to {DEFAULT_FILE}, or follow the steps by hand in the manual"));
+        }
         let (this, is_packaged) = (std::env::current_exe()?, Path::new(PACKAGED_UNIT).exists());
         self.program = PathBuf::from(if is_packaged { PACKAGED_PROGRAM } else { PROGRAM });
         if fs::read(&self.program).ok() != Some(fs::read(&this)?) {

@@ -75,7 +75,7 @@ impl fmt::Display for Step {
                 "add marked blocks to Asterisk's files (fed-node asterisk-config --write)"
             ),
             Self::Restart(_) => write!(f, "restart Asterisk once it has no calls"),
-            Self::Start { is_active: true } => write!(f, "restart fed-node; calls continue"),
+            Self::Start { is_active: true } => write!(f, "restart fed-node; established calls continue"),
             Self::Start { .. } => write!(f, "enable and start fed-node"),
         }
     }
@@ -159,11 +159,9 @@ impl Step {
             Self::Append { folder, file, text, .. } => {
                 install::append(folder, file, text).map_err(|error| Failure::of(Exit::Failed, &error))
             }
-            Self::Close(files, group) => files.iter().try_for_each(|file| {
-                let closed =
-                    chown(file, None, *group).and_then(|()| fs::set_permissions(file, Permissions::from_mode(0o640)));
-                closed.map_err(|error| at(file, &error))
-            }),
+            Self::Close(files, group) => files
+                .iter()
+                .try_for_each(|file| install::close(file, *group).map_err(|error| at(file, &error))),
             Self::Stanzas { asterisk, is_restarted } => install_stanzas(program, asterisk, *is_restarted, intent),
             Self::Restart(asterisk) => restart(asterisk, intent),
             Self::Start { .. } => {
