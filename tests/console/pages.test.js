@@ -17,7 +17,7 @@ suite("the web console", {
   async "shows servers, locations, moves and calls, with markup as text"(user) {
     await user.page.getByLabel(/calls? between h1 and h2/).waitFor();
     await user.sees("3 of 3");
-    await user.sees("Healthy · Asterisk 16", user.page.getByLabel("Server h2"));
+    await user.sees(`Healthy · Asterisk ${fixture.version}`, user.page.getByLabel("Server h2"));
     await user.sees("leader", user.page.locator(".server-map"));
     await user.sees("No test calls have been placed yet.");
     await user.click("Test now");

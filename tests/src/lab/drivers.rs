@@ -17,7 +17,9 @@ pub(super) fn configure(etc: &Path, root: &Path, drivers: &str) -> Result<()> {
     let has = |driver| drivers.split(',').any(|name| name == driver);
     let mut modules = fs::read_to_string(etc.join("modules.conf"))?;
     if has("sip") {
-        modules = modules.replace("noload => chan_sip.so\n", "");
+        modules = modules
+            .replace("noload => chan_sip.so\n", "")
+            .replace("noload = chan_sip.so\n", "");
         let port = if has("pjsip") { Lab::CHAN_SIP_PORT } else { 5060 };
         fs::write(
             etc.join("sip.conf"),

@@ -153,11 +153,10 @@ impl Lab {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let mut wanted = Vec::from_iter(hosts.iter().map(|host| (*host).into()));
         for (host, version) in wanted.iter_mut().zip(roots::replacements()?.into_iter().cycle()) {
-            // Asterisk 21 has removed chan_sip.
             let needs_chan_sip = host
                 .drivers
                 .is_some_and(|list| list.split(',').any(|driver| driver == "sip"));
-            if !needs_chan_sip || version.number() <= 20 {
+            if !needs_chan_sip || version.root()?.join("usr/lib/asterisk/modules/chan_sip.so").exists() {
                 host.version = version;
             }
         }

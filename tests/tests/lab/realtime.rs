@@ -157,7 +157,9 @@ fn profiles_apply_and_rejected_options_are_reported(lab: &mut Lab, at: usize) ->
     // Asterisk 16 has no tenantid. The command may fail for that reason, after making the change.
     let change = format!("profile set p{at} --set aor.qualify_frequency=1 --set tenantid=a --set set_var=A=1;B=2");
     wait_for_output(host, &change, "")?;
-    wait_for_output(&lab.hosts[1], "status", "does not accept tenantid")?;
+    if lab.hosts[1].asterisk.version().number() == 16 {
+        wait_for_output(&lab.hosts[1], "status", "does not accept tenantid")?;
+    }
     wait_for_output(host, "status", "only the last variable")?;
     eventually(DEADLINE, || {
         ensure!(phone.questions() > before + 2, "the phone is not qualified");

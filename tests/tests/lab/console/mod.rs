@@ -49,7 +49,8 @@ fn an_administrator_uses_every_page(lab: &mut Lab) -> Result<()> {
         lab,
         0,
         "pages",
-        json!({ "caller": describe(&caller), "callee": describe(&callee), "markup": MARKUP, "name": NAME }),
+        json!({ "caller": describe(&caller), "callee": describe(&callee), "markup": MARKUP, "name": NAME,
+            "version": lab.hosts[1].asterisk.version().number() }),
     )?;
 
     call.wait_hang_up(DEADLINE)

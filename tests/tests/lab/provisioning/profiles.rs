@@ -76,7 +76,9 @@ pub(crate) fn an_option_that_one_version_lacks_is_left_out_there_and_reported(la
     let set = "profile set modern --set tenantid=acme --set 100rel=peer_supported --set aor.qualify_2xx_only=yes \
                --set language=fr";
     let printed = output(&lab.hosts[0], set)?;
-    ensure!(printed.contains("does not accept tenantid=acme"), "{printed}");
+    // Current releases of the later branches accept all of them.
+    let is_old = lab.hosts[1].asterisk.version().number() == 16;
+    ensure!(printed.contains("does not accept tenantid=acme") == is_old, "{printed}");
     wait_for_value(&lab.hosts[0], "endpoint/tenant", "tenantid", "acme")?;
     wait_for_value(&lab.hosts[1], "endpoint/tenant", "language", "fr")?;
     // A restarted node reports the same, and rewrites nothing.
@@ -87,7 +89,7 @@ pub(crate) fn an_option_that_one_version_lacks_is_left_out_there_and_reported(la
     let old = &lab.hosts[1];
     for option in ["tenantid", "100rel", "qualify_2xx_only"] {
         for command in ["-o json status", "-o json doctor", "drift --here"] {
-            wait_for_output(old, command, option, true)?;
+            wait_for_output(old, command, option, is_old)?;
         }
     }
     ensure!(old.asterisk.ari("GET", &path("endpoint/tenant"))?.1.contains("marked"));

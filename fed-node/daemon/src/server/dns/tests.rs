@@ -73,7 +73,8 @@ fn a_phone_goes_to_its_sites_servers_unless_its_user_is_assigned_or_they_are_dra
     for server in &mut catalog.zones[0].servers[3..] {
         server.availability = Availability::Drained;
     }
-    assert!(firsts(&catalog).iter().eq(["192.0.2.1", "192.0.2.2", "192.0.2.3"]));
+    // The server in the site's zone stands in.
+    assert!(firsts(&catalog).iter().eq(["192.0.2.1", "192.0.2.2"]));
 }
 
 #[test]
