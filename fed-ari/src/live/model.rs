@@ -88,6 +88,11 @@ impl Model {
         self.channels.get(name)
     }
 
+    /// False for an unknown channel, and for a leg whose call id has not arrived.
+    pub(crate) fn has_call_of(&self, name: &str) -> bool {
+        self.channels.get(name).is_some_and(|channel| !channel.awaits_id)
+    }
+
     pub(crate) fn channels(&self) -> impl Iterator<Item = (&String, &Channel)> {
         self.channels.iter()
     }

@@ -81,6 +81,7 @@ pub(super) async fn ended(cx: &mut Context<'_>) -> Result<Step> {
 /// If the home's dialplan has called the phone that forwards or transfers this call, its stand-in does the same there.
 /// That frees the extension, and leaves the decision to the options of that `Dial`.
 pub(super) async fn divert(cx: &mut Context<'_>, device: &DeviceId, number: &str) -> Result<bool> {
+    cx.services.catch_up_with(cx.channel_name()).await;
     let stand_in = cx
         .services
         .update_calls(|model| model.release_stand_in(cx.channel_name(), device));
@@ -101,4 +102,34 @@ pub(super) async fn divert(cx: &mut Context<'_>, device: &DeviceId, number: &str
 pub(super) async fn diverted(cx: &mut Context<'_>) -> Result<Step> {
     let transfer = format!("Transfer(PJSIP/sip:{}@127.0.0.1)", cx.argument.replace('#', "%23"));
     Ok(Step::Execute(transfer, Then::end(Ending::NORMAL)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::call::testing::{Office, Script};
+
+    #[tokio::test(start_paused = true)]
+    async fn a_transfer_finds_the_stand_in_although_its_request_overtakes_its_events() {
+        let (office, ann) = (Office::new(), DeviceId::new("ann").expect("an id"));
+        let arrive = |channel: &str| {
+            office.event("Newchannel", channel, "Ring", "");
+            office.event("UserEvent", channel, "Ring", "UserEvent: FedCall|FedCall: 1-a.1|");
+        };
+        let (stand_in, mut script) = ("PJSIP/fed-visit-02", Script::of("fed-node-2"));
+        arrive(stand_in);
+        let note = Note::StandsIn("PJSIP/ann-01".to_owned(), ann.clone());
+        office.services.note(stand_in, note);
+
+        let mut cx = office.context(&mut script);
+        let leg = cx.channel_name().to_owned();
+        let late_events = async {
+            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+            arrive(&leg);
+        };
+        let (diverted, ()) = tokio::join!(divert(&mut cx, &ann, "700"), late_events);
+        diverted.expect("no fault");
+        let left = office.services.update_calls(|model| model.release_stand_in(&leg, &ann));
+        assert_eq!(left, None, "the stand-in keeps the extension busy");
+    }
 }

@@ -6,12 +6,17 @@ pub(crate) mod hooks;
 mod own_trunks;
 mod reader;
 
-use std::{collections::HashMap, future::ready, sync::Arc, time::UNIX_EPOCH};
+use std::{
+    collections::HashMap,
+    future::ready,
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
 
 use fed_core::ids::{DeviceId, NodeId};
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 
 pub(super) use self::reader::run;
 use super::{Fault, Services};
@@ -23,6 +28,8 @@ use crate::{
 /// Changes that wait for one feature. One that falls further behind starts again from the model.
 const BACKLOG: usize = 20_000;
 const CONCURRENT: usize = 256;
+/// Well within the time that the dialplan gives a handler.
+const EVENT_LAG: Duration = Duration::from_millis(1_500);
 
 /// Selects the changes that a feature follows.
 type Filter = fn(&Change) -> bool;
@@ -32,6 +39,8 @@ pub(super) struct LiveCalls {
     state: Mutex<State>,
     /// The connection whose channels the model has; `None` while it is incomplete.
     source: watch::Sender<Option<Ami>>,
+    /// Signalled after each input to the model.
+    updated: Notify,
     exchange: exchange::Exchange,
     feed: feed::Feed,
 }
@@ -53,6 +62,7 @@ impl LiveCalls {
         Self {
             state: Mutex::new(state),
             source: watch::Sender::new(None),
+            updated: Notify::new(),
             exchange: exchange::Exchange::default(),
             feed: feed::Feed::default(),
         }
@@ -87,6 +97,23 @@ impl Services {
     /// Whether the model has all channels of this node's Asterisk.
     pub(crate) fn knows_calls(&self) -> bool {
         self.calls.source.borrow().is_some()
+    }
+
+    /// Waits until the model has put a new channel into its call, and so has all earlier events too. The channel's AGI
+    /// request can overtake them.
+    pub(crate) async fn catch_up_with(&self, channel: &str) {
+        let caught_up = async {
+            loop {
+                let updated = self.calls.updated.notified();
+                if self.calls(|model| model.has_call_of(channel)) {
+                    return;
+                }
+                updated.await;
+            }
+        };
+        if tokio::time::timeout(EVENT_LAG, caught_up).await.is_err() {
+            tracing::warn!(channel, "AMI has not reported this channel in time");
+        }
     }
 
     /// Tells the model what a handler does with a channel.
@@ -140,6 +167,7 @@ impl Services {
             let followers = &mut state.followers;
             followers.retain(|(filter, sender)| !filter(&change) || sender.try_send(change.clone()).is_ok());
         }
+        self.calls.updated.notify_waiters();
         result
     }
 }
