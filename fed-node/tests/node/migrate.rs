@@ -168,7 +168,9 @@ fn missing_modules_are_named_by_doctor_and_added_unless_disabled() {
     );
     let text = layout.text("modules.conf");
     assert!(
-        text.contains("load = res_ari.so") && text.contains("load = res_parking.so"),
+        ["res_ari", "res_parking", "res_srtp"]
+            .iter()
+            .all(|module| text.contains(&format!("load = {module}.so"))),
         "{text}"
     );
     assert!(

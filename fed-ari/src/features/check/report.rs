@@ -300,3 +300,16 @@ fn refusal(cause: u8, from: &Node, to: &Node) -> (String, String) {
         ),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_peers_text_is_bounded_and_has_no_control_characters() {
+        let mut check = CallCheck::default();
+        check.note(true, "a\x1b[2J\nb".to_owned(), "x".repeat(9_000));
+        let Problem { cause, remedy, .. } = &check.problems[0];
+        assert_eq!((cause.as_str(), remedy.len()), ("a[2Jb", 500));
+    }
+}

@@ -154,9 +154,10 @@ impl std::str::FromStr for Ttl {
             .ok()
             .or_else(|| Some(time::parse_duration(text)?.as_secs()));
         let seconds = seconds.filter(|seconds| (60..=315_360_000).contains(seconds));
-        seconds
-            .map(Self)
-            .ok_or_else(|| "expected a duration such as 30m, 12h or 90d, from one minute to ten years".to_owned())
+        seconds.map(Self).ok_or_else(|| {
+            "expected a duration such as 30m, 12h or 7d, from one minute to ten years (a week for a join token)"
+                .to_owned()
+        })
     }
 }
 

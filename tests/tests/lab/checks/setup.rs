@@ -88,16 +88,16 @@ pub(super) fn three_servers_need_one_command_each(lab: &mut Lab) -> Result<()> {
         first.sh("fed-node setting get realm")?.trim() == "asterisk",
         "the realm of its phones is lost"
     );
-    let join = || anyhow::Ok(format!("--join {}", first.sh("fed-node token join")?.trim()));
     second.sh(&format!(
         "printf '{OWN_EXTENSION}' >>/etc/asterisk/pjsip.conf; printf '{OWN_DIALPLAN}' >>/etc/asterisk/extensions.conf"
     ))?;
-    let said = set_up(&second, &join()?)?;
+    fs::write(second.file("/root/token"), first.sh("fed-node token join")?)?;
+    let said = set_up(&second, "--join - </root/token")?;
     ensure!(
         said.contains("third voter") && said.contains("1 extension(s) of its own"),
         "{said}"
     );
-    let flags = join()?;
+    let flags = format!("--join {}", first.sh("fed-node token join")?.trim());
     set_up(&third, &flags)?;
     let check = first.sh("fed-node check calls -o json")?;
     is_green(&serde_json::from_str(&check)?, 3)?;

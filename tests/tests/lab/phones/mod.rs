@@ -107,6 +107,8 @@ fn a_new_phone_goes_to_its_sites_server(lab: &mut Lab) -> Result<()> {
                 name.map(str::to_owned).context(file.clone())
             };
             crate::drain::dns::expect(lab, &format!("{} A", server()?), &["ANSWER: 1,", "A 10.77.0.12"])?;
+            let printed = run(lab, &format!("phone file {mac}"))?.to_string();
+            ensure!(printed.contains(&server()?), "not the file of its site: {printed}");
             run(lab, &format!("phone set {mac} --placement user"))?;
             ensure!(server()? == format!("{id}.user.sip.test"));
             run(lab, &format!("phone remove {mac} --yes"))?;

@@ -187,6 +187,24 @@ fn every_vendor_gets_a_host_name_and_the_encryption_of_its_profile() {
 }
 
 #[test]
+fn a_phone_that_answers_by_itself_takes_calls_only_from_its_servers() {
+    for (name, settings) in [
+        ("grandstream", "P298=1 P2347=1"),
+        (
+            "poly",
+            "voIpProt.SIP.alertInfo.1.class=autoAnswer voIpProt.SIP.requestValidation.1.request=INVITE \
+             voIpProt.SIP.requestValidation.1.method=source",
+        ),
+        ("snom", "answer_after_policy=idle filter_registrar=on"),
+    ] {
+        let file = render(&office(name), &vendor(name));
+        for (key, wanted) in settings.split_whitespace().flat_map(|pair| pair.split_once('=')) {
+            assert_eq!(value(&file, key), Some(wanted), "{name} {key}");
+        }
+    }
+}
+
+#[test]
 fn the_phonebook_has_at_most_1000_entries() {
     let map = office("yealink");
     (2_000..3_000).for_each(|number| add_user(&map, &format!("u{number}"), number));
