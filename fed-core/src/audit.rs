@@ -13,6 +13,7 @@ use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+use crate::command::Command;
 use crate::event::Change;
 use crate::ids::{NodeId, Revision, TokenId};
 
@@ -22,6 +23,31 @@ pub const MOST_ENTRIES: u64 = 50_000;
 /// Objects named in one entry for each command; of one that changed more, the rest is counted. Whoever has such a command done names its
 /// objects in notes before it.
 pub const MOST_NAMED: usize = 16;
+
+/// The feature level of [`itemized`].
+#[doc(hidden)]
+pub const ITEMIZED_FROM_LEVEL: u32 = 14;
+
+/// The text of the note that begins an itemized batch. [`Command`] cannot gain a variant, and any other note in a batch
+/// is refused.
+const ITEMIZED: &str = "\0itemized";
+
+/// A batch for [`Command::By`] whose entries name every change, however many there are. Its reply is that of a plain batch.
+#[doc(hidden)]
+#[must_use]
+pub fn itemized(mut commands: Vec<Command>) -> Command {
+    commands.insert(
+        0,
+        Command::Note {
+            text: ITEMIZED.to_owned(),
+        },
+    );
+    Command::Batch(commands)
+}
+
+pub(crate) fn is_itemized(batch: &[Command]) -> bool {
+    matches!(batch.first(), Some(Command::Note { text }) if text == ITEMIZED)
+}
 
 /// Who asked for a change.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -133,7 +159,7 @@ impl Entry {
 pub fn named(changes: &[Change], most: usize) -> Vec<String> {
     let named = changes.iter().take(most);
     let mut what: Vec<_> = named
-        .map(|change| format!("{} {}", change.kind(), change.object()))
+        .map(|change| [change.kind(), " ", &change.object()].concat())
         .collect();
     if changes.len() > most {
         what.push(format!("and {} more", changes.len() - most));

@@ -3,6 +3,7 @@
 //! [`FederationMap`] applies commands; [`MapView`] reads. Both work on any [`crate::kv`] store. Keys are
 //! written by hand, big-endian, in `map::keys`; values go through `stored`.
 
+use crate::audit;
 use crate::command::{Command, Refusal, Reply};
 use crate::event::Change;
 use crate::ids::{NodeId, Revision, SessionId};
@@ -86,6 +87,10 @@ impl Machine for FederationMap {
             Command::PutToken { .. } | Command::RevokeToken { .. } | Command::UseToken { .. } => 2,
             Command::PutDevice { device, .. } if device.credentials.is_sealed() => 2,
             Command::PutSetting { value, .. } if value.is_sealed() => 2,
+            Command::Batch(commands) if audit::is_itemized(commands) => commands
+                .iter()
+                .map(|command| self.level_of(command))
+                .fold(audit::ITEMIZED_FROM_LEVEL, u32::max),
             Command::Batch(commands) => commands.iter().map(|command| self.level_of(command)).max().unwrap_or(1),
             Command::Each(commands) => commands.iter().map(|command| self.level_of(command)).fold(4, u32::max),
             _ => 1,
@@ -93,7 +98,7 @@ impl Machine for FederationMap {
     }
 
     fn newest_level(&self) -> u32 {
-        13
+        14
     }
 
     /// Up to level 4, the default of `locate` meant what is now `direct`, so that value has to be stored. A new

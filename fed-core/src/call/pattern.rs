@@ -58,8 +58,10 @@ impl Pattern {
             rest.next()
                 .is_some_and(|c| ranges.iter().any(|&(low, high)| (low..=high).contains(&c)))
         });
-        let more = rest.count();
-        head && self.tail.map_or(more == 0, |least| more >= least)
+        head && match self.tail {
+            None => rest.next().is_none(),
+            Some(least) => rest.count() >= least,
+        }
     }
 
     /// The characters allowed at each position, sorted, and the least number of further ones if any may follow.

@@ -221,13 +221,18 @@ const REALM_RULE: &str = "use 1 to 80 printable characters without blanks, quote
 const ADDRESS_RULE: &str = "use host:port, the host a name, an IPv4 address or an [IPv6 address]";
 
 fn is_display_text(text: &str, longest: usize) -> bool {
+    // Without an early exit, this compiles to vector instructions.
+    let is_plain = |c: u8| (b' '..=b'~').contains(&c) & (c != b'"') & (c != b'\\') & (c != b'<') & (c != b'>');
+    if text.bytes().fold(true, |all, c| all & is_plain(c)) {
+        return text.len() <= longest;
+    }
     text.chars().count() <= longest && !text.chars().any(|c| c.is_control() || "\"\\<>".contains(c))
 }
 
 /// Whether what people see of a text is what stands in it: embeddings, overrides and isolates make a caller's name look like another's.
 /// Names of languages that are written from right to left need none of them.
 fn reads_as_it_stands(text: &str) -> bool {
-    !text.chars().any(turns)
+    text.is_ascii() || !text.chars().any(turns)
 }
 
 fn turns(c: char) -> bool {
@@ -272,7 +277,7 @@ fn is_host_name(text: &str) -> bool {
         && text.as_bytes()[0].is_ascii_alphanumeric()
 }
 
-fn is_made_of(text: &str, longest: usize, allowed: fn(u8) -> bool) -> bool {
+fn is_made_of(text: &str, longest: usize, allowed: impl Fn(u8) -> bool) -> bool {
     (1..=longest).contains(&text.len()) && text.bytes().all(allowed)
 }
 

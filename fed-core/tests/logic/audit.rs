@@ -1,10 +1,11 @@
 //! The audit log: what is in it, and that nobody changes it unseen.
 
 use crate::common::{Federation, by, device, token, user};
-use fed_core::audit::{Actor, Broken, Entry, Hash, MOST_ENTRIES, verify};
+use fed_core::audit::{Actor, Broken, Entry, Hash, MOST_ENTRIES, itemized, verify};
 use fed_core::command::{Command, Expect, Refusal, Reply};
 use fed_core::ids::{NodeId, Revision, TokenId};
-use fed_core::machine::revision;
+use fed_core::machine::{Machine, revision};
+use fed_core::map::FederationMap;
 
 fn put_user(id: &str) -> Command {
     Command::PutUser {
@@ -202,4 +203,26 @@ fn a_change_has_one_origin_and_a_batch_none_inside() {
             "{reply:?}"
         );
     }
+}
+
+#[test]
+fn an_itemized_batch_replies_like_a_plain_one_and_names_every_change() {
+    let users = Vec::from_iter((0..70).map(|n| put_user(&format!("u{n}"))));
+    let conflict = Command::PutUser {
+        user: user("u0", &[]),
+        expect: Expect::Absent,
+    };
+    let refused = [users.clone(), vec![conflict]].concat();
+    let (mut plain, mut federation) = (Federation::default(), Federation::default());
+    for (commands, count) in [(refused, 0), (users.clone(), 3), (users, 3)] {
+        let expected = plain.reply(by(1, Command::Batch(commands.clone())));
+        let batch = by(1, itemized(commands));
+        assert_eq!(FederationMap.level_of(&batch), 14);
+        assert_eq!(federation.reply(batch), expected);
+        assert_eq!(entries(&federation).len(), count);
+    }
+    let entries = entries(&federation);
+    verify(0, Hash::default(), &entries).unwrap();
+    let named = Vec::from_iter(entries.into_iter().flat_map(|entry| entry.what));
+    assert_eq!(named, Vec::from_iter((0..70).map(|n| format!("user_put u{n}"))));
 }

@@ -83,7 +83,7 @@ fn every_object_of_a_large_change_is_named_and_what_the_map_refuses_is_told() {
     let told = entries(node, "");
     let last = told
         .iter()
-        .position(|entry| entry.contains("and 24 more"))
+        .position(|entry| entry.contains("user_put somebody-of-forty-39"))
         .expect("the change itself");
     for name in &names {
         let named = |entry: &String| entry.contains(&format!("{name}\"")) || entry.contains(&format!("{name} "));
@@ -95,9 +95,9 @@ fn every_object_of_a_large_change_is_named_and_what_the_map_refuses_is_told() {
     write(vec![put("carol", "5001"), put("dave", "5002")], all).unwrap();
     assert_eq!(entries(node, "").len(), before + 1);
     // Asked for once more it changes nothing, and with somebody too much it is refused: by no number of names is anything pushed out.
-    let noted = || entries(node, "asked for together").len();
+    let noted = || entries(node, "somebody-of-forty").len();
     let notes = noted();
-    assert!(notes > 0);
+    assert_eq!(notes, 2);
     let again = || (0..).zip(&names).map(|(n, name)| put(name, &format!("4{n:03}")));
     write(again().collect(), all).unwrap();
     let why = write(again().chain([put("erin", "5001")]).collect(), all).unwrap_err();
@@ -108,8 +108,7 @@ fn every_object_of_a_large_change_is_named_and_what_the_map_refuses_is_told() {
     assert_eq!(noted(), notes);
     // What became of each is told beside it.
     for (what, result) in [
-        ("somebody-of-forty-0", "asked"),
-        ("and 24 more", "done"),
+        ("somebody-of-forty-0", "done"),
         ("user_put carol", "done"),
         ("refused changes", "refused"),
     ] {
@@ -127,6 +126,7 @@ fn every_object_of_a_large_change_is_named_and_what_the_map_refuses_is_told() {
     node.asks(&["user", "remove", "dave", "--yes"]).ok();
     let named = entries(node, "user_deleted dave; device_deleted dave-desk dave-mobile");
     assert_eq!(named.len(), 1, "{named:?}");
+    assert!(named[0].contains("\"result\":\"asked\""), "{named:?}");
     write(vec![put("dave", "5002")], all).unwrap();
     // Refused as a whole, and one of several.
     write(vec![put("erin", "5003"), put("frank", "5001")], all).unwrap_err();

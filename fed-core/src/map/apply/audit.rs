@@ -1,17 +1,20 @@
 //! Changes in somebody's name, and their entries in the audit log.
 
 use super::{Applied, Applier, Stop};
-use crate::audit::{Entry, MOST_ENTRIES, MOST_NAMED, Origin, named};
+use crate::audit::{Entry, MOST_ENTRIES, MOST_NAMED, Origin, is_itemized, named};
 use crate::command::{Command, Object, Refusal};
 use crate::kv::StoreError;
 use crate::map::keys;
 use crate::map::rows;
 use crate::records::check_note;
 
+/// Changes in each entry of an itemized batch.
+const ITEMS: usize = 32;
+
 impl Applier<'_> {
     /// Does `command`, and writes down what it changed. What was refused, or changed nothing, leaves no entry: the log can
     /// only be filled by those who may change the map.
-    pub(super) fn by(&mut self, origin: Origin, command: Command) -> Applied {
+    pub(super) fn by(&mut self, origin: Origin, mut command: Command) -> Applied {
         if matches!(command, Command::By { .. }) {
             return Err(Refusal::Invalid {
                 object: Object::Batch,
@@ -26,6 +29,17 @@ impl Applier<'_> {
             return self.done();
         }
         let before = self.events.len();
+        if let Command::Batch(commands) = &mut command
+            && is_itemized(commands)
+        {
+            commands.remove(0);
+            let reply = self.dispatch(command)?;
+            let entries = Vec::from_iter(self.events[before..].chunks(ITEMS).map(|changes| named(changes, ITEMS)));
+            for what in entries {
+                self.write_down(origin.clone(), what)?;
+            }
+            return Ok(reply);
+        }
         let most = match &command {
             Command::Each(commands) => MOST_NAMED * commands.len(),
             _ => MOST_NAMED,

@@ -1,10 +1,11 @@
 //! Proposes commands on behalf of a caller and completes their audit trail.
 //!
-//! An audit entry names at most [`MOST_NAMED`] objects. A larger command is preceded, in the same proposal group, by
-//! notes that name them all. It is first tried on a linearizable snapshot, so that a refused or empty change cannot
-//! evict older entries with its notes. Refusals go to [`crate::security::audit::refusals`].
+//! The state machine names every change of a batch, from feature level 14 on. Otherwise an audit entry names at most
+//! [`MOST_NAMED`] objects, and a larger command is preceded, in the same proposal group, by notes that name them all. It
+//! is first tried on a linearizable snapshot, so that a refused or empty change cannot evict older entries with its
+//! notes. Refusals go to [`crate::security::audit::refusals`].
 
-use fed_core::audit::MOST_NAMED;
+use fed_core::audit::{ITEMIZED_FROM_LEVEL, MOST_NAMED};
 use fed_core::command::{Command, Reply};
 use fed_core::ids::{DeviceId, Revision, UserId};
 use fed_core::kinds::{self, Owner, RecordCommand};
@@ -129,11 +130,12 @@ impl ApiService {
 
     /// What comes before each of the commands.
     async fn before(&self, commands: &[Command]) -> Vec<Before> {
-        let local = self.0.cluster.local();
+        let (local, level) = (self.0.cluster.local(), self.0.cluster.feature_level());
         let large = commands
             .iter()
+            .filter(|command| level < ITEMIZED_FROM_LEVEL || !matches!(command, Command::Batch(_)))
             .any(|command| may_change_more(command, &MapView::new(&local)));
-        if !large || self.0.cluster.feature_level() < NOTES_FROM_LEVEL {
+        if !large || level < NOTES_FROM_LEVEL {
             return commands.iter().map(|_| Before::Notes(Vec::new())).collect();
         }
         match self.snapshot(pb::Consistency::Linearizable as i32).await {

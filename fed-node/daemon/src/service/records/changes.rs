@@ -1,6 +1,7 @@
 //! The write path: checks reserved names, keeps or seals digests, and attributes each command to its caller.
 
 use data_encoding::HEXLOWER;
+use fed_core::audit::{ITEMIZED_FROM_LEVEL, itemized};
 use fed_core::command::{Command, Expect, Reply};
 use fed_core::ids::Revision;
 use fed_core::kinds::RecordCommand;
@@ -248,6 +249,10 @@ impl ApiService {
 
     /// The command in the caller's name, so that it comes into the audit log; without it while some members do not know such commands.
     pub(crate) fn named(&self, caller: &Caller, command: Command) -> Command {
+        let command = match command {
+            Command::Batch(commands) if self.0.cluster.feature_level() >= ITEMIZED_FROM_LEVEL => itemized(commands),
+            command => command,
+        };
         security::in_the_name_of(caller.who.clone(), &self.0.cluster, &self.0.vault, command)
     }
 }
