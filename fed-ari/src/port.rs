@@ -14,6 +14,7 @@ use fed_core::{
     command::{Command, Reply},
     event::Change,
     ids::{ContactUri, DeviceId, NodeId, Revision, SessionId},
+    kinds::RecordChange,
     kv::ReadStore,
     map::MapView,
     sealing::SealKey,
@@ -74,6 +75,12 @@ pub trait MapPort: Send + Sync + 'static {
     /// Changes after `from`, in order, without gaps or repeats.
     fn watch(&self, from: Revision) -> Box<dyn MapWatch>;
 
+    /// [`MapPort::watch`] for the changes that pass `filter`, which must be quick and take no lock.
+    #[doc(hidden)]
+    fn watch_only(&self, from: Revision, filter: ChangeFilter) -> Box<dyn MapWatch> {
+        Box::new(Filtered(self.watch(from), filter))
+    }
+
     /// Keeps a session open; to be called well within its time to live.
     ///
     /// # Errors
@@ -116,6 +123,33 @@ pub trait MapPort: Send + Sync + 'static {
 pub trait MapWatch: Send {
     /// The next item; waits while there is none. Safe to drop while waiting: nothing is lost.
     async fn next(&mut self) -> MapEvent;
+}
+
+#[doc(hidden)]
+pub type ChangeFilter = Box<dyn Fn(&Change) -> bool + Send + Sync>;
+
+/// Passes the changes of records of these kinds.
+#[doc(hidden)]
+pub fn of_kinds(kinds: &'static [&str]) -> ChangeFilter {
+    Box::new(|change| RecordChange::of(change).is_some_and(|change| kinds.contains(&change.record.kind)))
+}
+
+struct Filtered(Box<dyn MapWatch>, ChangeFilter);
+
+#[async_trait]
+impl MapWatch for Filtered {
+    async fn next(&mut self) -> MapEvent {
+        loop {
+            let mut event = self.0.next().await;
+            if let MapEvent::Changes { changes, .. } = &mut event {
+                changes.retain(&self.1);
+                if changes.is_empty() {
+                    continue;
+                }
+            }
+            return event;
+        }
+    }
 }
 
 /// One item of a watch.

@@ -9,16 +9,15 @@ use fed_core::{
 use tokio::time::timeout;
 
 use super::{Fault, Follower, Services};
-use crate::port::MapEvent;
 
 /// Bounds the effect of a clock that is set.
 const RECHECK: Duration = Duration::from_secs(60);
 
-/// Runs until the watch ends or a deletion fails.
+/// Runs until the map stops or a deletion fails.
 pub(crate) async fn run<K: Kind>(services: &Services, end: fn(&K) -> Option<SystemTime>) -> Result<(), Fault> {
     let port = &*services.port;
-    let mut watch = port.watch(port.applied());
     loop {
+        let seen = port.applied();
         let (now, mut wait, mut due) = (SystemTime::now(), RECHECK, Vec::new());
         if services.members().first() == Some(&port.here()) {
             for (id, record) in port.local().view().records::<K>()? {
@@ -35,16 +34,8 @@ pub(crate) async fn run<K: Kind>(services: &Services, end: fn(&K) -> Option<Syst
         for command in due {
             port.propose(command).await?;
         }
-        let changed = async {
-            while let MapEvent::Changes { changes, .. } = watch.next().await {
-                let matters = |change| Follower::is_of(change, &[K::NAME]) || Follower::moves_hosts(change);
-                if changes.iter().any(matters) {
-                    return true;
-                }
-            }
-            false
-        };
-        if timeout(wait, changed).await == Ok(false) {
+        let matters = |change: &_| Follower::is_of(change, &[K::NAME]) || Follower::moves_hosts(change);
+        if timeout(wait, Follower::changed(port, seen, matters)).await == Ok(false) {
             return Ok(());
         }
     }

@@ -8,45 +8,62 @@ use tokio::time::timeout;
 use super::Services;
 use crate::{
     ami::Ami,
-    port::{MapEvent, MapPort, MapWatch},
+    port::{MapEvent, MapPort},
 };
 
 /// Create it before the first reconciliation, and call [`Follower::next`] after each.
 pub(crate) struct Follower {
     port: Arc<dyn MapPort>,
     ami: Ami,
-    watch: Box<dyn MapWatch>,
     /// The last reconciliation saw at least this revision.
     seen: Revision,
+    /// Whether the last wait ended with a change.
+    pub(crate) has_changed: bool,
 }
 
 impl Follower {
     pub(crate) fn new(services: &Services, ami: &Ami) -> Self {
         let (port, seen) = (Arc::clone(&services.port), services.port.applied());
         Self {
-            watch: port.watch(seen),
+            has_changed: false,
             port,
             ami: ami.clone(),
             seen,
         }
     }
 
-    /// Waits for a change that `matters`, or for `recheck`. Returns false if the watch or the connection has ended.
-    pub(crate) async fn next(&mut self, recheck: Option<Duration>, matters: impl Fn(&Change) -> bool) -> bool {
-        let changed = async {
-            while let MapEvent::Changes { revision, changes } = self.watch.next().await {
-                if revision > self.seen && changes.iter().any(&matters) {
-                    return true;
-                }
+    /// Waits for a change that `matters`, or for `recheck`. Returns false if the map or the connection has ended.
+    pub(crate) async fn next(
+        &mut self,
+        recheck: Option<Duration>,
+        matters: impl Fn(&Change) -> bool + Send + Sync + 'static,
+    ) -> bool {
+        let changed = timeout(
+            recheck.unwrap_or(Duration::MAX),
+            Self::changed(&*self.port, self.seen, matters),
+        );
+        let changed = tokio::select! {
+            () = self.ami.closed() => return false,
+            changed = changed => changed,
+        };
+        (self.seen, self.has_changed) = (self.port.applied(), changed.is_ok());
+        changed.unwrap_or(true)
+    }
+
+    /// Waits until a change that `matters` may have happened after `seen`. Returns false if the map has stopped.
+    pub(crate) async fn changed(
+        port: &dyn MapPort,
+        seen: Revision,
+        matters: impl Fn(&Change) -> bool + Send + Sync + 'static,
+    ) -> bool {
+        let mut watch = port.watch_only(seen, Box::new(matters));
+        loop {
+            match watch.next().await {
+                // An edge repeats the events of `seen`.
+                MapEvent::Changes { revision, .. } if revision <= seen => {}
+                event => return event != MapEvent::Stopped,
             }
-            false
-        };
-        let continues = tokio::select! {
-            () = self.ami.closed() => false,
-            changed = timeout(recheck.unwrap_or(Duration::MAX), changed) => changed.unwrap_or(true),
-        };
-        self.seen = self.port.applied();
-        continues
+        }
     }
 
     /// Whether a record of one of these kinds changed.

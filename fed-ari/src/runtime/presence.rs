@@ -220,8 +220,11 @@ pub(super) fn sessions(port: &dyn MapPort) -> BTreeMap<NodeId, SessionId> {
 /// Passes the map's changes on to the table and the lamps, until the map stops.
 pub(super) async fn follow_map(services: &Arc<Services>) {
     let presence = &services.presence;
+    let is_session = |change: &Change| matches!(change, Change::SessionOpened { .. } | Change::SessionEnded { .. });
+    let has_phones = services.asterisk.is_some();
     loop {
-        let mut events = services.port.watch(services.port.local().revision);
+        let matters = Box::new(move |change: &Change| has_phones || is_session(change));
+        let mut events = services.port.watch_only(services.port.applied(), matters);
         sessions_changed(services);
         presence.message_lamps.refresh_all();
         follow_limits(services);
@@ -235,7 +238,7 @@ pub(super) async fn follow_map(services: &Arc<Services>) {
                 follow_limits(services);
             }
             for change in &changes {
-                if matches!(change, Change::SessionOpened { .. } | Change::SessionEnded { .. }) {
+                if is_session(change) {
                     sessions_changed(services);
                 }
                 presence.busy_lamps.map_changed(change);

@@ -71,3 +71,4 @@ mod upgrade;
 mod validation;
 mod voicemail;
 mod voicemail_copies;
+mod write_cost;

@@ -2,8 +2,10 @@
 //!
 //! Events are kept once, in a ring, whoever watches: a watcher is a position in it. One that falls behind reads on
 //! from where it was; one that falls out of the ring is told so, once, and has to take a snapshot.
+//!
+//! The hub wakes a watcher that has a filter only for events that pass it, and moves it past all others.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -45,6 +47,26 @@ pub enum WatchItem<E> {
     },
 }
 
+/// Selects the events of a watch. It runs inside apply.
+pub(crate) type Filter<E> = Arc<dyn Fn(&E) -> bool + Send + Sync>;
+
+/// The hub's side of a watch.
+struct Watcher<E> {
+    /// Everything up to this revision was delivered or filtered out.
+    position: Arc<AtomicU64>,
+    filter: Option<Filter<E>>,
+    /// It has read the whole ring, and has not been woken since.
+    is_idle: bool,
+    wake: watch::Sender<()>,
+}
+
+impl<E> Watcher<E> {
+    fn wake(&mut self) {
+        self.is_idle = false;
+        self.wake.send_replace(());
+    }
+}
+
 struct Ring<E> {
     /// All events after this revision are here.
     floor: Revision,
@@ -55,8 +77,7 @@ struct Ring<E> {
     sizes: VecDeque<usize>,
     bytes: usize,
     closed: bool,
-    /// How far each watcher was given everything, by its number.
-    positions: HashMap<u64, Arc<AtomicU64>>,
+    watchers: BTreeMap<u64, Watcher<E>>,
     next_watcher: u64,
 }
 
@@ -80,7 +101,6 @@ impl Capacity {
 pub(crate) struct Hub<E> {
     ring: Mutex<Ring<E>>,
     capacity: Capacity,
-    changed: watch::Sender<()>,
 }
 
 impl<E: Serialize> Hub<E> {
@@ -93,51 +113,58 @@ impl<E: Serialize> Hub<E> {
                 sizes: VecDeque::new(),
                 bytes: 0,
                 closed: false,
-                positions: HashMap::new(),
+                watchers: BTreeMap::new(),
                 next_watcher: 0,
             }),
             capacity,
-            changed: watch::Sender::new(()),
         }
     }
 
-    /// Adds what happened, by increasing revision; `now` is the revision of the state after it.
-    pub(crate) fn push(&self, happened: Vec<(Revision, Vec<E>)>, now: Revision) {
+    /// Adds events by increasing revision; `now` is the state's revision after them. Returns how many watchers it woke.
+    pub(crate) fn push(&self, happened: Vec<(Revision, Vec<E>)>, now: Revision) -> u64 {
         let sizes: Vec<usize> = happened.iter().map(|(_, events)| size(events)).collect();
-        {
-            let mut ring = self.ring.lock();
-            if happened.is_empty() && ring.now == now {
-                return;
-            }
-            for (revision, events) in happened {
-                ring.events.push_back((revision, Arc::new(events)));
-            }
-            ring.now = now;
-            ring.bytes += sizes.iter().sum::<usize>();
-            ring.sizes.extend(sizes);
-            let is_full =
-                |ring: &Ring<E>| ring.events.len() > self.capacity.revisions || ring.bytes > self.capacity.bytes;
-            while ring.events.len() > 1 && is_full(&ring) {
-                if let (Some((revision, _)), Some(size)) = (ring.events.pop_front(), ring.sizes.pop_front()) {
-                    ring.floor = revision;
-                    ring.bytes -= size;
-                }
+        let mut ring = self.ring.lock();
+        if happened.is_empty() && ring.now == now {
+            return 0;
+        }
+        let mut woken = Vec::new();
+        for watcher in ring.watchers.values_mut().filter(|watcher| watcher.is_idle) {
+            let mut events = happened.iter().flat_map(|(_, events)| events);
+            if watcher.filter.as_deref().is_none_or(|filter| events.any(filter)) {
+                watcher.is_idle = false;
+                woken.push(watcher.wake.clone());
+            } else {
+                watcher.position.fetch_max(now.0, Ordering::Relaxed);
             }
         }
-        self.changed.send_replace(());
+        for (revision, events) in happened {
+            ring.events.push_back((revision, Arc::new(events)));
+        }
+        ring.now = now;
+        ring.bytes += sizes.iter().sum::<usize>();
+        ring.sizes.extend(sizes);
+        let is_full = |ring: &Ring<E>| ring.events.len() > self.capacity.revisions || ring.bytes > self.capacity.bytes;
+        while ring.events.len() > 1 && is_full(&ring) {
+            if let (Some((revision, _)), Some(size)) = (ring.events.pop_front(), ring.sizes.pop_front()) {
+                ring.floor = revision;
+                ring.bytes -= size;
+            }
+        }
+        // A woken watcher takes the lock first of all.
+        drop(ring);
+        woken.iter().for_each(|wake| wake.send_replace(()));
+        woken.len() as u64
     }
 
     /// The state jumped to `now`: how it got there is not known here.
     pub(crate) fn jump(&self, now: Revision) {
-        {
-            let mut ring = self.ring.lock();
-            ring.events.clear();
-            ring.sizes.clear();
-            ring.bytes = 0;
-            ring.floor = now;
-            ring.now = now;
-        }
-        self.changed.send_replace(());
+        let mut ring = self.ring.lock();
+        ring.events.clear();
+        ring.sizes.clear();
+        ring.bytes = 0;
+        ring.floor = now;
+        ring.now = now;
+        ring.watchers.values_mut().for_each(Watcher::wake);
     }
 
     /// How many watch, and how many revisions the slowest of them was not given yet.
@@ -145,16 +172,17 @@ impl<E: Serialize> Hub<E> {
         let ring = self.ring.lock();
         let last = ring.events.back().map_or(0, |(revision, _)| revision.0);
         let lag = ring
-            .positions
+            .watchers
             .values()
-            .map(|at| last.saturating_sub(at.load(Ordering::Relaxed)));
-        (ring.positions.len(), lag.max().unwrap_or(0))
+            .map(|watcher| last.saturating_sub(watcher.position.load(Ordering::Relaxed)));
+        (ring.watchers.len(), lag.max().unwrap_or(0))
     }
 
     /// Ends all watches.
     pub(crate) fn close(&self) {
-        self.ring.lock().closed = true;
-        self.changed.send_replace(());
+        let mut ring = self.ring.lock();
+        ring.closed = true;
+        ring.watchers.values_mut().for_each(Watcher::wake);
     }
 }
 
@@ -170,8 +198,9 @@ pub struct Watch<E> {
     changed: watch::Receiver<()>,
     /// Everything up to here was delivered.
     at: Revision,
-    /// The same, for whoever counts watchers.
-    told: Arc<AtomicU64>,
+    /// See [`Watcher::position`].
+    position: Arc<AtomicU64>,
+    filter: Option<Filter<E>>,
     number: u64,
     taken: VecDeque<(Revision, Arc<Vec<E>>)>,
     /// When to say how far the state is, if nothing else is said before; set while somebody waits.
@@ -187,27 +216,34 @@ enum Look {
 }
 
 impl<E: Clone> Watch<E> {
-    pub(crate) fn new(hub: Arc<Hub<E>>, after: Revision) -> Self {
-        let changed = hub.changed.subscribe();
+    pub(crate) fn new(hub: Arc<Hub<E>>, after: Revision, filter: Option<Filter<E>>) -> Self {
+        let (wake, changed) = watch::channel(());
         #[cfg(feature = "planted-bugs")]
         let after = if after.0 > 0 && crate::planted::is("watch-one-too-far") {
             after.next()
         } else {
             after
         };
-        let told = Arc::new(AtomicU64::new(after.0));
+        let position = Arc::new(AtomicU64::new(after.0));
+        let watcher = Watcher {
+            position: position.clone(),
+            filter: filter.clone(),
+            is_idle: false,
+            wake,
+        };
         let number = {
             let mut ring = hub.ring.lock();
             ring.next_watcher += 1;
             let number = ring.next_watcher;
-            ring.positions.insert(number, told.clone());
+            ring.watchers.insert(number, watcher);
             number
         };
         Self {
             hub,
             changed,
             at: after,
-            told,
+            position,
+            filter,
             number,
             taken: VecDeque::new(),
             progress_at: None,
@@ -233,7 +269,10 @@ impl<E: Clone> Watch<E> {
             if let Some((revision, events)) = self.taken.pop_front() {
                 self.progress_at = None;
                 self.move_to(revision);
-                let events = Arc::unwrap_or_clone(events);
+                let events = self.select(&events);
+                if events.is_empty() {
+                    continue;
+                }
                 return Some(WatchItem::Events { revision, events });
             }
             match self.look() {
@@ -246,6 +285,7 @@ impl<E: Clone> Watch<E> {
                     self.ended = true;
                     return Some(WatchItem::Stopped { at: self.at });
                 }
+                Look::Wait if self.filter.is_some() => self.changed.changed().await.ok()?,
                 Look::Wait => {
                     // Not from the last change on: commands without events would put it off for ever.
                     let progress_at = *self.progress_at.get_or_insert_with(|| Instant::now() + PROGRESS);
@@ -272,7 +312,7 @@ impl<E: Clone> Watch<E> {
         while self.at < revision {
             if let Some((at, events)) = self.taken.pop_front() {
                 self.move_to(at);
-                all.extend(events.iter().cloned());
+                all.extend(self.select(&events));
                 continue;
             }
             match self.look() {
@@ -286,19 +326,28 @@ impl<E: Clone> Watch<E> {
         Some(all)
     }
 
+    fn select(&self, events: &[E]) -> Vec<E> {
+        let passes = |event: &&E| self.filter.as_deref().is_none_or(|filter| filter(event));
+        events.iter().filter(passes).cloned().collect()
+    }
+
     fn look(&mut self) -> Look {
         self.changed.mark_unchanged();
-        let ring = self.hub.ring.lock();
+        let mut ring = self.hub.ring.lock();
+        self.at = Revision(self.position.load(Ordering::Relaxed));
         if self.at < ring.floor {
             return Look::Compacted(ring.floor);
         }
         let next = ring.events.partition_point(|(revision, _)| *revision <= self.at);
-        self.taken.extend(ring.events.iter().skip(next).take(TAKE).cloned());
+        self.taken.extend(ring.events.range(next..).take(TAKE).cloned());
         if !self.taken.is_empty() {
             Look::Took
         } else if ring.closed {
             Look::Closed
         } else {
+            ring.watchers
+                .entry(self.number)
+                .and_modify(|watcher| watcher.is_idle = true);
             Look::Wait
         }
     }
@@ -320,12 +369,85 @@ impl<E: Clone> Watch<E> {
 
     fn move_to(&mut self, revision: Revision) {
         self.at = revision;
-        self.told.store(revision.0, Ordering::Relaxed);
+        self.position.fetch_max(revision.0, Ordering::Relaxed);
     }
 }
 
 impl<E> Drop for Watch<E> {
     fn drop(&mut self) {
-        self.hub.ring.lock().positions.remove(&self.number);
+        self.hub.ring.lock().watchers.remove(&self.number);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    fn odd_numbers(after: u64) -> (Arc<Hub<u8>>, Watch<u8>) {
+        let hub = Arc::new(Hub::new(Revision(0), Capacity::of(4)));
+        let watch = Watch::new(hub.clone(), Revision(after), Some(Arc::new(|n| n % 2 == 1)));
+        (hub, watch)
+    }
+
+    fn push(hub: &Hub<u8>, revision: u64, events: &[u8]) -> u64 {
+        hub.push(vec![(Revision(revision), events.to_vec())], Revision(revision))
+    }
+
+    fn poll(watch: &mut Watch<u8>) -> Option<WatchItem<u8>> {
+        watch.next().now_or_never().flatten()
+    }
+
+    fn events(revision: u64, events: &[u8]) -> Option<WatchItem<u8>> {
+        Some(WatchItem::Events {
+            revision: Revision(revision),
+            events: events.to_vec(),
+        })
+    }
+
+    #[test]
+    fn other_events_neither_wake_a_filtered_watch_nor_leave_it_behind() {
+        let (hub, mut watch) = odd_numbers(0);
+        assert_eq!(poll(&mut watch), None);
+        assert_eq!((1..=20).map(|revision| push(&hub, revision, &[2])).sum::<u64>(), 0);
+        assert_eq!(hub.watchers(), (1, 0));
+        assert_eq!(
+            [push(&hub, 21, &[2, 3]), push(&hub, 22, &[4]), push(&hub, 23, &[5])],
+            [1, 0, 0]
+        );
+        assert_eq!(
+            [(); 3].map(|()| poll(&mut watch)),
+            [events(21, &[3]), events(23, &[5]), None]
+        );
+    }
+
+    #[test]
+    fn a_filtered_watch_reports_what_it_may_have_missed() {
+        let (hub, mut watch) = odd_numbers(0);
+        assert_eq!(poll(&mut watch), None);
+        assert_eq!(
+            (1..=5)
+                .map(|revision| push(&hub, revision, &[revision as u8]))
+                .sum::<u64>(),
+            1
+        );
+        assert_eq!(poll(&mut watch), Some(WatchItem::Compacted { oldest: Revision(1) }));
+
+        let (hub, mut watch) = odd_numbers(0);
+        assert_eq!(poll(&mut watch), None);
+        hub.jump(Revision(9));
+        push(&hub, 10, &[2]);
+        assert_eq!(poll(&mut watch), Some(WatchItem::Compacted { oldest: Revision(9) }));
+    }
+
+    #[test]
+    fn a_filtered_watch_ahead_of_the_replica_does_not_move_back() {
+        let (hub, mut watch) = odd_numbers(2);
+        for revision in 1..=3 {
+            assert_eq!(poll(&mut watch), None);
+            push(&hub, revision, &[u8::from(revision > 1)]);
+        }
+        assert_eq!(poll(&mut watch), events(3, &[1]));
     }
 }

@@ -6,6 +6,7 @@
 mod append;
 mod caller;
 mod channels;
+mod commits;
 mod confirmed;
 mod network;
 mod report;

@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::append::{self, unreachable};
 use super::channels::{Channels, Client, Lane};
-use super::{Report, send};
+use super::{Report, commits, send};
 use crate::protocol::wire;
 use crate::protocol::{Peer, TypeConfig, Vote};
 use crate::storage::state::{History, SnapshotDir, Verdict};
@@ -141,6 +141,11 @@ impl NetStreamAppend<TypeConfig> for PeerNetwork {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
+        let sent = self.channels.metrics.write_messages.clone();
+        let input = match self.lane {
+            Lane::Append => Box::pin(commits::piggyback(input, sent)).left_stream(),
+            _ => input.right_stream(),
+        };
         Box::pin(async move {
             let client = self.client(self.lane)?;
             let opening = append::stream(self.channels.clone(), client, self.target, input);

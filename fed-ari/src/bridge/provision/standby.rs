@@ -12,7 +12,7 @@ use crate::{
     bridge::blocking,
     client::AriClient,
     plan::payload::{self, Probed},
-    port::{MapEvent, MapPort, MapSnapshot, MapWatch},
+    port::{MapPort, MapSnapshot},
     render::{Scope, Target},
     standby::{Part, Requests, Standby},
 };
@@ -33,7 +33,8 @@ pub(crate) async fn keep_saved(client: AriClient, port: Arc<dyn MapPort>, target
             continue;
         };
         let (snapshot, password, began) = (port.local(), client.password(), Instant::now());
-        let mut watch = port.watch(snapshot.revision);
+        let matters = move |change: &_| Scope::of_change(change).is_some_and(|scope| !(realtime && scope.is_of_user()));
+        let mut watch = port.watch_only(snapshot.revision, Box::new(matters));
         let is_saved = match requests(&client, &probes, &snapshot, &target, realtime).await {
             Ok(requests) => standby.save(Part::Objects, requests).await,
             Err(error) => {
@@ -43,21 +44,11 @@ pub(crate) async fn keep_saved(client: AriClient, port: Arc<dyn MapPort>, target
         };
         drop(snapshot);
         sleep(SHORTEST_PAUSE.max(began.elapsed() * PAUSE_FACTOR)).await;
-        while timeout(RECHECK, changed(&mut *watch, realtime)).await.is_err()
+        while timeout(RECHECK, watch.next()).await.is_err()
             && is_saved
             && standby.has(Part::Objects)
             && password == client.password()
         {}
-    }
-}
-
-/// Waits for a change that concerns the file, or for the end of the watch.
-async fn changed(watch: &mut dyn MapWatch, realtime: bool) {
-    while let MapEvent::Changes { changes, .. } = watch.next().await {
-        let mut scopes = changes.iter().filter_map(Scope::of_change);
-        if scopes.any(|scope| !(realtime && scope.is_of_user())) {
-            return;
-        }
     }
 }
 

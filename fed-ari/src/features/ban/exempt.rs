@@ -85,7 +85,9 @@ impl Known {
 
 pub(super) async fn follow(services: &Services) -> Result<(), Fault> {
     let (known, snapshot) = (services.state::<Known>(), services.port.local());
-    let (mut watch, reader) = (services.port.watch(snapshot.revision), Arc::clone(&known));
+    let is_binding = |change: &Change| matches!(change, Change::Bound { .. } | Change::Unbound { .. });
+    let mut watch = services.port.watch_only(snapshot.revision, Box::new(is_binding));
+    let reader = Arc::clone(&known);
     tokio::task::spawn_blocking(move || reader.read(&snapshot.view())).await??;
     let rescan = Instant::now() + RESCAN;
     while let Ok(MapEvent::Changes { changes, .. }) = timeout_at(rescan, watch.next()).await {

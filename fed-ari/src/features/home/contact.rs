@@ -148,7 +148,14 @@ pub(super) async fn keep(services: &Services, ari: &AriClient, ami: &Ami) -> Res
         placed: BTreeSet::new(),
         reserved: BTreeMap::new(),
     };
-    let (mut watch, mut renewals) = (services.port.watch(services.port.applied()), interval(RENEW_EVERY));
+    let matters = |change: &Change| match change {
+        Change::Bound { .. } | Change::Unbound { .. } | Change::SessionOpened { .. } | Change::SessionEnded { .. } => {
+            true
+        }
+        _ => Follower::is_of(change, &[HomeExtension::NAME]),
+    };
+    let mut watch = services.port.watch_only(services.port.applied(), Box::new(matters));
+    let mut renewals = interval(RENEW_EVERY);
     renewals.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
@@ -162,8 +169,7 @@ pub(super) async fn keep(services: &Services, ari: &AriClient, ami: &Ami) -> Res
                         }
                         Change::Unbound { binding, .. } => stand_ins.update(&binding.device, false).await?,
                         Change::SessionOpened { .. } | Change::SessionEnded { .. } => renewals.reset_immediately(),
-                        _ if Follower::is_of(change, &[HomeExtension::NAME]) => renewals.reset_after(LIFETIME / 100),
-                        _ => {}
+                        _ => renewals.reset_after(LIFETIME / 100),
                     }
                 }
             }

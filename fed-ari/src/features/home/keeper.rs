@@ -4,10 +4,7 @@ use std::{
     collections::BTreeSet,
     io,
     path::PathBuf,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -35,7 +32,7 @@ use crate::{
     ami::{Action, Ami},
     call::Result,
     client::AriClient,
-    port::{MapEvent, MapPort},
+    port::MapPort,
     runtime::{
         Follower, Services,
         config_file::unless_refused,
@@ -160,7 +157,7 @@ async fn follow(
     ))
     .await?;
     ami.send(Action::new("Events").with("EventMask", "system")).await?;
-    let (mut follower, has_changed) = (Follower::new(services, &ami), AtomicBool::new(false));
+    let mut follower = Follower::new(services, &ami);
     // What the previous listing lacked too. A single one may have met a reload half way.
     let mut missing = BTreeSet::new();
     loop {
@@ -192,15 +189,14 @@ async fn follow(
                     Err(error) => tracing::debug!(%error, "the mirror of this home is behind"),
                 }
             }
-            let note = |change: &Change| matters(change).then(|| has_changed.store(true, Relaxed)).is_some();
             tokio::select! {
                 Some(_) = reloads.recv() => break,
-                continues = follower.next(Some(CHECK_EVERY), note) => if !continues { return Ok(()) },
+                continues = follower.next(Some(CHECK_EVERY), matters) => if !continues { return Ok(()) },
             }
             if was_reloaded(&ami, WATCHED).await? {
                 break;
             }
-            is_due |= has_changed.swap(false, Relaxed);
+            is_due |= follower.has_changed;
             sleep(SETTLE).await;
         }
         sleep(SETTLE).await;
@@ -328,11 +324,10 @@ async fn write(port: &dyn MapPort, mirror: Mirror) -> Result<Option<String>> {
 /// At the first member: removes the mirror of a home that was undone, or whose server has left.
 pub(super) async fn remove_former(services: &Services) -> Result {
     let port = &*services.port;
-    let mut watch = port.watch(port.applied());
-    let mut has_leftovers;
     loop {
+        let seen = port.applied();
         let former = Mirror::of_former_homes(&port.local().view())?;
-        has_leftovers = !former.removals.is_empty();
+        let has_leftovers = !former.removals.is_empty();
         if has_leftovers && services.members().first() == Some(&port.here()) {
             let homes = port.local().view().records::<Home>()?;
             if homes
@@ -345,18 +340,14 @@ pub(super) async fn remove_former(services: &Services) -> Result {
             let former = Mirror::of_former_homes(&snapshot.view())?;
             write(port, former).await?;
         }
-        let matters = |change: &Change| match change {
+        let matters = move |change: &Change| match change {
             Change::NodeDeleted { .. } => true,
             Change::SessionOpened { .. } | Change::SessionEnded { .. } => has_leftovers,
             _ => RecordChange::of(change)
                 .is_some_and(|of| of.record.kind == Home::NAME || has_leftovers && of.schema.takes_calls()),
         };
-        loop {
-            match watch.next().await {
-                MapEvent::Changes { changes, .. } if changes.iter().any(matters) => break,
-                MapEvent::Changes { .. } => {}
-                MapEvent::Compacted | MapEvent::Stopped => return Ok(()),
-            }
+        if !Follower::changed(port, seen, matters).await {
+            return Ok(());
         }
     }
 }

@@ -104,7 +104,7 @@ pub(super) async fn follow(services: &Services) -> Result {
             ended = pass(services, &ami, &ended).await?;
             sleep(BETWEEN_PASSES).await;
         }
-        let matters = |change: &Change| match change {
+        let matters = move |change: &Change| match change {
             Change::NodePut { id } => *id == here,
             Change::Unbound { binding, .. } => is_drained && binding.node == here,
             _ => false,

@@ -194,7 +194,7 @@ async fn keep(services: &Services, router: &Router) -> Result {
         }
         let dropped = synced?;
         let recheck = hosting::hand_over::<Queue>(services, &ami, router, &dropped).await?;
-        let matters = |change: &Change| match change {
+        let matters = move |change: &Change| match change {
             Change::Bound { binding } | Change::Unbound { binding, .. } => phones.contains(&binding.device),
             _ => {
                 Follower::is_of(change, &kinds)

@@ -209,7 +209,9 @@ impl Observer {
 
     /// Notes each move of a device from one node to another; ends with the node.
     async fn follow_moves(&self) {
-        let mut watch = self.cluster.watch(self.cluster.revision());
+        let is_binding = |change: &Change| matches!(change, Change::Bound { .. } | Change::Unbound { .. });
+        let from_now = || self.cluster.watch_only(self.cluster.revision(), is_binding);
+        let mut watch = from_now();
         loop {
             // Nobody waits for the diary: what comes at short distances is looked at together, not by a wake-up for each change.
             let item = match watch.next().now_or_never() {
@@ -226,7 +228,7 @@ impl Observer {
                     }
                 }
                 Some(WatchItem::Progress(_)) => {}
-                Some(WatchItem::Compacted { .. }) => watch = self.cluster.watch(self.cluster.revision()),
+                Some(WatchItem::Compacted { .. }) => watch = from_now(),
                 Some(WatchItem::Stopped { .. }) | None => return,
             }
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use fed_ari::port::{Heard, MapEvent, MapPort, MapSnapshot, MapWatch, PortError, Proposed, Registration};
+use fed_ari::port::{ChangeFilter, Heard, MapEvent, MapPort, MapSnapshot, MapWatch, PortError, Proposed, Registration};
 use fed_core::audit::Actor;
 use fed_core::command::Command;
 use fed_core::event::Change;
@@ -139,7 +139,11 @@ impl MapPort for RaftPort {
     }
 
     fn watch(&self, from: Revision) -> Box<dyn MapWatch> {
-        Box::new(RaftWatch(self.cluster.watch(from)))
+        self.watch_only(from, Box::new(|_| true))
+    }
+
+    fn watch_only(&self, from: Revision, filter: ChangeFilter) -> Box<dyn MapWatch> {
+        Box::new(RaftWatch(self.cluster.watch_only(from, filter)))
     }
 
     async fn keep_alive(&self, session: SessionId) -> Result<(), PortError> {

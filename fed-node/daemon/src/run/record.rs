@@ -53,7 +53,11 @@ pub(super) async fn keep_while_staying(
 
 /// Keeps the record as it should be until dropped: after a start, a change of configuration, an upgrade of Asterisk.
 pub(super) async fn keep(port: &dyn MapPort, wanted: Node, mut told: watch::Receiver<Told>) {
-    let mut watch = port.watch(port.applied());
+    let here = wanted.id;
+    let is_own =
+        move |change: &Change| matches!(change, Change::NodePut { id } | Change::NodeDeleted { id } if *id == here);
+    let from_now = || port.watch_only(port.applied(), Box::new(is_own));
+    let mut watch = from_now();
     let mut complained = false;
     loop {
         let asterisk = told.borrow_and_update().clone();
@@ -78,30 +82,13 @@ pub(super) async fn keep(port: &dyn MapPort, wanted: Node, mut told: watch::Rece
             }
             Err(error) => return tracing::error!(%error, "the map cannot be read [{}]", Code::StoreDamaged),
         }
-        loop {
-            tokio::select! {
-                changed = told.changed() => {
-                    if changed.is_err() {
-                        return;
-                    }
-                    break;
-                }
-                event = watch.next() => match event {
-                    MapEvent::Changes { changes, .. } => {
-                        let mine = |change: &Change| {
-                            matches!(change, Change::NodePut { id } | Change::NodeDeleted { id } if *id == wanted.id)
-                        };
-                        if changes.iter().any(mine) {
-                            break;
-                        }
-                    }
-                    MapEvent::Compacted => {
-                        watch = port.watch(port.applied());
-                        break;
-                    }
-                    MapEvent::Stopped => return,
-                },
-            }
+        tokio::select! {
+            changed = told.changed() => if changed.is_err() { return },
+            event = watch.next() => match event {
+                MapEvent::Changes { .. } => {}
+                MapEvent::Compacted => watch = from_now(),
+                MapEvent::Stopped => return,
+            },
         }
     }
 }

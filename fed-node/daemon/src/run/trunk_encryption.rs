@@ -45,17 +45,16 @@ pub(super) struct TrunkEncryption {
 impl TrunkEncryption {
     /// Checks periodically and when a trunk setting changes, until the map stops.
     pub(super) async fn run(mut self, status: watch::Sender<EncryptionStatus>) {
-        let mut changes = self.map.watch(self.map.applied());
         let mut interval = tokio::time::interval(CHECK_INTERVAL);
         interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let is_setting = |change: &Change| matches!(change, Change::SettingPut { key } if key.starts_with("trunk_"));
+        let mut changes = self.map.watch_only(self.map.applied(), Box::new(is_setting));
         loop {
             tokio::select! {
                 _ = interval.tick() => {}
                 event = changes.next() => match event {
-                    MapEvent::Changes { changes, .. } if changes.iter().any(is_setting) => {}
-                    MapEvent::Changes { .. } => continue,
-                    MapEvent::Compacted => changes = self.map.watch(self.map.applied()),
+                    MapEvent::Changes { .. } => {}
+                    MapEvent::Compacted => changes = self.map.watch_only(self.map.applied(), Box::new(is_setting)),
                     MapEvent::Stopped => return,
                 },
             }

@@ -153,6 +153,7 @@ async fn forward<M: Machine>(node: &Engine<M>, leader: u64, address: &str, group
         Ok(client) => client.max_decoding_message_size(LARGEST_REPLIES),
         Err(_) => return Attempt::Certainly(Why::NotLeader),
     };
+    node.metrics.write_messages.inc();
     let message = proto::ProposeRequest { requests };
     let call = client.propose(node.channels.request(leader, message));
     let answered = tokio::select! {

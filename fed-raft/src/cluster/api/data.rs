@@ -1,5 +1,6 @@
 //! Writes, reads, watches, sessions and backups.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use fed_machine::ids::{Revision, SessionId};
@@ -143,7 +144,19 @@ impl<M: Machine> Cluster<M> {
     /// [`WatchItem::Compacted`](crate::WatchItem::Compacted).
     #[must_use]
     pub fn watch(&self, after: Revision) -> Watch<M::Event> {
-        Watch::new(self.node.engine.state.hub.clone(), after)
+        Watch::new(self.node.engine.state.hub.clone(), after, None)
+    }
+
+    /// [`watch`](Self::watch) for the events that pass `filter`, without progress items. Other events do not wake it, so
+    /// read it only with [`Watch::next`]. The filter runs inside apply, and must not block or panic.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn watch_only(
+        &self,
+        after: Revision,
+        filter: impl Fn(&M::Event) -> bool + Send + Sync + 'static,
+    ) -> Watch<M::Event> {
+        Watch::new(self.node.engine.state.hub.clone(), after, Some(Arc::new(filter)))
     }
 }
 

@@ -252,6 +252,8 @@ fn columns(kind: Kind) -> Vec<ColumnFamilyDescriptor> {
         Kind::Log => {
             let mut entries = Options::default();
             entries.set_write_buffer_size(32 << 20);
+            // Entries are purged soon after they reach a file.
+            entries.set_compression_type(DBCompressionType::None);
             entries.set_max_write_buffer_number(4);
             vec![
                 ColumnFamilyDescriptor::new(TABLES.0, Options::default()),

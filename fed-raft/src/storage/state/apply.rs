@@ -92,7 +92,8 @@ impl<M: Machine> State<M> {
         self.history.advance(self.view(), &digests, last_request);
         #[cfg(feature = "simulation")]
         self.tell_applied(seen)?;
-        self.hub.push(happened, self.revision());
+        let woken = self.hub.push(happened, self.revision());
+        self.metrics.watch_wakeups.inc_by(woken);
         for (responder, answer) in answers {
             responder.send(answer);
         }

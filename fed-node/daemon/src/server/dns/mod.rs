@@ -70,11 +70,20 @@ struct Follower {
     resolved: HashMap<NodeId, Vec<SocketAddr>>,
 }
 
+fn concerns_dns(change: &Change) -> bool {
+    match change {
+        Change::NodePut { .. } | Change::NodeDeleted { .. } => true,
+        Change::SessionOpened { .. } | Change::SessionEnded { .. } => true,
+        _ => RecordChange::of(change)
+            .is_some_and(|of| [Assignment::NAME, Domain::NAME, Site::NAME].contains(&of.record.kind)),
+    }
+}
+
 impl Follower {
     /// Returns when the map stops.
     async fn follow(&mut self) -> Result<(), Fault> {
         loop {
-            let mut watch = self.port.watch(self.port.applied());
+            let mut watch = self.port.watch_only(self.port.applied(), Box::new(concerns_dns));
             let snapshot = self.port.local();
             let assignments = tokio::task::spawn_blocking(move || assignments(&snapshot)).await??;
             self.catalog.write().assignments = assignments;
@@ -103,13 +112,7 @@ impl Follower {
     /// Updates an assignment. Returns whether the zones need a refresh.
     fn apply(&self, change: &Change) -> Result<bool, Fault> {
         let Some(RecordChange { record, .. }) = RecordChange::of(change) else {
-            return Ok(matches!(
-                change,
-                Change::NodePut { .. }
-                    | Change::NodeDeleted { .. }
-                    | Change::SessionOpened { .. }
-                    | Change::SessionEnded { .. }
-            ));
+            return Ok(true);
         };
         if record.kind == Assignment::NAME {
             let stored = self.port.local().view().record::<Assignment>(&record.id)?;
@@ -119,7 +122,7 @@ impl Follower {
                 None => catalog.assignments.remove(&user),
             };
         }
-        Ok([Domain::NAME, Site::NAME].contains(&record.kind))
+        Ok(record.kind != Assignment::NAME)
     }
 
     async fn refresh(&mut self) -> Result<(), Fault> {

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant, SystemTime};
 
 use axum::body::Body;
 use axum::http::{Method, Response, StatusCode, header};
-use fed_ari::port::{MapEvent, MapPort, fresh_or_stale};
+use fed_ari::port::{MapEvent, MapPort, fresh_or_stale, of_kinds};
 use fed_core::features::phone::Provisioning;
-use fed_core::kinds::{Kind, RecordChange};
+use fed_core::kinds::Kind;
 use fed_node_base::bucket::Bucket;
 use fed_raft::security::network_of;
 use hyper::server::conn::http1;
@@ -62,7 +62,7 @@ type Open = Option<(String, Arc<Server>, AbortOnDropHandle<()>)>;
 pub(super) async fn run(port: Arc<dyn MapPort>, log: Arc<ActivityLog>) {
     let (mut open, mut logged) = (None, None);
     loop {
-        let mut watch = port.watch(port.applied());
+        let mut watch = port.watch_only(port.applied(), of_kinds(&[Provisioning::NAME]));
         let fault = update(&port, &log, &mut open)
             .await
             .err()
@@ -71,16 +71,9 @@ pub(super) async fn run(port: Arc<dyn MapPort>, log: Arc<ActivityLog>) {
             tracing::warn!("cannot provision phones: {why}; see `fed-node provisioning list`");
         }
         logged = fault;
-        let changed = async {
-            let matters = |change| RecordChange::of(&change).is_some_and(|of| of.record.kind == Provisioning::NAME);
-            while let MapEvent::Changes { changes, .. } = watch.next().await {
-                if changes.into_iter().any(matters) {
-                    return;
-                }
-            }
-            std::future::pending().await
-        };
-        let _ = timeout(REFRESH, changed).await;
+        if timeout(REFRESH, watch.next()).await == Ok(MapEvent::Stopped) {
+            return;
+        }
     }
 }
 

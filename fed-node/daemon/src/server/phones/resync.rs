@@ -6,7 +6,7 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
-use fed_ari::port::{MapEvent, MapSnapshot};
+use fed_ari::port::{MapEvent, MapSnapshot, of_kinds};
 use fed_ari::services::Services;
 use fed_core::event::{Change, UnboundWhy};
 use fed_core::features::desk::DeskLogin;
@@ -178,6 +178,12 @@ pub(super) async fn run(services: &Services) {
     let (port, stale, arrived) = (&*services.port, Mutex::new(Stale::default()), Notify::new());
     let follow = async {
         loop {
+            let from = port.applied();
+            if matches!(account::service(&port.local().view()), Ok(None))
+                && port.watch_only(from, of_kinds(&[Provisioning::NAME])).next().await == MapEvent::Stopped
+            {
+                return;
+            }
             let mut watch = port.watch(port.applied());
             stale.lock().all = true;
             loop {

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use fed_ari::port::{MapEvent, MapWatch};
+use fed_ari::port::{MapEvent, of_kinds};
 use fed_ari::services::DiskUse::SoundCopy;
-use fed_core::kinds::{Kind, RecordChange, Sound};
+use fed_core::kinds::{Kind, Sound};
 use fed_node_base::datadir::audio::AudioStore;
 
 use super::{Result, Sounds, read, referenced};
@@ -28,7 +28,7 @@ impl Sounds {
     pub(super) async fn run_sync(self: Arc<Self>) {
         let (port, mut verified, mut last_error) = (&self.services.port, Verified::new(), None);
         loop {
-            let mut watch = port.watch(port.applied());
+            let mut watch = port.watch_only(port.applied(), of_kinds(&[Sound::NAME]));
             let pause = match self.sync(&mut verified).await {
                 Ok(pause) => {
                     last_error = None;
@@ -41,7 +41,7 @@ impl Sounds {
                     RETRY
                 }
             };
-            if tokio::time::timeout(pause, sound_changed(&mut *watch)).await == Ok(false) {
+            if tokio::time::timeout(pause, watch.next()).await == Ok(MapEvent::Stopped) {
                 return;
             }
         }
@@ -114,20 +114,4 @@ async fn is_intact(store: &AudioStore, id: &str, verified: &mut Verified) -> boo
         verified.insert(path, (modified, Instant::now()));
     }
     is_intact
-}
-
-/// Waits until a sound may have changed. Returns `false` if the node is stopping.
-async fn sound_changed(watch: &mut dyn MapWatch) -> bool {
-    loop {
-        match watch.next().await {
-            MapEvent::Changes { changes, .. } => {
-                let mut records = changes.iter().filter_map(RecordChange::of);
-                if records.any(|change| change.record.kind == Sound::NAME) {
-                    return true;
-                }
-            }
-            MapEvent::Compacted => return true,
-            MapEvent::Stopped => return false,
-        }
-    }
 }

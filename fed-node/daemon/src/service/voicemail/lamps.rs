@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fed_ari::port::MapEvent;
+use fed_ari::port::{MapEvent, of_kinds};
 use fed_core::ids::UserId;
 use fed_core::kinds::{Kind, RecordChange, SmtpServer, VoiceMessage};
 
@@ -57,7 +57,7 @@ impl Voicemail {
     async fn follow(&self, counts: &mut Counts) -> Result<MapEvent> {
         let port = &self.services.port;
         let snapshot = port.local();
-        let mut watch = port.watch(snapshot.revision);
+        let mut watch = port.watch_only(snapshot.revision, of_kinds(&[SmtpServer::NAME, VoiceMessage::NAME]));
         let records = self
             .on_disk(move |_| Ok(snapshot.view().records::<VoiceMessage>()?))
             .await?;

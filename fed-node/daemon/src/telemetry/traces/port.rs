@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
-use fed_ari::port::{Heard, MapPort, MapSnapshot, MapWatch, PortError, Proposed, Registration, seen_at};
+use fed_ari::port::{ChangeFilter, Heard, MapPort, MapSnapshot, MapWatch, PortError, Proposed, Registration, seen_at};
 use fed_core::command::Command;
 use fed_core::ids::{NodeId, Revision, SessionId};
 use tokio::sync::mpsc;
@@ -89,6 +89,10 @@ impl MapPort for Traced {
 
     fn watch(&self, from: Revision) -> Box<dyn MapWatch> {
         self.port.watch(from)
+    }
+
+    fn watch_only(&self, from: Revision, filter: ChangeFilter) -> Box<dyn MapWatch> {
+        self.port.watch_only(from, filter)
     }
 
     async fn keep_alive(&self, session: SessionId) -> Result<(), PortError> {
