@@ -39,6 +39,36 @@ impl FedStore {
             client: FederationClient::with_interceptor(channel, bearer),
         })
     }
+
+    /// Gives the user of this key a device with the same id.
+    #[doc(hidden)]
+    pub async fn put_device(&self, key: u64) -> Result<(), Status> {
+        let device = Some(pb::Device {
+            id: id(key),
+            user: id(key),
+            technology: "pjsip".to_owned(),
+            transport: "any".to_owned(),
+            md5_ha1: format!("{key:032x}"),
+            ..pb::Device::default()
+        });
+        self.client
+            .clone()
+            .put_device(pb::PutDeviceRequest { device, expect: None })
+            .await
+            .map(drop)
+    }
+
+    /// Registers that device at this client's node.
+    #[doc(hidden)]
+    pub async fn bind(&self, key: u64) -> Result<pb::BindReply, Status> {
+        let request = pb::BindRequest {
+            device: id(key),
+            contact: format!("sip:{}@192.0.2.7:5060;rinstance={key:016x}", id(key)),
+            user_agent: value(key, 32),
+            ..pb::BindRequest::default()
+        };
+        Ok(self.client.clone().bind(request).await?.into_inner())
+    }
 }
 
 /// The id of the user that is this key.

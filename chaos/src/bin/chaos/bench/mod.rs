@@ -5,6 +5,7 @@
 mod inside;
 mod leader;
 mod learners;
+mod moves;
 mod side;
 mod sides;
 #[cfg(feature = "embedded")]
@@ -39,6 +40,8 @@ pub(crate) enum Row {
     Local,
     /// Writes and reads of ours by the stream of calls (`Pipeline`), against etcd's single calls.
     Stream,
+    /// `Bind` of a phone at another node than before, against a plain put at that member of etcd.
+    Moves,
     /// The leader killed under load, ten times.
     Leader,
     /// Reads by a node embedded in this program.

@@ -9,6 +9,7 @@ use fed_chaos::load::fed::FedStore;
 use fed_chaos::load::fed_stream::FedStream;
 use fed_chaos::process::{Access, Etcd, EtcdMember, Federation, Usage};
 
+use super::moves::Registrar;
 use super::sides::{CONNECTIONS, from_leader};
 
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
@@ -17,7 +18,7 @@ pub(super) type Done<T> = Result<T, Box<dyn Error>>;
 
 /// A cluster of processes.
 pub(super) trait Side {
-    type Client: Store;
+    type Client: Registrar;
     /// A client whose calls go by one stream, where there is such a thing.
     type Stream: Store;
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use fed_chaos::load::{Effort, Freshness, KEYS, Report, Sample, Store, drive, empty};
 
+use super::moves::Phones;
 use super::side::Side;
 use super::sides::{CONNECTIONS, Sides};
 use super::{Plan, Row};
@@ -18,6 +19,7 @@ const WARM_UP: Duration = Duration::from_secs(1);
 enum Work {
     Put,
     PutMany,
+    Move,
     Get(Freshness),
 }
 
@@ -45,6 +47,7 @@ fn lines(rows: &[Row]) -> Vec<Line> {
     };
     let of = |row: &Row| match row {
         Row::Writes => [1, 64, 256].map(|n| line("single writes", n, Work::Put)).into(),
+        Row::Moves => [1, 64, 256].map(|n| line("moves", n, Work::Move)).into(),
         Row::Batches => vec![line("writes in batches of 64", 16, Work::PutMany)],
         Row::Reads => [64, 256]
             .map(|n| line("linearizable reads", n, Work::Get(Freshness::Linearizable)))
@@ -70,13 +73,16 @@ pub(super) async fn measure<Theirs: Side>(
     plan: &Plan,
     report: &mut Report,
 ) -> Result<(), Box<dyn Error>> {
+    // A repeated seed would put values that are there already, which costs fed-node less than it does etcd.
+    let mut seed = 0;
     for line in lines(rows) {
-        for round in 0..plan.rounds {
+        for _ in 0..plan.rounds {
+            seed += 1;
             let effort = Effort {
                 clients: line.clients,
                 warm_up: WARM_UP,
                 measured: plan.measured,
-                seed: u64::from(round) + 1,
+                seed,
             };
             let (ours, cpu) = one(&sides.fed, &line, effort).await?;
             note(&line, "ours", &ours, cpu);
@@ -114,8 +120,12 @@ pub(super) async fn empty_calls(plan: &Plan, report: &mut Report) -> Result<(), 
 
 /// One side under the load of a line, and the processor time that each thing took its servers.
 async fn one<S: Side>(side: &S, line: &Line, effort: Effort) -> Result<(Sample, f64), Box<dyn Error>> {
-    let before = side.cpu();
-    let sample = if line.stream {
+    let mut before = side.cpu();
+    let sample = if let Work::Move = line.work {
+        let phones = Phones::register(side.clients(CONNECTIONS).await?).await?;
+        before = side.cpu();
+        drive(&[phones], effort, |phones, _| phones.move_next()).await?
+    } else if line.stream {
         run(&side.streams(line.clients).await?, effort, line.work).await?
     } else {
         run(&side.clients(line.clients).await?, effort, line.work).await?
@@ -126,6 +136,7 @@ async fn one<S: Side>(side: &S, line: &Line, effort: Effort) -> Result<(Sample, 
 
 async fn run<S: Store>(stores: &[S], effort: Effort, work: Work) -> Result<Sample, tonic::Status> {
     match work {
+        Work::Move => unreachable!("a move chooses its own connection"),
         Work::Put => {
             drive(stores, effort, |store, mut random| async move {
                 store.put(random.below(KEYS), random.bits()).await
@@ -150,7 +161,7 @@ async fn run<S: Store>(stores: &[S], effort: Effort, work: Work) -> Result<Sampl
 fn each(work: Work) -> f64 {
     match work {
         Work::PutMany => BATCH as f64,
-        Work::Put | Work::Get(_) => 1.0,
+        Work::Put | Work::Move | Work::Get(_) => 1.0,
     }
 }
 
