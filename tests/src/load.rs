@@ -194,6 +194,10 @@ impl RegisterClient {
                 outcome?;
                 bail!("{server} refuses {device} after {retries} retries");
             }
+            if outcome.is_ok() {
+                // A phone that is refused does not ask again at once.
+                thread::sleep(ANSWER);
+            }
             retries += 1;
         }
     }
@@ -211,7 +215,7 @@ impl RegisterClient {
                 .with("Call-ID", call_id)
                 .with("CSeq", format!("{sequence} REGISTER"))
                 .with("Contact", format!("<{}>", self.contact(device, instance)))
-                .with("Expires", "600");
+                .with("Expires", "3600");
             match authorization {
                 Some(value) => request.with("Authorization", value),
                 None => request,

@@ -69,6 +69,7 @@ struct Inner {
     call_places: Semaphore,
     scratch: tokio::sync::Mutex<()>,
     shadows: shadows::Shadows,
+    unverified: shadows::Unverified,
     endpoint_written: Mutex<Option<std::time::SystemTime>>,
 }
 
@@ -126,6 +127,7 @@ impl AriClient {
                 http,
                 guard,
                 places: Semaphore::new(AT_ONCE),
+                unverified: Mutex::default(),
                 call_places: Semaphore::new(CALLS_AT_ONCE),
             }),
         })

@@ -3,7 +3,7 @@
 //! Such an endpoint is the device, as between an import and its cut-over, unless it has another password. It is then
 //! another phone that happens to have the same extension.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use fed_core::{
     features::home::HomeExtension,
@@ -17,6 +17,9 @@ use crate::{digest::md5_hex, names::is_ours, port::MapPort};
 
 /// For each such name, whether the endpoint was last found to be another phone.
 pub(super) type Shadows = Mutex<HashMap<DeviceId, bool>>;
+
+/// The endpoints that provisioning has yet to read, and that may therefore be such.
+pub(super) type Unverified = Mutex<BTreeSet<String>>;
 
 /// `None` if that cannot be told, as of a digest for another realm.
 fn is_auth_of(auth: &Fields, view: &MapView<'_>, id: &DeviceId) -> Option<bool> {
@@ -53,12 +56,21 @@ impl AriClient {
         !shadows.contains_key(device) && shadows.insert(device.clone(), false).is_none()
     }
 
+    pub(crate) fn set_unverified(&self, endpoints: BTreeSet<String>) {
+        *self.inner.unverified.lock() = endpoints;
+    }
+
+    pub(crate) fn is_unverified(&self, device: &DeviceId) -> bool {
+        self.inner.unverified.lock().contains(device.as_str())
+    }
+
     /// The result of the last [`AriClient::check_foreign`].
     pub(crate) fn is_foreign(&self, device: &DeviceId) -> bool {
         self.inner.shadows.lock().get(device) == Some(&true)
     }
 
-    /// Whether the endpoint of this name is another phone. Asks Asterisk only about the names that were noted.
+    /// Whether the endpoint of this name is another phone. Asks Asterisk only about the names that were noted or
+    /// are unverified.
     pub(crate) async fn check_foreign(&self, port: &dyn MapPort, device: &DeviceId) -> Result<bool, AriError> {
         let (is_own, is_other) = mirrored(&port.local().view(), port.here(), device);
         if is_own && self.is_foreign(device) {
@@ -66,7 +78,7 @@ impl AriClient {
         }
         if is_own {
             self.inner.shadows.lock().remove(device);
-        } else if is_other == Some(true) {
+        } else if is_other == Some(true) || self.inner.unverified.lock().remove(device.as_str()) {
             self.note_shadow(device);
         }
         if !self.inner.shadows.lock().contains_key(device) {

@@ -12,6 +12,7 @@ mod moves;
 mod numbers;
 mod objects;
 mod refused;
+mod returning;
 mod settled;
 mod site;
 mod stanzas;

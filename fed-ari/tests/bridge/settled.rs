@@ -179,3 +179,24 @@ async fn what_waits_to_be_deleted_is_not_agreed_upon() {
     assert_eq!(places(&map, "alice"), [(1, AT_A.to_owned())]);
     settled(&map, &b).await;
 }
+
+#[tokio::test]
+async fn a_phone_that_left_is_not_revived_while_its_new_node_is_down_too() {
+    let map = map_with(&["alice"]);
+    let (mut a, mut b) = pair(&map).await;
+    b.register("alice", AT_B);
+    placed(&map, "alice", 2, AT_B).await;
+    settled(&map, &b).await;
+    b.stop().await;
+    a.register("alice", AT_A);
+    placed(&map, "alice", 1, AT_A).await;
+    a.stop().await;
+    b.start();
+    b.up().await;
+    assert_eq!(places(&map, "alice"), []);
+    assert_eq!(b.sim.registrations("alice"), [AT_B], "the phone may have come back");
+    a.start();
+    placed(&map, "alice", 1, AT_A).await;
+    until("nothing stale at B", || b.sim.registrations("alice").is_empty()).await;
+    assert_eq!(a.sim.registrations("alice"), [AT_A]);
+}

@@ -111,6 +111,7 @@ fn cases() -> Vec<Case> {
         legacy::cases,
         load::floods::cases,
         load::partitions::cases,
+        load::recovery::cases,
         load::storm::cases,
         menus::cases,
         migrate::cases,

@@ -1,6 +1,7 @@
 //! Writes rendered objects to Asterisk and verifies each against what Asterisk reads back.
 
 mod aor;
+mod first;
 mod globals;
 mod known;
 mod probe;
@@ -13,7 +14,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use fed_core::{ids::UserId, kv::StoreError};
+use fed_core::{
+    ids::{DeviceId, UserId},
+    kv::StoreError,
+};
 use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use tokio::task::coop::consume_budget;
@@ -26,7 +30,7 @@ pub(crate) use self::{
 use super::{backpressure::Pulse, owner::Before, read};
 use crate::{
     bridge::{BridgeFault, blocking},
-    client::{AriClient, AriError, Fields, IN_BULK, ObjectType},
+    client::{AriClient, AriError, IN_BULK, ObjectType},
     plan::{Action, Actual, Plan, holds, plan},
     port::{MapPort, MapSnapshot},
     render::{Desired, Key, Object, Scope, Target, identify, is_redirect_aor, redirect_aor, render_scope},
@@ -52,6 +56,15 @@ pub(crate) enum ApplyError {
     /// It may not have everything yet: a node that has just joined is still to be given the key of its secrets.
     #[error("the map cannot be applied: {0}")]
     Map(#[from] StoreError),
+}
+
+/// What it takes to bring Asterisk in line with the map.
+struct Work {
+    wanted: BTreeMap<Key, Object>,
+    /// The objects that Asterisk may have. Those that are not wanted are deleted.
+    look: Vec<Key>,
+    /// The endpoints that Asterisk has.
+    listed: BTreeSet<String>,
 }
 
 /// What an application came to.
@@ -139,12 +152,13 @@ impl Applier {
     ///
     /// # Errors
     /// What keeps from looking at all; objects that could not be written are faults of the result.
-    pub(crate) async fn apply_all(
-        &self,
-        snapshot: &MapSnapshot,
-        before: Before,
-        waits: Waits<'_>,
-    ) -> Result<Applied, ApplyError> {
+    async fn apply_all(&self, snapshot: &MapSnapshot, waits: Waits<'_>) -> Result<Applied, ApplyError> {
+        let work = self.survey(snapshot, Before::Somebody).await?;
+        Ok(self.reconcile(work.wanted, work.look, waits).await?)
+    }
+
+    /// Finds the objects that are not known to be as wanted.
+    async fn survey(&self, snapshot: &MapSnapshot, before: Before) -> Result<Work, ApplyError> {
         let desired = blocking::render(snapshot, &self.target, self.realtime).await?;
         let listed: BTreeSet<String> = self
             .client
@@ -198,7 +212,7 @@ impl Applier {
             }
             wanted.insert(key, object);
         }
-        Ok(self.reconcile(wanted, look, waits).await?)
+        Ok(Work { wanted, look, listed })
     }
 
     /// Makes some parts as wanted. An aor costs Asterisk a look at every endpoint, so the aors of an import have to be there before its endpoints: `waits`
@@ -209,21 +223,42 @@ impl Applier {
     pub(crate) async fn apply(&self, scopes: &BTreeSet<Scope>, waits: Waits<'_>) -> Result<Applied, ApplyError> {
         let snapshot = self.port.local();
         if scopes.contains(&Scope::All) || scopes.len() > MANY_SCOPES {
-            let mut applied = self.apply_all(&snapshot, Before::Somebody, waits).await?;
+            let mut applied = self.apply_all(&snapshot, waits).await?;
             if applied.interrupted {
                 return Ok(applied);
             }
             self.apply_globals(&snapshot, &mut applied).await?;
             return Ok(applied);
         }
+        let mut users = BTreeSet::new();
+        let note = |scope: &_, part: &_| users.extend(self.users_of(scope, part));
+        let mut applied = self.apply_objects(&snapshot, scopes, note).await?;
+        self.apply_globals_of(&snapshot, &users, &mut applied).await?;
+        Ok(applied)
+    }
+
+    /// Takes some of the devices that [`Applier::apply_first`] has deferred, and applies their objects.
+    pub(crate) async fn apply_deferred(&self, devices: &mut BTreeSet<DeviceId>) -> Result<Applied, ApplyError> {
+        let some = std::iter::from_fn(|| devices.pop_first())
+            .take(MANY_SCOPES / 2)
+            .map(Scope::Device)
+            .collect();
+        self.apply_objects(&self.port.local(), &some, |_, _| {}).await
+    }
+
+    async fn apply_objects(
+        &self,
+        snapshot: &MapSnapshot,
+        scopes: &BTreeSet<Scope>,
+        mut rendered: impl FnMut(&Scope, &Desired),
+    ) -> Result<Applied, ApplyError> {
         let mut desired = Desired::default();
         let mut look: BTreeSet<Key> = BTreeSet::new();
-        let mut users: BTreeSet<UserId> = BTreeSet::new();
         for scope in scopes {
             let part = render_scope(&snapshot.view(), &self.target, scope)?;
             look.extend(scope.keys());
             look.extend(part.objects.keys().cloned());
-            users.extend(self.users_of(scope, &part));
+            rendered(scope, &part);
             desired.objects.extend(part.objects);
         }
         let looked_at = look.clone();
@@ -231,7 +266,6 @@ impl Applier {
         desired.objects.retain(|_, object| !self.is_known(object));
         let mut applied = self.reconcile(desired.objects, look, &|_| false).await?;
         applied.looked_at = Some(looked_at);
-        self.apply_globals_of(&snapshot, &users, &mut applied).await?;
         Ok(applied)
     }
 
@@ -260,21 +294,36 @@ impl Applier {
 
     async fn reconcile(
         &self,
-        desired: BTreeMap<Key, Object>,
+        mut desired: BTreeMap<Key, Object>,
         look: impl IntoIterator<Item = Key>,
         waits: Waits<'_>,
     ) -> Result<Applied, AriError> {
         let look: BTreeSet<Key> = look.into_iter().collect();
         self.known.lock().deviations.retain(|key, _| !look.contains(key));
-        let mut actual = self.read(look).await?;
-        for (key, fields) in &actual.objects {
-            consume_budget().await;
-            let Some(object) = desired.get(key) else { continue };
-            if holds(object, fields, &self.target.capabilities) {
-                self.known.lock().remember(object, fields);
-            } else if key.0 == ObjectType::Aor && !is_redirect_aor(&key.1) && !fields.joined("contact").is_empty() {
-                actual.registered.insert(key.1.clone());
+        let mut actual = Actual::default();
+        let read = |key: Key| async move {
+            read::object(&self.client, key.0, &key.1)
+                .await
+                .map(|fields| (key, fields))
+        };
+        let mut reads = stream::iter(look).map(read).buffer_unordered(IN_BULK);
+        while let Some((key, fields)) = reads.try_next().await? {
+            let Some(fields) = fields else { continue };
+            match desired.get(&key) {
+                // Dropped at once: an endpoint reads back with over a hundred fields.
+                Some(object) if holds(object, &fields, &self.target.capabilities) => {
+                    self.known.lock().remember(object, &fields);
+                    desired.remove(&key);
+                    continue;
+                }
+                Some(_)
+                    if key.0 == ObjectType::Aor && !is_redirect_aor(&key.1) && !fields.joined("contact").is_empty() =>
+                {
+                    actual.registered.insert(key.1.clone());
+                }
+                _ => {}
             }
+            actual.objects.insert(key, fields);
         }
         // Registrations are carried over only if the local replica is current enough to recognise stale ones.
         if !actual.registered.is_empty() && self.port.linearizable(READ_BUDGET).await.is_ok() {
@@ -283,21 +332,6 @@ impl Applier {
         let capabilities = self.target.capabilities.clone();
         let (plan, actual) = blocking::run(move || (plan(&desired, &actual, &capabilities), actual)).await;
         Ok(self.execute(plan, &actual, waits).await)
-    }
-
-    async fn read(&self, keys: BTreeSet<Key>) -> Result<Actual, AriError> {
-        let found: Vec<Option<(Key, Fields)>> = stream::iter(keys)
-            .map(|key| async move {
-                let fields = read::object(&self.client, key.0, &key.1).await?;
-                Ok::<_, AriError>(fields.map(|fields| (key, fields)))
-            })
-            .buffer_unordered(IN_BULK)
-            .try_collect()
-            .await?;
-        Ok(Actual {
-            objects: found.into_iter().flatten().collect(),
-            ..Actual::default()
-        })
     }
 
     async fn execute(&self, plan: Plan, actual: &Actual, waits: Waits<'_>) -> Applied {

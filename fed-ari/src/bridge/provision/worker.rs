@@ -49,22 +49,32 @@ pub(crate) struct Applying {
 
 impl Applying {
     /// Applies what changes in the map: the first change at once, those that follow it closely a little later, so that many make one
-    /// plan. `snapshot` was applied already. A revision comes through `followed` after the scopes that it changed.
+    /// plan. `snapshot` was applied already, but for the `deferred` devices, which follow between the changes.
+    /// A revision comes through `followed` after the scopes that it changed.
     pub(crate) async fn keep_applied(
         self,
         snapshot: MapSnapshot,
+        mut deferred: BTreeSet<DeviceId>,
         mut scopes: mpsc::UnboundedReceiver<Scope>,
         again: mpsc::UnboundedSender<Scope>,
         mut followed: watch::Receiver<Revision>,
     ) {
         let mut applied = Applied::default();
         let mut behind = Behind::default();
+        let mut is_partial = !deferred.is_empty();
+        if is_partial {
+            behind.not_written.insert(Scope::All);
+            // Starts the services, which a node with a session is expected to run.
+            self.written.send_replace(Some(Revision(0)));
+        }
         if let Err(error) = self.applier.apply_globals(&snapshot, &mut applied).await {
             tracing::warn!(%error, "failed to write fallback routing variables");
             behind.put_off(&BTreeSet::from([Scope::All]), &again);
-        } else {
+        } else if !is_partial {
             self.written.send_replace(Some(snapshot.revision));
         }
+        // A snapshot keeps every row that has changed since.
+        drop(snapshot);
         let mut ready_at = Instant::now();
         let (mut unfinished, mut portions) = (BTreeSet::new(), 0);
         loop {
@@ -76,6 +86,7 @@ impl Applying {
                     None => return,
                 },
                 changed = followed.changed() => if changed.is_err() { return },
+                () = std::future::ready(()), if !deferred.is_empty() => {}
             }
             if !wanted.is_empty() {
                 sleep_until(ready_at.max(Instant::now() + BREATH)).await;
@@ -99,6 +110,20 @@ impl Applying {
             }
             if behind.not_written.is_empty() {
                 self.written.send_replace(Some(revision));
+                if std::mem::take(&mut is_partial) {
+                    deferred.clear();
+                    self.registrations.request_resync();
+                    self.registrations.set_provisioning(None);
+                }
+            } else if !deferred.is_empty() {
+                match self.applier.apply_deferred(&mut deferred).await {
+                    Ok(applied) => report(&self.status, &self.registrations, &self.applier, &applied),
+                    Err(error) => tracing::warn!(%error, "failed to provision some devices; will retry"),
+                }
+                if deferred.is_empty() {
+                    // Repeats only what has failed.
+                    send(&again, Scope::All);
+                }
             }
         }
     }

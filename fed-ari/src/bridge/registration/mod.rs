@@ -3,6 +3,8 @@
 //! `state` is a pure state machine per device and makes every decision. `queue` holds those machines and schedules
 //! their checks. `worker` feeds them events and performs their effects; `resync` runs the checks in batches.
 
+mod backlog;
+mod contact_list;
 pub(super) mod drift;
 mod peers;
 mod queue;
@@ -14,6 +16,7 @@ mod tests;
 pub(super) mod watermark;
 mod worker;
 
+pub(super) use contact_list::list_all;
 pub(super) use sources::follow_peers;
 pub use worker::Heard;
 pub(super) use worker::Registrations;

@@ -18,11 +18,16 @@ const BACKGROUND: usize = 1;
 /// Background checks per batch. Bounds how long an urgent check waits behind an import.
 const BACKGROUND_BATCH: usize = 32;
 
+/// More devices than this are listed in bulk, and a resync checks those of other nodes in a second batch.
+pub(super) const MANY: usize = 200;
+
 /// Devices to check together.
 pub(super) struct Batch {
     pub(super) devices: BTreeSet<DeviceId>,
-    /// Whether to check every device in the map as well.
+    /// Whether it is part of a full resync.
     pub(super) full: bool,
+    /// Whether it begins one.
+    pub(super) first: bool,
 }
 
 #[derive(Default)]
@@ -30,10 +35,13 @@ pub(super) struct Queue {
     pub(super) devices: HashMap<DeviceId, DeviceState>,
     /// Whether the next batch is a full resync.
     pub(super) resync: bool,
+    /// The devices that the first batch of a resync has left to the next.
+    pub(super) remainder: BTreeSet<DeviceId>,
     by_device: HashMap<DeviceId, (usize, Instant)>,
     by_time: [BTreeSet<(Instant, DeviceId)>; 2],
     background_delay: Duration,
     batch_running: bool,
+    follows_first: bool,
 }
 
 impl Queue {
@@ -64,8 +72,21 @@ impl Queue {
 
     /// Takes the checks that are due. The batch counts as running until the next call.
     pub(super) fn next_batch(&mut self, now: Instant) -> Option<Batch> {
-        let full = std::mem::take(&mut self.resync);
-        let mut devices = BTreeSet::new();
+        let first = std::mem::take(&mut self.resync);
+        // What registered during the first batch does not wait for the remainder.
+        let has_urgent = self.by_time[URGENT].first().is_some_and(|(due, _)| *due <= now);
+        let mut devices = match std::mem::replace(&mut self.follows_first, first) && has_urgent && !first {
+            true => BTreeSet::new(),
+            false => std::mem::take(&mut self.remainder),
+        };
+        let full = first || !devices.is_empty();
+        if first {
+            let known = self
+                .devices
+                .iter()
+                .filter(|(_, state)| !state.is_empty(Revision(u64::MAX)));
+            devices = known.map(|(device, _)| device.clone()).collect();
+        }
         for (checks, limit) in self.by_time.iter_mut().zip([usize::MAX, BACKGROUND_BATCH]) {
             let due = checks.iter().take(limit).take_while(|(due, _)| *due <= now).count();
             for (_, device) in std::iter::from_fn(|| checks.pop_first()).take(due) {
@@ -73,24 +94,26 @@ impl Queue {
                 devices.insert(device);
             }
         }
-        if full {
-            devices.extend(self.devices.keys().cloned());
-        }
         self.batch_running = full || !devices.is_empty();
-        self.batch_running.then_some(Batch { devices, full })
+        self.batch_running.then_some(Batch { devices, full, first })
     }
 
     /// Puts back a batch that failed.
     pub(super) fn retry(&mut self, batch: &Batch, now: Instant) {
         self.resync |= batch.full;
-        for device in &batch.devices {
+        // A resync finds its devices again, and should begin with few.
+        for device in batch.devices.iter().filter(|_| batch.first || !batch.full) {
             self.schedule(device, When::Now, now);
         }
     }
 
+    pub(super) fn is_resyncing(&self) -> bool {
+        self.resync || !self.remainder.is_empty()
+    }
+
     /// Whether every known registration is bound and every stale contact deleted.
     pub(super) fn is_settled(&self) -> bool {
-        !self.resync
+        !self.is_resyncing()
             && !self.batch_running
             && self.by_device.is_empty()
             && self.devices.values().all(DeviceState::is_settled)

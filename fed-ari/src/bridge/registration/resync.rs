@@ -1,7 +1,7 @@
 //! Runs the queued checks in batches: lists contacts, syncs the replica and proposes the differences together.
 //!
-//! A full resync is a batch of all devices. One follows every connect and opens the node's session. Events are
-//! processed while a batch runs, unless there is no session or no quorum.
+//! A full resync checks all devices, those that were registered here first. One follows every connect and opens the
+//! node's session. Events are processed while a batch runs, unless there is no session or no quorum.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,7 +24,7 @@ use tokio::{
 use super::{
     drift::device_ids,
     peers,
-    queue::Batch,
+    queue::{Batch, MANY},
     state::{Action, DeviceState, Failure, Input, Job, Listing, Outcome},
     watermark::Watermark,
     worker::Registrations,
@@ -33,6 +33,7 @@ use crate::{
     bridge::{
         BridgeFault, BridgeStatus, Phase,
         backend::{BackendError, list_contacts},
+        blocking,
         config::RETRY_DELAYS,
     },
     client::Contact,
@@ -123,8 +124,9 @@ async fn check(
 ) -> Result<(), CheckError> {
     let (port, full, started) = (&*registrations.port, batch.full, Instant::now());
     let found = list(registrations, batch, status).await?;
-    // Open the session after the slow listing: other nodes send calls here from then on.
-    if full {
+    let (devices, listing) = (found.len(), started.elapsed());
+    // Open the session after the listing: other nodes send calls here from then on.
+    if batch.first {
         let session = Some(open_session(port).await?);
         let mut node = registrations.node.lock();
         node.online &= node.session == session;
@@ -183,6 +185,9 @@ async fn check(
             consume_budget().await;
         }
         if proposals.pending.is_empty() {
+            if devices > MANY {
+                tracing::info!(devices, ?listing, took = ?started.elapsed(), "checked registrations");
+            }
             return Ok(());
         }
         proposals.commit().await?;
@@ -196,15 +201,24 @@ async fn list(
     status: &watch::Sender<BridgeStatus>,
 ) -> Result<BTreeMap<DeviceId, Vec<Contact>>, CheckError> {
     let mut aors: BTreeSet<String> = batch.devices.iter().map(ToString::to_string).collect();
-    if batch.full {
-        aors.extend(device_ids::<CheckError>(&*registrations.port, &registrations.client).await?);
+    if batch.first {
+        let (snapshot, here) = (registrations.port.local(), registrations.port.here());
+        let bound = blocking::run(move || snapshot.view().bindings_at(here)).await?;
+        aors.extend(bound.into_iter().map(|binding| String::from(binding.value.device)));
+        let mut others = device_ids::<CheckError>(&*registrations.port, &registrations.client).await?;
+        others.retain(|id| !aors.contains(id));
+        if others.len() > MANY {
+            registrations.queue().remainder = others.iter().filter_map(|id| id.parse().ok()).collect();
+        } else {
+            aors.extend(others);
+        }
     }
     let listing = list_contacts(&registrations.client, &*registrations.port, &aors).await?;
     status.send_if_modified(|status| {
         let before = status.faults.len();
         status
             .faults
-            .retain(|fault| !matches!(fault.object(), Some((CONTACT, id)) if batch.full || aors.contains(id)));
+            .retain(|fault| !matches!(fault.object(), Some((CONTACT, id)) if batch.first || aors.contains(id)));
         status.faults.len() != before
     });
     for (id, error) in listing.unread {
@@ -241,7 +255,10 @@ async fn open_session(port: &dyn MapPort) -> Result<SessionId, CheckError> {
 
 fn report_up(registrations: &Registrations, status: &watch::Sender<BridgeStatus>) {
     let (session, counts) = (registrations.session(), registrations.counts());
-    if session.is_some() && status.borrow().phase != Phase::Up {
+    let is_provisioning = registrations.node.lock().provisioning;
+    if is_provisioning || registrations.queue().is_resyncing() {
+        status.send_if_modified(|status| mem::replace(&mut status.session, session) != session);
+    } else if session.is_some() && status.borrow().phase != Phase::Up {
         status.send_modify(|status| {
             (status.phase, status.session, status.counts) = (Phase::Up, session, counts);
             status.faults.retain(|fault| fault.object().is_some());

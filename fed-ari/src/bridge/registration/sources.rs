@@ -1,17 +1,18 @@
 //! The registrars: PJSIP's over ARI, and those of the classic drivers over AMI.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc, time::SystemTime};
 
 use async_trait::async_trait;
 use fed_core::ids::DeviceId;
-use tokio::sync::mpsc;
+use futures::{StreamExt, stream};
+use tokio::{sync::mpsc, task::coop::consume_budget};
 
-use super::Registrations;
+use super::{Registrations, contact_list, queue::MANY};
 use crate::{
     ami::{AmiError, Packet},
     bridge::backend::{BackendResult, ContactSource},
     classic::{Classic, Driver},
-    client::{AriClient, Contact, ContactStatus, Ended, Fields, Listing, patiently},
+    client::{AriClient, Contact, ContactStatus, Ended, Fields, IN_BULK, Listing, patiently},
     port::MapPort,
 };
 
@@ -27,9 +28,23 @@ impl ContactSource for AriClient {
     }
 
     async fn list(&self, port: &dyn MapPort, devices: &BTreeSet<String>) -> BackendResult<Listing> {
-        let (mut listing, mut foreign) = (self.live_contacts(devices.clone()).await?, BTreeSet::new());
-        for device in devices.iter().filter_map(|id| DeviceId::new(id.as_str()).ok()) {
-            match self.check_foreign(port, &device).await {
+        let (contacts, to_read) = if devices.len() > MANY
+            && let Some(all) = contact_list::list_all(self).await
+        {
+            contact_list::select(all, devices, SystemTime::now())
+        } else {
+            (Vec::new(), devices.clone())
+        };
+        let (mut listing, mut foreign) = (self.live_contacts(to_read).await?, BTreeSet::new());
+        listing.contacts.extend(contacts);
+        let registered = BTreeSet::from_iter(listing.contacts.iter().map(|contact| contact.aor.as_str()));
+        let mut to_check = Vec::from_iter(devices.iter().filter_map(|id| DeviceId::new(id.as_str()).ok()));
+        to_check.retain(|device| registered.contains(device.as_str()) || !self.is_unverified(device));
+        let check = |device| async move { (self.check_foreign(port, &device).await, device) };
+        let mut checks = stream::iter(to_check).map(check).buffer_unordered(IN_BULK);
+        while let Some((is_foreign, device)) = checks.next().await {
+            consume_budget().await;
+            match is_foreign {
                 Ok(false) => continue,
                 Ok(true) => {}
                 Err(error) if error.concerns_one_object() => listing.unread.push((device.to_string(), error)),

@@ -60,7 +60,7 @@ impl Watermark {
         self.at.lock().filter(|at| *at <= newest)
     }
 
-    /// They agreed here too. An older file, or none after a power cut, is right as well: nobody waits for the disk.
+    /// They agreed here too. An older file is right as well, so the caller does not wait for the disk.
     pub(crate) fn agreed(&self, at: Revision) {
         *self.at.lock() = Some(at);
         let Some(file) = self.file.clone() else { return };
@@ -81,7 +81,9 @@ impl Watermark {
         let text = format!("{TITLE}\n{}\n{at}\n", self.identity);
         let task = tokio::task::spawn_blocking(move || {
             let beside = file.with_extension("new");
-            let written = fs::write(&beside, text).and_then(|()| fs::rename(&beside, &file));
+            let written = fs::write(&beside, text)
+                .and_then(|()| fs::File::open(&beside)?.sync_data())
+                .and_then(|()| fs::rename(&beside, &file));
             if let Err(error) = &written {
                 tracing::warn!(file = %file.display(), %error, "failed to write the sync watermark; {CONSEQUENCE}");
             }

@@ -1,6 +1,7 @@
 //! Feeds events to the state machines and performs their effects. Devices run concurrently.
 
 use std::{
+    collections::BTreeSet,
     panic::AssertUnwindSafe,
     sync::Arc,
     time::{Duration, Instant, SystemTime},
@@ -15,6 +16,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, mpsc};
 
 use super::{
+    backlog::Backlog,
     peers,
     queue::Queue,
     state::{self, Action, Arrival, DeviceBindings, DeviceState, Effect, Failure, Input, Job, Outcome, When},
@@ -58,6 +60,8 @@ pub(super) struct NodeState {
     pub(super) session: Option<SessionId>,
     /// Whether the last check reached the map. Otherwise events are deferred instead of proposed.
     pub(super) online: bool,
+    /// Whether the first provisioning of this link still runs, beside the resync.
+    pub(super) provisioning: bool,
     /// Event sources that Asterisk does not know yet.
     unsubscribed: Vec<String>,
     counts: BridgeCounts,
@@ -77,6 +81,7 @@ pub(crate) struct Registrations {
     /// Held by the job that continues next. Thousands can finish at once, and as runnable tasks they would delay
     /// keep-alives and calls by seconds.
     turn: tokio::sync::Mutex<()>,
+    backlog: Mutex<Backlog<Job>>,
 }
 
 impl Registrations {
@@ -96,6 +101,7 @@ impl Registrations {
             node: Mutex::default(),
             wake: Notify::new(),
             reroute,
+            backlog: Mutex::new(Backlog::new()),
             turn: tokio::sync::Mutex::default(),
         })
     }
@@ -146,6 +152,12 @@ impl Registrations {
         }
     }
 
+    /// Notes which endpoints are unverified while the first provisioning continues; `None` once it is complete.
+    pub(crate) fn set_provisioning(&self, unverified: Option<BTreeSet<String>>) {
+        self.node.lock().provisioning = unverified.is_some();
+        self.client.set_unverified(unverified.unwrap_or_default());
+    }
+
     pub(crate) fn request_resync(&self) {
         self.queue().resync = true;
         self.wake.notify_one();
@@ -155,7 +167,7 @@ impl Registrations {
     pub(crate) fn is_settled(&self) -> bool {
         let queue = self.queue();
         let node = self.node.lock();
-        node.session.is_some() && node.unsubscribed.is_empty() && queue.is_settled()
+        node.session.is_some() && !node.provisioning && node.unsubscribed.is_empty() && queue.is_settled()
     }
 
     /// Waits until no job is running.
@@ -266,6 +278,10 @@ impl Registrations {
 
     /// Applies an input. The device is blocked until the outcome of the returned job is applied in turn.
     pub(super) fn step(&self, device: &DeviceId, input: Input) -> Option<Job> {
+        if !matches!(input, Input::Done(_)) {
+            // What follows from this input waits for the current job.
+            self.backlog.lock().expedite(device);
+        }
         let mut queue = self.queue();
         // Read under the lock, so that a device never sees the map or the clock go backwards.
         let (map, now) = (self.bindings(device), Instant::now());
@@ -289,35 +305,63 @@ impl Registrations {
     /// Runs a job and those that follow from it. The task outlives the link, so a deletion is never left half done.
     pub(super) fn spawn(self: &Arc<Self>, device: DeviceId, job: Job) {
         let this = Arc::clone(self);
-        tokio::spawn(async move {
-            let mut next = Some(job);
-            while let Some(Job { uri, action, since }) = next {
-                let run = SEEN_AT.scope(SystemTime::now() - since.elapsed(), this.perform(&device, &uri, action));
-                let result = AssertUnwindSafe(run).catch_unwind().await;
-                let _turn = this.turn.lock().await;
-                tokio::task::yield_now().await;
-                let outcome = match result {
-                    Ok(Ok(outcome)) => outcome,
-                    Ok(Err(error)) => {
-                        tracing::warn!(%device, contact = %uri, %error, "contact request failed; checking the device");
-                        Outcome::Failed(match error {
-                            BackendError::Ari(error) if !error.is_transient() => Failure::Refused,
-                            BackendError::Ari(AriError::Refused { .. }) => Failure::Busy,
-                            _ => Failure::Unknown,
-                        })
-                    }
-                    Err(_) => {
-                        tracing::error!(%device, "a registration job panicked; this is a bug");
-                        Outcome::Failed(Failure::Unknown)
-                    }
-                };
-                if matches!(outcome, Outcome::Ended(Ended::Gone)) {
-                    tracing::debug!(%device, contact = %uri, "deleted a stale contact");
-                    this.count(|counts| counts.stale_deleted += 1);
+        if !job.action.is_for_asterisk() {
+            tokio::spawn(async move { this.run(device, job).await });
+            return;
+        }
+        if self.backlog.lock().push(device.clone(), job) {
+            tokio::spawn(async move {
+                let pop = || this.backlog.lock().pop();
+                while let Some((device, job)) = pop() {
+                    this.run(device, job).await;
                 }
-                next = this.step(&device, Input::Done(outcome));
+            });
+        }
+        if self
+            .queue()
+            .devices
+            .get(&device)
+            .is_some_and(DeviceState::awaits_binding)
+        {
+            self.backlog.lock().expedite(&device);
+        }
+    }
+
+    /// Consecutive requests to Asterisk do not queue again, so that a deletion directly follows its last check.
+    async fn run(self: &Arc<Self>, device: DeviceId, job: Job) {
+        let (is_for_asterisk, mut next) = (job.action.is_for_asterisk(), Some(job));
+        while let Some(Job { uri, action, since }) = next.take_if(|job| job.action.is_for_asterisk() == is_for_asterisk)
+        {
+            let run = SEEN_AT.scope(SystemTime::now() - since.elapsed(), self.perform(&device, &uri, action));
+            let result = AssertUnwindSafe(run).catch_unwind().await;
+            if !is_for_asterisk {
+                let _turn = self.turn.lock().await;
+                tokio::task::yield_now().await;
             }
-        });
+            let outcome = match result {
+                Ok(Ok(outcome)) => outcome,
+                Ok(Err(error)) => {
+                    tracing::warn!(%device, contact = %uri, %error, "contact request failed; checking the device");
+                    Outcome::Failed(match error {
+                        BackendError::Ari(error) if !error.is_transient() => Failure::Refused,
+                        BackendError::Ari(AriError::Refused { .. }) => Failure::Busy,
+                        _ => Failure::Unknown,
+                    })
+                }
+                Err(_) => {
+                    tracing::error!(%device, "a registration job panicked; this is a bug");
+                    Outcome::Failed(Failure::Unknown)
+                }
+            };
+            if matches!(outcome, Outcome::Ended(Ended::Gone)) {
+                tracing::debug!(%device, contact = %uri, "deleted a stale contact");
+                self.count(|counts| counts.stale_deleted += 1);
+            }
+            next = self.step(&device, Input::Done(outcome));
+        }
+        if let Some(job) = next {
+            self.spawn(device, job);
+        }
     }
 
     async fn perform(&self, device: &DeviceId, uri: &ContactUri, action: Action) -> BackendResult<Outcome> {
@@ -328,7 +372,7 @@ impl Registrations {
                 let is_pjsip = Driver::of_contact(uri).is_none();
                 if matches!(*command, Command::Bind { .. })
                     && is_pjsip
-                    && self.client.check_foreign(&*self.port, device).await?
+                    && Box::pin(self.client.check_foreign(&*self.port, device)).await?
                 {
                     return Ok(Outcome::Failed(Failure::Refused));
                 }

@@ -146,7 +146,7 @@ impl Supervisor {
             loaded.is_some(),
         );
         let snapshot = self.port.local();
-        let applied = match applier.apply_all(&snapshot, before, &|_| false).await {
+        let (applied, deferred) = match applier.apply_first(&snapshot, before).await {
             Ok(applied) => applied,
             Err(ApplyError::Ari(error)) => return BridgeFault::of_error(&error),
             Err(error) => return BridgeFault::Map(error.to_string()),
@@ -166,7 +166,10 @@ impl Supervisor {
         if !applied.faults.is_empty() || !applied.postponed.is_empty() {
             retry_later(&scopes, Scope::All);
         }
-        let (followed, to_follow) = watch::channel(snapshot.revision);
+        self.registrations
+            .set_provisioning((!deferred.devices.is_empty()).then_some(deferred.unverified));
+        let from = snapshot.revision;
+        let (followed, to_follow) = watch::channel(from);
         let applying = Applying {
             applier,
             debounce: self.config.rhythm.debounce,
@@ -175,7 +178,7 @@ impl Supervisor {
             registrations: Arc::clone(&self.registrations),
             router: Arc::clone(&self.router),
         };
-        let applying = applying.keep_applied(snapshot.clone(), scope_receiver, scopes.clone(), to_follow);
+        let applying = applying.keep_applied(snapshot, deferred.devices, scope_receiver, scopes.clone(), to_follow);
         let applying = AbortOnDropHandle::new(tokio::spawn(applying));
         let looking = AbortOnDropHandle::new(tokio::spawn(verify_periodically(
             self.client.clone(),
@@ -192,7 +195,7 @@ impl Supervisor {
         let saving = AbortOnDropHandle::new(tokio::spawn(saving));
         let fault = tokio::select! {
             fault = resync::run(&self.registrations, &self.watermark, &self.status) => fault,
-            fault = self.watch_map(snapshot.revision, &followed, &scopes, loaded) => fault,
+            fault = self.watch_map(from, &followed, &scopes, loaded) => fault,
         };
         drop((applying, looking, writing, saving));
         fault

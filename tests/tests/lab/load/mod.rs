@@ -2,4 +2,5 @@
 
 pub(crate) mod floods;
 pub(crate) mod partitions;
+pub(crate) mod recovery;
 pub(crate) mod storm;

@@ -1,5 +1,5 @@
-//! Ten thousand registrations at once through three real Asterisks, nearly all of them moves: in peace, while one host is cut off, and while the
-//! leader is killed and comes back. Nothing acknowledged is lost, nobody is elected because of the load, and what waits is bounded.
+//! Thousands of registrations through three real Asterisks: without a fault, while one host is cut off, while the leader is
+//! killed, and after a power cut of all hosts. Nothing acknowledged is lost, load causes no election, and memory is bounded.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -9,12 +9,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use fed_chaos::seeded::Seeded;
 use fed_tests::eventually;
-use fed_tests::lab::{Host, Lab, leader, password_of};
+use fed_tests::lab::{Host, Lab, leader};
 use fed_tests::machine::memory_kib;
 use fed_tests::sampler::Sampler;
 use fed_tests::storm::{Progress, Step, Storm, User, Wave};
 use parking_lot::Mutex;
 
+use super::recovery::{self, Desks, import, settled};
 use crate::runner::{Case, bench};
 use crate::topologies::TRIO;
 
@@ -61,7 +62,8 @@ pub(crate) fn cases() -> Vec<Case> {
 
 fn storm(lab: &mut Lab) -> Result<()> {
     fed_tests::load::disable_qualify(lab)?;
-    let names = users(lab)?;
+    let names = import(lab, *SIZE, patience())?;
+    let desks = Desks::register(lab)?;
     let first = leader(&lab.hosts, patience())?;
     let cut = (first + 1) % 3;
     let mut storm = Storm::new(lab, names, WORKERS)?;
@@ -78,12 +80,12 @@ fn storm(lab: &mut Lab) -> Result<()> {
     ensure!(calm.moves() > *SIZE / 2, "hardly anybody moved");
     nobody_was_elected(lab, &sampler, (first, before))?;
 
-    let cut_off = cut_off(lab, &mut storm, cut)?;
+    let cut_off = cut_off(lab, &mut storm, &desks, cut)?;
     report(lab, &format!("{} cut off", lab.hosts[cut].name), &cut_off, &storm)?;
     nobody_was_elected(lab, &sampler, (first, before)).context("a follower was cut off and came back")?;
 
-    settled(&lab.hosts[first], revision(&lab.hosts[first])?)?;
-    let killed = leader_killed(lab, &mut storm, &sampler, first)?;
+    settled(&lab.hosts[first], patience())?;
+    let killed = leader_killed(lab, &mut storm, &desks, &sampler, first)?;
     report(lab, &format!("{} killed", lab.hosts[first].name), &killed, &storm)?;
     let after = term(lab)?;
     let led = led(&sampler);
@@ -115,33 +117,40 @@ fn storm(lab: &mut Lab) -> Result<()> {
             host.name
         );
     }
+
+    let morning = power_cut(lab, &mut storm, &desks)?;
+    report(lab, "after a power cut", &morning, &storm)?;
     eventually(patience(), || lab.expect_no_drift(3))
 }
 
-/// The users, and their names once every Asterisk has them.
-fn users(lab: &mut Lab) -> Result<Vec<String>> {
-    let names: Vec<String> = (0..*SIZE).map(|number| format!("storm{number}")).collect();
-    let row = |name: &String| format!("{name},{name},{}\n", password_of(name));
-    let file = lab.folder().join("storm.csv");
-    let rows: String = names.iter().map(row).collect();
-    fed_tests::write_private(&file, &format!("user,device,password\n{rows}"))?;
-    lab.hosts[0].node()?.run(&["user", "import", &file.to_string_lossy()])?;
-    // Endpoints are written last, in order. Polling for drift meanwhile would double the time.
-    let last = format!("pjsip show endpoint {}", names.iter().max().context("no users")?);
-    for host in &lab.hosts {
-        eventually(patience(), || {
-            // Paces the polling; `eventually` waits for the state.
-            sleep(Duration::from_secs(1));
-            ensure!(
-                host.asterisk.cli(&last)?.contains("ParameterName"),
-                "{} is not provisioned",
-                host.name
-            );
-            Ok(())
-        })?;
-    }
-    eventually(patience(), || lab.expect_no_drift(3))?;
-    Ok(names)
+/// A sample of the users who stay at this host during every fault.
+fn staying_at(storm: &Storm, host: usize) -> Vec<String> {
+    let staying = storm
+        .users()
+        .filter(|user| user.at() == Some(host) && user.number % 10 > 1);
+    staying
+        .step_by(SIZE.div_ceil(400))
+        .map(|user| user.name.clone())
+        .collect()
+}
+
+/// The last wave. Every phone starts together with the servers, and a tenth choose another one.
+fn power_cut(lab: &mut Lab, storm: &mut Storm, desks: &Desks) -> Result<Wave> {
+    let staying = [0, 1, 2].map(|host| staying_at(storm, host));
+    lab.hosts.iter().try_for_each(|host| settled(host, patience()))?;
+    recovery::power_off(lab, &[0, 1, 2])?;
+    let returned = recovery::power_on(lab, &[0, 1, 2])?;
+    let course = |user: &User, _: &mut Seeded| {
+        let host = (user.at()? + usize::from(user.number.is_multiple_of(10))) % 3;
+        (user.registrations.1 == 0).then_some(host)
+    };
+    leader(&lab.hosts, patience())?;
+    let elected = term(lab)?;
+    let wave = storm.wave(1, course, |_| {
+        (0..3).try_for_each(|host| desks.wait_callable(lab, host, &staying[host], returned, patience()))
+    })?;
+    ensure!(term(lab)? == elected, "the load caused an election");
+    Ok(wave)
 }
 
 /// Nine of ten go on to another host; for the others it is another contact at the same one.
@@ -167,7 +176,8 @@ fn known_at(host: usize, user: &User) -> Option<usize> {
 
 /// The second wave. Nobody goes to the host that is cut off and nobody leaves it: no clock would say which of two registrations was the later
 /// (docs/reference/fault-testing.md).
-fn cut_off(lab: &mut Lab, storm: &mut Storm, cut: usize) -> Result<Wave> {
+fn cut_off(lab: &mut Lab, storm: &mut Storm, desks: &Desks, cut: usize) -> Result<Wave> {
+    let staying = staying_at(storm, cut);
     let course = |user: &User, chance: &mut Seeded| match user.at()? {
         at if at == cut => Some(cut),
         _ => other_than(cut, user, chance),
@@ -187,8 +197,10 @@ fn cut_off(lab: &mut Lab, storm: &mut Storm, cut: usize) -> Result<Wave> {
         }
         // How long the cut lasts at least: a slower machine only has a longer one.
         sleep(CUT.saturating_sub(since.elapsed()));
+        desks.wait_offline(lab, cut, patience())?;
         lasted = Some((since, Instant::now()));
-        lab.network.heal()
+        lab.network.heal()?;
+        desks.wait_callable(lab, cut, &staying, Instant::now(), patience())
     })?;
     let lasted = lasted.context("nobody was cut off")?;
     let during: Vec<usize> = (0..3).map(|host| wave.within(host, lasted)).collect();
@@ -218,7 +230,8 @@ fn around_a_kill(dead: usize, killed: Option<Instant>, user: &User, chance: &mut
     other_than(dead, user, chance)
 }
 
-fn leader_killed(lab: &mut Lab, storm: &mut Storm, sampler: &Sampler, dead: usize) -> Result<Wave> {
+fn leader_killed(lab: &mut Lab, storm: &mut Storm, desks: &Desks, sampler: &Sampler, dead: usize) -> Result<Wave> {
+    let staying = staying_at(storm, dead);
     let killed = Mutex::new(None);
     let mut gone = None;
     let wave = storm.wave(
@@ -240,11 +253,13 @@ fn leader_killed(lab: &mut Lab, storm: &mut Storm, sampler: &Sampler, dead: usiz
             );
             // How long it is gone at least: a slower machine only has it gone longer.
             sleep(GONE.saturating_sub(since.elapsed()));
-            gone = Some((since, Instant::now()));
+            desks.wait_offline(lab, dead, patience())?;
+            let returned = Instant::now();
+            gone = Some((since, returned));
             let host = &mut lab.hosts[dead];
             host.node_mut()?.start()?;
             sampler.replaced(dead, Some(host.node_mut()?.process()?.pid()));
-            host.node_mut()?.wait_ready(patience())
+            desks.wait_callable(lab, dead, &staying, returned, patience())
         },
     )?;
     let gone = gone.context("nobody was killed")?;
@@ -285,7 +300,20 @@ fn report(lab: &Lab, what: &str, wave: &Wave, storm: &Storm) -> Result<()> {
         "    from the 200 until the map has it: {}",
         wave.until_bound(storm.bound()).words()
     );
-    let over = Instant::now();
+    let over = wave
+        .steps
+        .iter()
+        .map(|step| step.to.accepted.at)
+        .max()
+        .context("no REGISTER")?;
+    let last = storm.users().filter_map(|user| user.last.as_ref());
+    let wanted = Vec::from_iter(last.map(|last| (last.host, last.contact.clone())));
+    eventually(patience(), || recovery::expect_bound(lab, &wanted))
+        .with_context(|| format!("after the wave: {what}"))?;
+    println!(
+        "    the map has converged {:.1} s after the last REGISTER",
+        over.elapsed().as_secs_f64()
+    );
     eventually(patience(), || asterisks_agree(lab, storm)).with_context(|| format!("after the wave: {what}"))?;
     let asterisks = over.elapsed();
     eventually(patience(), || nodes_agree(lab, storm)).with_context(|| format!("after the wave: {what}"))?;
@@ -308,7 +336,8 @@ fn asterisks_agree(lab: &Lab, storm: &Storm) -> Result<()> {
             .filter(|(_, last)| last.host == at)
             .map(|(name, last)| (name, last.contact.clone()))
             .collect();
-        let contacts: BTreeSet<_> = host.asterisk.contacts()?.into_iter().collect();
+        let mut contacts: BTreeSet<_> = host.asterisk.contacts()?.into_iter().collect();
+        contacts.retain(|(aor, _)| !aor.starts_with(recovery::DESK));
         for (what, these) in [("stale", &contacts - &wanted), ("lost", &wanted - &contacts)] {
             let some: Vec<_> = these.iter().take(3).collect();
             if !some.is_empty() {
@@ -370,21 +399,4 @@ fn quorum(host: &Host, wanted: bool) -> Result<()> {
     let status = host.node()?.json(&["status"])?;
     ensure!(status["quorum"] == wanted, "{}: {status}", host.name);
     Ok(())
-}
-
-fn revision(host: &Host) -> Result<u64> {
-    host.node()?.json(&["status"])?["revision"]
-        .as_u64()
-        .context("no revision")
-}
-
-/// Waits until a node has noted that map and Asterisk agreed up to a revision: who registers there unseen after that is known to be newer.
-fn settled(host: &Host, revision: u64) -> Result<()> {
-    let file = host.node()?.data_dir().join("settled");
-    eventually(patience(), || {
-        let text = std::fs::read_to_string(&file).with_context(|| file.display().to_string())?;
-        let noted: u64 = text.lines().last().context("an empty note")?.parse()?;
-        ensure!(noted >= revision, "{} has noted {noted} of {revision}", host.name);
-        Ok(())
-    })
 }

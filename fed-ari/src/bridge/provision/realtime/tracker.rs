@@ -20,11 +20,10 @@ use tokio::{
 
 use super::{Error, Writer, database_fault};
 use crate::{
-    ami::Action,
     bridge::{
         BridgeFault,
         provision::{apply::endpoint_of, read},
-        registration::Registrations,
+        registration::{Registrations, list_all},
     },
     client::{AriClient, AriError, Listener, ObjectType},
     port::MapPort,
@@ -38,7 +37,7 @@ use crate::{
 /// Devices that are tracked at once. Asterisk loads all their endpoints for each of their aors.
 const BATCH: usize = 4;
 
-/// How long Asterisk may take to confirm a touch, or to list its contacts.
+/// How long Asterisk may take to confirm a touch.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 const RETRY: Duration = Duration::from_secs(1);
@@ -272,20 +271,6 @@ fn untrack(db: &rusqlite::Connection, is_unused: impl Fn(&str) -> bool) -> rusql
 
 /// The aor and id of every registration. ARI cannot list them; without AMI, each is found at its next refresh.
 async fn contacts(client: &AriClient) -> Vec<(String, String)> {
-    let list = async {
-        let ami = crate::runtime::link::connect(client)
-            .await?
-            .ok_or("AMI is not configured")?;
-        let listed = ami.list(Action::new("PJSIPShowContacts")).await;
-        ami.close();
-        match listed {
-            Err(error) if error.to_string().contains("No Contacts") => Ok(Vec::new()),
-            listed => listed.map_err(Error::from),
-        }
-    };
-    let listed = timeout(TIMEOUT, list).await.map_err(Error::from).flatten();
-    let listed = listed.inspect_err(|error| tracing::warn!(%error, "failed to list Asterisk's contacts"));
-    let ids = listed.iter().flatten().map(|contact| contact.get("ObjectName"));
-    ids.filter_map(|id| Some((id.split_once(";@")?.0.to_owned(), id.to_owned())))
-        .collect()
+    let items = list_all(client).await.into_iter().flatten();
+    items.map(|item| (item.aor, item.id)).collect()
 }

@@ -124,6 +124,14 @@ impl DeviceBindings {
         self.remote.iter().any(|(b, _)| b.created > basis)
     }
 
+    /// Whether binding this contact would displace a binding that was created after `basis`, at a node without its session.
+    /// This node keeps `kept` other bindings.
+    pub(super) fn would_displace_newer(&self, uri: &ContactUri, kept: usize, basis: Revision) -> bool {
+        let standing = || self.remote.iter().filter(|(b, live)| *live || b.created > basis);
+        let is_full = Some(standing().count() + kept) >= self.max_contacts;
+        standing().any(|(b, live)| !live && (is_full || b.value.contact == *uri))
+    }
+
     /// `Greater` if a registration made `at` is later than some rival, `Less` if it is earlier than all of them, and
     /// `Equal` if that is unknown.
     pub(super) fn order(&self, at: Option<Instant>, ages: &Ages) -> Ordering {

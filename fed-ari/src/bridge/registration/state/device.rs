@@ -124,6 +124,12 @@ impl DeviceState {
         self.running.is_some()
     }
 
+    /// Whether a registration has yet to be bound.
+    pub(crate) fn awaits_binding(&self) -> bool {
+        let is_unbound = |contact: &ContactState| matches!(contact.state, State::Pending | State::Deferred { .. });
+        self.contacts.iter().any(is_unbound)
+    }
+
     /// Whether no task is running and every deletion has been reported.
     pub(crate) fn is_settled(&self) -> bool {
         !self.is_busy() && !self.contacts.iter().any(|contact| contact.echoes.awaits_removal())
@@ -207,6 +213,7 @@ impl Step<'_> {
             .position(|contact| contact.uri == *uri)
             .unwrap_or(contacts.len());
         if index == contacts.len() {
+            contacts.reserve_exact(1);
             contacts.push(ContactState {
                 uri: uri.clone(),
                 state: State::Pending,

@@ -99,6 +99,12 @@ pub(crate) enum Action {
     RestoreContact(Fields),
 }
 
+impl Action {
+    pub(crate) fn is_for_asterisk(&self) -> bool {
+        !matches!(self, Self::Propose(_) | Self::SyncReplica | Self::AskPeers(_))
+    }
+}
+
 #[derive(Clone, Debug)]
 pub(crate) enum Outcome {
     Committed(Proposed),

@@ -1,6 +1,6 @@
 //! Reconciles a listing of a device's contacts with its bindings.
 
-use std::{cmp::Ordering, mem};
+use std::{cmp::Ordering, mem, time::Duration};
 
 use fed_core::ids::{ContactUri, Revision};
 
@@ -9,6 +9,9 @@ use super::{
     io::{Listing, SOON, When},
 };
 use crate::client::Contact;
+
+/// How long a contact that may be stale waits for the node with the newer binding to return.
+const RIVAL_RETURNS_WITHIN: Duration = Duration::from_mins(5);
 
 pub(super) fn reconcile(step: &mut Step<'_>, listing: &Listing) {
     let (map, now) = (step.map, step.now);
@@ -91,7 +94,30 @@ fn bind(step: &mut Step<'_>, uri: &ContactUri, found: &Contact, listing: &Listin
         basis(step, uri, listing),
         (found.user_agent.clone(), found.path.clone()),
     );
+    let since = match step.contact(uri).state {
+        State::Suspect { since } => since,
+        _ => now,
+    };
+    if basis.is_none() && now < since + RIVAL_RETURNS_WITHIN && may_have_left(step, uri, listing) {
+        step.contact(uri).set(State::Suspect { since }, now);
+        return step.check(When::Later);
+    }
     step.enqueue(uri, Stage::BindListed { basis, details, evict });
+}
+
+/// Whether the phone may have moved to a node that has yet to return from an outage. The map protects only live bindings.
+fn may_have_left(step: &mut Step<'_>, uri: &ContactUri, listing: &Listing) -> bool {
+    let is_listed = |uri: &ContactUri| listing.contacts.iter().any(|contact| contact.uri == uri.as_str());
+    let kept = step
+        .map
+        .local
+        .iter()
+        .filter(|binding| is_listed(&binding.contact))
+        .count();
+    !is_known(step, uri)
+        && listing
+            .watermark
+            .is_some_and(|at| step.map.would_displace_newer(uri, kept, at))
 }
 
 /// A bind with a basis supersedes bindings at other nodes. One without is refused if it would have to.

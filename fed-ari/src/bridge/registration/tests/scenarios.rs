@@ -86,6 +86,18 @@ const RACES: &[Case] = &[
 
 const INVARIANTS: &[Case] = &[
     (
+        "a found contact waits for the node with a newer binding to return",
+        "watermark +a lose reconnect 1 +b events run reconnect 0 replicate | check run wait:290000 check run",
+        "",
+        "1b",
+    ),
+    (
+        "a found contact is bound if the node with a newer binding stays away",
+        "watermark 1 +b settle reconnect 0 +a lose reconnect replicate | check run wait:301000 check run",
+        "offer a",
+        "0a",
+    ),
+    (
         "nothing is read before an ordinary bind",
         "| +a settle",
         "bind a, read a, offer a",
@@ -259,6 +271,12 @@ fn a_device_may_have_several_contacts() {
     run_all(
         2,
         &[
+            (
+                "a found contact leaves room for a newer binding at a node that has yet to return",
+                "+a settle watermark &b lose reconnect 1 +c events run reconnect 0 replicate | check run",
+                "offer a",
+                "0b 1c",
+            ),
             (
                 "reported contacts are bound after found ones",
                 "reconnect | &a events &b lose settle",

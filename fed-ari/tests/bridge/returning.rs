@@ -1,0 +1,99 @@
+//! A node with many devices serves its own phones before it has compared all the others.
+
+use std::time::Duration;
+
+use fed_ari::{
+    client::ObjectType,
+    port::{MapEvent, MapPort, memory::MemoryMap},
+    sim::SimVersion,
+};
+use fed_core::{command::Command, event::Change};
+
+use crate::site::{PATIENCE, Site, add_user, done, map_with, placed, places, until};
+
+const USERS: usize = 300;
+const NEVER: Duration = Duration::from_hours(1);
+
+fn contact(name: &str) -> String {
+    format!("sip:{name}@127.0.0.1:6001")
+}
+
+/// The last `phones` users are registered.
+async fn office(phones: usize) -> (MemoryMap, Site) {
+    let names = Vec::from_iter((0..USERS).map(|n| format!("u{n:03}")));
+    let map = map_with(&Vec::from_iter(names.iter().map(String::as_str)));
+    let mut site = Site::new(&map, 1, SimVersion::V22).await;
+    site.start_looking_again(NEVER);
+    site.up().await;
+    for name in &names[USERS - phones..] {
+        site.register(name, &contact(name));
+        placed(&map, name, 1, &contact(name)).await;
+    }
+    (map, site)
+}
+
+/// The requests to Asterisk from now until a phone is bound.
+async fn requests_until_bound(site: &Site) -> usize {
+    site.sim.clear_requests();
+    let mut watch = site.port.watch_only(
+        site.port.applied(),
+        Box::new(|change| matches!(change, Change::Bound { .. })),
+    );
+    let bound = tokio::time::timeout(PATIENCE, watch.next()).await;
+    assert!(matches!(bound, Ok(MapEvent::Changes { .. })), "{bound:?}");
+    site.sim.requests().len()
+}
+
+#[tokio::test]
+async fn a_new_session_does_not_wait_for_the_devices_of_other_nodes() {
+    let (map, site) = office(1).await;
+    site.sim.lose_events(true);
+    site.register("u000", &contact("u000"));
+    let session = site.status().session.expect("up");
+    done(&map, Command::EndSession { session });
+    let requests = requests_until_bound(&site).await;
+    assert!(requests < USERS / 2, "{requests}");
+    placed(&map, "u299", 1, &contact("u299")).await;
+    placed(&map, "u000", 1, &contact("u000")).await;
+}
+
+#[tokio::test]
+async fn a_restarted_node_serves_before_it_has_verified_every_object() {
+    let (map, mut site) = office(1).await;
+    site.stop().await;
+    site.register("u000", &contact("u000"));
+    site.client
+        .delete_object(ObjectType::Auth, "u001")
+        .await
+        .expect("deleted");
+    site.start_looking_again(NEVER);
+    let requests = requests_until_bound(&site).await;
+    assert!(requests < USERS / 2, "{requests}");
+    // A change of the map does not wait for the rest, and a failed read does not end the session.
+    site.sim.fail_next_of("/auth/u200", 503);
+    add_user(&map, "new", "9000");
+    until("the new user is provisioned", || {
+        site.sim.object("endpoint", "new").is_some()
+    })
+    .await;
+    assert!(site.status().verified < 4 * USERS);
+    site.up().await;
+    assert!(site.sim.requests().iter().any(|request| request.status == 503));
+    assert_eq!(site.status().counts.link_losses, 0);
+    assert!(site.sim.object("auth", "u001").is_some());
+    assert_eq!(places(&map, "u000"), [(1, contact("u000"))]);
+}
+
+#[tokio::test]
+async fn a_restarted_asterisk_gets_the_endpoints_of_its_own_phones_first() {
+    let (_map, mut site) = office(110).await;
+    site.stop().await;
+    site.sim.restart().await.expect("starts");
+    site.start_looking_again(NEVER);
+    requests_until_bound(&site).await;
+    let has = |site: &Site, id| site.sim.object("endpoint", id).is_some();
+    assert!(has(&site, "u299") && !has(&site, "u189"));
+    site.up().await;
+    assert!(has(&site, "u189"));
+    site.agrees().await;
+}

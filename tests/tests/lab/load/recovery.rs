@@ -1,0 +1,193 @@
+//! Servers with many phones that return from an outage.
+
+use std::collections::BTreeSet;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use fed_tests::lab::{Host, Lab, Located, password_of};
+use fed_tests::load::{RegisterClient, disable_qualify};
+use fed_tests::phone::{Phone, Transport};
+use fed_tests::{both_hear, eventually};
+
+use crate::runner::{Case, full};
+use crate::topologies::TRIO;
+
+/// Begins the names of the [`Desks`].
+pub(super) const DESK: &str = "desk";
+const DEADLINE: Duration = Duration::from_secs(60);
+
+pub(crate) fn cases() -> Vec<Case> {
+    vec![
+        full(&TRIO)
+            .once(a_power_cut_loses_no_registration_and_revives_none)
+            .consuming(),
+    ]
+}
+
+/// Phones leave the dead h1 for h2. Then all servers lose power, and h1 returns before h2.
+fn a_power_cut_loses_no_registration_and_revives_none(lab: &mut Lab) -> Result<()> {
+    disable_qualify(lab)?;
+    let names = import(lab, 450, DEADLINE)?;
+    let (desks, client) = (Desks::register(lab)?, RegisterClient::open(lab)?);
+    let register = |lab: &Lab, name: &str, host: usize| {
+        ensure!(
+            client.register(lab.hosts[host].sip(), name, host as u32)?,
+            "{name} was refused"
+        );
+        Ok((host, client.contact(name, host as u32)))
+    };
+    let first = names.iter().enumerate().map(|(n, name)| register(lab, name, n % 2 * 2));
+    let mut wanted = first.collect::<Result<Vec<_>>>()?;
+    eventually(DEADLINE, || expect_bound(lab, &wanted))?;
+    settled(&lab.hosts[0], DEADLINE)?;
+    power_off(lab, &[0])?;
+    desks.wait_offline(lab, 0, DEADLINE)?;
+    for (n, name) in names.iter().enumerate().step_by(20) {
+        wanted[n] = register(lab, name, 1)?;
+    }
+    let without = |down| Vec::from_iter(wanted.iter().filter(|(host, _)| *host != down).cloned());
+    eventually(DEADLINE, || expect_bound(lab, &without(0)))?;
+    lab.hosts[1..].iter().try_for_each(|host| settled(host, DEADLINE))?;
+
+    power_off(lab, &[1, 2])?;
+    power_on(lab, &[0, 2])?;
+    eventually(DEADLINE, || expect_bound(lab, &without(1)))?;
+    let returned = power_on(lab, &[1])?;
+    eventually(DEADLINE, || expect_bound(lab, &wanted))?;
+    (0..3).try_for_each(|host| desks.wait_callable(lab, host, &[], returned, DEADLINE))?;
+    eventually(DEADLINE, || lab.expect_no_drift(3))
+}
+
+/// Imports users, and returns their names once every Asterisk has them.
+pub(super) fn import(lab: &mut Lab, users: usize, timeout: Duration) -> Result<Vec<String>> {
+    let names: Vec<String> = (0..users).map(|number| format!("storm{number}")).collect();
+    let row = |name: &String| format!("{name},{name},{}\n", password_of(name));
+    let file = lab.folder().join("storm.csv");
+    let desks = [0, 1, 2].map(|host| format!("{DESK}{host}"));
+    let rows: String = desks.iter().chain(&names).map(row).collect();
+    fed_tests::write_private(&file, &format!("user,device,password\n{rows}"))?;
+    lab.hosts[0].node()?.run(&["user", "import", &file.to_string_lossy()])?;
+    // Endpoints are written last, in order. Polling for drift meanwhile would double the time.
+    let last = format!("pjsip show endpoint {}", names.iter().max().context("no users")?);
+    for host in &lab.hosts {
+        eventually(timeout, || {
+            // Paces the polling; `eventually` waits for the state.
+            sleep(Duration::from_secs(1));
+            ensure!(
+                host.asterisk.cli(&last)?.contains("ParameterName"),
+                "{} is not provisioned",
+                host.name
+            );
+            Ok(())
+        })?;
+    }
+    eventually(timeout, || lab.expect_no_drift(3))?;
+    Ok(names)
+}
+
+/// A phone at each host that takes calls, and registers only once.
+pub(super) struct Desks(Vec<Phone>);
+
+impl Desks {
+    pub(super) fn register(lab: &Lab) -> Result<Self> {
+        let register = |host: usize| {
+            let phone = lab.registered(&format!("{DESK}{host}"), Transport::Udp, host)?;
+            phone.register_for(lab.hosts[host].sip(), 3_600).map(|_| phone)
+        };
+        (0..3).map(register).collect::<Result<_>>().map(Self)
+    }
+
+    /// Waits until the host's session has ended.
+    pub(super) fn wait_offline(&self, lab: &Lab, host: usize, timeout: Duration) -> Result<()> {
+        eventually(timeout, || {
+            let located = lab.hosts[(host + 1) % 3].locate(self.0[host].id())?;
+            ensure!(matches!(located, Located::Refused(_)), "{located:?}");
+            Ok(())
+        })
+    }
+
+    /// Waits until the next host routes these users and the desk to `host`, prints that time, and calls the desk.
+    pub(super) fn wait_callable(
+        &self,
+        lab: &Lab,
+        host: usize,
+        users: &[String],
+        since: Instant,
+        timeout: Duration,
+    ) -> Result<()> {
+        let [(callee, to), (caller, from)] = [host, (host + 1) % 3].map(|at| (&self.0[at], &lab.hosts[at]));
+        for user in users.iter().map(String::as_str).chain([callee.id()]) {
+            eventually(timeout, || from.expect_located(user, to))?;
+        }
+        println!(
+            "    calls are routed to {} {:.1} s after its return",
+            to.name,
+            since.elapsed().as_secs_f64()
+        );
+        // The caller's server may have lost power too.
+        eventually(timeout, || to.expect_located(caller.id(), from))?;
+        let mut call = caller.call(from.sip(), callee.id())?;
+        call.wait_answer(DEADLINE)
+            .with_context(|| format!("calling {} from {}", to.name, from.name))?;
+        let incoming = callee.incoming(DEADLINE)?;
+        both_hear(&call, caller, &incoming, callee)?;
+        call.hang_up()?;
+        incoming.wait_hang_up(DEADLINE).map(drop)
+    }
+}
+
+/// Kills fed-node and Asterisk. The fault plans cover the loss of unsynced writes.
+pub(super) fn power_off(lab: &mut Lab, hosts: &[usize]) -> Result<()> {
+    hosts.iter().try_for_each(|host| lab.hosts[*host].node_mut()?.kill())?;
+    hosts.iter().try_for_each(|host| lab.hosts[*host].asterisk.kill())
+}
+
+/// Starts fed-node, and Asterisk once the old sessions have expired: a route then shows that the server works again.
+/// Returns when Asterisk was started.
+pub(super) fn power_on(lab: &mut Lab, hosts: &[usize]) -> Result<Instant> {
+    for host in hosts {
+        lab.hosts[*host].node_mut()?.start()?;
+    }
+    for host in hosts {
+        lab.hosts[2].wait_peer_down(&lab.hosts[*host], DEADLINE)?;
+    }
+    let returned = Instant::now();
+    hosts.iter().try_for_each(|host| lab.hosts[*host].asterisk.start())?;
+    Ok(returned)
+}
+
+/// Fails unless the live bindings, without those of the desks, are exactly these hosts and contacts.
+pub(super) fn expect_bound(lab: &Lab, wanted: &[(usize, String)]) -> Result<()> {
+    let query = format!("SELECT node || ' ' || contact FROM bindings WHERE live AND device NOT LIKE '{DESK}%'");
+    let rows = lab.hosts[2].node()?.json(&["sql", &query])?["rows"].take();
+    let bound = BTreeSet::from_iter(serde_json::from_value::<Vec<[String; 1]>>(rows)?.into_iter().flatten());
+    let wanted = BTreeSet::from_iter(
+        wanted
+            .iter()
+            .map(|(host, contact)| format!("{} {contact}", lab.hosts[*host].name)),
+    );
+    for (what, these) in [("stale", &bound - &wanted), ("missing", &wanted - &bound)] {
+        ensure!(
+            these.is_empty(),
+            "{} bindings are {what}, such as {:?}",
+            these.len(),
+            these.first()
+        );
+    }
+    Ok(())
+}
+
+/// Waits until the node's sync watermark has reached the current revision. Asterisk has then saved its contacts.
+pub(super) fn settled(host: &Host, timeout: Duration) -> Result<()> {
+    let revision = host.node()?.json(&["status"])?["revision"]
+        .as_u64()
+        .context("no revision")?;
+    let file = host.node()?.data_dir().join("settled");
+    eventually(timeout, || {
+        let text = std::fs::read_to_string(&file).with_context(|| file.display().to_string())?;
+        let noted: u64 = text.lines().last().context("an empty file")?.parse()?;
+        ensure!(noted >= revision, "{} has noted {noted} of {revision}", host.name);
+        Ok(())
+    })
+}
