@@ -93,7 +93,11 @@ async fn a_restarted_asterisk_gets_the_endpoints_of_its_own_phones_first() {
     requests_until_bound(&site).await;
     let has = |site: &Site, id| site.sim.object("endpoint", id).is_some();
     assert!(has(&site, "u299") && !has(&site, "u189"));
-    site.up().await;
+    until("the standby loader may stop", || {
+        site.sim.global("FED_NUMBERS_LOADED").as_deref() == Some("1")
+    })
+    .await;
     assert!(has(&site, "u189"));
+    site.up().await;
     site.agrees().await;
 }

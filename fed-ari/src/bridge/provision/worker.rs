@@ -63,14 +63,14 @@ impl Applying {
         let mut behind = Behind::default();
         let mut is_partial = !deferred.is_empty();
         if is_partial {
+            // The variables come last, because they tell the standby loader that Asterisk has every device.
             behind.not_written.insert(Scope::All);
             // Starts the services, which a node with a session is expected to run.
             self.written.send_replace(Some(Revision(0)));
-        }
-        if let Err(error) = self.applier.apply_globals(&snapshot, &mut applied).await {
+        } else if let Err(error) = self.applier.apply_globals(&snapshot, &mut applied).await {
             tracing::warn!(%error, "failed to write fallback routing variables");
             behind.put_off(&BTreeSet::from([Scope::All]), &again);
-        } else if !is_partial {
+        } else {
             self.written.send_replace(Some(snapshot.revision));
         }
         // A snapshot keeps every row that has changed since.
