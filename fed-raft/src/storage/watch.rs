@@ -137,7 +137,8 @@ impl<E: Serialize> Hub<E> {
                 watcher.position.fetch_max(now.0, Ordering::Relaxed);
             }
         }
-        for (revision, events) in happened {
+        for (revision, mut events) in happened {
+            events.shrink_to_fit();
             ring.events.push_back((revision, Arc::new(events)));
         }
         ring.now = now;

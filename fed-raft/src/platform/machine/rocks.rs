@@ -251,10 +251,10 @@ fn columns(kind: Kind) -> Vec<ColumnFamilyDescriptor> {
     match kind {
         Kind::Log => {
             let mut entries = Options::default();
-            entries.set_write_buffer_size(32 << 20);
+            entries.set_write_buffer_size(8 << 20);
             // Entries are purged soon after they reach a file.
             entries.set_compression_type(DBCompressionType::None);
-            entries.set_max_write_buffer_number(4);
+            entries.set_max_write_buffer_number(16);
             vec![
                 ColumnFamilyDescriptor::new(TABLES.0, Options::default()),
                 ColumnFamilyDescriptor::new(ENTRIES.0, entries),
