@@ -1,22 +1,26 @@
 //! Lists all PJSIP contacts with one AMI action. ARI needs a request for each aor, and another for each contact.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     time::{Duration, SystemTime},
 };
 
 use tokio::time::timeout;
 
 use crate::{
-    ami::{Action, Packet},
+    ami::{Action, Ami, Packet},
+    bridge::blocking,
     client::{AriClient, Contact, Fields, contact_id},
     names::is_stand_in,
-    runtime::{Fault, link},
+    runtime::{Fault, config_file::unless_refused, link},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The headers that are used, and their names in ARI.
+/// How many of AstDB's newest contacts are looked up to confirm that it is the registrar's store.
+const SAMPLES: usize = 3;
+
+/// The headers that are used, and their names in ARI and AstDB.
 const FIELDS: [(&str, &str); 4] = [
     ("Uri", "uri"),
     ("ExpirationTime", "expiration_time"),
@@ -32,18 +36,26 @@ pub(crate) struct Item {
 }
 
 impl Item {
-    fn of(packet: &Packet) -> Option<Self> {
-        let id = packet.get("ObjectName");
+    fn new(id: &str, fields: [Option<&str>; 4]) -> Option<Self> {
         let aor = id.split_once(";@")?.0;
-        let fields = FIELDS.map(|(header, name)| (name.to_owned(), packet.get(header).to_owned()));
-        let contact = Contact::from_fields(aor, "", &Fields(fields.into()));
-        let is_intact =
-            FIELDS.iter().all(|(header, _)| packet.all(header).count() == 1) && contact_id(aor, &contact.uri) == id;
+        let named = FIELDS.iter().zip(fields);
+        let named = named.map(|((_, name), value)| Some(((*name).to_owned(), value?.to_owned())));
+        let contact = Option::from_iter(named).map(|fields| Contact::from_fields(aor, "", &Fields(fields)));
         Some(Self {
             aor: aor.to_owned(),
             id: id.to_owned(),
-            contact: is_intact.then_some(contact),
+            contact: contact.filter(|contact| contact_id(aor, &contact.uri) == id),
         })
+    }
+
+    fn of_event(packet: &Packet) -> Option<Self> {
+        let fields = FIELDS.map(|(header, _)| (packet.all(header).count() == 1).then(|| packet.get(header)));
+        Self::new(packet.get("ObjectName"), fields)
+    }
+
+    fn of_row(id: &str, json: &str) -> Option<Self> {
+        let row: BTreeMap<&str, String> = serde_json::from_str(json).unwrap_or_default();
+        Self::new(id, FIELDS.map(|(_, name)| row.get(name).map(String::as_str)))
     }
 }
 
@@ -54,15 +66,35 @@ pub(crate) async fn list_all(client: &AriClient) -> Option<Vec<Item>> {
             return Ok(None);
         };
         ami.send(Action::new("Events").with("EventMask", "off")).await?;
+        if let Some(items) = read_astdb(client, &ami).await? {
+            return Ok(Some(items));
+        }
         match ami.list(Action::new("PJSIPShowContacts")).await {
             Err(error) if error.to_string().contains("No Contacts") => Ok(Some(Vec::new())),
-            listed => Ok(Some(listed?.iter().filter_map(Item::of).collect())),
+            listed => Ok(Some(listed?.iter().filter_map(Item::of_event).collect())),
         }
     };
     let listed = timeout(TIMEOUT, list).await.map_err(Fault::from).flatten();
     listed
         .inspect_err(|error| tracing::warn!(%error, "failed to list Asterisk's contacts"))
         .ok()?
+}
+
+/// Costs Asterisk a twentieth of `PJSIPShowContacts`, and raises no events. `None` if the contacts may be stored elsewhere.
+async fn read_astdb(client: &AriClient, ami: &Ami) -> Result<Option<Vec<Item>>, Fault> {
+    let rows = unless_refused(ami.database("registrar/contact").await)?;
+    let parse = move || Vec::from_iter(rows.iter().flatten().filter_map(|(id, json)| Item::of_row(id, json)));
+    let items = blocking::run(parse).await;
+    let mut contacts = Vec::from_iter(items.iter().filter_map(|item| item.contact.as_ref()));
+    contacts.sort_unstable_by_key(|contact| contact.expires_unix_s);
+    for stored in contacts.into_iter().rev().take(SAMPLES) {
+        if let Ok(Some(fields)) = client.contact_fields(&stored.aor, &stored.uri).await
+            && Contact::from_fields(&stored.aor, &stored.uri, &fields).expires_unix_s == stored.expires_unix_s
+        {
+            return Ok(Some(items));
+        }
+    }
+    Ok(None)
 }
 
 /// The contacts of `aors`, and those aors that have to be read over ARI instead. That also removes expired contacts.
@@ -97,7 +129,7 @@ mod tests {
     }
 
     pub(super) fn selected(text: &[u8]) -> (Vec<Contact>, BTreeSet<String>) {
-        let items = packets(text).iter().filter_map(Item::of).collect();
+        let items = packets(text).iter().filter_map(Item::of_event).collect();
         let aors = ["ann", "bob", "cat", "dan", "eve"].map(String::from).into();
         select(items, &aors, SystemTime::UNIX_EPOCH + Duration::from_secs(100))
     }
@@ -131,6 +163,21 @@ mod tests {
 #[cfg(test)]
 mod fuzz {
     use super::tests::{item, selected};
+    use super::{Item, contact_id};
+
+    #[test]
+    fn a_damaged_row_yields_no_other_uri() {
+        let row = r#"{"uri":"sip:ann@h","path":"","user_agent":"a\r\n\"b","expiration_time":"9"}"#;
+        let id = contact_id("ann", "sip:ann@h");
+        let read = |json: &str| Item::of_row(&id, json).expect("the id names the aor").contact;
+        assert_eq!(read(row).and_then(|contact| contact.expires_unix_s), Some(9));
+        crate::fuzzing::fuzz("a contact in AstDB", &[row.into()], &[r#","uri":"sip:x@y""#], |bytes| {
+            let contact = read(&String::from_utf8_lossy(bytes));
+            contact
+                .inspect(|contact| assert_eq!(contact.uri, "sip:ann@h"))
+                .is_some()
+        });
+    }
 
     #[test]
     fn a_damaged_item_yields_no_other_uri() {

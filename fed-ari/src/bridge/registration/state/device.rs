@@ -14,9 +14,9 @@ use super::{
 };
 use crate::client::Fields;
 
-/// Under load, Asterisk can report a contact as present more than half a second after reporting its removal. For this
-/// long after a removal, the contact is read before it is bound.
-pub(super) const TOMBSTONE: Duration = Duration::from_secs(3);
+/// Asterisk reports a removed contact as present when a listing that began earlier reaches it, which can take many
+/// seconds. For this long after a removal, the contact is read before it is bound.
+pub(super) const TOMBSTONE: Duration = Duration::from_mins(1);
 
 /// No registration lasts longer without a refresh (the aor's `maximum_expiration`).
 const MAX_EXPIRY: Duration = Duration::from_hours(2);

@@ -71,6 +71,12 @@ const RACES: &[Case] = &[
         "1b",
     ),
     (
+        "a replaced contact that a slow listing reports does not displace its successor",
+        "+a settle +b settle | wait:30000 check ?a settle",
+        "read a",
+        "0b",
+    ),
+    (
         "a contact whose deletion failed does not return when its successor's session lapses",
         "+a settle wait:11000 1 +b events run 0 replicate job fail 1 reconnect 0 replicate | check run",
         "sync a, read a, expire a, delete a",
