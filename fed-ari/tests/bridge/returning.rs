@@ -7,9 +7,12 @@ use fed_ari::{
     port::{MapEvent, MapPort, memory::MemoryMap},
     sim::SimVersion,
 };
-use fed_core::{command::Command, event::Change};
+use fed_core::{
+    command::{Command, Expect},
+    event::Change,
+};
 
-use crate::site::{PATIENCE, Site, add_user, done, map_with, placed, places, until};
+use crate::site::{PATIENCE, Site, add_user, device, done, map_with, placed, places, until};
 
 const USERS: usize = 300;
 const NEVER: Duration = Duration::from_hours(1);
@@ -82,6 +85,40 @@ async fn a_restarted_node_serves_before_it_has_verified_every_object() {
     assert_eq!(site.status().counts.link_losses, 0);
     assert!(site.sim.object("auth", "u001").is_some());
     assert_eq!(places(&map, "u000"), [(1, contact("u000"))]);
+}
+
+#[tokio::test]
+async fn what_changed_during_an_outage_is_applied_before_the_other_devices_are_verified() {
+    let (map, mut site) = office(1).await;
+    site.stop().await;
+    let (mut changed, expect) = (device("u150"), Expect::Any);
+    changed.credentials.md5_ha1 = "f".repeat(32);
+    done(
+        &map,
+        Command::PutDevice {
+            device: changed,
+            expect,
+        },
+    );
+    done(
+        &map,
+        Command::DeleteDevice {
+            id: device("u151").id,
+            expect,
+        },
+    );
+    site.sim.clear_requests();
+    site.start_looking_again(NEVER);
+    site.up().await;
+    let requests = site.sim.requests();
+    let last = |path| {
+        requests
+            .iter()
+            .rposition(|request| request.path.ends_with(path))
+            .expect(path)
+    };
+    assert!(last("/auth/u150").max(last("/auth/u151")) < last("/auth/u100").min(last("/auth/u200")));
+    site.agrees().await;
 }
 
 #[tokio::test]

@@ -64,8 +64,8 @@ async fn a_phone_that_came_unseen_is_found_where_it_came_once_that_is_noticed() 
     until("nothing stale at B", || b.sim.registrations("alice").is_empty()).await;
 }
 
-#[tokio::test]
-async fn a_phone_that_left_while_no_bridge_ran_stays_where_it_went() {
+/// Alice leaves B for A while B's bridge is stopped.
+async fn left_unseen() -> (MemoryMap, Site, Site) {
     let map = map_with(&["alice"]);
     let (a, mut b) = pair(&map).await;
     b.register("alice", AT_B);
@@ -74,6 +74,12 @@ async fn a_phone_that_left_while_no_bridge_ran_stays_where_it_went() {
     b.stop().await;
     a.register("alice", AT_A);
     placed(&map, "alice", 1, AT_A).await;
+    (map, a, b)
+}
+
+#[tokio::test]
+async fn a_phone_that_left_while_no_bridge_ran_stays_where_it_went() {
+    let (map, _a, mut b) = left_unseen().await;
     // Another change that B's note does not know either.
     done(
         &map,
@@ -182,14 +188,7 @@ async fn what_waits_to_be_deleted_is_not_agreed_upon() {
 
 #[tokio::test]
 async fn a_phone_that_left_is_not_revived_while_its_new_node_is_down_too() {
-    let map = map_with(&["alice"]);
-    let (mut a, mut b) = pair(&map).await;
-    b.register("alice", AT_B);
-    placed(&map, "alice", 2, AT_B).await;
-    settled(&map, &b).await;
-    b.stop().await;
-    a.register("alice", AT_A);
-    placed(&map, "alice", 1, AT_A).await;
+    let (map, mut a, mut b) = left_unseen().await;
     a.stop().await;
     b.start();
     b.up().await;

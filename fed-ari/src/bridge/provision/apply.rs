@@ -237,9 +237,9 @@ impl Applier {
         Ok(applied)
     }
 
-    /// Takes some of the devices that [`Applier::apply_first`] has deferred, and applies their objects.
-    pub(crate) async fn apply_deferred(&self, devices: &mut BTreeSet<DeviceId>) -> Result<Applied, ApplyError> {
-        let some = std::iter::from_fn(|| devices.pop_first())
+    /// Takes some of the devices that [`Applier::apply_urgent`] has deferred, and applies their objects.
+    pub(crate) async fn apply_deferred(&self, devices: &mut Vec<DeviceId>) -> Result<Applied, ApplyError> {
+        let some = std::iter::from_fn(|| devices.pop())
             .take(MANY_SCOPES / 2)
             .map(Scope::Device)
             .collect();

@@ -5,10 +5,13 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use fed_core::ids::{DeviceId, Revision};
 use tokio::{
     sync::{mpsc, watch},
-    time::{Instant, sleep_until},
+    time::{Instant, sleep_until, timeout},
 };
 
-use super::apply::{Applied, Applier, ApplyError, Waits};
+use super::{
+    apply::{Applied, Applier, ApplyError, Waits},
+    owner::Before,
+};
 use crate::{
     bridge::{BridgeFault, BridgeStatus, registration::Registrations},
     call::Router,
@@ -36,6 +39,8 @@ const CALM_WITHIN: Duration = Duration::from_secs(15);
 /// How often the endpoints of an import are put off for what has come since: changes that never end must not keep them away.
 const MOST_PORTIONS: usize = 10;
 
+const HEAD_START: Duration = Duration::from_secs(10);
+
 /// What applies changes, and whom it tells.
 pub(crate) struct Applying {
     pub(crate) applier: Applier,
@@ -54,25 +59,30 @@ impl Applying {
     pub(crate) async fn keep_applied(
         self,
         snapshot: MapSnapshot,
-        mut deferred: BTreeSet<DeviceId>,
+        deferred: Option<Vec<DeviceId>>,
         mut scopes: mpsc::UnboundedReceiver<Scope>,
         again: mpsc::UnboundedSender<Scope>,
         mut followed: watch::Receiver<Revision>,
     ) {
         let mut applied = Applied::default();
         let mut behind = Behind::default();
-        let mut is_partial = !deferred.is_empty();
+        let mut is_partial = deferred.as_ref().is_none_or(|devices| !devices.is_empty());
         if is_partial {
             // The variables come last, because they tell the standby loader that Asterisk has every device.
             behind.not_written.insert(Scope::All);
             // Starts the services, which a node with a session is expected to run.
             self.written.send_replace(Some(Revision(0)));
+            head_start(self.status.subscribe()).await;
         } else if let Err(error) = self.applier.apply_globals(&snapshot, &mut applied).await {
             tracing::warn!(%error, "failed to write fallback routing variables");
             behind.put_off(&BTreeSet::from([Scope::All]), &again);
         } else {
             self.written.send_replace(Some(snapshot.revision));
         }
+        let mut deferred = match deferred {
+            Some(devices) => devices,
+            None => self.survey(&snapshot, &again).await,
+        };
         // A snapshot keeps every row that has changed since.
         drop(snapshot);
         let mut ready_at = Instant::now();
@@ -128,6 +138,22 @@ impl Applying {
         }
     }
 
+    /// Makes up for the survey that the first provisioning has skipped. Returns the devices that are still deferred.
+    async fn survey(&self, snapshot: &MapSnapshot, again: &mpsc::UnboundedSender<Scope>) -> Vec<DeviceId> {
+        let mut devices = Vec::new();
+        match self.applier.apply_urgent(snapshot, Before::Somebody).await {
+            Ok((applied, deferred)) => {
+                report(&self.status, &self.registrations, &self.applier, &applied);
+                devices = deferred.devices.unwrap_or_default();
+            }
+            Err(error) => tracing::warn!(%error, "failed to survey Asterisk's objects; will retry"),
+        }
+        if devices.is_empty() {
+            send(again, Scope::All);
+        }
+        devices
+    }
+
     /// Applies these; true if their endpoints wait for what `waits` told of, and these have to be applied again.
     async fn apply(
         &self,
@@ -177,6 +203,11 @@ impl Applying {
         }
         Ok(applied)
     }
+}
+
+/// Lets the first batch of the resync finish before work that grows with all devices. It never does without a quorum.
+pub(crate) async fn head_start(mut status: watch::Receiver<BridgeStatus>) {
+    let _ = timeout(HEAD_START, status.wait_for(|status| status.session.is_some())).await;
 }
 
 /// Takes what has come, and of a crowd the rest as well.

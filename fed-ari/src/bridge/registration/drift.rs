@@ -210,7 +210,7 @@ fn loaded_or_bound(view: &MapView<'_>, here: NodeId, loaded: &[String]) -> Resul
     Ok(ids.iter().map(ToString::to_string).collect())
 }
 
-fn read_device_ids(view: &MapView<'_>) -> Result<Vec<String>, StoreError> {
+pub(crate) fn read_device_ids(view: &MapView<'_>) -> Result<Vec<String>, StoreError> {
     const PAGE: usize = 1_000;
     let mut ids = Vec::new();
     let mut after: Option<DeviceId> = None;

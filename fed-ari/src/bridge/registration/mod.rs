@@ -13,6 +13,7 @@ mod sources;
 mod state;
 #[cfg(test)]
 mod tests;
+mod untracked;
 pub(super) mod watermark;
 mod worker;
 

@@ -122,8 +122,12 @@ async fn check(
     watermark: &Watermark,
     status: &watch::Sender<BridgeStatus>,
 ) -> Result<(), CheckError> {
-    let (port, full, started) = (&*registrations.port, batch.full, Instant::now());
-    let found = list(registrations, batch, status).await?;
+    let (port, full, began) = (&*registrations.port, batch.full, registrations.now());
+    let (found, started) = (list(registrations, batch, status).await?, began.at);
+    for (device, contacts) in &found {
+        registrations.observe(device, contacts.iter().map(|contact| &contact.uri), began);
+        consume_budget().await;
+    }
     let (devices, listing) = (found.len(), started.elapsed());
     // Open the session after the listing: other nodes send calls here from then on.
     if batch.first {

@@ -9,7 +9,7 @@ use std::{
 
 use fed_core::{
     command::{Command, Refusal, Reply},
-    ids::{ContactUri, DeviceId, Revision, SessionId},
+    ids::{ContactUri, DeviceId, SessionId},
 };
 use futures::FutureExt;
 use parking_lot::{Mutex, MutexGuard};
@@ -20,6 +20,7 @@ use super::{
     peers,
     queue::Queue,
     state::{self, Action, Arrival, DeviceBindings, DeviceState, Effect, Failure, Input, Job, Outcome, When},
+    untracked::Untracked,
 };
 use crate::{
     bridge::{
@@ -82,6 +83,7 @@ pub(crate) struct Registrations {
     /// keep-alives and calls by seconds.
     turn: tokio::sync::Mutex<()>,
     backlog: Mutex<Backlog<Job>>,
+    pub(super) untracked: Mutex<Untracked>,
 }
 
 impl Registrations {
@@ -102,6 +104,7 @@ impl Registrations {
             wake: Notify::new(),
             reroute,
             backlog: Mutex::new(Backlog::new()),
+            untracked: Mutex::default(),
             turn: tokio::sync::Mutex::default(),
         })
     }
@@ -180,6 +183,7 @@ impl Registrations {
     /// A new event socket is open. It delivers nothing from earlier writes, nor from the `unsubscribed` sources.
     pub(crate) fn connected(&self, unsubscribed: Vec<String>) {
         self.queue().devices.values_mut().for_each(DeviceState::disconnected);
+        *self.untracked.lock() = Untracked::default();
         self.node.lock().unsubscribed = unsubscribed;
     }
 
@@ -245,25 +249,11 @@ impl Registrations {
         self.feed(&device, input);
     }
 
-    /// Handles the contacts that registered after `at`, but before Asterisk raised events for their device.
-    pub(crate) fn arrived(self: &Arc<Self>, device: &DeviceId, uris: &[String], basis: Revision, at: Instant) {
-        for uri in uris.iter().filter_map(|uri| ContactUri::new(uri.as_str()).ok()) {
-            let had_event = self
-                .queue()
-                .devices
-                .get(device)
-                .is_some_and(|state| state.registered(&uri).is_some());
-            if !had_event {
-                self.feed(device, Input::ContactUp(uri, Arrival { basis, at }));
-            }
-        }
-    }
-
     pub(crate) fn superseded(self: &Arc<Self>, device: &DeviceId, uri: &ContactUri) {
         self.feed(device, Input::Superseded(uri.clone()));
     }
 
-    fn feed(self: &Arc<Self>, device: &DeviceId, input: Input) {
+    pub(super) fn feed(self: &Arc<Self>, device: &DeviceId, input: Input) {
         if let Some(job) = self.step(device, input) {
             self.spawn(device.clone(), job);
         }
@@ -356,6 +346,9 @@ impl Registrations {
             if matches!(outcome, Outcome::Ended(Ended::Gone)) {
                 tracing::debug!(%device, contact = %uri, "deleted a stale contact");
                 self.count(|counts| counts.stale_deleted += 1);
+                if self.untracked.lock().deleted(&device, &uri, Instant::now()) {
+                    self.feed(&device, Input::ContactDown(uri, Instant::now()));
+                }
             }
             next = self.step(&device, Input::Done(outcome));
         }

@@ -23,7 +23,7 @@ use crate::{
             realtime::{self, Progress, Tracker, Writer},
             standby,
             verify::{verify_periodically, write_again},
-            worker::{Applying, report, retry_later, send},
+            worker::{Applying, head_start, report, retry_later, send},
         },
         registration::{
             Registrations, resync,
@@ -121,6 +121,7 @@ impl Supervisor {
             fault = self.push(info, before, Some(&*loaded), written) => fault,
             fault = realtime::report(progress, faults, pushed, &self.known, &self.status, &self.written) => fault,
             fault = tracker.run() => fault,
+            never = self.registrations.poll_untracked() => match never {},
         }
     }
 
@@ -166,8 +167,9 @@ impl Supervisor {
         if !applied.faults.is_empty() || !applied.postponed.is_empty() {
             retry_later(&scopes, Scope::All);
         }
+        let is_partial = !deferred.is_empty();
         self.registrations
-            .set_provisioning((!deferred.devices.is_empty()).then_some(deferred.unverified));
+            .set_provisioning(is_partial.then_some(deferred.unverified));
         let from = snapshot.revision;
         let (followed, to_follow) = watch::channel(from);
         let applying = Applying {
@@ -192,7 +194,13 @@ impl Supervisor {
         let writing = write_again(Arc::clone(&self.cleared), Arc::clone(&self.known), scopes.clone());
         let writing = AbortOnDropHandle::new(tokio::spawn(writing));
         let saving = standby::keep_saved(self.client.clone(), Arc::clone(&self.port), target, loaded.is_some());
-        let saving = AbortOnDropHandle::new(tokio::spawn(saving));
+        let status = self.status.subscribe();
+        let saving = AbortOnDropHandle::new(tokio::spawn(async move {
+            if is_partial {
+                head_start(status).await;
+            }
+            saving.await;
+        }));
         let fault = tokio::select! {
             fault = resync::run(&self.registrations, &self.watermark, &self.status) => fault,
             fault = self.watch_map(from, &followed, &scopes, loaded) => fault,

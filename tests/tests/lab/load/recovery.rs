@@ -5,24 +5,80 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use fed_tests::lab::{Host, Lab, Located, password_of};
+use fed_tests::lab::{Host, Lab, Located, Setup, Version, password_of};
 use fed_tests::load::{RegisterClient, disable_qualify};
 use fed_tests::phone::{Phone, Transport};
 use fed_tests::{both_hear, eventually};
 
 use crate::runner::{Case, full};
-use crate::topologies::TRIO;
+use crate::topologies::{TRIO, Topology, realtime};
 
 /// Begins the names of the [`Desks`].
 pub(super) const DESK: &str = "desk";
 const DEADLINE: Duration = Duration::from_secs(60);
+
+static REALTIME_TRIO: Topology = Topology {
+    name: "realtime-trio",
+    start: || {
+        Lab::start_federated(&[Version::V22, Version::V22, Version::V16].map(|version| realtime(Setup::of(version))))
+    },
+};
 
 pub(crate) fn cases() -> Vec<Case> {
     vec![
         full(&TRIO)
             .once(a_power_cut_loses_no_registration_and_revives_none)
             .consuming(),
+        full(&REALTIME_TRIO)
+            .once(a_power_cut_loses_no_registration_and_revives_none)
+            .named("a_power_cut_loses_no_realtime_registration_and_revives_none")
+            .consuming(),
+        full(&REALTIME_TRIO)
+            .once(phones_move_and_take_calls_before_asterisk_tracks_them)
+            .consuming(),
     ]
+}
+
+/// A lock on the realtime files holds up the tracking, as a storm does.
+fn phones_move_and_take_calls_before_asterisk_tracks_them(lab: &mut Lab) -> Result<()> {
+    disable_qualify(lab)?;
+    let names = import(lab, 60, DEADLINE)?;
+    let lock = |host: &Host| {
+        let file = rusqlite::Connection::open(host.asterisk.realtime_folder().join("devices.db"))?;
+        file.execute_batch("BEGIN IMMEDIATE; SELECT count(*) FROM tracked")?;
+        Ok(file)
+    };
+    let locks = lab.hosts.iter().map(lock).collect::<Result<Vec<_>>>()?;
+    let client = RegisterClient::open(lab)?;
+    let move_all = |host: usize, instance: u32| {
+        for name in &names {
+            ensure!(
+                client.register(lab.hosts[host].sip(), name, instance)?,
+                "{name} was refused"
+            );
+        }
+        let wanted = Vec::from_iter(names.iter().map(|name| (host, client.contact(name, instance))));
+        eventually(DEADLINE, || expect_bound(lab, &wanted))?;
+        eventually(DEADLINE, || {
+            let contacts = lab
+                .hosts
+                .iter()
+                .map(|host| host.asterisk.contacts())
+                .collect::<Result<Vec<_>>>()?;
+            let count = contacts.iter().flatten().filter(|(aor, _)| names.contains(aor)).count();
+            ensure!(count == names.len(), "{count} contacts");
+            Ok(())
+        })
+    };
+    // The last returns to a contact that was deleted without an event.
+    for (host, instance) in [(0, 0), (0, 1), (1, 2), (2, 3), (0, 1)] {
+        move_all(host, instance).with_context(|| format!("contact {instance} at h{}", host + 1))?;
+    }
+    let (desks, since) = (Desks::register(lab)?, Instant::now());
+    (0..3).try_for_each(|host| desks.wait_callable(lab, host, &[], since, DEADLINE))?;
+    drop(locks);
+    move_all(1, 2)?;
+    eventually(DEADLINE, || lab.expect_no_drift(3))
 }
 
 /// Phones leave the dead h1 for h2. Then all servers lose power, and h1 returns before h2.
@@ -56,7 +112,17 @@ fn a_power_cut_loses_no_registration_and_revives_none(lab: &mut Lab) -> Result<(
     let returned = power_on(lab, &[1])?;
     eventually(DEADLINE, || expect_bound(lab, &wanted))?;
     (0..3).try_for_each(|host| desks.wait_callable(lab, host, &[], returned, DEADLINE))?;
-    eventually(DEADLINE, || lab.expect_no_drift(3))
+    eventually(DEADLINE, || lab.expect_no_drift(3))?;
+
+    // Each server starts as a whole, while the old sessions are still open.
+    lab.hosts.iter().try_for_each(|host| settled(host, DEADLINE))?;
+    power_off(lab, &[0, 1, 2])?;
+    let returned = Instant::now();
+    let start = |host: &mut Host| host.asterisk.start().and_then(|()| host.node_mut()?.start());
+    lab.hosts.iter_mut().try_for_each(start)?;
+    eventually(DEADLINE, || lab.expect_no_drift(3))?;
+    expect_bound(lab, &wanted)?;
+    (0..3).try_for_each(|host| desks.wait_callable(lab, host, &[], returned, DEADLINE))
 }
 
 /// Imports users, and returns their names once every Asterisk has them.

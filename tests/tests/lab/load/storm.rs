@@ -296,10 +296,17 @@ fn report(lab: &Lab, what: &str, wave: &Wave, storm: &Storm) -> Result<()> {
         wave.moves(),
         wave.retries()
     );
-    println!(
-        "    from the 200 until the map has it: {}",
-        wave.until_bound(storm.bound()).words()
-    );
+    // The watches end with a power cut.
+    if wave
+        .steps
+        .iter()
+        .any(|step| storm.bound().when(&step.to.contact).is_some())
+    {
+        println!(
+            "    from the 200 until the map has it: {}",
+            wave.until_bound(storm.bound()).words()
+        );
+    }
     let over = wave
         .steps
         .iter()

@@ -10,8 +10,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use fed_core::ids::{DeviceId, Revision};
-use futures::future::try_join_all;
+use fed_core::ids::DeviceId;
+use futures::{
+    StreamExt, TryStreamExt,
+    future::{join_all, try_join_all},
+    stream,
+};
 use parking_lot::Mutex;
 use tokio::{
     sync::{OwnedMutexGuard, broadcast, mpsc, watch},
@@ -25,7 +29,7 @@ use crate::{
         provision::{apply::endpoint_of, read},
         registration::{Registrations, list_all},
     },
-    client::{AriClient, AriError, Listener, ObjectType},
+    client::{AriClient, AriError, IN_BULK, Listener, ObjectType},
     port::MapPort,
     realtime::{
         CANARY, Store,
@@ -42,9 +46,6 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 const RETRY: Duration = Duration::from_secs(1);
 
-/// An endpoint to track, and the revision and time at which Asterisk loaded it, if that was observed.
-type Pending = (String, Option<(Revision, Instant)>);
-
 /// Lives as long as one link.
 pub(crate) struct Tracker {
     client: AriClient,
@@ -56,7 +57,7 @@ pub(crate) struct Tracker {
     pub(crate) loaded: Arc<Mutex<HashSet<String>>>,
     /// The devices whose name is taken in Asterisk's own files.
     pub(crate) faults: watch::Sender<Vec<BridgeFault>>,
-    arrivals: mpsc::UnboundedReceiver<Pending>,
+    arrivals: mpsc::UnboundedReceiver<String>,
     touched: mpsc::UnboundedReceiver<String>,
     changes: broadcast::Receiver<Arc<Vec<RowKey>>>,
     /// Endpoints to track when there are no arrivals.
@@ -80,16 +81,22 @@ impl Tracker {
         let tracked = tracked.await.map_err(|error| database_fault(&store, error))?;
         let registered: HashSet<String> = contacts(client).await.into_iter().map(|(aor, _)| aor).collect();
         let fault = |error| BridgeFault::of_error(&error);
-        for id in registered.iter().filter(|id| !tracked.contains(*id)) {
-            read::object(client, ObjectType::Endpoint, id).await.map_err(fault)?;
-        }
+        let untracked = Vec::from_iter(registered.iter().filter(|id| !tracked.contains(*id)).cloned());
+        let load = |id: String| async move { read::object(client, ObjectType::Endpoint, &id).await.map(drop) };
+        stream::iter(untracked)
+            .map(load)
+            .buffer_unordered(IN_BULK)
+            .try_collect::<()>()
+            .await
+            .map_err(fault)?;
         let loaded = Arc::new(Mutex::new(registered));
         let ((arrive, arrivals), (touch, touched)) = (mpsc::unbounded_channel(), mpsc::unbounded_channel());
-        let (seen, map) = (Arc::clone(&loaded), Arc::clone(port));
+        let (seen, observer) = (Arc::clone(&loaded), Arc::clone(registrations));
         let endpoint = Box::new(move |id: String| {
             if seen.lock().insert(id.clone()) {
+                id.parse().into_iter().for_each(|device| observer.loaded(device));
                 // The receiver ends with the link.
-                let _ = arrive.send((id, Some((map.applied(), Instant::now()))));
+                let _ = arrive.send(id);
             }
         });
         client.listen(Some(Listener {
@@ -135,7 +142,7 @@ impl Tracker {
         }
     }
 
-    async fn next_batch(&mut self) -> Vec<Pending> {
+    async fn next_batch(&mut self) -> Vec<String> {
         let mut batch = Vec::new();
         while batch.is_empty() {
             tokio::select! {
@@ -152,7 +159,7 @@ impl Tracker {
                     }
                 }
                 () = std::future::ready(()), if !self.backlog.is_empty() => {
-                    batch.extend(std::iter::from_fn(|| self.backlog.pop_first()).take(BATCH).map(|id| (id, None)));
+                    batch.extend(std::iter::from_fn(|| self.backlog.pop_first()).take(BATCH));
                 }
             }
         }
@@ -164,31 +171,30 @@ impl Tracker {
         Some(device.id)
     }
 
-    async fn track(&mut self, batch: &[Pending]) -> Result<(), Error> {
+    async fn track(&mut self, batch: &[String]) -> Result<(), Error> {
         let (mut devices, mut aors, mut others) = (Vec::new(), Vec::new(), BTreeSet::new());
-        for (id, loaded) in batch {
+        for id in batch {
             self.faults
                 .send_modify(|faults| faults.retain(|fault| fault.object() != Some(("endpoint", id.as_str()))));
             match self.device(id) {
                 Some(device) if self.is_from_file(id).await? => {
                     aors.extend([id.clone(), redirect_aor(id)]);
-                    devices.push((device, *loaded));
+                    devices.push(device);
+                    continue;
                 }
                 Some(_) => {}
                 None => others.extend([id.clone()]),
             }
+            id.parse()
+                .iter()
+                .for_each(|device| self.registrations.stop_observing(device));
         }
         let fresh = aors.clone();
         self.store.run(move |db| tables::set_fresh(db, &fresh)).await?;
         let confirmed = self.touch(&aors).await;
         self.store.run(|db| tables::set_fresh(db, &[])).await?;
         let confirmed = confirmed?;
-        for (device, loaded) in devices {
-            match (loaded, self.client.contact_uris(device.as_str()).await) {
-                (Some((basis, at)), Ok(Some(uris))) => self.registrations.arrived(&device, &uris, basis, at),
-                _ => self.registrations.check_now(&device),
-            }
-        }
+        join_all(devices.iter().map(|device| self.registrations.tracked(device))).await;
         // A reload that listed only fresh endpoints has disconnected all others, the canary among them.
         if !confirmed || !self.touch(&[CANARY.to_owned()]).await? {
             tracing::warn!("Asterisk raises no events for some realtime devices; reloading res_pjsip");
