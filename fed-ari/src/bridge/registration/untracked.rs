@@ -24,9 +24,9 @@ const POLL: Duration = Duration::from_secs(1);
 /// So many devices are tracked sooner than a poll would find them.
 const FEW: usize = 32;
 
-/// For each device, when its last listing began and what it found.
+/// For each device, when its last listing began and what it found. `None` if the next listing is only a baseline.
 #[derive(Default)]
-pub(super) struct Untracked(HashMap<DeviceId, (Arrival, Vec<ContactUri>)>);
+pub(super) struct Untracked(HashMap<DeviceId, (Arrival, Option<Vec<ContactUri>>)>);
 
 /// The difference between two listings of a device.
 struct Difference {
@@ -37,14 +37,15 @@ struct Difference {
 }
 
 impl Untracked {
-    /// `None` if the device is tracked, or the listing is outdated.
+    /// `None` if the device is tracked, or the listing is outdated or the baseline.
     fn listed(&mut self, device: &DeviceId, uris: Vec<ContactUri>, began: Arrival) -> Option<Difference> {
         let last = self.0.get_mut(device).filter(|(since, _)| since.at <= began.at)?;
-        let (since, before) = mem::replace(last, (began, uris));
+        let (since, before) = mem::replace(last, (began, Some(uris.clone())));
+        let before = before?;
         Some(Difference {
             since,
-            added: last.1.iter().filter(|uri| !before.contains(uri)).cloned().collect(),
-            has_removal: before.iter().any(|uri| !last.1.contains(uri)),
+            added: uris.iter().filter(|uri| !before.contains(uri)).cloned().collect(),
+            has_removal: before.iter().any(|uri| !uris.contains(uri)),
         })
     }
 
@@ -54,7 +55,7 @@ impl Untracked {
             return false;
         };
         since.at = now;
-        uris.retain(|other| other != uri);
+        uris.iter_mut().for_each(|uris| uris.retain(|other| other != uri));
         true
     }
 }
@@ -67,12 +68,20 @@ impl Registrations {
 
     /// Asterisk has just loaded this device, which therefore has no contacts yet.
     pub(crate) fn loaded(&self, device: DeviceId) {
-        self.untracked.lock().0.insert(device, (self.now(), Vec::new()));
+        self.untracked.lock().0.insert(device, (self.now(), Some(Vec::new())));
+    }
+
+    /// Asterisk loaded this device before the link began. The resync decides about the contacts that it has.
+    pub(crate) fn found_untracked(&self, device: DeviceId) {
+        self.untracked.lock().0.entry(device).or_insert((self.now(), None));
     }
 
     /// Asterisk raises events for this device from now on. Catches up with what happened before.
     pub(crate) async fn tracked(self: &Arc<Self>, device: &DeviceId) {
-        let (began, is_observed) = (self.now(), self.untracked.lock().0.contains_key(device));
+        let (began, is_observed) = (
+            self.now(),
+            matches!(self.untracked.lock().0.get(device), Some((_, Some(_)))),
+        );
         match self.client.contact_uris(device.as_str()).await {
             Ok(Some(uris)) if is_observed => self.observe(device, &uris, began),
             _ => self.check_now(device),
@@ -157,8 +166,9 @@ mod tests {
         let mut untracked = Untracked::default();
         assert_eq!(list(&mut untracked, &a, 1), None, "tracked");
         assert!(!untracked.deleted(&ann, &a, start));
-        untracked.0.insert(ann.clone(), (time(1), Vec::new()));
-        assert_eq!(list(&mut untracked, &a, 2), Some((1, 1, false)));
+        untracked.0.insert(ann.clone(), (time(0), None));
+        assert_eq!(list(&mut untracked, &b, 1), None, "the baseline");
+        assert_eq!(list(&mut untracked, &a, 2), Some((1, 1, true)));
         assert_eq!(list(&mut untracked, &a, 3), Some((0, 2, false)));
         assert_eq!(list(&mut untracked, &b, 5), Some((1, 3, true)));
         assert_eq!(list(&mut untracked, &a, 4), None, "overtaken");

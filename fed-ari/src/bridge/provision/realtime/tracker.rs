@@ -81,14 +81,7 @@ impl Tracker {
         let tracked = tracked.await.map_err(|error| database_fault(&store, error))?;
         let registered: HashSet<String> = contacts(client).await.into_iter().map(|(aor, _)| aor).collect();
         let fault = |error| BridgeFault::of_error(&error);
-        let untracked = Vec::from_iter(registered.iter().filter(|id| !tracked.contains(*id)).cloned());
-        let load = |id: String| async move { read::object(client, ObjectType::Endpoint, &id).await.map(drop) };
-        stream::iter(untracked)
-            .map(load)
-            .buffer_unordered(IN_BULK)
-            .try_collect::<()>()
-            .await
-            .map_err(fault)?;
+        let mut unloaded = BTreeSet::from_iter(registered.iter().filter(|id| !tracked.contains(*id)).cloned());
         let loaded = Arc::new(Mutex::new(registered));
         let ((arrive, arrivals), (touch, touched)) = (mpsc::unbounded_channel(), mpsc::unbounded_channel());
         let (seen, observer) = (Arc::clone(&loaded), Arc::clone(registrations));
@@ -103,10 +96,13 @@ impl Tracker {
             endpoint,
             touched: touch,
         }));
-        let listed = client.endpoints("PJSIP").await.map_err(fault)?;
-        loaded
-            .lock()
-            .extend(listed.into_iter().map(|endpoint| endpoint.resource));
+        for endpoint in client.endpoints("PJSIP").await.map_err(fault)? {
+            unloaded.remove(&endpoint.resource);
+            loaded.lock().insert(endpoint.resource);
+        }
+        let load = |id: String| async move { read::object(client, ObjectType::Endpoint, &id).await.map(drop) };
+        let loads = stream::iter(unloaded).map(load).buffer_unordered(IN_BULK);
+        loads.try_collect::<()>().await.map_err(fault)?;
         let mut tracker = Self {
             client: client.clone(),
             port: Arc::clone(port),
@@ -123,6 +119,10 @@ impl Tracker {
         };
         let mut backlog: BTreeSet<String> = tracker.loaded.lock().iter().cloned().collect();
         backlog.retain(|id| !tracked.contains(id) || tracker.device(id).is_none());
+        backlog
+            .iter()
+            .filter_map(|id| id.parse().ok())
+            .for_each(|device| registrations.found_untracked(device));
         tracker.backlog = backlog;
         Ok(tracker)
     }
