@@ -91,6 +91,10 @@ async fn a_restarted_node_serves_before_it_has_verified_every_object() {
 async fn what_changed_during_an_outage_is_applied_before_the_other_devices_are_verified() {
     let (map, mut site) = office(1).await;
     site.stop().await;
+    site.settle = Duration::from_millis(40);
+    site.start_looking_again(NEVER);
+    until("there is a sync watermark", || site.settled() > 0).await;
+    site.stop().await;
     let (mut changed, expect) = (device("u150"), Expect::Any);
     changed.credentials.md5_ha1 = "f".repeat(32);
     done(
@@ -117,7 +121,12 @@ async fn what_changed_during_an_outage_is_applied_before_the_other_devices_are_v
             .rposition(|request| request.path.ends_with(path))
             .expect(path)
     };
-    assert!(last("/auth/u150").max(last("/auth/u151")) < last("/auth/u100").min(last("/auth/u200")));
+    let first_listing = requests.iter().position(|request| request.path.ends_with("/aor/u299"));
+    assert!(
+        Some(last("/auth/u150")) < first_listing,
+        "the session opens with the old password"
+    );
+    assert!(last("/auth/u151") < last("/auth/u100").min(last("/auth/u200")));
     site.agrees().await;
 }
 

@@ -237,7 +237,7 @@ impl Applier {
         Ok(applied)
     }
 
-    /// Takes some of the devices that [`Applier::apply_urgent`] has deferred, and applies their objects.
+    /// Takes some of the devices that the first provisioning has deferred, and applies their objects.
     pub(crate) async fn apply_deferred(&self, devices: &mut Vec<DeviceId>) -> Result<Applied, ApplyError> {
         let some = std::iter::from_fn(|| devices.pop())
             .take(MANY_SCOPES / 2)

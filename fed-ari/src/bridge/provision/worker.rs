@@ -1,6 +1,6 @@
 //! The task that applies map changes to Asterisk for the lifetime of a link, with debouncing and retries.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, pin::pin, sync::Arc, time::Duration};
 
 use fed_core::ids::{DeviceId, Revision};
 use tokio::{
@@ -8,10 +8,7 @@ use tokio::{
     time::{Instant, sleep_until, timeout},
 };
 
-use super::{
-    apply::{Applied, Applier, ApplyError, Waits},
-    owner::Before,
-};
+use super::apply::{Applied, Applier, ApplyError, Waits};
 use crate::{
     bridge::{BridgeFault, BridgeStatus, registration::Registrations},
     call::Router,
@@ -72,17 +69,14 @@ impl Applying {
             behind.not_written.insert(Scope::All);
             // Starts the services, which a node with a session is expected to run.
             self.written.send_replace(Some(Revision(0)));
-            head_start(self.status.subscribe()).await;
         } else if let Err(error) = self.applier.apply_globals(&snapshot, &mut applied).await {
             tracing::warn!(%error, "failed to write fallback routing variables");
             behind.put_off(&BTreeSet::from([Scope::All]), &again);
         } else {
             self.written.send_replace(Some(snapshot.revision));
         }
-        let mut deferred = match deferred {
-            Some(devices) => devices,
-            None => self.survey(&snapshot, &again).await,
-        };
+        let (mut needs_survey, mut deferred) = (deferred.is_none(), deferred.unwrap_or_default());
+        let (mut is_yielding, mut head_start) = (is_partial, pin!(head_start(self.status.subscribe())));
         // A snapshot keeps every row that has changed since.
         drop(snapshot);
         let mut ready_at = Instant::now();
@@ -96,7 +90,8 @@ impl Applying {
                     None => return,
                 },
                 changed = followed.changed() => if changed.is_err() { return },
-                () = std::future::ready(()), if !deferred.is_empty() => {}
+                () = &mut head_start, if is_yielding => is_yielding = false,
+                () = std::future::ready(()), if !is_yielding && !deferred.is_empty() => {}
             }
             if !wanted.is_empty() {
                 sleep_until(ready_at.max(Instant::now() + BREATH)).await;
@@ -125,7 +120,9 @@ impl Applying {
                     self.registrations.request_resync();
                     self.registrations.set_provisioning(None);
                 }
-            } else if !deferred.is_empty() {
+            } else if is_partial && !is_yielding && std::mem::take(&mut needs_survey) {
+                deferred = self.survey(&again).await;
+            } else if !is_yielding && !deferred.is_empty() {
                 match self.applier.apply_deferred(&mut deferred).await {
                     Ok(applied) => report(&self.status, &self.registrations, &self.applier, &applied),
                     Err(error) => tracing::warn!(%error, "failed to provision some devices; will retry"),
@@ -138,10 +135,10 @@ impl Applying {
         }
     }
 
-    /// Makes up for the survey that the first provisioning has skipped. Returns the devices that are still deferred.
-    async fn survey(&self, snapshot: &MapSnapshot, again: &mpsc::UnboundedSender<Scope>) -> Vec<DeviceId> {
+    /// Returns the devices that are still deferred.
+    async fn survey(&self, again: &mpsc::UnboundedSender<Scope>) -> Vec<DeviceId> {
         let mut devices = Vec::new();
-        match self.applier.apply_urgent(snapshot, Before::Somebody).await {
+        match self.applier.apply_skipped().await {
             Ok((applied, deferred)) => {
                 report(&self.status, &self.registrations, &self.applier, &applied);
                 devices = deferred.devices.unwrap_or_default();

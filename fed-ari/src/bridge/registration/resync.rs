@@ -261,7 +261,13 @@ fn report_up(registrations: &Registrations, status: &watch::Sender<BridgeStatus>
     let (session, counts) = (registrations.session(), registrations.counts());
     let is_provisioning = registrations.node.lock().provisioning;
     if is_provisioning || registrations.queue().is_resyncing() {
-        status.send_if_modified(|status| mem::replace(&mut status.session, session) != session);
+        status.send_if_modified(|status| {
+            let before = (mem::replace(&mut status.session, session), status.faults.len());
+            status
+                .faults
+                .retain(|fault| session.is_none() || fault.object().is_some());
+            before != (session, status.faults.len())
+        });
     } else if session.is_some() && status.borrow().phase != Phase::Up {
         status.send_modify(|status| {
             (status.phase, status.session, status.counts) = (Phase::Up, session, counts);

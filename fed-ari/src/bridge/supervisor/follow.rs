@@ -147,7 +147,10 @@ impl Supervisor {
             loaded.is_some(),
         );
         let snapshot = self.port.local();
-        let (applied, deferred) = match applier.apply_first(&snapshot, before).await {
+        let (applied, deferred) = match applier
+            .apply_first(&snapshot, before, self.watermark.at(snapshot.revision))
+            .await
+        {
             Ok(applied) => applied,
             Err(ApplyError::Ari(error)) => return BridgeFault::of_error(&error),
             Err(error) => return BridgeFault::Map(error.to_string()),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use fed_core::{
-    ids::{DeviceId, NodeId},
+    ids::{DeviceId, NodeId, Revision},
     kinds::Domain,
     kv::StoreError,
     map::MapView,
@@ -19,7 +19,7 @@ use crate::{
 
 /// What is provisioned while the node already serves.
 pub(crate) struct Deferred {
-    /// The most urgent is last. `None` until [`Applier::apply_urgent`] has run.
+    /// The most urgent is last. `None` until [`Applier::apply_skipped`] has run.
     pub(crate) devices: Option<Vec<DeviceId>>,
     /// The endpoints among them that Asterisk may have, and for which no binding at this node vouches.
     pub(crate) unverified: BTreeSet<String>,
@@ -39,41 +39,61 @@ fn bound_at(view: &MapView<'_>, here: NodeId) -> Result<BTreeSet<String>, StoreE
         .collect())
 }
 
+/// The device, if it has changed after `since`. Its old password must not work once the node routes calls.
+fn changed(view: &MapView<'_>, id: &str, since: Option<Revision>) -> Option<Scope> {
+    let device = view.device(&id.parse().ok()?).ok()??;
+    (device.modified > since?).then_some(Scope::Device(device.value.id))
+}
+
 impl Applier {
-    /// The first provisioning of a link. An Asterisk that still has its many devices gets only the trunks.
+    /// The first provisioning of a link. An Asterisk that still has its many devices gets only the trunks, and
+    /// the devices that have changed after the sync `watermark`.
     pub(crate) async fn apply_first(
         &self,
         snapshot: &MapSnapshot,
         before: Before,
+        watermark: Option<Revision>,
     ) -> Result<(Applied, Deferred), ApplyError> {
         let (map, here) = (snapshot.clone(), self.target.here);
-        let read = move || Ok::<_, StoreError>((read_device_ids(&map.view())?, bound_at(&map.view(), here)?));
+        let read = move || {
+            let view = map.view();
+            let all = read_device_ids(&view)?;
+            let scopes = BTreeSet::from_iter(all.iter().filter_map(|id| changed(&view, id, watermark)));
+            Ok::<_, StoreError>((all, bound_at(&view, here)?, scopes))
+        };
         if !self.realtime
-            && let (all, own) = blocking::run(read).await?
+            && let (all, own, mut scopes) = blocking::run(read).await?
             && all.len() > MANY_SCOPES
+            && scopes.len() <= MANY_SCOPES
             && let Some(sample) = own.first()
             && self.client.get_global(NUMBERS_LOADED).await? == "1"
             && let Ok(Some(_)) = self.client.get_object(ObjectType::Endpoint, sample).await
         {
-            let trunks = BTreeSet::from([Scope::Node(here), Scope::Peers]);
+            scopes.extend([Scope::Node(here), Scope::Peers]);
             let deferred = Deferred {
                 devices: None,
                 unverified: all.into_iter().filter(|id| !own.contains(id)).collect(),
             };
-            return Ok((self.apply_objects(snapshot, &trunks, |_, _| {}).await?, deferred));
+            return Ok((self.apply_objects(snapshot, &scopes, |_, _| {}).await?, deferred));
         }
-        self.apply_urgent(snapshot, before).await
+        self.apply_urgent(snapshot, before, watermark).await
+    }
+
+    /// Makes up for the survey that [`Applier::apply_first`] has skipped.
+    pub(crate) async fn apply_skipped(&self) -> Result<(Applied, Deferred), ApplyError> {
+        self.apply_urgent(&self.port.local(), Before::Somebody, None).await
     }
 
     /// Surveys all objects, and applies those that cannot wait.
-    pub(crate) async fn apply_urgent(
+    async fn apply_urgent(
         &self,
         snapshot: &MapSnapshot,
         before: Before,
+        watermark: Option<Revision>,
     ) -> Result<(Applied, Deferred), ApplyError> {
         let mut work = self.survey(snapshot, before).await?;
         let (snapshot, here) = (snapshot.clone(), self.target.here);
-        let (deferred, work) = blocking::run(move || (work.defer(&snapshot.view(), here), work)).await;
+        let (deferred, work) = blocking::run(move || (work.defer(&snapshot.view(), here, watermark), work)).await;
         Ok((self.reconcile(work.wanted, work.look, &|_| false).await?, deferred?))
     }
 }
@@ -85,13 +105,14 @@ impl Work {
     /// - after a restart of Asterisk, the auths and endpoints of the devices that are not bound here. Their aors cannot
     ///   wait, because each would cost a scan of all endpoints. With a domain nothing of this waits, because DNS sends
     ///   phones to every node with a session.
-    fn defer(&mut self, view: &MapView<'_>, here: NodeId) -> Result<Deferred, StoreError> {
+    fn defer(&mut self, view: &MapView<'_>, here: NodeId, watermark: Option<Revision>) -> Result<Deferred, StoreError> {
         let own = bound_at(view, here)?;
         let is_device =
             |id: &String| DeviceId::new(id.as_str()).is_ok_and(|id| matches!(view.device(&id), Ok(Some(_))));
         let endpoints = self.wanted.keys().filter(|(kind, _)| *kind == ObjectType::Endpoint);
         let devices = endpoints.map(|(_, id)| id.clone()).filter(is_device);
         let (mut present, mut absent): (BTreeSet<_>, _) = devices.partition(|id| self.listed.contains(id));
+        present.retain(|id| changed(view, id, watermark).is_none());
         absent.retain(|id| !own.contains(id));
         if present.len() <= MANY_SCOPES {
             present.clear();
@@ -105,7 +126,7 @@ impl Work {
         self.wanted.retain(|key, _| !waits(key));
         let parse = |id: &String| DeviceId::new(id.as_str()).ok();
         let mut devices = Vec::from_iter(present.iter().filter_map(parse));
-        // What has changed during the outage, such as a password, is verified first.
+        // What has changed most recently is verified first.
         devices.sort_by_cached_key(|id| {
             let device = view.device(id).ok()??;
             Some(device.modified.max(view.user(&device.value.user).ok()??.modified))
