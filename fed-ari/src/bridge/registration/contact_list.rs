@@ -32,7 +32,7 @@ pub(crate) struct Item {
     pub(crate) aor: String,
     pub(crate) id: String,
     /// `None` if the item is incomplete, or a phone's text may have added headers.
-    contact: Option<Contact>,
+    pub(super) contact: Option<Contact>,
 }
 
 impl Item {

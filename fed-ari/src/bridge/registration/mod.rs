@@ -6,6 +6,7 @@
 mod backlog;
 mod contact_list;
 pub(super) mod drift;
+mod inherited;
 mod peers;
 mod queue;
 pub(super) mod resync;
@@ -18,6 +19,7 @@ pub(super) mod watermark;
 mod worker;
 
 pub(super) use contact_list::list_all;
+pub(super) use inherited::Inherited;
 pub(super) use sources::follow_peers;
 pub use worker::Heard;
 pub(super) use worker::Registrations;

@@ -18,7 +18,7 @@ use crate::{
         calls::{self, Trigger},
         config::RETRY_DELAYS,
         provision::owner::Before,
-        registration::Registrations,
+        registration::{Inherited, Registrations},
     },
     call::{Router, answer_stasis},
     client::{
@@ -96,7 +96,7 @@ impl Supervisor {
     }
 
     pub(super) async fn serve_ari(&self, retry_delay: &mut Duration) -> BridgeFault {
-        let (info, before, events) = match self.connect().await {
+        let (info, before, inherited, events) = match self.connect().await {
             Ok(link) => link,
             Err(fault) => return fault,
         };
@@ -106,6 +106,7 @@ impl Supervisor {
             self.client.clone(),
             router,
             registrations,
+            inherited,
             events,
             fatal.clone(),
         ));
@@ -157,7 +158,7 @@ impl Supervisor {
         ));
     }
 
-    async fn connect(&self) -> Result<(AsteriskInfo, Before, EventStream), BridgeFault> {
+    async fn connect(&self) -> Result<(AsteriskInfo, Before, Inherited, EventStream), BridgeFault> {
         let fault = |error| BridgeFault::of_error(&error);
         let info = self.client.info().await.map_err(fault)?;
         let before = self.owner.claim(&self.client).await.map_err(fault)??;
@@ -165,6 +166,7 @@ impl Supervisor {
         // On the new socket, the echo of an earlier write would look like a REGISTER.
         let _ = timeout(DRAIN_TIMEOUT, self.registrations.drain()).await;
         let is_realtime = self.client.is_realtime().await.map_err(fault)?;
+        let inherited = Inherited::list(&self.client).await;
         let mut events = self.client.events(&[if is_realtime { ENDPOINTS } else { CONTACTS }]);
         match events.next().await {
             Link::Disconnected { why } => return Err(BridgeFault::NoAri(why)),
@@ -183,7 +185,7 @@ impl Supervisor {
         {
             tracing::warn!(%error, "failed to set the event filter; Asterisk will send unneeded events");
         }
-        Ok((info, before, events))
+        Ok((info, before, inherited, events))
     }
 
     /// Ends the session at once, so that other nodes stop sending calls here.
@@ -223,6 +225,7 @@ async fn dispatch(
     client: AriClient,
     router: Arc<Router>,
     registrations: Arc<Registrations>,
+    mut inherited: Inherited,
     mut events: EventStream,
     fatal: mpsc::Sender<BridgeFault>,
 ) {
@@ -246,7 +249,7 @@ async fn dispatch(
             }) if !copies.is_copy(&aor, &uri, status, told, client.endpoint_written())
                 && unqualified.is_relevant(&aor, &uri, status) =>
             {
-                registrations.contact_changed(&aor, &uri, status, told);
+                inherited.contact_changed(&registrations, (&aor, &uri), status, told);
             }
             Link::Event(AriEvent::Other { type_ }) if type_ == PROBE_EVENT => {
                 router

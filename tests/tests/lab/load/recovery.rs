@@ -27,6 +27,9 @@ static REALTIME_TRIO: Topology = Topology {
 pub(crate) fn cases() -> Vec<Case> {
     vec![
         full(&TRIO)
+            .once(the_first_qualify_after_a_power_cut_revives_no_contact)
+            .consuming(),
+        full(&TRIO)
             .once(a_power_cut_loses_no_registration_and_revives_none)
             .consuming(),
         full(&REALTIME_TRIO)
@@ -37,6 +40,36 @@ pub(crate) fn cases() -> Vec<Case> {
             .once(phones_move_and_take_calls_before_asterisk_tracks_them)
             .consuming(),
     ]
+}
+
+/// Phones fail over to h2 from the same socket, so they answer their old servers too. Those return first.
+fn the_first_qualify_after_a_power_cut_revives_no_contact(lab: &mut Lab) -> Result<()> {
+    lab.hosts[0]
+        .node()?
+        .run(&["setting", "set", "qualify_frequency", "10"])?;
+    import(lab, 1, DEADLINE)?;
+    let desks = Desks::register(lab)?;
+    for (old, third) in [(0, 2), (2, 0)] {
+        let phone = &desks.0[old];
+        settled(&lab.hosts[old], DEADLINE)?;
+        power_off(lab, &[old])?;
+        phone.register_for(lab.hosts[1].sip(), 3_600)?;
+        eventually(DEADLINE, || lab.hosts[third].expect_located(phone.id(), &lab.hosts[1]))?;
+        settled(&lab.hosts[1], DEADLINE)?;
+        power_off(lab, &[1])?;
+        lab.hosts[old].node_mut()?.start()?;
+        lab.hosts[third].wait_peer_down(&lab.hosts[1], DEADLINE)?;
+        lab.hosts[old].asterisk.start()?;
+        eventually(DEADLINE, || {
+            let shown = lab.hosts[old].asterisk.cli(&format!("pjsip show aor {}", phone.id()))?;
+            ensure!(shown.contains(" Avail "), "not qualified: {shown}");
+            Ok(())
+        })?;
+        power_on(lab, &[1])?;
+        eventually(DEADLINE, || lab.expect_no_drift(3))?;
+        lab.hosts[third].expect_located(phone.id(), &lab.hosts[1])?;
+    }
+    Ok(())
 }
 
 /// A lock on the realtime files holds up the tracking, as a storm does.

@@ -132,7 +132,11 @@ impl DeviceState {
 
     /// Whether no task is running and every deletion has been reported.
     pub(crate) fn is_settled(&self) -> bool {
-        !self.is_busy() && !self.contacts.iter().any(|contact| contact.echoes.awaits_removal())
+        !self.is_busy() && !self.awaits_removal()
+    }
+
+    pub(crate) fn awaits_removal(&self) -> bool {
+        self.contacts.iter().any(|contact| contact.echoes.awaits_removal())
     }
 
     /// Whether the state can be dropped, given the local replica's revision.

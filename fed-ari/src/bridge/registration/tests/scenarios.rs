@@ -136,7 +136,7 @@ const INVARIANTS: &[Case] = &[
     ),
     (
         "a lagging replica does not make a registration look like a refresh",
-        "+a settle -a events run wait:4000 | +a events",
+        "+a settle -a events run wait:61000 | +a events",
         "bind a",
         "0a",
     ),
