@@ -10,7 +10,7 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
-use super::{copies::Copies, follow::Supervisor, health, qualify::Unqualified};
+use super::{copies::Copies, follow::Supervisor, health};
 use crate::{
     bridge::{
         BridgeFault, Phase,
@@ -18,7 +18,7 @@ use crate::{
         calls::{self, Trigger},
         config::RETRY_DELAYS,
         provision::owner::Before,
-        registration::{Inherited, Registrations},
+        registration::{QualifyFilter, Registrations},
     },
     call::{Router, answer_stasis},
     client::{
@@ -96,7 +96,7 @@ impl Supervisor {
     }
 
     pub(super) async fn serve_ari(&self, retry_delay: &mut Duration) -> BridgeFault {
-        let (info, before, inherited, events) = match self.connect().await {
+        let (info, before, filter, events) = match self.connect().await {
             Ok(link) => link,
             Err(fault) => return fault,
         };
@@ -106,7 +106,7 @@ impl Supervisor {
             self.client.clone(),
             router,
             registrations,
-            inherited,
+            filter,
             events,
             fatal.clone(),
         ));
@@ -158,7 +158,7 @@ impl Supervisor {
         ));
     }
 
-    async fn connect(&self) -> Result<(AsteriskInfo, Before, Inherited, EventStream), BridgeFault> {
+    async fn connect(&self) -> Result<(AsteriskInfo, Before, QualifyFilter, EventStream), BridgeFault> {
         let fault = |error| BridgeFault::of_error(&error);
         let info = self.client.info().await.map_err(fault)?;
         let before = self.owner.claim(&self.client).await.map_err(fault)??;
@@ -166,7 +166,7 @@ impl Supervisor {
         // On the new socket, the echo of an earlier write would look like a REGISTER.
         let _ = timeout(DRAIN_TIMEOUT, self.registrations.drain()).await;
         let is_realtime = self.client.is_realtime().await.map_err(fault)?;
-        let inherited = Inherited::list(&self.client).await;
+        let filter = QualifyFilter::new(&self.client).await;
         let mut events = self.client.events(&[if is_realtime { ENDPOINTS } else { CONTACTS }]);
         match events.next().await {
             Link::Disconnected { why } => return Err(BridgeFault::NoAri(why)),
@@ -185,7 +185,7 @@ impl Supervisor {
         {
             tracing::warn!(%error, "failed to set the event filter; Asterisk will send unneeded events");
         }
-        Ok((info, before, inherited, events))
+        Ok((info, before, filter, events))
     }
 
     /// Ends the session at once, so that other nodes stop sending calls here.
@@ -225,11 +225,11 @@ async fn dispatch(
     client: AriClient,
     router: Arc<Router>,
     registrations: Arc<Registrations>,
-    mut inherited: Inherited,
+    mut filter: QualifyFilter,
     mut events: EventStream,
     fatal: mpsc::Sender<BridgeFault>,
 ) {
-    let (mut copies, mut unqualified) = (Copies::default(), Unqualified::default());
+    let mut copies = Copies::default();
     let fault = loop {
         match events.next().await {
             Link::Disconnected { why } => break BridgeFault::NoAri(why),
@@ -246,10 +246,8 @@ async fn dispatch(
             }
             Link::Event(AriEvent::ContactStatusChange {
                 aor, uri, status, told, ..
-            }) if !copies.is_copy(&aor, &uri, status, told, client.endpoint_written())
-                && unqualified.is_relevant(&aor, &uri, status) =>
-            {
-                inherited.contact_changed(&registrations, (&aor, &uri), status, told);
+            }) if !copies.is_copy(&aor, &uri, status, told, client.endpoint_written()) => {
+                filter.contact_changed(&registrations, (&aor, &uri), status, told);
             }
             Link::Event(AriEvent::Other { type_ }) if type_ == PROBE_EVENT => {
                 router

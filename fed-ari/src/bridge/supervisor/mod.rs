@@ -5,7 +5,6 @@ mod copies;
 mod follow;
 mod health;
 mod link;
-mod qualify;
 pub(super) mod withdraw;
 
 pub(super) use follow::Supervisor;

@@ -29,6 +29,10 @@ pub(crate) fn cases() -> Vec<Case> {
         full(&TRIO)
             .once(the_first_qualify_after_a_power_cut_revives_no_contact)
             .consuming(),
+        full(&REALTIME_TRIO)
+            .once(the_first_qualify_after_a_power_cut_revives_no_contact)
+            .named("the_first_qualify_after_a_power_cut_revives_no_realtime_contact")
+            .consuming(),
         full(&TRIO)
             .once(a_power_cut_loses_no_registration_and_revives_none)
             .consuming(),
