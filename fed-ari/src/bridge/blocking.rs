@@ -1,6 +1,6 @@
 //! Work whose cost grows with the map. On an async worker it would delay heartbeats, and cause elections.
 
-use fed_core::kv::StoreError;
+use fed_core::{ids::DeviceId, kv::StoreError, map::MapView};
 
 use crate::{
     port::MapSnapshot,
@@ -21,4 +21,19 @@ pub(super) async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'st
 pub(super) async fn render(snapshot: &MapSnapshot, target: &Target, realtime: bool) -> Result<Desired, StoreError> {
     let (snapshot, target) = (snapshot.clone(), target.clone());
     run(move || render::render_part(&snapshot.view(), &target, &Scope::All, !realtime)).await
+}
+
+/// Reads the ids of all devices. Call it within [`run`].
+pub(super) fn device_ids(view: &MapView<'_>) -> Result<Vec<String>, StoreError> {
+    const PAGE: usize = 1_000;
+    let mut ids = Vec::new();
+    let mut after: Option<DeviceId> = None;
+    loop {
+        let page = view.devices(after.as_ref(), PAGE)?;
+        ids.extend(page.iter().map(|device| device.value.id.to_string()));
+        match page.last() {
+            Some(last) if page.len() == PAGE => after = Some(last.value.id.clone()),
+            _ => return Ok(ids),
+        }
+    }
 }

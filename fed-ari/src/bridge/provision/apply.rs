@@ -24,6 +24,7 @@ use tokio::task::coop::consume_budget;
 
 use self::write::Done;
 pub(crate) use self::{
+    first::Stage,
     known::{Deviation, Known},
     probe::Probes,
 };

@@ -8,7 +8,7 @@ use tokio::{
     time::{Instant, sleep_until, timeout},
 };
 
-use super::apply::{Applied, Applier, ApplyError, Waits};
+use super::apply::{Applied, Applier, ApplyError, Stage, Waits};
 use crate::{
     bridge::{BridgeFault, BridgeStatus, registration::Registrations},
     call::Router,
@@ -51,20 +51,20 @@ pub(crate) struct Applying {
 
 impl Applying {
     /// Applies what changes in the map: the first change at once, those that follow it closely a little later, so that many make one
-    /// plan. `snapshot` was applied already, but for the `deferred` devices, which follow between the changes.
+    /// plan. `snapshot` was applied already, but for what `stage` names, which follows between the changes.
     /// A revision comes through `followed` after the scopes that it changed.
     pub(crate) async fn keep_applied(
         self,
         snapshot: MapSnapshot,
-        deferred: Option<Vec<DeviceId>>,
+        mut stage: Stage,
         mut scopes: mpsc::UnboundedReceiver<Scope>,
         again: mpsc::UnboundedSender<Scope>,
         mut followed: watch::Receiver<Revision>,
     ) {
         let mut applied = Applied::default();
         let mut behind = Behind::default();
-        let mut is_partial = deferred.as_ref().is_none_or(|devices| !devices.is_empty());
-        if is_partial {
+        let mut is_yielding = stage != Stage::Complete;
+        if is_yielding {
             // The variables come last, because they tell the standby loader that Asterisk has every device.
             behind.not_written.insert(Scope::All);
             // Starts the services, which a node with a session is expected to run.
@@ -75,8 +75,7 @@ impl Applying {
         } else {
             self.written.send_replace(Some(snapshot.revision));
         }
-        let (mut needs_survey, mut deferred) = (deferred.is_none(), deferred.unwrap_or_default());
-        let (mut is_yielding, mut head_start) = (is_partial, pin!(head_start(self.status.subscribe())));
+        let mut head_start = pin!(head_start(self.status.subscribe()));
         // A snapshot keeps every row that has changed since.
         drop(snapshot);
         let mut ready_at = Instant::now();
@@ -91,7 +90,7 @@ impl Applying {
                 },
                 changed = followed.changed() => if changed.is_err() { return },
                 () = &mut head_start, if is_yielding => is_yielding = false,
-                () = std::future::ready(()), if !is_yielding && !deferred.is_empty() => {}
+                () = std::future::ready(()), if !is_yielding && stage.has_devices() => {}
             }
             if !wanted.is_empty() {
                 sleep_until(ready_at.max(Instant::now() + BREATH)).await;
@@ -115,40 +114,39 @@ impl Applying {
             }
             if behind.not_written.is_empty() {
                 self.written.send_replace(Some(revision));
-                if std::mem::take(&mut is_partial) {
-                    deferred.clear();
+                if std::mem::replace(&mut stage, Stage::Complete) != Stage::Complete {
                     self.registrations.request_resync();
                     self.registrations.set_provisioning(None);
                 }
-            } else if is_partial && !is_yielding && std::mem::take(&mut needs_survey) {
-                deferred = self.survey(&again).await;
-            } else if !is_yielding && !deferred.is_empty() {
-                match self.applier.apply_deferred(&mut deferred).await {
-                    Ok(applied) => report(&self.status, &self.registrations, &self.applier, &applied),
-                    Err(error) => tracing::warn!(%error, "failed to provision some devices; will retry"),
-                }
-                if deferred.is_empty() {
-                    // Repeats only what has failed.
-                    send(&again, Scope::All);
-                }
+            } else if !is_yielding {
+                self.advance(&mut stage, &again).await;
             }
         }
     }
 
-    /// Returns the devices that are still deferred.
-    async fn survey(&self, again: &mpsc::UnboundedSender<Scope>) -> Vec<DeviceId> {
-        let mut devices = Vec::new();
-        match self.applier.apply_skipped().await {
-            Ok((applied, deferred)) => {
-                report(&self.status, &self.registrations, &self.applier, &applied);
-                devices = deferred.devices.unwrap_or_default();
+    /// Takes one step of the first provisioning.
+    async fn advance(&self, stage: &mut Stage, again: &mpsc::UnboundedSender<Scope>) {
+        let result = match stage {
+            Stage::Survey => {
+                *stage = Stage::Devices(Vec::new());
+                self.applier.apply_skipped().await.map(|(applied, deferred)| {
+                    if deferred.stage.has_devices() {
+                        *stage = deferred.stage;
+                    }
+                    applied
+                })
             }
-            Err(error) => tracing::warn!(%error, "failed to survey Asterisk's objects; will retry"),
+            Stage::Devices(devices) if !devices.is_empty() => self.applier.apply_deferred(devices).await,
+            Stage::Devices(_) | Stage::Complete => return,
+        };
+        match result {
+            Ok(applied) => report(&self.status, &self.registrations, &self.applier, &applied),
+            Err(error) => tracing::warn!(%error, "failed to provision some devices; will retry"),
         }
-        if devices.is_empty() {
+        if !stage.has_devices() {
+            // Repeats only what has failed.
             send(again, Scope::All);
         }
-        devices
     }
 
     /// Applies these; true if their endpoints wait for what `waits` told of, and these have to be applied again.

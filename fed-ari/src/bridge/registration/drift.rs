@@ -189,7 +189,7 @@ pub(crate) async fn device_ids<E: From<BackendError> + From<StoreError>>(
 ) -> Result<Vec<String>, E> {
     let (snapshot, here) = (port.local(), port.here());
     if client.has_ari() && !client.is_realtime().await.map_err(BackendError::from)? {
-        return Ok(blocking::run(move || read_device_ids(&snapshot.view())).await?);
+        return Ok(blocking::run(move || blocking::device_ids(&snapshot.view())).await?);
     }
     let mut loaded = Vec::new();
     for backend in backends(client) {
@@ -208,18 +208,4 @@ fn loaded_or_bound(view: &MapView<'_>, here: NodeId, loaded: &[String]) -> Resul
         ids.extend(view.device(&id)?.map(|_| id));
     }
     Ok(ids.iter().map(ToString::to_string).collect())
-}
-
-pub(crate) fn read_device_ids(view: &MapView<'_>) -> Result<Vec<String>, StoreError> {
-    const PAGE: usize = 1_000;
-    let mut ids = Vec::new();
-    let mut after: Option<DeviceId> = None;
-    loop {
-        let page = view.devices(after.as_ref(), PAGE)?;
-        ids.extend(page.iter().map(|device| device.value.id.to_string()));
-        match page.last() {
-            Some(last) if page.len() == PAGE => after = Some(last.value.id.clone()),
-            _ => return Ok(ids),
-        }
-    }
 }

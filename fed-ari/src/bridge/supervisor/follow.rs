@@ -18,7 +18,7 @@ use crate::{
         BridgeConfig, BridgeFault, BridgeStatus,
         calls::Trigger,
         provision::{
-            apply::{Applier, ApplyError, Known},
+            apply::{Applier, ApplyError, Known, Stage},
             owner::{Before, Owner},
             realtime::{self, Progress, Tracker, Writer},
             standby,
@@ -170,7 +170,7 @@ impl Supervisor {
         if !applied.faults.is_empty() || !applied.postponed.is_empty() {
             retry_later(&scopes, Scope::All);
         }
-        let is_partial = !deferred.is_empty();
+        let is_partial = deferred.stage != Stage::Complete;
         self.registrations
             .set_provisioning(is_partial.then_some(deferred.unverified));
         let from = snapshot.revision;
@@ -183,7 +183,7 @@ impl Supervisor {
             registrations: Arc::clone(&self.registrations),
             router: Arc::clone(&self.router),
         };
-        let applying = applying.keep_applied(snapshot, deferred.devices, scope_receiver, scopes.clone(), to_follow);
+        let applying = applying.keep_applied(snapshot, deferred.stage, scope_receiver, scopes.clone(), to_follow);
         let applying = AbortOnDropHandle::new(tokio::spawn(applying));
         let looking = AbortOnDropHandle::new(tokio::spawn(verify_periodically(
             self.client.clone(),

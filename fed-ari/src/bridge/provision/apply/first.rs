@@ -11,7 +11,7 @@ use fed_core::{
 
 use super::{Applied, Applier, ApplyError, Before, MANY_SCOPES, Work, endpoint_of};
 use crate::{
-    bridge::{blocking, registration::drift::read_device_ids},
+    bridge::blocking,
     client::ObjectType,
     port::MapSnapshot,
     render::{Key, NUMBERS_LOADED, Scope},
@@ -19,15 +19,24 @@ use crate::{
 
 /// What is provisioned while the node already serves.
 pub(crate) struct Deferred {
-    /// The most urgent is last. `None` until [`Applier::apply_skipped`] has run.
-    pub(crate) devices: Option<Vec<DeviceId>>,
+    pub(crate) stage: Stage,
     /// The endpoints among them that Asterisk may have, and for which no binding at this node vouches.
     pub(crate) unverified: BTreeSet<String>,
 }
 
-impl Deferred {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.devices.as_ref().is_some_and(Vec::is_empty)
+/// What remains of the first provisioning.
+#[derive(PartialEq, Eq)]
+pub(crate) enum Stage {
+    /// [`Applier::apply_skipped`] has yet to run.
+    Survey,
+    /// These devices, with the most urgent last, and then a pass over everything.
+    Devices(Vec<DeviceId>),
+    Complete,
+}
+
+impl Stage {
+    pub(crate) fn has_devices(&self) -> bool {
+        matches!(self, Self::Devices(devices) if !devices.is_empty())
     }
 }
 
@@ -57,7 +66,7 @@ impl Applier {
         let (map, here) = (snapshot.clone(), self.target.here);
         let read = move || {
             let view = map.view();
-            let all = read_device_ids(&view)?;
+            let all = blocking::device_ids(&view)?;
             let scopes = BTreeSet::from_iter(all.iter().filter_map(|id| changed(&view, id, watermark)));
             Ok::<_, StoreError>((all, bound_at(&view, here)?, scopes))
         };
@@ -71,7 +80,7 @@ impl Applier {
         {
             scopes.extend([Scope::Node(here), Scope::Peers]);
             let deferred = Deferred {
-                devices: None,
+                stage: Stage::Survey,
                 unverified: all.into_iter().filter(|id| !own.contains(id)).collect(),
             };
             return Ok((self.apply_objects(snapshot, &scopes, |_, _| {}).await?, deferred));
@@ -133,7 +142,11 @@ impl Work {
         });
         devices.extend(absent.iter().rev().filter_map(parse));
         Ok(Deferred {
-            devices: Some(devices),
+            stage: if devices.is_empty() {
+                Stage::Complete
+            } else {
+                Stage::Devices(devices)
+            },
             unverified: &present - &own,
         })
     }
