@@ -14,7 +14,7 @@ use super::clocks::Rated;
 use super::done::{Done, names};
 use super::journal::{Entry, Journal};
 use super::observers::{Watcher, look};
-use super::roles::Roles;
+use super::roles::{Roles, needs_leader};
 use super::{RunFailure, at, storm};
 use crate::plan::{Action, Scenario, Selector};
 use crate::seeded::Seeded;
@@ -208,18 +208,7 @@ impl<'a> Director<'a> {
     }
 
     pub(super) fn act(&mut self, action: &Action, window: f64) -> Result<(), RunFailure> {
-        let needs_roles = !matches!(
-            action,
-            Action::Heal
-                | Action::Wires { .. }
-                | Action::Storm { .. }
-                | Action::Add
-                | Action::Start { who: Selector::All }
-                | Action::Kill { who: Selector::All }
-                | Action::PowerCut { who: Selector::All, .. }
-                | Action::Disk { who: Selector::All, .. }
-        );
-        let roles = if needs_roles {
+        let roles = if needs_leader(action) {
             self.roles()
         } else {
             Roles::new(self.arena.members(), &[])

@@ -1,8 +1,22 @@
 //! Who is meant by a selector, and who is on which side of a split: decided from what the nodes last said, and chance.
 
 use super::journal::Sample;
-use crate::plan::{Selector, Shape};
+use crate::plan::{Action, Selector, Shape};
 use crate::seeded::Seeded;
+
+/// Whether a step waits for a leader. One that may itself restore the quorum must not, or the fault outlasts its plan.
+pub(super) fn needs_leader(action: &Action) -> bool {
+    match action {
+        Action::Heal | Action::Wires { .. } | Action::Storm { .. } | Action::Add => false,
+        Action::Start { who } | Action::Kill { who } | Action::PowerCut { who, .. } | Action::Disk { who, .. } => {
+            *who != Selector::All
+        }
+        Action::CutOneWay { from, to } | Action::Clog { from, to } | Action::Unclog { from, to } => {
+            !matches!((from, to), (Selector::Node(_), Selector::Node(_)))
+        }
+        _ => true,
+    }
+}
 
 /// What is known of the members at one moment. Nodes are counted from 0.
 #[derive(Clone, Debug)]
@@ -158,7 +172,7 @@ fn shuffle(things: &mut [usize], random: &mut Seeded) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plan::{Action, ROWS, generate};
+    use crate::plan::{ROWS, generate};
 
     fn five() -> Roles {
         Roles {
@@ -240,6 +254,14 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn links_between_numbered_nodes_change_without_a_leader() {
+        let clogs = generate(4, 4).expect("every row has a plan");
+        assert!(clogs.steps.iter().all(|step| !needs_leader(&step.action)));
+        let (from, to) = (Selector::Leader, Selector::Node(2));
+        assert!(needs_leader(&Action::Clog { from, to }));
     }
 
     #[test]
