@@ -33,7 +33,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const PATIENCE_A_USER: Duration = Duration::from_millis(25);
 /// How much the memory of a fed-node may grow with [`USERS`], and with each further user, in KiB.
 const GROWTH_KIB: u64 = 96 * 1024;
-const GROWTH_KIB_A_USER: u64 = 24;
+const GROWTH_KIB_A_USER: u64 = 8;
 /// `queue_requests` of fed-raft's configuration: what may wait at a node to be proposed.
 const QUEUE: u64 = 16_384;
 
