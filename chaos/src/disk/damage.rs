@@ -19,7 +19,7 @@ pub enum Harm {
 }
 
 impl Volume {
-    /// Does harm to the biggest file whose path contains one of these words and whose name ends so; its path, and those of its other names after
+    /// Does harm to the biggest synced file whose path contains one of these words and whose name ends so; its path, and those of its other names after
     /// it. `None` when there is none, or it is too small for that.
     pub fn harm(&mut self, words: &[&str], ending: &str, harm: Harm, random: &mut Seeded) -> Option<Vec<String>> {
         let mut files = Vec::new();
@@ -28,7 +28,10 @@ impl Volume {
         let (path, number, _) = files
             .iter()
             .filter(|(path, _)| wanted(path))
-            .filter_map(|(path, number)| Some((path, *number, self.length(*number).ok()?)))
+            .filter_map(|(path, number)| match self.inodes.get(number)? {
+                Inode::File(content) => Some((path, *number, content.synced_length())),
+                Inode::Folder(_) => None,
+            })
             .max_by_key(|(path, _, length)| (*length, *path))?;
         let Some(Inode::File(content)) = self.inodes.get_mut(&number) else {
             return None;
@@ -40,9 +43,13 @@ impl Volume {
 }
 
 impl Content {
+    fn synced_length(&self) -> usize {
+        self.kept.len().min(self.now.len())
+    }
+
     /// Both what is there now and what a power cut would leave; false when there is too little of it.
     fn harm(&mut self, harm: Harm, random: &mut Seeded) -> bool {
-        let length = self.kept.len().min(self.now.len());
+        let length = self.synced_length();
         match harm {
             Harm::FlippedBit => {
                 if length < 8 {
@@ -95,6 +102,9 @@ mod tests {
         for number in [file, folder, ROOT] {
             volume.sync(number).unwrap();
         }
+        // The output of a compaction that a kill has interrupted.
+        let unsynced = volume.make(folder, OsStr::new("3.sst"), false).unwrap();
+        volume.write(unsynced, 0, &vec![0xFF; 2 * length]).unwrap();
         let mut random = Seeded::new(seed);
         assert_eq!(volume.harm(&["/state/"], ".sst", harm, &mut random), None);
         let names = volume.harm(&["/log/"], ".sst", harm, &mut random)?;
