@@ -159,6 +159,22 @@ fn objects_are_written_with_defaults_and_read_back() {
 }
 
 #[test]
+fn a_client_on_a_slow_link_receives_the_refusal_of_its_upload() {
+    let federation = Federation::start(1);
+    let node = &federation.nodes[0];
+    let mut api = Curl::tls(node, node.client).role(node, "reader");
+    api.flags.extend(["--limit-rate", "500k"].map(str::to_owned));
+    let file = node.dir.join("upload");
+    std::fs::write(&file, " ".repeat(4_000_000)).unwrap();
+    api.fails(
+        "POST /v1/sounds",
+        &format!("@{}", file.display()),
+        403,
+        "PERMISSION_DENIED",
+    );
+}
+
+#[test]
 fn sql_takes_parameters_and_returns_rows_as_json() {
     let federation = Federation::start(1);
     let node = &federation.nodes[0];

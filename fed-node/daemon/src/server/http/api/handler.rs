@@ -31,7 +31,8 @@ use crate::service::{ANSWER_WITHIN, ApiService, Caller, ServiceError, ServiceRes
 
 /// Shorter than the listener's own timeout, which replies in gRPC's way, with status 200.
 pub(super) const TIMEOUT: Duration = ANSWER_WITHIN.saturating_sub(Duration::from_secs(5));
-const DISCARD_WITHIN: Duration = Duration::from_secs(5);
+/// The longest pause in the body of a refused request.
+const DISCARD_IDLE: Duration = Duration::from_secs(5);
 /// Messages above this size are converted off the async workers.
 const LARGE: usize = 16 << 10;
 
@@ -123,16 +124,15 @@ impl AsRef<[u8]> for Reply {
 /// Reads the body of a refused request without keeping it. Dropping it would reset the stream, and a client that is still
 /// sending would report that instead of the refusal.
 pub(super) async fn discard(head: &Parts, body: Body) {
-    let (mut chunks, mut left) = (body.into_data_stream(), LARGEST_REQUEST);
-    let reading = async {
-        while let Some(Ok(chunk)) = chunks.next().await {
-            left = left.checked_sub(chunk.len())?;
-        }
-        Some(())
-    };
     // Such a client sends no body until it is told to.
-    if header(head, "expect").is_none() {
-        let _ = tokio::time::timeout(DISCARD_WITHIN, reading).await;
+    if header(head, "expect").is_some() {
+        return;
+    }
+    let (mut chunks, mut size) = (body.into_data_stream(), 0);
+    while size <= LARGEST_REQUEST
+        && let Ok(Some(Ok(chunk))) = tokio::time::timeout(DISCARD_IDLE, chunks.next()).await
+    {
+        size += chunk.len();
     }
 }
 
