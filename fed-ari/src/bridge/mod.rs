@@ -155,8 +155,7 @@ impl Bridge {
         if !client.has_ari() {
             return stored;
         }
-        let pushed = withdraw::withdraw_patiently(&client.clone().without_realtime(), &identity).await?;
-        crate::features::withdraw_home(&client).await;
+        let pushed = withdraw::withdraw_patiently(&client, &identity).await?;
         Ok(pushed + stored?)
     }
 

@@ -128,6 +128,11 @@ fn adopted_phones_call_each_other_swap_servers_and_return(lab: &mut Lab) -> Resu
 
     follow(lab, &mut nodes, "Leave again")?;
     nodes[0].kill()?;
+    let database = lab.hosts[1].asterisk.cli("database show")?;
+    ensure!(
+        !database.contains("/fed-variables/") && !database.contains("\"fed-node\""),
+        "numbers or stand-in contacts remain: {database}"
+    );
     phones[1].register(lab.hosts[1].sip())?;
     ensure!(
         phones[0].register(lab.hosts[1].sip()).is_err(),
@@ -194,7 +199,7 @@ fn follow(lab: &mut Lab, nodes: &mut [FedNode; 2], heading: &str) -> Result<Stri
 fn run(host: &mut Host, node: &mut FedNode, line: &str) -> Result<String> {
     match line {
         "systemctl start fed-node" => node.start().and_then(|()| node.wait_ready(TIMEOUT))?,
-        "systemctl stop fed-node" => node.kill()?,
+        "systemctl stop fed-node" => node.process()?.stop(TIMEOUT).map(drop)?,
         "systemctl restart asterisk" => {
             host.asterisk.process()?.stop(TIMEOUT)?;
             host.restart_asterisk()?;

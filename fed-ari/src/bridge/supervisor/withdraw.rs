@@ -75,6 +75,9 @@ async fn keep(owner: &Owner, client: &AriClient) -> Result<Infallible, BridgeFau
 }
 
 async fn take_out(client: &AriClient) -> Result<usize, AriError> {
+    // First, because a stand-in contact survives a restart of Asterisk, and keeps its phone from registering.
+    crate::features::withdraw_home(client).await;
+    let client = &client.clone().without_realtime();
     crate::features::withdraw(client).await;
     let listed = client.endpoints("PJSIP").await?;
     let ours: Vec<String> = stream::iter(listed)

@@ -22,15 +22,16 @@ pub use error::RunError;
 pub use node::Running;
 pub use port::RaftPort;
 
+use std::time::Duration;
+
 use fed_node_base::codes::Code;
 use fed_node_base::config::Config;
 use fed_node_base::{Exit, Failure, Outcome};
 use fed_raft::StartError;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Where a node that has left is ended before its Asterisk has forgotten the federation.
-const LEFT_BEHIND: &str = "some of the federation's users are still in this Asterisk: restart it, or run this node \
-    again to finish removing them";
+/// How long a stop signal waits for the cleanup of Asterisk. With [`Running::stop`], it fits the unit's `TimeoutStopSec`.
+const CLEANUP_GRACE: Duration = Duration::from_secs(8);
 
 /// Serves until SIGTERM, SIGINT or SIGUSR2, which announces a restart, or until this node has left the federation.
 ///
@@ -51,10 +52,12 @@ pub async fn run(config: Config) -> Outcome {
     let mut running = Running::start(config).await.map_err(|error| not_started(&error))?;
     let watched = service_manager::serving(&running);
     let ended = tokio::select! {
+        // A signal that follows `leave` must not skip the cleanup.
+        biased;
+        end = running.ended() => Some(end.map_err(by_itself)),
         _ = terminate.recv() => { tracing::info!("SIGTERM: stopping"); None }
         _ = interrupt.recv() => { tracing::info!("interrupted: stopping"); None }
         _ = restart.recv() => { tracing::info!("SIGUSR2: stopping for a restart"); running.hand_over().await; None }
-        end = running.ended() => Some(end.map_err(by_itself)),
     };
     service_manager::stop_watching(watched).await;
     let is_member = match &ended {
@@ -66,8 +69,8 @@ pub async fn run(config: Config) -> Outcome {
         tokio::select! {
             () = running.withdraw() => {}
             _ = service_manager::tidying() => {}
-            _ = terminate.recv() => tracing::warn!("SIGTERM: {LEFT_BEHIND}"),
-            _ = interrupt.recv() => tracing::warn!("interrupted: {LEFT_BEHIND}"),
+            () = cleanup_deadline(terminate.recv()) => {}
+            () = cleanup_deadline(interrupt.recv()) => {}
         }
     }
     service_manager::stopping();
@@ -82,6 +85,16 @@ pub async fn run(config: Config) -> Outcome {
         }
         None => Ok(()),
     }
+}
+
+/// Returns when a removed node must abandon the cleanup of its Asterisk.
+async fn cleanup_deadline(signal: impl Future) {
+    signal.await;
+    tokio::time::sleep(CLEANUP_GRACE).await;
+    tracing::warn!(
+        "some of the federation's users are still in this Asterisk: restart it, or run this node again to finish \
+         removing them"
+    );
 }
 
 /// How a node that cannot start ends. What may pass by itself is tried again by the service manager: an address that this host has

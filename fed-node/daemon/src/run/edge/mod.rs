@@ -35,7 +35,7 @@ use self::replica::Replica;
 use self::uplink::Uplink;
 use super::listeners::{agi_failed, bind_agi, own_address, redirect_reached, start_redirect};
 use super::peer_states::{self, PeerStates};
-use super::{LEFT_BEHIND, RunError, asterisk, node, not_started, record, service_manager, services};
+use super::{RunError, asterisk, cleanup_deadline, node, not_started, record, service_manager, services};
 use crate::server::sip::RedirectServer;
 use crate::service::cluster::service_requests::ClusterTransport;
 
@@ -105,7 +105,7 @@ pub(super) async fn run(config: &Config, [mut terminate, mut interrupt, mut rest
         port.replica.erase();
         tokio::select! {
             () = asterisk::withdraw(bridge) => {}
-            _ = signalled() => tracing::warn!("{LEFT_BEHIND}"),
+            () = cleanup_deadline(signalled()) => {}
         }
     }
     service_manager::stopping();
