@@ -41,6 +41,8 @@ const UNTIL_RINGING: Duration = Duration::from_secs(2);
 /// The queue's timer starts a little before the claim.
 const SHORT_OF_TIMEOUT: Duration = Duration::from_millis(750);
 const POLL: Duration = Duration::from_millis(100);
+/// How much later than an owner the arbiter may see a call or a wrap-up end: one poll, and the distance between them.
+const LAG: Duration = Duration::from_millis(300);
 /// That of a queue record.
 const LONGEST_WRAP_UP_S: u64 = 3_600;
 
@@ -77,9 +79,10 @@ struct Offer(
 
 pub(super) fn serve(services: &Arc<Services>) {
     let arbiter = Arc::clone(services);
-    services
-        .peers
-        .handle(SERVICE, move |_, offer| ready(Ok(claim(&arbiter, offer))));
+    services.peers.handle(SERVICE, move |_, offer| {
+        let arbiter = Arc::clone(&arbiter);
+        async move { Ok(claim_once_free(&arbiter, offer).await) }
+    });
     let claims = services.state::<Claims>();
     services.peers.handle(WITHDRAW, move |_, user| {
         claims.advance(&user, Stage::Withdrawn);
@@ -116,6 +119,18 @@ async fn withdraw(services: Arc<Services>, mut hangups: UnboundedReceiver<Packet
             return services.arbitrate(WITHDRAW, &user, alone).await;
         }
     }
+}
+
+/// An owner offers a call as soon as it sees the member free. A refusal would skip the member for a whole ring timeout.
+async fn claim_once_free(services: &Arc<Services>, offer: Offer) -> bool {
+    let deadline = Instant::now() + LAG;
+    while !claim(services, offer.clone()) {
+        if Instant::now() >= deadline {
+            return false;
+        }
+        sleep(POLL / 2).await;
+    }
+    true
 }
 
 fn claim(services: &Arc<Services>, offer: Offer) -> bool {
@@ -250,6 +265,17 @@ mod tests {
         claims.advance(&bob, Stage::Rung);
         claims.advance(&bob, Stage::Withdrawn);
         assert!(!is_granted());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_offer_just_before_the_release_of_a_claim_is_granted() {
+        let (office, offer) = (Office::new(), Offer(UserId::new("bob").expect("an id"), 0, None));
+        let release = Instant::now() + UNTIL_RINGING;
+        assert!(claim_once_free(&office.services, offer.clone()).await);
+        assert!(!claim_once_free(&office.services, offer.clone()).await);
+        tokio::time::sleep_until(release - POLL).await;
+        assert!(!claim(&office.services, offer.clone()));
+        assert!(claim_once_free(&office.services, offer).await);
     }
 
     #[tokio::test]
