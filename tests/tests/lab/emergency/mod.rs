@@ -121,15 +121,21 @@ fn a_silent_or_stalled_provider_is_left_and_a_slow_one_is_called_again(t: &Roles
         }
 
         second.phone.behave(Behaviour::Refuse(503));
-        let call = caller.call(&number)?;
-        first.phone.incoming(DEADLINE)?.wait_cancel(DEADLINE)?;
-        second.phone.incoming(DEADLINE)?;
-        let again = first
-            .phone
-            .incoming(DEADLINE)
-            .with_context(|| format!("{place}: no second attempt"))?;
-        again.answer()?;
-        converse(call, &caller, &again, &first)?;
+        for behaviour in [Behaviour::Ignore, Behaviour::Stall] {
+            first.phone.behave(behaviour);
+            let (call, failed) = (caller.call(&number)?, first.phone.incoming(DEADLINE)?);
+            if behaviour == Behaviour::Stall {
+                failed.wait_cancel(DEADLINE)?;
+            }
+            second.phone.incoming(DEADLINE)?;
+            let again = first
+                .phone
+                .incoming(DEADLINE)
+                .with_context(|| format!("{place}, {behaviour:?}: no second attempt"))?;
+            again.answer()?;
+            converse(call, &caller, &again, &first)?;
+            ignored.push(failed);
+        }
 
         first.phone.behave(Behaviour::Ring);
         let (before, call) = (second.phone.invites(), caller.call(&number)?);
