@@ -137,7 +137,6 @@ fn idle_work_by_number_of_nodes() {
     let root = tempfile::tempdir().unwrap();
     let prepare = |index: usize, node: &mut Node| asterisks.give(index, node);
     let mut federation = Federation::start_with(3, prepare);
-    println!("| Nodes | Role | CPU, ms/s | Connections | Status requests/s |\n| --- | --- | --- | --- | --- |");
     for size in sizes {
         for index in federation.nodes.len()..size {
             let mut node = Node::new(root.path(), &format!("n{}", index + 1));
@@ -151,6 +150,7 @@ fn idle_work_by_number_of_nodes() {
             });
             federation.nodes.push(node);
         }
+        println!("| Nodes | Role | CPU, ms/s | Connections | Status requests/s |\n| --- | --- | --- | --- | --- |");
         // Twelve between the voters, and about five each way for the probes in rotation.
         let (most, name) = measure(&federation.nodes);
         call_cost::measure(&federation.nodes, &asterisks);

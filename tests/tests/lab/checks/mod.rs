@@ -62,7 +62,7 @@ fn test_calls_pass_and_leave_nothing_and_blocked_audio_is_named(lab: &mut Lab) -
     let since = std::time::UNIX_EPOCH.elapsed()?.as_secs();
     let started = std::time::Instant::now();
     let check = t.near.node()?.json(&["check", "calls"])?;
-    println!("check calls took {:?}", started.elapsed());
+    println!("check calls took {:.1?}", started.elapsed());
     is_green(&check, 3)?;
     for (server, host) in all_objects(&check["servers"]).into_iter().zip(&lab.hosts) {
         let hosted = if host.setup.edge { Value::Null } else { true.into() };

@@ -23,7 +23,7 @@ pub(crate) fn killed(lab: &mut Lab, at: usize) -> Result<()> {
             matches!(l, Located::Refused(_))
         })?;
         println!(
-            "    {host} stopped looking for {} {:.0} ms after kill -9 of her Asterisk",
+            "    {host} stops routing to {} {:.0} ms after Asterisk is killed",
             gone.id(),
             took.as_secs_f64() * 1e3
         );
@@ -45,7 +45,7 @@ pub(crate) fn killed(lab: &mut Lab, at: usize) -> Result<()> {
         eventually(AGREED, || phone.register(lab.hosts[at].sip()))?;
     }
     println!(
-        "    the objects were back {:.1} s after its Asterisk had booted",
+        "    phones register {:.1} s after Asterisk has restarted",
         back.elapsed().as_secs_f64()
     );
     for phone in [gone, &mobile] {

@@ -46,14 +46,14 @@ pub(crate) fn killed(lab: &mut Lab, dead: usize, role: Role) -> Result<()> {
             homeless.id(),
             lab.hosts[second].name
         );
-        println!("    {what} {:.1} ms after her 200 OK", took.as_secs_f64() * 1e3);
+        println!("    {what} {:.1} ms after the 200 OK", took.as_secs_f64() * 1e3);
         in_time(&what, took, NOT_LOOKED_FOR, &stolen)?;
     }
     let answered = early
         .wait_answer(SOON)
         .context("an unmodified Dial, placed with her 200 OK")?;
     println!(
-        "    an unmodified Dial, placed with her 200 OK, is answered after {:.1} s",
+        "    a plain Dial, placed at the 200 OK, is answered after {:.1} s",
         (answered - early.invited).as_secs_f64()
     );
     early.hang_up()?;
@@ -61,7 +61,7 @@ pub(crate) fn killed(lab: &mut Lab, dead: usize, role: Role) -> Result<()> {
     call(lab, &caller, first, homeless).context("a call to the user of the dead host")?;
     between.goes_on("since another host died")?;
     between.end()?;
-    println!(
+    eprintln!(
         "    all of it {:.1} s after the host died",
         stolen.since().elapsed().as_secs_f64()
     );

@@ -146,7 +146,7 @@ fn refused(lab: &Lab, caller: &Phone, from: usize, dialled: &str, status: u16) -
     let mut call = caller.call(lab.hosts[from].sip(), dialled).with_context(what)?;
     let ended = call.wait_refusal(SOON).with_context(what)?;
     let took = ended.at - stolen.since();
-    println!(
+    eprintln!(
         "    {}: {} after {:.0} ms",
         what(),
         ended.response.start,
@@ -197,7 +197,7 @@ fn healed(lab: &mut Lab) -> Result<()> {
     let began = Instant::now();
     let nodes = lab.hosts.len();
     eventually(AGREED, || lab.expect_no_drift(nodes))?;
-    println!(
+    eprintln!(
         "    {nodes} nodes compared, no drift after {:.1} s",
         began.elapsed().as_secs_f64()
     );

@@ -76,20 +76,30 @@ fn storm(lab: &mut Lab) -> Result<()> {
     let before = term(lab)?;
 
     let calm = storm.wave(rounds()[0], anywhere, |_| Ok(()))?;
-    report(lab, "in peace", &calm, &storm)?;
+    report(lab, "no fault", &calm, &storm)?;
     ensure!(calm.moves() > *SIZE / 2, "hardly anybody moved");
     nobody_was_elected(lab, &sampler, (first, before))?;
 
     let cut_off = cut_off(lab, &mut storm, &desks, cut)?;
-    report(lab, &format!("{} cut off", lab.hosts[cut].name), &cut_off, &storm)?;
+    report(
+        lab,
+        &format!("follower {} isolated", lab.hosts[cut].name),
+        &cut_off,
+        &storm,
+    )?;
     nobody_was_elected(lab, &sampler, (first, before)).context("a follower was cut off and came back")?;
 
     settled(&lab.hosts[first], patience())?;
     let killed = leader_killed(lab, &mut storm, &desks, &sampler, first)?;
-    report(lab, &format!("{} killed", lab.hosts[first].name), &killed, &storm)?;
+    report(
+        lab,
+        &format!("leader {} killed", lab.hosts[first].name),
+        &killed,
+        &storm,
+    )?;
     let after = term(lab)?;
     let led = led(&sampler);
-    println!("    terms with their leaders: {led:?}; {} terms began", after - before);
+    eprintln!("    terms with their leaders: {led:?}; {} terms began", after - before);
     ensure!(
         led.len() == 2 && led.contains(&(before, first)) && led.last().is_some_and(|(term, _)| *term == after),
         "more than the one election that the kill explains: {led:?}, term {after}"
@@ -101,8 +111,12 @@ fn storm(lab: &mut Lab) -> Result<()> {
     ensure!(acknowledged >= planned, "{acknowledged} of {planned} were acknowledged");
     for ((host, seen), before) in lab.hosts.iter().zip(sampler.stop()?).zip(memory) {
         println!(
-            "    {}: {before} KiB before, {} at most; {} requests waited at most ({} looks)",
-            host.name, seen.memory_kib, seen.queue_requests, seen.answers
+            "    fed-node at {}: from {} MiB to at most {} MiB; at most {} queued requests in {} samples",
+            host.name,
+            before / 1024,
+            seen.memory_kib / 1024,
+            seen.queue_requests,
+            seen.answers
         );
         ensure!(
             seen.memory_kib < before + GROWTH_KIB + GROWTH_KIB_A_USER * SIZE.saturating_sub(USERS) as u64,
@@ -117,6 +131,7 @@ fn storm(lab: &mut Lab) -> Result<()> {
             host.name
         );
     }
+    println!();
 
     let morning = power_cut(lab, &mut storm, &desks)?;
     report(lab, "after a power cut", &morning, &storm)?;
@@ -204,7 +219,7 @@ fn cut_off(lab: &mut Lab, storm: &mut Storm, desks: &Desks, cut: usize) -> Resul
     })?;
     let lasted = lasted.context("nobody was cut off")?;
     let during: Vec<usize> = (0..3).map(|host| wave.within(host, lasted)).collect();
-    println!("    registrations at each host during the cut: {during:?}");
+    eprintln!("    registrations at each host during the cut: {during:?}");
     ensure!(during.iter().all(|count| *count > 0), "nobody registered: {during:?}");
     Ok(wave)
 }
@@ -245,7 +260,7 @@ fn leader_killed(lab: &mut Lab, storm: &mut Storm, desks: &Desks, sampler: &Samp
             *killed.lock() = Some(since);
             sampler.replaced(dead, None);
             let next = leader(&lab.hosts, patience())?;
-            println!(
+            eprintln!(
                 "    {} leads {:.1} s after the kill of {}",
                 lab.hosts[next].name,
                 since.elapsed().as_secs_f64(),
@@ -264,7 +279,7 @@ fn leader_killed(lab: &mut Lab, storm: &mut Storm, desks: &Desks, sampler: &Samp
     )?;
     let gone = gone.context("nobody was killed")?;
     let during: Vec<usize> = (0..3).map(|host| wave.within(host, gone)).collect();
-    println!("    registrations at each host while the fed-node was gone: {during:?}");
+    eprintln!("    registrations at each host while the fed-node was gone: {during:?}");
     ensure!(during.iter().all(|count| *count > 0), "nobody registered: {during:?}");
     let moved = |from: bool| {
         let across = |step: &&Step| {
@@ -274,7 +289,7 @@ fn leader_killed(lab: &mut Lab, storm: &mut Storm, desks: &Desks, sampler: &Samp
         wave.steps.iter().filter(across).count()
     };
     let (came, left) = (moved(false), moved(true));
-    println!("    {came} came to its host once it was gone, {left} left it");
+    eprintln!("    {came} came to its host once it was gone, {left} left it");
     ensure!(came > 0 && left > 0, "nobody came to it, or nobody left it");
     Ok(wave)
 }
@@ -302,7 +317,7 @@ fn report(lab: &Lab, what: &str, wave: &Wave, storm: &Storm) -> Result<()> {
         .iter()
         .any(|step| storm.bound().when(&step.to.contact).is_some())
     {
-        println!(
+        eprintln!(
             "    from the 200 until the map has it: {}",
             wave.until_bound(storm.bound()).words()
         );
@@ -318,13 +333,13 @@ fn report(lab: &Lab, what: &str, wave: &Wave, storm: &Storm) -> Result<()> {
     eventually(patience(), || recovery::expect_bound(lab, &wanted))
         .with_context(|| format!("after the wave: {what}"))?;
     println!(
-        "    the map has converged {:.1} s after the last REGISTER",
+        "    the map has converged {:.1} s after the last REGISTER\n",
         over.elapsed().as_secs_f64()
     );
     eventually(patience(), || asterisks_agree(lab, storm)).with_context(|| format!("after the wave: {what}"))?;
     let asterisks = over.elapsed();
     eventually(patience(), || nodes_agree(lab, storm)).with_context(|| format!("after the wave: {what}"))?;
-    println!(
+    eprintln!(
         "    all Asterisks agree {:.1} s after it; all nodes were asked of all users {:.1} s later",
         asterisks.as_secs_f64(),
         (over.elapsed() - asterisks).as_secs_f64()

@@ -48,9 +48,7 @@ pub(super) fn asked(lab: &mut Lab) -> Result<()> {
                 when_located(asker, host.sip(), wanted).with_context(|| format!("move {turn}, at {}", host.name))?;
             }
         }
-        println!(
-            "    calls placed after the 200 OK that go to the new place, whichever node they are placed at; {pause:?} between moves"
-        );
+        println!("    moves that all nodes route, by the time since the 200 OK; {pause:?} between moves");
         println!("    (goal: half of them after 3 ms, 99 % after 10 ms)");
         for (after, there) in AFTER.iter().zip(there) {
             println!("    {after:5.1} ms: {there:3} of {TIMES}");
@@ -110,7 +108,10 @@ pub(super) fn watched(lab: &mut Lab) -> Result<()> {
         }
         everywhere.add(last.saturating_duration_since(moved.ok));
     }
-    println!("    200 OK -> told by every node's watch: {}", everywhere.words());
+    println!(
+        "    from the 200 OK until every node's watch reports the move: {}",
+        everywhere.words()
+    );
     Ok(())
 }
 

@@ -107,7 +107,7 @@ fn lost_phones_are_called_back(lab: &mut Lab) -> Result<()> {
     for (call, lost) in &mut calls {
         call.called_back(*lost)?;
         if let Leg::Received(incoming) = &call.legs[*lost] {
-            println!("    a phone rang {:.1?} after the kill", incoming.at - killed);
+            eprintln!("    a phone rang {:.1?} after the kill", incoming.at - killed);
         }
     }
     moving.hears(CALLER, PLEASE_WAIT)?;
