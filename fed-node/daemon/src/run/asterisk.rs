@@ -27,6 +27,9 @@ use super::session;
 use super::trunk_encryption::{EncryptionStatus, TrunkEncryption};
 use crate::service::{AsteriskSide, Drift};
 
+/// How long after the first resync a node without an AMI connection concludes that it will get none.
+const AMI_GRACE: Duration = Duration::from_secs(10);
+
 /// The most faults that the status lists. A profile can cause one for each of its devices.
 const FAULTS_SHOWN: usize = 20;
 
@@ -309,6 +312,13 @@ pub(super) async fn tell(
     services.resumed().await;
     let mut has_services = services.ari.is_some() && services.ami().is_some();
     let (mut native, mut inabilities) = (services.takes_native_legs(), services.inabilities());
+    // AMI connects only after the first provisioning. Withdrawing native legs until then would replace the trunks'
+    // endpoints afterwards, and calls fail while they are missing.
+    let (mut expects_ami, mut bridge) = (services.ari.is_some(), status.clone());
+    let mut grace = std::pin::pin!(async {
+        let _ = bridge.wait_for(|status| status.phase == Phase::Up).await;
+        tokio::time::sleep(AMI_GRACE).await;
+    });
     loop {
         let is_native = *native.borrow_and_update() && has_services;
         if let Some(version) = status.borrow_and_update().version {
@@ -330,6 +340,7 @@ pub(super) async fn tell(
             let now = Told {
                 version: Some(version.to_string()),
                 capabilities,
+                undecided: (expects_ami && !has_services).then_some(fed_ari::trunk_media::CAPABILITY),
             };
             told.send_if_modified(|before| {
                 let changed = *before != now;
@@ -342,6 +353,10 @@ pub(super) async fn tell(
             changed = encryption.changed() => changed,
             changed = native.changed() => changed,
             changed = inabilities.changed() => changed,
+            () = &mut grace, if expects_ami => {
+                expects_ami = false;
+                Ok(())
+            }
             _ = services.connected(), if !has_services && services.ari.is_some() => {
                 has_services = true;
                 Ok(())

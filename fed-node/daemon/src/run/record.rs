@@ -16,6 +16,8 @@ use tokio::sync::watch;
 pub(super) struct Told {
     pub(super) version: Option<String>,
     pub(super) capabilities: Vec<String>,
+    /// A capability that is not known yet, and stays as the record has it.
+    pub(super) undecided: Option<&'static str>,
 }
 
 /// Pause before another try.
@@ -113,6 +115,9 @@ async fn put(port: &dyn MapPort, wanted: &Node, told: Told) -> Result<Written, S
     if told.version.is_some() {
         node.asterisk_version = told.version;
         node.capabilities.extend(told.capabilities);
+        let recorded = there.iter().flat_map(|there| &there.value.capabilities);
+        node.capabilities
+            .extend(recorded.filter(|name| told.undecided == Some(name.as_str())).cloned());
     } else if let Some(there) = &there {
         node.asterisk_version = there.value.asterisk_version.clone();
         node.capabilities = there.value.capabilities.clone();

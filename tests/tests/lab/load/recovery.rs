@@ -147,7 +147,15 @@ fn a_power_cut_loses_no_registration_and_revives_none(lab: &mut Lab) -> Result<(
     power_on(lab, &[0, 2])?;
     eventually(DEADLINE, || expect_bound(lab, &without(1)))?;
     let returned = power_on(lab, &[1])?;
-    eventually(DEADLINE, || expect_bound(lab, &wanted))?;
+    // A node that withdraws this capability replaces its trunks later, which fails the calls of that moment.
+    let query = "SELECT name FROM nodes WHERE capabilities NOT LIKE '%native_legs%'";
+    let mut withdrawn = BTreeSet::new();
+    eventually(DEADLINE, || {
+        let rows = lab.hosts[2].node()?.json(&["sql", query])?["rows"].take();
+        withdrawn.extend(serde_json::from_value::<Vec<[String; 1]>>(rows)?);
+        expect_bound(lab, &wanted)
+    })?;
+    ensure!(withdrawn.is_empty(), "{withdrawn:?} withdrew native legs");
     (0..3).try_for_each(|host| desks.wait_callable(lab, host, &[], returned, DEADLINE))?;
     eventually(DEADLINE, || lab.expect_no_drift(3))?;
 
