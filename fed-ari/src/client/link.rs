@@ -121,29 +121,50 @@ impl AriClient {
             .await
     }
 
-    /// Ends the subscription to an endpoint or technology. Asterisk counts how often it was made.
-    pub(crate) async fn unsubscribe(&self, source: &str) -> Result<(), AriError> {
+    async fn is_subscribed(&self, source: &str) -> Result<bool, AriError> {
         #[derive(serde::Deserialize)]
         struct Application {
             endpoint_ids: Vec<String>,
         }
         let app = &self.config().app;
-        let (path, object) = (
-            format!("applications/{}", encode(app)),
-            format!("the subscriptions of application {app}"),
-        );
-        let mut call = Call::new(Method::GET, path.clone(), object.clone());
-        loop {
-            let Application { endpoint_ids } = self.fetch(call).await?;
-            if !endpoint_ids
-                .iter()
-                .any(|id| source.strip_prefix("endpoint:") == Some(id))
-            {
-                return Ok(());
-            }
-            call =
-                Call::new(Method::DELETE, format!("{path}/subscription"), object.clone()).query("eventSource", source);
+        let object = format!("the subscriptions of application {app}");
+        let call = Call::new(Method::GET, format!("applications/{}", encode(app)), object);
+        let Application { endpoint_ids } = self.fetch(call).await?;
+        Ok(endpoint_ids
+            .iter()
+            .any(|id| source.strip_prefix("endpoint:") == Some(id)))
+    }
+
+    fn subscription<'a>(&self, method: Method, source: &'a str) -> Call<'a> {
+        let app = &self.config().app;
+        let object = format!("the subscription of application {app} to {source}");
+        Call::new(method, format!("applications/{}/subscription", encode(app)), object).query("eventSource", source)
+    }
+
+    /// Ends the subscription to an endpoint or technology. Asterisk counts how often it was made.
+    pub(crate) async fn unsubscribe(&self, source: &str) -> Result<(), AriError> {
+        while self.is_subscribed(source).await? {
+            self.perform(self.subscription(Method::DELETE, source)).await?;
         }
+        Ok(())
+    }
+
+    /// Subscribes to the events of all contacts, and none of channels.
+    ///
+    /// Asterisk 22 frees an application with only that subscription when its socket closes, and crashes if a contact event
+    /// is still queued. A subscription to one endpoint keeps the application. It then goes on receiving all contacts'
+    /// events, and subscribing again would duplicate them.
+    pub(crate) async fn subscribe_contacts(&self) -> Result<(), AriError> {
+        let anchor = format!("endpoint:PJSIP/{}", crate::names::PUBLISHER);
+        if self.is_subscribed(&anchor).await? {
+            return Ok(());
+        }
+        // In one request, so that the first implies the second. Asterisk would ignore them in the other order.
+        let sources = match self.endpoint("PJSIP", crate::names::PUBLISHER).await? {
+            Some(_) => format!("{anchor},endpoint:"),
+            None => "endpoint:".to_owned(),
+        };
+        self.perform(self.subscription(Method::POST, &sources)).await
     }
 
     /// Has events of this source sent to the configured application. `false` where Asterisk does not know
@@ -152,18 +173,7 @@ impl AriClient {
     /// # Errors
     /// [`AriError::NotFound`] where the application's socket is not open.
     pub async fn subscribe(&self, source: &str) -> Result<bool, AriError> {
-        let app = &self.config().app;
-        let subscribed = self
-            .perform(
-                Call::new(
-                    Method::POST,
-                    format!("applications/{}/subscription", encode(app)),
-                    format!("the subscription of application {app} to {source}"),
-                )
-                .query("eventSource", source),
-            )
-            .await;
-        match subscribed {
+        match self.perform(self.subscription(Method::POST, source)).await {
             Ok(()) => Ok(true),
             Err(AriError::Refused { status: 422, .. }) => Ok(false),
             Err(error) => Err(error),

@@ -27,9 +27,7 @@ use crate::{
     },
 };
 
-/// Carries the events of contacts, and none of channels.
-const CONTACTS: &str = "endpoint:";
-/// Also reports that a realtime endpoint was loaded, but queues every dialplan step of every call.
+/// Reports contacts and that a realtime endpoint was loaded, but queues every dialplan step of every call.
 const ENDPOINTS: &str = "endpoint:PJSIP";
 
 /// The event filter. Without it, Asterisk also sends every dialplan step of every call.
@@ -167,7 +165,7 @@ impl Supervisor {
         let _ = timeout(DRAIN_TIMEOUT, self.registrations.drain()).await;
         let is_realtime = self.client.is_realtime().await.map_err(fault)?;
         let filter = QualifyFilter::new(&self.client).await;
-        let mut events = self.client.events(&[if is_realtime { ENDPOINTS } else { CONTACTS }]);
+        let mut events = self.client.events(if is_realtime { &[ENDPOINTS] } else { &[] });
         match events.next().await {
             Link::Disconnected { why } => return Err(BridgeFault::NoAri(why)),
             Link::Connected { unknown } => self.registrations.connected(unknown),
@@ -177,6 +175,7 @@ impl Supervisor {
         if is_realtime {
             allowed.push(ENDPOINT_EVENT);
         } else {
+            self.client.subscribe_contacts().await.map_err(fault)?;
             // That of an earlier release outlives its socket, and would deliver each event twice.
             self.client.unsubscribe(ENDPOINTS).await.map_err(fault)?;
         }

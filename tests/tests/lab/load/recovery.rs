@@ -27,6 +27,9 @@ static REALTIME_TRIO: Topology = Topology {
 pub(crate) fn cases() -> Vec<Case> {
     vec![
         full(&TRIO)
+            .once(asterisk_keeps_the_application_of_a_killed_node)
+            .consuming(),
+        full(&TRIO)
             .once(the_first_qualify_after_a_power_cut_revives_no_contact)
             .consuming(),
         full(&REALTIME_TRIO)
@@ -44,6 +47,36 @@ pub(crate) fn cases() -> Vec<Case> {
             .once(phones_move_and_take_calls_before_asterisk_tracks_them)
             .consuming(),
     ]
+}
+
+/// Asterisk 22 crashes if it frees the application while a contact event is queued.
+fn asterisk_keeps_the_application_of_a_killed_node(lab: &mut Lab) -> Result<()> {
+    import(lab, 1, DEADLINE)?;
+    let desks = Desks::register(lab)?;
+    // Their names are numbered, so a new or a further subscriber shows.
+    let subscribers = |host: &Host| {
+        let listing = host.asterisk.cli("core show taskprocessors")?;
+        let is_relevant = |name: &&str| name.contains("ari:application") || name.contains("endpoint:all");
+        anyhow::Ok(BTreeSet::from_iter(
+            listing.split_whitespace().filter(is_relevant).map(str::to_owned),
+        ))
+    };
+    for host in [0, 2] {
+        let before = subscribers(&lab.hosts[host])?;
+        lab.hosts[host].node_mut()?.kill()?;
+        desks.wait_offline(lab, host, DEADLINE)?;
+        lab.hosts[host].node_mut()?.start()?;
+        eventually(DEADLINE, || lab.expect_no_drift(3))?;
+        let after = subscribers(&lab.hosts[host])?;
+        ensure!(!before.is_empty() && before == after, "{before:?} became {after:?}");
+        // Events still arrive.
+        let (phone, server) = (&desks.0[1], &lab.hosts[host]);
+        phone.register(server.sip())?;
+        eventually(Duration::from_secs(5), || {
+            lab.hosts[1].expect_located(phone.id(), server)
+        })?;
+    }
+    Ok(())
 }
 
 /// Phones fail over to h2 from the same socket, so they answer their old servers too. Those return first.
