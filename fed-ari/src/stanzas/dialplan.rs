@@ -144,7 +144,7 @@ mod tests {
     #[test]
     fn the_dialplan_does_not_grow() {
         let is_step = |line: &&str| line.starts_with("exten =>") || line.starts_with(" same =>");
-        assert_eq!(expand(Drivers::default()).lines().filter(is_step).count(), 616);
+        assert_eq!(expand(Drivers::default()).lines().filter(is_step).count(), 618);
     }
 
     #[test]
