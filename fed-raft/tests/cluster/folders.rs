@@ -192,18 +192,18 @@ async fn killed() -> (Lab, Config) {
         lab.put(0, &format!("k{n}"), &"v".repeat(300)).await;
     }
     lab.kill(0);
-    let lock = config.data_dir.join("log/LOCK");
-    until("the folder is free", async || {
-        std::fs::File::open(&lock).is_ok_and(|file| file.try_lock().is_ok()) && lock_is_free(&config)
-    })
-    .await;
+    until("the folder is free", async || !has_open_files(&config)).await;
     (lab, config)
 }
 
-/// Whether no process, nor a thread of this one, holds the folder.
-fn lock_is_free(config: &Config) -> bool {
-    let file = std::fs::File::open(config.data_dir.join("LOCK"));
-    file.is_ok_and(|file| file.try_lock().is_ok())
+/// A dropped node closes its databases in the background. Opening them would start a new write-ahead file, and RocksDB's
+/// `fcntl` lock is invisible to `flock`, so this looks at the file descriptors.
+fn has_open_files(config: &Config) -> bool {
+    let folder = config.data_dir.canonicalize().expect("the folder exists");
+    std::fs::read_dir("/proc/self/fd")
+        .expect("procfs is mounted")
+        .flatten()
+        .any(|fd| fd.path().read_link().is_ok_and(|file| file.starts_with(&folder)))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
