@@ -45,10 +45,7 @@ pub(crate) fn compare(secured: &Lab, clear: &Lab, calls: usize, rounds: usize, t
             );
         }
     }
-    println!(
-        "\nREGISTERs a second, {WORKERS} at a time, {rounds} rounds of {} s in turns, medians\n",
-        time.as_secs()
-    );
+    println!("\nREGISTERs a second, {WORKERS} at a time, {rounds} rounds of {time:?} in turns, medians\n");
     println!(
         "{:<8} {:<20} {:>8} {:>8} {:>6} {:>7}",
         "server", "phones", "secured", "clear", "ratio", "failed"
