@@ -33,6 +33,7 @@ pub(crate) struct Call<'a> {
     query: Vec<(&'a str, &'a str)>,
     body: Option<serde_json::Value>,
     queue: Queue,
+    timeout: Option<Duration>,
 }
 
 /// Whom a call waits for when there are many.
@@ -56,6 +57,7 @@ impl<'a> Call<'a> {
             query: Vec::new(),
             body: None,
             queue: Queue::Objects,
+            timeout: None,
         }
     }
 
@@ -73,6 +75,12 @@ impl<'a> Call<'a> {
     /// Concerns a call that is being made: waits for others of these only.
     pub(crate) fn for_a_call(mut self) -> Self {
         self.queue = Queue::Calls;
+        self
+    }
+
+    /// Replaces the configured request timeout.
+    pub(crate) fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = Some(timeout);
         self
     }
 
@@ -107,6 +115,9 @@ impl AriClient {
         if !call.query.is_empty() {
             request = request.query(&call.query);
         }
+        if let Some(timeout) = call.timeout {
+            request = request.timeout(timeout);
+        }
         if let Some(body) = &call.body {
             request = request.json(body);
         }
@@ -117,7 +128,7 @@ impl AriClient {
         let password = self.password();
         let request = self.request(&call, &password);
         let object = call.object.clone();
-        let after = self.inner.config.timeouts.request;
+        let after = call.timeout.unwrap_or(self.inner.config.timeouts.request);
         let begun = Instant::now();
         let places = match call.queue {
             Queue::Objects => Some(&self.inner.places),

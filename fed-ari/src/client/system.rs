@@ -1,5 +1,7 @@
 //! Asterisk itself: what it is, its modules, its global variables.
 
+use std::time::Duration;
+
 use reqwest::Method;
 use serde::Deserialize;
 
@@ -7,6 +9,9 @@ use super::{
     AriClient, AriError, AsteriskVersion,
     http::{Call, encode},
 };
+
+/// A reload takes many seconds with thousands of endpoints, and its callers must know when it has ended.
+const RELOAD_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// What an Asterisk says of itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -137,17 +142,18 @@ impl AriClient {
         .await
     }
 
-    /// Makes a module read its configuration again.
+    /// Makes a module read its configuration again. Waits two minutes, or the request timeout if that is longer.
     ///
     /// # Errors
     /// [`AriError::Refused`] with 409 where the module cannot or will not.
     pub async fn reload_module(&self, module: &str) -> Result<(), AriError> {
-        self.perform(Call::new(
+        let call = Call::new(
             Method::PUT,
             format!("asterisk/modules/{}", encode(module)),
             format!("the reload of module {module}"),
-        ))
-        .await
+        );
+        let timeout = RELOAD_TIMEOUT.max(self.config().timeouts.request);
+        self.perform(call.timeout(timeout)).await
     }
 
     /// Whether a PJSIP transport is loaded. One that failed to start is not.

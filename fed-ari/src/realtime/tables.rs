@@ -165,6 +165,11 @@ pub(crate) fn process_owner(started: &str) -> String {
 pub(crate) fn drop_outdated(db: &Connection, started: &str) -> Result<()> {
     let sql = "DELETE FROM auth WHERE fed_owner < ? AND fed_owner != ?";
     db.execute(sql, (BEFORE_USERS, process_owner(started)))?;
+    drop_fresh(db)
+}
+
+/// Deletes the aors whose tracking was interrupted. An Asterisk that started with them would list no other endpoint.
+pub(crate) fn drop_fresh(db: &Connection) -> Result<()> {
     db.execute("DELETE FROM tracked WHERE fresh = 1", []).map(drop)
 }
 

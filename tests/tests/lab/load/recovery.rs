@@ -1,6 +1,7 @@
 //! Servers with many phones that return from an outage.
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -46,7 +47,55 @@ pub(crate) fn cases() -> Vec<Case> {
         full(&REALTIME_TRIO)
             .once(phones_move_and_take_calls_before_asterisk_tracks_them)
             .consuming(),
+        full(&REALTIME_TRIO)
+            .once(a_power_cut_during_tracking_loses_no_registration)
+            .consuming(),
     ]
+}
+
+/// The cut leaves the file listing one endpoint. At h1 Asterisk starts with that, and at h2 fed-node starts first.
+fn a_power_cut_during_tracking_loses_no_registration(lab: &mut Lab) -> Result<()> {
+    disable_qualify(lab)?;
+    let (names, client) = (import(lab, 3, DEADLINE)?, RegisterClient::open(lab)?);
+    let register = |lab: &Lab, instance| {
+        for host in [0, 1] {
+            let is_accepted = client.register(lab.hosts[host].sip(), &names[host], instance)?;
+            ensure!(is_accepted, "{} was refused", names[host]);
+        }
+        let wanted = [0, 1].map(|host| (host, client.contact(&names[host], instance)));
+        eventually(DEADLINE, || expect_bound(lab, &wanted))
+    };
+    register(lab, 0)?;
+    lab.hosts[..2].iter().try_for_each(|host| settled(host, DEADLINE))?;
+    power_off(lab, &[0, 1])?;
+    for host in &lab.hosts[..2] {
+        let file = rusqlite::Connection::open(host.asterisk.realtime_folder().join("devices.db"))?;
+        // A killed node leaves the WAL in place too.
+        file.set_db_config(rusqlite::config::DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
+        for aor in [names[2].clone(), format!("{}-fed", names[2])] {
+            file.execute("REPLACE INTO tracked VALUES (?1 || char(0), ?1, 1)", [aor])?;
+        }
+    }
+    // The file `slow` makes one reload outlast ARI's request timeout, as thousands of endpoints do.
+    let etc = lab.hosts[0].asterisk.etc();
+    let append = |file: &str, text: &str| fs::write(etc.join(file), fs::read_to_string(etc.join(file))? + text);
+    append("asterisk.conf", "\nexecincludes = yes\n")?;
+    append("pjsip.conf", "\n#exec sh /etc/asterisk/delay\n")?;
+    let delay = "test -e /etc/asterisk/slow && mkdir /tmp/delayed 2>/dev/null && sleep 5.5\nexit 0\n";
+    fs::write(etc.join("delay"), delay)?;
+    power_on(lab, &[1])?;
+    lab.hosts[0].asterisk.start()?;
+    lab.hosts[0].asterisk.wait_ready(DEADLINE)?;
+    lab.hosts[0].node_mut()?.start()?;
+    eventually(DEADLINE, || lab.expect_no_drift(3))?;
+    fs::write(etc.join("slow"), "")?;
+    append("pjsip.conf", "\n")?;
+    register(lab, 1)?;
+    for (host, is_expected) in [(&lab.hosts[0], true), (&lab.hosts[1], false)] {
+        let has_reloaded = host.node()?.said()?.contains("reloading res_pjsip");
+        ensure!(has_reloaded == is_expected, "{} reloaded: {has_reloaded}", host.name);
+    }
+    Ok(())
 }
 
 /// Asterisk 22 crashes if it frees the application while a contact event is queued.
@@ -329,7 +378,7 @@ pub(super) fn settled(host: &Host, timeout: Duration) -> Result<()> {
         .context("no revision")?;
     let file = host.node()?.data_dir().join("settled");
     eventually(timeout, || {
-        let text = std::fs::read_to_string(&file).with_context(|| file.display().to_string())?;
+        let text = fs::read_to_string(&file).with_context(|| file.display().to_string())?;
         let noted: u64 = text.lines().last().context("an empty file")?.parse()?;
         ensure!(noted >= revision, "{} has noted {noted} of {revision}", host.name);
         Ok(())

@@ -22,7 +22,7 @@ use super::apply::Known;
 use crate::{
     bridge::{BridgeFault, BridgeStatus, blocking},
     client::AriClient,
-    realtime::Store,
+    realtime::{Store, tables},
 };
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
@@ -32,6 +32,15 @@ fn database_fault(store: &Store, why: impl ToString) -> BridgeFault {
         object: "realtime database",
         id: store.path().display().to_string(),
         why: why.to_string(),
+    }
+}
+
+/// Restores the full listing after an interrupted batch, before Asterisk starts again. No tracker may be running.
+fn abandon_batch(store: &Store) {
+    if store.exists()
+        && let Err(error) = store.transact(tables::drop_fresh)
+    {
+        tracing::warn!(%error, "failed to reset the list of tracked devices");
     }
 }
 

@@ -22,7 +22,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{Error, Writer, database_fault};
+use super::{Error, Writer, abandon_batch, database_fault};
 use crate::{
     bridge::{
         BridgeFault,
@@ -195,10 +195,14 @@ impl Tracker {
         self.store.run(|db| tables::set_fresh(db, &[])).await?;
         let confirmed = confirmed?;
         join_all(devices.iter().map(|device| self.registrations.tracked(device))).await;
-        // A reload that listed only fresh endpoints has disconnected all others, the canary among them.
+        // A start or reload that listed only fresh endpoints has disconnected all others, the canary among them.
         if !confirmed || !self.touch(&[CANARY.to_owned()]).await? {
             tracing::warn!("Asterisk raises no events for some realtime devices; reloading res_pjsip");
-            self.client.reload_module("res_pjsip.so").await?;
+            // Retrying the batch would skip the resync if the events have returned meanwhile.
+            while let Err(error) = self.client.reload_module("res_pjsip.so").await {
+                tracing::warn!(%error, "failed to reload res_pjsip; retrying");
+                sleep(RETRY).await;
+            }
             self.registrations.request_resync();
         }
         self.remove(others).await
@@ -258,6 +262,7 @@ impl Drop for Tracker {
     /// Asterisk keeps running, the next tracker lists them again.
     fn drop(&mut self) {
         self.client.listen(None);
+        abandon_batch(&self.store);
         let bindings = self.port.local().view().bindings_at(self.port.here());
         if let (Some(_), Ok(bindings)) = (self.registrations.session(), bindings) {
             let bound: HashSet<&str> = bindings.iter().map(|binding| binding.value.device.as_str()).collect();

@@ -21,7 +21,7 @@ use tokio::{
 };
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{Error, database_fault, rows};
+use super::{Error, abandon_batch, database_fault, rows};
 use crate::{
     bridge::{BridgeConfig, BridgeFault, blocking, provision::apply::Probes},
     client::{AriClient, AsteriskVersion, Capabilities},
@@ -57,6 +57,7 @@ pub(crate) struct Writer {
 
 impl Writer {
     pub(crate) fn start(store: Arc<Store>, port: Arc<dyn MapPort>, client: AriClient, config: &BridgeConfig) -> Self {
+        abandon_batch(&store);
         let (sender, progress) = watch::channel(Progress::default());
         let changes = broadcast::Sender::new(64);
         let task = Task {
