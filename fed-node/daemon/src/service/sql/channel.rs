@@ -10,6 +10,18 @@ pub(super) fn is_between_nodes(channel: &str) -> bool {
     endpoint(channel).is_some_and(|endpoint| endpoint.starts_with("fed-node-") || endpoint == "fed-visit")
 }
 
+/// A channel that is no call: it handles text messages, plays announcements, or loads the standby configuration.
+pub(super) fn is_helper(channel: &str) -> bool {
+    match channel.split_once('/') {
+        Some(("Message" | "CBAnn" | "CBRec", _)) => true,
+        Some(("Local", name)) => name
+            .rsplit_once('@')
+            .and_then(|(_, rest)| rest.rsplit_once('-'))
+            .is_some_and(|(context, _)| matches!(context, "fed-standby" | "fed-standby-check" | "fed-recording")),
+        _ => false,
+    }
+}
+
 /// The far half of a Local channel, whose record repeats that of the near half.
 pub(super) fn is_inner(channel: &str) -> bool {
     channel.ends_with(";2")
@@ -36,6 +48,23 @@ pub(super) fn device<'a>(view: &MapView<'_>, channel: &'a str) -> Option<&'a str
 pub(super) fn caller_name(caller_id: &str) -> Option<String> {
     let (quoted, _) = caller_id.strip_prefix('"')?.rsplit_once("\" <")?;
     unescaped(quoted)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn helper_channels_are_told_from_calls() {
+        for (channel, is_helper) in [
+            ("Message/ast_msg_queue", true),
+            ("Local/s@fed-standby-00000000;1", true),
+            ("Local/17@fed-standby-check-0000000a;2", true),
+            ("Local/spy@fed-recording-00000003;1", true),
+            ("Local/s@fed-standby-1@fed-users-00000001;1", false),
+            ("PJSIP/fed-standby-00000001", false),
+        ] {
+            assert_eq!(super::is_helper(channel), is_helper, "{channel}");
+        }
+    }
 }
 
 #[cfg(test)]

@@ -143,13 +143,7 @@ fn inherited_id(status: &Packet) -> Option<&str> {
 /// Each channel's status and call id, by its unique id.
 async fn statuses(services: &Services) -> Result<HashMap<String, (Packet, String)>, String> {
     let mut all = list(services, Action::new("Status").with("Variables", "FED_CALL"), "Status").await?;
-    // Asterisk's helpers for text messages and conference announcements are no calls.
-    all.retain(|status| {
-        !matches!(
-            status.get("Channel").split('/').next(),
-            Some("Message" | "CBAnn" | "CBRec")
-        )
-    });
+    all.retain(|status| !channel::is_helper(status.get("Channel")));
     let inherited: HashMap<String, String> = all
         .iter()
         .filter_map(|status| Some((status.get("Uniqueid").to_owned(), inherited_id(status)?.to_owned())))
