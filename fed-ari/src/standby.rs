@@ -6,9 +6,9 @@
 
 use std::{
     fs::{self, Permissions},
-    io::{self, Write},
+    io::{self, BufReader, BufWriter, Read, Write},
     os::unix::fs::{OpenOptionsExt, PermissionsExt},
-    path::PathBuf,
+    path::{Path, PathBuf},
     time::{Duration, UNIX_EPOCH},
 };
 
@@ -60,7 +60,8 @@ pub(crate) struct Requests {
     /// The path of ARI, without a final slash.
     root: String,
     authorization: String,
-    text: String,
+    /// Not one string, which would be copied as it grows: 10,000 users take 25 MB.
+    texts: Vec<Box<str>>,
 }
 
 impl Requests {
@@ -71,7 +72,7 @@ impl Requests {
         let mut requests = Self {
             root: prefix.map_or_else(|| "/ari".to_owned(), |prefix| format!("/{prefix}/ari")),
             authorization: BASE64.encode(account.as_bytes()),
-            text: String::new(),
+            texts: Vec::new(),
         };
         (0..2).for_each(|_| requests.set_global("FED_STANDBY_PROBE", ""));
         requests
@@ -93,20 +94,33 @@ impl Requests {
 
     fn add(&mut self, method: &str, path: &str, body: &Value) {
         let body = format!("{body}\n");
-        self.text.push_str(&format!(
+        let text = format!(
             "{method} {}/asterisk/{path} HTTP/1.1\r\nAuthorization: Basic {}\r\nContent-Type: application/json\r\n\
              Content-Length: {}\r\n\r\n{body}",
             self.root,
             self.authorization,
             body.len()
-        ));
+        );
+        self.texts.push(text.as_str().into());
     }
 
     /// The last request makes Asterisk close the connection, which ends the loader's wait.
-    fn finish(mut self, part: Part) -> String {
+    fn finish(mut self, part: Part) -> Vec<Box<str>> {
         self.set_global(part.marker(), "1");
-        self.text + "GET / HTTP/1.1\r\nConnection: close\r\n\r\n"
+        self.texts.push("GET / HTTP/1.1\r\nConnection: close\r\n\r\n".into());
+        self.texts
     }
+}
+
+/// Whether the file is readable and consists of exactly these texts.
+fn has_content(path: &Path, texts: &[Box<str>]) -> bool {
+    fs::File::open(path).map(BufReader::new).is_ok_and(|mut file| {
+        let starts_with_all = texts.iter().all(|text| {
+            let mut stored = vec![0; text.len()];
+            file.read_exact(&mut stored).is_ok() && stored == text.as_bytes()
+        });
+        starts_with_all && file.bytes().next().is_none()
+    })
 }
 
 /// The folder of the files. `asterisk-config` creates it to switch the standby configuration on.
@@ -128,21 +142,22 @@ impl Standby {
     pub(crate) async fn save(&self, part: Part, requests: Requests) -> bool {
         let path = self.0.join(part.file());
         let write = move || {
-            let (text, staged) = (requests.finish(part), path.with_extension("new"));
-            if fs::read(&path).is_ok_and(|old| old == text.as_bytes()) {
+            let (texts, staged) = (requests.finish(part), path.with_extension("new"));
+            if has_content(&path, &texts) {
                 return true;
             }
             let written = (|| {
                 let mut options = fs::OpenOptions::new();
-                let mut file = options
+                let file = options
                     .write(true)
                     .create(true)
                     .truncate(true)
                     .mode(0o640)
                     .open(&staged)?;
                 file.set_permissions(Permissions::from_mode(0o640))?;
-                file.write_all(text.as_bytes())?;
-                file.sync_all()?;
+                let mut writer = BufWriter::new(file);
+                texts.iter().try_for_each(|text| writer.write_all(text.as_bytes()))?;
+                writer.into_inner()?.sync_all()?;
                 fs::rename(&staged, &path)
             })();
             if let Err(error) = &written {
@@ -189,5 +204,21 @@ pub async fn try_loader(client: &AriClient) -> Result<bool, AriError> {
             return Ok(status == "SUCCESS");
         }
         sleep(POLL / 10).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_identical_file_is_up_to_date() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let (path, texts) = (folder.path().join("file"), ["ab".into(), "cd".into()]);
+        assert!(!has_content(&path, &texts));
+        for stored in ["", "ab", "abc", "abcd", "abcde", "xbcd", "abcx"] {
+            fs::write(&path, stored).expect("a write");
+            assert_eq!(has_content(&path, &texts), stored == "abcd", "{stored}");
+        }
     }
 }

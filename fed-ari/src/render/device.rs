@@ -2,7 +2,7 @@
 
 use fed_core::{
     features::home::HomeExtension,
-    ids::DeviceId,
+    ids::{DeviceId, UserId},
     kv::StoreError,
     map::MapView,
     records::{Device, TransportProfile, User, setting},
@@ -22,7 +22,7 @@ const CODECS: &str = "ulaw,alaw,g722";
 pub const LOCATE_DIRECTLY: &str = "direct";
 
 /// Users read from the map at once.
-const PAGE: usize = 1_000;
+const PAGE: usize = 200;
 
 /// The map's settings that every device depends on.
 pub(super) struct Settings {
@@ -56,16 +56,25 @@ pub(super) fn all(
     desired: &mut Desired,
 ) -> Result<(), StoreError> {
     let mut after = None;
-    loop {
-        let page = view.users(after.as_ref(), PAGE)?;
-        for user in &page {
-            of_user(view, target, settings, &user.value, desired)?;
-        }
-        match page.last() {
-            Some(last) if page.len() == PAGE => after = Some(last.value.id.clone()),
-            _ => return Ok(()),
-        }
+    while let Some(last) = page(view, target, settings, after.as_ref(), desired)? {
+        after = Some(last);
     }
+    Ok(())
+}
+
+/// Adds one page of the users behind `after`. Returns its last user if more may follow.
+pub(super) fn page(
+    view: &MapView<'_>,
+    target: &Target,
+    settings: &Settings,
+    after: Option<&UserId>,
+    desired: &mut Desired,
+) -> Result<Option<UserId>, StoreError> {
+    let users = view.users(after, PAGE)?;
+    for user in &users {
+        of_user(view, target, settings, &user.value, desired)?;
+    }
+    Ok(users.get(PAGE - 1).map(|last| last.value.id.clone()))
 }
 
 /// A user's devices, and whom its numbers ring while fed-node is down.

@@ -150,6 +150,17 @@ pub fn render_scope(view: &MapView<'_>, target: &Target, scope: &Scope) -> Resul
     render_part(view, target, scope, true)
 }
 
+/// Renders one page of the users behind `after`. Also returns its last user if more may follow.
+pub(crate) fn render_users(
+    view: &MapView<'_>,
+    target: &Target,
+    after: Option<&UserId>,
+) -> Result<(Desired, Option<UserId>), StoreError> {
+    let mut desired = Desired::default();
+    let last = device::page(view, target, &device::Settings::read(view)?, after, &mut desired)?;
+    Ok((desired, last))
+}
+
 /// As [`render_scope`]. Without `users`, [`Scope::All`] omits what belongs to a [`Scope::User`].
 pub(crate) fn render_part(
     view: &MapView<'_>,

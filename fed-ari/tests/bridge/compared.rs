@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use fed_ari::{
-    bridge::{Drift, Phase, check_drift},
+    bridge::{Drift, Phase, check_drift, check_objects},
     port::memory::MemoryMap,
     sim::{Request, SimVersion},
 };
@@ -276,4 +276,17 @@ async fn a_stale_contact_that_only_a_look_finds_is_ended() {
     change(&map, "alice");
     until("it is ended", || a.sim.registrations("alice").is_empty()).await;
     placed(&map, "alice", 2, "sip:alice@127.0.0.1:6002").await;
+}
+
+#[tokio::test]
+async fn the_objects_of_every_page_of_users_are_compared_once() {
+    let names = Vec::from_iter((0..201).map(|n| format!("user{n:03}")));
+    let map = map_with(&Vec::from_iter(names.iter().map(String::as_str)));
+    let site = Site::new(&map, 1, SimVersion::V22).await;
+    let compared = check_objects(&*site.port, &site.client, &site.redirect, Vec::new)
+        .await
+        .expect("a result");
+    let keys = compared.drift.iter().filter_map(|drift| drift.key());
+    let auths = keys.filter(|(kind, _)| kind.as_str() == "auth");
+    assert_eq!(Vec::from_iter(auths.map(|(_, id)| id.clone())), names);
 }

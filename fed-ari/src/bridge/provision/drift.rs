@@ -1,6 +1,6 @@
 //! The drift check for objects: compares every object the map requires with what Asterisk holds.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{StreamExt, TryStreamExt, stream};
 
@@ -12,7 +12,8 @@ use crate::{
     plan::{differing, left_out},
     port::MapPort,
     render::{
-        Desired, Key, Object, PROBE, PULSE, Scope, Target, annotation::WRITTEN, may_outlive_its_number, render_scope,
+        Key, Object, PROBE, PULSE, Scope, Target, annotation::WRITTEN, may_outlive_its_number, render_scope,
+        render_users,
     },
 };
 
@@ -119,31 +120,39 @@ pub async fn check_objects(
 
 async fn once(port: &dyn MapPort, client: &AriClient, target: &Target) -> Result<Compared, DriftError> {
     let realtime = client.is_realtime().await?;
-    let Desired {
-        mut objects,
-        mut globals,
-    } = blocking::render(&port.local(), target, realtime).await?;
     let listed = client.endpoints("PJSIP").await?;
-    // Reading any other realtime device would load it.
-    for endpoint in if realtime { listed.as_slice() } else { &[] } {
-        if let Ok(id) = endpoint.resource.parse() {
-            objects.extend(render_scope(&port.local().view(), target, &Scope::Device(id))?.objects);
-            tokio::task::consume_budget().await;
+    let (mut endpoints, mut globals, mut drift, mut wanted) = (BTreeSet::new(), BTreeMap::new(), Vec::new(), 0);
+    // Users are rendered page by page, because reading them all from Asterisk can take minutes.
+    let (mut after, mut has_users) = (None, !realtime);
+    loop {
+        let is_last = !has_users;
+        let part = if has_users {
+            let (snapshot, target) = (port.local(), target.clone());
+            let page;
+            (page, after) = blocking::run(move || render_users(&snapshot.view(), &target, after.as_ref())).await?;
+            has_users = after.is_some();
+            page
+        } else {
+            let mut rest = blocking::render(&port.local(), target, true).await?;
+            // Reading any other realtime device would load it.
+            for endpoint in if realtime { listed.as_slice() } else { &[] } {
+                if let Ok(id) = endpoint.resource.parse() {
+                    rest.objects
+                        .extend(render_scope(&port.local().view(), target, &Scope::Device(id))?.objects);
+                    tokio::task::consume_budget().await;
+                }
+            }
+            rest
+        };
+        endpoints.extend(part.objects.keys().filter(|key| key.0 == ObjectType::Endpoint).cloned());
+        globals.extend(part.globals);
+        wanted += part.objects.len();
+        drift.extend(compare_all(client, part.objects, &target.capabilities).await?);
+        if is_last {
+            break;
         }
     }
-    let endpoints: BTreeSet<Key> = objects
-        .keys()
-        .filter(|key| key.0 == ObjectType::Endpoint)
-        .cloned()
-        .collect();
-    let wanted = objects.len() + globals.len();
-    let read = stream::iter(objects.into_values())
-        .map(|object| async move {
-            let fields = read::object(client, object.kind, &object.id).await?;
-            Ok::<_, DriftError>(compare(&object, fields.as_ref(), &target.capabilities))
-        })
-        .buffer_unordered(IN_BULK);
-    let mut drift: Vec<ObjectDrift> = read.try_concat().await?;
+    wanted += globals.len();
     if let Some(database) = Database::open(client).await {
         let stored = database.read().await.unwrap_or_default();
         let obsolete = stored
@@ -175,6 +184,18 @@ async fn once(port: &dyn MapPort, client: &AriClient, target: &Target) -> Result
     }
     drift.sort();
     Ok(Compared { wanted, drift })
+}
+
+async fn compare_all(
+    client: &AriClient,
+    objects: BTreeMap<Key, Object>,
+    capabilities: &Capabilities,
+) -> Result<Vec<ObjectDrift>, DriftError> {
+    let read = stream::iter(objects.into_values()).map(|object| async move {
+        let fields = read::object(client, object.kind, &object.id).await?;
+        Ok(compare(&object, fields.as_ref(), capabilities))
+    });
+    read.buffer_unordered(IN_BULK).try_concat().await
 }
 
 fn compare(object: &Object, fields: Option<&Fields>, capabilities: &Capabilities) -> Vec<ObjectDrift> {

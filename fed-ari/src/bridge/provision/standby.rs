@@ -63,10 +63,10 @@ async fn requests(
         blocking::render(snapshot, target, realtime).await?,
         Requests::new(client),
     );
-    for object in desired.objects.values() {
+    for object in desired.objects.into_values() {
         consume_budget().await;
-        let probed = match payload::needs_probe(object, None) {
-            true => probes.of(client, object).await,
+        let probed = match payload::needs_probe(&object, None) {
+            true => probes.of(client, &object).await,
             false => Ok(Arc::new(Probed::default())),
         };
         // The applier reports the objects that are left out here.
@@ -75,7 +75,11 @@ async fn requests(
             probed => probed?,
         };
         if !probed.rejected.iter().any(|name| payload::is_security_option(name)) {
-            requests.put(object.kind.as_str(), &object.id, &payload::to_create(object, &probed).0);
+            requests.put(
+                object.kind.as_str(),
+                &object.id,
+                &payload::to_create(&object, &probed).0,
+            );
         }
     }
     let names: BTreeSet<&str> = desired.globals.keys().map(String::as_str).collect();
