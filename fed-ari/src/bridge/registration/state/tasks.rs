@@ -125,6 +125,8 @@ fn next_stage(step: &mut Step<'_>, task: &Task, outcome: Outcome) -> Option<Stag
         }
 
         (Stage::Confirm(arrival, _), Outcome::Read(Some(fields))) if !has_run_out(&fields) => {
+            // The contact has returned, so its refreshes need no read. A removal during this task still counts.
+            step.contact(uri).removed.take_if(|removed| *removed < task.since);
             Some(Stage::Bind(arrival))
         }
         (Stage::Confirm(arrival, Some(backup)), _) => Some(Stage::Restore(arrival, backup)),

@@ -135,6 +135,18 @@ const INVARIANTS: &[Case] = &[
         "0b",
     ),
     (
+        "a refresh costs no request once the contact is known to have returned",
+        "+a settle -a events run wait:1 +a events run replicate | +a events run",
+        "",
+        "0a",
+    ),
+    (
+        "a read that a second removal overtakes leaves the tombstone",
+        "+a settle -a events run wait:1 +a events work -a events run replicate | ?a events run",
+        "read a",
+        "",
+    ),
+    (
         "a lagging replica does not make a registration look like a refresh",
         "+a settle -a events run wait:61000 | +a events",
         "bind a",
