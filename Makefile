@@ -12,7 +12,7 @@ RELEASED := 8f4c0ed9010bfa2b6f71fff2e5d98c43ba0a4b5b 8137379f55a51a669bf9f276d0d
 BUILD := cargo build --workspace --locked --example add_user
 NEXTEST := "$$(scripts/tool cargo-nextest)" nextest run --workspace --locked
 LAB := FED_LAB_MUST_MATCH=1 cargo test --workspace --locked --test lab -- $(if $(LABS),--test-threads $(LABS))
-BENCHMARK := cargo build --release --workspace --features fed-tests/bench --locked --bin fed-node --bin
+RELEASE_NODE := FED_NODE_BINARY="$$CARGO_TARGET_DIR/release/fed-node"
 
 .PHONY: help prerequisites lint-prerequisites lab-prerequisites build test test-fast test-lab lint doc traces demo bench bench-calls bench-provisioning bench-routes bench-services bench-check bench-import bench-nodes chaos chaos-ci chaos-prerequisites sim exam fuzz package package-prerequisites test-package test-containers upgrade-test semver deny book clean
 
@@ -97,75 +97,74 @@ demo: ## three real Asterisks, calls, a move, a lamp, a queue, voicemail, a dead
 	@scripts/with-downloads demo bash -c '$(ENV); $(BUILD) --bin fed-node --bin demo'
 	$(ENV); WAIT=$${WAIT:-1} "$$CARGO_TARGET_DIR/debug/demo"
 
+# One build for all benchmarks, so that they measure the same fed-node.
+.PHONY: bench-programs bench-lab measurements
+bench-programs: prerequisites
+	$(ENV); cargo build --release --workspace --features fed-tests/bench,fed-chaos/embedded --locked \
+	  --bin fed-node --bin chaos --bin 'bench_*'
+
+measurements: lab-prerequisites bench-programs ## run the commands of docs/reference/measurements.md and rewrite its results; over an hour
+	scripts/measurements
+
+bench-lab: override LABS = 1
+bench-lab: lab-prerequisites bench-programs ## lab cases with the release build, one at a time, for the times that they print (CASE=)
+	$(ENV); $(RELEASE_NODE) CI=true $(LAB) --skip ::fast:: --skip ::simulated:: $(or $(CASE),$(error set CASE))
+
 # ROWS=writes,reads SECONDS=3 ROUNDS=1 shorten it; TLS=1 measures with certificates; OUT=file.json also writes the figures; DIR= is a folder on the disk to measure.
-bench: prerequisites ## three fed-nodes against three etcds under the same load, as a table (TLS=1, TLS=cost: beside ours without it, OLD=: beside another fed-node, ROWS=, SECONDS=, ROUNDS=, OUT=, DIR=)
+bench: bench-programs ## three fed-nodes against three etcds under the same load, as a table (TLS=1, TLS=cost: beside ours without it, OLD=: beside another fed-node, ROWS=, SECONDS=, ROUNDS=, OUT=, DIR=)
 	@scripts/prerequisites bench
-	$(ENV); cargo build --release --workspace --bin fed-node --bin chaos --features fed-chaos/embedded --locked
 	$(ENV); "$$CARGO_TARGET_DIR/release/chaos" bench --etcd "$$(scripts/etcd)" $(if $(filter cost,$(TLS)),--cost-of-tls,$(if $(TLS),--tls)) $(if $(ROWS),--rows $(ROWS)) \
 	  $(if $(SECONDS),--seconds $(SECONDS)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(OUT),--out $(OUT)) $(if $(DIR),--dir $(DIR)) \
 	  $(if $(OLD),--baseline $(OLD))
 
-bench-calls: lab-prerequisites ## time and CPU per call, and REGISTER rate, beside plain Asterisk (ROWS=calls,cpu,others, CALLS=, SECONDS=, TLS=cost)
-	$(ENV); $(BENCHMARK) bench_calls
+bench-calls: lab-prerequisites bench-programs ## time and CPU per call, and REGISTER rate, beside plain Asterisk (ROWS=calls,cpu,others, CALLS=, SECONDS=, TLS=cost)
 	$(ENV); "$$CARGO_TARGET_DIR/release/bench_calls"
 
 .PHONY: bench-rate
-bench-rate: lab-prerequisites ## CPU per call, call rate, calls with audio and overload, beside plain Asterisk (ROWS=, SERVERS=, SECONDS=, RATE=, SOAK=, USERS=)
-	$(ENV); $(BENCHMARK) bench_rate
+bench-rate: lab-prerequisites bench-programs ## CPU per call, call rate, calls with audio and overload, beside plain Asterisk (ROWS=, SERVERS=, SECONDS=, RATE=, SOAK=, USERS=)
 	$(ENV); "$$CARGO_TARGET_DIR/release/bench_rate"
 
-bench-provisioning: lab-prerequisites ## import, restart and REGISTER cost with push and realtime (PUSH=, REALTIME=, PHONES=)
-	$(ENV); $(BENCHMARK) bench_provisioning
+bench-provisioning: lab-prerequisites bench-programs ## import, restart and REGISTER cost with push and realtime (PUSH=, REALTIME=, PHONES=)
 	$(ENV); "$$CARGO_TARGET_DIR/release/bench_provisioning"
 
 .PHONY: bench-survival
-bench-survival: lab-prerequisites ## from a server's death until calls and phones work again; a rolling restart at 10,000 users
-	$(ENV); cargo build --release --workspace --bin fed-node --locked
-	$(ENV); FED_NODE_BINARY="$$CARGO_TARGET_DIR/release/fed-node" CI=true $(LAB) bench::
+bench-survival: ## from a server's death until calls and phones work again; a rolling restart at 10,000 users
+	@$(MAKE) --no-print-directory bench-lab CASE=bench::
 
 .PHONY: bench-sql
-bench-events: lab-prerequisites ## from a phone's action at one server to its call event at another
-	$(ENV); cargo build --release --workspace --bin fed-node --locked
-	$(ENV); FED_NODE_BINARY="$$CARGO_TARGET_DIR/release/fed-node" CI=true $(LAB) call_events::events_arrive_soon
+bench-events: ## from a phone's action at one server to its call event at another
+	@$(MAKE) --no-print-directory bench-lab CASE=call_events::events_arrive_soon
 
-bench-sql: lab-prerequisites ## live queries, map-reduce, and calls beside runaway queries (RECORDS=)
-	$(ENV); $(BENCHMARK) bench_sql
+bench-sql: lab-prerequisites bench-programs ## live queries, map-reduce, and calls beside runaway queries (RECORDS=)
 	$(ENV); "$$CARGO_TARGET_DIR/release/bench_sql"
 
 bench-routes: prerequisites ## a routing decision among 100,000 prefixes beside one among 100 (PREFIXES=)
 	$(ENV); cargo test --release -p fed-core --locked --test logic -- trunks:: --ignored --nocapture
 
-bench-services: lab-prerequisites ## busy lamp latency beside a local lamp, and the takeover of a queue (USERS=)
-	$(ENV); $(BENCHMARK) bench_services
+bench-services: lab-prerequisites bench-programs ## busy lamp latency beside a local lamp, and the takeover of a queue (USERS=)
 	$(ENV); "$$CARGO_TARGET_DIR/release/bench_services"
 
 .PHONY: bench-capacity bench-drain
-bench-capacity: lab-prerequisites ## measure unit costs, and check `capacity plan` on 1, 2 and 4 Asterisks (ROUNDS=, OUT=)
-	$(ENV); $(BENCHMARK) bench_placement
+bench-capacity: lab-prerequisites bench-programs ## measure unit costs, and check `capacity plan` on 1, 2 and 4 Asterisks (ROUNDS=, OUT=)
 	$(ENV); "$$CARGO_TARGET_DIR/release/bench_placement" capacity
 
-bench-drain: lab-prerequisites ## drain a server with 1,000 phones under calls (PHONES=, REFRESH=)
-	$(ENV); $(BENCHMARK) bench_placement
+bench-drain: lab-prerequisites bench-programs ## drain a server with 1,000 phones under calls (PHONES=, REFRESH=)
 	$(ENV); "$$CARGO_TARGET_DIR/release/bench_placement" drain
 
-bench-nodes: prerequisites ## idle work and cost of a call per node among 5, 20 and 50 processes (NODES=5,20; MEMBERS=4: the rest are edges)
-	$(ENV); cargo build --release --workspace --bin fed-node --locked
-	$(ENV); FED_NODE_BINARY="$$CARGO_TARGET_DIR/release/fed-node" FED_BENCH_NODES=$(NODES) FED_BENCH_MEMBERS=$(MEMBERS) \
+bench-nodes: bench-programs ## idle work and cost of a call per node among 5, 20 and 50 processes (NODES=5,20; MEMBERS=4: the rest are edges)
+	$(ENV); $(RELEASE_NODE) FED_BENCH_NODES=$(NODES) FED_BENCH_MEMBERS=$(MEMBERS) \
 	  cargo test --workspace --locked --test node -- idle::idle_work --ignored --nocapture
 
 # With nothing else at work: it fails above ten seconds.
-bench-import: prerequisites ## import time into three nodes; time and memory at 10,000 and 100,000 rows (FEATURES=)
-	$(ENV); cargo test --workspace --locked $(if $(FEATURES),--features $(FEATURES)) --test node -- roster::ten_thousand --ignored --nocapture --test-threads=1
+bench-import: bench-programs ## import time into three nodes; time and memory at 10,000 and 100,000 rows (FEATURES=: a debug build with these)
+	$(ENV); $(if $(FEATURES),,$(RELEASE_NODE)) cargo test --workspace --locked $(if $(FEATURES),--features $(FEATURES)) --test node -- roster::ten_thousand --ignored --nocapture --test-threads=1
 
 .PHONY: bench-console
-bench-console: lab-prerequisites ## search and sorting in the web console, timed in Chromium (USERS=100000)
+bench-console: lab-prerequisites bench-programs ## search and sorting in the web console, timed in Chromium (USERS=100000)
 	scripts/node-modules
-	$(ENV); cargo build --release --workspace --bin fed-node --locked
 	$(ENV); unshare --net sh -c 'ip link set lo up && node tests/console/bench.js "$$CARGO_TARGET_DIR/release/fed-node"'
 
-# Of the harness alone, which needs no RocksDB: the first time some minutes.
-bench-check: prerequisites ## how long the checker of histories takes, as a table; a missed bar fails
-	$(ENV); cargo build --release -p fed-chaos --bin chaos --locked
+bench-check: bench-programs ## how long the checker of histories takes, as a table; a missed bar fails
 	$(ENV); "$$CARGO_TARGET_DIR/release/chaos" bench-check
 
 # A failure does not stop the remaining parts, and a lab that cannot run is a failure (CI=true). OUT= keeps the records

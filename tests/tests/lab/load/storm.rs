@@ -111,7 +111,7 @@ fn storm(lab: &mut Lab) -> Result<()> {
     ensure!(acknowledged >= planned, "{acknowledged} of {planned} were acknowledged");
     for ((host, seen), before) in lab.hosts.iter().zip(sampler.stop()?).zip(memory) {
         println!(
-            "    fed-node at {}: from {} MiB to at most {} MiB; at most {} queued requests in {} samples",
+            "    memory of fed-node at {}: from {} MiB to at most {} MiB; at most {} queued requests in {} samples",
             host.name,
             before / 1024,
             seen.memory_kib / 1024,
