@@ -123,10 +123,10 @@ pub(crate) fn a_rolling_restart_fails_no_call(lab: &mut Lab) -> Result<()> {
     let callers = Vec::from_iter(lines.iter().map(|(_, caller, _)| format!("'{}'", caller.number))).join(", ");
     let records = format!("SELECT count(*) FROM cdr_calls WHERE caller_number IN ({callers})");
     expect(&Roles::new(lab, 0, 1), &records, json!([[times.len()]]))?;
-    for lamp in &lamps {
+    for (index, lamp) in lamps.iter().enumerate() {
         ensure!(
             lamp.wait_for("terminated", Duration::ZERO).is_err(),
-            "a lamp went dark during the call"
+            "lamp {index} went dark during the call"
         );
     }
 
