@@ -83,6 +83,13 @@ pub(crate) fn a_rolling_restart_fails_no_call(lab: &mut Lab) -> Result<()> {
         &format!("--greeting {sound} --timeout 5 --retries 9 --key 1={}", chosen.number),
     )?;
     let (before, is_over) = (sessions(lab)?, AtomicBool::new(false));
+    // The first NOTIFY of a subscription can overtake those of the new hint's earlier states, which are discarded here.
+    for (index, lamp) in lamps.iter().enumerate() {
+        ensure!(
+            lamp.latest().contains("confirmed"),
+            "lamp {index} is dark before the restarts"
+        );
+    }
 
     let mut times = thread::scope(|scope| {
         let callers = Vec::from_iter(lines.iter().map(|line| scope.spawn(|| call_steadily(line, &is_over))));
