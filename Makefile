@@ -6,7 +6,7 @@ ENV := . scripts/env.sh
 CHECK_ENV := $(ENV); export CARGO_TARGET_DIR="$$CARGO_TARGET_DIR/checks"
 # The commits whose public API and stored data every later one supports, oldest first.
 RELEASED := 8f4c0ed9010bfa2b6f71fff2e5d98c43ba0a4b5b 8137379f55a51a669bf9f276d0df5495db54f4eb \
-  3f22859039e05e9820d706adae1905de7b1f7282
+  3f22859039e05e9820d706adae1905de7b1f7282 956eeb9a564b50ab85a0c9ca427b1540723d81df
 # Builds the programs with the same features as `cargo test`, so that no crate is compiled twice. Cargo enables the
 # features of dev-dependencies only if a test or an example is selected.
 BUILD := cargo build --workspace --locked --example add_user

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use fed_ari::stanzas::{BEGIN, installed};
 use serde_json::Value;
 
-use crate::records::run;
+use crate::records::{prints, run};
 use crate::support::{Node, until, write_private};
 
 fn fixture(name: &str) -> PathBuf {
@@ -22,6 +22,7 @@ fn with_each_fixture(check: impl Fn(&mut Node)) {
         ("level-6", "redirect"),
         ("8137379", "redirect"),
         ("3f22859", "redirect"),
+        ("956eeb9a", "redirect"),
     ] {
         let root = tempfile::tempdir().unwrap();
         let mut node = Node::new(root.path(), "n1");
@@ -80,6 +81,11 @@ fn expect_recorded_answers(node: &mut Node, except: &[&str]) {
             assert!(includes(&now, &then), "{query}: {now} was {then}");
         }
     }
+    // No command lists the numbers that a home publishes besides its extensions.
+    if node.dir.join("answers/home show n1").exists() {
+        prints(node, "route 7260 --explain", "260 at its home n1");
+        prints(node, "route 7280 --explain", "280 at its home n1");
+    }
     expect_audio(node, "voicemail", "audio");
     expect_audio(node, "sound", "sounds");
     node.add_user("dave", "1004").ok();
@@ -129,6 +135,11 @@ fn the_stanzas_of_8137379_are_rewritten_as_a_new_installation_has_them() {
 #[test]
 fn the_stanzas_of_3f22859_are_rewritten_as_a_new_installation_has_them() {
     expect_rewritten("stanzas-3f22859", &["--provisioning", "push", "--standby", "on"]);
+}
+
+#[test]
+fn the_stanzas_of_956eeb9a_are_rewritten_as_a_new_installation_has_them() {
+    expect_rewritten("stanzas-956eeb9a", &["--provisioning", "push", "--standby", "on"]);
 }
 
 /// `options` are those that the fixture was installed with, which an upgrade keeps.

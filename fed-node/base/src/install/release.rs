@@ -10,7 +10,7 @@ use crate::config::Config;
 pub enum Release {
     /// 8f4c0ed or 8137379, whose stanzas serve the features up to this level.
     UpToLevel(u32),
-    /// A later one, whose stanzas serve all features but homes, and differ only in `extensions.conf` and `manager.conf`.
+    /// A later one, whose stanzas differ only in `extensions.conf` and `manager.conf`. Those of 3f22859 serve no homes.
     Earlier,
     /// This one, or there are none.
     This,

@@ -20,14 +20,18 @@ use crate::support::{DEADLINE, Roles};
 use crate::topologies::Topology;
 
 /// The releases that have services.
-static RELEASES: [Topology; 2] = [
+static RELEASES: [Topology; 3] = [
     Topology {
         name: "8137379",
-        start: || start("8137379", false),
+        start: || start("8137379"),
     },
     Topology {
         name: "3f22859",
-        start: || start("3f22859", true),
+        start: || start("3f22859"),
+    },
+    Topology {
+        name: "956eeb9a",
+        start: || start("956eeb9a"),
     },
 ];
 
@@ -89,19 +93,18 @@ fn run(lab: &Lab, case: &(impl Fn(&Roles<'_>) -> Result<()> + Sync)) -> Result<(
     Ok(())
 }
 
-/// `has_lookup` says whether the stanzas of that commit have the context `fed-lookup`.
-fn start(commit: &str, has_lookup: bool) -> Result<Lab> {
+fn start(commit: &str) -> Result<Lab> {
     let old = finish(Command::new(checkout().join("scripts/older")).arg(commit))?;
     let (old, hosts) = (
         Path::new(old.trim()),
         [Version::V22, Version::V16, Version::V22].map(Setup::labelled),
     );
     let mut lab = connect(Lab::start_with_program(&hosts, old)?)?;
-    upgrade(&mut lab, has_lookup).inspect_err(|_| lab.keep_logs())?;
+    upgrade(&mut lab).inspect_err(|_| lab.keep_logs())?;
     Ok(lab)
 }
 
-fn upgrade(lab: &mut Lab, had_lookup: bool) -> Result<()> {
+fn upgrade(lab: &mut Lab) -> Result<()> {
     for host in &mut lab.hosts[1..] {
         let node = host.node_mut()?;
         node.process()?.stop(DEADLINE)?;
@@ -116,20 +119,27 @@ fn upgrade(lab: &mut Lab, had_lookup: bool) -> Result<()> {
     lab.hosts[2].wait_short_path(DEADLINE)?;
 
     // Without this check, a wrong program would let every case pass on a federation of one version.
-    let found = lab.hosts.iter_mut().map(is_current).collect::<Result<Vec<_>>>()?;
+    let current = stamp(&lab.hosts[2])?;
+    let found = lab
+        .hosts
+        .iter_mut()
+        .map(|host| Ok((is_current(host)?, stamp(host)? == current)));
+    let found = found.collect::<Result<Vec<_>>>()?;
     ensure!(
-        found == [(false, had_lookup), (true, had_lookup), (true, true)],
-        "unexpected versions, as (program is current, stanzas have fed-lookup): {found:?}"
+        found == [(false, false), (true, false), (true, true)],
+        "unexpected versions, as (program is current, stanzas are): {found:?}"
     );
     Ok(())
 }
 
-/// Whether the node runs the current program, and whether its stanzas have what those of 8137379 lack.
-fn is_current(host: &mut Host) -> Result<(bool, bool)> {
+fn is_current(host: &mut Host) -> Result<bool> {
     let running = fs::metadata(format!("/proc/{}/exe", host.node_mut()?.process()?.pid()))?;
-    let is_current = running.len() == fs::metadata(fed_node_binary()?)?.len();
-    let has_lookup = fs::read_dir(host.asterisk.etc())?
-        .flatten()
-        .any(|file| fs::read_to_string(file.path()).is_ok_and(|text| text.contains("[fed-lookup]")));
-    Ok((is_current, has_lookup))
+    Ok(running.len() == fs::metadata(fed_node_binary()?)?.len())
+}
+
+/// The line with the revision of its stanzas, which the first releases lack.
+fn stamp(host: &Host) -> Result<Option<String>> {
+    let text = fs::read_to_string(host.asterisk.etc().join("extensions.conf"))?;
+    let line = text.lines().find(|line| line.starts_with("; Stanzas, revision"));
+    Ok(line.map(str::to_owned))
 }
