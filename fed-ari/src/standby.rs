@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use crate::{
-    client::{AriClient, AriError, encode},
+    client::{AriClient, AriError, MEMORY_ONLY, encode},
     render::NUMBERS_LOADED,
 };
 
@@ -79,12 +79,13 @@ impl Requests {
     }
 
     pub(crate) fn put<A: AsRef<str>>(&mut self, kind: &str, id: &str, fields: &[(A, String)]) {
-        let field = |(name, value): &(A, String)| json!({ "attribute": name.as_ref(), "value": value });
+        let fields = fields.iter().map(|(name, value)| (name.as_ref(), value.as_str()));
+        let field = |(name, value)| json!({ "attribute": name, "value": value });
         let path = format!("config/dynamic/res_pjsip/{kind}/{}", encode(id));
         self.add(
             "PUT",
             &path,
-            &json!({ "fields": Value::from_iter(fields.iter().map(field)) }),
+            &json!({ "fields": Value::from_iter(fields.chain([MEMORY_ONLY]).map(field)) }),
         );
     }
 

@@ -41,6 +41,7 @@ pub(crate) use event::PROBE_EVENT;
 pub use event::{AriEvent, ContactStatus};
 pub(crate) use http::encode;
 pub use link::{EventStream, Link};
+pub(crate) use objects::MEMORY_ONLY;
 pub use objects::{Fields, ObjectType};
 use parking_lot::Mutex;
 pub(crate) use patience::patiently;

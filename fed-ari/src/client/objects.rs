@@ -84,6 +84,10 @@ impl Fields {
     }
 }
 
+/// A field of every object that belongs in memory; readers never see it. Asterisk writes an object to all stores of its
+/// type, also to the administrator's realtime table. That has no such column, and so refuses the row.
+pub(crate) const MEMORY_ONLY: (&str, &str) = ("@fed_memory", "1");
+
 /// One field on the wire.
 #[derive(Serialize, Deserialize)]
 struct ConfigTuple {
@@ -94,7 +98,8 @@ struct ConfigTuple {
 
 impl From<Vec<ConfigTuple>> for Fields {
     fn from(tuples: Vec<ConfigTuple>) -> Self {
-        Self(tuples.into_iter().map(|t| (t.attribute, t.value)).collect())
+        let shown = tuples.into_iter().filter(|t| t.attribute != MEMORY_ONLY.0);
+        Self(shown.map(|t| (t.attribute, t.value)).collect())
     }
 }
 
@@ -120,9 +125,11 @@ impl AriClient {
     ) -> Result<Fields, AriError> {
         let tuples: Vec<ConfigTuple> = fields
             .iter()
+            .map(|(attribute, value)| (attribute.as_ref(), value.as_ref()))
+            .chain((object_type != ObjectType::Contact).then_some(MEMORY_ONLY))
             .map(|(attribute, value)| ConfigTuple {
-                attribute: attribute.as_ref().to_owned(),
-                value: value.as_ref().to_owned(),
+                attribute: attribute.to_owned(),
+                value: value.to_owned(),
             })
             .collect();
         if let Some(store) = self.store_for(object_type).await? {

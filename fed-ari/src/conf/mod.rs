@@ -173,7 +173,7 @@ pub enum StanzaError {
     },
     /// Objects of this type go to a database first.
     #[error(
-        "{file} maps {object} to {wizard}, which would store fed-node's objects in its database; put a line `{object}=memory` before that one, or remove the database mapping; then run this command again"
+        "{file} maps {object} to {wizard}, which would store fed-node's objects in its database; put a line `TYPE=memory` before each such mapping of endpoint, auth, aor and identify, or remove it; then run this command again"
     )]
     MappedElsewhere {
         /// The file.

@@ -1,6 +1,7 @@
 //! The mappings in `sorcery.conf` that let ARI write PJSIP objects.
 
 use super::{ConfigFile, StanzaError, header};
+use crate::names::PUBLISHER;
 
 const PJSIP: &str = "res_pjsip";
 
@@ -14,7 +15,42 @@ const MAPPINGS: [(&str, &str); 4] = [
     (IDENTIFIER, "identify"),
 ];
 
-/// A `memory` store after that of the files, for each type that is pushed.
+/// The objects in the block of `pjsip.conf`, each with an option that tells it from the administrator's.
+const IN_FILE: [(&str, &str, &str, &str); 3] = [
+    (PJSIP, "endpoint", "auth", PUBLISHER),
+    ("res_pjsip_pubsub", "inbound-publication", "endpoint", PUBLISHER),
+    (
+        "res_pjsip_publish_asterisk",
+        "asterisk-publication",
+        "mailbox_state",
+        "yes",
+    ),
+];
+
+/// The stores that the administrator has given a type. Any type can also be mapped in the section of `res_pjsip`.
+fn stores(file: &ConfigFile, home: &str, object: &str) -> Vec<String> {
+    let sections = [PJSIP].into_iter().chain((home != PJSIP).then_some(home));
+    sections.flat_map(|section| file.options(section, object)).collect()
+}
+
+/// Loads our objects of the types that the administrator has mapped away from the files. Other objects there stay
+/// unloaded, as they are now.
+fn own_objects(file: &ConfigFile) -> String {
+    let mut text = String::new();
+    for (home, object, option, value) in IN_FILE {
+        let there = stores(file, home, object);
+        if !there.is_empty() && !there.iter().any(|wizard| wizard.starts_with("config")) {
+            let criteria = format!("criteria=type={object},criteria={option}={value}");
+            text.push_str(&format!(
+                "{}{object}=config,pjsip.conf,{criteria}\n",
+                header(file, home)
+            ));
+        }
+    }
+    text
+}
+
+/// A `memory` store after those of the files and the database, for each type that is pushed.
 ///
 /// Before 18.25, 20.10 and 21.5 a type can have only one `memory` store, so ours would displace that of
 /// `pjsip_wizard.conf`. With `share_wizard_store` both use the same one: ours is either tagged as the wizard's, or
@@ -23,11 +59,12 @@ pub(super) fn mappings(file: &ConfigFile, share_wizard_store: bool) -> Result<St
     let mut text = String::new();
     let mut open = "";
     for (home, object) in MAPPINGS {
-        let there = file.options(home, object);
+        let there = stores(file, home, object);
         let is_memory = |wizard: &String| wizard.split(',').next() == Some("memory");
-        // Asterisk asks them in turn and writes to the first that can be written to.
+        // Asterisk writes to every store, and reads from the first that has the object. A table refuses our objects
+        // (`client::MEMORY_ONLY`), but AstDB would take them and lose attributes.
         let mut before_memory = there.iter().take_while(|wizard| !is_memory(wizard));
-        if let Some(wizard) = before_memory.find(|w| w.starts_with("realtime") || w.starts_with("astdb")) {
+        if let Some(wizard) = before_memory.find(|wizard| wizard.starts_with("astdb")) {
             return Err(StanzaError::MappedElsewhere {
                 file: "sorcery.conf",
                 object,
@@ -49,7 +86,7 @@ pub(super) fn mappings(file: &ConfigFile, share_wizard_store: bool) -> Result<St
         let tag = if share_wizard_store { ",pjsip_wizard" } else { "" };
         text.push_str(&format!("{object}=memory{tag}\n"));
     }
-    Ok(text + &registrations(file, share_wizard_store))
+    Ok(text + &own_objects(file) + &registrations(file, share_wizard_store))
 }
 
 /// The store for the registrations of trunks. An administrator's database is left alone, because only trunks need it.

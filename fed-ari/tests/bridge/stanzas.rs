@@ -170,8 +170,29 @@ fn mappings_that_are_there_are_completed() {
 }
 
 #[test]
-fn a_mapping_to_a_database_is_refused_by_name() {
-    let refused = block("sorcery.conf", "[res_pjsip]\naor=realtime,ps_aors\n");
+fn types_that_are_only_in_a_table_get_memory_and_only_our_objects_from_the_file() {
+    let text = "[res_pjsip]\nendpoint=realtime,e\nauth=realtime,u\naor=realtime,a\nidentify=realtime,i\n\
+                [res_pjsip_pubsub]\ninbound-publication=realtime,p\n";
+    let added = block("sorcery.conf", text).expect("extends");
+    for object in ["endpoint", "auth", "aor", "identify"] {
+        assert!(added.contains(&format!("\n{object}=memory\n")), "{added}");
+    }
+    let from_file = added.lines().filter(|line| line.contains("=config,"));
+    assert_eq!(
+        Vec::from_iter(from_file.filter(|line| !line.starts_with("registration"))),
+        [
+            "endpoint=config,pjsip.conf,criteria=type=endpoint,criteria=auth=fed-publisher",
+            "inbound-publication=config,pjsip.conf,criteria=type=inbound-publication,criteria=endpoint=fed-publisher"
+        ]
+    );
+    // As earlier releases have asked for.
+    let added = block("sorcery.conf", "[res_pjsip]\nendpoint=memory\nendpoint=realtime,e\n").expect("extends");
+    assert!(added.contains("criteria=auth=fed-publisher"), "{added}");
+}
+
+#[test]
+fn a_mapping_to_astdb_is_refused_by_name() {
+    let refused = block("sorcery.conf", "[res_pjsip]\naor=astdb,ps_aors\n");
     assert!(
         matches!(&refused, Err(StanzaError::MappedElsewhere { object: "aor", .. })),
         "{refused:?}"

@@ -150,7 +150,7 @@ pub(super) static ROWS: &[Explanation] = &[
     row(
         Code::MappedElsewhere,
         "Asterisk keeps these objects in a database first.",
-        &["sorcery.conf maps them to realtime or astdb"],
+        &["sorcery.conf maps them to astdb"],
         &["map the type to memory before the database in sorcery.conf"],
     ),
     row(
