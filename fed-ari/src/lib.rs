@@ -28,4 +28,6 @@ mod standby;
 pub mod stanzas;
 pub mod trunk_encryption;
 #[doc(hidden)]
+pub mod trunk_marks;
+#[doc(hidden)]
 pub mod trunk_media;

@@ -100,6 +100,11 @@ pub fn trunk(node: NodeId) -> String {
     format!("{TRUNK_PREFIX}{node}")
 }
 
+/// The user in the Contact of a node's requests to other nodes. It is no secret: an ACL restricts where it counts.
+pub(crate) fn contact_mark(node: NodeId) -> String {
+    format!("{PREFIX}from-{node}")
+}
+
 /// The node whose trunk a channel runs on.
 pub(crate) fn node_of_channel(channel: &str) -> Option<NodeId> {
     let (node, _) = channel

@@ -13,13 +13,27 @@ use fed_core::ids::NodeId;
 use tokio::{net::UdpSocket, time::timeout};
 
 pub use self::message::{Message, head_end};
-use crate::port::MapPort;
+use crate::{names::contact_mark, port::MapPort};
 
 /// Asks over UDP, once (OPTIONS, RFC 3261, 11). True for an answer that begins so, such as `SIP/2.0 ` for any, within that time.
 ///
 /// # Errors
 /// Where the question cannot be sent, or this host is told that nobody is there.
 pub async fn answers(server: SocketAddr, expected: &[u8], within: Duration) -> io::Result<bool> {
+    ask(server, None, expected, within).await
+}
+
+/// Whether another node's Asterisk gives any answer to the node `from`. Without that node's mark, it would log the
+/// request as a stranger's, which fail2ban counts.
+///
+/// # Errors
+/// As [`answers`].
+#[doc(hidden)]
+pub async fn answers_node(server: SocketAddr, from: NodeId, within: Duration) -> io::Result<bool> {
+    ask(server, Some(from), b"SIP/2.0 ", within).await
+}
+
+async fn ask(server: SocketAddr, from: Option<NodeId>, expected: &[u8], within: Duration) -> io::Result<bool> {
     let any: SocketAddr = match (server, server.ip().is_loopback()) {
         (SocketAddr::V6(_), true) => (Ipv6Addr::LOCALHOST, 0).into(),
         (SocketAddr::V6(_), false) => (Ipv6Addr::UNSPECIFIED, 0).into(),
@@ -31,8 +45,11 @@ pub async fn answers(server: SocketAddr, expected: &[u8], within: Duration) -> i
     let own = socket.local_addr()?;
     // Different each time: an answer to an earlier question is not taken for one to this.
     let id = RandomState::new().hash_one(own);
+    let contact = from.map_or_else(String::new, |node| {
+        format!("Contact: <sip:{}@{own}>\r\n", contact_mark(node))
+    });
     let request = format!(
-        "OPTIONS sip:{server} SIP/2.0\r\nVia: SIP/2.0/UDP {own};branch=z9hG4bK{id:016x}\r\nMax-Forwards: 1\r\n\
+        "OPTIONS sip:{server} SIP/2.0\r\nVia: SIP/2.0/UDP {own};branch=z9hG4bK{id:016x}\r\nMax-Forwards: 1\r\n{contact}\
          From: <sip:fed-node@{own}>;tag={id:016x}\r\nTo: <sip:{server}>\r\nCall-ID: {id:016x}@fed-node\r\nCSeq: 1 OPTIONS\r\nContent-Length: 0\r\n\r\n"
     );
     socket.send(request.as_bytes()).await?;
@@ -65,7 +82,7 @@ pub(crate) async fn probe_node(port: &dyn MapPort, node: NodeId, within: Duratio
     let Some(server) = address_of(port, node).await else {
         return Ok(true);
     };
-    answers(server, b"SIP/2.0 ", within + port.round_trip(node)).await
+    answers_node(server, port.here(), within + port.round_trip(node)).await
 }
 
 /// Where a node's Asterisk receives SIP.

@@ -101,6 +101,7 @@ const ATTRIBUTES: &[Attribute] = &[
     row(Endpoint, "allow_transfer", Flag),
     row(Identify, "endpoint", Text),
     row(Identify, "match", Hosts),
+    row(Identify, "match_header", Text),
 ];
 
 /// What is known of an attribute.

@@ -1,9 +1,17 @@
 //! Trunks: the objects through which other nodes, and other SIP software, reach this Asterisk.
 
-use fed_core::{ids::NodeId, kinds::Profile, kv::StoreError, map::MapView, records::Node};
+use fed_core::{
+    ids::NodeId,
+    kinds::Profile,
+    kv::StoreError,
+    map::MapView,
+    records::{Node, setting::LOCATE},
+};
 
-use super::{NO_MESSAGES, Object, PEERS, TRUNK_CONTEXT, Target, identify, music_class, profile::MUSIC, trunk};
-use crate::{classic, client::ObjectType, trunk_encryption, trunk_media};
+use super::{
+    LOCATE_DIRECTLY, NO_MESSAGES, Object, PEERS, TRUNK_CONTEXT, Target, identify, music_class, profile::MUSIC, trunk,
+};
+use crate::{classic, client::ObjectType, names::contact_mark, trunk_encryption, trunk_marks, trunk_media};
 
 /// A frame hook that traces nothing, and so keeps the leg off the native RTP bridge.
 ///
@@ -54,32 +62,53 @@ pub(super) fn to_node(view: &MapView<'_>, target: &Target, node: &Node) -> Resul
         ],
     )];
     let codecs = view.trunk_codecs()?;
-    objects.extend(inbound(target, &codecs, &id, &id, host(&node.sip_address), "yes"));
-    for endpoint in objects.iter_mut().filter(|object| object.kind == ObjectType::Endpoint) {
-        if has_direct_media(view)? {
-            endpoint.fields.retain(|(name, _)| *name != "direct_media");
-            endpoint.fields.push(("direct_media", "yes".into()));
-        }
-        if hooks_every_leg(view, target.here)? {
-            endpoint.fields.push(("set_var", NO_NATIVE_BRIDGE.into()));
-        }
+    let own = view.node(target.here)?;
+    let sources = own.and_then(|own| trunk_marks::sources(&own.value.capabilities, node));
+    // A direct leg leaves by the device's endpoint, which has no mark.
+    let is_direct = view
+        .setting(LOCATE)?
+        .is_some_and(|set| set.value.as_str() == LOCATE_DIRECTLY);
+    let address = if sources.is_none() || is_direct {
+        host(&node.sip_address)
+    } else {
+        ""
+    };
+    let [mut endpoint, mut identify] = inbound(target, &codecs, &id, &id, address, "yes");
+    let header = sources
+        .as_ref()
+        .map(|_| format!("Contact: /:{}@/", contact_mark(node.id)));
+    identify.fields.push(("match_header", header.unwrap_or_default()));
+    endpoint.fields.push(("contact_user", contact_mark(target.here)));
+    if let Some(sources) = sources {
+        let permit = Vec::from_iter(sources.iter().map(ToString::to_string)).join(",");
         endpoint
             .fields
-            .extend(music_class(view, None)?.map(|class| (MUSIC, class)));
-        if node.capabilities.iter().any(|name| name == classic::WITHOUT_PJSIP) {
-            endpoint.fields.push(("from_user", classic::FROM_USER.into()));
-        }
-        if let Some(port) = trunk_encryption::port(view)? {
-            endpoint.fields.extend([
-                ("transport", trunk_encryption::transport_id(port)),
-                ("media_encryption", "sdes".into()),
-            ]);
-        } else {
-            // UDPTL cannot be encrypted.
-            let fax = [("t38_udptl", "yes".into()), ("t38_udptl_ec", "redundancy".into())];
-            endpoint.fields.extend(fax);
-        }
+            .extend([("deny", "0.0.0.0/0,::/0".into()), ("permit", permit)]);
     }
+    if has_direct_media(view)? {
+        endpoint.fields.retain(|(name, _)| *name != "direct_media");
+        endpoint.fields.push(("direct_media", "yes".into()));
+    }
+    if hooks_every_leg(view, target.here)? {
+        endpoint.fields.push(("set_var", NO_NATIVE_BRIDGE.into()));
+    }
+    endpoint
+        .fields
+        .extend(music_class(view, None)?.map(|class| (MUSIC, class)));
+    if node.capabilities.iter().any(|name| name == classic::WITHOUT_PJSIP) {
+        endpoint.fields.push(("from_user", classic::FROM_USER.into()));
+    }
+    if let Some(port) = trunk_encryption::port(view)? {
+        endpoint.fields.extend([
+            ("transport", trunk_encryption::transport_id(port)),
+            ("media_encryption", "sdes".into()),
+        ]);
+    } else {
+        // UDPTL cannot be encrypted.
+        let fax = [("t38_udptl", "yes".into()), ("t38_udptl_ec", "redundancy".into())];
+        endpoint.fields.extend(fax);
+    }
+    objects.extend([endpoint, identify]);
     Ok(objects)
 }
 
@@ -90,18 +119,11 @@ pub(super) fn from_peers(view: &MapView<'_>, target: &Target) -> Result<Vec<Obje
     if addresses.is_empty() {
         return Ok(Vec::new());
     }
-    Ok(inbound(
-        target,
-        &view.trunk_codecs()?,
-        PEERS,
-        "",
-        &addresses.join(","),
-        "no",
-    ))
+    Ok(inbound(target, &view.trunk_codecs()?, PEERS, "", &addresses.join(","), "no").into())
 }
 
-fn inbound(target: &Target, codecs: &str, id: &str, aors: &str, addresses: &str, trusted: &str) -> Vec<Object> {
-    vec![
+fn inbound(target: &Target, codecs: &str, id: &str, aors: &str, addresses: &str, trusted: &str) -> [Object; 2] {
+    [
         target.object(
             ObjectType::Endpoint,
             id,
@@ -155,7 +177,47 @@ fn host(address: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use super::host;
+    use fed_core::command::{Command, Expect};
+
+    use super::*;
+    use crate::{
+        client::{AsteriskVersion, Capabilities},
+        port::memory::MemoryMap,
+        trunk_marks::{READS, SENDS, testing::node},
+    };
+
+    #[test]
+    fn a_mark_replaces_the_address_only_together_with_an_acl() {
+        let (mark, literal, named) = ("Contact: /:fed-from-2@/", "192.0.2.2:5060", "pbx.example:5060");
+        let resolved = [READS, "reads_trunk_mark:2=192.0.2.7", "reads_trunk_mark:22=192.0.2.8"];
+        for (own, theirs, address, locate, expected) in [
+            (&[READS][..], &[SENDS][..], literal, "redirect", ["", mark, "192.0.2.2"]),
+            (&[READS], &[SENDS], literal, "direct", ["192.0.2.2", mark, "192.0.2.2"]),
+            (&resolved, &[SENDS], named, "redirect", ["", mark, "192.0.2.7"]),
+            (&[READS], &[SENDS], named, "redirect", ["pbx.example", "", ""]),
+            (&[READS], &[], literal, "redirect", ["192.0.2.2", "", ""]),
+            (&[], &[SENDS], literal, "redirect", ["192.0.2.2", "", ""]),
+        ] {
+            let (map, here, expect) = (MemoryMap::new(), node(1, "192.0.2.1:5060", own), Expect::Any);
+            let (key, value) = (LOCATE.into(), locate.to_owned().into());
+            map.apply(Command::PutSetting { key, value, expect });
+            map.apply(Command::PutNode { node: here, expect });
+            let target = Target {
+                here: NodeId(1),
+                capabilities: Capabilities::of_version(AsteriskVersion::new(22, 0, 0)),
+                redirect: String::new(),
+            };
+            let objects = to_node(&map.snapshot().view(), &target, &node(2, address, theirs)).expect("renders");
+            let field = |name| objects.iter().find_map(|object| object.get(name)).unwrap_or_default();
+            assert_eq!(
+                ["match", "match_header", "permit"].map(field),
+                expected,
+                "{own:?} {theirs:?} {locate}"
+            );
+            assert_eq!(field("deny").is_empty(), field("match_header").is_empty());
+            assert_eq!(field("contact_user"), "fed-from-1");
+        }
+    }
 
     #[test]
     fn hosts_lose_their_port_and_brackets() {

@@ -140,7 +140,9 @@ pub fn stanzas_for_version(
         Stanza {
             file: "pjsip.conf",
             text: match options.refresh_events {
-                true => Refreshes::with(&read("pjsip.conf"), overload_trigger).block(),
+                true => {
+                    Refreshes::with(&read("pjsip.conf"), overload_trigger, trunks::wants_header_first(&read)).block()
+                }
                 false => String::new(),
             },
             reload: Some("res_pjsip.so"),

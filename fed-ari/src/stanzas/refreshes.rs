@@ -1,7 +1,7 @@
 //! Whether Asterisk tells of registrations that are refreshed, by its `pjsip.conf`, and goes on taking calls while it tells of much.
 //!
 //! Otherwise a phone that went to another server and came back is told apart from one that stayed away only after its old contact is gone.
-//! What an administrator has set stays.
+//! What an administrator has set stays, except that `header` may move to the front of the identifiers.
 
 use crate::conf::{ConfigFile, ConfigObject};
 use crate::render::{Meaning, same_meaning};
@@ -12,6 +12,9 @@ pub const REFRESH_OPTION: &str = "send_contact_status_on_update_registration";
 /// By default Asterisk drops new SIP requests while any of its queues is long, and thirty calls at once are enough for the one of the events that fed-node
 /// subscribes to: of a call it queues some fifty, whatever is listened to. Its SIP queues alone say whether it can take more. Exists from 16.3.
 const OVERLOAD: (&str, &str) = ("taskprocessor_overload_trigger", "pjsip_only");
+
+/// The option that orders the ways of finding a request's endpoint, and its default.
+const ORDER: (&str, &str) = ("endpoint_identifier_order", "ip,username,anonymous");
 
 /// How a `pjsip.conf` stands to it.
 ///
@@ -46,11 +49,12 @@ pub enum Refreshes {
 impl Refreshes {
     /// Looks at the file as its administrator wrote it.
     pub fn of(file: &ConfigFile) -> Self {
-        Self::with(file, true)
+        Self::with(file, true, false)
     }
 
     /// As [`Refreshes::of`]. An Asterisk without `overload_trigger` would drop a `global` object that sets it.
-    pub(super) fn with(file: &ConfigFile, overload_trigger: bool) -> Self {
+    /// `header_first` moves that identifier to the front of the administrator's order.
+    pub(super) fn with(file: &ConfigFile, overload_trigger: bool, header_first: bool) -> Self {
         // A section of that name is one without saying so.
         let is_global = |object: &ConfigObject<'_>| match object.option("type") {
             Some(type_) => type_ == "global",
@@ -70,10 +74,16 @@ impl Refreshes {
         let missing = [(REFRESH_OPTION, "yes")]
             .into_iter()
             .chain(overload_trigger.then_some(OVERLOAD));
-        let lines: String = missing
+        let mut lines: String = missing
             .filter(|(name, _)| global.is_none_or(|global| global.option(name).is_none()))
             .map(|(name, value)| format!("{name}={value}\n"))
             .collect();
+        let order = global.and_then(|global| global.option(ORDER.0)).unwrap_or(ORDER.1);
+        if header_first && order.split(',').next() != Some("header") {
+            let others = order.split(',').filter(|name| !["header", ""].contains(name));
+            let names = Vec::from_iter(["header"].into_iter().chain(others));
+            lines += &format!("{}={}\n", ORDER.0, names.join(","));
+        }
         let shared = match global {
             Some(_) => file.objects().filter(|object| object.name() == section).count() > 1,
             None => file.has_section(&section),

@@ -1,7 +1,26 @@
-//! Trunks that an administrator has between the same servers: Asterisk tells by the address whose a call is, and takes it for his.
+//! Trunks that an administrator has between the same servers, as far as Asterisk's files show them.
 
+use super::WIZARD_FILE;
 use crate::conf::{ConfigFile, ConfigObject};
 use crate::render::TRUNK_CONTEXT;
+
+/// Whether Asterisk should identify by header first, so that it can tell the federation's requests from a trunk's.
+///
+/// Any endpoint can be such a trunk: one that registers looks like a phone. A server without endpoints is spared the
+/// second scan of its identifies, and the administrator's own `match_header` keeps its precedence.
+pub(super) fn wants_header_first(read: impl Fn(&'static str) -> ConfigFile) -> bool {
+    let (pjsip, wizards) = (read("pjsip.conf"), read(WIZARD_FILE));
+    let stores = read("sorcery.conf").options("res_pjsip", "endpoint");
+    let has_endpoints = pjsip.objects().any(|object| object.option("type") == Some("endpoint"))
+        || wizards.runs_programs()
+        || wizards.objects().next().is_some()
+        || stores.iter().any(|store| store.starts_with("realtime"));
+    let sets = |file: &ConfigFile, option| {
+        let mut objects = file.objects();
+        objects.any(|object| object.option(option).is_some_and(|value| !value.is_empty()))
+    };
+    has_endpoints && !sets(&pjsip, "match_header") && !sets(&wizards, "identify/match_header")
+}
 
 /// An endpoint of the administrator's own that takes what comes from some addresses, in a context that sends no call on to the federation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,6 +91,37 @@ pub fn open_lines(pjsip: &ConfigFile) -> Vec<OpenLine> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn header_goes_first_beside_own_endpoints_unless_they_match_headers_too() {
+        let (endpoint, usual) = ("[a]\ntype=endpoint\n", Some("header,ip,username,anonymous"));
+        let ordered = |order: &str| format!("{endpoint}[global]\ntype=global\nendpoint_identifier_order={order}\n");
+        for (file, text, expected) in [
+            ("pjsip.conf", "[udp]\ntype=transport\n", None),
+            ("pjsip.conf", endpoint, usual),
+            (
+                "pjsip.conf",
+                &ordered("username,ip,header,auth_username"),
+                Some("header,username,ip,auth_username"),
+            ),
+            ("pjsip.conf", &ordered("header,ip"), None),
+            (
+                "pjsip.conf",
+                &format!("{endpoint}[a]\ntype=identify\nmatch_header=X-A: b\n"),
+                None,
+            ),
+            (WIZARD_FILE, "[a]\ntype=wizard\n", usual),
+            (WIZARD_FILE, "[a]\ntype=wizard\nidentify/match_header=X-A: b\n", None),
+            ("sorcery.conf", "[res_pjsip]\nendpoint=realtime,ps_endpoints\n", usual),
+        ] {
+            let read = |name: &str| ConfigFile::parse(if name == file { text } else { "" }, |_| Vec::new());
+            let block = super::super::Refreshes::with(&read("pjsip.conf"), true, wants_header_first(read)).block();
+            let order = block
+                .lines()
+                .find_map(|line| line.strip_prefix("endpoint_identifier_order="));
+            assert_eq!(order, expected, "{text}");
+        }
+    }
 
     #[test]
     fn a_trunk_whose_context_does_not_send_calls_on_is_found() {

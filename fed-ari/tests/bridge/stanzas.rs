@@ -65,7 +65,7 @@ fn asterisk_is_asked_to_tell_of_refreshes_where_its_administrator_has_not_decide
         // A section of that name which is something else.
         (
             "[alice]\ntype=endpoint\n[alice]\ntype=aor\n",
-            format!("[global]\ntype=global\n{TELLS}"),
+            format!("[global]\ntype=global\n{TELLS}endpoint_identifier_order=header,ip,username,anonymous\n"),
         ),
     ] {
         assert_eq!(block("pjsip.conf", found).expect("extends"), expected, "{found}");

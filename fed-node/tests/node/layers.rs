@@ -34,7 +34,7 @@ const ARI: Layers = &[
     &["plan", "runtime", "standby"],
     &["live", "render"],
     &["client"],
-    &["classic", "trunk_encryption", "trunk_media"],
+    &["classic", "trunk_encryption", "trunk_marks", "trunk_media"],
     &["ami", "realtime", "sip"],
     &["conf", "digest", "limits", "metrics", "names", "port"],
 ];

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use fed_core::{ids::NodeId, services::emergency_numbers};
+use fed_core::{event, ids::NodeId, services::emergency_numbers};
 use futures::future::join_all;
 use tokio::{sync::watch, time::sleep};
 
@@ -20,7 +20,7 @@ use crate::{
     live::{Change, Model, State},
     names::{NATIVE_MARK, PLAIN_MARK, node_of_channel},
     runtime::{
-        Fault, Services,
+        Fault, Follower, Services,
         config_file::unless_refused,
         peers::{PeerRequest, Senders},
     },
@@ -95,7 +95,7 @@ pub(in crate::runtime) async fn inspect(services: &Services, ami: &Ami) -> Resul
 
 async fn check_configuration(services: &Services, ami: &Ami) -> Result<(), Fault> {
     let has = unless_refused(ami.variable("", HAS_DIALPLAN).await)?.is_some_and(|exists| exists == "1");
-    if let Some(is_intercepted) = own_trunks::match_a_node(services, ami).await? {
+    if let Some(is_intercepted) = own_trunks::inspect(services, ami).await? {
         let (known, takes) = (&services.state::<Build>().takes_native_legs, has && !is_intercepted);
         known.send_if_modified(|took| std::mem::replace(took, takes) != takes);
     }
@@ -105,10 +105,12 @@ async fn check_configuration(services: &Services, ami: &Ami) -> Result<(), Fault
 /// Runs as long as the AMI connection.
 pub(super) async fn run(services: &Services, ami: &Ami) -> Result<(), Fault> {
     let recheck = async {
-        loop {
-            sleep(RECHECK).await;
+        let mut follower = Follower::new(services, ami);
+        let is_of_node = |change: &_| matches!(change, event::Change::NodePut { .. });
+        while follower.next(Some(RECHECK), is_of_node).await {
             check_configuration(services, ami).await?;
         }
+        Ok(())
     };
     let is_followed = |change: &Change| {
         matches!(

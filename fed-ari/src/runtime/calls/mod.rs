@@ -3,7 +3,7 @@
 mod exchange;
 pub(crate) mod feed;
 pub(crate) mod hooks;
-mod own_trunks;
+pub(crate) mod own_trunks;
 mod reader;
 
 use std::{

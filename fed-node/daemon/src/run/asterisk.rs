@@ -312,6 +312,7 @@ pub(super) async fn tell(
     services.resumed().await;
     let mut has_services = services.ari.is_some() && services.ami().is_some();
     let (mut native, mut inabilities) = (services.takes_native_legs(), services.inabilities());
+    let mut marks = services.reads_trunk_marks();
     // AMI connects only after the first provisioning. Withdrawing native legs until then would replace the trunks'
     // endpoints afterwards, and calls fail while they are missing.
     let (mut expects_ami, mut bridge) = (services.ari.is_some(), status.clone());
@@ -321,6 +322,8 @@ pub(super) async fn tell(
     });
     loop {
         let is_native = *native.borrow_and_update() && has_services;
+        // Together with native legs, so that the endpoints are replaced once.
+        let reads_marks = marks.borrow_and_update().clone().filter(|_| has_services);
         if let Some(version) = status.borrow_and_update().version {
             let capabilities = Capabilities::of_version(version)
                 .names()
@@ -334,13 +337,19 @@ pub(super) async fn tell(
                 .chain(has_services.then_some(fed_core::services::CAPABILITY))
                 .chain(is_native.then_some(fed_ari::trunk_media::CAPABILITY))
                 .chain(services.ari.is_none().then_some(fed_ari::classic::WITHOUT_PJSIP))
+                .chain(services.ari.is_some().then_some(fed_ari::trunk_marks::SENDS))
                 .map(str::to_owned)
+                .chain(reads_marks.iter().flatten().cloned())
                 .chain(inabilities.borrow_and_update().clone())
                 .collect();
             let now = Told {
                 version: Some(version.to_string()),
                 capabilities,
-                undecided: (expects_ami && !has_services).then_some(fed_ari::trunk_media::CAPABILITY),
+                undecided: [
+                    (expects_ami && !has_services).then_some(fed_ari::trunk_media::CAPABILITY),
+                    // Without a time limit: identifying by address would take the calls of the administrator's trunks.
+                    reads_marks.is_none().then_some(fed_ari::trunk_marks::READS),
+                ],
             };
             told.send_if_modified(|before| {
                 let changed = *before != now;
@@ -352,6 +361,7 @@ pub(super) async fn tell(
             changed = status.changed() => changed,
             changed = encryption.changed() => changed,
             changed = native.changed() => changed,
+            changed = marks.changed() => changed,
             changed = inabilities.changed() => changed,
             () = &mut grace, if expects_ami => {
                 expects_ami = false;

@@ -16,8 +16,8 @@ use tokio::sync::watch;
 pub(super) struct Told {
     pub(super) version: Option<String>,
     pub(super) capabilities: Vec<String>,
-    /// A capability that is not known yet, and stays as the record has it.
-    pub(super) undecided: Option<&'static str>,
+    /// The capabilities that begin so are not known yet, and stay as the record has them.
+    pub(super) undecided: [Option<&'static str>; 2],
 }
 
 /// Pause before another try.
@@ -116,8 +116,8 @@ async fn put(port: &dyn MapPort, wanted: &Node, told: Told) -> Result<Written, S
         node.asterisk_version = told.version;
         node.capabilities.extend(told.capabilities);
         let recorded = there.iter().flat_map(|there| &there.value.capabilities);
-        node.capabilities
-            .extend(recorded.filter(|name| told.undecided == Some(name.as_str())).cloned());
+        let is_undecided = |name: &&String| told.undecided.iter().flatten().any(|start| name.starts_with(start));
+        node.capabilities.extend(recorded.filter(is_undecided).cloned());
     } else if let Some(there) = &there {
         node.asterisk_version = there.value.asterisk_version.clone();
         node.capabilities = there.value.capabilities.clone();

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use fed_ari::sip;
+use fed_core::ids::NodeId;
 use fed_node_base::address::Address;
 use fed_node_base::config::Config;
 use futures::future::join_all;
@@ -89,7 +90,7 @@ pub(super) async fn neighbours(node: &NodeFacts) -> Vec<Neighbour> {
     let others = others.filter(|(name, _)| up(name) && !has_none(name));
     join_all(others.map(|(name, address)| async {
         let answers = match address.parse::<Address>() {
-            Ok(address) => answers_over_udp(&address).await,
+            Ok(address) => answers_over_udp(&address, NodeId(own)).await,
             Err(_) => false,
         };
         Neighbour {
@@ -101,13 +102,13 @@ pub(super) async fn neighbours(node: &NodeFacts) -> Vec<Neighbour> {
     .await
 }
 
-async fn answers_over_udp(address: &Address) -> bool {
+async fn answers_over_udp(address: &Address, from: NodeId) -> bool {
     let Ok(server) = address.resolve_one().await else {
         return false;
     };
     // One of them may be lost on the way.
     for _ in 0..2 {
-        if sip::answers(server, b"SIP/2.0 ", WITHIN).await.unwrap_or(false) {
+        if sip::answers_node(server, from, WITHIN).await.unwrap_or(false) {
             return true;
         }
     }
@@ -140,7 +141,7 @@ mod tests {
         let taken = look("agi.listen", &address).await;
         assert!(taken.answers && !taken.free);
         assert!(speaks_sip(&address).await, "it takes connections");
-        assert!(!answers_over_udp(&address).await, "it does so over TCP only");
+        assert!(!answers_over_udp(&address, NodeId(1)).await, "it does so over TCP only");
         drop(listener);
         let free = look("agi.listen", &address).await;
         assert!(!free.answers && free.free);
