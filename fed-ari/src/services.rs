@@ -9,7 +9,7 @@ use crate::{bridge::Bridge, call::Router, features};
 pub use crate::{
     features::{
         ban::Refusal,
-        check::{CallCheck, CheckedCall, CheckedServer, Problem},
+        check::{CallCheck, CheckedCall, CheckedServer, Problem, check_trunks},
         home::HomeReport,
         phone::PHONE_RESYNC,
     },

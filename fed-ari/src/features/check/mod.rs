@@ -6,6 +6,7 @@
 mod call;
 mod local;
 mod report;
+mod trunks;
 
 use std::{
     sync::Arc,
@@ -22,10 +23,13 @@ use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
 pub(super) use self::call::is_test;
-pub use self::report::{CallCheck, CheckedCall, CheckedServer, Problem};
 use self::{
     call::{Measured, Placed},
     local::Tried,
+};
+pub use self::{
+    report::{CallCheck, CheckedCall, CheckedServer, Problem},
+    trunks::check_trunks,
 };
 use crate::{
     call::{Feature, Result, Router, entry},
@@ -52,6 +56,8 @@ const READY: PeerRequest<Revision, Readiness> = PeerRequest::new("check-ready", 
 const PLACE: PeerRequest<(NodeId, String), Placed> = PeerRequest::new("check-place", Senders::Members);
 /// What the called end of a test has measured; `None` if the call did not arrive.
 const ANSWERED: PeerRequest<String, Option<Measured>> = PeerRequest::new("check-answered", Senders::Members);
+/// The administrator's endpoint that matches a node's address, and so may have taken a call that did not arrive.
+const INTERCEPTOR: PeerRequest<NodeId, Option<String>> = PeerRequest::new("check-interceptor", Senders::Members);
 const LOCAL: PeerRequest<(), Tried> = PeerRequest::new("check-local", Senders::Members);
 const LAST: PeerRequest<(), Option<CallCheck>> = PeerRequest::new("check-last", Senders::Members);
 
@@ -76,7 +82,7 @@ struct Checks {
 }
 
 fn serve(services: &Arc<Services>, router: &Arc<Router>) {
-    let [a, b, c, d, e] = [(); 5].map(|()| Arc::clone(services));
+    let [a, b, c, d, e, f] = [(); 6].map(|()| Arc::clone(services));
     let (peers, router) = (&services.peers, Arc::clone(router));
     peers.handle(READY, move |_, revision| {
         let services = Arc::clone(&a);
@@ -94,6 +100,7 @@ fn serve(services: &Arc<Services>, router: &Arc<Router>) {
         let services = Arc::clone(&c);
         async move { Ok(call::answered(&services, &id).await) }
     });
+    peers.handle(INTERCEPTOR, move |_, node| std::future::ready(Ok(f.interceptor(node))));
     // In a task of its own, so that it cleans up also if the request is dropped.
     peers.handle(LOCAL, move |_, ()| {
         let task = tokio::spawn(local::try_services(Arc::clone(&d)));
@@ -200,10 +207,19 @@ impl Services {
             .iter()
             .zip(tried)
             .for_each(|(node, tried)| check.add_server(node, tried));
-        pairs
-            .iter()
-            .zip(calls)
-            .for_each(|((from, to), call)| check.add_call(from, to, call));
+        for ((from, to), call) in pairs.iter().zip(calls) {
+            let interceptor = match call {
+                // An earlier release does not know the request.
+                Ok((_, None)) => self
+                    .peers
+                    .ask(to.id, INTERCEPTOR, &from.id, READY_WITHIN)
+                    .await
+                    .ok()
+                    .flatten(),
+                _ => None,
+            };
+            check.add_call(from, to, call, interceptor);
+        }
         check.unix_ms = UNIX_EPOCH.elapsed()?.as_millis() as u64;
         Ok(check)
     }

@@ -10,7 +10,7 @@ use super::{
     call::{Measured, Placed},
     local::Tried,
 };
-use crate::runtime::peers::PeerError;
+use crate::{names::contact_mark, runtime::peers::PeerError};
 
 /// More packets than a key takes, and a third of those of the tone.
 const AUDIO_PACKETS: u32 = 17;
@@ -139,7 +139,13 @@ impl CallCheck {
         });
     }
 
-    pub(super) fn add_call(&mut self, from: &Node, to: &Node, call: Result<(Placed, Option<Measured>), PeerError>) {
+    pub(super) fn add_call(
+        &mut self,
+        from: &Node,
+        to: &Node,
+        call: Result<(Placed, Option<Measured>), PeerError>,
+        interceptor: Option<String>,
+    ) {
         let (a, b) = (&from.name, &to.name);
         let mut row = CheckedCall {
             from: a.clone(),
@@ -147,6 +153,14 @@ impl CallCheck {
             signalling: Some(false),
             ..CheckedCall::default()
         };
+        if let Some(endpoint) = interceptor {
+            self.note(
+                true,
+                format!("at {b}, your own endpoint {endpoint} matches the calls of {a}"),
+                format!("run `fed-node doctor` at {b}"),
+            );
+            return self.calls.push(row);
+        }
         match call {
             Ok((Placed::Answered(delay_ms, Some(caller)), Some(callee))) => {
                 row.delay_ms = Some(delay_ms);
@@ -203,7 +217,7 @@ impl CallCheck {
                 true,
                 format!(
                     "{b} names {} as its SIP contact, where the ACK and BYE of {a} do not reach it",
-                    caller.contact
+                    caller.contact.replace(&format!("{}@", contact_mark(to.id)), "")
                 ),
                 format!("correct external_signaling_address, external_signaling_port or local_net of {transport}"),
             );

@@ -138,6 +138,11 @@ pub async fn examine(config: Option<&Path>, flags: &ConfigFlags, access: &Access
         .ok()
         .filter(|_| facts.node.is_ok());
     let (mut report, known) = (Report::of(&facts), Known { facts, client });
+    if let Some(Finding { grade, seen, mend }) = checks::trunks::loaded(&known).await
+        && let Some(row) = report.checks.iter_mut().find(|row| row.check == checks::trunks::OWN)
+    {
+        (row.grade, row.seen, row.mend) = (grade, seen, mend);
+    }
     let mut rows = Vec::new();
     for probe in services::PROBES
         .iter()
@@ -154,10 +159,8 @@ pub async fn examine(config: Option<&Path>, flags: &ConfigFlags, access: &Access
         rows.extend((probe.run)(&known).await.map(row));
     }
     release::amend(&mut rows, &known).await;
-    for row in rows {
-        report.worst = report.worst.max(row.grade);
-        report.checks.push(row);
-    }
+    report.checks.extend(rows);
+    report.worst = report.checks.iter().map(|row| row.grade).max().unwrap_or(Grade::Ok);
     if known
         .asterisk()
         .is_some_and(|(config, _)| freepbx::manages(&config.asterisk.config_dir))

@@ -88,10 +88,9 @@ pub(super) static CHECKS: &[Check] = &[
         judge: sip::neighbours,
     },
     Check {
-        name: "trunks between the servers",
+        name: trunks::OWN,
         on: Subject::Host,
-        why: "Asterisk identifies calls by source address, so your own trunk to another node also receives the \
-            federation's calls",
+        why: "your own trunk to another node shares that node's address, so Asterisk must tell their calls apart",
         judge: trunks::own,
     },
     Check {

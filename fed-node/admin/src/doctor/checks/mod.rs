@@ -8,7 +8,7 @@ mod host;
 mod map;
 mod node;
 mod sip;
-mod trunks;
+pub(super) mod trunks;
 
 use super::{Check, Facts, Finding};
 

@@ -1,14 +1,51 @@
 //! Checks the trunks that the administrator configured.
 
+use std::time::Duration;
+
+use fed_ari::client::AriClient;
 use fed_ari::render::LOCATE_DIRECTLY;
-use fed_ari::stanzas::{OpenLine, OwnTrunk};
+use fed_ari::services::check_trunks;
+use fed_ari::stanzas::{OpenLine, OwnTrunk, WIZARD_FILE};
+use fed_core::ids::NodeId;
 use fed_core::records::setting;
 use fed_node_base::address::Address;
+use fed_node_base::install;
+use tokio::time::timeout;
 
-use super::super::{Facts, Finding, fail, ok, warn};
+use super::super::{Facts, Finding, Known, fail, ok, warn};
 use super::asterisk::asterisk;
+use crate::client::reads::all_nodes;
 
-/// Whether one of them takes the federation's calls.
+/// The name of the check that [`loaded`] supersedes.
+pub(in crate::doctor) const OWN: &str = "trunks between the servers";
+const NONE_INTERCEPTS: &str = "none intercepts the federation's calls";
+const TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Whether calls go astray between them and the federation's, by what Asterisk has loaded. `None` if it does not say.
+pub(in crate::doctor) async fn loaded(known: &Known) -> Option<Finding> {
+    let (config, _) = known.asterisk()?;
+    let parsed = |name| install::parsed(&config.asterisk.config_dir, name).unwrap_or_default();
+    let (pjsip, wizards) = (parsed("pjsip.conf"), parsed(WIZARD_FILE));
+    let aors = pjsip.objects().filter(|object| object.option("type") == Some("aor"));
+    let aors = Vec::from_iter(aors.chain(wizards.objects()).map(|aor| aor.name().to_owned()));
+    let checked = async {
+        let nodes = match &known.client {
+            Some(client) => all_nodes(client).await.ok()?,
+            None => Vec::new(),
+        };
+        let nodes = nodes.into_iter().filter_map(|record| record.node);
+        let peers = Vec::from_iter(nodes.map(|node| (NodeId(node.id), node.name, node.sip_address)));
+        check_trunks(&AriClient::new(config.asterisk.ari()).ok()?, &peers, &aors)
+            .await
+            .ok()
+    };
+    Some(match timeout(TIMEOUT, checked).await.ok()??.into_iter().next() {
+        Some(problem) => fail(problem.cause, problem.remedy),
+        None => ok(NONE_INTERCEPTS),
+    })
+}
+
+/// Whether one of them may take the federation's calls, by the files alone.
 pub(super) fn own(facts: &Facts) -> Finding {
     let asterisk = match asterisk(facts) {
         Ok(asterisk) => asterisk,
@@ -24,15 +61,14 @@ pub(super) fn own(facts: &Facts) -> Finding {
         .own_trunks
         .iter()
         .find_map(|trunk| Some((trunk, from(&trunk)?)));
-    let Some((OwnTrunk { endpoint, context, .. }, (node, _))) = found else {
-        return ok("none intercepts the federation's calls");
+    let Some((OwnTrunk { endpoint, .. }, (node, _))) = found else {
+        return ok(NONE_INTERCEPTS);
     };
-    fail(
+    warn(
         format!(
-            "{endpoint} matches all calls from {node}, including the federation's, which fail with 404 in \
-             [{context}]"
+            "{endpoint} matches the address of {node}, and AMI does not show whether it takes the federation's calls"
         ),
-        format!("add `include => fed-trunk` to [{context}] in extensions.conf; then: asterisk -rx 'dialplan reload'"),
+        "fed-node asterisk-config --write, then: systemctl restart asterisk",
     )
 }
 
@@ -76,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_trunk_that_takes_the_federations_calls_is_named() {
+    fn a_trunk_that_may_take_the_federations_calls_is_named() {
         let mut facts = facts();
         let trunk = |from: &str| OwnTrunk {
             endpoint: "pbx2".to_owned(),
@@ -87,9 +123,9 @@ mod tests {
         assert_eq!(own(&facts).grade, Grade::Ok);
         facts.asterisk.as_mut().unwrap().own_trunks.push(trunk("192.0.2.2"));
         let found = own(&facts);
-        assert_eq!(found.grade, Grade::Fail);
+        assert_eq!(found.grade, Grade::Warn);
         assert!(
-            found.mend.contains("include => fed-trunk") && found.mend.contains("[from-pbx]"),
+            found.seen.starts_with("pbx2") && !found.mend.contains("include"),
             "{found:?}"
         );
     }
