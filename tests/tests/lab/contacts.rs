@@ -33,9 +33,6 @@ pub(crate) fn cases() -> Vec<Case> {
         with_users(gate(&PAIR), redirecting)
             .named("a_phones_302_is_no_dial_string_and_no_address_unless_locate_is_direct")
             .owning("locate"),
-        with_users(full(&PAIR), beside_own_trunks)
-            .named("a_customers_own_trunk_between_the_servers_goes_on_beside_the_federation")
-            .consuming(),
         with_users(full(&PAIR), leaving)
             .named("a_server_that_leaves_forgets_the_federations_users_and_keeps_its_own")
             .consuming(),
@@ -167,62 +164,6 @@ fn text_messages(lab: &mut Lab) -> Result<()> {
         for phone in [&ann, &mallory] {
             phone.unregister(server)?;
         }
-    }
-    Ok(())
-}
-
-/// Asterisk tells by the address whose a call is. The customer's trunk has it, under whatever name, and sends on what is the federation's.
-fn beside_own_trunks(lab: &mut Lab) -> Result<()> {
-    for at in 0..lab.hosts.len() {
-        let other = lab.hosts[(at + 1) % lab.hosts.len()].sip();
-        let host = &lab.hosts[at];
-        let append = |file: &str, text: String| -> Result<()> {
-            let path = host.asterisk.etc().join(file);
-            let before = std::fs::read_to_string(&path)?;
-            std::fs::write(path, format!("{before}\n{text}"))?;
-            Ok(())
-        };
-        append(
-            "pjsip.conf",
-            format!(
-                "[ztrunk]\ntype=aor\ncontact=sip:{other}\n[ztrunk]\ntype=endpoint\ncontext=from-own\ndisallow=all\nallow=ulaw\naors=ztrunk\n\
-                 [ztrunk]\ntype=identify\nendpoint=ztrunk\nmatch={}\n",
-                other.ip()
-            ),
-        )?;
-        append(
-            "extensions.conf",
-            "[customer](+)\nexten => _9X.,1,Dial(PJSIP/${EXTEN:1}@ztrunk,20)\n\
-             [from-own]\nexten => 555,1,Answer()\n same => n,Wait(20)\ninclude => fed-trunk\n"
-                .to_owned(),
-        )?;
-        host.asterisk.cli("core reload")?;
-    }
-    // A leg that arrives on such a trunk could not be hooked later.
-    eventually(PATIENCE, || {
-        let nodes = lab.hosts[0].node()?.run(&["node", "list", "-o", "json"])?;
-        ensure!(
-            nodes.contains("\"services\"") && !nodes.contains("native_legs"),
-            "{nodes}"
-        );
-        Ok(())
-    })?;
-    for at in 0..lab.hosts.len() {
-        let to = (at + 1) % lab.hosts.len();
-        let ann = lab.registered("ann", Transport::Udp, at)?;
-        let mallory = lab.registered("mallory", Transport::Udp, to)?;
-        let name = lab.hosts[at].name.clone();
-        eventually(PATIENCE, || {
-            let mut call = ann.call(lab.hosts[at].sip(), "9555")?;
-            call.wait_answer(PATIENCE)?;
-            call.hang_up()
-        })
-        .with_context(|| format!("the customer's trunk from {name}"))?;
-        for dialled in ["1002", "7mallory"] {
-            rings(lab, at, &ann, dialled, &mallory).with_context(|| format!("{dialled} from {name}"))?;
-        }
-        ann.unregister(lab.hosts[at].sip())?;
-        mallory.unregister(lab.hosts[to].sip())?;
     }
     Ok(())
 }

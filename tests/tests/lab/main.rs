@@ -34,6 +34,7 @@ mod moves;
 mod music;
 mod overload;
 mod own_objects;
+mod own_trunks;
 mod paging;
 mod parity;
 mod parking;
@@ -120,6 +121,7 @@ fn cases() -> Vec<Case> {
         music::cases,
         overload::cases,
         own_objects::cases,
+        own_trunks::cases,
         paging::cases,
         parity::cases,
         parking::cases,

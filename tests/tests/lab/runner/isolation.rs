@@ -11,10 +11,11 @@ use fed_tests::lab::{FedNode, Host, Lab, all_objects};
 use crate::support::{DEADLINE, HANG_UP, no_channels, restore};
 
 /// The files that a case may own, and the command with which Asterisk reads each again.
-const RELOADS: [(&str, &str); 5] = [
+const RELOADS: [(&str, &str); 6] = [
     ("extensions.conf", "dialplan reload"),
     ("iax.conf", "iax2 reload"),
     ("musiconhold.conf", "moh reload"),
+    ("pjsip.conf", "module reload res_pjsip.so"),
     ("queues.conf", "queue reload all"),
     ("voicemail.conf", "voicemail reload"),
 ];
