@@ -1,7 +1,8 @@
 //! Moving existing servers in: imports from other systems, and `asterisk-config` on their layouts.
 
 use std::fs;
-use std::os::unix::fs::{PermissionsExt, symlink};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
+use std::os::unix::process::CommandExt;
 
 use serde_json::json;
 
@@ -97,6 +98,139 @@ impl Layout {
     fn text(&self, name: &str) -> String {
         fs::read_to_string(self.1.path().join(name)).unwrap()
     }
+}
+
+/// As after `make install`: root's files, open to all, for an Asterisk that runs as `nobody`.
+fn of_root(files: &[(&str, &str)], group: u32) -> Option<Layout> {
+    let mut layout = Layout::new(files);
+    layout.0.flags.push("--asterisk-user=nobody".to_owned());
+    for (name, mode) in files.iter().map(|(name, _)| (*name, 0o644)).chain([("", 0o755)]) {
+        let path = layout.1.path().join(name);
+        if chown(&path, Some(0), Some(group)).is_err() {
+            crate::skip::skip("the owners of Asterisk's files need root");
+            return None;
+        }
+        fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
+    }
+    Some(layout)
+}
+
+/// The `.conf` files that `nobody` cannot read, as the kernel decides it.
+fn unreadable(layout: &Layout) -> String {
+    let nobody = nix::unistd::User::from_name("nobody").unwrap().unwrap();
+    let mut find = std::process::Command::new("find");
+    find.uid(nobody.uid.as_raw())
+        .gid(nobody.gid.as_raw())
+        .current_dir(layout.1.path());
+    let found = find
+        .args(". -maxdepth 1 -name *.conf ! -readable".split(' '))
+        .output()
+        .unwrap();
+    assert!(found.status.success(), "{found:?}");
+    String::from_utf8(found.stdout).unwrap()
+}
+
+/// A group that `nobody` is not in.
+const STRANGERS: u32 = 50;
+
+#[test]
+fn asterisk_can_read_the_files_that_are_created_in_roots_folder() {
+    for layout in [0, STRANGERS].into_iter().filter_map(|group| of_root(&[], group)) {
+        layout.install();
+        assert!(layout.text("sorcery.conf").contains("memory"));
+        assert_eq!(unreadable(&layout), "");
+    }
+}
+
+#[test]
+fn files_with_the_password_are_closed_to_all_but_asterisk_until_removal() {
+    let files = [("ari.conf", "[general]\n"), ("manager.conf", "[general]")];
+    for layout in [STRANGERS, 0].into_iter().filter_map(|group| of_root(&files, group)) {
+        let state = || {
+            files.map(|(name, _)| {
+                let file = layout.1.path().join(name).metadata().unwrap();
+                (file.mode() & 0o777, file.uid(), file.gid(), layout.text(name))
+            })
+        };
+        let before = state();
+        layout.install();
+        assert_eq!(state().map(|(mode, ..)| mode), [0o640; 2]);
+        assert!(!layout.install().out.contains("written"));
+        // An upgrade rewrites the blocks.
+        let path = layout.1.path().join("manager.conf");
+        fs::write(path, layout.text("manager.conf").replace("writetimeout", "; earlier")).unwrap();
+        assert!(layout.install().out.contains("manager.conf: written"));
+        let closed_out = unreadable(&layout);
+        layout.0.setup(&["asterisk-config", "--remove"]).ok();
+        assert_eq!((state(), closed_out.as_str()), (before, ""));
+    }
+}
+
+#[test]
+fn doctor_names_a_file_that_asterisk_cannot_read_and_its_remedy_works() {
+    let Some(layout) = of_root(&[], 0) else { return };
+    layout.install();
+    let path = layout.1.path().join("sorcery.conf");
+    chown(&path, None, Some(0)).unwrap();
+    let finding = || {
+        let report = layout.0.setup(&["-o", "json", "doctor"]).json();
+        let mut rows = report["checks"].as_array().unwrap().iter();
+        rows.find(|row| row["check"] == "Asterisk's access to files")
+            .unwrap()
+            .clone()
+    };
+    let found = finding();
+    let seen = format!(
+        "Asterisk runs as nobody, and cannot read {} (root:root 0640)",
+        path.display()
+    );
+    assert_eq!((&found["grade"], &found["seen"]), (&json!("fail"), &json!(seen)));
+    let (remedy, _restart) = found["mend"].as_str().unwrap().rsplit_once(';').unwrap();
+    assert!(
+        std::process::Command::new("sh")
+            .args(["-ec", remedy])
+            .status()
+            .unwrap()
+            .success()
+    );
+    assert_eq!((&finding()["grade"], unreadable(&layout).as_str()), (&json!("ok"), ""));
+}
+
+#[test]
+fn removal_takes_out_what_setup_has_added_unless_pjsip_has_come_into_use() {
+    // As 956eeb9a has written them.
+    const NOLOAD: &str = "\n; Added by fed-node setup.\n[modules](+)\nnoload => chan_sip.so\n";
+    const TRANSPORTS: &str = "\n; Added by fed-node setup.\n[transport-udp]\ntype=transport\nprotocol=udp\n\
+        bind=0.0.0.0:5060\n\n[transport-tcp]\ntype=transport\nprotocol=tcp\nbind=0.0.0.0:5060\n";
+    const MODULES: &str = "[modules]\nautoload=yes\n[global]";
+    const PHONE: &str = "[201]\ntype=endpoint\n";
+    let added = format!("{MODULES}{NOLOAD}");
+    let removed = |pjsip: &str, modules: &str| {
+        let layout = Layout::new(&[("pjsip.conf", pjsip), ("modules.conf", modules)]);
+        layout.install();
+        let said = layout.0.setup(&["asterisk-config", "--remove"]).ok();
+        (
+            layout.text("pjsip.conf"),
+            layout.text("modules.conf"),
+            said.err.contains("in use"),
+        )
+    };
+    assert_eq!(removed(PHONE, &added), (PHONE.into(), MODULES.into(), false));
+    assert_eq!(
+        removed(&format!("; mine\n{TRANSPORTS}"), &added),
+        ("; mine\n".into(), MODULES.into(), false)
+    );
+    for pjsip in [
+        format!("{PHONE}{TRANSPORTS}"),
+        format!("{TRANSPORTS}local_net=10.0.0.0/8\n"),
+    ] {
+        assert_eq!(removed(&pjsip, &added), (pjsip, added.clone(), true));
+    }
+    let own = "noload => chan_iax2.so\n";
+    assert_eq!(
+        removed("", &format!("{added}{own}")).1,
+        format!("{MODULES}\n[modules](+)\n{own}")
+    );
 }
 
 #[test]

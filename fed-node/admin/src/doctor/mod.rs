@@ -10,6 +10,7 @@ mod config_folder;
 mod facts;
 mod probe;
 mod provisioning;
+mod readable;
 mod release;
 mod report;
 mod server;
@@ -33,6 +34,9 @@ use crate::client::Client;
 use crate::client::access::Access;
 use crate::features;
 use fed_node_base::config::ConfigFlags;
+
+/// The check whose warning ends once the server is a home.
+pub const RESOLVED_BY_ADOPTION: &str = "dialplan applications";
 
 const REWRITE: &str = "fed-node asterisk-config --write, then the reload or restart that it prints";
 

@@ -9,6 +9,8 @@ use fed_node_base::install;
 use super::{AsteriskFacts, Facts, Finding, Probe, fail, ok, skipped, warn};
 
 const INSTALL: &str = "fed-node asterisk-config --write, then: systemctl restart asterisk";
+const NOT_LOADED: &str = "the stanzas are written: restart Asterisk if they are newer than its start. Otherwise see in its \
+    log why it rejects pjsip.conf or manager.conf, and check that sorcery.conf reads endpoints from no other file";
 const HINTS: &str = "fed-hints";
 const FRAME_TRACE: &str = "func_frame_trace.so";
 
@@ -44,7 +46,7 @@ pub(super) const PROBES: &[Probe] = &[
         },
     },
     Probe {
-        name: "dialplan applications",
+        name: super::RESOLVED_BY_ADOPTION,
         why: "callers at different servers reach different mailboxes, conferences, queues and parking lots",
         run: |known| {
             Box::pin(async {
@@ -94,6 +96,11 @@ pub(super) const PROBES: &[Probe] = &[
         },
     },
     Probe {
+        name: "Asterisk's access to files",
+        why: "Asterisk ignores a file that it cannot read, with all that fed-node has added there",
+        run: |known| Box::pin(async { super::readable::check(known.asterisk()?.0) }),
+    },
+    Probe {
         name: "Asterisk's folder",
         why: "fed-node writes queues, hold music and IAX2 trunks there through AMI",
         run: |known| {
@@ -128,7 +135,9 @@ async fn wiring(config: &Config, asterisk: &AsteriskFacts) -> Finding {
         return skipped("ARI does not answer");
     };
     if let Err(why) = fed_ari::services::check(&client).await {
-        return warn(why, INSTALL);
+        // Writing stanzas that are there already would change nothing.
+        let is_written = matches!(&asterisk.files, Some(Ok(files)) if files.iter().all(|(_, outdated)| !outdated));
+        return warn(why, if is_written { NOT_LOADED } else { INSTALL });
     }
     let mut missing = SERVICE_MODULES.to_vec();
     missing.retain(|needed| !running.iter().any(|module| module == needed));

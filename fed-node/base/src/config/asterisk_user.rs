@@ -1,12 +1,15 @@
 //! Under which account of this machine Asterisk runs: whoever else has its port is not spoken to.
 
 use std::collections::BTreeSet;
+use std::ffi::CString;
+use std::fmt;
+use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::str::FromStr;
 
 use fed_ari::stanzas::ConfigFile;
-use nix::unistd::User;
+use nix::unistd::{Gid, Group, User, getgrouplist};
 
 use super::Config;
 
@@ -52,7 +55,7 @@ impl AsteriskUser {
             Self::Usual => {
                 // Whoever may write there says what Asterisk does.
                 accounts.extend(std::fs::metadata(config_dir).map(|folder| folder.uid()));
-                let named = run_user(config_dir).into_iter().chain([USUAL.to_owned()]);
+                let named = option(config_dir, "runuser").into_iter().chain([USUAL.to_owned()]);
                 accounts.extend(named.filter_map(|name| Some(User::from_name(&name).ok()??.uid.as_raw())));
             }
         }
@@ -60,25 +63,66 @@ impl AsteriskUser {
     }
 }
 
-/// The group through which Asterisk reads its files: that of its configuration folder or, if that is root's, the
-/// primary group of its account.
-pub fn asterisk_group(config: &Config) -> Option<u32> {
-    let config_dir = &config.asterisk.config_dir;
-    let of_folder = std::fs::metadata(config_dir).ok().map(|folder| folder.gid());
-    of_folder.filter(|group| *group != 0).or_else(|| {
-        let account = match config.asterisk.user {
-            AsteriskUser::Account(uid) if uid != 0 => User::from_uid(uid.into()),
-            _ => User::from_name(&run_user(config_dir).unwrap_or_else(|| USUAL.to_owned())),
-        };
-        Some(account.ok()??.gid.as_raw())
-    })
+/// An account, as far as access to files goes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Account {
+    pub uid: u32,
+    /// The primary one first. Empty if this machine does not know the account.
+    pub groups: Vec<u32>,
 }
 
-/// The account that `asterisk.conf` has Asterisk change to.
-fn run_user(config_dir: &Path) -> Option<String> {
+impl fmt::Display for Account {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&user_name(self.uid))
+    }
+}
+
+/// The number, if it has no name.
+pub(crate) fn user_name(uid: u32) -> String {
+    let user = User::from_uid(uid.into()).ok().flatten();
+    user.map_or_else(|| uid.to_string(), |user| user.name)
+}
+
+/// The account that reads Asterisk's files: that of `asterisk.user` or `runuser`, or else the owner of the configuration
+/// folder, or else the usual one. Root needs no access, so it does not count.
+pub fn asterisk_account(config: &Config) -> Option<Account> {
+    let config_dir = &config.asterisk.config_dir;
+    let named = |name: &str| Some(User::from_name(name).ok()??.uid.as_raw());
+    let folder = config_dir.metadata().ok().filter(|of| of.uid() != 0 && of.gid() != 0);
+    let uid = match config.asterisk.user {
+        AsteriskUser::Account(uid) if uid != 0 => uid,
+        _ => option(config_dir, "runuser")
+            .and_then(|name| named(&name))
+            .or(folder.map(|folder| folder.uid()))
+            .or_else(|| named(USUAL))?,
+    };
+    // With `rungroup`, Asterisk gives up all other groups.
+    let only = option(config_dir, "rungroup").and_then(|name| Some(vec![Group::from_name(&name).ok()??.gid]));
+    let groups = only.or_else(|| {
+        let user = User::from_uid(uid.into()).ok()??;
+        getgrouplist(&CString::new(user.name).ok()?, user.gid).ok()
+    });
+    let groups = groups.into_iter().flatten().map(Gid::as_raw).collect();
+    Some(Account { uid, groups })
+}
+
+/// The group through which Asterisk reads its files: that of its configuration folder or, if that is root's or a
+/// stranger's, the primary group of its account.
+pub fn asterisk_group(config: &Config) -> Option<u32> {
+    let account = asterisk_account(config).filter(|account| !account.groups.is_empty());
+    let is_shared = |folder: &Metadata| {
+        let is_own = |account: &Account| account.uid == folder.uid() || account.groups.contains(&folder.gid());
+        folder.gid() != 0 && (config.asterisk.user == AsteriskUser::Any || account.as_ref().is_none_or(is_own))
+    };
+    let folder = config.asterisk.config_dir.metadata().ok().filter(is_shared);
+    folder.map(|folder| folder.gid()).or_else(|| Some(account?.groups[0]))
+}
+
+/// An option of `asterisk.conf`.
+fn option(config_dir: &Path, name: &str) -> Option<String> {
     let text = std::fs::read(config_dir.join("asterisk.conf")).ok()?;
     let file = ConfigFile::parse(&String::from_utf8_lossy(&text), |_| Vec::new());
-    file.option("options", "runuser")
+    file.option("options", name)
 }
 
 #[cfg(test)]

@@ -15,8 +15,8 @@ mod types;
 mod value;
 mod whole;
 
-pub use asterisk_user::AsteriskUser;
-pub use asterisk_user::asterisk_group;
+pub(crate) use asterisk_user::user_name;
+pub use asterisk_user::{Account, AsteriskUser, asterisk_account, asterisk_group};
 pub use effective::effective;
 pub use error::{ConfigError, ConfigErrors, Origin};
 pub use example::example;

@@ -12,6 +12,8 @@ use fed_ari::stanzas::{
 };
 use fed_ari::trunk_encryption::{FOLDER, TRANSPORT_FILE};
 
+use super::access::{Access, Reader};
+use super::additions::{self, Addition};
 use super::realtime::Provisioning;
 use super::staged::{self, Staged};
 use super::{freepbx, modules, text};
@@ -56,6 +58,8 @@ pub struct Change {
     pub stanza: Stanza,
     pub before: Option<String>,
     pub after: String,
+    /// `None` if it keeps its owner and mode.
+    pub access: Option<Access>,
 }
 
 /// Reads the files of Asterisk's configuration folder and works out what to do.
@@ -63,7 +67,7 @@ pub struct Change {
 /// # Errors
 /// When a file cannot be read, or not be extended without changing what it means.
 pub fn plan(folder: &Path, options: &StanzaOptions) -> Result<Plan, InstallError> {
-    plan_for_version(folder, options, None, &Extras::default())
+    plan_for_version(folder, options, None, &Extras::default(), &Reader::default())
 }
 
 /// What an installation has beyond the stanzas of every server.
@@ -85,6 +89,7 @@ pub(super) fn plan_for_version(
     options: &StanzaOptions,
     version: Option<AsteriskVersion>,
     extras: &Extras<'_>,
+    reader: &Reader,
 ) -> Result<Plan, InstallError> {
     let Extras {
         database,
@@ -195,8 +200,9 @@ pub(super) fn plan_for_version(
         if managed && stanza.file == "ari.conf" {
             stanza.text += &freepbx::dormant_users(&file(stanza.file), &options.ari_password);
         }
-        let after = install(&text, &stanza.text)?;
+        let after = install(&text, &(reader.note(&path, &text) + &stanza.text))?;
         files.push(Change {
+            access: reader.access(&path),
             path,
             stanza,
             before,
@@ -215,6 +221,7 @@ pub(super) fn plan_for_version(
         let before = read_checked(&path)?;
         let after = install(before.as_deref().unwrap_or_default(), &stanza.text)?;
         files.push(Change {
+            access: reader.access(&path),
             path,
             stanza,
             before,
@@ -225,13 +232,14 @@ pub(super) fn plan_for_version(
     Ok(Plan { files, read: parsed })
 }
 
-/// Plans the removal of our blocks from every `.conf` file of the folder.
+/// Plans the removal of our blocks from every `.conf` file of the folder, and of the [`additions`] that are not in use.
 pub fn plan_removal(folder: &Path) -> Result<Plan, InstallError> {
     require_folder(folder)?;
     let (mut files, mut seen) = (Vec::new(), HashSet::new());
+    let keeps_additions = additions::are_in_use(folder);
     for path in included_paths(folder, "*.conf")? {
         if path.is_file() && seen.insert(path.canonicalize().map_err(|error| unusable(&path, error))?) {
-            files.extend(without_block(path, "")?);
+            files.extend(without(path, "", keeps_additions)?);
         }
     }
     Ok(Plan {
@@ -240,14 +248,12 @@ pub fn plan_removal(folder: &Path) -> Result<Plan, InstallError> {
     })
 }
 
-/// Adds lines to a file outside our block, where they stay as the administrator's own. Keeps a backup.
-pub fn append(folder: &Path, file: &'static str, lines: &str) -> Result<(), InstallError> {
+/// Adds lines to a file outside our block. Keeps a backup.
+pub fn append(folder: &Path, reader: &Reader, addition: Addition) -> Result<(), InstallError> {
+    let file = addition.file();
     let path = folder.join(file);
     let before = read_checked(&path)?;
-    let after = format!(
-        "{}\n; Added by fed-node setup.\n{lines}",
-        before.as_deref().unwrap_or_default()
-    );
+    let after = before.clone().unwrap_or_default() + &addition.text();
     let stanza = Stanza {
         file,
         text: String::new(),
@@ -255,6 +261,7 @@ pub fn append(folder: &Path, file: &'static str, lines: &str) -> Result<(), Inst
     };
     let plan = Plan {
         files: vec![Change {
+            access: reader.access(&path),
             path,
             stanza,
             before,
@@ -267,8 +274,15 @@ pub fn append(folder: &Path, file: &'static str, lines: &str) -> Result<(), Inst
 
 /// The change that removes our block, if the file has one.
 fn without_block(path: PathBuf, file: &'static str) -> Result<Option<Change>, InstallError> {
+    without(path, file, true)
+}
+
+fn without(path: PathBuf, file: &'static str, keeps_additions: bool) -> Result<Option<Change>, InstallError> {
     let before = read_checked(&path)?.unwrap_or_default();
     let mut after = remove(&before)?;
+    if !keeps_additions {
+        after = additions::without(after);
+    }
     // Installing has ended the last line of a file that lacked that.
     let original = read(&staged::first_backup(&path)).ok().flatten();
     if after != before && original.is_some() && after.strip_suffix('\n') == original.as_deref() {
@@ -281,6 +295,7 @@ fn without_block(path: PathBuf, file: &'static str) -> Result<Option<Change>, In
         reload: None,
     };
     Ok((after != before).then_some(Change {
+        access: Access::of(&path).and_then(|access| access.restored(&before)),
         path,
         stanza,
         before: Some(before),
@@ -438,10 +453,10 @@ impl Plan {
             .files
             .iter()
             .filter(|file| file.before.as_deref().unwrap_or_default() != file.after);
-        staged::refuse_open(changed.map(|file| file.path.as_path()))?;
+        staged::refuse_open(changed)?;
         let mut staged = Staged::default();
         for file in self.files {
-            let change = staged::prepare(&file.path, file.before.as_deref(), &file.after)?;
+            let change = staged::prepare(&file)?;
             staged.add(file, change);
         }
         Ok(staged)

@@ -3,6 +3,8 @@
 //! Other lines are preserved byte for byte, installing is idempotent, each changed file is backed up first, and each
 //! file is replaced atomically.
 
+mod access;
+pub mod additions;
 pub mod drivers;
 pub mod events;
 mod files;
@@ -25,9 +27,10 @@ use fed_ari::stanzas::{OpenLine, OwnTrunk, Refreshes, http_warning, open_lines, 
 
 use crate::config::Config;
 
+pub use access::{Access, Reader, acl};
 pub use files::{InstallError, Plan, plan};
 pub use files::{append, included_paths, parsed, plan_removal};
-pub use staged::{Installed, close, holds_password, open_to_all_of};
+pub use staged::{Installed, holds_password};
 pub use tls_folder::TlsFolder;
 pub use transport::{chan_sip, has_transport, redirect_transport, udp_transport};
 

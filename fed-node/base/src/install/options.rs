@@ -9,6 +9,7 @@ use fed_ari::classic::Drivers;
 use fed_ari::client::AsteriskVersion;
 use fed_ari::stanzas::{Asking, StanzaOptions};
 
+use super::access::Reader;
 use super::files::{InstallError, Plan, plan_for_version};
 use super::realtime::{self, Provisioning};
 use super::{drivers, standby, version};
@@ -42,6 +43,7 @@ pub struct Options {
     pub standby: Option<PathBuf>,
     directory: PathBuf,
     is_edge: bool,
+    reader: Reader,
     pub reduces_events: bool,
     new_password: Option<(PathBuf, String)>,
     /// How the dialplan asks and why, for a person.
@@ -113,6 +115,7 @@ pub async fn options(config: &Config, request: &Request) -> Outcome<Options> {
         standby: has_standby.then(|| standby::folder(config)),
         directory: realtime::store(config).directory_file(),
         is_edge,
+        reader: Reader::of(config),
         drivers,
         database: (provisioning == Provisioning::Realtime).then(|| realtime::store(config).path()),
         stanzas: StanzaOptions {
@@ -142,7 +145,7 @@ impl Options {
             is_edge: self.is_edge,
             reduces_events: self.reduces_events,
         };
-        plan_for_version(folder, &self.stanzas, self.version, &extras)
+        plan_for_version(folder, &self.stanzas, self.version, &extras, &self.reader)
     }
 
     /// Saves a generated password where `run` finds it, with mode 0600, and returns that path.

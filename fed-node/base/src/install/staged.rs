@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use fed_ari::stanzas::remove;
 use serde::Serialize;
 
+use super::access::{ACL, Access, acl};
 use super::files::{Change, InstallError};
 use super::text;
 
@@ -40,6 +41,8 @@ pub struct Prepared {
     new: PathBuf,
     /// Where it goes: the file, or what a symbolic link in its place names.
     target: PathBuf,
+    /// What that had.
+    access: Option<Access>,
     backup: Option<PathBuf>,
     /// The copy was made now.
     backup_is_new: bool,
@@ -62,8 +65,9 @@ impl Drop for Prepared {
 ///
 /// # Errors
 /// When that cannot be done; nothing is left behind then.
-pub(super) fn prepare(path: &Path, before: Option<&str>, after: &str) -> Result<Option<Prepared>, InstallError> {
-    if before.unwrap_or_default() == after {
+pub(super) fn prepare(file: &Change) -> Result<Option<Prepared>, InstallError> {
+    let (path, before) = (file.path.as_path(), file.before.as_deref());
+    if before.unwrap_or_default() == file.after {
         return Ok(None);
     }
     let target = target_of(path).map_err(|error| InstallError::File {
@@ -74,15 +78,15 @@ pub(super) fn prepare(path: &Path, before: Option<&str>, after: &str) -> Result<
     let mut prepared = Prepared {
         new: folder_of(&target).join(format!(".{name}.fed-node-new")),
         target: target.clone(),
+        access: Access::of(&target),
         backup: None,
         backup_is_new: false,
         committed: false,
     };
     let failed = |error: std::io::Error| failed(path, &target, &error);
-    let secret = holds_password(path);
-    write_new(&prepared.new, &prepared.target, after, secret).map_err(failed)?;
+    write_new(&prepared.new, &target, &file.after, file.access).map_err(failed)?;
     if let Some(before) = before {
-        let (backup, is_new) = keep_copy(path, before, secret).map_err(failed)?;
+        let (backup, is_new) = keep_copy(path, before).map_err(failed)?;
         (prepared.backup, prepared.backup_is_new) = (Some(backup), is_new);
     }
     Ok(Some(prepared))
@@ -112,17 +116,6 @@ fn target_of(path: &Path) -> std::io::Result<PathBuf> {
             path.display()
         ))),
     }
-}
-
-/// Leaves a file of [`open_to_all_of`] to root and a group.
-///
-/// # Errors
-/// If it has become a link to a file of somebody else, or cannot be changed.
-pub fn close(path: &Path, group: Option<u32>) -> std::io::Result<()> {
-    let flags = rustix::fs::OFlags::NOFOLLOW | rustix::fs::OFlags::NONBLOCK;
-    let file = File::from(rustix::fs::open(target_of(path)?, flags, rustix::fs::Mode::empty())?);
-    fchown(&file, None, group)?;
-    file.set_permissions(Permissions::from_mode(0o640))
 }
 
 fn failed(path: &Path, target: &Path, error: &std::io::Error) -> InstallError {
@@ -178,7 +171,7 @@ impl Staged {
                     .and_then(|change| Some(change.backup.as_ref()?.display().to_string())),
                 reload: file.stanza.reload.map(str::to_owned),
                 restart: file.stanza.reload.is_none(),
-                warning: holds_password(&file.path).then(|| open_to_all(&file.path)).flatten(),
+                warning: gets_password(file).then(|| open_to_all(&file.path)).flatten(),
             });
         }
         Ok(installed)
@@ -189,7 +182,7 @@ impl Staged {
             let Some(change) = change else { continue };
             let back = match &file.before {
                 None => std::fs::remove_file(&change.target),
-                Some(before) => write_new(&change.new, &change.target, before, false)
+                Some(before) => write_new(&change.new, &change.target, before, change.access)
                     .and_then(|()| put(&change.new, &change.target)),
             };
             // Where even that fails, the copy is what the administrator has.
@@ -203,7 +196,12 @@ pub(super) fn first_backup(path: &Path) -> PathBuf {
 }
 
 /// Copies the file to `NAME.before-fed-node`, or `.2`, `.3` ... where an earlier copy stands; true where the copy was made now.
-fn keep_copy(path: &Path, text: &str, secret: bool) -> std::io::Result<(PathBuf, bool)> {
+fn keep_copy(path: &Path, text: &str) -> std::io::Result<(PathBuf, bool)> {
+    let secret = holds_password(path);
+    let closed = Access::of(path).filter(|_| secret).map(|access| Access {
+        mode: access.mode & 0o770,
+        ..access
+    });
     // Other tools may open a copy to all, so it must not have fed-node's password.
     let without = remove(text).ok().filter(|_| secret);
     let text = without.as_deref().unwrap_or(text);
@@ -220,7 +218,7 @@ fn keep_copy(path: &Path, text: &str, secret: bool) -> std::io::Result<(PathBuf,
             }
             continue;
         }
-        write_new(&copy, path, text, secret)?;
+        write_new(&copy, path, text, closed)?;
         return Ok((copy, true));
     }
     Err(std::io::Error::other(
@@ -228,25 +226,23 @@ fn keep_copy(path: &Path, text: &str, secret: bool) -> std::io::Result<(PathBuf,
     ))
 }
 
-/// Writes the text to `new` with the owner and mode of `target`, synced. Nothing is left behind where it fails.
-fn write_new(new: &Path, target: &Path, text: &str, secret: bool) -> std::io::Result<()> {
+/// Writes the text to `new` with `access` or that of `target`, synced. Nothing is left behind where it fails.
+fn write_new(new: &Path, target: &Path, text: &str, access: Option<Access>) -> std::io::Result<()> {
     // A link in its place must not be followed.
     let _ = std::fs::remove_file(new);
     let write = || -> std::io::Result<()> {
-        // ari.conf holds a password: a file made here is not for everybody.
-        let mut file = File::options().write(true).create_new(true).mode(0o640).open(new)?;
-        file.write_all(&text::to_bytes(text))?;
-        let like = match std::fs::metadata(target) {
-            Ok(like) => {
-                let closed = secret && is_somebodys(&like);
-                let mode = like.permissions().mode() & if closed { 0o770 } else { 0o777 };
-                file.set_permissions(std::fs::Permissions::from_mode(mode))?;
-                like
+        // It may hold a password, and does not have its group yet.
+        let mut file = File::options().write(true).create_new(true).mode(0o600).open(new)?;
+        if let Some(access) = access.or_else(|| Access::of(target)) {
+            // Without the right to give the file away it stays ours.
+            let _ = fchown(&file, Some(access.uid), Some(access.gid));
+            if let Some(acl) = acl(target) {
+                // A backup can be on a file system without such lists.
+                let _ = rustix::fs::fsetxattr(&file, ACL, &acl, rustix::fs::XattrFlags::empty());
             }
-            Err(_) => std::fs::metadata(folder_of(target))?,
-        };
-        // Asterisk often runs as its own user; without the right to give the file away it stays ours.
-        let _ = fchown(&file, Some(like.uid()), Some(like.gid()));
+            file.set_permissions(Permissions::from_mode(access.mode))?;
+        }
+        file.write_all(&text::to_bytes(text))?;
         file.sync_all()
     };
     let written = write();
@@ -261,7 +257,7 @@ fn put(new: &Path, target: &Path) -> std::io::Result<()> {
     std::fs::File::open(folder_of(target))?.sync_all()
 }
 
-fn folder_of(path: &Path) -> &Path {
+pub(super) fn folder_of(path: &Path) -> &Path {
     path.parent().unwrap_or(Path::new("."))
 }
 
@@ -271,30 +267,16 @@ pub fn holds_password(path: &Path) -> bool {
     matches!(name.split(['.', '_']).next(), Some("ari" | "manager"))
 }
 
-/// Root's own file may be read by an Asterisk of another user only because everybody may; any other one is Asterisk's.
-fn is_somebodys(file: &std::fs::Metadata) -> bool {
-    file.uid() != 0 || file.gid() != 0
+fn gets_password(file: &Change) -> bool {
+    holds_password(&file.path) && !file.stanza.text.is_empty()
 }
 
-/// Whether a file for the password is open to all, and cannot be closed without knowing Asterisk's account.
-fn is_roots_and_open(path: &Path) -> bool {
-    let is_open = |found: std::fs::Metadata| !is_somebodys(&found) && found.permissions().mode() & 0o007 != 0;
-    holds_password(path) && path.metadata().is_ok_and(is_open)
-}
-
-/// The files of a folder that [`Plan::stage`](super::Plan::stage) would refuse for their mode.
-pub fn open_to_all_of(folder: &Path) -> Vec<PathBuf> {
-    let files = ["ari.conf", "manager.conf"].map(|name| folder.join(name));
-    files.into_iter().filter(|file| is_roots_and_open(file)).collect()
-}
-
-/// Names all such files at once.
-pub(super) fn refuse_open<'a>(files: impl Iterator<Item = &'a Path>) -> Result<(), InstallError> {
-    let open = Vec::from_iter(
-        files
-            .filter(|file| is_roots_and_open(file))
-            .map(|file| file.display().to_string()),
-    );
+/// Names at once all files that would get the password, and that the plan could not close.
+pub(super) fn refuse_open<'a>(files: impl Iterator<Item = &'a Change>) -> Result<(), InstallError> {
+    let stays_open = |file: &&Change| {
+        gets_password(file) && file.access.is_none() && Access::of(&file.path).is_some_and(Access::is_open)
+    };
+    let open = Vec::from_iter(files.filter(stays_open).map(|file| file.path.display().to_string()));
     if open.is_empty() {
         return Ok(());
     }
@@ -302,8 +284,9 @@ pub(super) fn refuse_open<'a>(files: impl Iterator<Item = &'a Path>) -> Result<(
     Err(InstallError::File {
         path: open.join(" and "),
         why: format!(
-            "world-readable, and would contain the ARI password; no file was changed. Use Asterisk's group (chgrp \
-             asterisk {all}; not needed if Asterisk runs as root), then: chmod 640 {all}"
+            "world-readable, and would contain the ARI password; no file was changed. Name Asterisk's account with \
+             --asterisk-user. Or use its group (chgrp asterisk {all}; not needed if Asterisk runs as root), then: chmod \
+             640 {all}"
         ),
     })
 }

@@ -4,9 +4,11 @@ use std::os::unix::fs::{chown, lchown, symlink};
 use fed_ari::stanzas::Stanza;
 
 use super::*;
+use crate::install::Reader;
 
 fn change(path: PathBuf, before: Option<&str>, after: &str) -> Change {
     Change {
+        access: Reader::default().access(&path),
         path,
         stanza: Stanza {
             file: "ari.conf",
@@ -19,10 +21,10 @@ fn change(path: PathBuf, before: Option<&str>, after: &str) -> Change {
 }
 
 fn stage(changes: Vec<Change>) -> Result<Staged, InstallError> {
-    refuse_open(changes.iter().map(|change| change.path.as_path()))?;
+    refuse_open(changes.iter())?;
     let mut staged = Staged::default();
     for change in changes {
-        let prepared = prepare(&change.path, change.before.as_deref(), &change.after)?;
+        let prepared = prepare(&change)?;
         staged.add(change, prepared);
     }
     Ok(staged)
@@ -88,7 +90,7 @@ fn a_password_is_taken_from_everybody_or_the_administrator_is_told() {
         let warning = staged.commit().unwrap().remove(0).warning;
         (std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, warning)
     };
-    if !is_somebodys(&std::fs::metadata(&path).unwrap()) {
+    if rustix::process::geteuid().is_root() {
         // Asterisk may be able to read it only so, and who it runs as is not known here.
         let before = everything(folder.path());
         let why = stage(vec![change(path.clone(), Some("a=1\n"), "a=2\n")]).err().unwrap();
@@ -126,7 +128,6 @@ fn links_of_asterisks_account_do_not_lead_root_to_other_files() {
     // Only root can give the link away.
     if lchown(&path, Some(65_534), None).is_ok() {
         assert!(write().unwrap_err().to_string().contains("chown -h root"));
-        assert!(close(&path, None).is_err());
         assert_eq!(everything(other.path()), before);
         lchown(&path, Some(0), None).unwrap();
     }

@@ -9,7 +9,7 @@ use fed_ari::stanzas::{ami_address, http_warning};
 use fed_node_base::config::{Config, RedirectTransport};
 use fed_node_base::install::realtime::{self, Provisioning};
 use fed_node_base::install::{
-    Installed, Plan, TlsFolder, drivers, events, freepbx, has_transport, modules, options, plan_removal,
+    Installed, Plan, TlsFolder, additions, drivers, events, freepbx, has_transport, modules, options, plan_removal,
     redirect_transport, second_node, sounds, standby, written_by_ami,
 };
 use fed_node_base::{Exit, Failure, Outcome, talk};
@@ -209,6 +209,9 @@ pub(crate) fn remove(config: &Config, intent: Intent) -> Outcome {
     let plan = plan_removal(folder).map_err(|error| Failure::of(Exit::Usage, &error))?;
     if plan.blocks().is_empty() {
         talk!("no file in {} has a block of fed-node", folder.display());
+    }
+    if additions::are_in_use(folder) {
+        talk!("PJSIP is in use, so the transports that setup has added stay, and so does its noload of chan_sip");
     }
     if intent.dry_run {
         for path in plan.blocks().keys() {

@@ -64,6 +64,7 @@ const OF_THE_INSTALLATION: &[Fault] = &[
     ("fed-trunk is included first", 1,
         "cp -p etc/extensions.conf etc/saved | printf '[old]\\ninclude => fed-trunk\\ninclude => static-in\\n' >>etc/extensions.conf | rx dialplan reload",
         "mv etc/saved etc/extensions.conf | rx dialplan reload", "[old] includes fed-trunk"),
+    ("Asterisk cannot read a file", 0, "chown 0:0 etc/sorcery.conf | chmod 640 etc/sorcery.conf", "chown --reference etc etc/sorcery.conf", "sorcery.conf (root:root 0640)"),
     ("the AMI password was changed", 0, "cp -p etc/manager.conf etc/saved | sed -i 's/^secret=/&x/' etc/manager.conf | rx manager reload",
         "mv etc/saved etc/manager.conf | rx manager reload", "service wiring"),
     ("the node cannot read its key", 0, "chown root $DATA/security/node.key", "chown --reference $DATA $DATA/security/node.key", "cannot read"),

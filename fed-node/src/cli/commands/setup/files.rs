@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use fed_node_base::config::Config;
+use fed_node_base::install::additions::{SECOND_SIP_PORT, SIP_PORT};
 use fed_node_base::install::realtime;
 use toml_edit::{DocumentMut, Item, TomlError};
 
@@ -11,8 +12,6 @@ pub(super) const PACKAGED_PROGRAM: &str = "/usr/bin/fed-node";
 
 /// Earlier versions do not know `@system-service`, and would allow no system call.
 const FILTERS_SINCE: u32 = 239;
-const SIP_PORT: u16 = 5060;
-const SECOND_SIP_PORT: u16 = 5160;
 
 /// A configuration file. Its comments and other keys stay as they are.
 pub(super) struct Toml(DocumentMut);
@@ -62,12 +61,6 @@ pub(super) fn drop_in(config: &Config, program: &Path, systemd: u32) -> Option<S
     }
     (!service.is_empty())
         .then(|| format!("# Written by `fed-node setup`, which replaces it.\n{unit}[Service]\n{service}"))
-}
-
-pub(super) fn transports(port: u16) -> String {
-    let transport =
-        |protocol| format!("[transport-{protocol}]\ntype=transport\nprotocol={protocol}\nbind=0.0.0.0:{port}\n");
-    ["udp", "tcp"].map(transport).join("\n")
 }
 
 /// PJSIP's port, and whether chan_sip must be switched off for it. `pjsip` is the port of an existing transport.

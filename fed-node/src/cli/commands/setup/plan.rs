@@ -10,7 +10,8 @@ use fed_ari::stanzas::ConfigFile;
 use fed_node_base::address::Address;
 use fed_node_base::config::{self, Config, DEFAULT_FILE, asterisk_group};
 use fed_node_base::identity::JoinToken;
-use fed_node_base::install::{self, freepbx, modules, realtime};
+use fed_node_base::install::additions::Addition;
+use fed_node_base::install::{self, Reader, freepbx, modules, realtime};
 use fed_node_base::{Exit, Failure, Outcome, datadir};
 use nix::unistd::{Group, User};
 use serde::Serialize;
@@ -89,10 +90,10 @@ impl Plan {
         let (identity, seed) = plan
             .identity(&before, args.join.as_deref(), asterisk.as_ref().map(realm))
             .await;
-        let mut at_asterisk = Vec::new();
+        let mut additions = Vec::new();
         let sip = asterisk.as_ref().and_then(|asterisk| {
             keys.extend(plan.layout(asterisk, &before));
-            plan.sip(asterisk, &mut at_asterisk)
+            plan.sip(asterisk, &mut additions)
         });
         if identity.is_some() {
             keys.extend(plan.addresses(&before, args, (seed, sip), file.has("peer.advertise")));
@@ -134,7 +135,7 @@ impl Plan {
         plan.service(&config, identity.is_some())?;
         plan.steps.extend(identity);
         if let Some(asterisk) = &asterisk {
-            plan.wiring(&config, asterisk, at_asterisk).await;
+            plan.wiring(&config, asterisk, additions).await;
         }
         plan.start(&config);
         Ok(plan)
@@ -203,7 +204,10 @@ impl Plan {
         let mut keys = Keys::from_iter(
             (asterisk.config_dir != config.asterisk.config_dir).then_some(("asterisk.config_dir", folder)),
         );
-        if account.name != "asterisk" && !account.uid.is_root() {
+        // Without the key, fed-node would take the folder's owner for Asterisk.
+        let owner = asterisk.config_dir.metadata().map_or(0, |folder| folder.uid());
+        let is_usual = account.name == "asterisk" && [0, account.uid.as_raw()].contains(&owner);
+        if !is_usual && !account.uid.is_root() {
             keys.push(("asterisk.user", account.name.clone()));
         }
         let http = parsed(asterisk, "http.conf");
@@ -226,8 +230,8 @@ impl Plan {
         keys
     }
 
-    /// Where PJSIP will listen. Adds the steps that give it a port.
-    fn sip(&mut self, asterisk: &Asterisk, steps: &mut Vec<Step>) -> Option<SocketAddr> {
+    /// Where PJSIP will listen. Adds the lines that give it a port.
+    fn sip(&mut self, asterisk: &Asterisk, additions: &mut Vec<Addition>) -> Option<SocketAddr> {
         let folder = &asterisk.config_dir;
         let (existing, has_any) = install::udp_transport(folder);
         if existing.is_none() && (has_any || freepbx::manages(folder)) {
@@ -237,27 +241,8 @@ impl Plan {
         }
         let chan_sip = asterisk.runs("chan_sip.so").then(|| install::chan_sip(folder));
         let (port, unloads) = self.unless_obstacle(files::sip_port(existing.map(|at| at.port()), chan_sip))?;
-        let append = |file, text: String, what: String| Step::Append {
-            folder: folder.clone(),
-            file,
-            text,
-            what,
-        };
-        if existing.is_none() {
-            steps.push(append(
-                "pjsip.conf",
-                files::transports(port),
-                format!("UDP and TCP transports on port {port}"),
-            ));
-        }
-        if unloads && !modules::is_disabled(folder, "chan_sip.so") {
-            let what = format!("a noload for chan_sip, which has no peers and holds port {port}");
-            steps.push(append(
-                modules::FILE,
-                "[modules](+)\nnoload => chan_sip.so\n".to_owned(),
-                what,
-            ));
-        }
+        additions.extend(existing.is_none().then_some(Addition::Transports(port)));
+        additions.extend((unloads && !modules::is_disabled(folder, "chan_sip.so")).then_some(Addition::NoChanSip));
         let rtp = parsed(asterisk, "rtp.conf");
         let [first, last] = [("rtpstart", "5000"), ("rtpend", "31000")]
             .map(|(name, default)| rtp.option("general", name).unwrap_or(default.to_owned()));
@@ -371,7 +356,7 @@ impl Plan {
         Ok(())
     }
 
-    async fn wiring(&mut self, config: &Config, asterisk: &Asterisk, mut steps: Vec<Step>) {
+    async fn wiring(&mut self, config: &Config, asterisk: &Asterisk, additions: Vec<Addition>) {
         let folder = &asterisk.config_dir;
         if config.asterisk.config_dir.canonicalize().ok() != folder.canonicalize().ok() {
             return self.obstacles.push(format!(
@@ -399,9 +384,12 @@ impl Plan {
         let has_transport = asterisk
             .cli("pjsip show transports")
             .is_ok_and(|listed| listed.contains(" udp "));
+        let mut steps = Vec::from_iter(additions.into_iter().map(|addition| Step::Append {
+            folder: folder.clone(),
+            reader: Reader::of(config),
+            addition,
+        }));
         let restarts = !steps.is_empty() || !has_transport || is_unread("sorcery.conf");
-        let open = install::open_to_all_of(folder);
-        steps.extend((!open.is_empty()).then(|| Step::Close(open, asterisk_group(config))));
         let is_incomplete = !missing.is_empty() || !install::written_by_ami::missing(config).is_empty();
         steps.extend(is_incomplete.then(|| Step::Stanzas {
             asterisk: asterisk.clone(),

@@ -7,6 +7,8 @@ use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, chown, fchown};
 use std::path::{Path, PathBuf};
 
 use fed_node_base::config::DEFAULT_FILE;
+use fed_node_base::install::Reader;
+use fed_node_base::install::additions::Addition;
 use fed_node_base::{Exit, Failure, Outcome, install, talk};
 use nix::unistd::User;
 use serde::{Serialize, Serializer};
@@ -31,15 +33,11 @@ pub(super) enum Step {
     /// With the realm, unless it is the default.
     Init(Option<String>),
     Join(String),
-    /// Adds lines of the administrator's own to a file of Asterisk.
     Append {
         folder: PathBuf,
-        file: &'static str,
-        text: String,
-        what: String,
+        reader: Reader,
+        addition: Addition,
     },
-    /// Leaves files that will hold a password to root and a group.
-    Close(Vec<PathBuf>, Option<u32>),
     Stanzas {
         asterisk: Asterisk,
         is_restarted: bool,
@@ -65,14 +63,17 @@ impl fmt::Display for Step {
             Self::Init(None) => write!(f, "found a new federation (fed-node init)"),
             Self::Init(Some(realm)) => write!(f, "found a new federation (fed-node init --realm {realm})"),
             Self::Join(_) => write!(f, "join the federation (fed-node join)"),
-            Self::Append { file, what, .. } => write!(f, "add {what} to {file}"),
-            Self::Close(files, _) => {
-                let files = Vec::from_iter(files.iter().map(|file| file.display().to_string()));
-                write!(f, "let only root and Asterisk read {}", files.join(" and "))
-            }
+            Self::Append { addition, .. } => match addition {
+                Addition::Transports(port) => write!(f, "add UDP and TCP transports on port {port} to pjsip.conf"),
+                Addition::NoChanSip => write!(
+                    f,
+                    "add a noload for chan_sip, which has no peers and holds PJSIP's port, to modules.conf"
+                ),
+            },
             Self::Stanzas { .. } => write!(
                 f,
-                "add marked blocks to Asterisk's files (fed-node asterisk-config --write)"
+                "add marked blocks to Asterisk's files, and close those with a password to other accounts (fed-node \
+                 asterisk-config --write)"
             ),
             Self::Restart(_) => write!(f, "restart Asterisk once it has no calls"),
             Self::Start { is_active: true } => write!(f, "restart fed-node; established calls continue"),
@@ -156,12 +157,11 @@ impl Step {
                 Ok(())
             }
             Self::Join(token) => run_with_input(program, &["join", "-"], token).map(drop),
-            Self::Append { folder, file, text, .. } => {
-                install::append(folder, file, text).map_err(|error| Failure::of(Exit::Failed, &error))
-            }
-            Self::Close(files, group) => files
-                .iter()
-                .try_for_each(|file| install::close(file, *group).map_err(|error| at(file, &error))),
+            Self::Append {
+                folder,
+                reader,
+                addition,
+            } => install::append(folder, reader, *addition).map_err(|error| Failure::of(Exit::Failed, &error)),
             Self::Stanzas { asterisk, is_restarted } => install_stanzas(program, asterisk, *is_restarted, intent),
             Self::Restart(asterisk) => restart(asterisk, intent),
             Self::Start { .. } => {
@@ -188,7 +188,8 @@ fn restart(asterisk: &Asterisk, intent: Intent) -> Outcome {
 /// Unless a restart follows, it applies the changed files as `asterisk-config` says.
 fn install_stanzas(program: &Path, asterisk: &Asterisk, is_restarted: bool, intent: Intent) -> Outcome {
     let version = asterisk.version.map(|version| format!("--asterisk-version={version}"));
-    let words = ["asterisk-config", "--write", "--output=json"]
+    let user = format!("--asterisk-user={}", asterisk.account.uid);
+    let words = ["asterisk-config", "--write", "--output=json", &user]
         .into_iter()
         .chain(version.as_deref());
     let files: Vec<Value> = serde_json::from_str(&run(program, &Vec::from_iter(words))?).map_err(Failure::failed)?;
