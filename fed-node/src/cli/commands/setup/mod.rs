@@ -12,6 +12,8 @@ use std::time::Duration;
 
 use clap::{Args, Command, FromArgMatches};
 use fed_node_admin::client::Client;
+use fed_node_admin::client::access::Access;
+use fed_node_admin::doctor::{self, Grade};
 use fed_node_base::config::{ConfigFlags, DEFAULT_FILE};
 use fed_node_base::{Exit, Failure, Outcome, talk};
 use fed_proto::client as pb;
@@ -91,40 +93,45 @@ pub(in crate::cli) async fn execute(call: &Invocation<'_>, mut args: SetupArgs) 
         step.apply(&plan.program, intent).map_err(again)?;
     }
     let client = wait_until_ready(call).await?;
-    let mut worst = 0;
-    for words in [&["check", "calls"][..], &["doctor"]] {
-        talk!("* fed-node {}", words.join(" "));
-        worst = worst.max(run_aloud(&plan, words, intent)?);
+    talk!("* fed-node check calls");
+    let calls = run_aloud(&plan, &["check", "calls"], intent)?;
+    talk!("* fed-node doctor");
+    let mut report = doctor::examine(None, &ConfigFlags::default(), &Access::default()).await;
+    match intent.output {
+        Output::Json => talk!("{}", report.lines()),
+        output => print(output, &report)?,
     }
-    advise(&client, &plan, intent).await?;
-    match worst {
-        0 => {
+    advise(&client).await?;
+    if offer_adoption(&client, &plan, intent).await? {
+        report.checks.retain(|row| row.check != doctor::RESOLVED_BY_ADOPTION);
+    }
+    match report.checks.iter().map(|row| row.grade).fold(calls, Grade::max) {
+        Grade::Ok | Grade::Skipped => {
             talk!("this server is ready");
             Ok(())
         }
-        9 => Err(Failure::new(
+        Grade::Warn => Err(Failure::new(
             Exit::Warned,
             "this server is set up, with the warnings above",
         )),
-        _ => Err(Failure::new(
+        Grade::Fail => Err(Failure::new(
             Exit::Broken,
             "this server is set up, but see the failures above",
         )),
     }
 }
 
-/// Runs a command of the installed program, and returns its exit code. With JSON output, stdout has only the plan.
-fn run_aloud(plan: &Plan, words: &[&str], intent: Intent) -> Outcome<i32> {
+/// Runs a command of the installed program, and grades its exit code. With JSON output, stdout has only the plan.
+fn run_aloud(plan: &Plan, words: &[&str], intent: Intent) -> Outcome<Grade> {
     let mut command = std::process::Command::new(&plan.program);
     if intent.output == Output::Json {
         command.stdout(std::io::stderr());
     }
-    Ok(command
-        .args(words)
-        .status()?
-        .code()
-        .filter(|code| [0, 9].contains(code))
-        .unwrap_or(10))
+    Ok(match command.args(words).status()?.code() {
+        Some(0) => Grade::Ok,
+        Some(9) => Grade::Warn,
+        _ => Grade::Fail,
+    })
 }
 
 /// Waits for a quorum and for Asterisk. A node that answers is checked in any case, because `doctor` names the cause.
@@ -151,7 +158,7 @@ async fn wait_until_ready(call: &Invocation<'_>) -> Outcome<Client> {
     }
 }
 
-async fn advise(client: &Client, plan: &Plan, intent: Intent) -> Outcome {
+async fn advise(client: &Client) -> Outcome {
     let members = client
         .api
         .clone()
@@ -169,6 +176,11 @@ async fn advise(client: &Client, plan: &Plan, intent: Intent) -> Outcome {
         ),
         _ => {}
     }
+    Ok(())
+}
+
+/// Returns whether the server's own extensions have been adopted, or that is the next step and nobody could be asked.
+async fn offer_adoption(client: &Client, plan: &Plan, intent: Intent) -> Outcome<bool> {
     let survey = HomesClient::new(client.channel())
         .survey_home(pb::SurveyHomeRequest::default())
         .await;
@@ -179,16 +191,17 @@ async fn advise(client: &Client, plan: &Plan, intent: Intent) -> Outcome {
     let count = unadopted.map_or(0, |survey| {
         survey.numbers.iter().filter(|of| !of.endpoint.is_empty()).count()
     });
-    if count > 0 {
-        talk!(
-            "\nThis server has {count} extension(s) of its own. `fed-node adopt` makes them reachable from all servers, \
-             and leaves their configuration as it is; `fed-node adopt --dry-run` shows how."
-        );
-        if !intent.yes && std::io::stdin().is_terminal() && intent.confirm("Adopt them now?").is_ok() {
-            run_aloud(plan, &["adopt"], intent)?;
-        }
+    if count == 0 {
+        return Ok(false);
     }
-    Ok(())
+    talk!(
+        "\nThis server has {count} extension(s) of its own. `fed-node adopt` makes them reachable from all servers, and \
+         leaves their configuration as it is; `fed-node adopt --dry-run` shows how."
+    );
+    if intent.yes || !std::io::stdin().is_terminal() {
+        return Ok(true);
+    }
+    Ok(intent.confirm("Adopt them now?").is_ok() && run_aloud(plan, &["adopt"], intent)? != Grade::Fail)
 }
 
 fn flags(keys: &[(&'static str, String)]) -> ConfigFlags {
