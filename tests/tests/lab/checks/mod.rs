@@ -1,5 +1,6 @@
 //! `check calls`, `doctor`, `where` and `setup`.
 
+mod database;
 mod exam;
 mod setup;
 
@@ -27,6 +28,12 @@ pub(crate) fn cases() -> Vec<Case> {
         full(&exam::EXAM).once(exam::each_fault_of_calls_is_named).consuming(),
         full(&exam::EXAM)
             .once(exam::each_fault_of_the_installation_is_named)
+            .consuming(),
+        full(&database::ONLY_TABLES)
+            .once(database::a_pbx_with_endpoints_only_in_tables_joins_and_keeps_its_tables)
+            .consuming(),
+        full(&EMPTY)
+            .once(setup::a_pbx_in_roots_folder_is_set_up_in_one_run_and_gets_its_files_back)
             .consuming(),
         full(&EMPTY)
             .once(setup::three_servers_need_one_command_each)

@@ -12,7 +12,7 @@ use fed_tests::eventually;
 use fed_tests::lab::{Container, Lab, Version, fed_node_binary, password_of, replacements};
 use fed_tests::phone::{Phone, Transport};
 
-use super::is_green;
+use super::{database, is_green};
 use crate::support::DEADLINE;
 use crate::support::parties::hear_each_other;
 
@@ -120,6 +120,39 @@ pub(super) fn three_servers_need_one_command_each(lab: &mut Lab) -> Result<()> {
     for (server, other) in [(&first, &second), (&second, &first)] {
         the_unit_protects_the_host_and_the_calls(lab, server, other)?;
     }
+    Ok(())
+}
+
+/// It has few files, no transport, a mailbox, and its endpoints only in a database.
+pub(super) fn a_pbx_in_roots_folder_is_set_up_in_one_run_and_gets_its_files_back(lab: &mut Lab) -> Result<()> {
+    let server = boot(lab, Version::V22, 1)?;
+    // SQLite resolves links, and so would not find the container's folder.
+    database::write(&server.file("/etc/asterisk"), &lab.logs(), "200")?;
+    fs::copy(lab.logs().join("own.db"), server.file("/var/spool/asterisk/own.db"))?;
+    server.sh(&format!(
+        "cd /etc/asterisk; printf '{OWN_DIALPLAN} same => n,VoiceMail(200)\\n' >extensions.conf
+         rm http.conf ari.conf queues.conf cdr_manager.conf; chown asterisk /var/spool/asterisk/own.db
+         chown -R root: .; chmod -R go+rX .; systemctl restart asterisk"
+    ))?;
+    eventually(DEADLINE, || server.sh("asterisk -rx 'core waitfullybooted'"))?;
+    let files = "cd /etc/asterisk; for file in *.conf; do
+        [ ! -s $file ] || [ $file != ${file#fed-} ] || echo $(stat -c '%U:%G %a' $file; md5sum $file); done";
+    let before = server.sh(files)?;
+
+    let said = set_up(&server, "")?;
+    ensure!(said.contains("1 extension(s) of its own"), "{said}");
+    server.sh("fed-node adopt; fed-node doctor")?;
+    lab.phone("200", &password_of("200"), Transport::Udp)?
+        .register(sip(&server))?;
+
+    // Its endpoint needs the transports that setup has added.
+    server.sh("systemctl stop fed-node; fed-node asterisk-config --remove")?;
+    let after = server.sh(files)?;
+    let changed = Vec::from_iter(after.lines().filter(|line| !before.contains(line)));
+    ensure!(
+        matches!(changed[..], [only] if only.ends_with(" pjsip.conf")),
+        "{changed:?}"
+    );
     Ok(())
 }
 
