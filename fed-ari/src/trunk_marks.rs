@@ -28,8 +28,7 @@ pub(crate) fn recorded(capabilities: &[String], node: NodeId) -> Vec<IpAddr> {
 /// The addresses from which a node with the capabilities `own` accepts the mark of `peer`. `None` if it identifies that
 /// peer by address alone.
 pub(crate) fn sources(own: &[String], peer: &Node) -> Option<Vec<IpAddr>> {
-    // A node that has never reached its Asterisk has no trunks yet, and its own trunk may be about to register.
-    let sends = peer.asterisk_version.is_none() || peer.capabilities.iter().any(|name| name == SENDS);
+    let sends = peer.capabilities.iter().any(|name| name == SENDS);
     let addresses = match peer.sip_address.parse::<SocketAddr>() {
         Ok(address) => vec![address.ip()],
         Err(_) => recorded(own, peer.id),

@@ -10,7 +10,8 @@ use crate::config::Config;
 pub enum Release {
     /// 8f4c0ed or 8137379, whose stanzas serve the features up to this level.
     UpToLevel(u32),
-    /// A later one, whose stanzas differ only in `extensions.conf` and `manager.conf`. Those of 3f22859 serve no homes.
+    /// A later one, whose stanzas differ only in `extensions.conf`, `manager.conf` and the order of PJSIP's identifiers.
+    /// Those of 3f22859 serve no homes.
     Earlier,
     /// This one, or there are none.
     This,
@@ -37,11 +38,13 @@ pub fn of(config: &Config) -> Release {
 pub(super) fn explains_difference(config: &Config, plan: &Plan, file: &str) -> bool {
     let release = of(config);
     let agi = |text: &str| Some(text.split_once("agi://")?.1.split_once('/')?.0.to_owned());
+    let orders_identifiers = |text: &String| text.contains("endpoint_identifier_order");
     match (release, block(config, file)) {
         (Release::This, _) => false,
         (_, Some(block)) if file == "extensions.conf" => {
             agi(&block) == plan.shown().get(file).and_then(|text| agi(text))
         }
+        _ if file == "pjsip.conf" && plan.shown().get(file).is_some_and(orders_identifiers) => true,
         (Release::UpToLevel(_), block) => block.is_some() || !FILES.contains(&file),
         (Release::Earlier, block) => block.is_some() && file == "manager.conf",
     }

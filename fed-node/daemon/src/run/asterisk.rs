@@ -337,7 +337,6 @@ pub(super) async fn tell(
                 .chain(has_services.then_some(fed_core::services::CAPABILITY))
                 .chain(is_native.then_some(fed_ari::trunk_media::CAPABILITY))
                 .chain(services.ari.is_none().then_some(fed_ari::classic::WITHOUT_PJSIP))
-                .chain(services.ari.is_some().then_some(fed_ari::trunk_marks::SENDS))
                 .map(str::to_owned)
                 .chain(reads_marks.iter().flatten().cloned())
                 .chain(inabilities.borrow_and_update().clone())

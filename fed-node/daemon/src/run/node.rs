@@ -120,6 +120,7 @@ impl Running {
         let refusals = Arc::new(refusals);
         let door = Arc::new(door(config, &cluster, refusals.clone())?);
         let services = services::new(config, &cluster, &port, client.clone());
+        let has_pjsip = services.ari.is_some();
         let used = datadir::used_capabilities(&config.data_dir);
         let router = Arc::new(Router::remembering(port.clone(), used));
         services.register_handlers(&router);
@@ -272,7 +273,11 @@ impl Running {
             metrics,
         };
 
-        let wanted = node_record(config, &cluster, &addresses);
+        let mut wanted = node_record(config, &cluster, &addresses);
+        // From the first record on, or the other nodes would take the REGISTER of this server's own trunk for ours.
+        wanted
+            .capabilities
+            .extend(has_pjsip.then(|| fed_ari::trunk_marks::SENDS.to_owned()));
         record::warn_of_another_address(&cluster.members(), &wanted);
         let member = cluster.clone();
         tasks.spawn(async move {
