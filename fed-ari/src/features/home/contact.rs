@@ -100,6 +100,8 @@ async fn put_receiver(services: &Services, ari: &AriClient, addresses: &[SocketA
         ("trust_id_inbound", "yes"),
         ("send_connected_line", "no"),
         ("allow_subscribe", "no"),
+        // An update copies the endpoint, and would take the `<unknown>` of an unset caller ID for a number.
+        ("callerid", ""),
         ("allow_transfer", "no"),
         ("t38_udptl", "yes"),
         ("t38_udptl_ec", "redundancy"),
