@@ -67,6 +67,10 @@ pub(crate) const PARKING_LOT: &str = "fed";
 /// The endpoint, auth and publication by which fed-node sets device and mailbox states.
 pub(crate) const PUBLISHER: &str = "fed-publisher";
 
+/// Where its requests come from. Not 127.0.0.1: an `identify` for that address would claim them before their user name is
+/// considered.
+pub(crate) const PUBLISHER_SOURCE: std::net::Ipv4Addr = std::net::Ipv4Addr::new(127, 102, 101, 100);
+
 /// The field of that endpoint that holds the AMI address. fed-node reads it over ARI, so it needs no access to
 /// `manager.conf`, and never tries to log in to an Asterisk without these stanzas.
 pub(crate) const AMI_ADDRESS: &str = "@fed_ami";

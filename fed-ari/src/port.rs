@@ -46,6 +46,12 @@ pub trait MapPort: Send + Sync + 'static {
     /// The newest revision this node has applied. Cheap: asked for every event.
     fn applied(&self) -> Revision;
 
+    /// The feature level of the federation, above which it refuses commands.
+    #[doc(hidden)]
+    fn feature_level(&self) -> u32 {
+        u32::MAX
+    }
+
     /// Whatever this node has applied, at once. Never waits for the cluster.
     fn local(&self) -> MapSnapshot;
 

@@ -3,14 +3,14 @@
 use fed_core::{
     call::{Action, Call, Live, Origin, Plan},
     capability::{self, Claims, Path, ReplayGuard, Spent},
-    ids::{DeviceId, NodeId},
+    ids::{DeviceId, NodeId, Number},
     kv::StoreError,
     map::MapView,
     route::{Caller, Cause, Outside, Place},
 };
 
 use super::{
-    dialling::{Dialling, Does, Leg, Stage},
+    dialling::{Dialling, Does, Leg, Stage, member_leg},
     source::Source,
     turns::{Turn, left},
 };
@@ -188,6 +188,13 @@ fn route(
                         by,
                         dial,
                     }
+                }));
+                let at_home = step.at_home.iter().filter_map(|user| Number::new(user.as_str()).ok());
+                legs.extend(at_home.map(|number| Leg::Outside {
+                    dial: member_leg(number.as_str()) + "/n",
+                    number,
+                    context: String::new(),
+                    by: None,
                 }));
                 Does::Ring(legs)
             }

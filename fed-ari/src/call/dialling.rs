@@ -8,7 +8,10 @@ use fed_core::{
     services::ServiceCall,
 };
 
-use crate::live::{Note, Outcome};
+use crate::{
+    live::{Note, Outcome},
+    names::DEVICES_CONTEXT,
+};
 
 /// One thing to dial.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,6 +50,11 @@ impl Leg {
         }
     }
 
+    /// Whether it calls a member of a group through the dialplan of its home.
+    pub(super) fn is_member(&self) -> bool {
+        matches!(self, Self::Outside { number, dial, .. } if dial.starts_with(&member_leg(number.as_str())))
+    }
+
     /// The other node that it leads to.
     pub(super) const fn node(&self) -> Option<NodeId> {
         match self {
@@ -54,6 +62,11 @@ impl Leg {
             Self::There { node, .. } => Some(*node),
         }
     }
+}
+
+/// How the dial string of such a member's leg begins, and the name of its channel.
+pub(super) fn member_leg(user: &str) -> String {
+    format!("Local/{user}@{DEVICES_CONTEXT}")
 }
 
 /// What a stage does.
@@ -113,7 +126,7 @@ impl Dialling {
             None => is_unreachable.then_some(Outcome::Missed),
             Some(Does::Ring(legs)) => legs
                 .iter()
-                .any(|leg| !matches!(leg, Leg::Outside { .. }))
+                .any(|leg| leg.is_member() || !matches!(leg, Leg::Outside { .. }))
                 .then_some(Outcome::Missed),
             Some(Does::Enter(call)) => match call.service.entry() {
                 "fed-feature/blocked" | "fed-feature/enter" => None,

@@ -236,7 +236,8 @@ fn rings_several_users(view: &MapView<'_>, decision: &Dialling) -> bool {
             Leg::Outside { .. } => None,
         });
     let mut users = devices.filter_map(|device| view.user_at_id(device).ok()?);
-    users.next().is_some_and(|first| users.any(|user| user != first))
+    let mut legs = decision.stages().iter().flat_map(Stage::legs);
+    legs.any(Leg::is_member) || users.next().is_some_and(|first| users.any(|user| user != first))
 }
 
 /// Whether a trunk leg offers only the caller's codec without the pre-dial handler.

@@ -4,6 +4,7 @@ use std::{collections::HashMap, io};
 
 use fed_core::{
     call::Origin,
+    features::home::HomeExtension,
     ids::DeviceId,
     route::{Dialled, resolve},
 };
@@ -12,7 +13,7 @@ use super::{
     Ask, Ending, Question, Router, Source, Turn, Variables, admission,
     channel::{Channel, read},
     contacts,
-    dialling::Dialling,
+    dialling::{Dialling, member_leg},
     in_vain,
     legs::{Caller, LABEL, PRE_DIAL, extend_for_mobile, isolate_members, leg_variables},
     media::Audio,
@@ -156,6 +157,14 @@ pub(super) async fn answer(
             .map_err(io::Error::other)?;
     }
     source.is_shared = shared == "1";
+    // A group calls a member through its home, as a queue does.
+    if source.is_shared
+        && source.origin == Origin::Dialled
+        && channel.name().starts_with(&member_leg(&dialled))
+        && matches!(HomeExtension::of(&snapshot.view(), &dialled), Ok(Some(_)))
+    {
+        source.origin = Origin::Queue;
+    }
     source.received = Some(received).filter(|number| !number.is_empty());
     source.is_withheld =
         presentation.starts_with("prohib") || NO_NUMBER.contains(&number.to_ascii_lowercase().as_str());

@@ -9,7 +9,7 @@ use std::{
 use fed_core::{
     call::{Diversions, Live, LocalTime, Origin},
     features::{
-        home::{Home, HomeExtension},
+        home::{Home, HomeExtension, HomeNumber},
         site::needs_address,
     },
     ids::{DeviceId, NodeId, UserId},
@@ -122,9 +122,11 @@ impl Source {
         };
         let inherited = prefix_display(prefix).map(|(name, value)| (format!("_{name}"), value.to_owned()));
         let (published, mut set) = (home.published(shown), Variables::from(inherited));
-        if let Some(Dialled::User(user)) = resolve(view, &published)?
-            && HomeExtension::of(view, user.as_str())?.is_some_and(|of| of.home == *name)
-        {
+        let of = match resolve(view, &published)? {
+            Some(Dialled::User(user)) => HomeExtension::of(view, user.as_str())?.map(|of| of.home),
+            _ => HomeNumber::of(view, &published)?.map(|of| of.home),
+        };
+        if of.as_ref() == Some(name) {
             set.push(("CALLERID(num)".to_owned(), published));
         }
         Ok(set)

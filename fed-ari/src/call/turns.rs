@@ -35,6 +35,7 @@ impl Turn {
                     .iter()
                     .map(|target| target.device.as_str())
                     .chain(mobile)
+                    .chain(stage.at_home.iter().map(|user| user.as_str()))
                     .any(rang)
             }
             Action::DialOut(outside) => rang(outside.number.as_str()),

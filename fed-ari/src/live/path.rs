@@ -156,6 +156,16 @@ impl Model {
         }
     }
 
+    /// The channel that has entered a home's dialplan, and to whose call that dialplan has added this channel.
+    pub(crate) fn entered_before(&self, name: &str) -> Option<String> {
+        let channel = self.channel(name)?;
+        let has_entered = |other: &super::Channel| other.is_in_own_dialplan && other.linked == channel.linked;
+        let mut others = self.channels_of(&channel.call).filter(|other| *other != name);
+        others
+            .find(|other| self.channel(other).is_some_and(has_entered))
+            .cloned()
+    }
+
     /// Whether a channel stands for a phone at another server, but that server has connected it to something else.
     pub(crate) fn has_lost_visitor(&self, name: &str) -> bool {
         let Some((channel, visitor)) = self.channels.get(name).and_then(|of| Some((of, of.visitor.as_ref()?))) else {

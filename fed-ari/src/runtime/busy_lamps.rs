@@ -53,7 +53,7 @@ impl Name {
         Ok(match self {
             Self::Fed(name) => {
                 resolve(view, name)?.is_some()
-                    || view.record::<HomeNumber>(name)?.is_some()
+                    || HomeNumber::of(view, name)?.is_some()
                     || Slot::named(view, name)?.is_some()
                     || Lamp::of_code(view, name, local_time)?.is_some()
             }

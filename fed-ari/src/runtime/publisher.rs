@@ -1,7 +1,7 @@
 //! Sets device and mailbox states in this node's Asterisk by SIP PUBLISH, which neither ARI nor AMI can do.
 
 use std::{
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    net::{IpAddr, Ipv6Addr, SocketAddr},
     time::{Duration, Instant},
 };
 
@@ -13,16 +13,13 @@ use crate::{
     ami::Ami,
     client::{AriClient, ObjectType},
     digest::{md5_hex, random_hex},
-    names::PUBLISHER,
+    names::{PUBLISHER, PUBLISHER_SOURCE},
     sip::Message,
     sip::reachable,
 };
 
 /// Asterisk keeps one state per device and entity id, and shows the busiest.
 const ENTITY_ID: &str = "02:66:65:64:00:01";
-
-/// Not 127.0.0.1: an `identify` for that address would claim the requests before their user name is considered.
-const SOURCE: Ipv4Addr = Ipv4Addr::new(127, 102, 101, 100);
 
 /// Asterisk accepts a nonce for 32 s.
 const NONCE_LIFETIME: Duration = Duration::from_secs(25);
@@ -61,7 +58,7 @@ impl<'a> Account<'a> {
         let _pushing = self.pushing.lock().await;
         self.ari.put_object(ObjectType::Auth, PUBLISHER, &auth).await?;
         let source: IpAddr = if server.is_ipv4() {
-            SOURCE.into()
+            PUBLISHER_SOURCE.into()
         } else {
             Ipv6Addr::LOCALHOST.into()
         };

@@ -26,7 +26,7 @@ pub const DIALPLAN_MODULES: &[&str] = &[
 
 /// Tells this release's stanzas from those of earlier ones. The first change of any stanza after a release raises it.
 #[doc(hidden)]
-pub const STAMP: &str = "; Stanzas, revision 4.";
+pub const STAMP: &str = "; Stanzas, revision 5.";
 
 /// Replaces `@NAME@`: the dialled extension, without the characters that no number or name contains.
 pub(super) const NAME: &str = r"${FILTER(0-9A-Za-z+*#._\x2D,${EXTEN})}";

@@ -2,6 +2,7 @@
 
 use super::service::ServiceCall;
 use crate::features::mobile::MobileLeg;
+use crate::ids::UserId;
 use crate::route::{Cause, Outside, StageCondition, Target};
 
 /// What to do with a call, and why.
@@ -33,6 +34,8 @@ pub struct Step {
     pub on: StageCondition,
     /// A mobile that rings together with the devices, of which there may then be none.
     pub mobile: Option<MobileLeg>,
+    /// Members of a group who ring together with the devices, each through the dialplan of its home.
+    pub at_home: Vec<UserId>,
     /// What the phones show before the caller's name.
     pub name_prefix: Option<String>,
 }
@@ -47,6 +50,7 @@ impl Step {
             after,
             on,
             mobile: None,
+            at_home: Vec::new(),
             name_prefix: None,
         }
     }

@@ -202,7 +202,7 @@ impl Planner<'_> {
     pub(crate) fn dial(&mut self, dialled: &str, follows: Follows) -> Decided {
         match resolve(self.view, dialled)? {
             // The queue ends a member's leg by its own timeout.
-            Some(Dialled::User(id)) if self.call.origin == Origin::Queue && !home::lacks_device(self.view, &id)? => {
+            Some(Dialled::User(id)) if self.call.origin == Origin::Queue && !home::rings_at_home(self, &id)? => {
                 match self.member(&id)? {
                     Ok(targets) => self.ring(targets, LONGEST_RING_S, None).map(|_| Ok(())),
                     Err(cause) => Ok(Err(cause)),

@@ -89,6 +89,8 @@ fn every_dialplan_context_is_documented() {
     let actual = fed_ari::stanzas::context_names()
         // These are installed apart from the call path.
         .chain(["fed-edge", "fed-readers", "fed-standby", "fed-standby-check"])
+        // A home's directory has these.
+        .chain(["fed-certain-emergency", "fed-published", "fed-elsewhere"])
         .map(|name| match name.strip_prefix("fed-queue-key-") {
             Some(_) => "fed-queue-key-*".to_owned(),
             None => name.to_owned(),

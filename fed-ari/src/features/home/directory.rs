@@ -10,165 +10,104 @@ use std::{
     path::Path,
 };
 
-use fed_core::{
-    features::home::{Home, HomeExtension, HomeNumber, is_digits},
-    kv::StoreError,
-    map::MapView,
-    services::{Patterns, emergency_numbers},
-};
-
-use super::{
-    dialplan::{self, ADDED},
-    survey::Found,
-};
 use crate::{
-    ami::{Action, Ami, AmiError},
+    ami::{Action, Ami, AmiError, Packet},
     names::LOCAL_EMERGENCY,
     runtime::config_file::unless_refused,
 };
 
-/// Asterisk searches a context linearly.
-const MOST: usize = 25_000;
+/// Has the emergency numbers that precede a visitor's own numbers. No call enters it.
+pub(super) const CERTAIN_EMERGENCY: &str = "fed-certain-emergency";
+/// Leads to each published number that is not in the context of the phones.
+pub(super) const PUBLISHED: &str = "fed-published";
+/// Has the numbers that a switch precedes.
+pub(super) const BEHIND_SWITCH: &str = "fed-elsewhere";
 
-/// Where Asterisk sends an attended transfer whose other call is at another server.
-const REPLACES: &str = "external_replaces";
+/// How the steps in the administrator's contexts begin.
+pub(super) const DIRECTORY: &str = "fed-directory,";
+pub(super) const TRANSFER: &str = "fed-transfer,";
 
-/// A context and an extension.
-type Place = (String, String);
+/// A context, an extension and a priority.
+pub(super) type Place = (String, String, u32);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Directory {
-    /// The target of each extension's `Goto`.
-    pub(super) jumps: BTreeMap<Place, String>,
-    pub(super) hints: BTreeSet<Place>,
+    /// The application and data of each step.
+    pub(super) steps: BTreeMap<Place, (String, String)>,
+    /// Contexts and extensions.
+    pub(super) hints: BTreeSet<(String, String)>,
+    /// The contexts that include [`BEHIND_SWITCH`].
+    pub(super) includes: BTreeSet<String>,
 }
 
 impl Directory {
-    /// Also returns the numbers that this home's phones cannot dial, each with the reason.
-    pub(super) fn of(
-        view: &MapView<'_>,
-        (name, home): (&str, &Home),
-        found: &Found,
-    ) -> Result<(Self, Vec<String>), StoreError> {
-        let (mut directory, mut conflicts, mut numbers) = (Self::default(), Vec::new(), Vec::new());
-        for (extension, context) in &found.emergency {
-            // If `fed-users` precedes the route, the home's own phones come this way too, and must keep their numbers.
-            let callback = home
-                .callback
-                .as_deref()
-                .filter(|_| *context == home.context)
-                .unwrap_or_default();
-            let target = format!("{}${{EXTEN}}~{context}~{callback},1", ADDED[1]);
-            directory
-                .jumps
-                .insert((LOCAL_EMERGENCY.to_owned(), extension.clone()), target);
-        }
-        if !found.numbers.contains_key(REPLACES) {
-            let place = (found.directory.clone(), REPLACES.to_owned());
-            directory.jumps.insert(place, format!("{}s,1", ADDED[2]));
-        }
-        for user in view.users(None, usize::MAX)?.into_iter().map(|user| user.value) {
-            let of = HomeExtension::of(view, user.id.as_str())?.map(|of| of.home);
-            numbers.extend(
-                user.numbers
-                    .into_iter()
-                    .map(|number| (String::from(number), of.clone())),
-            );
-        }
-        for number in view.record_numbers()?.into_iter().map(String::from) {
-            let of = view.record::<HomeNumber>(&number)?.map(|of| of.value.home);
-            numbers.push((number, of));
-        }
-        let emergency = [emergency_numbers(view)?, Patterns::of(&found.survey.emergency)];
-        for (number, of) in numbers
-            .into_iter()
-            .filter(|(number, _)| is_digits(number) && number.len() > 1)
-        {
-            let own = found
-                .numbers
-                .get(&number)
-                .map(|context| format!("{number} in {context}"));
-            let pattern = found.patterns.iter().find(|(pattern, _)| pattern.matches(&number));
-            let why = match own.or(pattern.map(|(_, place)| place.clone())) {
-                _ if emergency.iter().any(|all| all.find(&number).is_some()) => "it is an emergency number".to_owned(),
-                Some(place) => format!("this dialplan has {place}"),
-                None if directory.jumps.len() >= MOST => {
-                    conflicts.push(format!("only {MOST} of the federation's numbers can be dialled here"));
-                    break;
-                }
-                None => {
-                    let place = (found.directory.clone(), number.clone());
-                    directory
-                        .hints
-                        .extend((!found.hints.contains_key(&number)).then(|| place.clone()));
-                    directory.jumps.insert(place, format!("{}{number},1", ADDED[0]));
-                    continue;
-                }
-            };
-            conflicts.extend(match of {
-                Some(of) if of == name => None,
-                Some(of) => Some(format!(
-                    "{number} of {of} cannot be dialled here, because {why}: give {of} a --prefix"
-                )),
-                None => Some(format!(
-                    "the federation's {number} cannot be dialled here, because {why}"
-                )),
-            });
-        }
-        Ok((directory, conflicts))
+    pub(super) fn add(&mut self, (context, extension, priority): (&str, &str, u32), application: &str, data: String) {
+        let place = (context.to_owned(), extension.to_owned(), priority);
+        self.steps.insert(place, (application.to_owned(), data));
     }
 
-    fn contexts(&self) -> BTreeSet<&str> {
-        self.jumps.keys().map(|(context, _)| context.as_str()).collect()
+    /// Takes a row of `ShowDialPlan`, if it is part of a directory. The administrator's own step has a variable.
+    pub(super) fn take(&mut self, row: &Packet, caller: Option<&str>) -> bool {
+        let (context, application, data) = (row.get("Context"), row.get("Application"), row.get("AppData"));
+        let name = row.get("Extension").to_owned() + &caller.map(|of| format!("/{of}")).unwrap_or_default();
+        let is_step = [LOCAL_EMERGENCY, CERTAIN_EMERGENCY, PUBLISHED].contains(&context)
+            || data.strip_prefix(DIRECTORY).is_some_and(|rest| !rest.starts_with('$'))
+            || data.starts_with(TRANSFER);
+        match row.get("Priority").parse() {
+            Ok(priority) if is_step => self.add((context, &name, priority), application, data.to_owned()),
+            Err(_) if application.starts_with("Fed:") => drop(self.hints.insert((context.to_owned(), name))),
+            _ if row.get("IncludeContext") == BEHIND_SWITCH => drop(self.includes.insert(context.to_owned())),
+            _ => return false,
+        }
+        true
     }
 
     /// A second section of a context adds to it. Unlike `(+)`, it does not fail if the first is gone.
     pub(super) fn text(&self) -> String {
-        let mut text = "; Written by fed-node. See `fed-node adopt --help`.\n".to_owned();
-        let mut open = "";
-        for (place @ (context, extension), target) in &self.jumps {
-            if std::mem::replace(&mut open, context) != context {
-                text += &format!("\n[{context}]\n");
-            }
-            text += &format!("exten => {extension},1,Goto({target})\n");
-            if self.hints.contains(place) {
-                text += &format!("exten => {extension},hint,Fed:{extension}\n");
-            }
+        let steps = self
+            .steps
+            .iter()
+            .map(|((context, extension, priority), (application, data))| {
+                (
+                    context,
+                    format!("exten => {extension},{priority},{application}({data})\n"),
+                )
+            });
+        let hints = (self.hints.iter())
+            .map(|(context, extension)| (context, format!("exten => {extension},hint,Fed:{extension}\n")));
+        let includes = (self.includes.iter()).map(|context| (context, format!("include => {BEHIND_SWITCH}\n")));
+        let mut sections = BTreeMap::<&String, String>::new();
+        for (context, line) in steps.chain(hints).chain(includes) {
+            sections.entry(context).or_default().push_str(&line);
         }
-        text
+        let sections = sections
+            .into_iter()
+            .map(|(context, lines)| format!("\n[{context}]\n{lines}"));
+        "; Written by fed-node. See `fed-node adopt --help`.\n".to_owned() + &String::from_iter(sections)
     }
 
-    /// What Asterisk has of an earlier directory, in this one's contexts and in those of the file.
-    pub(super) async fn loaded(&self, ami: &Ami, file: &Path) -> Result<Self, AmiError> {
-        let (text, mut loaded) = (fs::read_to_string(file).unwrap_or_default(), Self::default());
-        let mut contexts = self.contexts();
-        contexts.extend(
-            text.lines()
-                .filter_map(|line| line.strip_prefix('[')?.strip_suffix(']')),
-        );
-        for context in contexts {
-            for row in dialplan::list(ami, context).await? {
-                let (place, data) = (
-                    (context.to_owned(), row.get("Extension").to_owned()),
-                    row.get("AppData"),
-                );
-                if row.get("Priority") == "hint" {
-                    loaded.hints.insert(place);
-                } else if row.get("Priority") == "1" && ADDED.iter().any(|start| data.starts_with(start)) {
-                    loaded.jumps.insert(place, data.to_owned());
-                }
-            }
-        }
-        Ok(loaded)
+    /// The part of `added` that is in this directory's contexts or in those of the file. The rest only looks like it.
+    pub(super) fn loaded(&self, added: &Self, file: &Path) -> Self {
+        let (text, mut loaded) = (fs::read_to_string(file).unwrap_or_default(), added.clone());
+        let saved = text
+            .lines()
+            .filter_map(|line| line.strip_prefix('[')?.strip_suffix(']'));
+        let contexts = BTreeSet::from_iter(self.steps.keys().map(|(context, ..)| context.as_str()).chain(saved));
+        loaded
+            .steps
+            .retain(|(context, ..), _| contexts.contains(context.as_str()));
+        loaded
     }
 
     /// How many extensions differ.
     pub(super) fn distance(&self, loaded: &Self) -> usize {
         let lacking = |one: &Self, other: &Self| {
-            let differs = |(place, target): &(&Place, &String)| other.jumps.get(*place) != Some(*target);
-            one.jumps.iter().filter(differs).count()
+            one.steps
+                .iter()
+                .filter(|(place, step)| other.steps.get(*place) != Some(*step))
+                .count()
         };
-        lacking(self, loaded).max(lacking(loaded, self))
+        lacking(self, loaded).max(lacking(loaded, self)) + self.includes.difference(&loaded.includes).count()
     }
 
     /// Replaces the file, unless it is current.
@@ -183,34 +122,47 @@ impl Directory {
         fs::rename(temporary, file)
     }
 
-    /// Changes Asterisk's dialplan from `loaded` to this. Hints stay until the next reload: see `runtime::readers`.
+    /// Changes Asterisk's dialplan from `loaded` to this. Hints and includes stay until the next reload, because removing
+    /// them is not safe during calls: see `runtime::readers`.
     pub(super) async fn apply(&self, ami: &Ami, loaded: &mut Self) -> Result<(), AmiError> {
-        let action = |name, (context, extension): &Place, priority| {
-            let action = Action::new(name).with("Context", context);
-            action.with("Extension", extension).with("Priority", priority)
+        let action = |name, context: &str, extension: &str| {
+            Action::new(name).with("Context", context).with("Extension", extension)
         };
-        for (place, _) in loaded
-            .jumps
-            .extract_if(.., |place, _| !self.jumps.contains_key(place))
-            .collect::<Vec<_>>()
-        {
-            unless_refused(ami.send(action("DialplanExtensionRemove", &place, "1")).await)?;
-        }
         // Asterisk keeps a sorted list, so it inserts fastest in descending order.
-        for (place, target) in self.jumps.iter().rev() {
-            let before = loaded.jumps.insert(place.clone(), target.clone());
-            if before.as_ref() != Some(target) {
-                let add = action("DialplanExtensionAdd", place, "1").with("Application", "Goto");
+        for (place @ (context, extension, priority), step @ (application, data)) in self.steps.iter().rev() {
+            let before = loaded.steps.insert(place.clone(), step.clone());
+            if before.as_ref() != Some(step) {
+                let add = action("DialplanExtensionAdd", context, extension).with("Priority", priority.to_string());
                 // An extension that the administrator has just added stays.
-                let replaces = if before.is_some() { "yes" } else { "no" };
+                let add = add.with("Replace", if before.is_some() { "yes" } else { "no" });
                 unless_refused(
-                    ami.send(add.with("ApplicationData", target).with("Replace", replaces))
+                    ami.send(add.with("Application", application).with("ApplicationData", data))
                         .await,
                 )?;
             }
-            if self.hints.contains(place) && loaded.hints.insert(place.clone()) {
-                let add = action("DialplanExtensionAdd", place, "hint");
-                unless_refused(ami.send(add.with("Application", format!("Fed:{}", place.1))).await)?;
+        }
+        for context in self
+            .includes
+            .iter()
+            .filter(|context| loaded.includes.insert((*context).clone()))
+            .collect::<Vec<_>>()
+        {
+            unless_refused(
+                ami.command(&format!("dialplan add include {BEHIND_SWITCH} into {context}"))
+                    .await,
+            )?;
+        }
+        // Last, so that a number that moves always has one of its places.
+        for ((context, extension, priority), _) in
+            Vec::from_iter(loaded.steps.extract_if(.., |place, _| !self.steps.contains_key(place)))
+        {
+            let remove = action("DialplanExtensionRemove", &context, &extension);
+            unless_refused(ami.send(remove.with("Priority", priority.to_string())).await)?;
+        }
+        for place @ (context, extension) in self.hints.iter().rev() {
+            if loaded.hints.insert(place.clone()) {
+                let add = action("DialplanExtensionAdd", context, extension).with("Priority", "hint");
+                unless_refused(ami.send(add.with("Application", format!("Fed:{extension}"))).await)?;
             }
         }
         Ok(())

@@ -2,13 +2,16 @@
 
 use fed_core::{
     call::{Destination, Origin},
-    features::home::{Home, HomeExtension, HomeNumber},
+    features::home::{Home, HomeExtension, HomeNumber, is_number},
     ids::{DeviceId, NodeId, UserId},
     map::MapView,
-    route::Cause,
+    route::{Cause, resolve},
 };
 
-use super::{NOWHERE, freepbx, is_vouched_for, keeper::Latest, outcome_at, seems_up, survey::Found};
+use super::{
+    NOWHERE, directory::PUBLISHED, freepbx, is_vouched_for, keeper::Latest, member, outcome_at, remote, seems_up,
+    survey::Found,
+};
 use crate::{
     ami::text::endpoint,
     call::{Context, Ending, MOST_PASSES, Result, Source, Step, Then},
@@ -33,16 +36,29 @@ fn node(view: &MapView<'_>, id: &str) -> Result<Option<NodeId>> {
         .flatten())
 }
 
-/// The user whose own channel this is. A caller ID proves nothing.
+/// The caller's channel, and the visitor that it stands for. A group, a queue or a forward calls through a Local
+/// channel, which stands for the channel that began the call as long as both present the same number.
+async fn calling_channel(cx: &mut Context<'_>) -> Result<[String; 2]> {
+    let [guest, presented] = cx.read([Source::GUEST, "CALLERID(num)"]).await?;
+    if cx.channel_name().starts_with("Local/") {
+        let first = ["CHANNEL(name)", Source::GUEST, "CALLERID(num)"]
+            .map(|name| format!("IMPORT(${{CHANNEL(linkedid)}},{name})"));
+        let [name, guest, number] = cx.read(first.each_ref().map(String::as_str)).await?;
+        if number == presented {
+            return Ok([name, guest]);
+        }
+    }
+    Ok([cx.channel_name().to_owned(), guest])
+}
+
+/// The user who calls. A caller ID proves nothing.
 async fn party(cx: &mut Context<'_>) -> Result<Option<UserId>> {
-    let ([guest], snapshot) = (cx.read([Source::GUEST]).await?, cx.map());
-    let (view, name) = (snapshot.view(), endpoint(cx.channel_name()).unwrap_or_default());
+    let ([channel, guest], snapshot) = (calling_channel(cx).await?, cx.map());
+    let (view, name) = (snapshot.view(), endpoint(&channel).unwrap_or_default());
     if let Some(user) = HomeExtension::user_at(&view, cx.services.port.here(), name)? {
         return Ok(Some(user));
     }
-    let device = cx
-        .device()
-        .or(node_of_channel(cx.channel_name()).and(DeviceId::new(guest).ok()));
+    let device = cx.device().or(node_of_channel(&channel).and(DeviceId::new(guest).ok()));
     Ok(device.map(|device| view.user_at_id(&device)).transpose()?.flatten())
 }
 
@@ -85,8 +101,13 @@ fn without_home(cx: &Context<'_>) -> Result<Step> {
     })
 }
 
-/// The caller's number as this home shows it, and whether it is one of its own extensions.
-fn caller(view: &MapView<'_>, home: &str, found: &Found, user: &UserId) -> Result<Option<(String, bool)>> {
+/// The caller's number as this home shows it, and whether it is one of its own extensions. `presented` is the caller ID.
+fn caller(
+    view: &MapView<'_>,
+    home: &str,
+    found: &Found,
+    (user, presented): (&UserId, &str),
+) -> Result<Option<(String, bool)>> {
     let extension = HomeExtension::of(view, user.as_str())?;
     if let Some(own) = extension.as_ref().filter(|of| of.home == home) {
         return Ok(own.number.clone().map(|number| (number, true)));
@@ -94,13 +115,18 @@ fn caller(view: &MapView<'_>, home: &str, found: &Found, user: &UserId) -> Resul
     let Some(user) = view.user(user)?.map(|user| user.value) else {
         return Ok(None);
     };
-    let number = user.numbers.first().map_or(user.id.as_str(), |number| number.as_str());
     // This dialplan would take the caller for its own extension with that number.
-    if found.numbers.is_empty() || found.numbers.contains_key(number) {
-        let site = extension.map_or("fed".to_owned(), |of| of.home);
-        return Ok(Some((format!("{site}.{number}"), false)));
-    }
-    Ok(Some((number.to_owned(), false)))
+    let is_own = |number: &str| found.numbers.is_empty() || found.numbers.contains(number);
+    // Its home may have given it another number than its own.
+    let is_chosen = extension
+        .as_ref()
+        .is_some_and(|of| presented != of.endpoint && Some(presented) != of.number.as_deref());
+    let shown = match user.numbers.first().map_or(user.id.as_str(), |number| number.as_str()) {
+        _ if is_chosen && is_number(presented) && !is_own(presented) => presented.to_owned(),
+        number if is_own(number) => remote::qualified(extension.as_ref().map(|of| of.home.as_str()), number),
+        number => number.to_owned(),
+    };
+    Ok(Some((shown, false)))
 }
 
 /// At the home. The user is the caller, if that is a phone.
@@ -110,9 +136,11 @@ pub(super) async fn arrive(cx: &mut Context<'_>) -> Result<Step> {
     let Some(((name, home), (_, number))) = target.filter(|((name, _), (of, _))| name == of) else {
         return Ok(Step::End(Ending::UNKNOWN));
     };
+    let found = cx.services.state::<Latest>().0.borrow().clone();
+    let [guest, presented, shared] = cx.read([Source::GUEST, "CALLERID(num)", "FED_SHARED"]).await?;
     let identity = match &cx.user {
         Some(user) if is_vouched_for(&snapshot.view(), cx.channel_name(), &snapshot.view().phones_of(user)?)? => {
-            caller(&snapshot.view(), &name, &cx.services.state::<Latest>().0.borrow(), user)?
+            caller(&snapshot.view(), &name, &found, (user, &presented))?
         }
         _ => None,
     };
@@ -124,12 +152,26 @@ pub(super) async fn arrive(cx: &mut Context<'_>) -> Result<Step> {
     if !identity.as_ref().is_some_and(|(_, is_own)| *is_own) {
         cx.set(freepbx::CANNOT_TRANSFER.0, freepbx::CANNOT_TRANSFER.1).await?;
     }
+    // An outside caller's number is public, also if it has come through a group.
+    let is_extension = identity
+        .as_ref()
+        .map_or(resolve(&snapshot.view(), &presented)?.is_some(), |(_, is_own)| !is_own);
+    if found.freepbx.is_some() && is_extension && is_number(&number) {
+        freepbx::hide_extension_from_carrier(cx, &number).await?;
+    }
     // A phone's own channel keeps the context of its endpoint, and a guest's that of its home.
-    let [guest] = cx.read([Source::GUEST]).await?;
     if identity.is_none() || node_of_channel(cx.channel_name()).is_some() && guest.is_empty() {
         cx.set("TRANSFER_CONTEXT", NOWHERE).await?;
     }
-    enter(cx, &home.context, &number, None).await
+    let context = if exists(cx, PUBLISHED, &number).await? {
+        PUBLISHED
+    } else {
+        &home.context
+    };
+    match enter(cx, context, &number, None).await? {
+        Step::Goto(_) if shared == "1" => member::ring(cx, context, &number).await,
+        step => Ok(step),
+    }
 }
 
 /// FreePBX shows its extensions only to each other. An outside caller learns no name here.

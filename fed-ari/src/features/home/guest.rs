@@ -12,7 +12,9 @@ use fed_core::{
 use super::{
     NOWHERE,
     entry::{enter, exists},
-    freepbx, is_vouched_for, outcome_at, seems_up, visit,
+    freepbx, is_vouched_for,
+    keeper::Latest,
+    outcome_at, seems_up, visit,
 };
 use crate::{
     ami::text::endpoint,
@@ -28,6 +30,9 @@ const WAYS: [(&str, Origin); 3] = [
     ("transfer", Origin::Transferred),
     ("forward", Origin::Forwarded),
 ];
+
+/// The emergency number that was dialled, and those that were tried in its place, with `~` between them.
+const TRIED: &str = "FED_TRIED";
 
 /// The options of an endpoint that Asterisk gives to the channel of each call from it.
 const OF_CHANNEL: [(&str, &str); 8] = [
@@ -71,12 +76,8 @@ pub(super) async fn send(cx: &mut Context<'_>) -> Result<Step> {
     let Some(visitor) = Visitor::of(cx).await? else {
         return after_pickup(cx).await;
     };
-    if Patterns::of(&visitor.home.emergency_routes)
-        .find(&cx.argument)
-        .is_some()
-        && let Some(place) = local_emergency(&cx.map().view(), cx.services.port.here(), &cx.argument)?
-    {
-        return Ok(Step::Goto(place));
+    if let Some(number) = next_emergency_number(cx, &visitor.home).await? {
+        return Ok(Step::Goto(format!("fed-guest-call,~{number},1")));
     }
     let (way, _) = WAYS
         .into_iter()
@@ -91,6 +92,31 @@ pub(super) async fn send(cx: &mut Context<'_>) -> Result<Step> {
         }),
         _ => without_home(cx, &visitor).await,
     }
+}
+
+/// The dialplan has tried this server's routes for the argument. If the visitor has dialled an emergency number of its
+/// home, this returns the number of a further route. Otherwise it restores what was dialled.
+async fn next_emergency_number(cx: &mut Context<'_>, home: &Home) -> Result<Option<String>> {
+    let [tried] = cx.read([TRIED]).await?;
+    let tried = Some(tried).filter(|tried| tried.ends_with(&format!("~{}", cx.argument)));
+    let tried = tried.unwrap_or_else(|| cx.argument.clone());
+    let dialled = tried.split('~').next().unwrap_or_default();
+    if Patterns::of(&home.emergency_routes).find(dialled).is_none() {
+        return Ok(None);
+    }
+    // One number of each kind of route.
+    let mut done = "";
+    for (context, number) in local_emergency(&cx.map().view(), cx.services.port.here(), dialled)? {
+        if context != done && exists(cx, context, &number).await? {
+            done = context;
+            if !tried.split('~').any(|before| before == number) {
+                cx.set(TRIED, &format!("{tried}~{number}")).await?;
+                return Ok(Some(number));
+            }
+        }
+    }
+    dialled.clone_into(&mut cx.argument);
+    cx.set(TRIED, "").await.map(|()| None)
 }
 
 /// A phone that has picked up a visitor's call has its `TRANSFER_CONTEXT` too, and gets its own context back.
@@ -178,7 +204,18 @@ pub(super) async fn arrive(cx: &mut Context<'_>) -> Result<Step> {
                 cx.set("CALLERID(pres)", privacy).await?;
             }
             cx.set(Source::GUEST, device.as_str()).await?;
-            return enter(cx, own, &number, Some(device)).await;
+            let (edition, place) = (
+                cx.services.state::<Latest>().0.borrow().freepbx,
+                format!("{own},{number}"),
+            );
+            let entered = enter(cx, own, &number, Some(device.clone())).await?;
+            return Ok(match edition.filter(|_| matches!(entered, Step::Goto(_))) {
+                Some(edition) => edition
+                    .past_pin(cx, device.as_str(), &place)
+                    .await?
+                    .map_or(entered, Step::Goto),
+                None => entered,
+            });
         }
         "transfer" => ("BLINDTRANSFER", "TRANSFER_CONTEXT"),
         _ => ("FORWARDERNAME", "FORWARD_CONTEXT"),

@@ -23,10 +23,12 @@ use tokio::{
 };
 
 use super::{
-    callback, contact,
+    callback, caller, contact,
+    dialplan::Dialplan,
     directory::Directory,
     handover, lamps,
-    survey::{Found, Listing},
+    listing::Listing,
+    survey::{Found, Subject},
 };
 use crate::{
     ami::{Action, Ami},
@@ -114,6 +116,9 @@ async fn keep(services: &Arc<Services>, ari: &AriClient, ami: &Ami) {
             found.subscribe()
         )),
         link::repeat("the transfers of phones that are away", || handover::follow(services)),
+        link::repeat("the rights of other servers' parties", || caller::withhold_transfers(
+            services
+        )),
         link::repeat("emergency calls back", || callback::follow(services)),
     );
 }
@@ -124,7 +129,8 @@ pub(in crate::features) async fn withdraw(ari: &AriClient, ami: &Ami) -> Result 
         return Ok(());
     };
     let none = Directory::default();
-    none.apply(ami, &mut none.loaded(ami, &file).await?).await?;
+    none.apply(ami, &mut none.loaded(&Dialplan::read(ami).await?.added, &file))
+        .await?;
     contact::withdraw(ari, ami).await?;
     Ok(std::fs::remove_file(file)?)
 }
@@ -161,20 +167,20 @@ async fn follow(
     // What the previous listing lacked too. A single one may have met a reload half way.
     let mut missing = BTreeSet::new();
     loop {
-        let Some((_, home)) = Home::of(&services.port.local().view(), services.port.here())? else {
-            return Ok(());
-        };
         while reloads.try_recv().is_ok() {}
         add_sentinel(&ami, WATCHED).await?;
-        let (listing, listed) = (Arc::new(Listing::read(ari, &ami, &home.context).await?), Instant::now());
+        let (listing, listed) = (
+            Arc::new(Listing::read(ari, &ami, &*services.port).await?),
+            Instant::now(),
+        );
         qualified.get_or_try_init(|| qualify(&ami, &listing)).await?;
         let (confirmed, mut loaded, mut is_due) = (std::mem::take(&mut missing), None, true);
         while listed.elapsed() < SURVEY_EVERY {
             if is_due {
-                let Some(round) = Round::new(&*services.port, &listing, &home.context).await? else {
-                    break;
+                let Some(round) = Round::new(&*services.port, &ami, &listing).await? else {
+                    return Ok(());
                 };
-                let saved = round.install(ari, &ami, &mut loaded).await?;
+                let saved = round.install(ari, &ami, &listing, &mut loaded).await?;
                 latest.send_replace(Arc::clone(&round.found));
                 let mirrored = round.mirror(services, &confirmed).await;
                 round.note_namesakes(services, ari).await?;
@@ -214,44 +220,66 @@ async fn qualify(ami: &Ami, listing: &Listing) -> Result {
     Ok(())
 }
 
+/// Applies a listing to the present map, and asks Asterisk about what only a switch knows.
+pub(super) async fn survey(
+    port: &dyn MapPort,
+    ami: &Ami,
+    listing: &Arc<Listing>,
+    (name, home): (&str, &Home),
+) -> Result<Found> {
+    loop {
+        let (snapshot, level) = (port.local(), port.feature_level());
+        let (shared, name, home) = (Arc::clone(listing), name.to_owned(), home.clone());
+        let found = spawn_blocking(move || {
+            shared.survey(
+                &snapshot.view(),
+                Subject {
+                    name: &name,
+                    home: &home,
+                    level,
+                },
+            )
+        })
+        .await??;
+        if !listing.dialplan.confirm(ami).await? {
+            return Ok(found);
+        }
+    }
+}
+
 /// One listing, applied to the present map.
 struct Round {
     name: String,
     home: Home,
     found: Arc<Found>,
-    directory: Directory,
 }
 
 impl Round {
-    /// `None` if the listing is not for the home's present context.
-    async fn new(port: &dyn MapPort, listing: &Arc<Listing>, context: &str) -> Result<Option<Self>> {
-        let (snapshot, listing) = (port.local(), Arc::clone(listing));
-        let Some((name, home)) = Home::of(&snapshot.view(), port.here())?.filter(|(_, of)| of.context == context)
-        else {
+    /// `None` if this server is no home.
+    async fn new(port: &dyn MapPort, ami: &Ami, listing: &Arc<Listing>) -> Result<Option<Self>> {
+        let Some((name, home)) = Home::of(&port.local().view(), port.here())? else {
             return Ok(None);
         };
-        spawn_blocking(move || {
-            let found = Arc::new(listing.survey(&snapshot.view(), &home)?);
-            let (directory, _) = Directory::of(&snapshot.view(), (&name, &home), &found)?;
-            Ok(Some(Self {
-                name,
-                home,
-                found,
-                directory,
-            }))
-        })
-        .await?
+        let mut found = survey(port, ami, listing, (&name, &home)).await?;
+        if let Some(failure) = found.failure.take() {
+            return Err(failure.into());
+        }
+        let found = Arc::new(found);
+        Ok(Some(Self { name, home, found }))
     }
 
     /// Needs no quorum. The inner error is that of the file, without which the numbers last until the next reload.
-    async fn install(&self, ari: &AriClient, ami: &Ami, loaded: &mut Option<Directory>) -> Result<io::Result<()>> {
-        let (file, directory) = (file(ari)?, self.directory.clone());
-        let loaded = match loaded {
-            Some(loaded) => loaded,
-            none => none.insert(self.directory.loaded(ami, &file).await?),
-        };
-        let saved = spawn_blocking(move || directory.save(&file)).await?;
-        self.directory.apply(ami, loaded).await?;
+    async fn install(
+        &self,
+        ari: &AriClient,
+        ami: &Ami,
+        listing: &Listing,
+        loaded: &mut Option<Directory>,
+    ) -> Result<io::Result<()>> {
+        let (file, found) = (file(ari)?, Arc::clone(&self.found));
+        let loaded = loaded.get_or_insert_with(|| found.directory.loaded(&listing.dialplan.added, &file));
+        let saved = spawn_blocking(move || found.directory.save(&file)).await?;
+        self.found.directory.apply(ami, loaded).await?;
         Ok(saved)
     }
 

@@ -40,7 +40,7 @@ fn names(view: &MapView<'_>, (name, home): &(String, Home), number: &str) -> Res
     let user = view.number(&Number::new(published.as_str())?)?;
     let of = match &user {
         Some(user) => HomeExtension::of(view, user.as_str())?.map(|of| of.home),
-        None => view.record::<HomeNumber>(&published)?.map(|of| of.value.home),
+        None => HomeNumber::of(view, &published)?.map(|of| of.home),
     };
     let names = user.map(UserId::into).into_iter().chain([published]);
     Ok(names.filter(|_| of.as_ref() == Some(name)).collect())

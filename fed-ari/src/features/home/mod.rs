@@ -1,20 +1,35 @@
 //! Homes: servers that keep their own extensions and dialplan. See `docs/internals/home-design.md`.
 
 mod callback;
+mod caller;
 mod contact;
 mod database;
 mod dialplan;
 mod directory;
+mod emergency;
+mod endpoint;
 mod entry;
 mod freepbx;
+mod guards;
 mod guest;
 mod handover;
 mod keeper;
 mod lamps;
+mod listing;
+mod member;
+mod numbering;
+mod pattern;
+mod placement;
+mod remote;
 mod report;
 mod survey;
 #[cfg(test)]
+mod survey_tests;
+#[cfg(test)]
+mod testing;
+#[cfg(test)]
 mod tests;
+mod trace;
 mod visit;
 
 use std::{sync::Arc, time::Duration};
@@ -38,6 +53,7 @@ use crate::{
 
 pub(super) const FEATURE: Feature = Feature::new(&[
     entry!("fed-home/s", entry::send),
+    entry!("fed-home/dial", caller::prepare),
     entry!("fed-home/here", entry::arrive),
     entry!("fed-home/ended", entry::ended).unprivileged(),
     entry!("fed-guest/s", guest::send),
@@ -50,8 +66,9 @@ pub(super) const FEATURE: Feature = Feature::new(&[
     entry!("fed-callback/ended", callback::ended).unprivileged(),
 ])
 .with_dialplan(&[include_str!("home.conf")])
-.with_task(|services, _| {
+.with_task(|services, router| {
     serve(&services);
+    router.register(member::SCREEN, Arc::new(member::Screen));
     Box::pin(async move {
         let at_asterisk = async {
             if let Some(ari) = &services.ari {

@@ -1,15 +1,17 @@
 //! What `fed-node adopt` shows: what a home would publish, and all that stands in its way.
 
+use std::sync::Arc;
+
 use fed_core::{
     features::home::{Home, HomeExtension, Mirror, Mirrored},
     kinds::{Body, Kind},
 };
 use futures::future::join_all;
 
-use super::{READY, READY_TIMEOUT, contact, directory::Directory, keeper, survey::Listing};
+use super::{READY, READY_TIMEOUT, contact, keeper, listing::Listing};
 use crate::{
     call::Result,
-    runtime::{Services, link},
+    runtime::{Services, link, peers::PeerError},
 };
 
 /// What this node's Asterisk has, compared with the map.
@@ -29,6 +31,14 @@ pub struct HomeReport {
     pub obstacles: Vec<String>,
     /// How many changes the map and Asterisk lack.
     pub pending: usize,
+    /// What only the administrator can tell, each with the answers.
+    pub questions: Vec<String>,
+    /// The endpoints that are trunks.
+    pub trunks: Vec<String>,
+    /// Each endpoint that is neither an extension nor a trunk, with the reason.
+    pub unadopted: Vec<(String, String)>,
+    /// Each emergency number, why it counts, and what becomes of a visitor's call.
+    pub emergency: Vec<[String; 3]>,
 }
 
 impl Services {
@@ -79,48 +89,83 @@ impl Services {
         let ami = link::connect(ari).await?;
         let ami = ami.ok_or_else(|| format!("Asterisk lacks the stanzas of fed-node: {install}"))?;
         let (node, schema) = (self.name()?, fed_core::kinds::Schema::of::<Home>());
-        let stored = self.port.local().view().record_body(schema, &node)?;
-        let body = stored.into_iter().flat_map(|stored| stored.value).chain(changes);
+        let stored = self
+            .port
+            .local()
+            .view()
+            .record_body(schema, &node)?
+            .map(|stored| stored.value);
+        let answered = stored
+            .as_ref()
+            .and_then(|body| body.get("extension"))
+            .cloned()
+            .unwrap_or_default();
+        let body = stored.into_iter().flatten().chain(changes);
         let mut home: Home = serde_json::from_value(body.collect())?;
-        let listing = Listing::read(ari, &ami, &home.context).await?;
-        if home.context.is_empty() {
-            let none =
-                "no PJSIP endpoint of this server has a number in its own context; name the context with --context";
-            listing.context_of_phones().ok_or(none)?.clone_into(&mut home.context);
+        // Before any of it reaches Asterisk. The survey chooses a context that is missing.
+        let mut complete = home.clone();
+        complete.context.extend(home.context.is_empty().then_some("any"));
+        complete
+            .validate()
+            .map_err(|why| format!("{}: {}", why.field, why.why))?;
+        let listing = Arc::new(Listing::read(ari, &ami, &*self.port).await?);
+        let mut found = keeper::survey(&*self.port, &ami, &listing, (&node, &home)).await?;
+        let mut obstacles = Vec::new();
+        for (endpoint, why) in &found.wrong {
+            let answer = format!("--extension {endpoint}={}", home.extension[endpoint]);
+            match answered[endpoint] == home.extension[endpoint] {
+                false => obstacles.push(format!("{answer} is wrong: {why}")),
+                true => found.notes.push(format!(
+                    "{answer} no longer holds: {why}; forget it with --extension {endpoint}="
+                )),
+            }
         }
-        home.validate().map_err(|why| format!("{}: {}", why.field, why.why))?;
-        let snapshot = self.port.local();
-        let found = listing.survey(&snapshot.view(), &home)?;
-        let mirror = Mirror::of(&snapshot.view(), &node, &home, &found.survey)?;
-        let (directory, undiallable) = Directory::of(&snapshot.view(), (&node, &home), &found)?;
-        let (file, mut obstacles) = (keeper::file(ari)?, Vec::new());
-        let nodes = snapshot.view().nodes()?.into_iter().map(|node| node.value);
-        let (live, mut notes) = (self.live_nodes(), found.notes);
+        if let Some(failure) = found.failure {
+            let reasons = obstacles.into_iter().chain([failure]).chain(found.survey.unadopted);
+            return Err(Vec::from_iter(reasons).join("\n").into());
+        }
+        home.context = found.context;
+        let mirror = Mirror::of(&self.port.local().view(), &node, &home, &found.survey)?;
+        self.ask_servers(install, &mut obstacles, &mut found.notes).await?;
+        let (file, directory) = (keeper::file(ari)?, &found.directory);
+        let unretired = mirror.removals.iter().filter(|of| of.retirement.is_some());
+        let in_asterisk = directory.distance(&directory.loaded(&listing.dialplan.added, &file))
+            + usize::from(!file.exists() || !contact::has_receiver(ari).await?);
+        Ok(HomeReport {
+            pending: mirror.commands.len() + unretired.count() + in_asterisk,
+            conflicts: [mirror.conflicts, found.conflicts].concat(),
+            numbers: mirror.numbers,
+            home: Some(found.survey.noted_in(&home)),
+            node,
+            notes: found.notes,
+            obstacles,
+            questions: found.questions,
+            trunks: found.trunks,
+            unadopted: found.open,
+            emergency: Vec::from_iter(
+                found
+                    .emergency
+                    .into_iter()
+                    .map(|of| [of.name, of.evidence.to_owned(), of.way]),
+            ),
+        })
+    }
+
+    /// Notes the servers that cannot take visitors, and those that do not say.
+    async fn ask_servers(&self, install: &str, obstacles: &mut Vec<String>, notes: &mut Vec<String>) -> Result {
+        let nodes = self.port.local().view().nodes()?.into_iter().map(|node| node.value);
         let nodes = Vec::from_iter(nodes.filter(|node| node.asterisk_version.is_some()));
-        let ready = join_all(
-            nodes
-                .iter()
-                .map(|node| self.peers.ask(node.id, READY, &true, READY_TIMEOUT)),
-        )
-        .await;
-        for (node, _) in nodes.iter().zip(ready).filter(|(_, is_ready)| *is_ready != Ok(true)) {
-            match live.contains(&node.id) {
+        let asked = nodes
+            .iter()
+            .map(|node| self.peers.ask(node.id, READY, &true, READY_TIMEOUT));
+        let (answers, live) = (join_all(asked).await, self.live_nodes());
+        for (node, answer) in nodes.iter().zip(answers).filter(|(_, answer)| *answer != Ok(true)) {
+            // Without a quorum, the map still shows the session of a server that is down.
+            match live.contains(&node.id) && !matches!(answer, Err(PeerError::Unreachable(_))) {
                 true => obstacles.push(format!("{} cannot take visitors: upgrade it, {install}", node.name)),
                 false => notes.push(format!("{} is down, so its dialplan was not checked", node.name)),
             }
         }
-        home.emergency_routes = found.survey.emergency;
-        let unretired = mirror.removals.iter().filter(|of| of.retirement.is_some());
-        let in_asterisk = directory.distance(&directory.loaded(&ami, &file).await?)
-            + usize::from(!file.exists() || !contact::has_receiver(ari).await?);
-        Ok(HomeReport {
-            pending: mirror.commands.len() + unretired.count() + in_asterisk,
-            conflicts: [mirror.conflicts, undiallable].concat(),
-            numbers: mirror.numbers,
-            home: Some(home),
-            node,
-            notes,
-            obstacles,
-        })
+        Ok(())
     }
 }

@@ -1,433 +1,454 @@
-//! Finds a home's extensions, groups, queues and emergency routes in what its Asterisk has loaded.
+//! Finds what a home publishes, and what its dialplan gains, in what its Asterisk has loaded. Pure.
+//!
+//! What Asterisk confirms or a trace proves is taken. Anything else becomes a question.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use fed_core::{
-    features::home::{Home, Login, Phone, Survey, is_context, is_digits},
-    kinds::{DeviceOptions, Kind, Profile},
+    features::home::{
+        ANSWERS_LEVEL, DOES_NOT_ROAM, Elsewhere, Home, HomeExtension, HomeNumber, NO_NUMBER, Survey, is_digits,
+        is_number,
+    },
+    ids::{Number, UserId},
     map::MapView,
-    records::CODECS,
-    services::{DEFAULT_EMERGENCY_NUMBERS, EMERGENCY_NUMBERS, Pattern, Patterns},
+    route::resolve,
+    services::Patterns,
 };
-use futures::{StreamExt, TryStreamExt, stream};
 
 use super::{
-    database::Families,
-    dialplan::{self, Dialplan, Extension, Tree},
-    freepbx,
+    dialplan::Caller,
+    directory::{CERTAIN_EMERGENCY, Directory, PUBLISHED},
+    emergency::{self, Route},
+    freepbx::{self, Edition},
+    listing::Listing,
+    numbering::{Numbering, Reached, Role},
+    pattern,
+    placement::{Origin, Placer},
+    remote,
+    trace::{Call, End, Outcome, trace},
 };
 use crate::{
-    ami::Ami,
     call::Result,
-    client::{AriClient, AriError, EndpointState, Fields, IN_BULK, ObjectType, patiently},
-    digest::md5_hex,
-    names::{PREFIX, PUBLISHER, is_ours},
+    names::{LOCAL_EMERGENCY, PUBLISHER_SOURCE},
 };
 
-/// A longer number that only a pattern matches is more likely an outside one.
-const LONGEST_BY_PATTERN: usize = 6;
-
-/// What a phone needs of its endpoint and aor at another server. NAT settings are not among them: it is elsewhere.
-const CARRIED: &str = "allow_transfer aor.qualify_frequency dtmf_mode ice_support language media_encryption \
-                       media_encryption_optimistic rtcp_mux srtp_tag_32 use_avpf";
-
-/// An endpoint of the administrator's.
-#[derive(Default)]
-pub(super) struct Endpoint {
-    pub(super) name: String,
-    pub(super) fields: Fields,
-    /// Its auth and aor, if it has exactly one.
-    pub(super) auth: Option<Fields>,
-    pub(super) aor: Option<Fields>,
-    /// Whether it is tied to a transport other than UDP over IPv4.
-    pub(super) is_tied: bool,
-    pub(super) state: EndpointState,
-}
-
-/// All that a survey reads.
-pub(super) struct Listing {
-    pub(super) endpoints: Vec<Endpoint>,
-    pub(super) dialplan: Dialplan,
-}
+/// So many numbers of one pattern can be published.
+const MOST_OF_PATTERN: usize = 1_000;
+/// So many items of a list are shown in a message, or stored.
+const SHOWN: usize = 12;
 
 /// The result of a survey.
 #[derive(Default)]
 pub(super) struct Found {
     pub(super) survey: Survey,
-    /// The context that holds its extensions, and gets the numbers of the other servers.
-    pub(super) directory: String,
-    /// Each emergency extension, with the context in which to dial it.
-    pub(super) emergency: Vec<(String, String)>,
+    pub(super) directory: Directory,
+    /// The context of its phones.
+    pub(super) context: String,
+    pub(super) freepbx: Option<Edition>,
+    pub(super) emergency: Vec<Route>,
     /// The context of each published number's hint.
     pub(super) hints: HashMap<String, String>,
-    /// The numbers and patterns that mean something else here, each with its context.
-    pub(super) numbers: HashMap<String, String>,
-    pub(super) patterns: Vec<(Pattern, String)>,
-    /// What the administrator should know.
+    /// The caller IDs that its dialplan would take for its own.
+    pub(super) numbers: BTreeSet<String>,
+    /// For the phones of each context, see [`Origin::keys`].
+    pub(super) keys: HashMap<String, String>,
+    pub(super) trunks: Vec<String>,
+    /// Each endpoint that is neither an extension nor a trunk, with the reason.
+    pub(super) open: Vec<(String, String)>,
+    /// The answers that the dialplan contradicts, by endpoint.
+    pub(super) wrong: BTreeMap<String, String>,
+    /// Why nothing can be mirrored. It is more likely a configuration that has failed to load than an empty one.
+    pub(super) failure: Option<String>,
+    /// See [`HomeReport`](super::HomeReport).
+    pub(super) conflicts: Vec<String>,
+    pub(super) questions: Vec<String>,
     pub(super) notes: Vec<String>,
 }
 
-impl Endpoint {
-    fn get(&self, name: &str) -> &str {
-        self.fields.get(name).unwrap_or_default()
-    }
-
-    pub(super) fn awaits_qualify(&self) -> bool {
-        self.state != EndpointState::Online && self.option("aor.qualify_frequency").is_some()
-    }
-
-    /// The name and number of its caller ID.
-    fn caller_id(&self) -> (&str, &str) {
-        let (name, number) = self
-            .get("callerid")
-            .rsplit_once('<')
-            .unwrap_or(("", self.get("callerid")));
-        (name.trim().trim_matches('"'), number.trim_end_matches('>'))
-    }
-
-    async fn read(ari: &AriClient, name: String, state: EndpointState) -> std::result::Result<Option<Self>, AriError> {
-        let get = async |kind, id: &str| match id.is_empty() || id.contains(',') {
-            true => Ok(None),
-            false => patiently(|| ari.get_object(kind, id)).await,
-        };
-        let fields = get(ObjectType::Endpoint, &name).await?;
-        let Some(fields) = fields.filter(|of| !is_ours(&name, &of.joined("aors")) && !of.joined("aors").is_empty())
-        else {
-            return Ok(None);
-        };
-        Ok(Some(Self {
-            auth: get(ObjectType::Auth, &fields.joined("auth")).await?,
-            aor: get(ObjectType::Aor, &fields.joined("aors")).await?,
-            is_tied: false,
-            state,
-            name,
-            fields,
-        }))
-    }
-
-    /// How many contacts may register on it, if the federation can follow that.
-    fn max_contacts(&self) -> std::result::Result<u8, String> {
-        let aor = self.aor.as_ref().filter(|_| self.get("aors") == self.name);
-        let aor = aor.ok_or("its endpoint needs one aor, of the same name")?;
-        let most = aor.get("max_contacts").and_then(|most| most.parse().ok());
-        Ok(most
-            .filter(|most| (1..=10).contains(most))
-            .ok_or("its aor needs a max_contacts of 1 to 10")?)
-    }
-
-    fn login(&self, realm: &str) -> std::result::Result<Login, String> {
-        self.max_contacts()?;
-        let has_acl = !(self.get("acl").is_empty() && self.get("contact_acl").is_empty());
-        let obstacles = [
-            (has_acl, "its endpoint has an ACL, which holds only here"),
-            (
-                self.is_tied,
-                "its endpoint is tied to a transport other than UDP; without `transport`, it can use any",
-            ),
-            (self.get("media_encryption") == "dtls", "it uses DTLS or WebRTC"),
-            (
-                !self.get("outbound_proxy").is_empty(),
-                "its endpoint has an outbound proxy",
-            ),
-        ];
-        if let Some((_, why)) = obstacles.iter().find(|(applies, _)| *applies) {
-            return Err((*why).to_owned());
-        }
-        let auth = self.auth.as_ref().ok_or("its endpoint needs exactly one auth")?;
-        let field = |name| auth.get(name).unwrap_or_default();
-        let stored = [field("md5_cred"), field("password_digest").trim_start_matches("MD5:")];
-        let is_digest = |text: &&str| text.len() == 32 && text.bytes().all(|c| c.is_ascii_hexdigit());
-        let md5_ha1 = match stored.into_iter().find(is_digest) {
-            None if field("password").is_empty() => return Err("its auth has no password or MD5 digest".to_owned()),
-            None => md5_hex(&format!("{}:{realm}:{}", field("username"), field("password"))),
-            Some(digest) if [field("realm"), "asterisk"].into_iter().find(|of| !of.is_empty()) == Some(realm) => {
-                digest.to_ascii_lowercase()
-            }
-            Some(_) => return Err(format!("its digest is not for the federation's realm {realm}")),
-        };
-        if field("username").is_empty() || DeviceOptions::new(None, Some(field("username"))).validate().is_err() {
-            return Err("its authentication name has characters that the federation does not allow".to_owned());
-        }
-        let codecs = self
-            .get("allow")
-            .split(['(', '|', ')'])
-            .filter(|codec| CODECS.contains(codec));
-        Ok(Login {
-            auth_name: field("username").to_owned(),
-            md5_ha1,
-            codecs: codecs.take(16).map(str::to_owned).collect(),
-            options: CARRIED
-                .split_whitespace()
-                .filter_map(|name| self.option(name))
-                .collect(),
-        })
-    }
-
-    fn option(&self, name: &str) -> Option<(String, String)> {
-        let value = match name.strip_prefix("aor.") {
-            Some(name) => self.aor.as_ref()?.get(name)?,
-            None => self.get(name),
-        };
-        let value = match value {
-            "true" => "yes",
-            "false" => "no",
-            other => other,
-        };
-        let is_default = ["", "0", "rfc4733", if name == "allow_transfer" { "yes" } else { "no" }].contains(&value);
-        (!is_default && Profile::accepts(name, value)).then(|| (name.to_owned(), value.to_owned()))
-    }
-
-    fn phone(&self, number: &str, realm: &str) -> Phone {
-        let of_aor = self.aor.as_ref().and_then(|aor| aor.get("mailboxes"));
-        let mut mailboxes = of_aor
-            .into_iter()
-            .chain([self.get("mailboxes")])
-            .flat_map(|list| list.split(','));
-        Phone {
-            endpoint: self.name.clone(),
-            number: number.to_owned(),
-            name: self.caller_id().0.chars().take(80).collect(),
-            mailbox: mailboxes
-                .find(|name| !name.is_empty())
-                .map(|name| match name.contains('@') {
-                    true => name.to_owned(),
-                    false => format!("{name}@default"),
-                }),
-            max_contacts: self.max_contacts().ok(),
-            login: self.login(realm),
+impl Found {
+    pub(super) fn note(&mut self, note: String) {
+        if !self.notes.contains(&note) {
+            self.notes.push(note);
         }
     }
 }
 
-impl Listing {
-    /// Fails unless all of it was read, so that nothing is taken for deleted.
-    pub(super) async fn read(ari: &AriClient, ami: &Ami, context: &str) -> Result<Self> {
-        let families = Families::read(ami).await?;
-        families.load(ami).await?;
-        let listed = ari.endpoints("PJSIP").await?;
-        if !listed.iter().any(|of| of.resource == PUBLISHER) {
-            return Err("Asterisk has not loaded its PJSIP endpoints".into());
-        }
-        let own = listed.into_iter().filter(|of| !of.resource.starts_with(PREFIX));
-        let reads = stream::iter(own).map(|of| Endpoint::read(ari, of.resource, of.state));
-        let endpoints: Vec<_> = reads.buffered(IN_BULK).try_collect().await?;
-        families.check(ami).await?;
-        let (mut endpoints, mut tied) = (Vec::from_iter(endpoints.into_iter().flatten()), HashMap::new());
-        for endpoint in endpoints.iter_mut().filter(|of| !of.get("transport").is_empty()) {
-            let transport = endpoint.get("transport").to_owned();
-            if !tied.contains_key(&transport) {
-                let option = |name| format!("AST_SORCERY(res_pjsip,transport,{transport},{name})");
-                let is_udp = ami.variable("", &option("protocol")).await? == "udp";
-                let is_ipv6 = ami.variable("", &option("bind")).await?.starts_with('[');
-                tied.insert(transport.clone(), !is_udp || is_ipv6);
-            }
-            endpoint.is_tied = tied.get(&transport) == Some(&true);
-        }
-        let contexts = BTreeSet::from_iter(endpoints.iter().map(|of| of.get("context")).chain([context]));
-        let dialplan = Dialplan::read(ami, contexts.into_iter().map(str::to_owned).collect()).await?;
-        Ok(Self { endpoints, dialplan })
-    }
-
-    /// The context in which most phones have a number.
-    pub(super) fn context_of_phones(&self) -> Option<&str> {
-        let mut used = BTreeMap::<&str, usize>::new();
-        for context in self.endpoints.iter().map(|of| of.get("context")) {
-            *used.entry(context).or_default() += 1;
-        }
-        let scores = used.into_iter().filter(|(context, _)| is_context(context));
-        let scores = scores.map(|(context, users)| (self.numbered(&self.dialplan.tree(context)).len(), users, context));
-        scores
-            .max()
-            .filter(|(phones, ..)| *phones > 0)
-            .map(|(.., context)| context)
-    }
-
-    /// The endpoints that are phones, each with its number and the extension that takes its calls.
-    fn numbered<'a>(&'a self, tree: &Tree<'a>) -> Vec<(&'a Endpoint, &'a str, &'a Extension)> {
-        let is_freepbx = freepbx::manages(tree);
-        let mut named = HashMap::new();
-        let namings: [fn(&Extension) -> Vec<&str>; 2] = [Extension::shows, |of| of.rings().unwrap_or_default()];
-        for naming in namings {
-            for extension in tree.extensions.iter().filter(|of| is_digits(&of.name)) {
-                if let [endpoint] = naming(extension)[..] {
-                    named.entry(endpoint).or_insert(extension.name.as_str());
-                }
-            }
-        }
-        let mut trees = HashMap::new();
-        let number = |endpoint: &'a Endpoint| {
-            let (name, context) = (endpoint.name.as_str(), endpoint.get("context"));
-            let own = &*trees.entry(context).or_insert_with(|| self.dialplan.tree(context));
-            let numbers = [Some(name), named.get(name).copied(), Some(endpoint.caller_id().1)];
-            numbers.into_iter().flatten().find_map(|number| {
-                let taker = tree.find(number).filter(|_| is_digits(number))?;
-                let is_extension = match is_freepbx {
-                    true => name == number && tree.named(number).any(|of| of.context == freepbx::EXTENSIONS),
-                    false => number.len() <= LONGEST_BY_PATTERN || named.get(name) == Some(&number),
-                };
-                // A gateway can have a number too, which gives an outside line. Its own context lacks that.
-                let is_internal = is_freepbx || own.includes(&taker.context);
-                (is_extension && is_internal).then_some((endpoint, number, taker))
-            })
-        };
-        self.endpoints.iter().filter_map(number).collect()
-    }
-
-    /// Applies a home's record.
-    pub(super) fn survey(&self, view: &MapView<'_>, home: &Home) -> Result<Found> {
-        let (tree, context) = (self.dialplan.tree(&home.context), &home.context);
-        if tree.extensions.is_empty() {
-            return Err(format!("the context {context} does not exist or is empty").into());
-        }
-        let (phones, is_freepbx) = (self.numbered(&tree), freepbx::manages(&tree));
-        // More likely a configuration that has failed to load.
-        if phones.is_empty() {
-            return Err(format!("no phone has a number in the context {context}").into());
-        }
-        if let Some((_, number, taker)) = phones.iter().find(|(.., taker)| tree.follows_federation(taker)) {
-            let own = &taker.context;
-            return Err(format!("{context} includes fed-users before {own}, which has {number}: reverse that").into());
-        }
-        let mut holders = BTreeMap::<&str, usize>::new();
-        (phones.iter()).for_each(|(.., taker)| *holders.entry(&taker.context).or_default() += 1);
-        let usual = holders
+/// The first items of a list, each once, for a message.
+pub(super) fn listed(items: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+    let mut seen = BTreeSet::new();
+    let all = Vec::from_iter(
+        items
             .into_iter()
-            .max_by_key(|(_, count)| *count)
-            .map(|(name, _)| name);
-        let directory = [is_freepbx.then_some(freepbx::EXTENSIONS), usual].into_iter().flatten();
+            .map(|item| item.as_ref().to_owned())
+            .filter(|item| seen.insert(item.clone())),
+    );
+    match all.len().saturating_sub(SHOWN) {
+        0 => all.join(", "),
+        more => format!("{} and {more} more", all[..SHOWN].join(", ")),
+    }
+}
+
+/// A home, and the federation's feature level.
+#[derive(Clone, Copy)]
+pub(super) struct Subject<'a> {
+    pub(super) name: &'a str,
+    pub(super) home: &'a Home,
+    pub(super) level: u32,
+}
+
+struct Surveyor<'a> {
+    listing: &'a Listing,
+    view: &'a MapView<'a>,
+    subject: Subject<'a>,
+    numbering: &'a Numbering<'a>,
+    hidden: Patterns,
+}
+
+impl Listing {
+    /// It is final once [`confirm`](super::dialplan::Dialplan::confirm) has had nothing to ask.
+    pub(super) fn survey(&self, view: &MapView<'_>, subject: Subject<'_>) -> Result<Found> {
+        let (Subject { name, home, .. }, dialplan) = (subject, &self.dialplan);
+        let extensions = view.records::<HomeExtension>()?.into_iter().map(|(_, of)| of.value);
+        let mirrored = extensions
+            .filter(|of| of.home == name)
+            .filter_map(|of| Some((of.endpoint, of.number?)))
+            .collect();
+        let numbering = Numbering::of(self, home, &mirrored);
+        let surveyor = Surveyor {
+            listing: self,
+            view,
+            subject,
+            numbering: &numbering,
+            hidden: Patterns::of(&home.hide),
+        };
+        let (origins, elsewhere) = (Origin::all(dialplan, &numbering), Elsewhere::of(view, name)?);
+        let of_phones = || origins.iter().filter(|origin| !origin.is_secondary);
         let mut found = Found {
-            directory: directory
-                .into_iter()
-                .find(|name| is_context(name))
-                .unwrap_or(context)
-                .to_owned(),
+            context: numbering.context.clone(),
+            freepbx: Edition::of(dialplan),
+            keys: of_phones()
+                .map(|origin| (origin.context.clone(), origin.keys.clone()))
+                .collect(),
+            wrong: numbering.wrong.clone(),
             ..Found::default()
         };
-        let rings_phones = BTreeSet::from_iter(phones.iter().map(|(.., taker)| (&taker.context, &taker.name)));
-        let is_for_phones = |of: &Extension| rings_phones.contains(&(&of.context, &of.name));
-        let endpoints = BTreeSet::from_iter(phones.iter().map(|(endpoint, ..)| endpoint.name.as_str()));
-        let is_service = |of: &Extension| match is_freepbx {
-            true => freepbx::SERVICES.contains(&of.context.as_str()),
-            false => {
-                of.call().is_some_and(|(application, _)| application == "Queue")
-                    || of
-                        .rings()
-                        .is_some_and(|all| all.iter().all(|of| endpoints.contains(of)))
-            }
+        surveyor.account(&mut found);
+        found.failure = surveyor.failure();
+        if found.failure.is_some() {
+            return Ok(found);
+        }
+        let others = of_phones()
+            .map(|origin| origin.context.as_str())
+            .filter(|of| *of != numbering.context);
+        let contexts = Vec::from_iter([numbering.context.as_str()].into_iter().chain(others));
+        surveyor.find_services(&mut found)?;
+        let finder = emergency::Finder {
+            dialplan,
+            numbering: &numbering,
+            home,
+            elsewhere: &elsewhere,
+            contexts: &contexts,
         };
-        found.find_emergency_routes(view, home, &tree, |of| is_for_phones(of) || is_service(of))?;
-        let hidden = Patterns::of(home.hide.iter().chain(&found.survey.emergency));
-        let realm = view.realm()?;
-        for (endpoint, number, _) in phones.iter().filter(|(_, number, _)| hidden.find(number).is_none()) {
-            let phone = endpoint.phone(number, &realm);
-            let replaces = endpoint.aor.as_ref().and_then(|aor| aor.get("remove_existing")) == Some("true");
-            if phone.login.is_ok() && phone.max_contacts == Some(1) && !replaces {
-                let note = "its first REGISTER after a visit is refused, unless its aor has remove_existing=yes";
-                found.notes.push(format!("{number}: {note}"));
-            }
-            found.survey.phones.push(phone);
+        let is_in_use = |number: &str| {
+            let record = Number::new(number).map(|number| view.record_of_number(&number));
+            !matches!((resolve(view, number), record), (Ok(None), Ok(Ok(None))))
+        };
+        finder.find(&mut found, &is_in_use);
+        surveyor.note_emergency_numbers(&mut found, &finder);
+        surveyor.note_guards(&mut found);
+        surveyor.find_hints(&mut found);
+        let builder = remote::Builder {
+            placer: Placer {
+                listing: self,
+                numbering: &numbering,
+            },
+            view,
+            name,
+            home,
+            origins: &origins,
+            elsewhere: &elsewhere,
+        };
+        builder.build(&mut found)?;
+        if subject.level < ANSWERS_LEVEL {
+            (found.survey.internal, found.survey.unadopted) = (Vec::new(), Vec::new());
         }
-        let of_phones = BTreeSet::from_iter(phones.iter().map(|(_, number, _)| *number));
-        let asked = Patterns::of(&home.publish);
-        let names = tree.extensions.iter().map(|of| &of.name).chain(&home.publish);
-        for number in BTreeSet::from_iter(names.filter(|name| is_digits(name) && !of_phones.contains(name.as_str()))) {
-            let taker = tree.find(number).filter(|of| of.context != freepbx::CATCH_ALL);
-            let is_asked = asked.find(number).is_some();
-            match taker.filter(|taker| !tree.follows_federation(taker)) {
-                _ if hidden.find(number).is_some() => {}
-                Some(taker) if is_asked || number.len() > 1 && taker.name == *number && is_service(taker) => {
-                    found.survey.services.push(number.clone());
-                }
-                None if is_asked => found
-                    .notes
-                    .push(format!("{number} is not published: {context} lacks it")),
-                _ => {}
-            }
-        }
-        for extension in tree.extensions.iter().rev() {
-            let (name, context) = (extension.name.clone(), extension.context.clone());
-            if is_digits(&name) && extension.hint.is_some() {
-                found.hints.insert(name.clone(), context.clone());
-            }
-            if extension.steps.is_empty() || name.ends_with(['.', '!']) {
-                continue;
-            } else if !name.starts_with('_') {
-                found.numbers.insert(dialplan::without_dashes(&name), context);
-            } else if !is_for_phones(extension) {
-                (found.patterns).extend(dialplan::pattern(&name).map(|of| (of, format!("{name} in {context}"))));
-            }
-        }
-        found.numbers.extend(
-            phones
-                .iter()
-                .map(|(_, number, taker)| ((*number).to_owned(), taker.context.clone())),
-        );
         Ok(found)
     }
 }
 
-/// Whether a number, or a pattern of so few digits that it opens no outside line.
-fn is_short(name: &str) -> bool {
-    let positions = name
-        .split('[')
-        .map(|part| part.split_once(']').map_or(part.len(), |(_, rest)| 1 + rest.len()));
-    !name.starts_with('_') || !name.ends_with(['.', '!']) && positions.sum::<usize>() <= 1 + LONGEST_BY_PATTERN
-}
-
-impl Found {
-    /// The surest routes come first: the first number also takes the calls to other homes' emergency numbers.
-    fn find_emergency_routes(
-        &mut self,
-        view: &MapView<'_>,
-        home: &Home,
-        tree: &Tree<'_>,
-        is_internal: impl Fn(&Extension) -> bool,
-    ) -> Result {
-        let setting = view.setting(EMERGENCY_NUMBERS)?;
-        let listed = setting
-            .as_ref()
-            .map_or(DEFAULT_EMERGENCY_NUMBERS, |of| of.value.as_str());
-        let routed = |number: &str| {
-            let taker = tree
-                .find(number)
-                .filter(|of| of.context != freepbx::CATCH_ALL && !is_internal(of))?;
-            is_digits(number).then(|| (number.to_owned(), taker))
-        };
-        for number in home.emergency.iter().filter(|number| routed(number).is_none()) {
-            self.notes
-                .push(format!("{number} is no emergency route: {} lacks it", home.context));
+impl Surveyor<'_> {
+    fn failure(&self) -> Option<String> {
+        let (dialplan, context) = (&self.listing.dialplan, &self.numbering.context);
+        let is_empty = |name: &&str| dialplan.extensions_of(name).is_empty() && dialplan.switch(name).is_none();
+        if context.is_empty() {
+            return Some("this server has no PJSIP endpoint with a context of its own".to_owned());
+        } else if dialplan.tree(context).iter().all(is_empty) {
+            return Some(format!("the context {context} does not exist or is empty"));
+        } else if self.numbering.phones().next().is_none() {
+            return Some(format!(
+                "no phone has a number in the context {context}; if its dialplan has none, add a line such as \
+                 `exten => 101,1,Dial(PJSIP/ENDPOINT)` and reload"
+            ));
         }
-        let marked = tree.extensions.iter().filter(|of| freepbx::is_emergency_route(of));
-        let marked = marked.map(|of| (dialplan::without_dashes(&of.name), *of));
-        let mut guessed = Vec::from_iter(listed.split(',').map(str::trim).filter_map(routed));
-        // A pattern such as `_9X.` is for a prefix, which its route takes off.
-        let has_prefix = |name: &str| name.ends_with(['.', '!']) && name[1..].starts_with(|c: char| c.is_ascii_digit());
-        guessed.retain(|(_, taker)| !has_prefix(&taker.name));
-        guessed.sort_by_key(|(number, taker)| (taker.name != *number, !["112", "911"].contains(&number.as_str())));
-        for (name, taker) in home
-            .emergency
-            .iter()
-            .filter_map(|of| routed(of))
-            .chain(marked)
-            .chain(guessed)
+        self.numbering.phones().find_map(|(_, number, context)| {
+            let own = trace(dialplan, Call::new(context, number, Caller::Any)).behind_federation??;
+            Some(format!(
+                "{context} includes fed-users before {own}, which has {number}: reverse that"
+            ))
+        })
+    }
+
+    /// Whether the federation can store the number yet.
+    fn is_storable(&self, number: &str) -> bool {
+        is_digits(number) || self.subject.level >= ANSWERS_LEVEL
+    }
+
+    fn account(&self, found: &mut Found) {
+        let mut refused = Vec::new();
+        for endpoint in &self.listing.endpoints {
+            let name = &endpoint.name;
+            found.numbers.extend(is_number(name).then(|| name.clone()));
+            match &self.numbering.roles[name.as_str()] {
+                Role::Trunk => found.trunks.push(name.clone()),
+                Role::Excluded => {}
+                Role::Open(why) => found.open.push((name.clone(), why.clone())),
+                Role::Phone { number, .. } if self.hidden.find(number).is_some() => {}
+                Role::Phone { number, .. } if !self.is_storable(number) => {
+                    found
+                        .conflicts
+                        .push(format!("{number} is not published before every server is upgraded"));
+                }
+                Role::Phone { number, .. } if UserId::new(name.as_str()).is_err() => {
+                    let why = "the name of its endpoint has characters that a device id cannot have";
+                    found.conflicts.push(format!("{number} {DOES_NOT_ROAM}: {why}"));
+                    found.survey.services.push(number.clone());
+                }
+                Role::Phone { number, .. } => {
+                    let mut phone = endpoint.phone(number, &self.listing.guards);
+                    let of_user = freepbx::name_of(&self.listing.dialplan, number).filter(|_| name != number);
+                    phone.name = of_user.map_or(phone.name, |name| name.chars().take(80).collect());
+                    let replaces = endpoint.aor.as_ref().and_then(|aor| aor.get("remove_existing")) == Some("true");
+                    refused
+                        .extend((phone.login.is_ok() && phone.max_contacts == Some(1) && !replaces).then_some(number));
+                    found.survey.phones.push(phone);
+                }
+            }
+        }
+        if !refused.is_empty() {
+            let note = "its first REGISTER after a visit is refused, unless its aor has remove_existing=yes";
+            found.notes.push(format!("{}: {note}", listed(refused)));
+        }
+        if !self.numbering.unproven.is_empty() {
+            found.notes.push(format!(
+                "taken as stated, without proof: {}. Other servers' callers enter that path with your phones' rights, so \
+                 call each number, and check that it rings its phone and gives no dial tone",
+                listed(&self.numbering.unproven)
+            ));
+        }
+        for (_, number, context) in self.numbering.phones() {
+            found.numbers.insert(number.to_owned());
+            if context != self.numbering.context {
+                found
+                    .directory
+                    .add((PUBLISHED, number, 1), "Goto", format!("{context},{number},1"));
+            }
+        }
+        let unadopted = Vec::from_iter(found.open.iter().map(|(name, why)| {
+            let answer = format!("`fed-node adopt --extension {name}=NUMBER`, or {name}={NO_NUMBER} if it needs none");
+            format!("{name} is not adopted: {why}; answer with {answer}").replace(char::is_control, " ")
+        }));
+        found.survey.unadopted.extend(unadopted.iter().take(SHOWN).cloned());
+        let more = unadopted.len().checked_sub(SHOWN).filter(|more| *more > 0);
+        found
+            .survey
+            .unadopted
+            .extend(more.map(|more| format!("and {more} more; see `fed-node adopt --dry-run`")));
+        found.questions.extend(unadopted);
+    }
+
+    /// Groups, queues, and what the administrator publishes.
+    fn find_services(&self, found: &mut Found) -> Result {
+        let (dialplan, Subject { name, home, .. }) = (&self.listing.dialplan, self.subject);
+        let literals = dialplan
+            .extensions()
+            .filter(|of| of.is_literal() && !of.steps.is_empty());
+        let literals = literals.map(|of| pattern::without_dashes(&of.name));
+        let (asked, mut unpublished) = (Patterns::of(&home.publish), Vec::new());
+        let of_freepbx = BTreeSet::from_iter(found.freepbx.iter().flat_map(|_| freepbx::published(dialplan)));
+        let before = published_before(self.view, name)?;
+        let expanded = home.publish.iter().filter(|of| !of.ends_with(['.', '!']));
+        let expanded = expanded.flat_map(|of| pattern::numbers(of).take(MOST_OF_PATTERN));
+        let all = BTreeSet::from_iter(literals.chain(expanded));
+        let own = BTreeSet::from_iter(self.numbering.phones().map(|(_, number, _)| number));
+        for number in all
+            .into_iter()
+            .filter(|number| is_number(number) && !own.contains(number.as_str()))
         {
-            let context = if tree.follows_federation(taker) {
-                &taker.context
-            } else {
-                &home.context
-            };
-            if !is_short(&name) {
-                self.notes.push(format!(
-                    "the emergency route {name} is too broad for visitors; name its numbers with --emergency"
-                ));
+            let (is_asked, is_known) = (asked.find(&number).is_some(), of_freepbx.contains(number.as_str()));
+            let is_hidden = [number.as_str(), number.trim_start_matches('*')]
+                .iter()
+                .any(|of| self.hidden.find(of).is_some());
+            if is_hidden
+                || !self.is_storable(&number)
+                || !is_asked && (found.freepbx.is_some() && !is_known || number.len() < 2)
+            {
                 continue;
             }
-            let is_usable = name.len() <= 20 && Pattern::parse(&name).is_ok() && is_context(context);
-            if is_usable && !self.survey.emergency.contains(&name) {
-                self.survey.emergency.push(name.clone());
-                self.emergency.push((name, context.clone()));
+            let is_service = is_known || {
+                let traced = trace(dialplan, Call::new(&self.numbering.context, &number, Caller::Any));
+                let reaches = |end: &End<'_>, what| end.targets().iter().any(|of| self.numbering.reached(of) == what);
+                let is_inside = |end: &End<'_>| {
+                    end.targets().iter().all(|of| match self.numbering.reached(of) {
+                        Reached::Phone | Reached::Absent => true,
+                        // A member need not have a number.
+                        Reached::Unknown => of.endpoint().is_some(),
+                        Reached::Trunk | Reached::Peer(_) => false,
+                    })
+                };
+                let rings = traced
+                    .ends
+                    .iter()
+                    .any(|end| end.outcome == Outcome::Queue || reaches(end, Reached::Phone) && is_inside(end));
+                let is_specific =
+                    |end: &End<'_>| end.outcome != Outcome::Missing && end.taker.is_some_and(|of| !of.is_open_ended());
+                let is_own = traced.named.is_some() && traced.behind_federation.is_none();
+                let is_proven =
+                    is_own && rings && is_digits(&number) && (traced.doubts.is_empty() || before.contains(&number));
+                let exists = traced.named.is_some()
+                    || !traced.doubts.is_empty()
+                    || traced
+                        .ends
+                        .iter()
+                        .any(|end| is_specific(end) || end.outcome == Outcome::Served)
+                    || home.publish.contains(&number) && traced.ends.iter().any(End::calls);
+                let is_outside = traced
+                    .ends
+                    .iter()
+                    .any(|end| end.calls() && !reaches(end, Reached::Phone) && end.outcome != Outcome::Queue);
+                unpublished.extend(
+                    (is_own && !is_proven && !is_asked && !is_outside && is_digits(&number)).then(|| number.clone()),
+                );
+                is_proven || is_asked && exists && traced.behind_federation.is_none()
+            };
+            found.survey.services.extend(is_service.then_some(number));
+        }
+        found.numbers.extend(found.survey.services.iter().cloned());
+        for pattern in &home.publish {
+            let (asked, context) = (Patterns::of([pattern]), &self.numbering.context);
+            if !found.numbers.iter().any(|number| asked.find(number).is_some()) {
+                let why = if self.is_storable(pattern.trim_start_matches('_').get(..1).unwrap_or_default()) {
+                    format!("{context} lacks it")
+                } else {
+                    "not every server is upgraded".to_owned()
+                };
+                found.notes.push(format!("{pattern} is not published: {why}"));
             }
+        }
+        if !unpublished.is_empty() {
+            found.notes.push(format!(
+                "not published, because they are no extension, group or queue: {}; see --publish",
+                listed(unpublished)
+            ));
         }
         Ok(())
     }
+
+    /// Adds the routes to the directory, and notes the own numbers that are emergency numbers elsewhere.
+    fn note_emergency_numbers(&self, found: &mut Found, finder: &emergency::Finder<'_>) {
+        for route in &found.emergency {
+            // The home's own phones must keep their numbers.
+            let callback = self
+                .subject
+                .home
+                .callback
+                .as_deref()
+                .filter(|_| !route.is_shared)
+                .unwrap_or_default();
+            for (extension, context) in &route.entries {
+                let target = format!("fed-emergency-here,${{EXTEN}}~{context}~{callback},1");
+                found.directory.add((LOCAL_EMERGENCY, extension, 1), "Goto", target);
+                if route.is_certain {
+                    found
+                        .directory
+                        .add((CERTAIN_EMERGENCY, extension, 1), "NoOp", route.evidence.to_owned());
+                }
+            }
+        }
+        let own = Patterns::of(&found.survey.emergency);
+        found.survey.services.retain(|number| own.find(number).is_none());
+        let literals = self
+            .listing
+            .dialplan
+            .extensions()
+            .filter(|of| of.is_literal())
+            .map(|of| &of.name);
+        for number in BTreeSet::from_iter(found.numbers.iter().chain(literals))
+            .into_iter()
+            .filter(|of| is_digits(of) && own.find(of).is_none())
+        {
+            if let Some((place, _)) = finder.elsewhere.clash(number)
+                && (found.numbers.contains(number) || finder.is_internal(number))
+            {
+                found.survey.internal.push(number.clone());
+                found.notes.push(format!(
+                    "{number} is {place}; this server's phones keep it at other servers, unless it is stated there or has a \
+                     route of its own"
+                ));
+            }
+        }
+    }
+
+    fn note_guards(&self, found: &mut Found) {
+        let servers = self
+            .listing
+            .servers
+            .iter()
+            .flat_map(|(name, all)| all.iter().map(move |address| (name, *address)));
+        for acl in self.listing.guards.acls.iter().flatten() {
+            if let Some(line) = acl.remedy(PUBLISHER_SOURCE.into()).filter(|_| !acl.is_of_contact) {
+                let section = &acl.section;
+                found.conflicts.push(format!(
+                    "the global ACL {section} bars the lamps of the other servers' phones: end its list with {line}"
+                ));
+            }
+            for (server, line) in servers
+                .clone()
+                .filter_map(|(name, address)| Some((name, acl.remedy(address)?)))
+            {
+                let section = &acl.section;
+                found.conflicts.push(format!(
+                    "the global ACL {section} bars the calls of the server {server}: end its list with {line}"
+                ));
+            }
+        }
+        if self.listing.guards.options().is_ok_and(|options| !options.is_empty()) {
+            found.notes.push(
+                "the global ACL holds for these phones at every server: they roam only where it permits".to_owned(),
+            );
+        }
+    }
+
+    fn find_hints(&self, found: &mut Found) {
+        let dialplan = &self.listing.dialplan;
+        let lamps = BTreeSet::from_iter(self.numbering.phones().map(|(of, ..)| of.lamp_context()));
+        let contexts = [self.numbering.context.as_str()]
+            .into_iter()
+            .chain(lamps)
+            .flat_map(|root| dialplan.tree(root));
+        for extension in contexts
+            .flat_map(|name| dialplan.extensions_of(name))
+            .filter(|of| of.hint.is_some() && is_number(&of.name))
+        {
+            found
+                .hints
+                .entry(extension.name.clone())
+                .or_insert_with(|| extension.context.clone());
+        }
+    }
+}
+
+/// The groups, queues and other numbers that the map has of a home.
+fn published_before(view: &MapView<'_>, home: &str) -> Result<BTreeSet<String>> {
+    let all = view.records::<HomeNumber>()?.into_iter().map(|(_, of)| of.value);
+    Ok(all.filter(|of| of.home == home).map(|of| of.number).collect())
 }

@@ -218,12 +218,26 @@ impl Planner<'_> {
 
     /// Adds a step and returns its index.
     pub(crate) fn ring(&mut self, targets: Vec<Target>, timeout_s: u16, follows: Follows) -> Result<usize, StoreError> {
-        let whom: Vec<String> = targets
+        self.ring_with(targets, Vec::new(), timeout_s, follows)
+    }
+
+    /// The same with users whom the dialplans of their homes ring.
+    pub(crate) fn ring_with(
+        &mut self,
+        targets: Vec<Target>,
+        at_home: Vec<UserId>,
+        timeout_s: u16,
+        follows: Follows,
+    ) -> Result<usize, StoreError> {
+        let mut whom: Vec<String> = targets
             .iter()
             .map(|target| self.describe(target))
             .collect::<Result<_, _>>()?;
+        whom.extend(at_home.iter().map(|user| format!("{user} through its home")));
         let action = format!("ring {} for {timeout_s} s", whom.join(", "));
-        Ok(self.add(Action::Ring(targets), &action, timeout_s, follows))
+        let step = self.add(Action::Ring(targets), &action, timeout_s, follows);
+        self.steps[step].at_home = at_home;
+        Ok(step)
     }
 
     fn describe(&self, target: &Target) -> Result<String, StoreError> {

@@ -6,9 +6,8 @@ use std::collections::BTreeSet;
 
 pub use record::Group;
 
-use super::recording;
 use super::voicemail::{mailbox_of, with_mailbox};
-use super::{AtEdges, Declaration};
+use super::{AtEdges, Declaration, home, recording};
 use crate::call::planner::LONGEST_RING_S;
 use crate::call::{Decided, Follows, Planner};
 use crate::ids::UserId;
@@ -26,9 +25,15 @@ fn plan(planner: &mut Planner<'_>, record: &RecordRef, _: &str, follows: Follows
     let (mut available, mut cause) = (Vec::new(), Cause::Offline);
     for member in members(planner.view, &group.member)? {
         match planner.member(&member)? {
+            Ok(_) | Err(Cause::Offline) if home::rings_at_home(planner, &member)? => {
+                let caller = planner.call.caller.device.as_ref();
+                if caller.is_none_or(|device| device.as_str() != member.as_str()) {
+                    available.push((Vec::new(), vec![member]));
+                }
+            }
             Ok(targets) => {
                 recording::explain(planner, Owner::User.name(), member.as_str())?;
-                available.push(targets);
+                available.push((targets, Vec::new()));
             }
             Err(Cause::Offline) => {}
             Err(_) => cause = Cause::Busy,
@@ -36,7 +41,10 @@ fn plan(planner: &mut Planner<'_>, record: &RecordRef, _: &str, follows: Follows
     }
     match (group.strategy.as_str(), planner.call.live) {
         _ if available.is_empty() => {}
-        (Group::ALL, _) => available = vec![available.concat()],
+        (Group::ALL, _) => {
+            let (targets, at_home): (Vec<_>, Vec<_>) = available.into_iter().unzip();
+            available = vec![(targets.concat(), at_home.concat())];
+        }
         (Group::ROUND_ROBIN, Some(live)) => {
             let first = live.turn(&record.id) % available.len();
             available.rotate_left(first);
@@ -52,8 +60,11 @@ fn plan(planner: &mut Planner<'_>, record: &RecordRef, _: &str, follows: Follows
     }
     let decided = with_mailbox(planner, mailbox, follows, |planner| {
         let mut next = follows;
-        for targets in available {
-            next = Some((planner.ring(targets, timeout_s, next)?, StageCondition::Always));
+        for (targets, at_home) in available {
+            next = Some((
+                planner.ring_with(targets, at_home, timeout_s, next)?,
+                StageCondition::Always,
+            ));
         }
         let overflowed = planner.overflow(record, &group.number, group.overflow.as_deref(), next)?;
         Ok((overflowed || next != follows).then_some(()).ok_or(cause))

@@ -87,10 +87,9 @@ pub(crate) fn may_mirror(view: &MapView<'_>, member: NodeId, commands: &[Command
                 }
                 (Home::NAME, id) => match record.value::<Home>() {
                     None => false,
-                    Some(mut put) => own.as_ref().is_some_and(|(name, stored)| {
-                        put.emergency_routes.clone_from(&stored.emergency_routes);
-                        name == id && put == *stored
-                    }),
+                    Some(put) => own
+                        .as_ref()
+                        .is_some_and(|(name, stored)| name == id && put.with_findings_of(stored) == *stored),
                 },
                 _ => false,
             },

@@ -3,18 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::record::MOST_PATTERNS;
-use super::{Home, HomeExtension, HomeNumber};
+use super::{Elsewhere, Home, HomeExtension, HomeNumber};
 use crate::call::RESERVED_NAMES;
 use crate::call::pattern::Patterns;
 use crate::capability::service_key;
 use crate::command::{Command, Expect};
-use crate::features::class::{EMERGENCY_NUMBERS, emergency_numbers};
 use crate::ids::{DeviceId, Number, UserId};
 use crate::kinds::{DeviceOptions, Kind, RecordCommand};
 use crate::kv::StoreError;
 use crate::map::MapView;
 use crate::records::{Device, DigestCredentials, User};
 use crate::route::{Dialled, resolve};
+
+/// Part of each conflict that only keeps a phone at its home.
+pub const DOES_NOT_ROAM: &str = "does not roam";
 
 /// What a home publishes.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -24,6 +26,29 @@ pub struct Survey {
     pub services: Vec<String>,
     /// See [`Home::emergency_routes`].
     pub emergency: Vec<String>,
+    /// See [`Home::internal_numbers`].
+    pub internal: Vec<String>,
+    /// See [`Home::unadopted`].
+    pub unadopted: Vec<String>,
+}
+
+impl Survey {
+    /// The record with the fields that its node writes.
+    #[must_use]
+    pub fn noted_in(&self, home: &Home) -> Home {
+        let some = |all: &[String]| Vec::from_iter(all.iter().take(MOST_PATTERNS).cloned());
+        let mut home = Home {
+            emergency_routes: some(&self.emergency),
+            internal_numbers: some(&self.internal),
+            unadopted: some(&self.unadopted),
+            ..home.clone()
+        };
+        // A record has a limited size.
+        while !home.unadopted.is_empty() && RecordCommand::put("home", &home, Expect::Any).is_err() {
+            home.unadopted.pop();
+        }
+        home
+    }
 }
 
 /// One extension.
@@ -42,7 +67,8 @@ pub struct Phone {
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Login {
     pub auth_name: String,
-    /// For the federation's realm.
+    /// That of its auth at home.
+    pub realm: String,
     pub md5_ha1: String,
     pub codecs: Vec<String>,
     pub options: BTreeMap<String, String>,
@@ -83,8 +109,9 @@ struct Planner<'a> {
     view: &'a MapView<'a>,
     name: &'a str,
     home: &'a Home,
-    /// The numbers that no extension may take: each with the reason.
-    emergency: Vec<(Patterns, String)>,
+    /// The numbers that no extension may take.
+    elsewhere: Elsewhere,
+    emergency: Patterns,
     /// The endpoint or service that has each number or name in this plan.
     claimed: BTreeMap<String, String>,
     mirror: Mirror,
@@ -103,22 +130,16 @@ impl Mirror {
     pub fn of(view: &MapView<'_>, name: &str, home: &Home, survey: &Survey) -> Result<Self, StoreError> {
         // Without the sealing key this fails, and no digest is stored in clear text.
         view.capability_key()?;
-        let listed = format!("an emergency number (see the setting {EMERGENCY_NUMBERS})");
-        let mut emergency = vec![(emergency_numbers(view)?, listed)];
-        for (other, record) in view.records::<Home>()?.into_iter().filter(|(other, _)| other != name) {
-            let routes = Patterns::of(&record.value.emergency_routes);
-            emergency.push((routes, format!("an emergency number at {other}")));
-        }
-        emergency.push((Patterns::of(&survey.emergency), "an emergency number".to_owned()));
         let mut planner = Planner {
             view,
             name,
             home,
-            emergency,
+            elsewhere: Elsewhere::of(view, name)?,
+            emergency: Patterns::of(&survey.emergency),
             claimed: BTreeMap::new(),
             mirror: Self::default(),
         };
-        planner.note_emergency_routes(&survey.emergency)?;
+        planner.note_findings(survey)?;
         // Numbers come before names, and a number goes to the endpoint that is named after it.
         let mut phones = Vec::from_iter(&survey.phones);
         phones.sort_by_key(|phone| (&phone.number, phone.endpoint != phone.number, &phone.endpoint));
@@ -166,7 +187,7 @@ impl Mirror {
     }
 }
 
-/// `kept` has each id with whether it is a user's.
+/// `kept` has each user id or published number, with whether it is a user's.
 fn removals(
     view: &MapView<'_>,
     is_meant: impl Fn(&str) -> Result<bool, StoreError>,
@@ -174,7 +195,7 @@ fn removals(
 ) -> Result<Vec<Removal>, StoreError> {
     let mut removals = Vec::new();
     for (id, number) in view.records::<HomeNumber>()? {
-        if is_meant(&number.value.home)? && !kept.contains(&(false, &id)) {
+        if is_meant(&number.value.home)? && !kept.contains(&(false, &number.value.published)) {
             removals.push(Removal {
                 command: Command::Batch(vec![RecordCommand::delete::<HomeNumber>(&id, Expect::Any).into()]),
                 retirement: None,
@@ -222,22 +243,31 @@ fn unusable_digest(view: &MapView<'_>, id: &str) -> Result<String, StoreError> {
 }
 
 impl Planner<'_> {
-    fn note_emergency_routes(&mut self, found: &[String]) -> Result<(), StoreError> {
-        let found = &found[..found.len().min(MOST_PATTERNS)];
-        if let Some(mut stored) = self.view.record::<Home>(self.name)?
-            && stored.value.emergency_routes != found
+    fn note_findings(&mut self, survey: &Survey) -> Result<(), StoreError> {
+        if let Some(stored) = self.view.record::<Home>(self.name)?
+            && let noted = survey.noted_in(&stored.value)
+            && noted != stored.value
         {
-            stored.value.emergency_routes = found.to_vec();
-            let command = put(self.name, &stored.value, Expect::Revision(stored.modified))?;
+            let command = put(self.name, &noted, Expect::Revision(stored.modified))?;
             self.mirror.commands.push(Command::Batch(vec![command]));
         }
         Ok(())
     }
 
+    /// See [`Elsewhere::clash`].
+    fn clash(&self, number: &str) -> Option<(String, String)> {
+        let remedy = format!("run `fed-node adopt --no-emergency {number}`");
+        let own = self
+            .emergency
+            .find(number)
+            .map(|_| ("an emergency number here".to_owned(), remedy));
+        self.elsewhere.clash(number).or(own)
+    }
+
     /// What else has this number or name, outside this home.
     fn holder(&self, name: &str) -> Result<Option<String>, StoreError> {
-        if let Some((_, why)) = self.emergency.iter().find(|(numbers, _)| numbers.find(name).is_some()) {
-            return Ok(Some(why.clone()));
+        if let Some((place, _)) = self.clash(name) {
+            return Ok(Some(place));
         }
         let user = match resolve(self.view, name)? {
             Some(Dialled::User(user)) => Some(user),
@@ -274,6 +304,11 @@ impl Planner<'_> {
                 None => "give this server a --prefix",
                 Some(_) => "choose another --prefix",
             };
+            let remedy = match self.clash(&published) {
+                Some((_, ending)) => format!("if it is none, {ending}; otherwise renumber it, or {remedy}"),
+                None if published.starts_with('+') => "leave it out with --hide".to_owned(),
+                None => remedy.to_owned(),
+            };
             let conflict = format!("{number} is not published, because {published} is {holder}: {remedy}");
             self.mirror.conflicts.push(conflict);
             return Ok(None);
@@ -283,14 +318,19 @@ impl Planner<'_> {
     }
 
     fn service(&mut self, number: &str) -> Result<(), StoreError> {
+        // The mailbox of an extension whose own conflict is named.
+        let owner = number.strip_prefix('*').map(|owner| self.home.published(owner));
+        if owner.map(|owner| self.holder(&owner)).transpose()?.flatten().is_some() {
+            return Ok(());
+        }
         let published = self.claim_number(number, "")?.unwrap_or_default();
         let wanted = HomeNumber {
             home: self.name.to_owned(),
             number: number.to_owned(),
             published: published.clone(),
         };
-        if !published.is_empty() && self.view.record(&published)?.is_none_or(|of| wanted != of.value) {
-            let command = put(&published, &wanted, Expect::Any)?;
+        if !published.is_empty() && HomeNumber::of(self.view, &published)?.is_none_or(|of| wanted != of) {
+            let command = put(&HomeNumber::id(&published), &wanted, Expect::Any)?;
             self.mirror.commands.push(Command::Batch(vec![command]));
         }
         self.mirror.numbers.push(Mirrored {
@@ -307,7 +347,9 @@ impl Planner<'_> {
             .ok()
             .filter(|_| !RESERVED_NAMES.contains(&endpoint))
         else {
-            return Ok(Err("its name is reserved".to_owned()));
+            return Ok(Err(
+                "its name is reserved, or has characters that a device id cannot have".to_owned(),
+            ));
         };
         let twin = self.view.device_spelt_otherwise(&id)?;
         let own = self.claimed.get(endpoint).filter(|claimant| *claimant != endpoint);
@@ -333,7 +375,7 @@ impl Planner<'_> {
         };
         let login = name.as_ref().and(phone.login.as_ref());
         if let Err(why) = login {
-            self.mirror.conflicts.push(format!("{number} does not roam: {why}"));
+            self.mirror.conflicts.push(format!("{number} {DOES_NOT_ROAM}: {why}"));
         }
         let extension = HomeExtension {
             home: self.name.to_owned(),
@@ -402,7 +444,7 @@ impl Planner<'_> {
     fn device_commands(&self, id: &DeviceId, user: UserId, phone: &Phone) -> Result<Vec<Command>, StoreError> {
         let (login, mut commands) = (phone.login.as_ref().ok(), Vec::new());
         let credentials = DigestCredentials {
-            realm: self.view.realm()?,
+            realm: login.map_or_else(|| self.view.realm(), |of| Ok(of.realm.clone()))?,
             md5_ha1: login.map_or_else(|| unusable_digest(self.view, id.as_str()), |of| Ok(of.md5_ha1.clone()))?,
         };
         let mut device = Device::new(id.clone(), user, credentials);

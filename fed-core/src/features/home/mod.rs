@@ -3,6 +3,7 @@
 //! The map holds a read-only [mirror](Mirror) of a home's numbers, and calls to them go to that server's dialplan.
 
 mod access;
+mod elsewhere;
 #[allow(missing_docs, reason = "its items are hidden: only fed-ari uses them")]
 mod mirror;
 mod record;
@@ -11,10 +12,12 @@ mod tests;
 
 pub(crate) use access::{is_mirror, may_mirror, objection};
 #[doc(hidden)]
-pub use mirror::{Login, Mirror, Mirrored, Phone, Removal, Survey};
+pub use elsewhere::Elsewhere;
+#[doc(hidden)]
+pub use mirror::{DOES_NOT_ROAM, Login, Mirror, Mirrored, Phone, Removal, Survey};
 pub use record::{Home, HomeExtension, HomeNumber};
 #[doc(hidden)]
-pub use record::{is_context, is_digits};
+pub use record::{NO_NUMBER, is_context, is_digits, is_number};
 
 use super::{AtEdges, Declaration};
 use crate::call::service::Service;
@@ -27,6 +30,14 @@ use crate::route::Cause;
 
 /// The feature level that introduced homes.
 pub(crate) const LEVEL: u32 = 13;
+
+/// The feature level that introduced a home's answers and findings, and its numbers with `+` or `*`.
+#[doc(hidden)]
+pub const ANSWERS_LEVEL: u32 = 15;
+
+/// The capability of a node that, as a home, keeps its mailboxes from taking the call of a group or queue.
+#[doc(hidden)]
+pub const TAKES_MEMBERS: &str = "home_members";
 
 pub(super) const FEATURE: Declaration = Declaration::new(&[
     || Schema::new::<Home>(AtEdges::All),
@@ -58,10 +69,39 @@ impl Home {
         Ok(view.record::<Self>(name)?.and(node))
     }
 
-    /// One of its numbers as the federation dials it.
+    /// One of its numbers as the federation dials it. The prefix follows a leading `*`; a number with `+` gets none.
     #[must_use]
     pub fn published(&self, number: &str) -> String {
-        format!("{}{number}", self.prefix.as_deref().unwrap_or_default())
+        let digits = number.trim_start_matches('*');
+        let prefix = self.prefix.as_deref().filter(|_| !number.starts_with('+'));
+        let stars = &number[..number.len() - digits.len()];
+        format!("{stars}{}{digits}", prefix.unwrap_or_default())
+    }
+
+    /// Replaces the fields that its node writes by those of `other`.
+    fn with_findings_of(self, other: &Self) -> Self {
+        Self {
+            emergency_routes: other.emergency_routes.clone(),
+            internal_numbers: other.internal_numbers.clone(),
+            unadopted: other.unadopted.clone(),
+            ..self
+        }
+    }
+}
+
+impl HomeNumber {
+    /// The id of the record for a number of the federation. An id has no `*` or `+`.
+    fn id(published: &str) -> String {
+        published.replace('*', "star.").replace('+', "plus.")
+    }
+
+    /// The one that the federation dials by this number.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails.
+    #[doc(hidden)]
+    pub fn of(view: &MapView<'_>, published: &str) -> Result<Option<Self>, StoreError> {
+        Ok(view.record::<Self>(&Self::id(published))?.map(|record| record.value))
     }
 }
 
@@ -114,9 +154,15 @@ pub(crate) fn enter(
     Ok(has_services.then(|| planner.enter(Service::Home, user.as_str(), follows)))
 }
 
-/// Whether only its home's dialplan can ring the user, because another holds the name of its endpoint.
-pub(crate) fn lacks_device(view: &MapView<'_>, user: &UserId) -> Result<bool, StoreError> {
-    Ok(HomeExtension::of(view, user.as_str())?.is_some() && view.device_ids_of(user)?.is_empty())
+/// Whether a group or queue calls this member through its home's dialplan. The mailbox at a home of an earlier release
+/// would take the call from the other members, so its phones ring directly, if they are devices.
+pub(crate) fn rings_at_home(planner: &Planner<'_>, user: &UserId) -> Result<bool, StoreError> {
+    let view = planner.view;
+    let extension = HomeExtension::of(view, user.as_str())?.filter(|of| planner.call.services && of.number.is_some());
+    let Some(extension) = extension else { return Ok(false) };
+    let node = view.node_by_name(&extension.home)?;
+    let is_able = node.is_some_and(|node| node.value.capabilities.iter().any(|name| name == TAKES_MEMBERS));
+    Ok(is_able || view.device_ids_of(user)?.is_empty())
 }
 
 /// Why a device may not use the federation's trunks and feature codes: its home decides what it may do.

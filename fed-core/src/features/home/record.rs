@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::LEVEL;
+use super::{ANSWERS_LEVEL, LEVEL};
 use crate::call::pattern::Pattern;
 use crate::call::service::Service;
 use crate::call::{Check, Entry, Objection, Reach, Warnings};
@@ -22,6 +22,12 @@ const ADMIN: Access = Access {
 
 /// The most patterns in one field.
 pub(super) const MOST_PATTERNS: usize = 64;
+
+/// So many answers fit into a record, beside its other fields.
+const MOST_ANSWERS: usize = 300;
+
+/// The answer for an endpoint that is no extension.
+pub const NO_NUMBER: &str = "none";
 
 /// A server whose own extensions are mirrored into the map. Its id is the name of the node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,12 +50,38 @@ pub struct Home {
     pub visitor_context: Option<String>,
     /// The emergency numbers and patterns that its dialplan routes, as its node has found them.
     pub emergency_routes: Vec<String>,
+    /// The number of each endpoint for which the dialplan proves none, or `none` if it is no extension.
+    pub extension: BTreeMap<String, String>,
+    /// Numbers and patterns that are not its emergency numbers, whatever is found.
+    pub not_emergency: Vec<String>,
+    /// Patterns of the other servers' numbers that go there, although its dialplan may have a use for them.
+    pub elsewhere: Vec<String>,
+    /// Its own numbers that are emergency numbers elsewhere, as its node has found them.
+    pub internal_numbers: Vec<String>,
+    /// The endpoints that its node has found to be neither extensions nor trunks, with the reason and the remedy.
+    pub unadopted: Vec<String>,
 }
 
-/// Whether the text is a number that can be published.
+/// Whether the text is 1 to 24 digits.
 #[must_use]
 pub fn is_digits(text: &str) -> bool {
     (1..=24).contains(&text.len()) && text.bytes().all(|c| c.is_ascii_digit())
+}
+
+/// Whether the text is a number that can be published: digits, optionally after `+` or `*`.
+#[must_use]
+pub fn is_number(text: &str) -> bool {
+    is_digits(text.strip_prefix(['+', '*']).unwrap_or(text))
+}
+
+fn number(text: &str) -> Result<(), String> {
+    let rule = "use 1 to 24 digits, optionally after + or *";
+    is_number(text).then_some(()).ok_or(rule.to_owned())
+}
+
+/// Earlier releases refuse a number that is not all digits.
+fn level_of(number: &str) -> u32 {
+    if is_digits(number) { 0 } else { ANSWERS_LEVEL }
 }
 
 /// Whether the name of a context means the same in every place of a dialplan.
@@ -92,8 +124,16 @@ impl Kind for Home {
             .advanced(),
         Field::new("emergency_routes", List, LEVEL, "Emergency numbers that its node has found").set_by(SetBy::Node)
             .advanced(),
+        Field::new("extension", Map, ANSWERS_LEVEL, "Number of an endpoint, or `none` if it is no extension").advanced(),
+        Field::new("not_emergency", List, ANSWERS_LEVEL, "Number that is not one of its emergency numbers").advanced(),
+        Field::new("elsewhere", List, ANSWERS_LEVEL, "Number or pattern that goes to other servers, whatever its dialplan has")
+            .advanced(),
+        Field::new("internal_numbers", List, ANSWERS_LEVEL, "Own numbers that are emergency numbers elsewhere, as its node has found")
+            .set_by(SetBy::Node).advanced(),
+        Field::new("unadopted", List, ANSWERS_LEVEL, "Endpoints that its node has found to be neither extensions nor trunks")
+            .set_by(SetBy::Node).advanced(),
     ];
-    const EXAMPLE: &'static str = r#"{"callback":"+12025550100","context":"from-internal","emergency":["9911"],"emergency_routes":["911","9911"],"hide":["199"],"prefix":"7","publish":["8XX"],"visitor_context":"outbound-allroutes"}"#;
+    const EXAMPLE: &'static str = r#"{"callback":"+12025550100","context":"from-internal","elsewhere":["2XX"],"emergency":["9911"],"emergency_routes":["911","9911"],"extension":{"hall":"120"},"hide":["199"],"internal_numbers":["110"],"not_emergency":["999"],"prefix":"7","publish":["8XX"],"unadopted":["door: no number rings it"],"visitor_context":"outbound-allroutes"}"#;
 
     fn validate(&self) -> Result<(), InvalidField> {
         rules::value("context", &self.context, context)?;
@@ -109,7 +149,24 @@ impl Kind for Home {
             _ => Err("use at most 15 digits, optionally after +".to_owned()),
         })?;
         rules::optional("visitor_context", &self.visitor_context, context)?;
-        rules::list("emergency_routes", &self.emergency_routes, MOST_PATTERNS, pattern)
+        rules::list("emergency_routes", &self.emergency_routes, MOST_PATTERNS, pattern)?;
+        let endpoints = Vec::from_iter(self.extension.keys().cloned());
+        rules::list("extension", &endpoints, MOST_ANSWERS, |endpoint| {
+            match self.extension[endpoint].as_str() {
+                NO_NUMBER => Ok(()),
+                answer => number(answer).map_err(|why| format!("{why}, or {NO_NUMBER}")),
+            }
+        })?;
+        rules::list("not_emergency", &self.not_emergency, MOST_PATTERNS, |text| {
+            let is_stated = self.emergency.iter().any(|stated| stated == text);
+            pattern(text).and((!is_stated).then_some(()).ok_or("it is in `emergency` too".to_owned()))
+        })?;
+        rules::list("elsewhere", &self.elsewhere, MOST_PATTERNS, pattern)?;
+        rules::list("internal_numbers", &self.internal_numbers, MOST_PATTERNS, digits)?;
+        rules::list("unadopted", &self.unadopted, MOST_PATTERNS, |line| {
+            let is_plain = !line.contains(char::is_control);
+            is_plain.then_some(()).ok_or("use no control characters".to_owned())
+        })
     }
 
     fn objection(&self, check: &Check<'_>) -> Objection {
@@ -180,8 +237,12 @@ impl Kind for HomeExtension {
     fn validate(&self) -> Result<(), InvalidField> {
         rules::value("home", &self.home, rules::id)?;
         rules::value("endpoint", &self.endpoint, rules::id)?;
-        rules::optional("number", &self.number, digits)?;
+        rules::optional("number", &self.number, number)?;
         self.profile().validate()
+    }
+
+    fn level(&self) -> u32 {
+        self.number.as_deref().map_or(0, level_of)
     }
 
     fn keys(&self) -> Vec<String> {
@@ -189,7 +250,8 @@ impl Kind for HomeExtension {
     }
 }
 
-/// A published number that is no extension, such as a ring group. Its id is [`HomeNumber::published`].
+/// A published number that is no extension, such as a ring group. Its id is [`HomeNumber::published`], with `star.`
+/// for `*` and `plus.` for `+`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
@@ -225,8 +287,12 @@ impl Kind for HomeNumber {
 
     fn validate(&self) -> Result<(), InvalidField> {
         rules::value("home", &self.home, rules::id)?;
-        rules::value("number", &self.number, digits)?;
+        rules::value("number", &self.number, number)?;
         rules::value("published", &self.published, rules::number)
+    }
+
+    fn level(&self) -> u32 {
+        level_of(&self.number)
     }
 
     fn numbers(&self) -> Vec<Number> {

@@ -68,6 +68,7 @@ impl Federation {
             max_contacts: Some(1),
             login: Ok(Login {
                 auth_name: (*endpoint).to_owned(),
+                realm: "asterisk".to_owned(),
                 md5_ha1: node.to_string().repeat(32),
                 ..Login::default()
             }),
@@ -119,6 +120,31 @@ fn the_mirror_follows_swapped_numbers_a_prefix_and_a_deletion() {
     map.mirror(1, Some("7"), &[("desk", "102")]);
     let holders = ["101", "102", "7101", "7102"].map(|number| map.holder(number));
     assert_eq!(holders, [None, None, None, Some("desk".to_owned())]);
+}
+
+#[test]
+fn a_number_with_a_star_or_a_plus_is_published_once_and_removed() {
+    let (mut map, home) = (Federation::new(), home(Some("7")));
+    let mut survey = Survey {
+        services: vec!["*101".to_owned(), "+4930".to_owned()],
+        ..Survey::default()
+    };
+    let first = Mirror::of(&map.view(), "n1", &home, &survey).expect("a plan");
+    assert!(
+        first
+            .commands
+            .into_iter()
+            .all(|command| map.may(1, &command) && map.apply(command))
+    );
+    let own = ["*7101", "+4930"].map(|number| {
+        HomeNumber::of(&map.view(), number)
+            .expect("readable")
+            .map(|of| of.number)
+    });
+    assert_eq!(own.map(Option::unwrap_or_default), ["*101", "+4930"]);
+    survey.services.pop();
+    let second = Mirror::of(&map.view(), "n1", &home, &survey).expect("a plan");
+    assert_eq!((second.commands.len(), second.removals.len()), (0, 1));
 }
 
 #[test]

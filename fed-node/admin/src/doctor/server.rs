@@ -47,7 +47,7 @@ fn chan_sip(known: &Known) -> Option<Finding> {
     (runs && port == config.sip_advertised().port()).then(|| {
         warn(
             format!("chan_sip is loaded and may be answering on port {port}"),
-            "noload => chan_sip.so in modules.conf, or give it a port of its own; restart Asterisk",
+            "give it a port of its own, or if no phone or trunk uses it, noload => chan_sip.so in modules.conf; restart Asterisk",
         )
     })
 }

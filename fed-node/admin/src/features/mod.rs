@@ -3,6 +3,7 @@
 mod ban;
 mod blocklist;
 pub mod feature_codes;
+pub mod home;
 mod inbound;
 mod outbound;
 pub mod phone;
@@ -23,6 +24,7 @@ pub(crate) static ALL: &[Feature] = &[
     blocklist::FEATURE,
     inbound::FEATURE,
     phone::FEATURE,
+    home::FEATURE,
 ];
 
 pub(crate) struct Feature {

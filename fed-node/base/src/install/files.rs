@@ -232,7 +232,7 @@ pub(super) fn plan_for_version(
     Ok(Plan { files, read: parsed })
 }
 
-/// Plans the removal of our blocks from every `.conf` file of the folder, and of the [`additions`] that are not in use.
+/// Plans the removal of our blocks from every `.conf` file of the folder, and of the additions that are not in use.
 pub fn plan_removal(folder: &Path) -> Result<Plan, InstallError> {
     require_folder(folder)?;
     let (mut files, mut seen) = (Vec::new(), HashSet::new());

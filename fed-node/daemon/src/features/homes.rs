@@ -39,6 +39,17 @@ impl ApiService {
                 (entry.endpoint, entry.user, entry.roams) = (number.endpoint, number.user, number.roams);
                 reply.numbers.push(entry);
             }
+            for (endpoint, reason) in report.unadopted {
+                let mut entry = pb::UnadoptedEndpoint::default();
+                (entry.endpoint, entry.reason) = (endpoint, reason);
+                reply.unadopted.push(entry);
+            }
+            for row in report.emergency {
+                let mut entry = pb::HomeEmergencyNumber::default();
+                [entry.number, entry.evidence, entry.way] = row;
+                reply.emergency.push(entry);
+            }
+            (reply.questions, reply.trunks) = (report.questions, report.trunks);
             let body = report.home.map(|home| serde_json::json!(home).to_string());
             (reply.node, reply.body) = (report.node, body.unwrap_or_default());
             (reply.conflicts, reply.notes, reply.obstacles) = (report.conflicts, report.notes, report.obstacles);

@@ -334,6 +334,7 @@ pub(super) async fn tell(
                         .ready
                         .then_some(fed_ari::trunk_encryption::SETTING),
                 )
+                .chain(has_services.then_some(fed_core::features::home::TAKES_MEMBERS))
                 .chain(has_services.then_some(fed_core::services::CAPABILITY))
                 .chain(is_native.then_some(fed_ari::trunk_media::CAPABILITY))
                 .chain(services.ari.is_none().then_some(fed_ari::classic::WITHOUT_PJSIP))

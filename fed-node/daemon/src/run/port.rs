@@ -95,6 +95,10 @@ impl MapPort for RaftPort {
         self.cluster.revision()
     }
 
+    fn feature_level(&self) -> u32 {
+        self.cluster.feature_level()
+    }
+
     fn local(&self) -> MapSnapshot {
         self.snapshot(self.cluster.local())
     }

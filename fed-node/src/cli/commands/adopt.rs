@@ -1,5 +1,6 @@
 //! `adopt`: makes this server a home, whose own extensions are mirrored into the map.
 
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::{Args, Command, FromArgMatches};
@@ -7,6 +8,7 @@ use fed_core::features::home::Home;
 use fed_core::kinds::{Body, Kind, Schema};
 use fed_node_admin::client::ready::wait_for_asterisks;
 use fed_node_admin::client::{Client, records};
+use fed_node_admin::features::home::Answers;
 use fed_node_base::{Exit, Failure, Outcome, talk};
 use fed_proto::client as pb;
 use fed_proto::client::homes_client::HomesClient;
@@ -28,7 +30,8 @@ const CALLBACK: &str = "note: for an hour after a visitor's emergency call, call
 ///
 /// The server keeps its configuration, and becomes the home of its extensions. Other servers reach them, its ring groups
 /// and its queues through its dialplan, and its phones can register anywhere. The mirror follows each reload.
-/// Run it again to change an option, or see `home set`.
+/// It takes what Asterisk confirms or the dialplan proves, and asks about the rest.
+/// Run it again to answer or to change an option, or see `home set`.
 #[derive(Debug, Args, Serialize)]
 #[command(after_help = "Example:\n  fed-node adopt --dry-run")]
 pub(crate) struct AdoptArgs {
@@ -44,9 +47,25 @@ pub(crate) struct AdoptArgs {
     /// Do not publish this number or pattern; repeatable
     #[arg(long, value_name = "NUMBER", value_delimiter = ',')]
     hide: Option<Vec<String>>,
-    /// Emergency number that is not found by itself; repeatable
+    /// Emergency number, whatever the dialplan shows; repeatable
     #[arg(long, value_name = "NUMBER", value_delimiter = ',')]
     emergency: Option<Vec<String>>,
+    /// Number that is no emergency number here; repeatable, and adds to earlier answers
+    #[arg(long, value_name = "NUMBER", value_delimiter = ',')]
+    #[serde(skip)]
+    no_emergency: Vec<String>,
+    /// Number of an endpoint, `none` if it needs none, or nothing to forget the answer; repeatable, and adds to earlier answers
+    #[arg(long, value_name = "ENDPOINT=NUMBER", value_delimiter = ',')]
+    #[serde(skip)]
+    extension: Vec<String>,
+    /// The same from a table with the columns `endpoint` and `number`
+    #[arg(long, value_name = "FILE")]
+    #[serde(skip)]
+    extensions: Option<PathBuf>,
+    /// Number or pattern of other servers that this dialplan does not need; repeatable, and adds to earlier answers
+    #[arg(long, value_name = "NUMBER", value_delimiter = ',')]
+    #[serde(skip)]
+    elsewhere: Vec<String>,
     /// Number that visitors' emergency calls present [default: the route's]
     #[arg(long, value_name = "NUMBER")]
     callback: Option<String>,
@@ -54,7 +73,10 @@ pub(crate) struct AdoptArgs {
     #[arg(long, value_name = "NAME")]
     visitor_context: Option<String>,
     /// Remove the mirror; the server's own configuration stays as it is
-    #[arg(long, conflicts_with_all = ["context", "prefix", "publish", "hide", "emergency", "callback", "visitor_context"])]
+    #[arg(long, conflicts_with_all = [
+        "context", "prefix", "publish", "hide", "emergency", "no_emergency", "extension", "extensions", "elsewhere", "callback",
+        "visitor_context",
+    ])]
     #[serde(skip)]
     undo: bool,
 }
@@ -76,20 +98,27 @@ async fn survey(client: &Client, changes: &Body, undo: bool) -> Outcome<pb::Surv
         .into_inner())
 }
 
-pub(crate) async fn run(client: &Client, args: AdoptArgs, intent: Intent) -> Outcome {
-    let (mut changes, undo): (Body, _) = (serde_json::from_value(json!(args)).map_err(Failure::failed)?, args.undo);
-    changes.retain(|_, value| !value.is_null());
-    let planned = survey(client, &changes, undo).await?;
+/// The node's record, with its revision.
+async fn read(client: &Client, node: &str) -> Outcome<Option<(Body, u64)>> {
+    match records::get(client, Schema::of::<Home>(), node).await {
+        Err(failure) if failure.exit == Exit::NotFound => Ok(None),
+        found => found.map(|of| Some((of.body, of.revision))),
+    }
+}
+
+/// Writes the planned record, if it is still at the revision `stored`.
+async fn store(
+    client: &Client,
+    planned: &pb::SurveyHomeReply,
+    stored: Option<u64>,
+    (undo, dry_run): (bool, bool),
+) -> Outcome {
     if !planned.obstacles.is_empty() {
         return Err(Failure::failed(format!(
             "nothing was changed: {}",
             planned.obstacles.join("; ")
         )));
     }
-    let stored = match records::get(client, Schema::of::<Home>(), &planned.node).await {
-        Err(failure) if failure.exit == Exit::NotFound => None,
-        found => Some(found?.revision),
-    };
     let write = match undo {
         true => stored.map(|_| {
             pb::record_write::What::Delete(pb::DeleteRecordRequest {
@@ -106,11 +135,43 @@ pub(crate) async fn run(client: &Client, args: AdoptArgs, intent: Intent) -> Out
     if let Some(write) = write {
         let request = pb::WriteManyRequest {
             all_or_nothing: true,
-            dry_run: intent.dry_run,
+            dry_run,
             ..pb::WriteManyRequest::default()
         };
         records::write(client, request, vec![write]).await?;
     }
+    Ok(())
+}
+
+pub(crate) async fn run(client: &Client, args: AdoptArgs, intent: Intent) -> Outcome {
+    let (mut changes, undo): (Body, _) = (serde_json::from_value(json!(args)).map_err(Failure::failed)?, args.undo);
+    changes.retain(|_, value| !value.is_null());
+    let mut answers = Answers::new(&args.extension, args.no_emergency, args.elsewhere).map_err(Failure::usage)?;
+    if let Some(file) = &args.extensions {
+        say(&answers.read(file)?);
+    }
+    let node = client
+        .api
+        .clone()
+        .status(pb::StatusRequest::default())
+        .await?
+        .into_inner()
+        .node_name;
+    let planned = loop {
+        let (stored, mut changes) = (read(client, &node).await?, changes.clone());
+        answers
+            .clone()
+            .merge(stored.as_ref().map(|(body, _)| body), &mut changes);
+        let (stored, planned) = (
+            stored.map(|(_, revision)| revision),
+            survey(client, &changes, undo).await?,
+        );
+        match store(client, &planned, stored, (undo, intent.dry_run)).await {
+            // The node writes its findings into the same record, as after each reload.
+            Err(_) if read(client, &node).await?.map(|(_, revision)| revision) != stored => {}
+            written => break written.map(|()| planned)?,
+        }
+    };
     let shown = match intent.dry_run {
         true => planned,
         false => {
@@ -182,18 +243,26 @@ fn render(report: &pb::SurveyHomeReply, undo: bool, is_dry_run: bool) -> Rendere
         lines.push(format!(
             "{node} {is} a home; context: {context}, extensions: {extensions}, other numbers: {others}"
         ));
+        lines.extend((!report.trunks.is_empty()).then(|| format!("trunks: {}", report.trunks.join(", "))));
         lines.push(match home.emergency_routes.join(", ").as_str() {
             "" => {
                 "note: no emergency route was found, which visitors need; name its number with --emergency".to_owned()
             }
             routes => format!("emergency numbers for visitors: {routes}"),
         });
+        lines.extend(
+            report
+                .emergency
+                .iter()
+                .map(|of| format!("  {} ({}): a visitor's call {}", of.number, of.evidence, of.way)),
+        );
         if home.callback.is_none() && !home.emergency_routes.is_empty() {
             lines.push(CALLBACK.to_owned());
         }
     }
-    lines.extend(report.conflicts.iter().map(|text| format!("conflict: {text}")));
     lines.extend(report.notes.iter().map(|text| format!("note: {text}")));
+    lines.extend(report.conflicts.iter().map(|text| format!("conflict: {text}")));
+    lines.extend(report.questions.iter().map(|text| format!("question: {text}")));
     let entry = |of: &pb::HomeEntry| json!({"number": of.number, "published": of.published, "endpoint": of.endpoint, "user": of.user, "roams": of.roams});
     Rendered {
         text: lines.join("\n"),
@@ -203,6 +272,10 @@ fn render(report: &pb::SurveyHomeReply, undo: bool, is_dry_run: bool) -> Rendere
             "numbers": Vec::from_iter(report.numbers.iter().map(entry)),
             "conflicts": report.conflicts,
             "notes": report.notes,
+            "questions": report.questions,
+            "trunks": report.trunks,
+            "unadopted": Vec::from_iter(report.unadopted.iter().map(|of| json!({"endpoint": of.endpoint, "reason": of.reason}))),
+            "emergency": Vec::from_iter(report.emergency.iter().map(|of| json!({"number": of.number, "evidence": of.evidence, "way": of.way}))),
         }),
     }
 }

@@ -46,6 +46,10 @@ impl MapPort for Traced {
         self.port.applied()
     }
 
+    fn feature_level(&self) -> u32 {
+        self.port.feature_level()
+    }
+
     fn local(&self) -> MapSnapshot {
         self.port.local()
     }
