@@ -68,7 +68,7 @@ impl Pbx {
                 format!("[general]\n[sales]\nretry=1\nringinuse=yes\nmember => {member}\n"),
             ),
             ("voicemail", mailboxes),
-            ("cdr", "[general]\nenable=yes\n".to_owned()),
+            ("cdr", "[general]\nenable=yes\n[csv]\naccountlogs=no\n".to_owned()),
             ("features", "[general]\n[featuremap]\nblindxfer => ##\n".to_owned()),
             (
                 "manager",
@@ -95,6 +95,9 @@ impl Pbx {
                 fs::write(main, includes)?;
             }
         }
+        let records = etc.with_file_name("log").join("cdr-csv");
+        fs::create_dir_all(&records)?;
+        host.asterisk.account().give(&records)?;
         let modules = fs::read_to_string(etc.join("modules.conf"))?;
         fs::write(
             etc.join("modules.conf"),
@@ -193,6 +196,7 @@ impl Pbx {
                 Style::Generated => writeln!(
                     extensions,
                     "exten => {number},1,Gosub(extension,s,1({number}))\n\
+                     exten => *{number},1,VoiceMail({number}@default)\n\
                      exten => {number},hint,PJSIP/{number}&Custom:DND{number}"
                 )?,
             }

@@ -127,7 +127,7 @@ pub(super) fn three_servers_need_one_command_each(lab: &mut Lab) -> Result<()> {
 pub(super) fn a_pbx_in_roots_folder_is_set_up_in_one_run_and_gets_its_files_back(lab: &mut Lab) -> Result<()> {
     let server = boot(lab, Version::V22, 1)?;
     // SQLite resolves links, and so would not find the container's folder.
-    database::write(&server.file("/etc/asterisk"), &lab.logs(), "200")?;
+    database::write(&server.file("/etc/asterisk"), lab.logs(), "200")?;
     fs::copy(lab.logs().join("own.db"), server.file("/var/spool/asterisk/own.db"))?;
     server.sh(&format!(
         "cd /etc/asterisk; printf '{OWN_DIALPLAN} same => n,VoiceMail(200)\\n' >extensions.conf

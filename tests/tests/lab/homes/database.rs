@@ -37,7 +37,6 @@ fn execute(host: &Host, statements: &str) -> Result<()> {
 fn configure(site: u8, host: &Host) -> Result<()> {
     Pbx::new(site, Style::Written).write(host)?;
     let each = |line: &str| KINDS.map(|kind| line.replace("{}", kind)).concat();
-    // `asterisk-config` demands the memory wizard before a database.
     let option = if site == 2 { ",allow_unqualified_fetch=no" } else { "" };
     let wizards = each(&format!(
         "{{}}=config,pjsip.conf,criteria=type={{}}\n{{}}=memory\n{{}}=realtime,own_{{}}s{option}\n"

@@ -95,11 +95,13 @@ pub(super) fn sites_with_the_same_number_dial_a_prefix(lab: &mut Lab) -> Result<
         "150 does not roam: its name is taken by user 150 of h1",
         "150 of h1 cannot be dialled here, because this dialplan has 150 in extensions: give h1 a --prefix",
         "emergency numbers for visitors: 911",
+        "extensions: 4, other numbers: 2",
+        "trunks: carrier",
     ] {
         contains(&plan, line)?;
     }
     ensure!(
-        !plan.contains("carrier") && !plan.contains("520") && revision(lab)? == before,
+        !plan.lines().any(|line| line.starts_with(" 520")) && revision(lab)? == before,
         "{plan}"
     );
 
@@ -115,6 +117,9 @@ pub(super) fn sites_with_the_same_number_dial_a_prefix(lab: &mut Lab) -> Result<
     reaches(&one.second, "150", &here, "102")?;
     reaches(&two.second, "150", &there, "202")?;
     talk(two.second.call("7610")?, &two.second.phone, &one.first.phone).context("a group")?;
+    one.second.connect("*728150")?.wait_hang_up(DEADLINE)?;
+    reaches(&here, "102", &there, "7150").context("behind a Local channel")?;
+    one.second.connect("*73")?.wait_hang_up(DEADLINE)?;
     // Whichever side has dialled, the display has the prefix, also after a transfer.
     for is_caller in [true, false] {
         let (mut line, mut other) = match is_caller {

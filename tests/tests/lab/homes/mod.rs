@@ -1,11 +1,14 @@
 //! Servers that keep their own extensions and dialplan: `fed-node adopt`.
 
+mod crossing;
 mod database;
 mod faults;
 mod mirror;
 mod rights;
 mod site;
+mod styles;
 mod table;
+mod upgrade;
 mod visitors;
 
 pub(crate) use self::site::has_stand_in;
@@ -14,11 +17,24 @@ use crate::runner::{Case, bench, full, gate};
 
 pub(crate) fn cases() -> Vec<Case> {
     let whole = table::an_extension_keeps_everything_from_joining_to_leaving;
+    let styles = styles::a_pbx_of_any_style_keeps_its_own_calls_and_gains_the_others;
     vec![
+        gate(&styles::ON_22).once(styles).consuming(),
+        full(&styles::ON_16)
+            .once(styles)
+            .named("the_same_on_asterisk_16")
+            .consuming(),
+        gate(&HOMES)
+            .once(crossing::the_caller_keeps_its_recording_caller_id_and_keys)
+            .owning("voicemail"),
+        gate(&HOMES).once(crossing::a_member_at_another_site_keeps_its_settings_and_its_mailbox_stays_out),
         gate(&ALONE).once(whole).consuming(),
         full(&SWAPPED)
             .once(whole)
             .named("the_same_with_the_versions_swapped")
+            .consuming(),
+        full(&ALONE)
+            .once(upgrade::homes_of_956eeb9a_keep_their_calls_and_emergency_routes)
             .consuming(),
         gate(&ALONE)
             .once(faults::each_of_two_sites_works_alone_and_keeps_its_emergency_calls)
@@ -47,7 +63,9 @@ pub(crate) fn cases() -> Vec<Case> {
             .once(visitors::a_visitors_codes_and_message_lamp_are_those_of_its_home)
             .owning("voicemail"),
         gate(&HOMES).once(visitors::a_phone_returns_to_an_aor_that_replaces_no_contact),
-        gate(&HOMES).once(rights::no_fraud_by_crossing_to_another_site),
+        gate(&HOMES)
+            .once(rights::no_fraud_by_crossing_to_another_site)
+            .owning("h2"),
         gate(&HOMES)
             .once(rights::emergency_calls_leave_where_the_phone_is)
             .owning("h2"),

@@ -48,6 +48,19 @@ pub(super) fn no_fraud_by_crossing_to_another_site(lab: &mut Lab) -> Result<()> 
             "the other site's phone can"
         );
     }
+    // The hand-written dialplan gives this number's caller option `T` behind a Local channel.
+    run(&lab.hosts[1], "adopt --publish 820")?;
+    eventually(DEADLINE, || {
+        contains(&lab.hosts[0].asterisk.cli("dialplan show ext-local")?, "'820'")
+    })?;
+    for (caller, may) in [(&sites[1].first, true), (&sites[0].first, false)] {
+        ensure!(
+            transfers_outside(caller.call("820")?, caller, &sites[1])? == may,
+            "{} behind a Local channel",
+            caller.id
+        );
+    }
+    run(&lab.hosts[1], "home set h2 --publish=")?;
     // FreePBX's global TRANSFER_CONTEXT has its outside lines.
     let (ann, one) = (native(lab, &lab.name("ann"), &lab.number(), 0)?, &sites[0]);
     let before = one.carrier.phone.invites();

@@ -1,6 +1,7 @@
 //! Two offices with a PBX each, their phones and their carriers.
 
 use std::net::SocketAddr;
+use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use fed_tests::eventually;
@@ -49,7 +50,11 @@ fn start(setups: &[Setup]) -> Result<Lab> {
 
 /// Follows the manual: each server joins, restarts its Asterisk once, and adopts its extensions.
 pub(super) fn join(lab: &mut Lab) -> Result<()> {
-    lab.federate(&fed_node_binary()?)?;
+    join_with(lab, &fed_node_binary()?)
+}
+
+pub(super) fn join_with(lab: &mut Lab, program: &Path) -> Result<()> {
+    lab.federate(program)?;
     restart(lab)?;
     lab.wait_healthy(2 * DEADLINE)?;
     lab.hosts[..2].iter().try_for_each(|host| run(host, "adopt").map(drop))
@@ -67,6 +72,25 @@ pub(super) fn restart(lab: &mut Lab) -> Result<()> {
 
 pub(super) fn run(host: &Host, line: &str) -> Result<String> {
     host.node()?.run(&Vec::from_iter(line.split_whitespace()))
+}
+
+/// The dialled number of each call that the PBX has written to its own call records.
+pub(super) fn recorded_numbers(host: &Host) -> Vec<String> {
+    let file = host.asterisk.etc().with_file_name("log").join("cdr-csv/Master.csv");
+    let text = std::fs::read_to_string(file).unwrap_or_default();
+    Vec::from_iter(
+        text.lines()
+            .filter_map(|row| Some(row.split(',').nth(2)?.replace('"', ""))),
+    )
+}
+
+/// Waits until the PBX has recorded a call to a number, after the records that it had `before`.
+pub(super) fn records(host: &Host, before: usize, number: &str) -> Result<()> {
+    eventually(DEADLINE, || {
+        let new = recorded_numbers(host).split_off(before);
+        ensure!(new.iter().any(|of| of == number), "the new records are for {new:?}");
+        Ok(())
+    })
 }
 
 /// A phone that is registered at a server.
@@ -150,7 +174,7 @@ impl Site {
         Ok([Self::at(lab, 0)?, Self::at(lab, 1)?])
     }
 
-    fn at(lab: &Lab, host: usize) -> Result<Self> {
+    pub(super) fn at(lab: &Lab, host: usize) -> Result<Self> {
         let digit = host + 1;
         let own = |id: &str| phone(lab, id, &password_of(id), host);
         let site = Self {
