@@ -93,7 +93,7 @@ fn every_endpoint_is_an_extension_a_trunk_or_a_question() {
         (
             "100 101",
             "exten => 20,1,Dial(PJSIP/100)\nexten => _1XX,1,AGI(route)",
-            "101=101 20 ?100",
+            "101=101 ?100",
         ),
         (
             "hall door",
