@@ -34,7 +34,7 @@ pub(crate) fn cases() -> Vec<Case> {
             .named("the_same_with_the_versions_swapped")
             .consuming(),
         full(&ALONE)
-            .once(upgrade::homes_of_956eeb9a_keep_their_calls_and_emergency_routes)
+            .once(upgrade::homes_of_956eeb9a_work_at_each_step)
             .consuming(),
         gate(&ALONE)
             .once(faults::each_of_two_sites_works_alone_and_keeps_its_emergency_calls)

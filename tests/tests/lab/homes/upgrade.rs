@@ -1,4 +1,6 @@
 //! Two homes that release 956eeb9a has adopted, at each step of a rolling upgrade.
+//!
+//! The gate builds no older commit. Its check that emergency routes outlast an upgrade is in the survey's unit tests.
 
 use std::path::Path;
 use std::process::Command;
@@ -30,7 +32,7 @@ fn check(lab: &Lab) -> Result<()> {
     visit(lab, &mut two.first, 1)
 }
 
-pub(super) fn homes_of_956eeb9a_keep_their_calls_and_emergency_routes(lab: &mut Lab) -> Result<()> {
+pub(super) fn homes_of_956eeb9a_work_at_each_step(lab: &mut Lab) -> Result<()> {
     let old = finish(Command::new(checkout().join("scripts/older")).arg("956eeb9a"))?;
     join_with(lab, Path::new(old.trim()))?;
     check(lab).context("before the upgrade")?;
