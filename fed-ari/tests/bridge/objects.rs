@@ -496,7 +496,9 @@ async fn an_asterisk_that_went_away_holds_a_revision_once_it_is_back_and_written
 #[tokio::test]
 async fn the_aors_of_an_import_are_there_before_its_endpoints_also_when_it_comes_in_portions() {
     let map = map_with(&["alice"]);
-    let (a, _b) = pair(&map).await;
+    let mut a = Site::new(&map, 1, SimVersion::V22).await;
+    a.start();
+    a.up().await;
     a.sim.clear_requests();
     a.sim.slow_down(Duration::from_millis(3));
     let import = |portion: usize| {
