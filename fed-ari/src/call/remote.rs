@@ -129,8 +129,9 @@ pub(super) async fn dial(
     let [dialled] = cx.read(["FED_NAME"]).await?;
     let number = [&cx.argument, &dialled].into_iter().find(is_number);
     let shown = number.map(|number| format!("o({number})")).unwrap_or_default();
+    let goes_on = if then.follows_answer { "g" } else { "" };
     Ok(Step::Execute(
-        format!("Dial({leg},,gi{shown}b(fed-remote^leg^1({target})))"),
+        format!("Dial({leg},,{goes_on}i{shown}b(fed-remote^leg^1({target})))"),
         then,
     ))
 }

@@ -38,11 +38,23 @@ pub(crate) struct Then {
     pub(crate) handler: &'static str,
     /// Applies without a handler or without fed-node, unless the application was a `Dial` that was answered.
     pub(crate) ending: Ending,
+    /// Whether it also follows a [`Step::Send`] that was answered.
+    pub(crate) follows_answer: bool,
 }
 
 impl Then {
     pub(crate) const fn ask(handler: &'static str, ending: Ending) -> Self {
-        Self { handler, ending }
+        Self {
+            handler,
+            ending,
+            follows_answer: true,
+        }
+    }
+
+    /// An answered call ends with its leg. Any further step would begin a second call record.
+    pub(crate) const fn unless_answered(mut self) -> Self {
+        self.follows_answer = false;
+        self
     }
 
     pub(crate) const fn end(ending: Ending) -> Self {

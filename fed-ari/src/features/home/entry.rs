@@ -82,7 +82,7 @@ pub(super) async fn send(cx: &mut Context<'_>) -> Result<Step> {
         node,
         context: "fed-home",
         argument: cx.argument.clone(),
-        then: Then::ask("fed-home/ended", Ending::FAILED),
+        then: Then::ask("fed-home/ended", Ending::FAILED).unless_answered(),
     })
 }
 

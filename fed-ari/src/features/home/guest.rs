@@ -88,7 +88,7 @@ pub(super) async fn send(cx: &mut Context<'_>) -> Result<Step> {
             node,
             context: "fed-guest",
             argument: format!("{}~{way}~{}", visitor.device, cx.argument),
-            then: Then::ask("fed-guest/ended", Ending::FAILED),
+            then: Then::ask("fed-guest/ended", Ending::FAILED).unless_answered(),
         }),
         _ => without_home(cx, &visitor).await,
     }

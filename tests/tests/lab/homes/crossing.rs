@@ -37,6 +37,19 @@ pub(super) fn the_caller_keeps_its_recording_caller_id_and_keys(lab: &mut Lab) -
         taken.hang_up()?;
         no_channels(&Vec::from_iter(&lab.hosts))?;
     }
+    // Either party can end a call, and it has one record.
+    visit(lab, &mut one.first, 0)?;
+    let before = recorded_numbers(&lab.hosts[0]).len();
+    let mut call = one.first.connect("202")?;
+    callee.incoming()?.hang_up()?;
+    call.wait_hang_up(DEADLINE)?;
+    reaches(&one.first, "102", &one.second, "101")?;
+    records(&lab.hosts[0], before, "102")?;
+    let new = recorded_numbers(&lab.hosts[0]).split_off(before);
+    ensure!(
+        new.iter().filter(|of| *of == "202").count() == 1,
+        "the records are for {new:?}"
+    );
     // An alias that the callee's dialplan would take for its own extension is not shown.
     home.cli("database put AMPUSER 101/cidnum 201")?;
     reaches(&one.first, "202", callee, "101")?;
