@@ -82,6 +82,18 @@ pub(super) struct Query<'t> {
     pub(super) asks_switches: bool,
 }
 
+impl<'t> Query<'t> {
+    /// For any caller, and without switches.
+    pub(super) const fn first_step(exten: &'t str) -> Self {
+        Self {
+            exten,
+            wanted: Wanted::Priority(1),
+            caller: Caller::Any,
+            asks_switches: false,
+        }
+    }
+}
+
 /// Where a search can end.
 #[derive(Default)]
 pub(super) struct Search<'a> {

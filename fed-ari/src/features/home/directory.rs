@@ -26,6 +26,8 @@ pub(super) const BEHIND_SWITCH: &str = "fed-elsewhere";
 /// How the steps in the administrator's contexts begin.
 pub(super) const DIRECTORY: &str = "fed-directory,";
 pub(super) const TRANSFER: &str = "fed-transfer,";
+/// The argument tells it from a step of the administrator's.
+pub(super) const BARRED: &str = "fed-announce,barred,1(fed-directory)";
 
 /// A context, an extension and a priority.
 pub(super) type Place = (String, String, u32);
@@ -52,7 +54,8 @@ impl Directory {
         let name = row.get("Extension").to_owned() + &caller.map(|of| format!("/{of}")).unwrap_or_default();
         let is_step = [LOCAL_EMERGENCY, CERTAIN_EMERGENCY, PUBLISHED].contains(&context)
             || data.strip_prefix(DIRECTORY).is_some_and(|rest| !rest.starts_with('$'))
-            || data.starts_with(TRANSFER);
+            || data.starts_with(TRANSFER)
+            || data == BARRED;
         match row.get("Priority").parse() {
             Ok(priority) if is_step => self.add((context, &name, priority), application, data.to_owned()),
             Err(_) if application.starts_with("Fed:") => drop(self.hints.insert((context.to_owned(), name))),

@@ -3,23 +3,31 @@
 //! A number counts if the administrator states it, FreePBX marks it, or its path provably ends at a trunk. One that has
 //! counted stays until the trace disproves it.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use fed_core::{
-    features::home::{Elsewhere, Home, is_context, is_digits},
+    features::home::{Elsewhere, Home, is_context, is_digits, is_number},
     services::{Pattern, Patterns},
 };
 
 use super::{
     dialplan::{Caller, Dialplan},
+    endpoint::variables,
     freepbx,
     numbering::{Numbering, Reached},
     pattern,
     survey::{Found, listed},
-    trace::{Call, End, Outcome, Trace, UNKNOWN, trace},
+    trace::{Call, ENDPOINT, End, Outcome, Trace, UNKNOWN, trace},
 };
 
 /// A pattern for longer numbers would give visitors an outside line.
 const LONGEST_BY_PATTERN: usize = 6;
 const MOST_CALLER_PATTERNS: usize = 8;
+/// A pattern for more numbers was not written for single services.
+const MOST_OF_SHORT_PATTERN: usize = 10;
+
+/// Tells `fed-emergency-here` the caller ID that a route sets on a Local channel, which the call's own never gets.
+const PRESENTED: &str = "FED_PRESENTED";
 
 /// An emergency number of a home.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,6 +42,8 @@ pub(super) struct Route {
     pub(super) entries: Vec<(String, String)>,
     /// The home's own phones pass these extensions too, because its dialplan includes `fed-users` before the route.
     pub(super) is_shared: bool,
+    /// The variables that the call gets before it enters the route.
+    pub(super) variables: Vec<(String, String)>,
     /// It is more than a listed number that a general outbound route happens to take.
     pub(super) is_certain: bool,
 }
@@ -64,6 +74,31 @@ pub(super) struct Finder<'a> {
     pub(super) elsewhere: &'a Elsewhere,
     /// The phones' contexts, the main one first.
     pub(super) contexts: &'a [&'a str],
+    /// See [`visitor_variables`].
+    pub(super) variables: Vec<(String, String)>,
+}
+
+/// The phones' `set_var` that the dialplan reads, as a visitor has them: with the value that all phones share, or else
+/// empty. Its Local channel has no endpoint.
+pub(super) fn visitor_variables(dialplan: &Dialplan, numbering: &Numbering<'_>) -> Vec<(String, String)> {
+    let (mut values, phones) = (BTreeMap::<_, Vec<_>>::new(), numbering.phones().count());
+    for (name, value) in numbering.phones().flat_map(|(of, ..)| variables(&of.fields)) {
+        values.entry(name).or_default().push(value);
+    }
+    let is_plain = |text: &str, more: &[u8]| text.bytes().all(|c| c.is_ascii_alphanumeric() || more.contains(&c));
+    let steps = || dialplan.extensions().flat_map(|of| &of.steps);
+    values.retain(|name, _| {
+        let bare = name.trim_start_matches('_');
+        let reads = [format!("${{{bare}}}"), format!("${{{bare}:")];
+        is_plain(name, b"_") && steps().any(|step| reads.iter().any(|read| step.data.contains(read)))
+    });
+    let of_visitor = values.into_iter().filter_map(|(name, values)| {
+        let is_shared = values.len() == phones && values.iter().all(|value| *value == values[0]);
+        let value = Some(values[0]).filter(|value| is_shared && is_plain(value, b"_+-./@"));
+        let is_global = dialplan.globals.contains_key(name.trim_start_matches('_'));
+        (value.is_some() || !is_global).then(|| (name.to_owned(), value.unwrap_or_default().to_owned()))
+    });
+    of_visitor.chain([(ENDPOINT.to_owned(), String::new())]).collect()
 }
 
 /// One traced call.
@@ -112,7 +147,10 @@ impl<'a> Finder<'a> {
     }
 
     fn attempt(&self, context: &'a str, number: &str, caller: Caller<'_>, source: Source) -> Attempt<'a> {
-        let call = Call::new(context, number, caller);
+        let call = Call {
+            variables: &self.variables,
+            ..Call::new(context, number, caller)
+        };
         let trace = trace(self.dialplan, call);
         let verdicts = Vec::from_iter(trace.ends.iter().map(|end| self.verdict(end, number, source)));
         let verdict = match (verdicts.iter().min(), verdicts.iter().max()) {
@@ -267,6 +305,7 @@ impl<'a> Finder<'a> {
                 found.emergency.push(route);
             }
         }
+        self.note_short_numbers(found);
         for (story, numbers) in unsure {
             let (stated, numbers) = (
                 String::from_iter(self.home.emergency.iter().map(|of| format!("{of},"))),
@@ -275,6 +314,37 @@ impl<'a> Finder<'a> {
             found.questions.push(format!(
                 "is {numbers} an emergency number here? {story}; answer with `fed-node adopt --emergency {stated}{numbers}` \
                  or `fed-node adopt --no-emergency {numbers}`, for each number as it applies"
+            ));
+        }
+    }
+
+    /// Only the administrator knows whether 144 is an ambulance or a directory service.
+    fn note_short_numbers(&self, found: &mut Found) {
+        let (known, excluded) = (
+            Patterns::of(&found.survey.emergency),
+            Patterns::of(&self.home.not_emergency),
+        );
+        let contexts = self.contexts.iter().flat_map(|context| self.dialplan.tree(context));
+        let extensions = contexts.flat_map(|name| self.dialplan.extensions_of(name));
+        let numbers = extensions.filter(|of| !of.is_open_ended()).flat_map(|of| {
+            let numbers = Vec::from_iter(pattern::numbers(&of.name).take(MOST_OF_SHORT_PATTERN + 1));
+            Some(numbers).filter(|numbers| numbers.len() <= MOST_OF_SHORT_PATTERN)
+        });
+        let mut numbers = BTreeSet::from_iter(numbers.flatten());
+        numbers.retain(|number| {
+            let is_sent = |of: Attempt<'_>| {
+                of.verdict == Verdict::Leaves && of.trace.targets().any(|of| of.number.as_ref() == Some(number))
+            };
+            (2..=3).contains(&number.len())
+                && is_digits(number)
+                && known.find(number).or(excluded.find(number)).is_none()
+                && self.visitor(number, Source::Stated).is_some_and(is_sent)
+        });
+        if !numbers.is_empty() {
+            found.note(format!(
+                "the short numbers {} lead to a trunk, and a visitor's call to them leaves at its home; name any emergency \
+                 number among them with --emergency",
+                listed(numbers)
             ));
         }
     }
@@ -323,7 +393,22 @@ impl<'a> Finder<'a> {
                 if is_guessed { &or_remove } else { "" }
             ));
         }
+        let leaving = visitor.trace.ends.iter().filter(|end| end.calls());
+        let presented = BTreeSet::from_iter(leaving.map(|end| (end.caller.as_str(), end.is_local)));
+        let presented = match Vec::from_iter(presented)[..] {
+            [(number, true)] if is_number(number) => Some((PRESENTED.to_owned(), number.to_owned())),
+            [("", _)] if open.is_some() => {
+                found.conflicts.push(format!(
+                    "a visitor's call to {name} presents no number, because its route has none for an unknown phone: before \
+                     its Dial, add ExecIf(${{EXISTS(${{FED_VISITOR}})}}?Set(CALLERID(num)=NUMBER))"
+                ));
+                None
+            }
+            _ => None,
+        };
+        let shared = self.variables.iter().filter(|(_, value)| !value.is_empty());
         Route {
+            variables: shared.cloned().chain(presented).collect(),
             is_certain: !is_guessed || visitor.trace.named.is_some(),
             is_shared: visitor.trace.behind_federation.is_some(),
             name,

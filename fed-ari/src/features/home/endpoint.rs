@@ -30,6 +30,14 @@ pub(super) struct Endpoint {
     pub(super) state: EndpointState,
 }
 
+/// An endpoint's `set_var`. ARI lists each variable like an option.
+pub(super) fn variables(endpoint: &Fields) -> impl Iterator<Item = (&str, &str)> {
+    let is_variable = |name: &str| !(Profile::is_option(name) || name.starts_with('@'));
+    endpoint
+        .iter()
+        .filter(move |(name, value)| is_variable(name) && !value.is_empty())
+}
+
 impl Endpoint {
     pub(super) fn get(&self, name: &str) -> &str {
         self.fields.get(name).unwrap_or_default()

@@ -3,7 +3,7 @@
 use fed_core::features::home::is_digits;
 
 use super::{
-    dialplan::{Dialplan, Extension},
+    dialplan::{Dialplan, Extension, Query},
     trace::UNKNOWN,
 };
 use crate::call::{Context, Result};
@@ -25,7 +25,7 @@ pub(super) fn manages(dialplan: &Dialplan) -> bool {
 }
 
 /// Its users with their mailboxes, and its ring groups and queues, which ring through scripts. Beside them are feature codes.
-pub(super) fn published(dialplan: &Dialplan) -> impl Iterator<Item = &str> {
+pub(super) fn published<'a>(dialplan: &'a Dialplan, context: &str) -> impl Iterator<Item = &'a str> {
     let all = [EXTENSIONS, "ext-group", "ext-queues"]
         .into_iter()
         .flat_map(|context| dialplan.extensions_of(context));
@@ -33,7 +33,14 @@ pub(super) fn published(dialplan: &Dialplan) -> impl Iterator<Item = &str> {
         let owner = of.name.strip_prefix('*').filter(|_| of.context == EXTENSIONS);
         owner.is_some_and(|owner| has_user(dialplan, owner))
     };
-    all.filter(move |of| !of.steps.is_empty() && (is_digits(&of.name) || is_mailbox(of)))
+    // `*112` is also the code `*11` with an argument.
+    let is_shadowed = move |of: &Extension| {
+        let first = dialplan.search(context, &Query::first_step(&of.name)).steps;
+        first
+            .iter()
+            .any(|(taker, _)| !taker.is_literal() && taker.context.starts_with("app-"))
+    };
+    all.filter(move |of| !of.steps.is_empty() && (is_digits(&of.name) || is_mailbox(of)) && !is_shadowed(of))
         .map(|of| of.name.as_str())
 }
 

@@ -4,13 +4,13 @@ use fed_core::{
     call::Origin,
     features::home::{Home, HomeExtension},
     ids::{DeviceId, NodeId, Number},
-    kinds::Profile,
     route::resolve,
     services::Patterns,
 };
 
 use super::{
     NOWHERE,
+    endpoint::variables,
     entry::{enter, exists},
     freepbx, is_vouched_for,
     keeper::Latest,
@@ -19,7 +19,7 @@ use super::{
 use crate::{
     ami::text::endpoint,
     call::{Context, Ending, Result, Source, Step, Then},
-    client::{Fields, ObjectType},
+    client::ObjectType,
     names::GUEST_CONTEXT,
     render::local_emergency,
 };
@@ -162,14 +162,6 @@ async fn without_home(cx: &mut Context<'_>, visitor: &Visitor) -> Result<Step> {
         }
         None => Ok(Step::Goto("fed-announce,barred,1".to_owned())),
     }
-}
-
-/// An endpoint's `set_var`. ARI lists each variable like an option.
-fn variables(endpoint: &Fields) -> impl Iterator<Item = (&str, &str)> {
-    let is_variable = |name: &str| !(Profile::is_option(name) || name.starts_with('@'));
-    endpoint
-        .iter()
-        .filter(move |(name, value)| is_variable(name) && !value.is_empty())
 }
 
 /// At the home. The argument is `device~way~number`.

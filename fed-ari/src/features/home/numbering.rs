@@ -291,8 +291,8 @@ impl<'a> Finder<'a> {
         match self.rings(context, number, endpoint) > Rings::No || self.call(context, number).is_queue {
             true if is_extension(number) && is_context(context) => Ok(phone(number, context)),
             _ => Err(format!(
-                "{number} does not ring {endpoint}: {}; if no number does, add `exten => {number},1,Dial(PJSIP/{endpoint})` \
-                 to {context} and reload",
+                "{number} does not ring {endpoint}: {}; if no number does, add `exten => NUMBER,1,Dial(PJSIP/{endpoint})` \
+                 to {context} with a free number, and reload",
                 self.call(context, number).story
             )),
         }

@@ -3,15 +3,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fed_core::features::home::is_context;
+use fed_core::{features::home::is_context, services::Pattern};
 
 use super::{
-    dialplan::{Caller, Dialplan, Extension},
+    dialplan::{Caller, Dialplan, Extension, Step},
     freepbx,
     listing::Listing,
     numbering::{Numbering, Reached},
     pattern,
-    trace::{Call, End, Outcome, Target, Trace, trace},
+    trace::{Call, End, GeneralStep, Outcome, Target, Trace, trace},
 };
 
 /// The options of `Dial` that give the caller a key: hang up, park, transfer and record.
@@ -31,6 +31,8 @@ pub(super) struct Origin {
     pub(super) keys: String,
     /// Where those calls are recorded.
     pub(super) recording: Option<String>,
+    /// Where those calls end for some callers, or at some times.
+    pub(super) refusals: BTreeSet<String>,
 }
 
 /// Where an added extension takes the call.
@@ -48,6 +50,8 @@ pub(super) enum Verdict<'a> {
         /// The outbound route that has taken the number so far.
         outbound: Option<String>,
         is_recorded: bool,
+        /// Those of [`Origin::refusals`] that a call to the number can reach too.
+        refusals: BTreeSet<String>,
     },
     /// The dialplan sends it to the federation itself.
     Routed,
@@ -69,12 +73,13 @@ pub(super) struct OldRoute<'a> {
     pub(super) trunk: String,
     /// Whether it does more than dial.
     pub(super) has_steps: bool,
+    pub(super) context: String,
 }
 
 pub(super) struct Placed<'a> {
     pub(super) verdict: Verdict<'a>,
-    /// Applies if the number is added.
-    pub(super) entry: Entry,
+    /// They apply if the number is added.
+    pub(super) entries: Vec<Entry>,
     /// The contexts in which an added extension would get the call first.
     pub(super) searched: Vec<&'a str>,
     /// The dialplan would dial an endpoint that is named after the number.
@@ -156,19 +161,25 @@ impl Origin {
         let mut holders = BTreeMap::<&str, usize>::new();
         for (endpoint, number) in phones {
             let traced = trace(dialplan, Call::new(context, number, Caller::Any));
-            let options = traced.ends.iter().find_map(|end| match &end.outcome {
-                Outcome::Dials(targets, options) if targets.iter().any(|of| of.endpoint() == Some(endpoint)) => {
-                    Some(options)
-                }
-                _ => None,
-            });
-            if options.is_some() || !traced.doubts.is_empty() {
-                let keys = caller_keys(options.map_or("", String::as_str));
-                origin.keys.retain(|key| keys.contains(key));
-                origin.recording = origin.recording.or(traced.recording.clone());
-                let taker = traced.lookups.iter().rev().find_map(|lookup| lookup.taker);
-                *holders.entry(taker.map_or(context, |of| &of.context)).or_default() += 1;
+            let rings = |end: &&End<'_>| end.targets().iter().any(|of| of.endpoint() == Some(endpoint));
+            let ringing = traced.ends.iter().find(rings);
+            if ringing.is_none() && traced.doubts.is_empty() {
+                continue;
             }
+            let keys = match ringing.map(|end| &end.outcome) {
+                Some(Outcome::Dials(_, options)) => caller_keys(options),
+                _ => String::new(),
+            };
+            origin.keys.retain(|key| keys.contains(key));
+            origin.recording = origin.recording.or(traced.recording.clone());
+            if ringing.is_some() {
+                let refusals = traced.ends.iter().filter(|end| end.refuses_caller());
+                origin.refusals.extend(refusals.map(|end| end.place.clone()));
+            }
+            let step = ringing.into_iter().chain(&traced.ends).find_map(|end| end.last_general);
+            *holders
+                .entry(step.map_or(context, |of| &of.extension.context))
+                .or_default() += 1;
         }
         let (holder, _) = holders.into_iter().max_by_key(|(_, phones)| *phones)?;
         origin.holder = if is_context(holder) { holder } else { context }.to_owned();
@@ -197,6 +208,7 @@ impl<'a> Placer<'a> {
             |application: &str| ["dial", "noop", "verbose", "hangup", "congestion", "busy"].contains(&application);
         let route = OldRoute {
             place: taker.place(),
+            context: taker.context.clone(),
             peer,
             trunk: target.name.clone(),
             has_steps: !freepbx::manages(&self.listing.dialplan)
@@ -218,6 +230,29 @@ impl<'a> Placer<'a> {
         ends.filter_map(|end| Some(self.old_route(&end)?.0)).collect()
     }
 
+    /// What reaches an old route without passing a context to which the other servers' numbers are added.
+    pub(super) fn other_user(&self, route: &OldRoute<'_>, origins: &[Origin]) -> Option<String> {
+        // FreePBX reaches its routes only through the phones' context.
+        let dialplan = Some(&self.listing.dialplan).filter(|dialplan| !freepbx::manages(dialplan))?;
+        let depends = |context: &str| {
+            let tree = dialplan.tree(context);
+            let gains = |of: &Origin| !of.is_restricted && !of.is_secondary && tree.contains(&of.holder.as_str());
+            tree.contains(&route.context.as_str()) && !origins.iter().any(gains)
+        };
+        let jumps_there = |step: &Step| {
+            let is_jump = ["go", "execif"]
+                .iter()
+                .any(|start| step.application.to_ascii_lowercase().starts_with(start));
+            let mut words = step.data.split(|c: char| !c.is_alphanumeric() && !"._-".contains(c));
+            (is_jump || step.data.contains("Local/")) && words.any(depends)
+        };
+        let is_served = |context: &str| origins.iter().any(|of| of.context == context && !of.is_restricted);
+        let mut endpoints = self.listing.endpoints.iter().filter(|of| !is_served(of.get("context")));
+        let endpoint = endpoints.find(|of| depends(of.get("context")));
+        let step = dialplan.extensions().find(|of| of.steps.iter().any(jumps_there));
+        (step.map(Extension::place)).or(endpoint.map(|of| format!("the endpoint {}", of.name)))
+    }
+
     /// Asterisk cannot be asked about a number that `is_behind` a switch already. One that `is_forced` precedes the switch.
     pub(super) fn place(&self, origin: &Origin, number: &str, [is_behind, is_forced]: [bool; 2]) -> Placed<'a> {
         let call = Call {
@@ -226,12 +261,7 @@ impl<'a> Placer<'a> {
         };
         let traced = trace(&self.listing.dialplan, call);
         let is_absent = |target: &Target| target.number.is_none() && self.numbering.reached(target) == Reached::Absent;
-        let mut dials = traced
-            .ends
-            .iter()
-            .filter(|end| matches!(end.outcome, Outcome::Dials(..)));
-        let is_its = |target: &Target| is_absent(target) && target.name.contains(number);
-        let is_for_phones = dials.any(|end| end.targets().is_empty() || end.targets().iter().any(is_its));
+        let is_for_phones = traced.ends.iter().any(|end| self.dials_phone(end, number));
         let is_fallback = |end: &End<'_>| {
             let is_outside = |of: &Target| !matches!(self.numbering.reached(of), Reached::Phone | Reached::Unknown);
             !matches!(end.outcome, Outcome::Queue | Outcome::Served) && end.targets().iter().all(is_outside)
@@ -243,11 +273,20 @@ impl<'a> Placer<'a> {
         let own = traced.named.or(specific
             .filter(|_| !is_for_phones && traced.doubts.is_empty())
             .and_then(|end| end.taker));
-        let common = traced
-            .lookups
-            .last()
+        // The added step replaces each that would deal with the callee, so the caller passes all others.
+        let replaced = (traced.ends.iter())
+            .filter(|end| end.depends_on_callee || self.dials_phone(end, number))
+            .filter_map(|end| end.last_general)
+            .filter(|step| is_context(&step.extension.context))
             .filter(|_| is_for_phones && own.is_none() && !self.listing.matches_whole_extensions);
-        let common = common.and_then(|of| Some((of.taker.filter(|taker| is_context(&taker.context))?, of.common)));
+        let replaced = Vec::from_iter(replaced);
+        // Without those, it is the first step of the holder, or else of the whole call.
+        let holder = Some(&origin.holder).filter(|of| **of != origin.context && traced.searched.contains(&of.as_str()));
+        let is_passed = |end: &&End<'_>| match (end.last_general, &replaced[..]) {
+            (None, _) => true,
+            (Some(last), []) => holder.is_some_and(|holder| *holder != last.extension.context),
+            (Some(last), steps) => !steps.iter().any(|step| last.is(step)),
+        };
         let is_outbound = |end: &&End<'_>| {
             end.targets()
                 .iter()
@@ -270,26 +309,65 @@ impl<'a> Placer<'a> {
                     .find(is_outbound)
                     .and_then(|end| end.taker)
                     .map(Extension::place),
-                is_recorded: common.is_some_and(|(_, (_, is_recorded))| is_recorded),
+                is_recorded: replaced.iter().any(|step| step.is_recorded),
+                refusals: traced
+                    .ends
+                    .iter()
+                    .filter(is_passed)
+                    .map(|end| end.place.clone())
+                    .collect(),
             },
         };
-        let entry = match common {
-            Some((taker, (priority, _))) => Entry::At(taker.context.clone(), priority),
-            None => self.first_entry(origin, &traced, !is_forced && matches!(verdict, Verdict::Free { .. })),
+        let at = |step: &GeneralStep<'_>| Entry::At(step.extension.context.clone(), step.priority);
+        let entries = match &replaced[..] {
+            [] => vec![self.first_entry(origin, &traced, !is_forced && matches!(verdict, Verdict::Free { .. }))],
+            steps => steps.iter().map(at).collect(),
         };
         let dials_endpoint = traced.targets().any(|of| is_absent(of) && of.name == number);
         Placed {
-            searched: traced.lookups.into_iter().flat_map(|lookup| lookup.searched).collect(),
+            searched: traced.searched,
             sent: sent.flatten(),
             dials_endpoint,
             verdict,
-            entry,
+            entries,
         }
+    }
+
+    /// Whether the dialplan takes the number for that of a phone, which this server lacks.
+    fn dials_phone(&self, end: &End<'_>, number: &str) -> bool {
+        let is_its = |target: &Target| {
+            target.number.is_none() && self.numbering.reached(target) == Reached::Absent && target.name.contains(number)
+        };
+        matches!(&end.outcome, Outcome::Dials(targets, _) if targets.is_empty() || targets.iter().any(is_its))
+    }
+
+    /// The caller IDs whose own pattern refuses a number. An added step would precede that pattern.
+    pub(super) fn barred(&self, (context, number, priority): (&str, &str, u32)) -> Vec<&'a str> {
+        let dialplan = &self.listing.dialplan;
+        let of_others = || trace(dialplan, Call::new(context, number, Caller::Other)).story();
+        let is_for_number =
+            |end: &End<'_>| self.dials_phone(end, number) || end.targets().iter().any(|target| target.number.is_some());
+        let is_barred = |limit: &&str| {
+            let caller = pattern::numbers(limit).next().filter(|_| limit.starts_with('_'));
+            let own = trace(
+                dialplan,
+                Call::new(context, number, Caller::Number(caller.as_deref().unwrap_or(limit))),
+            );
+            own.doubts.is_empty() && !own.ends.iter().any(is_for_number) && own.story() != of_others()
+        };
+        let patterns = dialplan.matching(context, number).into_iter();
+        let patterns = patterns.filter(|of| of.steps.iter().any(|step| step.priority == priority));
+        let limits = patterns.map_while(|of| of.caller.as_deref());
+        Vec::from_iter(
+            limits
+                .filter(|limit| is_context(limit) || Pattern::parse(limit).is_ok())
+                .filter(is_barred),
+        )
     }
 
     /// Before any step of an outbound route, but behind those that all calls pass on their way to the extensions.
     fn first_entry(&self, origin: &Origin, traced: &Trace<'_>, is_free: bool) -> Entry {
-        let searched = || traced.lookups.iter().flat_map(|lookup| &lookup.searched).copied();
+        let searched = || traced.searched.iter().copied();
         let is_missing = is_free && traced.ends.iter().all(|end| end.outcome == Outcome::Missing);
         let switch =
             searched().rfind(|name| is_missing && is_context(name) && self.listing.dialplan.switch(name).is_some());

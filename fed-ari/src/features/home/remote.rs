@@ -10,8 +10,8 @@ use fed_core::{
 };
 
 use super::{
-    dialplan::{Caller, Query, Wanted},
-    directory::{BEHIND_SWITCH, DIRECTORY, TRANSFER},
+    dialplan::Query,
+    directory::{BARRED, BEHIND_SWITCH, DIRECTORY, TRANSFER},
     placement::{Entry, OldRoute, Origin, Placed, Placer, Verdict},
     survey::{Found, listed},
 };
@@ -31,6 +31,14 @@ struct Remote {
     name: String,
     /// Its home, and its number there.
     home: Option<(String, String)>,
+}
+
+impl Remote {
+    /// The remedy for a clash with a number of this home.
+    fn renumbering(&self) -> String {
+        let prefix = |(home, _): &(String, String)| format!("give {home} a --prefix");
+        self.home.as_ref().map_or("renumber one of them".to_owned(), prefix)
+    }
 }
 
 /// How a home shows a caller whose number is also one of its own, so that its dialplan does not confuse the two.
@@ -84,6 +92,7 @@ struct Groups<'a> {
     /// By the doubt, and whether the numbers have been added before.
     doubtful: BTreeMap<(String, bool), BTreeSet<String>>,
     unrecorded: BTreeSet<String>,
+    unguarded: BTreeSet<String>,
     restricted: BTreeSet<String>,
 }
 
@@ -147,9 +156,12 @@ impl<'a> Builder<'a> {
                     .copied()
                     .chain([&*origin.context, &*origin.holder]);
                 let was_added = own.any(|context| added.contains(&(context, number)));
-                match self.judge(&remote, (origin, &placed), [is_forced, was_added], &mut groups) {
-                    Ok(true) if !found.numbers.contains(number) => entries.push((origin, placed.entry)),
-                    Ok(true) => refusals.push((origin, format!("this server has {number} too"))),
+                let judged = match found.numbers.contains(number) {
+                    true => Err(format!("this server has {number} too: {}", remote.renumbering())),
+                    false => self.judge(&remote, (origin, &placed), [is_forced, was_added], &mut groups),
+                };
+                match judged {
+                    Ok(true) => entries.extend(placed.entries.into_iter().map(|entry| (origin, entry))),
                     Ok(false) => {
                         is_reached |= matches!(placed.verdict, Verdict::OldRoute(_) | Verdict::Routed);
                         kept.extend(placed.searched);
@@ -193,6 +205,10 @@ impl<'a> Builder<'a> {
                     }
                 };
                 found.directory.add((context, number, priority), "Gosub", step(number));
+                for caller in self.placer.barred((context, number, priority)) {
+                    let place = (context, &*format!("{number}/{caller}"), priority);
+                    found.directory.add(place, "Gosub", BARRED.to_owned());
+                }
             }
         }
         self.report(groups, found);
@@ -202,17 +218,14 @@ impl<'a> Builder<'a> {
     /// Whether to add the number for one context. `Err` tells why it cannot be dialled there.
     fn judge(
         &self,
-        Remote { name: number, home }: &Remote,
+        remote @ Remote { name: number, home }: &Remote,
         (origin, placed): (&Origin, &Placed<'a>),
         [is_forced, was_added]: [bool; 2],
         groups: &mut Groups<'a>,
     ) -> std::result::Result<bool, String> {
         let is_own = home.as_ref().is_some_and(|(home, _)| home == self.name);
         let note = |numbers: &mut BTreeSet<String>| numbers.extend((!is_own).then(|| number.clone()));
-        let prefix = home.as_ref().map_or("renumber one of them".to_owned(), |(home, _)| {
-            format!("give {home} a --prefix")
-        });
-        let has = |place: &str| format!("this dialplan has {place}: {prefix}");
+        let has = |place: &str| format!("this dialplan has {place}: {}", remote.renumbering());
         let yielding = |place: &str| format!("{}, or send it there with `{}`", has(place), self.forcing([number]));
         match &placed.verdict {
             Verdict::Routed => Ok(false),
@@ -235,13 +248,20 @@ impl<'a> Builder<'a> {
                 }
                 Ok(false)
             }
-            Verdict::Free { outbound, is_recorded } => {
+            Verdict::Free {
+                outbound,
+                is_recorded,
+                refusals,
+            } => {
                 outbound
                     .iter()
                     .for_each(|route| note(groups.outbound.entry(route.clone()).or_default()));
                 groups
                     .unrecorded
                     .extend(origin.recording.clone().filter(|_| !is_recorded && !is_own));
+                groups
+                    .unguarded
+                    .extend(origin.refusals.difference(refusals).filter(|_| !is_own).cloned());
                 Ok(true)
             }
             _ if is_forced => Ok(true),
@@ -270,12 +290,7 @@ impl<'a> Builder<'a> {
     /// Adds an extension that is no number, unless the dialplan has it.
     fn add_name(&self, found: &mut Found, name: &str, application: &str, data: String) {
         let dialplan = &self.placer.listing.dialplan;
-        let query = Query {
-            exten: name,
-            wanted: Wanted::Priority(1),
-            caller: Caller::Any,
-            asks_switches: false,
-        };
+        let query = Query::first_step(name);
         let is_meant = |origin: &&Origin| !origin.is_secondary && (name == REPLACES || !origin.is_restricted);
         for origin in self.origins.iter().filter(is_meant) {
             if !dialplan
@@ -338,29 +353,36 @@ impl<'a> Builder<'a> {
         {
             groups.old_routes.entry(route).or_default();
         }
-        for (
-            OldRoute {
-                place,
-                peer,
-                trunk,
-                has_steps,
-            },
-            numbers,
-        ) in groups.old_routes
-        {
-            let route = format!("the route {place} leads to {peer} over the trunk {trunk}");
-            let steps = format!("; to keep its other steps, replace only its Dial by {OWN_STEP}");
-            found.note(match listed(&numbers).as_str() {
-                "" => format!("{route}; keep it: it carries no number that {peer} publishes, as the federation dials it"),
-                numbers => format!(
-                    "{route}, and goes on carrying {numbers}; it can go, unless you need it for numbers that {peer} does not publish{}",
-                    if has_steps { &steps } else { "" }
+        for (route, numbers) in groups.old_routes {
+            let (OldRoute { place, peer, trunk, .. }, numbers) = (&route, listed(&numbers));
+            let is_home = self.view.record::<Home>(peer).is_ok_and(|home| home.is_some());
+            let advice = match self.placer.other_user(&route, self.origins) {
+                _ if numbers.is_empty() && !is_home => {
+                    format!("; keep it until {peer} is adopted, and then run this again")
+                }
+                _ if numbers.is_empty() => {
+                    format!("; keep it: it carries no number that {peer} publishes, as the federation dials it")
+                }
+                Some(user) => format!(
+                    ", and goes on carrying {numbers}; keep it, because {user} uses it; for the trunk to go, replace its \
+                     Dial by {OWN_STEP}"
                 ),
-            });
+                None => {
+                    let steps = format!("; to keep its other steps, replace only its Dial by {OWN_STEP}");
+                    format!(
+                        ", and goes on carrying {numbers}; it can go, unless you need it for numbers that {peer} does not publish{}",
+                        if route.has_steps { &steps } else { "" }
+                    )
+                }
+            };
+            found.note(format!(
+                "the route {place} leads to {peer} over the trunk {trunk}{advice}"
+            ));
         }
         for (route, numbers) in groups.outbound {
             found.note(format!(
-                "calls to {} go to the other servers, and no longer out through {route}",
+                "calls to {} go to the other servers, and no longer out through {route}; if one of them is an emergency \
+                 number here, state it with --emergency",
                 listed(&numbers)
             ));
         }
@@ -375,6 +397,13 @@ impl<'a> Builder<'a> {
             found.note(format!(
                 "calls to other servers do not pass the recording at {place}; to record them, give their numbers an extension \
                  that ends in {OWN_STEP}"
+            ));
+        }
+        if !groups.unguarded.is_empty() {
+            found.note(format!(
+                "some callers are refused the extensions at {}, but can call the other servers; to refuse them there too, give \
+                 those numbers an extension with the same condition that ends in {OWN_STEP}",
+                listed(&groups.unguarded)
             ));
         }
         for ((doubt, was_added), numbers) in groups.doubtful.iter().filter(|(_, numbers)| !numbers.is_empty()) {

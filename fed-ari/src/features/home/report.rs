@@ -95,11 +95,7 @@ impl Services {
             .view()
             .record_body(schema, &node)?
             .map(|stored| stored.value);
-        let answered = stored
-            .as_ref()
-            .and_then(|body| body.get("extension"))
-            .cloned()
-            .unwrap_or_default();
+        let answered = serde_json::json!(stored);
         let body = stored.into_iter().flatten().chain(changes);
         let mut home: Home = serde_json::from_value(body.collect())?;
         // Before any of it reaches Asterisk. The survey chooses a context that is missing.
@@ -113,11 +109,22 @@ impl Services {
         let mut obstacles = Vec::new();
         for (endpoint, why) in &found.wrong {
             let answer = format!("--extension {endpoint}={}", home.extension[endpoint]);
-            match answered[endpoint] == home.extension[endpoint] {
+            match answered["extension"][endpoint] == home.extension[endpoint] {
                 false => obstacles.push(format!("{answer} is wrong: {why}")),
                 true => found.notes.push(format!(
                     "{answer} no longer holds: {why}; forget it with --extension {endpoint}="
                 )),
+            }
+        }
+        if let Some(context) = home
+            .visitor_context
+            .as_deref()
+            .filter(|name| !listing.dialplan.has(name))
+        {
+            let why = format!("--visitor-context {context} is wrong: the dialplan has no such context");
+            match answered["visitor_context"] == context {
+                false => obstacles.push(why),
+                true => found.conflicts.push(why),
             }
         }
         if let Some(failure) = found.failure {

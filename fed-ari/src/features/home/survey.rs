@@ -148,6 +148,7 @@ impl Listing {
             home,
             elsewhere: &elsewhere,
             contexts: &contexts,
+            variables: emergency::visitor_variables(dialplan, &numbering),
         };
         let is_in_use = |number: &str| {
             let record = Number::new(number).map(|number| view.record_of_number(&number));
@@ -235,8 +236,10 @@ impl Surveyor<'_> {
             }
         }
         if !refused.is_empty() {
-            let note = "its first REGISTER after a visit is refused, unless its aor has remove_existing=yes";
-            found.notes.push(format!("{}: {note}", listed(refused)));
+            found.notes.push(format!(
+                "the first REGISTER after a visit is refused for {}; to prevent that, set remove_existing=yes in the aor",
+                listed(refused)
+            ));
         }
         if !self.numbering.unproven.is_empty() {
             found.notes.push(format!(
@@ -257,7 +260,9 @@ impl Surveyor<'_> {
             let answer = format!("`fed-node adopt --extension {name}=NUMBER`, or {name}={NO_NUMBER} if it needs none");
             format!("{name} is not adopted: {why}; answer with {answer}").replace(char::is_control, " ")
         }));
-        found.survey.unadopted.extend(unadopted.iter().take(SHOWN).cloned());
+        // `home show` prints a list in one paragraph.
+        let sentences = unadopted.iter().take(SHOWN).map(|line| format!("{line}."));
+        found.survey.unadopted.extend(sentences);
         let more = unadopted.len().checked_sub(SHOWN).filter(|more| *more > 0);
         found
             .survey
@@ -274,7 +279,12 @@ impl Surveyor<'_> {
             .filter(|of| of.is_literal() && !of.steps.is_empty());
         let literals = literals.map(|of| pattern::without_dashes(&of.name));
         let (asked, mut unpublished) = (Patterns::of(&home.publish), Vec::new());
-        let of_freepbx = BTreeSet::from_iter(found.freepbx.iter().flat_map(|_| freepbx::published(dialplan)));
+        let of_freepbx = BTreeSet::from_iter(
+            found
+                .freepbx
+                .iter()
+                .flat_map(|_| freepbx::published(dialplan, &self.numbering.context)),
+        );
         let before = published_before(self.view, name)?;
         let expanded = home.publish.iter().filter(|of| !of.ends_with(['.', '!']));
         let expanded = expanded.flat_map(|of| pattern::numbers(of).take(MOST_OF_PATTERN));
@@ -336,10 +346,12 @@ impl Surveyor<'_> {
         for pattern in &home.publish {
             let (asked, context) = (Patterns::of([pattern]), &self.numbering.context);
             if !found.numbers.iter().any(|number| asked.find(number).is_some()) {
-                let why = if self.is_storable(pattern.trim_start_matches('_').get(..1).unwrap_or_default()) {
-                    format!("{context} lacks it")
-                } else {
+                let why = if !self.is_storable(pattern.trim_start_matches('_').get(..1).unwrap_or_default()) {
                     "not every server is upgraded".to_owned()
+                } else if pattern.ends_with(['.', '!']) {
+                    format!("{context} has no single number that matches; to publish a pattern, give it a fixed length")
+                } else {
+                    format!("{context} lacks it")
                 };
                 found.notes.push(format!("{pattern} is not published: {why}"));
             }
@@ -364,8 +376,11 @@ impl Surveyor<'_> {
                 .as_deref()
                 .filter(|_| !route.is_shared)
                 .unwrap_or_default();
+            // One step, because a second could be that of a pattern in the phones' context.
+            let set = (route.variables.iter()).map(|(name, value)| format!("${{SET({name}={value}):0:0}}"));
+            let set = String::from_iter(set);
             for (extension, context) in &route.entries {
-                let target = format!("fed-emergency-here,${{EXTEN}}~{context}~{callback},1");
+                let target = format!("{set}fed-emergency-here,${{EXTEN}}~{context}~{callback},1");
                 found.directory.add((LOCAL_EMERGENCY, extension, 1), "Goto", target);
                 if route.is_certain {
                     found

@@ -5,7 +5,7 @@ use fed_core::features::home::{Home, Mirror};
 use super::{
     listing::Listing,
     survey::{Found, Subject},
-    testing::{listing, pairs},
+    testing::{dialplan, listing, pairs},
 };
 use crate::call::testing::Office;
 
@@ -150,6 +150,12 @@ fn every_endpoint_is_an_extension_a_trunk_or_a_question() {
             "101 1900 1901 carrier@in",
             FREEPBX,
             "101=101 104=1900 *101 105 110 trunk:carrier ?1901",
+        ),
+        // A feature code precedes the mailbox.
+        (
+            "101",
+            &format!("include => app-logon\n{FREEPBX}[app-logon]\nexten => _*10.,1,Macro(user-logon)"),
+            "101=101 104 105 110",
         ),
     ] {
         assert_eq!(
@@ -448,6 +454,141 @@ fn another_servers_number_is_added_only_where_it_changes_no_own_call() {
 }
 
 #[test]
+fn a_caller_passes_its_guards_on_the_way_to_another_server_or_they_are_named() {
+    let guard = "GotoIf($[\"${CLASS}\" = \"guest\"]?deny)";
+    let (dial, deny) = ("same => n,Dial(PJSIP/${EXTEN})", "same => n(deny),Hangup(21)");
+    for (text, expected, unguarded) in [
+        (format!("exten => _X.,1,{guard}\n{dial}\n{deny}"), "office,2", ""),
+        (
+            format!("exten => _X.,1,{guard}\nsame => n,Goto(inner,${{EXTEN}},1)\n{deny}\n[inner]\n{PHONES}"),
+            "inner,1",
+            "",
+        ),
+        (
+            format!("include => phones,09:00-17:00\n[phones]\n{PHONES}"),
+            "phones,1",
+            "",
+        ),
+        // What concerns the callee is up to its own server.
+        (
+            format!(
+                "exten => _X.,1,Set(S=${{DEVICE_STATE(PJSIP/${{EXTEN}})}})\nsame => n,GotoIf(${{S}}?deny)\n{dial}\n{deny}"
+            ),
+            "office,2",
+            "",
+        ),
+        (
+            format!("exten => _X.,1,AGI(find)\nsame => n,{guard}\n{dial}\n{deny}"),
+            "office,2",
+            "",
+        ),
+        (
+            format!("exten => _X.,1,GotoIfTime(18:00-08:00?vm)\n{dial}\nsame => n(vm),VoiceMail(${{EXTEN}})"),
+            "office,2 office,3",
+            "",
+        ),
+        (
+            format!("exten => _1XX,1,{guard}\n{dial}\n{deny}"),
+            "office,1",
+            "office,_1XX,3",
+        ),
+        (
+            format!("exten => _1XX/102,1,Hangup(21)\n{PHONES}"),
+            "office,1",
+            "office,_1XX,1",
+        ),
+        (
+            format!("exten => _X.,1,Gosub(ring,${{EXTEN}},1)\n[ring]\nexten => _X.,1,{guard}\n{dial}\n{deny}"),
+            "office,1",
+            "ring,_X.,3",
+        ),
+    ] {
+        let found = survey("101 102", &text, "{}");
+        assert_eq!(places(&found, "1003"), expected, "{text}");
+        let note = found.notes.iter().find_map(|note| {
+            let places = note.strip_prefix("some callers are refused the extensions at ")?;
+            places.split(", but").next()
+        });
+        assert_eq!(note.unwrap_or_default(), unguarded, "{text}");
+    }
+    let limited = "exten => _X./101,1,Set(CALLERID(name)=Boss)\nexten => _X./102,1,Hangup(21)\nexten => _X.,1,NoOp()";
+    let found = survey(
+        "101 102",
+        &format!("{PHONES}{limited}\nsame => n,Playback(invalid)"),
+        "{}",
+    );
+    assert_eq!(
+        ["1003/101", "1003/102"].map(|name| places(&found, name)),
+        ["", "office,1"]
+    );
+    let found = survey("101 102", &format!("{limited}\n{dial}"), "{}");
+    assert_eq!(
+        ["1003", "1003/101", "1003/102"].map(|name| places(&found, name)),
+        ["office,2", "", ""]
+    );
+}
+
+#[test]
+fn a_visitors_emergency_call_has_the_variables_that_all_phones_share() {
+    let survey = |lines: [&str; 2]| {
+        let mut listing = listing(
+            "101 102 carrier@in",
+            &format!("[office]\nexten => _11[27],1,Dial(PJSIP/${{EXTEN}}@${{LINE}})\n{PHONES}"),
+        );
+        for (phone, line) in listing.endpoints.iter_mut().zip(lines) {
+            phone.fields.0.extend(pairs(&[("LINE", line), ("UNREAD", "1")]));
+        }
+        survey_with(&Office::new(), &listing, (r#"{"emergency":["112"]}"#, ""))
+    };
+    let found = survey(["carrier", "carrier"]);
+    assert_eq!(found.emergency[0].way, "leaves on PJSIP/112@carrier (office,_11[27],1)");
+    assert_eq!(found.emergency[0].variables, pairs(&[("LINE", "carrier")]));
+    says(&found.notes, "the short numbers 117 lead to a trunk");
+    for lines in [["carrier", "other"], ["a,b", "a,b"]] {
+        says(&survey(lines).conflicts, "a visitor's call to 112 does not leave here");
+    }
+}
+
+#[test]
+fn the_number_that_a_visitors_emergency_call_presents_is_followed() {
+    let survey = |steps: &str| {
+        let out = "[out]\nexten => _X.,1,Set(CALLERID(all)=Firm <5550100>)\nsame => n,Dial(PJSIP/${EXTEN}@carrier)";
+        survey(
+            "101 carrier@in",
+            &format!("{PHONES}exten => 911,1,{steps}\n{out}"),
+            "{}",
+        )
+    };
+    let found = survey("Dial(Local/911@out/n)");
+    assert_eq!(found.emergency[0].variables, pairs(&[("FED_PRESENTED", "5550100")]));
+
+    let (own, dial) = (
+        "Set(CALLERID(num)=${DB(sos/${CHANNEL(endpoint)})})",
+        "Dial(PJSIP/911@carrier)",
+    );
+    let conflicts = survey(&format!("{own}\nsame => n,{dial}")).conflicts;
+    says(&conflicts, "a visitor's call to 911 presents no number");
+    let remedy = conflicts[0]
+        .split(", add ")
+        .nth(1)
+        .expect("a remedy")
+        .replace("NUMBER", "5550100");
+    assert_eq!(
+        survey(&format!("{own}\nsame => n,{remedy}\nsame => n,{dial}")).conflicts,
+        [""; 0]
+    );
+}
+
+#[test]
+fn an_own_extension_is_never_offered_to_another_server() {
+    let found = survey("1003", "exten => _1003,1,Dial(PJSIP/${EXTEN})", "{}");
+    assert_eq!(
+        found.conflicts,
+        ["the federation's 1003 cannot be dialled here, because this server has 1003 too: renumber one of them"]
+    );
+}
+
+#[test]
 fn a_switch_keeps_its_precedence_unless_the_administrator_sends_a_number_elsewhere() {
     let found = survey("101", "switch => Lua/", r#"{"elsewhere":["1001","1003"]}"#);
     assert_eq!(
@@ -516,7 +657,16 @@ fn an_old_route_stays_and_is_named() {
     says(&found.notes, "replace only its Dial by Gosub(fed-directory,");
     says(
         &found.notes,
-        "the route _8XXX in office leads to n2 over the trunk old; keep it",
+        "the route _8XXX in office leads to n2 over the trunk old; keep it until n2 is adopted",
+    );
+
+    let did = "[in]\nexten => 555,1,Goto(branch,620,1)";
+    listing.dialplan = dialplan(&format!(
+        "[office]\nexten => 301,1,Dial(PJSIP/301)\ninclude => branch\n[branch]\n{routes}\n{did}"
+    ));
+    says(
+        &survey_with(&office, &listing, ("{}", "")).notes,
+        "goes on carrying 620; keep it, because 555 in in uses it",
     );
 }
 

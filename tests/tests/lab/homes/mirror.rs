@@ -93,7 +93,7 @@ pub(super) fn sites_with_the_same_number_dial_a_prefix(lab: &mut Lab) -> Result<
     for line in [
         "150 is not published, because 150 is taken by user 150 of h1: give this server a --prefix",
         "150 does not roam: its name is taken by user 150 of h1",
-        "150 of h1 cannot be dialled here, because this dialplan has _[12]XX in extensions: give h1 a --prefix",
+        "150 of h1 cannot be dialled here, because this server has 150 too: give h1 a --prefix",
         "emergency numbers for visitors: 911",
         "extensions: 4, other numbers: 2",
         "trunks: carrier",

@@ -208,7 +208,7 @@ pub(super) fn a_phone_returns_to_an_aor_that_replaces_no_contact(lab: &mut Lab) 
     let [_, mut site] = Site::both(lab)?;
     contains(
         &run(&lab.hosts[1], "adopt --dry-run")?,
-        "202: its first REGISTER after a visit is refused",
+        "the first REGISTER after a visit is refused for 202",
     )?;
     visit(lab, &mut site.second, 0)?;
     reaches(&site.first, "202", &site.second, "201")?;

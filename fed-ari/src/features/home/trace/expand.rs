@@ -7,6 +7,9 @@ use super::{super::dialplan::Dialplan, expression};
 /// Stands in a text for a part that only a real call would give.
 pub(in super::super) const UNKNOWN: &str = "\u{fffd}";
 
+/// The variable that stands for this function.
+pub(in super::super) const ENDPOINT: &str = "CHANNEL(endpoint)";
+
 const DEEPEST: usize = 32;
 /// Asterisk's limit for the arguments of a step.
 const LONGEST: usize = 8_192;
@@ -16,13 +19,15 @@ pub(super) struct Value {
     pub(super) text: String,
     /// It can change without a reload, as an entry of the database can. No jump is decided by it.
     pub(super) is_volatile: bool,
+    /// It is derived from the dialled number.
+    pub(super) is_of_callee: bool,
 }
 
 impl Value {
     pub(super) fn of(text: &str) -> Self {
         Self {
             text: text.to_owned(),
-            is_volatile: false,
+            ..Self::default()
         }
     }
 
@@ -68,14 +73,15 @@ pub(super) struct Expander<'a> {
     pub(super) context: &'a str,
     pub(super) exten: &'a str,
     pub(super) variables: &'a mut Variables,
-    pub(super) is_volatile: bool,
+    /// Has the flags of all that was read so far.
+    pub(super) result: Value,
 }
 
 impl Expander<'_> {
     pub(super) fn value(mut self, text: &str) -> Value {
         Value {
             text: self.expand(text, 0),
-            is_volatile: self.is_volatile,
+            ..self.result
         }
     }
 
@@ -127,10 +133,14 @@ impl Expander<'_> {
     fn variable(&mut self, name: &str) -> Option<String> {
         let own = [format!("LOCAL({name})"), name.to_owned()];
         match (name, own.iter().find_map(|name| self.variables.get(name))) {
-            ("EXTEN", _) => Some(self.exten.to_owned()),
+            ("EXTEN", _) => {
+                self.result.is_of_callee = true;
+                Some(self.exten.to_owned())
+            }
             ("CONTEXT", _) => Some(self.context.to_owned()),
             (_, Some(value)) => {
-                self.is_volatile |= value.is_volatile;
+                self.result.is_volatile |= value.is_volatile;
+                self.result.is_of_callee |= value.is_of_callee;
                 Some(value.text.clone())
             }
             _ if name
@@ -139,12 +149,16 @@ impl Expander<'_> {
             {
                 Some(String::new())
             }
-            _ => self.global(name),
+            _ => {
+                // The results of `ChanIsAvail`.
+                self.result.is_of_callee |= name.starts_with("AVAIL");
+                self.global(name)
+            }
         }
     }
 
     fn global(&mut self, name: &str) -> Option<String> {
-        self.is_volatile |= self.dialplan.changing.contains(name);
+        self.result.is_volatile |= self.dialplan.changing.contains(name);
         self.dialplan.globals.get(name).cloned()
     }
 
@@ -161,10 +175,11 @@ impl Expander<'_> {
             ("GLOBAL", _) => self.global(text),
             ("LOCAL", _) => self.variable(text),
             ("CALLERID", ["num" | "number"]) => self.variable(super::CALLER),
+            ("CHANNEL", ["endpoint"]) => self.variable(ENDPOINT),
             ("IF", _) => {
                 let (condition, both) = text.split_once('?')?;
                 let (yes, no) = both.split_once(':').unwrap_or((both, ""));
-                let chosen = if Value::of(condition).holds().filter(|_| !self.is_volatile)? {
+                let chosen = if Value::of(condition).holds().filter(|_| !self.result.is_volatile)? {
                     yes
                 } else {
                     no
@@ -189,8 +204,9 @@ impl Expander<'_> {
                         .map_or(UNKNOWN, |entry| entry.map_or("", String::as_str))
                         .to_owned(),
                     is_volatile: true,
+                    is_of_callee: self.result.is_of_callee,
                 };
-                self.is_volatile = true;
+                self.result.is_volatile = true;
                 self.variables.insert("DB_RESULT".to_owned(), result.clone());
                 Some(if function == "DB" {
                     result.text
@@ -200,7 +216,7 @@ impl Expander<'_> {
             }
             // It is empty while the phone is not registered.
             ("PJSIP_DIAL_CONTACTS", [endpoint, rest @ ..]) => {
-                self.is_volatile = true;
+                self.result.is_volatile = true;
                 Some(match rest {
                     [_, number] => format!("PJSIP/{number}@{endpoint}"),
                     _ => format!("PJSIP/{endpoint}"),

@@ -13,7 +13,10 @@ mod tests;
 use std::collections::{BTreeSet, HashMap};
 
 use self::expand::{Expander, Value, Variables, call, split};
-pub(super) use self::{expand::UNKNOWN, target::Target};
+pub(super) use self::{
+    expand::{ENDPOINT, UNKNOWN},
+    target::Target,
+};
 use super::{
     dialplan::{Caller, Dialplan, Extension, Query, Search, Wanted},
     freepbx, pattern,
@@ -25,6 +28,8 @@ const PASSING: &str = "answer celgenuserevent chanisavail dbdel dbdeltree dumpch
     messagesend nocdr noop originate playback playtones proceeding progress resetcdr ringing sayalpha saydigits saynumber \
     sayunixtime senddtmf sendtext setamaflags setcallerpres setmusiconhold sipaddheader sipdtmfmode sipremoveheader \
     startmusiconhold stopmixmonitor stopmonitor stopmusiconhold stopplaytones system trysystem userevent verbose wait zapateller";
+/// Further applications that never jump.
+const SETTING: &str = "mixmonitor monitor mset set";
 /// Applications that keep the caller.
 const SERVING: &str = "agentlogin chanspy confbridge directory echo extenspy meetme milliwatt musiconhold park parkedcall \
     pickup pickupchan receivefax voicemail voicemailmain";
@@ -32,6 +37,10 @@ const SERVING: &str = "agentlogin chanspy confbridge directory echo extenspy mee
 /// The variable that stands for `CALLERID(num)`, and its value for [`Caller::Other`].
 const CALLER: &str = "CALLERID(num)";
 const OTHER: &str = "\u{fffd}other";
+/// The variable that a path has once it has taken a branch that depends on the callee, with the place of the first.
+const CALLEE_BRANCH: &str = "\u{fffd}branch";
+/// The variable that a path has after an unknown application, which may have set any variable from the number.
+const AFTER_DOUBT: &str = "\u{fffd}doubt";
 
 const MOST_STEPS: usize = 3_000;
 const DEEPEST: usize = 12;
@@ -60,16 +69,29 @@ pub(super) struct End<'a> {
     pub(super) place: String,
     /// The last extension on the path that has matched the dialled number.
     pub(super) taker: Option<&'a Extension>,
+    pub(super) last_general: Option<GeneralStep<'a>>,
+    /// Whether a condition about the callee has led here, such as its state, or this is the callee's mailbox.
+    pub(super) depends_on_callee: bool,
+    /// The number of the caller ID, with [`UNKNOWN`] for what the trace does not know.
+    pub(super) caller: String,
+    /// Whether the channel is one that a `Dial` of the path has made.
+    pub(super) is_local: bool,
 }
 
-/// A search for the dialled number that every path makes.
-#[derive(Debug)]
-pub(super) struct Lookup<'a> {
-    pub(super) searched: Vec<&'a str>,
-    /// `None` unless the same extension always takes it.
-    pub(super) taker: Option<&'a Extension>,
-    /// The last priority of that extension that every path reaches, and whether the call may be recorded by then.
-    pub(super) common: (u32, bool),
+/// A step that a call reaches whoever its callee is: outside all subroutines, in an extension for any caller ID that
+/// matches the number, and not after a condition about the callee.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct GeneralStep<'a> {
+    pub(super) extension: &'a Extension,
+    pub(super) priority: u32,
+    /// Whether the call may be recorded by then.
+    pub(super) is_recorded: bool,
+}
+
+impl GeneralStep<'_> {
+    pub(super) fn is(&self, other: &Self) -> bool {
+        std::ptr::eq(self.extension, other.extension) && self.priority == other.priority
+    }
 }
 
 #[derive(Debug, Default)]
@@ -77,7 +99,8 @@ pub(super) struct Trace<'a> {
     pub(super) ends: Vec<End<'a>>,
     /// Each step that the trace cannot see through, with its place.
     pub(super) doubts: Vec<String>,
-    pub(super) lookups: Vec<Lookup<'a>>,
+    /// The contexts that are searched for the number before any condition about the callee, in order.
+    pub(super) searched: Vec<&'a str>,
     /// An extension that is named after the number, or has it in a condition.
     pub(super) named: Option<&'a Extension>,
     /// The caller IDs with which the call would take another way.
@@ -112,6 +135,11 @@ impl End<'_> {
         self.outcome == Outcome::Queue || !self.targets().is_empty()
     }
 
+    /// Whether the call ends here because of who calls, or when.
+    pub(super) fn refuses_caller(&self) -> bool {
+        self.outcome == Outcome::HangsUp && !self.depends_on_callee
+    }
+
     pub(super) fn targets(&self) -> &[Target] {
         match &self.outcome {
             Outcome::Dials(targets, _) => targets,
@@ -144,6 +172,8 @@ pub(super) struct Call<'t> {
     pub(super) context: &'t str,
     pub(super) number: &'t str,
     pub(super) caller: Caller<'t>,
+    /// The channel variables that are known.
+    pub(super) variables: &'t [(String, String)],
     /// See [`Query::asks_switches`].
     pub(super) asks_switches: bool,
     /// Also follows the steps after each `Dial`.
@@ -156,6 +186,7 @@ impl<'t> Call<'t> {
             context,
             number,
             caller,
+            variables: &[],
             asks_switches: true,
             is_unanswered: false,
         }
@@ -173,11 +204,14 @@ pub(super) fn trace<'a>(dialplan: &'a Dialplan, call: Call<'_>) -> Trace<'a> {
         Caller::Any => UNKNOWN,
         Caller::Other => OTHER,
     };
-    let start = State {
+    let mut start = State {
         at: (call.context.to_owned(), call.number.to_owned(), 1),
         variables: [(CALLER.to_owned(), Value::of(caller))].into(),
         ..State::default()
     };
+    for (name, value) in call.variables {
+        start.set(name, Value::of(value));
+    }
     let mut tracer = Tracer {
         dialplan,
         call,
@@ -203,6 +237,10 @@ pub(super) fn trunks(dialplan: &Dialplan) -> BTreeSet<String> {
     all.filter(is_trunk).map(|of| of.name).collect()
 }
 
+fn is_among(list: &str, application: &str) -> bool {
+    list.split_whitespace().any(|known| known == application)
+}
+
 fn targets(arguments: &str) -> Vec<Target> {
     let all = split(arguments, ',', 2)[0].split('&').map(str::trim);
     // A hint also lists states that are no channels.
@@ -218,6 +256,8 @@ struct State<'a> {
     at: (String, String, u32),
     variables: Variables,
     taker: Option<&'a Extension>,
+    last_general: Option<GeneralStep<'a>>,
+    is_local: bool,
     /// See [`End::place`]; that of the last step.
     place: String,
 }
@@ -229,7 +269,7 @@ impl State<'_> {
             context: &self.at.0,
             exten: &self.at.1,
             variables: &mut self.variables,
-            is_volatile: false,
+            result: Value::default(),
         };
         expander.value(text)
     }
@@ -238,7 +278,11 @@ impl State<'_> {
         let (name, local) = (name.trim().trim_start_matches('_'), format!("LOCAL({})", name.trim()));
         let (name, value) = match call(name) {
             ("CALLERID", "num" | "number") => (CALLER.to_owned(), value),
-            ("CALLERID", "all") => (CALLER.to_owned(), Value::of(UNKNOWN)),
+            ("CALLERID", "all") => {
+                let number = value.text.rsplit_once('<').and_then(|(_, rest)| rest.split_once('>'));
+                let text = number.map_or(UNKNOWN, |(number, _)| number).to_owned();
+                (CALLER.to_owned(), Value { text, ..value })
+            }
             ("GLOBAL", name) => (name.to_owned(), value),
             ("ARRAY", names) => return self.forget(names),
             _ if self.variables.contains_key(&local) => (local, value),
@@ -256,6 +300,15 @@ impl State<'_> {
                     .and_modify(|value| *value = Value::of(UNKNOWN));
             }
         }
+    }
+
+    fn note_callee_branch(&mut self) {
+        let place = Value::of(&self.place);
+        self.variables.entry(CALLEE_BRANCH.to_owned()).or_insert(place);
+    }
+
+    fn depends_on_callee(&self) -> bool {
+        self.variables.contains_key(CALLEE_BRANCH)
     }
 
     fn next(mut self) -> Self {
@@ -342,9 +395,9 @@ impl<'a> Tracer<'a, '_> {
         let (search, (context, exten, priority)) = (self.search(&state, Wanted::Priority(state.at.2)), &state.at);
         self.trace.callers.extend(&search.callers);
         let is_number = exten == self.call.number;
-        let is_common = frame.depth == 0 && self.trace.ends.is_empty() && frame.open.iter().all(|of| of.at == state.at);
-        if is_number {
-            self.note_search(&search, *priority, is_common);
+        let is_general = is_number && frame.depth == 0 && !state.depends_on_callee();
+        if is_number && *priority == 1 {
+            self.note_search(&search, is_general);
         }
         if let Some(context) = search.switch {
             let switch = self.dialplan.switch(context).and_then(|of| of.split('/').next());
@@ -368,6 +421,13 @@ impl<'a> Tracer<'a, '_> {
             let mut state = state.clone();
             state.place = format!("{},{},{}", extension.context, extension.name, step.priority);
             state.taker = Some(extension).filter(|_| is_number).or(state.taker);
+            if is_general {
+                state.last_general = extension.caller.is_none().then_some(GeneralStep {
+                    extension,
+                    priority: step.priority,
+                    is_recorded: self.trace.recording.is_some(),
+                });
+            }
             let is_compared = step.application.to_ascii_lowercase().ends_with("if")
                 && pattern::numbers_in(split(&step.data, '?', 2)[0]).any(|number| number == self.call.number);
             if is_number && extension.is_literal() || is_compared {
@@ -377,32 +437,27 @@ impl<'a> Tracer<'a, '_> {
         }
     }
 
-    /// Notes a search for the dialled number. With `is_common`, every path makes it.
-    fn note_search(&mut self, search: &Search<'a>, priority: u32, is_common: bool) {
-        let taker = match search.steps[..] {
-            [(taker, _)] if search.is_found && search.switch.is_none() => Some(taker),
-            _ => None,
-        };
-        if priority == 1 && search.searched.contains(&DEVICES_CONTEXT) {
+    /// Notes a search for the first step of the dialled number.
+    fn note_search(&mut self, search: &Search<'a>, is_general: bool) {
+        if search.searched.contains(&DEVICES_CONTEXT) {
             let behind = search.switch.or(search.steps.last().map(|(of, _)| of.context.as_str()));
             self.trace.behind_federation = Some(behind.or(self.trace.behind_federation.flatten()));
         }
-        let common = (priority, self.trace.recording.is_some());
-        match self.trace.lookups.last_mut() {
-            _ if !is_common => {}
-            _ if priority == 1 => self.trace.lookups.push(Lookup {
-                searched: search.searched.clone(),
-                taker,
-                common,
-            }),
-            Some(last) if last.taker.zip(taker).is_some_and(|(a, b)| std::ptr::eq(a, b)) => last.common = common,
-            _ => {}
+        if is_general {
+            self.trace.searched.extend(&search.searched);
         }
     }
 
     fn end(&mut self, state: &State<'a>, outcome: Outcome) {
-        let (place, taker) = (state.place.clone(), state.taker);
-        self.trace.ends.push(End { outcome, place, taker });
+        self.trace.ends.push(End {
+            outcome,
+            place: state.place.clone(),
+            taker: state.taker,
+            last_general: state.last_general,
+            depends_on_callee: state.depends_on_callee(),
+            caller: state.variables.get(CALLER).map_or(UNKNOWN, |of| &of.text).to_owned(),
+            is_local: state.is_local,
+        });
     }
 
     fn doubt(&mut self, state: &State<'a>, what: &str) {
@@ -411,7 +466,6 @@ impl<'a> Tracer<'a, '_> {
 
     fn execute(&mut self, mut state: State<'a>, application: &str, data: &str, frame: &mut Frame<'a>) {
         let (name, dialplan) = (application.to_ascii_lowercase(), self.dialplan);
-        let is_in = |list: &str| list.split_whitespace().any(|known| known == name);
         self.steps += 1;
         match name.as_str() {
             _ if self.steps > MOST_STEPS => return self.doubt(&state, "too many steps"),
@@ -440,11 +494,9 @@ impl<'a> Tracer<'a, '_> {
             }
             "macro" => {
                 let parts = split(data, ',', 2);
-                for (name, value) in [
-                    ("LOCAL(MACRO_EXTEN)", &state.at.1),
-                    ("LOCAL(MACRO_CONTEXT)", &state.at.0),
-                ] {
-                    state.variables.insert(name.to_owned(), Value::of(value));
+                for name in ["EXTEN", "CONTEXT"] {
+                    let value = state.value(dialplan, &format!("${{{name}}}"));
+                    state.variables.insert(format!("LOCAL(MACRO_{name})"), value);
                 }
                 return self.subroutine(
                     state,
@@ -466,11 +518,17 @@ impl<'a> Tracer<'a, '_> {
             "queue" => return self.end(&state, Outcome::Queue),
             "hangup" | "busy" | "congestion" => return self.end(&state, Outcome::HangsUp),
             "mixmonitor" | "monitor" => drop(self.trace.recording.get_or_insert(state.place.clone())),
-            _ if is_in(SERVING) => return self.end(&state, Outcome::Served),
-            _ if is_in(PASSING) => {}
+            _ if is_among(SERVING, &name) => {
+                if state.value(dialplan, data).is_of_callee {
+                    state.note_callee_branch();
+                }
+                return self.end(&state, Outcome::Served);
+            }
+            _ if is_among(PASSING, &name) => {}
             _ => {
                 self.doubt(&state, application);
                 state.forget(data);
+                state.variables.insert(AFTER_DOUBT.to_owned(), Value::default());
             }
         }
         frame.open.push(state.next());
@@ -481,11 +539,17 @@ impl<'a> Tracer<'a, '_> {
         let [condition, both] = split(data, '?', 2)[..] else {
             return self.doubt(&state, "a computed condition");
         };
-        let holds = state
-            .value(self.dialplan, condition)
-            .holds()
-            .filter(|_| !name.ends_with("time"));
+        let condition = state.value(self.dialplan, condition);
+        let holds = condition.holds().filter(|_| !name.ends_with("time"));
         let both = split(both, ':', 2);
+        let stays = |text: &&str| {
+            let application = call(text).0.to_ascii_lowercase();
+            name.starts_with("exec") && (is_among(PASSING, &application) || is_among(SETTING, &application))
+        };
+        let is_of_callee = condition.is_of_callee || state.variables.contains_key(AFTER_DOUBT);
+        if holds.is_none() && is_of_callee && !both.iter().all(stays) {
+            state.note_callee_branch();
+        }
         for (index, _) in [true, false]
             .into_iter()
             .enumerate()
@@ -571,7 +635,8 @@ impl<'a> Tracer<'a, '_> {
         let (is_alone, before) = (locals.len() == 1 && all.is_empty(), self.trace.ends.len());
         for local in locals {
             let to = format!("{},{},1", local.name, local.number.unwrap_or(UNKNOWN.to_owned()));
-            for start in self.jump(state.clone(), &to) {
+            for mut start in self.jump(state.clone(), &to) {
+                start.is_local = true;
                 self.channel(start, depth + 1);
             }
         }

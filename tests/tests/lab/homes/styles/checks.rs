@@ -9,9 +9,9 @@ use fed_tests::phone::{Phone, Transport};
 
 use super::super::site::{phone, reaches, recorded_numbers, records, run};
 use super::{Office, execute, load};
-use crate::support::DEADLINE;
-use crate::support::carrier::{contains, talk};
+use crate::support::carrier::{contains, refused, talk};
 use crate::support::parties::{hear_each_other, speak};
+use crate::support::{DEADLINE, no_channels};
 
 /// The command between backticks that follows a text in a report, without `fed-node`.
 fn remedy<'t>(report: &'t str, after: &str) -> Result<&'t str> {
@@ -160,6 +160,23 @@ pub(super) fn a_route_for_any_caller(office: &mut Office<'_>) -> Result<()> {
         // Nor does a trunk that is down end the call.
         office.carrier.phone.unregister(office.carrier.server)?;
         office.expect(visitor, "911", "the other carrier gets 911")
+    })
+}
+
+pub(super) fn barred_phones_and_a_call_back(office: &mut Office<'_>) -> Result<()> {
+    let (asterisk, barred) = (
+        &office.host().asterisk,
+        phone(office.lab, "203", &password_of("203"), 1)?,
+    );
+    refused(barred.call("202")?, 403)?;
+    refused(barred.call("101")?, 403)?;
+    asterisk.cli("database put lock 201 1")?;
+    office.expect(&office.first, "101", "hello-world")?;
+    asterisk.cli("database del lock 201")?;
+    office.with_visitor(|office, visitor| {
+        office.expect(visitor, "911", "carrier gets 911")?;
+        no_channels(&[office.host()])?;
+        office.expect(&office.carrier, "55520000", "101 rings")
     })
 }
 

@@ -169,6 +169,19 @@ static STYLES: &[Style] = &[
         ..PLAIN
     },
     Style {
+        name: "rights",
+        dialplan: include_str!("rights.conf"),
+        phones: [
+            ("201", "set_var=LINE=carrier"),
+            ("202", "set_var=LINE=carrier"),
+            ("203", "set_var=LINE=carrier"),
+        ],
+        says: &["911 (traced): a visitor's call leaves on PJSIP/911@carrier"],
+        answers: "--extension carrier=none",
+        more: checks::barred_phones_and_a_call_back,
+        ..PLAIN
+    },
+    Style {
         name: "guards",
         pjsip: "default_realm=own\n[lan]\ntype=acl\ndeny=0.0.0.0/0\npermit=127.0.0.0/8,10.77.0.0/25,10.77.0.200\n",
         says: &["the global ACL holds for these phones at every server"],
