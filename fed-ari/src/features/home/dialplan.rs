@@ -263,6 +263,11 @@ impl Dialplan {
         self.contexts.contains_key(context)
     }
 
+    /// Those of the contexts.
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        self.contexts.keys().map(String::as_str)
+    }
+
     pub(super) fn switch(&self, context: &str) -> Option<&str> {
         self.contexts.get(context)?.switch.as_deref()
     }

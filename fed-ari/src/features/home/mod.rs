@@ -13,6 +13,7 @@ mod freepbx;
 mod guards;
 mod guest;
 mod handover;
+mod includers;
 mod keeper;
 mod lamps;
 mod listing;

@@ -44,6 +44,13 @@ pub(super) enum Entry {
     Behind(String),
 }
 
+impl Entry {
+    pub(super) fn context(&self) -> &str {
+        let (Self::At(context, _) | Self::Behind(context)) = self;
+        context
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Verdict<'a> {
     Free {

@@ -12,6 +12,7 @@ use fed_core::{
 use super::{
     dialplan::Query,
     directory::{BARRED, BEHIND_SWITCH, DIRECTORY, TRANSFER},
+    includers::Includers,
     placement::{Entry, OldRoute, Origin, Placed, Placer, Verdict},
     survey::{Found, listed},
 };
@@ -38,6 +39,10 @@ impl Remote {
     fn renumbering(&self) -> String {
         let prefix = |(home, _): &(String, String)| format!("give {home} a --prefix");
         self.home.as_ref().map_or("renumber one of them".to_owned(), prefix)
+    }
+
+    fn clash(&self, place: &str) -> String {
+        format!("this dialplan has {place}: {}", self.renumbering())
     }
 }
 
@@ -93,6 +98,8 @@ struct Groups<'a> {
     doubtful: BTreeMap<(String, bool), BTreeSet<String>>,
     unrecorded: BTreeSet<String>,
     unguarded: BTreeSet<String>,
+    /// Menu keys with their places.
+    delayed: BTreeSet<(String, String)>,
     restricted: BTreeSet<String>,
 }
 
@@ -106,6 +113,7 @@ impl<'a> Builder<'a> {
             Patterns::of(&found.survey.emergency),
         );
         let (mut groups, mut count, lamps) = (Groups::default(), 0, self.lamp_contexts());
+        let includers = Includers::of(dialplan, self.origins);
         self.add_name(found, REPLACES, "Goto", format!("{TRANSFER}s,1"));
         for remote in remotes(self.view)? {
             let (number, home) = (
@@ -173,10 +181,21 @@ impl<'a> Builder<'a> {
                 }
             }
             // An entry for one context must not precede what another has.
-            let is_free = |entry: &Entry| !matches!(entry, Entry::At(context, _) if kept.contains(context.as_str()));
-            let entries = Vec::from_iter(entries.into_iter().filter_map(|(origin, entry): (&Origin, _)| {
-                [entry, Entry::At(origin.context.clone(), 1)].into_iter().find(is_free)
-            }));
+            let mut free = Vec::new();
+            for (origin, entry) in entries {
+                let choices = [entry, Entry::At(origin.context.clone(), 1)];
+                let choices = choices.into_iter().filter(|entry| match entry {
+                    Entry::At(context, _) => !kept.contains(context.as_str()),
+                    Entry::Behind(_) => true,
+                });
+                let choices = choices.map(|entry| (includers.shadowed(entry.context(), number), entry));
+                match choices.min_by_key(|(shadowed, _)| shadowed.is_some()) {
+                    Some((Some(own), _)) => refusals.push((origin, remote.clash(&own.place()))),
+                    Some((None, entry)) => free.push(entry),
+                    None => {}
+                }
+            }
+            let entries = free;
             if let Some((origin, why)) = refusals
                 .iter()
                 .find(|(origin, _)| !origin.is_secondary && home != Some(self.name))
@@ -197,6 +216,11 @@ impl<'a> Builder<'a> {
                 self.add_hints(found, &lamps, number);
             }
             for entry in entries {
+                groups.delayed.extend(
+                    includers
+                        .delayed(entry.context(), number)
+                        .map(|key| (key.name.clone(), key.place())),
+                );
                 let (context, priority) = match &entry {
                     Entry::At(context, priority) => (context.as_str(), *priority),
                     Entry::Behind(context) => {
@@ -225,8 +249,13 @@ impl<'a> Builder<'a> {
     ) -> std::result::Result<bool, String> {
         let is_own = home.as_ref().is_some_and(|(home, _)| home == self.name);
         let note = |numbers: &mut BTreeSet<String>| numbers.extend((!is_own).then(|| number.clone()));
-        let has = |place: &str| format!("this dialplan has {place}: {}", remote.renumbering());
-        let yielding = |place: &str| format!("{}, or send it there with `{}`", has(place), self.forcing([number]));
+        let yielding = |place: &str| {
+            format!(
+                "{}, or send it there with `{}`",
+                remote.clash(place),
+                self.forcing([number])
+            )
+        };
         match &placed.verdict {
             Verdict::Routed => Ok(false),
             _ if origin.is_restricted && !was_added => {
@@ -236,7 +265,7 @@ impl<'a> Builder<'a> {
             Verdict::Own {
                 place,
                 is_pattern: false,
-            } => Err(has(place)),
+            } => Err(remote.clash(place)),
             Verdict::OldRoute(route) if !is_forced || !route.place.starts_with('_') => {
                 let sent = placed.sent.as_ref();
                 match home
@@ -397,6 +426,17 @@ impl<'a> Builder<'a> {
             found.note(format!(
                 "calls to other servers do not pass the recording at {place}; to record them, give their numbers an extension \
                  that ends in {OWN_STEP}"
+            ));
+        }
+        let own = || self.placer.numbering.phones().map(|(_, number, _)| number);
+        groups
+            .delayed
+            .retain(|(key, _)| !own().any(|number| number.starts_with(key)));
+        if !groups.delayed.is_empty() {
+            found.note(format!(
+                "these menu keys wait for further digits, because numbers of other servers begin with them: {}; to shorten \
+                 that, set TIMEOUT(digit) in the menu",
+                listed(groups.delayed.iter().map(|(_, place)| place))
             ));
         }
         if !groups.unguarded.is_empty() {

@@ -580,6 +580,35 @@ fn the_number_that_a_visitors_emergency_call_presents_is_followed() {
 }
 
 #[test]
+fn a_context_that_includes_the_extensions_keeps_its_own_numbers() {
+    let inbound =
+        "[in]\ninclude => phones\ninclude => dids\n[dids]\nexten => 1003,1,Dial(PJSIP/301)\nexten => _X.,1,Hangup()";
+    let phones = "exten => _3XX,1,Dial(PJSIP/${EXTEN})";
+    let found = survey(
+        "301",
+        &format!("include => phones\n[phones]\n{phones}\n{inbound}"),
+        "{}",
+    );
+    assert_eq!(
+        [places(&found, "1002"), places(&found, "1003")],
+        ["phones,1", "office,1"]
+    );
+
+    let menu = "[menu]\ninclude => office\nexten => s,1,WaitExten()\nexten => 1,1,Hangup()\nexten => 2,1,Hangup()";
+    let found = survey(
+        "301",
+        &format!("{phones}\n{}\n{menu}", inbound.replace("phones", "office")),
+        "{}",
+    );
+    assert_eq!([places(&found, "1002"), places(&found, "1003")], ["office,1", ""]);
+    says(
+        &found.conflicts,
+        "1003 cannot be dialled here, because this dialplan has 1003 in dids",
+    );
+    says(&found.notes, "numbers of other servers begin with them: 1 in menu;");
+}
+
+#[test]
 fn an_own_extension_is_never_offered_to_another_server() {
     let found = survey("1003", "exten => _1003,1,Dial(PJSIP/${EXTEN})", "{}");
     assert_eq!(
