@@ -17,7 +17,7 @@ use super::{
     numbering::{Numbering, Reached},
     pattern,
     survey::{Found, listed},
-    trace::{Call, ENDPOINT, End, Outcome, Trace, UNKNOWN, trace},
+    trace::{Call, ENDPOINT, End, Outcome, Target, Trace, UNKNOWN, trace},
 };
 
 /// A pattern for longer numbers would give visitors an outside line.
@@ -171,12 +171,22 @@ impl<'a> Finder<'a> {
         }
     }
 
+    /// Whether a trunk gets the number, or one of the setting `emergency_numbers`.
+    fn sends_listed(&self, end: &End<'_>, number: &str) -> bool {
+        let is_its = |sent: &String| number.ends_with(sent) || self.elsewhere.listed.contains(sent);
+        let is_trunk = |of: &&Target| self.numbering.reached(of) == Reached::Trunk;
+        end.targets()
+            .iter()
+            .filter(is_trunk)
+            .flat_map(|of| &of.number)
+            .any(is_its)
+    }
+
     /// Whether a trunk gets the number after a first `Dial`, such as one to the security desk or to a trunk that is gone.
     fn leaves_later(&self, call: Call<'_>, source: Source) -> bool {
-        let is_its = |sent: &String| call.number.ends_with(sent) || self.elsewhere.listed.contains(sent);
         trace(self.dialplan, call.unanswered()).ends.iter().any(|end| {
             self.verdict(end, call.number, source) == Verdict::Leaves
-                && (source == Source::Stated || end.targets().iter().flat_map(|of| &of.number).any(is_its))
+                && (source == Source::Stated || self.sends_listed(end, call.number))
         })
     }
 
@@ -293,6 +303,11 @@ impl<'a> Finder<'a> {
                 _ => (best.trace.ends.iter().all(|end| end.outcome == Outcome::Missing)).then_some("found earlier"),
             };
             if best.verdict == Verdict::Unsure && (source == Source::Listed || is_guessed && evidence.is_some()) {
+                // It may also ring the desk, but is no group that other servers could dial.
+                if best.trace.ends.iter().any(|end| self.sends_listed(end, &number)) {
+                    found.survey.services.retain(|service| *service != name);
+                    found.numbers.remove(&name);
+                }
                 let story = best.trace.story();
                 match unsure.iter_mut().find(|(known, _)| *known == story) {
                     Some((_, numbers)) => numbers.push(name.clone()),

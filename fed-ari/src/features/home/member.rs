@@ -25,6 +25,9 @@ const NO_RECORD: &str = "CDR_PROP(disable)";
 /// `user~unique id` of the member's call that has led to this channel.
 const MEMBER: &str = "FED_MEMBER";
 
+/// The last 40 ms of a stock prompt.
+const SHORT_SILENCE: [&str; 3] = ["silence/1", "", "7680"];
+
 const POLL: Duration = Duration::from_millis(40);
 
 /// The dialplan runs behind a Local channel, whose answer [`Screen`] holds back.
@@ -88,7 +91,8 @@ impl Handler for Screen {
             let mut values = answer.split('|');
             match verdict([(); 4].map(|()| values.next().unwrap_or_default())) {
                 Some(true) => return session.set("GOSUB_RESULT", "").await,
-                Some(false) => return Ok(()),
+                // `VoiceMail` misses a hangup while it waits for the first audio, and would store an empty message.
+                Some(false) => return session.command("STREAM FILE", &SHORT_SILENCE).await.map(drop),
                 None => sleep(POLL).await,
             }
         }

@@ -324,6 +324,17 @@ fn the_way_of_a_visitors_emergency_call_is_shown_or_asked_for() {
 }
 
 #[test]
+fn a_number_that_may_reach_the_emergency_services_is_asked_for_and_not_published() {
+    let text = "exten => 911,1,GotoIfTime(08:00-17:00?3)\nsame => n,Dial(PJSIP/112@carrier)\nsame => n,Dial(PJSIP/101)";
+    let found = survey("101 carrier@in", &format!("{PHONES}{text}"), "{}");
+    says(&found.questions, "is 911 an emergency number here?");
+    assert_eq!(
+        (accounted(&found).as_str(), found.survey.internal.len()),
+        ("101=101 trunk:carrier", 0)
+    );
+}
+
+#[test]
 fn a_route_needs_its_channel_driver() {
     for (loaded, expected) in [("PJSIP  PJSIP Channel Driver\nSIP  Session", "911"), ("PJSIP  SIP", "")] {
         let mut listing = listing(
@@ -467,6 +478,11 @@ fn a_caller_passes_its_guards_on_the_way_to_another_server_or_they_are_named() {
         (
             format!("include => phones,09:00-17:00\n[phones]\n{PHONES}"),
             "phones,1",
+            "",
+        ),
+        (
+            format!("exten => _X.,1,Authenticate(1)\nsame => n,{guard}\n{dial}\n{deny}"),
+            "office,3",
             "",
         ),
         // What concerns the callee is up to its own server.

@@ -128,5 +128,10 @@ pub(super) fn a_member_at_another_site_keeps_its_settings_and_its_mailbox_stays_
     // The hand-written dialplan sends a busy extension's caller to its mailbox.
     two.first.phone.behave(Behaviour::Refuse(486));
     let group = add("group", &format!("--member 201 --member {}", bob.id))?;
-    is_skipped(lab, &ann, &group, (&two.first, 1), &bob).context("busy")
+    let inbox = lab.hosts[1].asterisk.spool().join("voicemail/default/201/INBOX");
+    let messages = || std::fs::read_dir(&inbox).map_or(0, Iterator::count);
+    let before = messages();
+    is_skipped(lab, &ann, &group, (&two.first, 1), &bob).context("busy")?;
+    ensure!(messages() == before, "the mailbox has stored a message");
+    Ok(())
 }

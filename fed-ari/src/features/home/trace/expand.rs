@@ -176,6 +176,7 @@ impl Expander<'_> {
             ("LOCAL", _) => self.variable(text),
             ("CALLERID", ["num" | "number"]) => self.variable(super::CALLER),
             ("CHANNEL", ["endpoint"]) => self.variable(ENDPOINT),
+            ("PJSIP_ENDPOINT", ["", _]) => Some(String::new()),
             ("IF", _) => {
                 let (condition, both) = text.split_once('?')?;
                 let (yes, no) = both.split_once(':').unwrap_or((both, ""));

@@ -39,7 +39,7 @@ const CALLER: &str = "CALLERID(num)";
 const OTHER: &str = "\u{fffd}other";
 /// The variable that a path has once it has taken a branch that depends on the callee, with the place of the first.
 const CALLEE_BRANCH: &str = "\u{fffd}branch";
-/// The variable that a path has after an unknown application, which may have set any variable from the number.
+/// The variable that a path has after an unknown application that has the number, and may have set any variable from it.
 const AFTER_DOUBT: &str = "\u{fffd}doubt";
 
 const MOST_STEPS: usize = 3_000;
@@ -527,8 +527,10 @@ impl<'a> Tracer<'a, '_> {
             _ if is_among(PASSING, &name) => {}
             _ => {
                 self.doubt(&state, application);
+                if name.ends_with("agi") || state.value(dialplan, data).is_of_callee {
+                    state.variables.insert(AFTER_DOUBT.to_owned(), Value::default());
+                }
                 state.forget(data);
-                state.variables.insert(AFTER_DOUBT.to_owned(), Value::default());
             }
         }
         frame.open.push(state.next());

@@ -172,9 +172,9 @@ static STYLES: &[Style] = &[
         name: "rights",
         dialplan: include_str!("rights.conf"),
         phones: [
-            ("201", "set_var=LINE=carrier"),
-            ("202", "set_var=LINE=carrier"),
-            ("203", "set_var=LINE=carrier"),
+            ("201", "set_var=_LINE=carrier"),
+            ("202", "set_var=_LINE=carrier"),
+            ("203", "set_var=_LINE=carrier"),
         ],
         says: &["911 (traced): a visitor's call leaves on PJSIP/911@carrier"],
         answers: "--extension carrier=none",
