@@ -141,7 +141,13 @@ pub(super) fn a_pbx_in_roots_folder_is_set_up_in_one_run_and_gets_its_files_back
 
     let said = set_up(&server, "")?;
     ensure!(said.contains("1 extension(s) of its own"), "{said}");
-    server.sh("fed-node adopt; fed-node doctor")?;
+    server.sh("fed-node adopt")?;
+    // This PBX has no trunk.
+    let (_, report) = attempt(&server, "fed-node doctor")?;
+    ensure!(
+        report.contains("WARN  home: no emergency number is known here") && report.contains(" 1 to fix, 0 broken"),
+        "{report}"
+    );
     lab.phone("200", &password_of("200"), Transport::Udp)?
         .register(sip(&server))?;
 
