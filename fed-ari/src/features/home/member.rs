@@ -30,7 +30,8 @@ const SHORT_SILENCE: [&str; 3] = ["silence/1", "", "7680"];
 
 const POLL: Duration = Duration::from_millis(40);
 
-/// The dialplan runs behind a Local channel, whose answer [`Screen`] holds back.
+/// The dialplan runs behind a Local channel, whose answer [`Screen`] holds back. It passes a hold on, so that a room
+/// which the call reaches later gets no music.
 pub(super) async fn ring(cx: &mut Context<'_>, context: &str, number: &str) -> Result<Step> {
     if cx.services.state::<Latest>().0.borrow().freepbx.is_some() {
         freepbx::block_mailboxes(cx).await?;
@@ -40,7 +41,7 @@ pub(super) async fn ring(cx: &mut Context<'_>, context: &str, number: &str) -> R
     cx.set(&format!("__{MEMBER}"), &format!("{}~{}", cx.argument, cx.unique_id()))
         .await?;
     let dial = format!(
-        "Dial(Local/{number}@{context}/n,,grU(fed-session^{SCREEN}^{}))",
+        "Dial(Local/{number}@{context}/nm,,grU(fed-session^{SCREEN}^{}))",
         cx.unique_id()
     );
     Ok(Step::Execute(dial, Then::ask("fed-visit/ended", Ending::FAILED)))
