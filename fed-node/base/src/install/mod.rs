@@ -5,6 +5,7 @@
 
 mod access;
 pub mod additions;
+mod compat;
 pub mod drivers;
 pub mod events;
 mod files;
@@ -28,6 +29,7 @@ use fed_ari::stanzas::{OpenLine, OwnTrunk, Refreshes, http_warning, open_lines, 
 use crate::config::Config;
 
 pub use access::{Access, Reader, acl};
+pub use compat::{close, open_to_all_of};
 pub use files::{InstallError, Plan, plan};
 pub use files::{append, included_paths, parsed, plan_removal};
 pub use staged::{Installed, holds_password};

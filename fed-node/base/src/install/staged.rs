@@ -94,7 +94,7 @@ pub(super) fn prepare(file: &Change) -> Result<Option<Prepared>, InstallError> {
 
 /// The file, or the target of a link in its place. Asterisk's account may own the folder, and must not lead root to a file
 /// of somebody else.
-fn target_of(path: &Path) -> std::io::Result<PathBuf> {
+pub(super) fn target_of(path: &Path) -> std::io::Result<PathBuf> {
     let Ok(target) = path.canonicalize() else {
         return Ok(path.to_owned());
     };
