@@ -319,7 +319,7 @@ impl Dialplan {
         matching.find(|of| of.hint.is_some())
     }
 
-    /// Asterisk searches anew for each priority, and goes on if an extension lacks it.
+    /// Asterisk searches again for each priority, and goes on if an extension lacks it.
     pub(super) fn search<'a>(&'a self, context: &str, query: &Query<'_>) -> Search<'a> {
         let mut search = Search::default();
         if let Some((name, _)) = self.contexts.get_key_value(context) {

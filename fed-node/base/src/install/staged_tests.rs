@@ -128,6 +128,7 @@ fn links_of_asterisks_account_do_not_lead_root_to_other_files() {
     // Only root can give the link away.
     if lchown(&path, Some(65_534), None).is_ok() {
         assert!(write().unwrap_err().to_string().contains("chown -h root"));
+        assert!(crate::install::close(&path, None).is_err());
         assert_eq!(everything(other.path()), before);
         lchown(&path, Some(0), None).unwrap();
     }

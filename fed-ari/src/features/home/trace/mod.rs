@@ -78,7 +78,7 @@ pub(super) struct End<'a> {
     pub(super) is_local: bool,
 }
 
-/// A step that a call reaches whoever its callee is: outside all subroutines, in an extension for any caller ID that
+/// A step that a call reaches for any callee: outside all subroutines, in an extension for any caller ID that
 /// matches the number, and not after a condition about the callee.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct GeneralStep<'a> {

@@ -24,7 +24,7 @@ const CASES: &[(&str, &str)] = &[
         "exten => _X.,1,Goto(inner,${EXTEN},1)\n[inner]\nexten => 9-11,1,Dial(${T}/${EXTEN:${CUT}:-1})\n[globals]\nT=DAHDI/g0\nCUT=1",
         "DAHDI/g0/1",
     ),
-    // Each priority is searched anew.
+    // Asterisk searches again for each priority.
     (
         "exten => 911,1,NoOp()\ninclude => a\n[a]\nexten => _X.,1,Hangup()\nsame => n,Dial(IAX2/me:secret@t/${EXTEN})",
         "IAX2/t/911",
