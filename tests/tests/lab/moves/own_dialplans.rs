@@ -7,10 +7,13 @@ use fed_tests::{both_hear, eventually};
 
 use super::{SOON, carols, mixed_alices};
 
+/// The first call after a move may find the previous contact: the new registrar sends its 200 before any other server can know. As a phone that
+/// its user has left does, the previous one rings unanswered, and the call has to be rerouted.
 pub(crate) fn unmodified(lab: &mut Lab) -> Result<()> {
     let phones = mixed_alices(lab)?;
     let callers = carols(lab)?;
     for at in [0, 1, 2] {
+        phones[..at].iter().for_each(|left| left.behave(Behaviour::Ring));
         lab.register(&phones[at], at)?;
         for (from, caller) in callers.iter().enumerate() {
             for dialled in ["7alice", "600"] {
