@@ -126,8 +126,10 @@ impl<M: Machine> Members<M> {
             .iter()
             .filter(|m| m.address == peer.address)
             .partition(|m| m.id.0 == id);
-        // A member that has answered at this address keeps it, even if another member had it before.
-        if let ([], [other, ..]) = (&holders[..], &others[..]) {
+        // A member that answers at this address gets it, even if another member had it before.
+        if let ([], [other, ..]) = (&holders[..], &others[..])
+            && !(members.iter().any(|m| m.id.0 == id) && self.answers_at(id, &peer.address).await)
+        {
             return refused(format!(
                 "the address {} belongs to node {}: remove that node first, or use another address",
                 peer.address, other.id

@@ -92,6 +92,8 @@ impl<M: Machine> Members<M> {
         candidates.extend(given.iter().cloned());
         if is_cut_off {
             candidates.extend(seeds.iter().chain([&self.advertise]).cloned());
+            // Another member may have taken this node's former address.
+            candidates.extend(self.engine.recorded_address(here.0));
         }
         let ask = async |address: &String| Some((address.clone(), self.identify(address).await?));
         let replies: Replies = join_all(candidates.iter().map(ask))
@@ -161,6 +163,11 @@ impl<M: Machine> Members<M> {
         let reply = self.describe_at(ANYONE, seed).await?;
         let leader = reply.members.into_iter().find(|m| m.id == reply.leader);
         leader.map(|m| (m.id, m.address)).ok_or(Changed::NotLeader)
+    }
+
+    /// Whether this member is the one at an address.
+    pub(super) async fn answers_at(&self, id: u64, address: &str) -> bool {
+        self.describe_at(id, address).await.is_ok_and(|reply| reply.id == id)
     }
 
     /// Whether two processes answer as this member at these addresses. One of them then has a copy of the folder.
