@@ -47,6 +47,10 @@ fn main() -> Result<(), Box<dyn Error>> {
         "ListRefusalsRequest",
         "ListRefusalsReply",
         "RefusedRequest",
+        "CheckPhoneRequest",
+        "ListFindingsRequest",
+        "ListFindingsReply",
+        "Finding",
     ];
     let builder = extensible.iter().fold(tonic_prost_build::configure(), |builder, name| {
         builder.type_attribute(format!(".federated.client.v1.{name}"), "#[non_exhaustive]")

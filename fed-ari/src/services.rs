@@ -10,6 +10,7 @@ pub use crate::{
     features::{
         ban::Refusal,
         check::{CallCheck, CheckedCall, CheckedServer, Problem, check_trunks},
+        findings::{Check, Finding, Grade, Inspection, Log},
         home::HomeReport,
         phone::PHONE_RESYNC,
     },

@@ -196,3 +196,25 @@ tests:
             exp_annotations:
               summary: "The replica of n1 differs from a peer's"
               description: "No majority has decided which replica continues. Start the absent voters, then run `fed-node doctor`."
+
+  - name: a trunk fails, and a certificate is about to expire
+    interval: 1m
+    input_series:
+      - { series: 'fed_node_failures{instance="n1",check="trunks"}', values: "0 1x20" }
+      - { series: 'fed_node_warnings{instance="n1",check="certificates for phones"}', values: "1x20" }
+    alert_rule_test:
+      - { eval_time: 2m, alertname: FedCallsFail, exp_alerts: [] }
+      - eval_time: 4m
+        alertname: FedCallsFail
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: n1, check: trunks }
+            exp_annotations:
+              summary: "n1 reports a failure: trunks"
+              description: "`fed-node doctor` gives the finding and its remedy."
+      - eval_time: 16m
+        alertname: FedCallsAtRisk
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: n1, check: certificates for phones }
+            exp_annotations:
+              summary: "n1 reports a warning: certificates for phones"
+              description: "`fed-node doctor` gives the finding and its remedy."

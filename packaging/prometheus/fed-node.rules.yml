@@ -154,3 +154,17 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
           description: "When it has ended, neither the other nodes nor clients believe that node. The built-in authority's renew themselves, and this one should have: is the clock right, and a voter reachable? `fed-node doctor` there. With an authority of your own: have a new one signed (tls.cert)."
+      - alert: FedCallsFail
+        expr: fed_node_failures > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} reports a failure: {{ $labels.check }}"
+          description: "`fed-node doctor` gives the finding and its remedy."
+      - alert: FedCallsAtRisk
+        expr: fed_node_warnings > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} reports a warning: {{ $labels.check }}"
+          description: "`fed-node doctor` gives the finding and its remedy."

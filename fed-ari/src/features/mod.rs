@@ -8,6 +8,7 @@ pub(crate) mod check;
 mod class;
 mod codes;
 mod desk;
+pub(crate) mod findings;
 pub(crate) mod home;
 mod hosting;
 mod inbound;
@@ -46,6 +47,7 @@ pub(crate) static ALL: &[Feature] = &[
     class::FEATURE,
     codes::FEATURE,
     desk::FEATURE,
+    findings::FEATURE,
     home::FEATURE,
     hosting::FEATURE,
     inbound::FEATURE,

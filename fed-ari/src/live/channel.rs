@@ -28,6 +28,8 @@ pub(crate) struct Channel {
     pub(crate) state: State,
     /// The Q.850 cause, once it has ended.
     pub(crate) cause: u8,
+    /// The same as Asterisk has reported it, even if its party has hung up.
+    pub(crate) reported_cause: u8,
     /// Whether it has put its peer on hold.
     pub(crate) is_holding: bool,
     /// The last channel with which it was alone in a bridge.
@@ -41,7 +43,16 @@ pub(crate) struct Channel {
     /// The phone at another server for which the channel stands at its home.
     pub(super) visitor: Option<DeviceId>,
     pub(super) is_in_own_dialplan: bool,
+    /// Unix times.
+    pub(crate) created_ms: u64,
     pub(super) answered_ms: Option<u64>,
+    pub(super) ended_ms: Option<u64>,
+    pub(super) is_incoming: bool,
+    /// Whether another channel has dialled it.
+    pub(super) is_dialled: bool,
+    pub(super) was_bridged: bool,
+    /// Whether the federation has handled its call. It is set at the end.
+    pub(super) is_routed: bool,
     pub(super) attendance: Attendance,
     pub(super) is_caller: bool,
     /// A caller whose phone was called first, and whose number has not been routed yet.

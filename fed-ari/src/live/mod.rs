@@ -11,6 +11,7 @@ mod calls;
 mod channel;
 mod event;
 mod fact;
+mod fate;
 mod legs;
 mod model;
 mod path;
@@ -24,6 +25,7 @@ pub(crate) use self::{
     channel::{Channel, Role, State, other_half},
     event::{EVENTS, Event},
     fact::Note,
+    fate::Fate,
     legs::{Key, Next, Report, key_of},
     model::Model,
     path::{End, Path, Side, Stop},

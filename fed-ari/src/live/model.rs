@@ -158,6 +158,7 @@ impl Model {
                 if channel.attendance == Attendance::Unannounced {
                     channel.show(&snapshot);
                 }
+                channel.reported_cause = cause;
                 // The channel of a party who hangs up can still have the cause of an earlier `Dial`.
                 let is_own_choice = channel.has_hung_up && (channel.is_caller || channel.answered_ms.is_some());
                 let cause = if is_own_choice { NORMAL } else { cause };
@@ -281,6 +282,8 @@ impl Model {
             call: self.add_to_call(call, name),
             party: identify(name),
             state: snapshot.state,
+            created_ms: self.now_ms,
+            is_incoming: snapshot.state == State::Calling,
             answered_ms: (snapshot.state == State::Up).then_some(self.now_ms),
             ..Channel::default()
         };
@@ -288,6 +291,10 @@ impl Model {
         if let Role::Node(node) = role {
             channel.leg = Some(Leg::to(node));
             self.legs.add(node, name);
+            self.calls.get_mut(&channel.call)?.is_routed = true;
+        }
+        // An emergency call reaches a trunk without a handler.
+        if matches!(role, Role::Trunk(_)) && snapshot.state == State::Down {
             self.calls.get_mut(&channel.call)?.is_routed = true;
         }
         self.changes.push(Change::State(name.to_owned()));
@@ -302,6 +309,7 @@ impl Model {
         let Some(channel) = self.insert(name, snapshot, &id, identify) else {
             return;
         };
+        channel.is_dialled = !is_first;
         channel.is_caller = is_first && channel.party.is_some();
         channel.is_originated = channel.is_caller && !is_incoming;
         channel.awaits_id = is_incoming && channel.party.is_none();
@@ -360,9 +368,15 @@ impl Model {
             return;
         };
         self.legs.remove(name, channel.leg.as_ref());
+        let is_routed = self.calls.get(&channel.call).is_some_and(|call| call.is_routed);
         self.remove_from_call(name, &channel);
-        self.changes
-            .push(Change::Ended(name.to_owned(), Arc::new(Channel { cause, ..channel })));
+        let ended = Channel {
+            cause,
+            ended_ms: Some(self.now_ms),
+            is_routed,
+            ..channel
+        };
+        self.changes.push(Change::Ended(name.to_owned(), Arc::new(ended)));
     }
 
     /// Puts a channel into a bridge, without a fact. Returns whether the model has that channel.
@@ -375,7 +389,7 @@ impl Model {
         let bridge = self.bridges.entry(id.clone()).or_insert(Bridge { kind, members });
         bridge.members.insert(name.to_owned());
         channel.has_conferred |= matches!(bridge.kind, BridgeKind::Conference(_));
-        (channel.bridge, channel.is_waiting) = (Some(id), false);
+        (channel.bridge, channel.is_waiting, channel.was_bridged) = (Some(id), false, true);
         true
     }
 

@@ -229,6 +229,15 @@ impl Services {
         open(&self.cdr_ami).await
     }
 
+    /// That connection, if it is open. Slow actions there do not delay those of calls.
+    pub(crate) fn cdr_ami(&self) -> Option<Ami> {
+        self.cdr_ami.borrow().clone().filter(|ami| !ami.is_closed())
+    }
+
+    pub(crate) fn has_asterisk(&self) -> bool {
+        self.asterisk.is_some()
+    }
+
     /// Whether this node owns its Asterisk, which it may still be provisioning.
     pub(crate) fn is_claimed(&self) -> bool {
         self.bridge_status

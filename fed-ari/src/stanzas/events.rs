@@ -1,6 +1,7 @@
 //! Switches off the events that fed-node does not use. That affects every client of AMI and ARI.
 
 use super::{ConfigFile, Stanza, header};
+use crate::render::{Meaning, same_meaning};
 
 /// The file of the declined messages.
 pub const FILE: &str = "stasis.conf";
@@ -26,6 +27,12 @@ pub fn other_clients(read: impl Fn(&'static str) -> ConfigFile) -> Vec<String> {
         clients.extend(users.map(|user| format!("[{user}] in {name}")));
         clients.extend(file.runs_programs().then(|| format!("#exec in {name}")));
     }
+    let users = read("users.conf");
+    let default = users.option("general", "hasmanager").unwrap_or_default();
+    let managers = users.objects().filter(|user| {
+        user.name() != "general" && same_meaning(Meaning::Flag, "yes", user.option("hasmanager").unwrap_or(&default))
+    });
+    clients.extend(managers.map(|user| format!("[{}] in users.conf", user.name())));
     clients
 }
 

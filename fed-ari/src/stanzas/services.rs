@@ -29,6 +29,7 @@ pub const SERVICE_MODULES: &[&str] = &[
     "app_chanspy.so",
     "app_confbridge.so",
     "app_directed_pickup.so",
+    "app_echo.so",
     "app_mixmonitor.so",
     "app_originate.so",
     "app_page.so",

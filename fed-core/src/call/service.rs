@@ -81,6 +81,7 @@ services! {
     Page = "fed-page/one-way", "page";
     Intercom = "fed-page/two-way", "open an intercom call";
     Home = "fed-home/s", "continue in the dialplan of the home";
+    Echo = "fed-check/echo", "play the caller's audio back";
 }
 
 /// A service with its arguments.

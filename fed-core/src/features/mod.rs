@@ -8,6 +8,7 @@ pub(crate) mod class;
 pub(crate) mod codes;
 mod declaration;
 pub mod desk;
+mod echo;
 pub(crate) mod group;
 pub mod home;
 pub(crate) mod inbound;
@@ -85,6 +86,7 @@ const ALL: &[Declaration] = &[
     texts::FEATURE,
     voicemail::MESSAGES,
     home::FEATURE,
+    echo::FEATURE,
     Declaration::new(&[|| Schema::new::<crate::call::hosting::HostReturns>(AtEdges::All)]),
     #[cfg(test)]
     Declaration::new(&[|| Schema::new::<kinds::tests::Room>(AtEdges::All)]),

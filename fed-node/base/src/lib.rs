@@ -20,6 +20,7 @@ pub mod config;
 pub mod datadir;
 pub mod failure;
 pub mod identity;
+pub mod inspection;
 pub mod install;
 pub mod job;
 pub mod latency;

@@ -22,6 +22,7 @@ const EXAMPLES: &[&str] = &[
     "check perf --here",
     "check replicas",
     "check calls",
+    "check phone alice",
     "events --follow",
     "logs --node pbx2 --level warn --last 50",
     "debug bundle --file support.tar.gz",

@@ -1,7 +1,9 @@
 //! What commands print: JSON with stable names, tables in the same order. No digest is in any of it.
 
-use fed_core::features::site::Sites;
+use fed_core::features::site::{Sites, address_of};
 use fed_node_admin::client::device_options::StoredOptions;
+use fed_node_admin::client::findings::Finding;
+use fed_node_admin::doctor::Grade;
 use fed_proto::client as pb;
 use serde::Serialize;
 
@@ -182,6 +184,9 @@ pub(crate) struct BindingView {
     path: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     site: Option<String>,
+    /// Its server's last call or qualify has failed.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    unreachable: bool,
     revision: u64,
 }
 
@@ -196,6 +201,7 @@ impl From<pb::Binding> for BindingView {
             user_agent: binding.user_agent,
             path: binding.path,
             site: None,
+            unreachable: false,
             revision: binding.revision,
         }
     }
@@ -225,7 +231,11 @@ fn places(devices: &[DeviceView]) -> String {
     let columns = 5 + usize::from(bindings().any(|binding| binding.site.is_some()));
     let cells = |texts: [&str; 6]| texts[..columns].iter().map(|text| (*text).to_owned()).collect();
     let rows = bindings().map(|binding| {
-        let state = if binding.live { "reachable" } else { "node down" };
+        let state = match (binding.live, binding.unreachable) {
+            (false, _) => "node down",
+            (true, true) => "unreachable",
+            (true, false) => "registered",
+        };
         let site = binding.site.as_deref().unwrap_or_default();
         cells([
             &binding.device,
@@ -267,6 +277,35 @@ pub(crate) struct WhereView {
     /// Why offline phones were last refused.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) refusals: Vec<RefusalView>,
+    /// Those that keep calls from these phones, or their audio.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    findings: Vec<Finding>,
+}
+
+impl WhereView {
+    /// The names of the running nodes at which its phones are registered.
+    pub(crate) fn servers(&self) -> Vec<String> {
+        let bindings = self.devices.iter().flat_map(|device| &device.bindings);
+        bindings.filter(|of| of.live).map(|of| of.node_name.clone()).collect()
+    }
+
+    pub(crate) fn add_findings(&mut self, findings: Vec<Finding>) {
+        for finding in findings {
+            let mut is_relevant = false;
+            let bindings = self.devices.iter_mut().flat_map(|device| &mut device.bindings);
+            for binding in bindings.filter(|binding| binding.node_name == finding.node) {
+                binding.unreachable |= finding.devices.contains(&binding.device);
+                let network = finding.subject.parse::<ipnet::IpNet>().ok();
+                let is_inside = network
+                    .zip(address_of(&binding.contact))
+                    .is_some_and(|(of, at)| of.contains(&at));
+                is_relevant |= is_inside || finding.is_cause && finding.grade == Grade::Fail;
+            }
+            let is_own = self.devices.iter().any(|device| finding.devices.contains(&device.id));
+            self.findings
+                .extend((is_own || is_relevant && finding.is_problem()).then_some(finding));
+        }
+    }
 }
 
 /// See [`pb::RefusedRequest`].
@@ -300,6 +339,7 @@ impl From<pb::WhereReply> for WhereView {
             revision: freshness.revision,
             stale: freshness.stale,
             refusals: Vec::new(),
+            findings: Vec::new(),
         }
     }
 }
@@ -324,7 +364,11 @@ impl Show for WhereView {
             "user {}\n{}{}",
             self.user,
             places(&self.devices),
-            String::from_iter(refusals)
+            String::from_iter(refusals.chain(self.findings.iter().map(|finding| format!(
+                "\n{}\n      fix:  {}",
+                finding.line(),
+                finding.remedy
+            ))))
         )
     }
 }

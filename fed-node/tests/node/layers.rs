@@ -16,6 +16,7 @@ const DAEMON: Layers = &[
 ];
 
 const BASE: Layers = &[
+    &["inspection"],
     &["install"],
     &["identity"],
     &["audio", "datadir", "records"],

@@ -146,6 +146,50 @@ fn all_servers_move_and_one_command_reunites_them() {
 }
 
 #[test]
+fn two_servers_exchange_their_addresses() {
+    for size in [2, 3] {
+        let mut federation = Federation::start(size);
+        add_user(&federation.nodes[0], "alice", "1001");
+        let [.., one, other] = &mut federation.nodes[..] else {
+            unreachable!()
+        };
+        one.kill();
+        other.kill();
+        std::mem::swap(&mut one.peer, &mut other.peer);
+        one.run();
+        other.run();
+        federation.settle(size);
+        for node in &federation.nodes {
+            until("every node has the new addresses", || {
+                let status = node.json(&["status"]);
+                let members = status["members"].as_array()?.iter().zip(&federation.nodes);
+                let mut known =
+                    members.map(|(member, real)| member["address"] == real.peer_address() && member["heard"] == true);
+                known.all(|is_known| is_known).then_some(())
+            });
+        }
+        add_user(&federation.nodes[1], "bob", "1002");
+    }
+}
+
+#[test]
+fn a_hangup_signal_does_not_end_the_node() {
+    let federation = Federation::start(1);
+    let node = &federation.nodes[0];
+    assert!(
+        Command::new("kill")
+            .args(["-HUP", &node.pid().to_string()])
+            .status()
+            .unwrap()
+            .success()
+    );
+    until("it is logged", || {
+        node.log().contains("SIGHUP is ignored").then_some(())
+    });
+    add_user(node, "alice", "1001");
+}
+
+#[test]
 fn a_member_that_returns_after_a_recovery_is_not_advised_to_recover() {
     let mut federation = Federation::start(2);
     federation.nodes.iter_mut().for_each(Node::kill);

@@ -211,7 +211,7 @@ fn a_replica_that_was_damaged_where_it_lies_is_named() {
     );
     let json = federation.nodes[1].json_with_code(&["check", "replicas"], 10);
     assert_eq!(json["nodes"][2]["verdict"], "damaged", "{json}");
-    let doctor = federation.nodes[0].asks(&["doctor"]);
+    let doctor = federation.nodes[0].asks(&["doctor", "--all"]);
     assert!(doctor.out.contains("replicas: "), "{doctor:?}");
 }
 

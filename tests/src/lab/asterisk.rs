@@ -152,6 +152,7 @@ impl Asterisk {
              mount --bind {home}/spool {root}/var/spool/asterisk\n\
              mount --bind {home}/log {root}/var/log/asterisk\n\
              mount --bind {home}/cache {root}/tmp\n\
+             mount --bind -o X-mount.mkdir {home}/log {root}{home}/log\n\
              [ ! -d {root}/var/cache/asterisk ] || mount --bind {home}/cache {root}/var/cache/asterisk\n\
              [ ! -d {home}/prompts ] || mount --bind {home}/prompts {prompts}\n\
              [ ! -d {realtime} ] || mount --bind -o X-mount.mkdir {realtime} {root}{realtime}\n\

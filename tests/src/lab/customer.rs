@@ -51,8 +51,11 @@ pub(super) fn write(etc: &Path, place: &Place<'_>) -> Result<()> {
     fs::write(
         etc.join("asterisk.conf"),
         format!(
-            "[directories]\nastetcdir => /etc/asterisk\nastrundir => /run/asterisk\n\n[options]\nsystemname = {}\nentityid = 02:00:00:00:00:{:02x}\n",
-            place.name, place.number
+            "[directories]\nastetcdir => /etc/asterisk\nastrundir => /run/asterisk\nastlogdir => {}\n\n[options]\nsystemname = {}\nentityid = 02:00:00:00:00:{:02x}\n",
+            // fed-node reads the log from outside Asterisk's root folder.
+            etc.with_file_name("log").display(),
+            place.name,
+            place.number
         ),
     )?;
     fs::write(

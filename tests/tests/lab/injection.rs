@@ -208,7 +208,7 @@ fn no_field_steers_any_server(t: &Roles<'_>) -> Result<()> {
 fn no_field_steers_a_server_with_the_dialplan_of_8137379(lab: &mut Lab) -> Result<()> {
     let old = fs::read_to_string(OLD_DIALPLAN).context(OLD_DIALPLAN)?;
     let agi = |dialplan: &str| Some(dialplan.split_once("agi://")?.1.split_once('/')?.0.to_owned());
-    let doctor = |host: &Host| anyhow::Ok(String::from_utf8(host.node()?.try_run(&["doctor"])?.stdout)?);
+    let doctor = |host: &Host| anyhow::Ok(String::from_utf8(host.node()?.try_run(&["doctor", "--all"])?.stdout)?);
     for host in &lab.hosts[..2] {
         let file = host.asterisk.etc().join("extensions.conf");
         let current = fs::read_to_string(&file)?;

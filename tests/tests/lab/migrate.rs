@@ -114,7 +114,7 @@ fn adopted_phones_call_each_other_swap_servers_and_return(lab: &mut Lab) -> Resu
     follow(lab, &mut nodes, "2. Adopt")?;
     in_sync(lab, &nodes, &phones, [0, 1])?;
     call_each_other(lab, &phones, [0, 1]).context("without registering again")?;
-    let report = String::from_utf8(nodes[0].try_run(&["doctor"])?.stdout)?;
+    let report = String::from_utf8(nodes[0].try_run(&["doctor", "--all"])?.stdout)?;
     ensure!(report.contains("ok    dialplan applications"), "{report}");
 
     register(lab, &phones, [1, 0])?;

@@ -234,7 +234,7 @@ fn only_asterisk_reads_the_file_and_logs_no_digest(lab: &mut Lab, at: usize) -> 
         Ok(())
     })?;
     ensure!(host.asterisk.log_lines("md5_cred")? == 0, "a digest was logged");
-    wait_for_output(host, "doctor", "ok    provisioning")
+    wait_for_output(host, "doctor --all", "ok    provisioning")
 }
 
 fn phones_register_and_call_without_fed_node(lab: &mut Lab, at: usize) -> Result<()> {

@@ -247,6 +247,7 @@ async fn dispatch(
                 aor, uri, status, told, ..
             }) if !copies.is_copy(&aor, &uri, status, told, client.endpoint_written()) => {
                 filter.contact_changed(&registrations, (&aor, &uri), status, told);
+                (router.services.get()).inspect(|services| services.note_contact(&aor, &uri, status));
             }
             Link::Event(AriEvent::Other { type_ }) if type_ == PROBE_EVENT => {
                 router

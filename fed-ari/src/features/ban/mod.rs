@@ -81,6 +81,13 @@ impl Default for Counter {
     }
 }
 
+impl Services {
+    /// Whether a phone has lately authenticated from this address.
+    pub(crate) fn knows_address(&self, address: IpAddr) -> bool {
+        self.state::<exempt::Known>().holds(address)
+    }
+}
+
 async fn count(services: &Services, batch: Vec<(IpAddr, Failures)>) -> Result<(), Fault> {
     let (exempt, counter) = (Exempt::read(services).await?, services.state::<Counter>());
     let (mut tally, limit) = (counter.tally.lock().await, exempt.policy.failures);

@@ -91,11 +91,23 @@ fn reason(view: &MapView<'_>, event: &Packet, account: &str) -> Result<Option<&'
 
 pub(super) fn note(services: &Services, event: &Packet, source: IpAddr) {
     let (account, refusals) = (event.get("AccountID"), services.state::<Refusals>());
+    let device = DeviceId::new(account).ok();
     if event.event() == SUCCEEDED {
+        if let Some(device) = device.filter(|_| event.get("UsingPassword") == "1") {
+            match services.port.local().view().device(&device) {
+                Ok(None) => services.note_own_phone(account),
+                _ => services.note_authentication(device, None),
+            }
+        }
         if refusals.0.get(account).flatten().is_some() {
             refusals.0.insert(account.to_owned(), None);
         }
     } else if let Ok(Some(reason)) = reason(&services.port.local().view(), event, account) {
+        // A scanner tries real names too, but from an address at which no phone has authenticated.
+        let exists = |device: &_| matches!(services.port.local().view().device(device), Ok(Some(_)));
+        if let Some(device) = device.filter(|device| services.knows_address(source) && exists(device)) {
+            services.note_authentication(device, Some((reason, source)));
+        }
         let refusal = Refusal {
             account: account.to_owned(),
             unix_ms: UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64,

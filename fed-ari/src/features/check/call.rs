@@ -16,6 +16,7 @@ use tokio::{
 
 use crate::{
     call::{Context, Ending, Result, Router, Step},
+    features::findings::peers,
     live::Change,
     runtime::{Recent, Services},
 };
@@ -27,7 +28,9 @@ const TONE: Duration = Duration::from_secs(1);
 /// Both from the answer.
 const KEY_WITHIN: Duration = Duration::from_secs(4);
 const HANG_UP_WITHIN: Duration = Duration::from_secs(9);
-const KEY: char = '5';
+pub(super) const KEY: char = '5';
+/// More packets than a key takes, and a third of those of the tone.
+pub(super) const AUDIO_PACKETS: u32 = 17;
 /// Asterisk can generate a tone in each of these.
 const CODECS: [&str; 4] = ["ulaw", "alaw", "g722", "gsm"];
 
@@ -50,6 +53,14 @@ pub(super) struct Measured {
     /// Of the callee: whether audio arrived before it sent any, and whether the caller's BYE arrived.
     pub(super) has_early_audio: bool,
     pub(super) has_bye: bool,
+    /// Whether a phone has reported over RTCP on the audio that it receives.
+    pub(super) has_report: bool,
+}
+
+impl Measured {
+    pub(super) fn has_audio(&self) -> bool {
+        self.received >= AUDIO_PACKETS
+    }
 }
 
 /// What the caller's server has seen.
@@ -84,41 +95,66 @@ pub(in crate::features) fn is_test(services: &Services, channel: &str) -> bool {
 }
 
 pub(super) async fn place(services: &Services, router: &Router, node: NodeId, id: &str) -> Result<Placed> {
-    let ari = services.ari.as_ref().ok_or("this node has no ARI")?;
+    // The call would pass a stateful firewall as a reply to the call in the other direction.
+    if !peers::answers(services, node).await {
+        return Ok(Placed::Unanswered);
+    }
     let [leg, target] = router.leg_to(node, "fed-check", id, None).await?;
     let codecs = services.port.local().view().trunk_codecs()?;
     let codec = codecs.split(',').find(|codec| CODECS.contains(codec));
-    let result = watch::Sender::new(None);
-    services.state::<Tests>().results.insert(id.to_owned(), result.clone());
-    let is_news = |change: &_| matches!(change, Change::Answered(_) | Change::Ended(..));
-    let (_, mut changes) = timeout(ANSWER_WITHIN, services.follow_calls(is_news)).await?;
     let variables = json!({
         "CDR_PROP(disable)": "1",
         "PJSIP_MEDIA_OFFER(audio)": format!("!all,{}", codec.unwrap_or(&codecs)),
         "PJSIP_HEADER(add,X-Fed-Service)": target,
         "FED_SERVICE": format!("fed-check/caller/{id}/"),
     });
+    Ok(
+        match originate(services, (&leg, codec), ANSWER_WITHIN, id, variables).await? {
+            // The router cancels the calls to a server that does not answer its probes.
+            Placed::Refused(_) if router.silent().contains(&node) => Placed::Unanswered,
+            placed => placed,
+        },
+    )
+}
+
+/// Dials in a codec, and waits for the end of the call.
+pub(super) async fn originate(
+    services: &Services,
+    (dial, codec): (&str, Option<&str>),
+    answer_within: Duration,
+    id: &str,
+    variables: serde_json::Value,
+) -> Result<Placed> {
+    let ari = services.ari.as_ref().ok_or("this node has no ARI")?;
+    let result = watch::Sender::new(None);
+    services.state::<Tests>().results.insert(id.to_owned(), result.clone());
+    let is_news = |change: &_| matches!(change, Change::Answered(_) | Change::Ended(..));
+    let (_, mut changes) = timeout(ANSWER_WITHIN, services.follow_calls(is_news)).await?;
     let started = Instant::now();
-    let channel = ari.originate_test(&leg, codec, ANSWER_WITHIN, variables).await?;
+    let channel = ari.originate_test(dial, codec, answer_within, variables).await?;
     let mut setup = None;
     let ended = async {
         while let Some(change) = changes.recv().await {
             match change {
                 Change::Answered(name) if name == channel.name => setup = Some(started.elapsed()),
-                Change::Ended(name, ended) if name == channel.name => return Some(ended.cause),
+                Change::Ended(name, ended) if name == channel.name => return Some(ended.reported_cause),
                 _ => {}
             }
         }
         None
     };
-    let cause = timeout(ANSWER_WITHIN + HANG_UP_WITHIN, ended).await.ok().flatten();
+    let cause = timeout(answer_within + 2 * HANG_UP_WITHIN, ended).await.ok().flatten();
     Ok(match (setup, cause) {
         (Some(setup), _) => Placed::Answered(setup.as_millis() as u32, result.borrow().clone()),
-        // The router cancels the calls to a server that does not answer its probes.
-        (None, _) if router.silent().contains(&node) => Placed::Unanswered,
-        (None, Some(cause)) if started.elapsed() < ANSWER_WITHIN => Placed::Refused(cause),
+        (None, Some(cause)) if started.elapsed() < answer_within => Placed::Refused(cause),
         (None, _) => Placed::Unanswered,
     })
+}
+
+/// Where the handler of an originated channel leaves what it has measured.
+pub(super) fn result_of(cx: &Context<'_>) -> Result<watch::Sender<Option<Measured>>> {
+    let result = cx.services.state::<Tests>().results.get(&cx.argument);
+    Ok(result.ok_or("there is no such test")?)
 }
 
 pub(super) async fn answered(services: &Services, id: &str) -> Option<Measured> {
@@ -134,12 +170,7 @@ pub(super) async fn answered(services: &Services, id: &str) -> Option<Measured> 
 
 pub(super) async fn caller(cx: &mut Context<'_>) -> Result<Step> {
     let [announced] = cx.read(["CHANNEL(rtp,dest)"]).await?;
-    let result = cx
-        .services
-        .state::<Tests>()
-        .results
-        .get(&cx.argument)
-        .ok_or("there is no such test")?;
+    let result = result_of(cx)?;
     let (mut keys, answered) = begin(cx).await?;
     play_tone(cx).await?;
     sleep(TONE).await;
@@ -196,7 +227,7 @@ pub(super) async fn callee(cx: &mut Context<'_>) -> Result<Step> {
 }
 
 /// Answers. AGI would miss a key that arrives between two commands, so keys come from the live model.
-async fn begin(cx: &mut Context<'_>) -> Result<(mpsc::Receiver<Change>, Instant)> {
+pub(super) async fn begin(cx: &mut Context<'_>) -> Result<(mpsc::Receiver<Change>, Instant)> {
     cx.services.state::<Tests>().channels.note(cx.channel_name().to_owned());
     let (_, keys) = timeout(
         TONE,
@@ -221,7 +252,7 @@ async fn press_key(cx: &mut Context<'_>) -> Result<bool> {
     Ok(cx.command("EXEC", &["SendDTMF", &KEY.to_string()]).await? == "0")
 }
 
-async fn has_key(cx: &Context<'_>, keys: &mut mpsc::Receiver<Change>, deadline: Instant) -> bool {
+pub(super) async fn has_key(cx: &Context<'_>, keys: &mut mpsc::Receiver<Change>, deadline: Instant) -> bool {
     while let Ok(Some(change)) = timeout_at(deadline, keys.recv()).await {
         if matches!(change, Change::Key(name, KEY) if name == cx.channel_name()) {
             return true;
@@ -230,7 +261,7 @@ async fn has_key(cx: &Context<'_>, keys: &mut mpsc::Receiver<Change>, deadline: 
     false
 }
 
-async fn measure(cx: &mut Context<'_>) -> Result<Measured> {
+pub(super) async fn measure(cx: &mut Context<'_>) -> Result<Measured> {
     let names = [
         "CHANNEL(rtcp,txcount)",
         "CHANNEL(rtcp,rxcount)",
@@ -239,12 +270,16 @@ async fn measure(cx: &mut Context<'_>) -> Result<Measured> {
         "CHANNEL(pjsip,target_uri)",
     ];
     let [sent, received, local, actual, contact] = cx.read(names).await?;
-    Ok(Measured {
+    let measured = Measured {
         sent: sent.parse().unwrap_or(0),
         received: received.parse().unwrap_or(0),
         local,
         actual,
         contact,
         ..Measured::default()
-    })
+    };
+    if measured.has_audio() {
+        cx.services.note_audio(cx.channel_name(), true);
+    }
+    Ok(measured)
 }

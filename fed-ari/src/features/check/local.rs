@@ -1,4 +1,4 @@
-//! Tries a sound, a queue and a mailbox at this server, on a Local channel whose other half plays a tone.
+//! Tries a bridge, a sound, a queue and a mailbox at this server, on a Local channel whose other half plays a tone.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,8 +13,12 @@ use crate::{
     ami::{Action, Ami, AmiError},
     call::{Context, Ending, Result, Step},
     digest::random_hex,
-    features::voicemail,
-    names::QUEUES_FILE,
+    features::{
+        findings::dialplan::{Taker, taker},
+        voicemail,
+    },
+    live::Change,
+    names::{DEVICES_CONTEXT, QUEUES_FILE},
     runtime::{Services, config_file::ConfigFile},
 };
 
@@ -26,7 +30,7 @@ const PROMPTS: &str = "activated agent-loggedoff agent-loginok auth-thankyou bee
     vm-and vm-delete vm-deleted vm-enter-num-to-call vm-extension vm-from vm-goodbye vm-helpexit \
     vm-incorrect vm-intro vm-invalid-password vm-isonphone vm-isunavail vm-mailboxfull vm-message \
     vm-messages vm-mismatch vm-msgsaved vm-newpassword vm-next vm-no vm-nobodyavail vm-nomore \
-    vm-onefor vm-options vm-opts vm-passchanged vm-password vm-prev vm-rec-busy vm-rec-name \
+    vm-onefor vm-options vm-opts vm-passchanged vm-password vm-press vm-prev vm-rec-busy vm-rec-name \
     vm-rec-temp vm-rec-unv vm-received vm-reenterpassword vm-repeat vm-review vm-saved \
     vm-savemessage vm-sorry vm-starmain vm-tempgreeting2 vm-tempremoved vm-theperson vm-tohearenv \
     vm-unknown-caller vm-youhave";
@@ -43,6 +47,7 @@ pub(super) type Fault = (String, String);
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Tried {
+    pub(super) bridge: Option<std::result::Result<(), Fault>>,
     pub(super) sound: Option<std::result::Result<(), Fault>>,
     pub(super) queue: Option<std::result::Result<(), Fault>>,
     pub(super) mailbox: Option<std::result::Result<(), Fault>>,
@@ -66,11 +71,32 @@ pub(super) async fn try_services(services: Arc<Services>) -> Result<Tried> {
     let _running = timeout(WITHIN, local.running.lock()).await?;
     let ari = services.ari.as_ref().ok_or("this node has no ARI")?;
     let variables = json!({"CDR_PROP(disable)": "1", "__FED_SERVICE": format!("fed-check/local/{id}/")});
-    *local.waiting.lock() = Some((id, sender));
-    ari.originate_test("Local/s@fed-service/n", Some("ulaw"), WITHIN, variables)
-        .await?;
-    let tried = timeout(WITHIN, tried).await.ok().and_then(|tried| tried.ok());
-    Ok(tried.ok_or("the test call did not reach fed-node, or was hung up")?)
+    *local.waiting.lock() = Some((id.clone(), sender));
+    let (ami, extension) = (services.ami().ok_or("AMI is not connected")?, format!("fedcheck{id}"));
+    let context = services.port.local().view().dialplan_context()?;
+    let step = |action| {
+        let step = Action::new(action).with("Context", DEVICES_CONTEXT);
+        step.with("Extension", &extension).with("Priority", 1)
+    };
+    // A pattern of the administrator's could send the call to a provider. The findings judge such a context.
+    let add = step("DialplanExtensionAdd").with("Application", "Goto");
+    let is_through_context = taker(&ami, &context, &extension).await? == Taker::Federation
+        && ami.send(add.with("ApplicationData", "fed-service,s,1")).await.is_ok();
+    let dial = match is_through_context {
+        true => format!("Local/{extension}@{context}/n"),
+        false => "Local/s@fed-service/n".to_owned(),
+    };
+    let tried = async {
+        ari.originate_test(&dial, Some("ulaw"), WITHIN, variables).await?;
+        let tried = timeout(WITHIN, tried).await.ok().and_then(|tried| tried.ok());
+        Ok(tried.ok_or("the test call did not reach fed-node, or was hung up")?)
+    };
+    let tried = tried.await;
+    if is_through_context {
+        // A reload may have removed it.
+        let _ = ami.send(step("DialplanExtensionRemove")).await;
+    }
+    tried
 }
 
 pub(super) async fn run(cx: &mut Context<'_>) -> Result<Step> {
@@ -96,8 +122,40 @@ pub(super) async fn run(cx: &mut Context<'_>) -> Result<Step> {
     if own.is_some_and(|own| !is_edge(&own.value)) {
         (tried.queue, tried.mailbox) = (Some(queue(cx).await?), Some(mailbox(cx).await?));
     }
+    tried.bridge = Some(bridge(cx).await?);
     // The request may have timed out.
     let _ = sender.send(tried);
+    Ok(Step::End(Ending::NORMAL))
+}
+
+/// Dials a second Local channel, which answers and soon hangs up.
+async fn bridge(cx: &mut Context<'_>) -> Attempt {
+    let follow = cx.services.follow_calls(|change| matches!(change, Change::Entered(_)));
+    let (_, mut changes) = timeout(WITHIN, follow).await?;
+    cx.set("__FED_SERVICE", "fed-check/callee//").await?;
+    // A bridge that fails may end the call.
+    let dialled = cx.command("EXEC", &["Dial", "Local/s@fed-service/n,3,g"]).await;
+    let entered = async {
+        while let Some(change) = changes.recv().await {
+            if matches!(change, Change::Entered(name) if name == cx.channel_name()) {
+                return true;
+            }
+        }
+        false
+    };
+    match (timeout(Duration::from_secs(2), entered).await, dialled) {
+        (Ok(true), dialled) => dialled.map(|_| Ok(())),
+        _ => fault(
+            "Asterisk does not bridge two channels",
+            "load app_dial.so and bridge_simple.so, and read its log",
+        ),
+    }
+}
+
+pub(super) async fn callee(cx: &mut Context<'_>) -> Result<Step> {
+    cx.set("CDR_PROP(disable)", "1").await?;
+    cx.answer().await?;
+    cx.command("EXEC", &["Wait", "0.3"]).await?;
     Ok(Step::End(Ending::NORMAL))
 }
 

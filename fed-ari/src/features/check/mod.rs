@@ -1,10 +1,11 @@
-//! `fed-node check calls`: test calls between the servers, and a sound, a queue and a mailbox at each.
+//! `fed-node check calls`: test calls between the servers, and a bridge, a sound, a queue and a mailbox at each.
 //!
 //! The node that is asked coordinates. Test calls take the path of a call to a service, so they need no dialplan of
 //! their own. They have no party and no call record.
 
 mod call;
 mod local;
+mod phone;
 mod report;
 mod trunks;
 
@@ -20,7 +21,7 @@ use fed_core::{
 };
 use futures::future::join_all;
 use parking_lot::Mutex;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 pub(super) use self::call::is_test;
 use self::{
@@ -34,6 +35,7 @@ pub use self::{
 use crate::{
     call::{Feature, Result, Router, entry},
     digest::random_hex,
+    features::findings::Query,
     runtime::{
         Services,
         peers::{PeerError, PeerRequest, Senders},
@@ -44,6 +46,9 @@ pub(super) const FEATURE: Feature = Feature::new(&[
     entry!("fed-check/caller", call::caller),
     entry!("fed-check/here", call::callee),
     entry!("fed-check/local", local::run),
+    entry!("fed-check/callee", local::callee),
+    entry!("fed-check/phone", phone::answered),
+    entry!("fed-check/echo", phone::echo).unprivileged(),
 ])
 .with_task(|services, router| {
     serve(&services, &router);
@@ -64,6 +69,8 @@ const LAST: PeerRequest<(), Option<CallCheck>> = PeerRequest::new("check-last", 
 /// Each server calls at most this many others, so the time and the load do not grow with the federation.
 const PARTNERS: usize = 5;
 const READY_WITHIN: Duration = Duration::from_secs(3);
+/// For a server that is connected, and provisions under load.
+const PROVISIONED_WITHIN: Duration = Duration::from_secs(15);
 /// Above the limits of the tests themselves.
 const TIMEOUT: Duration = Duration::from_secs(25);
 
@@ -73,6 +80,7 @@ enum Readiness {
     WithoutAsterisk,
     WithoutAri,
     Disconnected,
+    Behind,
 }
 
 #[derive(Default)]
@@ -82,7 +90,7 @@ struct Checks {
 }
 
 fn serve(services: &Arc<Services>, router: &Arc<Router>) {
-    let [a, b, c, d, e, f] = [(); 6].map(|()| Arc::clone(services));
+    let [a, b, c, d, e, f, g] = [(); 7].map(|()| Arc::clone(services));
     let (peers, router) = (&services.peers, Arc::clone(router));
     peers.handle(READY, move |_, revision| {
         let services = Arc::clone(&a);
@@ -110,6 +118,10 @@ fn serve(services: &Arc<Services>, router: &Arc<Router>) {
                 .map_err(|why| why.to_string())
         }
     });
+    peers.handle(phone::RING, move |_, device| {
+        let services = Arc::clone(&g);
+        async move { phone::ring(&services, &device).await.map_err(|why| why.to_string()) }
+    });
     peers.handle(LAST, move |_, ()| {
         std::future::ready(Ok(e.state::<Checks>().last.lock().clone()))
     });
@@ -131,12 +143,16 @@ async fn readiness(services: &Services, revision: Revision) -> Readiness {
             sleep(Duration::from_millis(50)).await;
         }
     };
-    // The calls show whether what is missing matters.
+    // The calls show whether a missing capability matters. One that overtakes its trunk would blame an ACL.
     let _ = timeout(READY_WITHIN, provisioned).await;
-    if services.knows_calls() {
-        Readiness::Ready
-    } else {
-        Readiness::Disconnected
+    let deadline = Instant::now() + PROVISIONED_WITHIN;
+    while services.knows_calls() && services.is_behind(revision) && Instant::now() < deadline {
+        sleep(Duration::from_millis(50)).await;
+    }
+    match (services.knows_calls(), services.is_behind(revision)) {
+        (true, false) => Readiness::Ready,
+        (true, true) => Readiness::Behind,
+        (false, _) => Readiness::Disconnected,
     }
 }
 
@@ -159,7 +175,10 @@ impl Services {
             .map_err(|_| "another check is running; try again in 15 s")?;
         let check = self.run_check(names).await.map_err(|why| why.to_string())?;
         if names.is_empty() {
-            *checks.last.lock() = Some(check.clone());
+            // A reader may fetch it.
+            let mut last = check.clone();
+            last.problems.iter_mut().for_each(|problem| problem.quote.clear());
+            *checks.last.lock() = Some(last);
         }
         Ok(check)
     }
@@ -179,7 +198,8 @@ impl Services {
             .max_by_key(|check| check.unix_ms)
     }
 
-    async fn run_check(&self, names: &[String]) -> Result<CallCheck> {
+    /// The nodes with these names, or all, and the last revision that has changed any node.
+    fn nodes_named(&self, names: &[String]) -> Result<(Vec<Node>, Revision)> {
         let records = self.port.local().view().nodes()?;
         if let Some(unknown) = names
             .iter()
@@ -189,13 +209,42 @@ impl Services {
         }
         let revision = records.iter().map(|record| record.modified).max().unwrap_or_default();
         let nodes = records.into_iter().map(|record| record.value);
-        let nodes = Vec::from_iter(nodes.filter(|node| names.is_empty() || names.contains(&node.name)));
-        let ask = |node: &Node| self.peers.ask(node.id, READY, &revision, 2 * READY_WITHIN);
+        let nodes = nodes.filter(|node| names.is_empty() || names.contains(&node.name));
+        Ok((nodes.collect(), revision))
+    }
+
+    /// Waits until each Asterisk has the trunks of all nodes. A new node changes its record while it gets ready.
+    async fn wait_until_ready(
+        &self,
+        names: &[String],
+    ) -> Result<Vec<(Node, std::result::Result<Readiness, PeerError>)>> {
+        let mut is_repeated = false;
+        loop {
+            let (nodes, revision) = self.nodes_named(names)?;
+            let live = self.live_nodes();
+            let ask = |node: &Node| {
+                let provisioning = if live.contains(&node.id) {
+                    PROVISIONED_WITHIN
+                } else {
+                    Duration::ZERO
+                };
+                self.peers
+                    .ask(node.id, READY, &revision, 2 * READY_WITHIN + provisioning)
+            };
+            let states = join_all(nodes.iter().map(ask)).await;
+            if std::mem::replace(&mut is_repeated, true) || self.nodes_named(names)?.1 == revision {
+                return Ok(nodes.into_iter().zip(states).collect());
+            }
+        }
+    }
+
+    async fn run_check(&self, names: &[String]) -> Result<CallCheck> {
+        let (nodes, begun) = (self.wait_until_ready(names).await?, Instant::now());
         let (mut check, mut ready) = (CallCheck::default(), Vec::new());
-        for (node, readiness) in nodes.iter().zip(join_all(nodes.iter().map(ask)).await) {
+        for (node, readiness) in &nodes {
             match readiness {
                 Ok(Readiness::Ready) => ready.push(node),
-                other => check.add_absent(node, &other),
+                other => check.add_absent(node, other),
             }
         }
         let pairs = Vec::from_iter(pairs(ready.len()).map(|(from, to)| (ready[from], ready[to])));
@@ -219,6 +268,15 @@ impl Services {
                 _ => None,
             };
             check.add_call(from, to, call, interceptor);
+        }
+        let answering = nodes.iter().filter(|(_, readiness)| readiness.is_ok());
+        let answering = Vec::from_iter(answering.map(|(node, _)| node.name.clone()));
+        let query = Query {
+            is_thorough: true,
+            look_back_ms: (begun.elapsed() + Duration::from_secs(1)).as_millis() as u64,
+        };
+        if !answering.is_empty() {
+            check.add_findings(&self.findings_by(&answering, query).await?);
         }
         check.unix_ms = UNIX_EPOCH.elapsed()?.as_millis() as u64;
         Ok(check)

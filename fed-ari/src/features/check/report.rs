@@ -7,13 +7,14 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Readiness,
-    call::{Measured, Placed},
+    call::{AUDIO_PACKETS, Measured, Placed},
     local::Tried,
 };
-use crate::{names::contact_mark, runtime::peers::PeerError};
-
-/// More packets than a key takes, and a third of those of the tone.
-const AUDIO_PACKETS: u32 = 17;
+use crate::{
+    features::findings::{Check, Finding, Grade, Symptom},
+    names::contact_mark,
+    runtime::peers::PeerError,
+};
 
 /// The result of a check. In all parts, `None` means that it was not tested.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -55,6 +56,8 @@ pub struct CheckedCall {
 pub struct CheckedServer {
     /// The name of its node.
     pub name: String,
+    /// Connecting two channels.
+    pub bridge: Option<bool>,
     /// Stock prompts and uploaded sounds.
     pub sound: Option<bool>,
     /// Defining and entering a queue.
@@ -73,6 +76,8 @@ pub struct Problem {
     pub cause: String,
     /// What to do.
     pub remedy: String,
+    /// A line of Asterisk's log.
+    pub quote: String,
 }
 
 fn host(address: &str) -> Option<std::net::IpAddr> {
@@ -88,6 +93,7 @@ impl CallCheck {
             is_failure,
             cause,
             remedy,
+            quote: String::new(),
         };
         if !self.problems.contains(&problem) {
             self.problems.push(problem);
@@ -102,6 +108,10 @@ impl CallCheck {
             Err(_) if node.asterisk_version.is_none() => return,
             Ok(Readiness::WithoutAri) => self.note(false, format!("{name} has no ARI"), "call a phone there by hand"),
             Err(PeerError::Unsupported) => self.note(false, format!("{name} runs an earlier release"), "upgrade it"),
+            Ok(Readiness::Behind) => {
+                let cause = format!("{name} is still provisioning its Asterisk");
+                self.note(false, cause, "try again when `fed-node drift` finds no difference");
+            }
             Ok(Readiness::Disconnected) => {
                 self.note(
                     true,
@@ -127,12 +137,13 @@ impl CallCheck {
             );
             Tried::default()
         });
-        let [sound, queue, mailbox] = [tried.sound, tried.queue, tried.mailbox].map(|result| {
+        let [bridge, sound, queue, mailbox] = [tried.bridge, tried.sound, tried.queue, tried.mailbox].map(|result| {
             let noted = result?.map_err(|(cause, remedy)| self.note(true, format!("at {name}, {cause}"), remedy));
             Some(noted.is_ok())
         });
         self.servers.push(CheckedServer {
             name,
+            bridge,
             sound,
             queue,
             mailbox,
@@ -195,8 +206,8 @@ impl CallCheck {
                 let (why, remedy) = refusal(cause, from, to);
                 self.note(
                     true,
-                    format!("a call from {a} to {b} is refused (cause {cause}): {why}"),
-                    remedy,
+                    format!("a call from {a} to {b} is refused (cause {cause}), probably because {why}"),
+                    format!("(a guess) {remedy}"),
                 );
             }
             Err(why) => self.note(
@@ -205,6 +216,99 @@ impl CallCheck {
                 format!("run `fed-node doctor` at {a}; its Asterisk needs a transport and free RTP ports"),
             ),
         }
+        self.calls.push(row);
+    }
+
+    /// Puts first what the servers know to be wrong. A cause replaces the remedies of the failures at its server.
+    pub(super) fn add_findings(&mut self, findings: &[Finding]) {
+        let mut tested = std::mem::take(&mut self.problems);
+        for finding in findings.iter().filter(|finding| finding.is_problem()) {
+            let Finding {
+                node,
+                seen,
+                remedy,
+                quote,
+                ..
+            } = finding;
+            let names_it = |text: &str| text.split([' ', ',', ':']).any(|word| word == node);
+            let mut effects = Vec::from_iter(tested.iter_mut().filter(|of| of.is_failure && names_it(&of.cause)));
+            // Any other warning may be older than the tests, and have no bearing on them.
+            let is_limit = [Check::LIMITS, Check::CONFIGURATION]
+                .iter()
+                .any(|check| check.name == finding.check);
+            let explains = finding.is_cause && !effects.is_empty() && (finding.grade == Grade::Fail || is_limit);
+            if explains {
+                effects
+                    .iter_mut()
+                    .for_each(|of| of.remedy = format!("first correct the fault at {node} above"));
+            }
+            let may_explain = finding.is_cause && (finding.grade == Grade::Fail || !effects.is_empty());
+            if may_explain || finding.check == Check::DIALPLAN.name {
+                let is_failure = explains || finding.grade == Grade::Fail;
+                self.problems.push(Problem {
+                    is_failure,
+                    cause: format!("at {node}, {seen}"),
+                    remedy: remedy.clone(),
+                    quote: quote.clone(),
+                });
+            }
+        }
+        self.problems.extend(tested);
+    }
+
+    pub(super) fn add_phone(&mut self, server: &str, device: &str, placed: Result<Placed, PeerError>) {
+        let mut row = CheckedCall {
+            from: server.to_owned(),
+            to: device.to_owned(),
+            ..CheckedCall::default()
+        };
+        let (is_failure, cause, remedy) = match placed {
+            Ok(Placed::Answered(delay_ms, Some(phone))) if phone.sent + phone.received > 0 => {
+                (row.signalling, row.delay_ms) = (Some(true), Some(delay_ms));
+                (row.audio_back, row.keys) = (Some(phone.has_audio()), phone.has_key.then_some(true));
+                row.audio_out = (phone.has_key || phone.has_report).then_some(true);
+                match (row.audio_out, phone.has_audio()) {
+                    (Some(_), true) => return self.calls.push(row),
+                    (None, true) => (
+                        false,
+                        format!("nothing confirms that {device} hears {server}: no key and no RTCP report has arrived"),
+                        format!("press 5 when asked; if the phone is silent, let RTP pass from {server} to it"),
+                    ),
+                    (_, false) => (
+                        true,
+                        format!("no audio from {device} reaches {server}"),
+                        "(a guess) allow its UDP to the ports in rtp.conf; if it reaches the server through NAT, set \
+                         external_media_address and local_net on the transport"
+                            .to_owned(),
+                    ),
+                }
+            }
+            Ok(Placed::Answered(..)) => (
+                false,
+                format!("the call to {device} ended before its audio was measured"),
+                format!("stay on the line; if Asterisk has hung up, {}", dialplan_remedy(server)),
+            ),
+            Ok(Placed::Unanswered | Placed::Refused(17 | 19 | 21)) => (
+                false,
+                format!("{device} is busy, or nobody has answered it"),
+                format!("answer it; if it has not rung, see `fed-node where {device}`"),
+            ),
+            Ok(Placed::Refused(cause)) => {
+                row.signalling = Some(false);
+                let cause = format!("the call to {device} {}", Symptom::Cause(cause).text());
+                (
+                    true,
+                    cause,
+                    "(a guess) check its profile's codecs, encryption and transport".to_owned(),
+                )
+            }
+            Err(why) => (
+                false,
+                format!("{server} cannot call {device}: {why}"),
+                "the test needs a PJSIP device, and this release and ARI at its server".to_owned(),
+            ),
+        };
+        self.note(is_failure, cause, remedy);
         self.calls.push(row);
     }
 

@@ -89,6 +89,7 @@ async fn problems(
             is_failure: true,
             cause,
             remedy: remedy(loaded.is_header_first(), ours.has_header, name),
+            quote: String::new(),
         });
     }
     Ok(problems)
@@ -189,6 +190,7 @@ fn capture(includes: &Includes) -> Option<Problem> {
         is_failure: true,
         cause: format!("[{holder}] includes {TRUNK_CONTEXT}, which refuses the calls from [{root}] to [{hidden}]"),
         remedy: format!("remove the include of {TRUNK_CONTEXT} from [{holder}], then: asterisk -rx 'dialplan reload'"),
+        quote: String::new(),
     })
 }
 

@@ -6,16 +6,14 @@ use fed_core::kinds::OutboundRoute;
 
 use crate::{
     call::{Context, Ending, Result, Step, Then},
-    features::trunk::{Counted, Line, admit},
+    features::{
+        findings::{REJECTED, Symptom},
+        trunk::{Counted, Line, admit},
+    },
     live::Note,
 };
 
 const NO_ANSWER: Ending = Ending::cause(19);
-
-/// The global variable that tells the trunk's health check of a refused call.
-fn refused(trunk: &str) -> String {
-    format!("GLOBAL(FED_REFUSED_{trunk})")
-}
 
 pub(super) async fn seize(cx: &mut Context<'_>) -> Result<Step> {
     let [trunk, route, number, caller_id, diverted_by, user, mobile] = cx.arguments();
@@ -48,7 +46,6 @@ pub(super) async fn seize(cx: &mut Context<'_>) -> Result<Step> {
         cx.note(Note::DialsMobile);
     }
     let leg = line.dial_string(&number);
-    cx.set(&refused(&trunk), "").await?;
     cx.set("FED_LEG", &leg).await?;
     let hook = line.trunk.outbound_hook.as_deref().filter(|_| !route.is_empty());
     let pre_dial = match (hook.unwrap_or_default(), diverted_by.as_str()) {
@@ -62,8 +59,15 @@ pub(super) async fn seize(cx: &mut Context<'_>) -> Result<Step> {
 }
 
 pub(super) async fn ended(cx: &mut Context<'_>) -> Result<Step> {
-    let names = ["FED_LEG", "DIALSTATUS", "HANGUPCAUSE", "HANGUPCAUSE_KEYS()", "RINGTIME"];
-    let [leg, status, cause, channels, rang] = cx.read(names).await?;
+    let names = [
+        "FED_LEG",
+        "DIALSTATUS",
+        "HANGUPCAUSE",
+        "HANGUPCAUSE_KEYS()",
+        "RINGTIME",
+        "PROGRESSTIME",
+    ];
+    let [leg, status, cause, channels, rang, progressed] = cx.read(names).await?;
     // Some releases list the channel a second time for a Reason header.
     let channel = channels.split(',').next().unwrap_or_default();
     let [reply] = cx.read([&format!("HANGUPCAUSE({channel},tech)")]).await?;
@@ -80,9 +84,27 @@ pub(super) async fn ended(cx: &mut Context<'_>) -> Result<Step> {
     if !rang.is_empty() && ending.is_none_or(|ending| ending == Ending::FAILED) {
         return Ok(Step::End(NO_ANSWER));
     }
-    let [trunk, _, _, _, _, user] = cx.arguments();
-    if ending.is_none() {
-        cx.set(&refused(&trunk), "1").await?;
+    let [trunk, _, number, _, _, user] = cx.arguments();
+    let symptom = match (ending, code, cause.parse().unwrap_or(0)) {
+        (None, ..) => Some(Symptom::Cause(REJECTED)),
+        (_, None | Some(..200 | 408), 0 | 16 | 18) => Some(Symptom::Silence),
+        (_, _, cause) => Some(Symptom::Cause(cause)),
+    };
+    // The model has only the cause: it takes a callee's decline for a refusal, and cannot tell silence from early media.
+    match ending {
+        None => cx.services.note_attempt(&trunk, cx.channel_name(), symptom),
+        Some(Ending::FAILED) if status != "ANSWER" && progressed.is_empty() => {
+            cx.services.note_attempt(&trunk, cx.channel_name(), symptom);
+        }
+        // A provider may answer every call so.
+        Some(NO_ANSWER) if code == Some(480) && rang.is_empty() && progressed.is_empty() => {
+            cx.services.note_unknown_number(&trunk, &number);
+        }
+        Some(Ending::FAILED | Ending::BUSY | NO_ANSWER) if code.is_some() => {
+            cx.services.note_attempt(&trunk, cx.channel_name(), None);
+        }
+        Some(Ending { cause: 1 | 28, .. }) => cx.services.note_unknown_number(&trunk, &number),
+        _ => {}
     }
     let ending = ending.unwrap_or(Ending::FAILED);
     if ending == Ending::FAILED && status != "ANSWER" {

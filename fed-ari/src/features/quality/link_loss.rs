@@ -4,6 +4,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use fed_core::ids::NodeId;
 use tokio::time::sleep;
 
 use super::sample::Sample;
@@ -35,6 +36,12 @@ pub(super) fn serve(services: &Arc<Services>) {
             read.await.map(Sample::counts).map_err(|why| why.to_string())
         }
     });
+}
+
+/// The [`Sample::counts`] of a leg's other end.
+pub(super) async fn counts_at(services: &Services, ami: &Ami, node: NodeId, leg: &str) -> Result<(u32, u32)> {
+    let dialog = services.dialog_of(ami, leg).await?;
+    Ok(services.peers.ask(node, COUNTS, &dialog, PEER_TIMEOUT).await?)
 }
 
 /// A sample with only the leg's own loss. `last` is the previous result.

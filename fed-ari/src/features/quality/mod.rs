@@ -5,6 +5,7 @@
 
 mod link_loss;
 mod sample;
+mod silence;
 mod stall;
 
 use std::{
@@ -74,6 +75,8 @@ struct Leg {
     due: Instant,
     last: Sample,
     total: Quality,
+    /// What the findings were told.
+    has_audio: Option<bool>,
 }
 
 /// The sums over all readings of the legs to one node.
@@ -138,8 +141,11 @@ async fn read_due(
         leg.due = now + (leg.since.elapsed() / 4).clamp(SHORTEST_PAUSE, LONGEST_PAUSE);
         // A leg that has just ended cannot be read.
         if let Ok(sample) = Sample::read(services, reader, channel).await {
-            let last = leg.last;
+            let (last, has_audio) = (leg.last, &mut leg.has_audio);
             checks.push(async move {
+                if *has_audio != Some(true) {
+                    *has_audio = silence::report(services, reader, channel, sample, *has_audio).await;
+                }
                 let own = link_loss::verify(services, reader, channel, last, sample).await;
                 (channel.clone(), own.unwrap_or(sample))
             });
@@ -159,6 +165,7 @@ impl Leg {
             due: since + SHORTEST_PAUSE,
             last: Sample::default(),
             total: Quality::default(),
+            has_audio: None,
         }
     }
 }

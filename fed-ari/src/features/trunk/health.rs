@@ -8,15 +8,17 @@ use super::{
     State,
     limit::Counted,
     line::{Line, object_name},
-    read,
 };
 use crate::metrics::Metric;
 use crate::{
     ami::{Action, Ami, AmiError, Packet},
+    features::findings::{Check, Finding, GUESS, IN_A_ROW, Symptom, provider_remedy},
     runtime::{Fault, Services, config_file::unless_refused},
 };
 
 const INTERVAL: Duration = Duration::from_secs(1);
+/// Longer than the pause between two attempts to register.
+const QUOTED_FOR: Duration = Duration::from_secs(300);
 const INTERVAL_PER_TRUNK: Duration = Duration::from_millis(100);
 
 /// The state of one trunk at one node.
@@ -39,6 +41,48 @@ impl Services {
     /// The trunks that run at this node, as of the last poll.
     pub fn trunk_health(&self) -> Vec<TrunkHealth> {
         self.state::<State>().health.lock().clone()
+    }
+
+    /// The same as findings. A trunk that is newer than the poll is pending.
+    pub(crate) fn trunk_findings(&self) -> Vec<Finding> {
+        let (polled, lines) = (self.trunk_health(), Line::all_here(&*self.port).unwrap_or_default());
+        let finding = |line: &Line| {
+            let (id, health) = (&line.id, polled.iter().find(|health| health.trunk == line.id));
+            let state = health.map_or("pending", |health| health.state);
+            let finding = match (
+                health.and_then(|health| health.problem.as_deref()),
+                self.calls_through(id),
+            ) {
+                (Some(problem), calls) => {
+                    let (seen, remedy) = problem
+                        .rsplit_once(": ")
+                        .unwrap_or((problem, "see `fed-node trunk show`"));
+                    let (seen, plain) = (format!("trunk {id} is {state}: {seen}"), remedy.strip_prefix(GUESS));
+                    match (plain, calls) {
+                        (None, _) => Check::TRUNKS.fail(seen, remedy),
+                        // A caller may have dialled one bad number twice.
+                        (Some(remedy), Some((..=IN_A_ROW, _))) => Check::TRUNKS.warn(seen, remedy).guessed(),
+                        (Some(remedy), _) => Check::TRUNKS.fail(seen, remedy).guessed(),
+                    }
+                }
+                (None, Some((_, Some(symptom)))) => {
+                    Check::TRUNKS.skipped(format!("trunk {id} is {state}, but its last call {}", symptom.text()))
+                }
+                (None, Some(_)) => Check::TRUNKS.ok(format!("a call has passed trunk {id} in the last hour")),
+                (None, None) if ["registered", "up"].contains(&state) => {
+                    Check::TRUNKS.ok(format!("trunk {id} is {state}; no call has tried it in the last hour"))
+                }
+                (None, None) => Check::TRUNKS.skipped(format!("trunk {id} is {state}")),
+            };
+            let since_ms = std::time::UNIX_EPOCH
+                .elapsed()
+                .unwrap_or_default()
+                .saturating_sub(QUOTED_FOR);
+            finding
+                .about(id)
+                .quoting(&[&line.name(), &line.provider.host], since_ms.as_millis() as u64)
+        };
+        lines.iter().filter(|line| !line.trunk.disabled).map(finding).collect()
     }
 
     /// The same in the OpenMetrics text format.
@@ -69,7 +113,8 @@ struct Observed {
     /// `None` if it does not have the trunk.
     probe: Option<String>,
     registration: String,
-    last_call_refused: bool,
+    /// The failed calls since the last that has worked; `None` without recent calls.
+    calls: Option<(u32, Option<Symptom>)>,
     channels: u64,
 }
 
@@ -159,7 +204,7 @@ async fn observe(services: &Services, line: &Line) -> Result<Observed, Fault> {
                 state.await?.unwrap_or_default()
             }
         },
-        last_call_refused: !read(&ami, &format!("FED_REFUSED_{}", line.id)).await?.is_empty(),
+        calls: services.calls_through(&line.id),
         channels: Counted::Trunk.count(&ami, &line.id).await?,
     })
 }
@@ -172,6 +217,8 @@ fn judge(line: &Line, observed: &Observed) -> (&'static str, Option<String>) {
         return ("failed", Some(why.to_owned()));
     };
     let password = format!("check the username, and run `fed-node trunk set {id} --password-file FILE`");
+    let (failures, symptom) = observed.calls.unwrap_or_default();
+    let symptom = symptom.unwrap_or(Symptom::Other);
     match (probe, observed.registration.as_str()) {
         ("unavail" | "unreachable" | "lagged", _) | (_, "timeout") => {
             let remedy = "check its host, its port and the firewall, or set --qualify 0 if it ignores probes";
@@ -186,19 +233,22 @@ fn judge(line: &Line, observed: &Observed) -> (&'static str, Option<String>) {
                 "provider {provider} did not accept the registration: {password}"
             )),
         ),
-        (_, "registered") => ("registered", None),
-        _ if line.registers => ("pending", None),
-        _ if observed.last_call_refused && !line.trunk.register => {
-            let remedy = if line.trunk.username.is_some() {
-                &password
+        _ if failures >= IN_A_ROW => {
+            let (what, remedy) = (symptom.text(), provider_remedy(symptom));
+            let state = if symptom == Symptom::Silence {
+                "unreachable"
             } else {
-                "have it allow this node's address"
+                "rejected"
             };
             (
-                "rejected",
-                Some(format!("provider {provider} refused the last call: {remedy}")),
+                state,
+                Some(format!(
+                    "the last {failures} calls to provider {provider} {what}: {GUESS}{remedy}"
+                )),
             )
         }
+        (_, "registered") => ("registered", None),
+        _ if line.registers => ("pending", None),
         ("avail" | "ok", _) => ("up", None),
         _ if line.provider.qualify == 0 => ("unmonitored", None),
         _ => ("pending", None),

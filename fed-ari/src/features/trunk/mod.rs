@@ -84,7 +84,11 @@ async fn keep(services: &Services, router: &Router) -> Result<(), Fault> {
             .iter()
             .filter(|line| line.trunk.overlap && !line.registers && objects.registers(&line.id));
         let taken_over = handover::overlap(services, leaving).await;
+        let before = objects.endpoints();
         let mut unregistered = objects.sync(ari, Some(&ami), &sip, &router.relay_key()?).await?;
+        let after = objects.endpoints();
+        let changed = before.iter().filter(|old| !after.contains(old));
+        changed.for_each(|(trunk, _)| services.forget_trunk(trunk));
         unregistered.retain(|trunk| !taken_over.contains(trunk));
         faults.extend(objects.faults());
         *services.state::<State>().faults.lock() = faults;

@@ -116,6 +116,12 @@ impl Objects {
         Ok(unregistered)
     }
 
+    /// The trunks in Asterisk, each with the digest of its settings.
+    pub(super) fn endpoints(&self) -> Vec<(String, String)> {
+        let endpoints = self.written.iter().filter(|item| item.0 == Part::Endpoint);
+        endpoints.map(|item| (item.1.clone(), item.2.clone())).collect()
+    }
+
     async fn remove(&mut self, ari: &AriClient, is_stale: impl Fn(&Item) -> bool) -> Result<Vec<String>, AriError> {
         let mut trunks = Vec::new();
         while let Some(index) = self.written.iter().position(&is_stale) {
@@ -225,7 +231,7 @@ async fn delete(ari: &AriClient, item: &Item) -> Result<(), AriError> {
             for kind in [ObjectType::Endpoint, ObjectType::Aor, ObjectType::Auth] {
                 ari.delete_object(kind, &name).await?;
             }
-            ari.set_global(&format!("FED_REFUSED_{}", item.1), "").await
+            Ok(())
         }
     }
 }

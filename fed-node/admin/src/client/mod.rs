@@ -4,6 +4,7 @@ pub mod access;
 pub mod bans;
 pub mod bearer;
 pub mod device_options;
+pub mod findings;
 pub mod nodes;
 pub mod pages;
 pub mod reads;

@@ -2,13 +2,14 @@
 //!
 //! [`probe`] gathers facts, and [`checks`] are pure functions over them. A fact that could not be gathered is reported
 //! as not checked, never as healthy. The released [`Facts`] and [`CHECKS`] cannot grow, so a newer check is a [`Probe`],
-//! which gathers its own facts.
+//! which gathers its own facts. What the servers themselves observe comes from their findings.
 
 mod applications;
 mod checks;
 mod config_folder;
 mod facts;
 mod probe;
+pub mod protection;
 mod provisioning;
 mod readable;
 mod release;
@@ -16,6 +17,7 @@ mod report;
 mod server;
 mod services;
 mod standby;
+mod verdict;
 
 use std::path::Path;
 use std::time::Duration;
@@ -66,6 +68,8 @@ pub(crate) struct Known {
     pub(crate) facts: Facts,
     /// `None` if the node does not answer.
     pub(crate) client: Option<Client>,
+    /// Those of all servers.
+    pub(crate) findings: Vec<crate::client::findings::Finding>,
 }
 
 impl Known {
@@ -141,7 +145,15 @@ pub async fn examine(config: Option<&Path>, flags: &ConfigFlags, access: &Access
         .await
         .ok()
         .filter(|_| facts.node.is_ok());
-    let (mut report, known) = (Report::of(&facts), Known { facts, client });
+    let findings = verdict::gather(client.as_ref(), &facts).await;
+    let (mut report, known) = (
+        Report::of(&facts),
+        Known {
+            facts,
+            client,
+            findings,
+        },
+    );
     if let Some(Finding { grade, seen, mend }) = checks::trunks::loaded(&known).await
         && let Some(row) = report.checks.iter_mut().find(|row| row.check == checks::trunks::OWN)
     {
@@ -151,6 +163,7 @@ pub async fn examine(config: Option<&Path>, flags: &ConfigFlags, access: &Access
     for probe in services::PROBES
         .iter()
         .chain(server::PROBES)
+        .chain(protection::PROBES)
         .chain(features::ALL.iter().flat_map(|feature| feature.checks))
     {
         let row = |Finding { grade, seen, mend }| Row {
@@ -163,7 +176,9 @@ pub async fn examine(config: Option<&Path>, flags: &ConfigFlags, access: &Access
         rows.extend((probe.run)(&known).await.map(row));
     }
     release::amend(&mut rows, &known).await;
+    report.checks.splice(..0, verdict::rows(&known.findings));
     report.checks.extend(rows);
+    verdict::refer_to_causes(&mut report.checks, &known);
     report.worst = report.checks.iter().map(|row| row.grade).max().unwrap_or(Grade::Ok);
     if known
         .asterisk()

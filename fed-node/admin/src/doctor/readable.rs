@@ -12,7 +12,8 @@ use super::{Finding, fail, ok};
 
 /// `None` if Asterisk's account is not known.
 pub(super) fn check(config: &Config) -> Option<Finding> {
-    let account = running(config).or_else(|| asterisk_account(config).filter(|of| !of.groups.is_empty()))?;
+    let account = process(config).map(|(_, account)| account);
+    let account = account.or_else(|| asterisk_account(config).filter(|of| !of.groups.is_empty()))?;
     let group = asterisk_group(config).filter(|group| account.groups.contains(group));
     let group = group.or(account.groups.first().copied())?;
     let (mut seen, mut paths) = (Vec::new(), Vec::new());
@@ -48,19 +49,21 @@ fn files(config: &Config) -> Vec<PathBuf> {
     files
 }
 
-/// The account of the Asterisk that runs in this network namespace. Any account can start a program of that name, so
+/// The folder in `/proc` and the account of the Asterisk that runs in this network namespace.
+/// Any account can start a program of that name, so
 /// only those count that may have Asterisk's port.
-fn running(config: &Config) -> Option<Account> {
+pub(super) fn process(config: &Config) -> Option<(PathBuf, Account)> {
     let network = |process: &Path| fs::read_link(process.join("ns/net")).ok();
     let own = network(Path::new("/proc/self"))?;
     let trusted = config.asterisk.user.accounts(&config.asterisk.config_dir);
     let processes = fs::read_dir("/proc").ok()?.flatten().map(|entry| entry.path());
     let found = processes
         .filter(|process| network(process).as_ref() == Some(&own))
-        .filter_map(|process| of_status(&fs::read_to_string(process.join("status")).ok()?))
-        .filter(|(account, _)| trusted.as_ref().is_none_or(|trusted| trusted.contains(&account.uid)));
+        .filter_map(|process| Some((of_status(&fs::read_to_string(process.join("status")).ok()?)?, process)))
+        .filter(|((account, _), _)| trusted.as_ref().is_none_or(|trusted| trusted.contains(&account.uid)));
     // Its consoles have the same name, and few threads.
-    Some(found.max_by_key(|(_, threads)| *threads)?.0)
+    let ((account, _), process) = found.max_by_key(|((_, threads), _)| *threads)?;
+    Some((process, account))
 }
 
 /// The account and the number of threads in `/proc/PID/status`; `None` for another program.

@@ -76,27 +76,55 @@ impl Report {
     }
 }
 
+/// Separates what was seen from the line of Asterisk's log that goes with it.
+pub(super) const QUOTE: &str = "; Asterisk's log: ";
+
 impl Report {
-    /// The bad ones last, where they are read first.
+    /// The problems, the worst first, then what was not checked, and the passes as a number.
     #[doc(hidden)]
     #[must_use]
     pub fn lines(&self) -> String {
-        let mut rows: Vec<&Row> = self.checks.iter().collect();
-        rows.sort_by_key(|row| row.grade);
+        let mut reasons = Vec::<(&str, Vec<&str>)>::new();
+        for row in self.checks.iter().filter(|row| row.grade == Grade::Skipped) {
+            match reasons.iter_mut().find(|(seen, _)| *seen == row.seen) {
+                Some((_, names)) => names.push(row.check),
+                None => reasons.push((&row.seen, vec![row.check])),
+            }
+        }
+        self.text(
+            reasons
+                .iter()
+                .map(|(seen, names)| format!("-     {}: {seen}", names.join(", "))),
+        )
+    }
+
+    /// The same with a line for each check.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn all_lines(&self) -> String {
+        let lines = |(grade, mark)| {
+            let rows = self.checks.iter().filter(move |row| row.grade == grade);
+            rows.map(move |row| format!("{mark}  {}: {}", row.check, row.seen))
+        };
+        self.text(
+            [(Grade::Skipped, "-   "), (Grade::Ok, "ok  ")]
+                .into_iter()
+                .flat_map(lines),
+        )
+    }
+
+    fn text(&self, others: impl Iterator<Item = String>) -> String {
         let mut lines = Vec::new();
-        for row in rows {
-            let grade = match row.grade {
-                Grade::Ok => "ok  ",
-                Grade::Skipped => "-   ",
-                Grade::Warn => "WARN",
-                Grade::Fail => "FAIL",
-            };
-            lines.push(format!("{grade}  {}: {}", row.check, row.seen));
-            if row.grade >= Grade::Warn {
+        for (grade, mark) in [(Grade::Fail, "FAIL"), (Grade::Warn, "WARN")] {
+            for row in self.checks.iter().filter(|row| row.grade == grade) {
+                let (seen, quote) = row.seen.split_once(QUOTE).unwrap_or((&row.seen, ""));
+                lines.push(format!("{mark}  {}: {seen}", row.check));
+                lines.extend((!quote.is_empty()).then(|| format!("      log:  {quote}")));
                 lines.push(format!("      why:  {}", row.why));
                 lines.push(format!("      fix:  {}", row.mend));
             }
         }
+        lines.extend(others);
         lines.push(format!(
             "{} checks: {} ok, {} not checked, {} to fix, {} broken",
             self.checks.len(),
@@ -152,6 +180,7 @@ mod tests {
         node.drift = Err("there is no Asterisk to compare with".to_owned());
         let texts = [
             ("all well", Report::of(&facts()).lines()),
+            ("all well, with --all", Report::of(&facts()).all_lines()),
             ("with findings", Report::of(&ill).lines()),
         ];
         are_committed("doctor", &texts);

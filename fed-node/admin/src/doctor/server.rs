@@ -6,7 +6,7 @@ use fed_core::services::inability;
 use fed_node_base::install;
 use fed_proto::client as pb;
 
-use super::{Finding, Known, Probe, fail, warn};
+use super::{Finding, Known, Probe, fail, ok, skipped, warn};
 
 pub(super) const PROBES: &[Probe] = &[
     Probe {
@@ -23,6 +23,11 @@ pub(super) const PROBES: &[Probe] = &[
         name: "hosted services",
         why: "a server that cannot run queues or rooms leaves them to the others, if there are any",
         run: |known| Box::pin(hosted(known)),
+    },
+    Probe {
+        name: "Asterisk's open files",
+        why: "each call takes about ten, and without them Asterisk refuses calls",
+        run: |known| Box::pin(async { Some(open_files(&super::readable::process(known.asterisk()?.0)?.0)) }),
     },
 ];
 
@@ -50,6 +55,23 @@ fn chan_sip(known: &Known) -> Option<Finding> {
             "give it a port of its own, or if no phone or trunk uses it, noload => chan_sip.so in modules.conf; restart Asterisk",
         )
     })
+}
+
+fn open_files(process: &std::path::Path) -> Finding {
+    let limits = std::fs::read_to_string(process.join("limits")).unwrap_or_default();
+    let limit = limits.lines().find_map(|line| line.strip_prefix("Max open files"));
+    let limit = limit.and_then(|rest| rest.split_whitespace().next()?.parse::<usize>().ok());
+    let Some((limit, files)) = limit.zip(std::fs::read_dir(process.join("fd")).ok()) else {
+        return skipped("only root can count them");
+    };
+    let used = files.count();
+    let seen = format!("{used} of {limit} in use");
+    let remedy = "raise LimitNOFILE in Asterisk's unit or maxfiles in asterisk.conf, and restart it";
+    match limit.saturating_sub(used) {
+        ..25 => fail(seen, remedy),
+        left if left < limit / 10 => warn(seen, remedy),
+        _ => ok(seen),
+    }
 }
 
 fn read_only_users(known: &Known) -> Option<Finding> {

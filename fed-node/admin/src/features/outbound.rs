@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use fed_ari::client::AriClient;
+use fed_ari::services::Check;
 use fed_core::kinds::{Class, Kind, Trunk};
 use fed_core::services::{DEFAULT_EMERGENCY_NUMBERS, EMERGENCY_NUMBERS, Patterns, Service};
 use fed_proto::client as pb;
@@ -12,7 +13,7 @@ use tokio::time::timeout;
 
 use super::Feature;
 use crate::client::Client;
-use crate::doctor::{Finding, Known, Probe, ok, records_exist, skipped, warn};
+use crate::doctor::{Finding, Grade, Known, Probe, fail, ok, records_exist, skipped, warn};
 
 pub(super) const FEATURE: Feature = Feature::checking(&[Probe {
     name: "emergency routes",
@@ -29,12 +30,19 @@ enum Fate {
     Routed,
     Unrouted,
     WithoutTrunk,
+    TrunksFail,
     NotInAsterisk,
     Internal,
 }
 
 /// `None` without trunks and classes: the administrator's own dialplan then has the lines, and nothing here bars a call.
-pub(super) async fn check(Known { facts, client }: &Known) -> Option<Finding> {
+pub(super) async fn check(
+    Known {
+        facts,
+        client,
+        findings,
+    }: &Known,
+) -> Option<Finding> {
     let mut settings = facts.node.as_ref().ok()?.settings.iter();
     let own = settings.find(|known| known.key == EMERGENCY_NUMBERS && known.set);
     let client = client.as_ref()?;
@@ -49,7 +57,15 @@ pub(super) async fn check(Known { facts, client }: &Known) -> Option<Finding> {
     let config = facts.config.as_ref().ok().filter(|_| is_connected);
     let ari = config.and_then(|config| AriClient::new(config.asterisk.ari()).ok());
     let numbers = numbers(own.map_or(DEFAULT_EMERGENCY_NUMBERS, |known| &known.value));
-    let fates = try_join_all(numbers.into_iter().map(|number| fate(client, ari.as_ref(), number)));
+    let failed = findings
+        .iter()
+        .filter(|of| of.check == Check::TRUNKS.name && of.grade == Grade::Fail);
+    let failed = Vec::from_iter(failed.map(|of| format!(": trunk {} at {},", of.subject, of.node)));
+    let fates = try_join_all(
+        numbers
+            .into_iter()
+            .map(|number| fate(client, ari.as_ref(), &failed, number)),
+    );
     Some(match timeout(TIMEOUT, fates).await {
         Ok(Ok(fates)) if own.is_none() => not_chosen(&fates),
         Ok(Ok(fates)) => judge(&fates),
@@ -70,16 +86,26 @@ fn numbers(setting: &str) -> BTreeSet<String> {
         .collect()
 }
 
-async fn fate(client: &Client, ari: Option<&AriClient>, number: String) -> Result<(String, Fate), tonic::Status> {
+/// `failed` has the part of an attempt's explanation that names each trunk that fails.
+async fn fate(
+    client: &Client,
+    ari: Option<&AriClient>,
+    failed: &[String],
+    number: String,
+) -> Result<(String, Fate), tonic::Status> {
     let request = pb::RouteRequest {
         dialled: number.clone(),
         ..Default::default()
     };
     let reply = client.api.clone().route(request).await?.into_inner();
-    let has_attempt = reply.explanation.iter().any(|line| line.starts_with("attempt "));
+    let attempts = Vec::from_iter(reply.explanation.iter().filter(|line| line.starts_with("attempt ")));
+    let all_fail = attempts
+        .iter()
+        .all(|line| failed.iter().any(|trunk| line.contains(trunk)));
     let fate = match (reply.stages.first(), reply.cause) {
         (Some(stage), _) if Service::at(&stage.outside_context) == Some(Service::Outbound) => match ari {
-            _ if !has_attempt => Fate::WithoutTrunk,
+            _ if attempts.is_empty() => Fate::WithoutTrunk,
+            _ if all_fail => Fate::TrunksFail,
             Some(ari)
                 if ari
                     .get_global(&format!("FED_SOS_{number}"))
@@ -135,6 +161,7 @@ fn judge(fates: &[(String, Fate)]) -> Finding {
             "whose trunks run at no live node",
             "fed-node route NUMBER --explain",
         ),
+        (Fate::TrunksFail, "whose trunks all fail", "first correct \"trunks\""),
         (
             Fate::NotInAsterisk,
             "that this Asterisk cannot dial without fed-node",
@@ -144,6 +171,7 @@ fn judge(fates: &[(String, Fate)]) -> Finding {
     let found = |(fate, what, remedy)| Some((format!("emergency numbers {what}: {}", listed(fates, fate)?), remedy));
     let (seen, remedies): (Vec<_>, Vec<_>) = problems.into_iter().filter_map(found).unzip();
     match listed(fates, Fate::Routed) {
+        _ if listed(fates, Fate::TrunksFail).is_some() => fail(seen.join("; "), remedies.join("; ")),
         _ if !seen.is_empty() => warn(seen.join("; "), remedies.join("; ")),
         Some(routed) => ok(format!("routed: {routed}")),
         None => skipped("the setting has only patterns of long numbers"),

@@ -61,7 +61,7 @@ impl Source {
             let shown = certificate.display();
             return Err(FileError(match self {
                 Self::BuiltIn(_) => format!(
-                    "there is no certificate at {shown}: run `fed-node init` or `fed-node join TOKEN`. If the node \
+                    "there is no certificate at {shown}: run `fed-node init` or `fed-node setup --join TOKEN`. If the node \
                      was initialized with security.plaintext or by a version without certificates, run `fed-node \
                      backup create` in that mode or version, then `backup restore` into a new federation"
                 ),

@@ -2,6 +2,7 @@
 //! is in the daemon's `security`.
 
 pub mod bootstrap;
+pub mod connect_back;
 pub mod edge;
 pub mod files;
 pub mod folder;

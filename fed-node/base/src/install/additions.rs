@@ -20,11 +20,25 @@ const MODULES: &str = "[modules](+)\n";
 pub enum Addition {
     /// UDP and TCP on this port.
     Transports(u16),
+    /// UDP on this port.
+    Ipv6Transport(u16),
+    /// UDP and TCP for fed-node, beside transports that have only IPv6.
+    LoopbackTransports(u16),
     NoChanSip,
+    /// For a host without IPv4, where Asterisk finds no MAC address. It stays at a removal.
+    EntityId {
+        id: [u8; 6],
+        has_options: bool,
+    },
 }
 
 impl Addition {
-    const ALL: [Self; 3] = [
+    /// Those that are added last come first.
+    const ALL: [Self; 7] = [
+        Self::Ipv6Transport(SIP_PORT),
+        Self::Ipv6Transport(SECOND_SIP_PORT),
+        Self::LoopbackTransports(SIP_PORT),
+        Self::LoopbackTransports(SECOND_SIP_PORT),
         Self::Transports(SIP_PORT),
         Self::Transports(SECOND_SIP_PORT),
         Self::NoChanSip,
@@ -32,16 +46,29 @@ impl Addition {
 
     pub fn file(self) -> &'static str {
         match self {
-            Self::Transports(_) => "pjsip.conf",
+            Self::Transports(_) | Self::Ipv6Transport(_) | Self::LoopbackTransports(_) => "pjsip.conf",
+            Self::EntityId { .. } => "asterisk.conf",
             Self::NoChanSip => modules::FILE,
         }
     }
 
     pub(super) fn text(self) -> String {
+        let transport = |suffix: &str, protocol: &str, host: &str, port: u16| {
+            format!("[transport-{protocol}{suffix}]\ntype=transport\nprotocol={protocol}\nbind={host}:{port}\n")
+        };
+        let both = |suffix, host, port| {
+            ["udp", "tcp"]
+                .map(|name| transport(suffix, name, host, port))
+                .join("\n")
+        };
         let lines = match self {
-            Self::Transports(port) => ["udp", "tcp"]
-                .map(|name| format!("[transport-{name}]\ntype=transport\nprotocol={name}\nbind=0.0.0.0:{port}\n"))
-                .join("\n"),
+            Self::Transports(port) => both("", "0.0.0.0", port),
+            Self::Ipv6Transport(port) => transport("-over-ipv6", "udp", "[::]", port),
+            Self::LoopbackTransports(port) => both("-loopback", "127.0.0.1", port),
+            Self::EntityId { id, has_options } => {
+                let id = id.map(|byte| format!("{byte:02x}")).join(":");
+                format!("[options]{}\nentityid = {id}\n", if has_options { "(+)" } else { "" })
+            }
             Self::NoChanSip => format!("{MODULES}noload => chan_sip.so\n"),
         };
         format!("{HEADER}{lines}")

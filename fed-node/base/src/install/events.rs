@@ -13,8 +13,11 @@ pub fn are_reduced(config_dir: &Path) -> bool {
 /// See [`events::other_clients`].
 pub fn other_clients(config_dir: &Path) -> Result<Vec<String>, InstallError> {
     let parse = |name| with_included(config_dir, name, &read(&config_dir.join(name))?.unwrap_or_default());
-    let (manager, ari) = (parse("manager.conf")?, parse("ari.conf")?);
-    Ok(events::other_clients(|name| {
-        if name == "ari.conf" { &ari } else { &manager }.clone()
-    }))
+    let (manager, ari, users) = (parse("manager.conf")?, parse("ari.conf")?, parse("users.conf")?);
+    let read = |name| match name {
+        "ari.conf" => ari.clone(),
+        "users.conf" => users.clone(),
+        _ => manager.clone(),
+    };
+    Ok(events::other_clients(read))
 }

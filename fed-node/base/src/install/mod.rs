@@ -34,7 +34,7 @@ pub use files::{InstallError, Plan, plan};
 pub use files::{append, included_paths, parsed, plan_removal};
 pub use staged::{Installed, holds_password};
 pub use tls_folder::TlsFolder;
-pub use transport::{chan_sip, has_transport, redirect_transport, udp_transport};
+pub use transport::{chan_sip, has_transport, redirect_transport, udp_transport, udp_transports};
 
 /// How Asterisk's files stand to what fed-node needs.
 pub struct Wiring {

@@ -52,14 +52,20 @@ pub fn has_transport(config: &Config) -> Result<bool, String> {
 
 /// Where the first UDP transport for IPv4 is bound, and whether there is any transport.
 pub fn udp_transport(folder: &Path) -> (Option<SocketAddr>, bool) {
+    let (bound, has_any) = udp_transports(folder);
+    (bound.into_iter().find(SocketAddr::is_ipv4), has_any)
+}
+
+/// The same for all UDP transports.
+pub fn udp_transports(folder: &Path) -> (Vec<SocketAddr>, bool) {
     let file = files::parsed(folder, "pjsip.conf").unwrap_or_default();
     let transports = || file.objects().filter(|object| is_transport(*object));
     let udp = transports().filter(|of| {
         of.option("protocol")
             .is_none_or(|name| name.eq_ignore_ascii_case("udp"))
     });
-    let mut bound = udp.filter_map(|transport| bound(transport.option("bind")?, SIP_PORT));
-    (bound.find(SocketAddr::is_ipv4), transports().next().is_some())
+    let bound = udp.filter_map(|transport| bound(transport.option("bind")?, SIP_PORT));
+    (bound.collect(), transports().next().is_some())
 }
 
 /// The UDP port of chan_sip, and whether anything is configured to use that driver.
@@ -89,9 +95,12 @@ pub fn chan_sip(folder: &Path) -> (u16, bool) {
 }
 
 fn bound(text: &str, default_port: u16) -> Option<SocketAddr> {
-    text.parse()
-        .ok()
-        .or_else(|| Some(SocketAddr::new(text.parse().ok()?, default_port)))
+    text.parse().ok().or_else(|| {
+        Some(SocketAddr::new(
+            text.trim_matches(['[', ']']).parse().ok()?,
+            default_port,
+        ))
+    })
 }
 
 fn is_transport(object: ConfigObject<'_>) -> bool {

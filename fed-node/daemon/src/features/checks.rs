@@ -1,7 +1,8 @@
-//! Test calls, and the reasons for which phones were refused.
+//! The servers' findings, test calls, and the reasons for which phones were refused.
 
 use fed_ari::services::CallCheck;
 use fed_core::ids::UserId;
+use fed_core::records::Role;
 use fed_proto::client as pb;
 
 use super::Feature;
@@ -13,6 +14,8 @@ use crate::service::{ApiService, Caller, ServiceError, ServiceResult};
 pub(super) const FEATURE: Feature = Feature::new(&[CHECKS]).with_routes(&[
     route(Verb::Post, "/v1/checks/calls", "CheckCalls"),
     route(Verb::Get, "/v1/checks/calls", "LastCallCheck"),
+    route(Verb::Post, "/v1/checks/phone", "CheckPhone"),
+    route(Verb::Get, "/v1/findings", "ListFindings"),
     route(Verb::Get, "/v1/refusals/{user}", "ListRefusals"),
 ]);
 
@@ -20,6 +23,8 @@ api! {
     CHECKS = checks_server::{Checks, ChecksServer} {}
     CheckCalls: check_calls(pb::CheckCallsRequest) -> pb::CallCheck, Operator, Audited;
     LastCallCheck: last_call_check(pb::LastCallCheckRequest) -> pb::CallCheck, Reader, Unaudited;
+    CheckPhone: check_phone(pb::CheckPhoneRequest) -> pb::CallCheck, Operator, Audited;
+    ListFindings: list_findings(pb::ListFindingsRequest) -> pb::ListFindingsReply, Reader, Unaudited;
     ListRefusals: list_refusals(pb::ListRefusalsRequest) -> pb::ListRefusalsReply, Operator, Unaudited;
 }
 
@@ -43,6 +48,38 @@ impl ApiService {
     ) -> ServiceResult<pb::CallCheck> {
         let run = async { Ok(reply(self.0.services.last_call_check().await.unwrap_or_default())) };
         self.call(caller, "LastCallCheck", run).await
+    }
+
+    pub(crate) async fn check_phone(
+        &self,
+        caller: &Caller,
+        request: pb::CheckPhoneRequest,
+    ) -> ServiceResult<pb::CallCheck> {
+        let run = async {
+            let check = self.0.services.check_phone(&request.user).await;
+            check.map(reply).map_err(ServiceError::failed_precondition)
+        };
+        self.call(caller, "CheckPhone", run).await
+    }
+
+    pub(crate) async fn list_findings(
+        &self,
+        caller: &Caller,
+        request: pb::ListFindingsRequest,
+    ) -> ServiceResult<pb::ListFindingsReply> {
+        let run = async {
+            let found = self.0.services.findings(&request.nodes, request.is_thorough).await;
+            let mut reply = pb::ListFindingsReply::default();
+            for mut finding in found.map_err(|error| damaged(&error))? {
+                // As for the logs of fed-node.
+                if !caller.role.holds(Role::Operator) {
+                    finding.quote.clear();
+                }
+                reply.findings.push(fed_node_base::inspection::message(finding));
+            }
+            Ok(reply)
+        };
+        self.call(caller, "ListFindings", run).await
     }
 
     pub(crate) async fn list_refusals(
@@ -80,11 +117,13 @@ fn reply(check: CallCheck) -> pb::CallCheck {
     for server in check.servers {
         let mut row = pb::CheckedServer::default();
         (row.name, row.sound, row.queue, row.mailbox) = (server.name, server.sound, server.queue, server.mailbox);
+        row.bridge = server.bridge;
         reply.servers.push(row);
     }
     for problem in check.problems {
         let mut row = pb::CheckProblem::default();
         (row.is_failure, row.cause, row.remedy) = (problem.is_failure, problem.cause, problem.remedy);
+        row.quote = problem.quote;
         reply.problems.push(row);
     }
     reply

@@ -13,6 +13,7 @@ mod observer;
 mod peer_states;
 mod port;
 mod record;
+mod replication;
 mod service_manager;
 mod services;
 mod session;
@@ -42,6 +43,13 @@ pub async fn run(config: Config) -> Outcome {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut restart = signal(SignalKind::user_defined2())?;
+    // By default it would end the node, as when a terminal closes or logrotate signals every daemon.
+    let mut hangup = signal(SignalKind::hangup())?;
+    tokio::spawn(async move {
+        while hangup.recv().await.is_some() {
+            tracing::info!("SIGHUP is ignored; restart the node to apply a new configuration");
+        }
+    });
     if fed_node_base::datadir::is_edge(&config.data_dir) {
         return edge::run(&config, [terminate, interrupt, restart]).await;
     }

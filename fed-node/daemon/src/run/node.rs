@@ -191,7 +191,9 @@ impl Running {
             diary: diary.clone(),
             states: PeerStates::serve(&services),
             router: router.clone(),
+            replication: Arc::default(),
         };
+        observer.report_replication(&services);
         let voicemail = Voicemail::start(&cluster, &services, &vault, agi_address.ip(), &mut tasks);
         let sounds = Sounds::start(config, Some(&cluster), &services, &mut tasks);
         let source = Source::new(cluster.clone(), &config.data_dir, &config.node.name)

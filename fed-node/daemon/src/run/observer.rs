@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fed_ari::router::Router;
-use fed_ari::services::PeerError;
+use fed_ari::services::{PeerError, Services};
 use fed_core::event::{Change, UnboundWhy};
 use fed_core::ids::NodeId;
 use fed_core::kv::StoreError;
@@ -15,6 +15,7 @@ use futures::FutureExt;
 use futures::future::join_all;
 
 use super::peer_states::{self, PeerStates, States};
+use super::replication::Replication;
 use crate::service::AsteriskSide;
 use crate::service::diagnostics::node_info;
 use crate::telemetry::event_log::{AsteriskSeen, ClusterEvent, ClusterView, EventLog, Seen};
@@ -36,6 +37,7 @@ pub(super) struct Observer {
     pub(super) states: PeerStates,
     /// Is told how the other nodes' clocks differ.
     pub(super) router: Arc<Router>,
+    pub(super) replication: Arc<parking_lot::Mutex<Replication>>,
 }
 
 /// After this a node looks around though it does not know everybody yet.
@@ -53,6 +55,15 @@ impl Occasion {
 }
 
 impl Observer {
+    pub(super) fn report_replication(&self, services: &Services) {
+        let (replication, diary, here) = (self.replication.clone(), self.diary.clone(), self.cluster.id());
+        services.inspect_with(move |inspection| {
+            let sight = diary.now();
+            let name_of = |id| sight.as_ref().map_or_else(|| nameless(id), |(sight, _)| sight.name(id));
+            (inspection.findings).extend(replication.lock().findings(here, name_of, Instant::now()));
+        });
+    }
+
     /// Looks until dropped.
     pub(super) async fn look_around(self) {
         let moves = self.follow_moves();
@@ -150,7 +161,28 @@ impl Observer {
                 _ => polls.push(node_info::ask(&self.cluster, id, ANSWER_WITHIN)),
             }
         }
-        for answer in join_all(polls).await {
+        let applied = || self.cluster.status().applied_index;
+        let (own, answers) = (applied(), join_all(polls).await);
+        // An edge has no log.
+        let members = self.cluster.members();
+        let of_members = answers
+            .iter()
+            .filter(|answer| members.iter().any(|member| member.id == answer.id));
+        let others = Vec::from_iter(of_members.filter_map(|of| Some((of.id, of.about.as_ref().ok()?.applied))));
+        let (leader, nodes) = match sight.leader == Some(sight.here) {
+            true => (Some(own), others),
+            false => {
+                let leader = others.iter().find(|(id, _)| Some(*id) == sight.leader);
+                // Its heartbeats arrive, so a stuck connection must have swallowed its reply.
+                let unanswered = sight.leader.map(|_| u64::MAX);
+                (
+                    leader.map(|(_, applied)| *applied).or(unanswered),
+                    vec![(sight.here, applied())],
+                )
+            }
+        };
+        self.replication.lock().polled(leader, &nodes, Instant::now());
+        for answer in answers {
             let state = states.entry(answer.id).or_default();
             state.session = sight.members.get(&answer.id).is_some_and(|seen| seen.session);
             state.answered = answer.heard();

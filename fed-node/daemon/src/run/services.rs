@@ -22,7 +22,15 @@ pub(super) fn new(
     let transport = Box::new(ClusterTransport(Arc::new(cluster.clone())));
     let services = Services::new(port.clone(), ari, transport, config.data_dir.clone());
     services.disk.set_reserve(config.disk.min_free_mb << 20);
+    inspect_files(config, &services);
     services
+}
+
+pub(super) fn inspect_files(config: &Config, services: &Services) {
+    if config.asterisk.enabled {
+        let folder = config.asterisk.config_dir.clone();
+        services.inspect_with(move |inspection| fed_node_base::inspection::inspect(&folder, inspection));
+    }
 }
 
 /// Starts their background tasks.

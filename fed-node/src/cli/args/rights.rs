@@ -9,7 +9,7 @@ use crate::cli::commands::{Noted, Ttl};
 pub enum TokenCommand {
     /// Create an API token; it is printed only once
     Create(TokenCreateArgs),
-    /// Create a single-use token for `fed-node join`
+    /// Create a single-use token for `fed-node setup --join`
     Join {
         /// Lifetime, such as 30m or 2h; at most 7d
         #[arg(long, value_name = "TIME", default_value = "1h")]

@@ -16,7 +16,7 @@ pub(in crate::cli) fn extend(root: Command) -> Command {
         let calls = Command::new("calls")
             .about("Place test calls between the servers, and try their services")
             .long_about(
-                "Place test calls between the servers, and try a sound, a queue and a mailbox at each.\n\n\
+                "Place test calls between the servers, and try a bridge, a sound, a queue and a mailbox at each.\n\n\
                  No phone rings, no provider is used, and no record or message remains. Each server calls up to five\n\
                  others. Exits with 10 if a test fails, and with 9 if one could not run.",
             );
@@ -38,19 +38,25 @@ pub(crate) async fn run(client: &Client, nodes: Vec<String>, intent: Intent) -> 
     let mut request = pb::CheckCallsRequest::default();
     request.nodes = nodes;
     let reply = ChecksClient::new(client.channel()).check_calls(request).await;
-    let check = reply.map_err(Failure::of_read)?.into_inner();
+    report(&reply.map_err(Failure::of_read)?.into_inner(), intent)
+}
+
+/// Prints a check, and grades it.
+pub(super) fn report(check: &pb::CallCheck, intent: Intent) -> Outcome {
     print(
         intent.output,
         &Rendered {
-            text: text(&check),
-            data: data(&check),
+            text: text(check),
+            data: data(check),
         },
     )?;
     let failures = check.problems.iter().filter(|problem| problem.is_failure).count();
     match (failures, check.problems.len()) {
-        (0, 0) if check.servers.is_empty() => Err(Failure::new(Exit::Warned, "no server with an Asterisk was tested")),
+        (0, 0) if check.servers.is_empty() && check.calls.is_empty() => {
+            Err(Failure::new(Exit::Warned, "no server with an Asterisk was tested"))
+        }
         (0, 0) => Ok(()),
-        (0, _) => Err(Failure::new(Exit::Warned, "some tests could not run")),
+        (0, _) => Err(Failure::new(Exit::Warned, "some tests could not run, or have warnings")),
         _ => Err(Failure::new(Exit::Broken, format!("{failures} broken"))),
     }
 }
@@ -65,17 +71,33 @@ fn text(check: &pb::CallCheck) -> String {
         let delay = call.delay_ms.map_or("-".to_owned(), |ms| format!("{ms} ms"));
         [call.from.clone(), call.to.clone(), signalling, out, back, keys, delay]
     });
-    let servers = check
-        .servers
-        .iter()
-        .map(|of| [of.name.clone(), mark(of.sound), mark(of.queue), mark(of.mailbox)]);
+    let servers = check.servers.iter().map(|of| {
+        [
+            of.name.clone(),
+            mark(of.bridge),
+            mark(of.sound),
+            mark(of.queue),
+            mark(of.mailbox),
+        ]
+    });
     let head = ["FROM", "TO", "SIGNALLING", "AUDIO OUT", "AUDIO BACK", "KEYS", "DELAY"];
     let mut parts = Vec::from_iter((!check.calls.is_empty()).then(|| columns(head, calls)));
-    parts.push(columns(["SERVER", "SOUND", "QUEUE", "MAILBOX"], servers));
-    parts.extend(check.problems.iter().map(|problem| {
-        let grade = if problem.is_failure { "FAIL" } else { "WARN" };
-        format!("{grade}  {}\n      fix:  {}", problem.cause, problem.remedy)
-    }));
+    parts.extend(
+        (!check.servers.is_empty()).then(|| columns(["SERVER", "BRIDGE", "SOUND", "QUEUE", "MAILBOX"], servers)),
+    );
+    parts.splice(
+        ..0,
+        check.problems.iter().map(|problem| {
+            let grade = if problem.is_failure { "FAIL" } else { "WARN" };
+            let quote = (!problem.quote.is_empty()).then(|| format!("\n      log:  {}", problem.quote));
+            format!(
+                "{grade}  {}{}\n      fix:  {}",
+                problem.cause,
+                quote.unwrap_or_default(),
+                problem.remedy
+            )
+        }),
+    );
     parts.join("\n\n")
 }
 
@@ -86,9 +108,8 @@ fn data(check: &pb::CallCheck) -> Value {
             "audio_back": of.audio_back, "keys": of.keys, "delay_ms": of.delay_ms,
         })
     };
-    let server =
-        |of: &pb::CheckedServer| json!({"name": of.name, "sound": of.sound, "queue": of.queue, "mailbox": of.mailbox});
-    let problem = |of: &pb::CheckProblem| json!({"is_failure": of.is_failure, "cause": of.cause, "remedy": of.remedy});
+    let server = |of: &pb::CheckedServer| json!({"name": of.name, "bridge": of.bridge, "sound": of.sound, "queue": of.queue, "mailbox": of.mailbox});
+    let problem = |of: &pb::CheckProblem| json!({"is_failure": of.is_failure, "cause": of.cause, "remedy": of.remedy, "quote": of.quote});
     json!({
         "calls": Value::from_iter(check.calls.iter().map(call)),
         "servers": Value::from_iter(check.servers.iter().map(server)),

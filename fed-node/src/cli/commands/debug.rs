@@ -48,7 +48,7 @@ pub(super) async fn bundle(config: Option<&Path>, access: &Access, args: &Bundle
     }
     let mut bundle = Bundle::default();
     let doctor = doctor::examine(config, &args.flags, access).await;
-    bundle.add("doctor.txt", doctor.text());
+    bundle.add("doctor.txt", doctor.all_lines());
     bundle.add_json("doctor.json", &doctor);
     bundle.add("config.txt", config::effective(config, environment(), &args.flags));
     let loaded = config::load(config, &args.flags);

@@ -10,7 +10,27 @@ pub use fed_node_admin::doctor::{
 use fed_node_base::Outcome;
 use fed_node_base::config::ConfigFlags;
 
-use crate::cli::{Output, Show, print};
+use crate::cli::output::Rendered;
+use crate::cli::{DoctorArgs, Output, Show, print, table};
+
+pub(in crate::cli) fn extend(root: clap::Command) -> clap::Command {
+    table::extend_at(root, &["doctor"], |command| {
+        let flag = clap::Arg::new("all").long("all").action(clap::ArgAction::SetTrue);
+        command.arg(flag.help_heading(None::<&str>).help("List the checks that pass too"))
+    })
+}
+
+pub(in crate::cli) fn select(matches: &clap::ArgMatches) -> Option<DoctorArgs> {
+    table::arguments(table::below(matches, &["doctor"]).filter(|own| own.get_flag("all"))?).ok()
+}
+
+pub(in crate::cli) async fn execute(call: &table::Invocation<'_>, args: DoctorArgs) -> Outcome {
+    let file = call.matches.get_one::<std::path::PathBuf>("config");
+    let report = examine(file.map(AsRef::as_ref), &args.flags, &table::arguments(call.matches)?).await;
+    let (text, data) = (report.all_lines(), serde_json::json!(report));
+    print(call.intent.output, &Rendered { text, data })?;
+    report.outcome()
+}
 
 /// `doctor`
 ///

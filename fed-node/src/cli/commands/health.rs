@@ -1,6 +1,8 @@
 //! `health`: one line and an exit code, for monitoring and container health checks.
 
 use fed_node_admin::client::Client;
+use fed_node_admin::client::findings::{self, Finding};
+use fed_node_admin::doctor::Grade;
 use fed_node_base::{Exit, Failure, Outcome};
 use fed_node_daemon::service::diagnostics::node_info::asterisk_seen;
 use fed_proto::client as pb;
@@ -22,7 +24,9 @@ fn command() -> clap::Command {
         .long_about(
             "Check whether one node is healthy; for monitoring.\n\n\
             Exits with 0 if it is healthy, 5 if it is unreachable or has no quorum, 10 if its Asterisk is down,\n\
-            and 9 if it is low on disk space or its Asterisk has another problem.",
+            and 9 if it is low on disk space, its Asterisk has another problem, or it fails a check that another\n\
+            server passes. Other findings are printed and leave the code at 0, so that a fault which all servers\n\
+            share takes none out of service.",
         )
 }
 
@@ -31,14 +35,22 @@ struct Health {
     node_name: String,
     healthy: bool,
     problems: Vec<String>,
+    /// Its own problems and the failures of the other servers.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    findings: Vec<Finding>,
 }
 
 impl Show for Health {
     fn text(&self) -> String {
-        if self.healthy {
-            return format!("{} is healthy", self.node_name);
+        let name = &self.node_name;
+        let others = self.findings.iter().filter(|of| !self.problems.contains(&of.seen));
+        let others = Vec::from_iter(others.map(Finding::placed)).join("; ");
+        match (self.problems.join("; "), others.as_str()) {
+            (_, "") if self.healthy => format!("{name} is healthy"),
+            _ if self.healthy => format!("{name} stays in service, but {others}"),
+            (own, "") => format!("{name} is unhealthy: {own}"),
+            (own, _) => format!("{name} is unhealthy: {own}; also {others}"),
         }
-        format!("{} is unhealthy: {}", self.node_name, self.problems.join("; "))
     }
 }
 
@@ -46,11 +58,22 @@ pub(crate) async fn run(client: &Client, (): (), intent: crate::cli::Intent) -> 
     let output = intent.output;
     let reply = client.api.clone().status(pb::StatusRequest {}).await;
     let status = reply.map_err(Failure::of_read)?.into_inner();
-    let (exits, problems): (Vec<_>, Vec<_>) = problems(&status).into_iter().unzip();
+    let mut findings = findings::of_heard(client, &status, false).await.unwrap_or_else(|why| {
+        fed_node_base::talk!("warning: the servers' findings are unknown: {why}");
+        Vec::new()
+    });
+    let is_own = |finding: &Finding| finding.node == status.node_name;
+    findings.retain(|of| of.grade == Grade::Fail || of.is_problem() && is_own(of));
+    let local = findings
+        .iter()
+        .filter(|of| is_own(of) && of.is_local && of.grade == Grade::Fail);
+    let local = local.map(|finding| (Exit::Warned, finding.seen.clone()));
+    let (exits, problems): (Vec<_>, Vec<_>) = problems(&status).into_iter().chain(local).unzip();
     let health = Health {
         node_name: status.node_name,
         healthy: problems.is_empty(),
         problems,
+        findings,
     };
     print(output, &health)?;
     exits.first().map_or(Ok(()), |exit| Err(Failure::new(*exit, "")))

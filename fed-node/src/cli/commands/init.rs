@@ -67,7 +67,8 @@ pub(crate) fn how_to_join(config: &Config) -> String {
     if config.security.plaintext {
         format!("run `fed-node join {}` on each", config.peer_advertised())
     } else {
-        "start this node, run `fed-node token join` here for each new node, then `fed-node join TOKEN` there".to_owned()
+        "start this node, run `fed-node token join` here for each new node, then `fed-node setup --join TOKEN` there"
+            .to_owned()
     }
 }
 

@@ -58,7 +58,7 @@ pub(super) async fn join(client: &Client, ttl_s: u64, intent: Intent) -> Outcome
     let request = pb::CreateJoinTokenRequest { ttl_s };
     let reply = client.api.clone().create_join_token(request).await?.into_inner();
     talk!(
-        "run `fed-node join TOKEN` on the new node within {} minutes; keep the token secret, it admits any one node",
+        "run `fed-node setup --join TOKEN` on the new node within {} minutes; keep the token secret, it admits any one node",
         ttl_s / 60
     );
     print(

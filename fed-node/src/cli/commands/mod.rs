@@ -9,6 +9,7 @@ pub(crate) mod call;
 pub(super) mod capacity;
 mod check;
 pub(super) mod check_calls;
+pub(super) mod check_phone;
 pub(super) mod configuration;
 mod debug;
 pub mod dev;

@@ -128,7 +128,7 @@ impl Show for View {
             let kind = if lost.voter { "voter" } else { "learner" };
             let _ = writeln!(
                 text,
-                "  - node {} ({kind}, {}): never start it again; empty its data folder, then `fed-node join` gives it a new id",
+                "  - node {} ({kind}, {}): never start it again; empty its data folder, then `fed-node setup --join` gives it a new id",
                 lost.id, lost.address
             );
         }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use fed_core::ids::NodeId;
-use fed_node_admin::client::{Client, voicemail};
+use fed_node_admin::client::{Client, findings, voicemail};
 use fed_node_base::latency::round_trip_ms;
 use fed_node_base::{Failure, Outcome, time};
 use fed_proto::client as pb;
@@ -51,6 +51,9 @@ pub(super) struct StatusView {
     /// Automatically.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     banned: Vec<std::net::IpAddr>,
+    /// Only the problems.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    findings: Vec<findings::Finding>,
 }
 
 #[derive(Debug, Clone, Serialize)]
@@ -94,7 +97,14 @@ struct MemberView {
 pub(super) async fn status(client: &Client, output: Output) -> Outcome {
     let reply = client.api.clone().status(pb::StatusRequest {}).await;
     let reply = reply.map_err(Failure::of_read)?.into_inner();
+    let found = findings::of_heard(client, &reply, false).await;
     let mut view = StatusView::from(reply);
+    match found {
+        Ok(found) => view
+            .findings
+            .extend(found.into_iter().filter(findings::Finding::is_problem)),
+        Err(why) => fed_node_base::talk!("warning: the servers' findings are unknown: {why}"),
+    }
     if view.members.iter().any(|member| member.heard && member.id != view.node)
         && let Ok(reply) = client.operations.clone().nodes(pb::NodesRequest {}).await
     {
@@ -168,6 +178,7 @@ impl From<pb::StatusReply> for StatusView {
             trunks: Vec::new(),
             voicemail: None,
             banned: Vec::new(),
+            findings: Vec::new(),
         }
     }
 }

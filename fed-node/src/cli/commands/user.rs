@@ -234,6 +234,12 @@ pub(super) async fn whereabouts(client: &Client, who: &str, output: Output) -> O
     };
     let (mut view, all) = (WhereView::from(place), sites::all(client).await?);
     view.refusals = refusals;
+    if !view.servers().is_empty() {
+        match fed_node_admin::client::findings::of(client, view.servers(), false).await {
+            Ok(found) => view.add_findings(found),
+            Err(why) => fed_node_base::talk!("warning: the servers' findings are unknown: {why}"),
+        }
+    }
     for device in view.devices.iter_mut().filter(|_| !all.is_empty()) {
         let location = sites::location(client, device.id()).await?;
         device.locate(&all, location.as_ref().map(|location| location.site.as_str()));

@@ -72,7 +72,7 @@ fn a_server_without_func_frame_trace_keeps_every_voice(lab: &mut Lab) -> Result<
     host.asterisk.cli("module unload func_frame_trace.so")?;
     host.node_mut()?.kill()?;
     restore(lab)?;
-    let report = String::from_utf8(lab.hosts[1].node()?.try_run(&["doctor"])?.stdout)?;
+    let report = String::from_utf8(lab.hosts[1].node()?.try_run(&["doctor", "--all"])?.stdout)?;
     let result = in_roles(lab, 1, 0, room);
     lab.hosts[1].asterisk.cli("module load func_frame_trace.so")?;
     lab.hosts[1].asterisk.cli("bridge technology unsuspend native_rtp")?;

@@ -186,8 +186,12 @@ fn another_client_of_ami_gets_its_events_back(lab: &mut Lab) -> Result<()> {
         &said(&["doctor"])?,
         "events are switched off, also for [panel] in manager.conf",
     )?;
+    fs::write(etc.join("users.conf"), "[desk]\nhasmanager = yes\n")?;
     let refusal = said(&["asterisk-config", "--write", "--events", "used"])?;
-    contains(&refusal, "would withhold events from [panel]")?;
+    contains(
+        &refusal,
+        "would withhold events from [panel] in manager.conf, [desk] in users.conf",
+    )?;
     contains(
         &said(&["asterisk-config", "--write"])?,
         "all events are switched on again",

@@ -89,7 +89,7 @@ pub(super) fn a_pbx_with_endpoints_only_in_tables_joins_and_keeps_its_tables(lab
     is_green(&lab.hosts[0].node()?.json(&["check", "calls"])?, 2)?;
     lab.add_user(0, "ann", &[])?;
     for (at, host) in lab.hosts.iter().enumerate() {
-        let (_, report) = outcome(host, "doctor")?;
+        let (_, report) = outcome(host, "doctor --all")?;
         ensure!(report.contains("ok    service wiring"), "{report}");
         let listed = host.asterisk.cli("pjsip show endpoints")?;
         ensure!(

@@ -25,6 +25,11 @@ type Fault = (&'static str, usize, &'static str, &'static str, &'static str);
 
 const RELOAD_PJSIP: &str = "mv etc/saved etc/pjsip.conf | rx module reload res_pjsip.so";
 
+const LOSE_INCLUDE: &str = "cp -p etc/extensions.conf etc/saved | sed -i '0,/^include => fed-users/{//d}' etc/extensions.conf | rx dialplan reload";
+const RELOAD_DIALPLAN: &str = "mv etc/saved etc/extensions.conf | rx dialplan reload";
+const SUSPEND_BRIDGES: &str = "rx bridge technology suspend simple_bridge | rx bridge technology suspend softmix";
+const RESUME_BRIDGES: &str = "rx bridge technology unsuspend simple_bridge | rx bridge technology unsuspend softmix";
+
 #[rustfmt::skip]
 const OF_CALLS: &[Fault] = &[
     ("RTP is blocked towards Asterisk 16", 1, "drop udp dport 10000-20000", "accept", "RTP from h1 does not reach h2"),
@@ -52,6 +57,9 @@ const OF_CALLS: &[Fault] = &[
     ("the spool has a lost+found", 1, "mkdir -m 700 spool/recording/lost+found", "rmdir spool/recording/lost+found", "at h2, Asterisk cannot list"),
     ("recording has no module", 0, "rx module unload app_record.so", "rx module load app_record.so", "at h1, app_record.so is not running"),
     ("ARI has no recordings", 1, "rx module unload res_ari_recordings.so", "rx module load res_ari_recordings.so", "load res_ari_recordings.so"),
+    ("a stateful firewall admits only replies from a server", 1, "drop ip saddr 10.77.0.11 udp dport 5060 ct state new", "accept", "h2 does not respond to SIP from h1"),
+    ("the phones' context has lost its include", 0, LOSE_INCLUDE, RELOAD_DIALPLAN, "at h1, the loaded context [customer] does not have"),
+    ("no bridge is available", 1, SUSPEND_BRIDGES, RESUME_BRIDGES, "at h2, Asterisk does not bridge two channels"),
     ("a firewall covers loopback", 1, "drop tcp dport 303", "accept", "h2 cannot run services"),
 ];
 
@@ -72,6 +80,20 @@ const OF_THE_INSTALLATION: &[Fault] = &[
     ("everybody can write its data", 0, "chmod 777 $DATA", "chmod 700 $DATA", "is writable by other users"),
     ("the phones' context is misspelt", 1, "fed setting set dialplan_context custmer", "fed setting set dialplan_context customer", "has no context [custmer]"),
     ("a trunk has no emergency route", 0, "fed provider add p --host 10.77.0.98 | fed trunk add t --provider p", "fed trunk remove t --yes | fed provider remove p --yes", "emergency routes"),
+    ("the phones' context has lost its include", 1, LOSE_INCLUDE, RELOAD_DIALPLAN, "at h2, the loaded context [customer] does not have"),
+    ("the own dialplan captures an emergency number", 0,
+        "fed provider add p --host 10.77.0.98 | fed trunk add t --provider p | fed outbound-route add sos --pattern 911 --trunk t | cp -p etc/extensions.conf etc/saved | sed -i '/^.customer.$/a exten => _9XX,1,Dial(PJSIP/${EXTEN})' etc/extensions.conf | rx dialplan reload",
+        "mv etc/saved etc/extensions.conf | rx dialplan reload | fed outbound-route remove sos --yes | fed trunk remove t --yes | fed provider remove p --yes",
+        "your extension _9XX in [customer] takes the emergency number 911"),
+    ("RTP has no module", 0, "rx module unload res_rtp_asterisk.so", "rx module load res_rtp_asterisk.so", "res_rtp_asterisk.so is not running"),
+    ("AstDB is unwritable", 0, "chmod a-w lib", "chmod u+w lib", "Asterisk's database"),
+    ("no bridge is available", 0, SUSPEND_BRIDGES, RESUME_BRIDGES, "no module that bridges calls is running"),
+    ("the certificate for phones has expired", 1,
+        "cp -p etc/pjsip.conf etc/saved | install -m 644 $EXPIRED etc/phones.pem | printf '[tls]\\ntype=transport\\nprotocol=tls\\ncert_file=/etc/asterisk/phones.pem\\n' >>etc/pjsip.conf",
+        "mv etc/saved etc/pjsip.conf", "phones.pem of [tls] has expired on 2020-01-03"),
+    ("an option is misspelt", 0,
+        "cp -p etc/pjsip.conf etc/saved | printf '[old]\\ntype=endpoint\\ncontxt=own\\n' >>etc/pjsip.conf | rx module reload res_pjsip.so",
+        "mv etc/saved etc/pjsip.conf | touch etc/pjsip.conf | rx module reload res_pjsip.so", "Asterisk has rejected a part of pjsip.conf"),
     ("SIP is blocked", 0, "drop ip saddr 10.77.0.12 udp sport 5060", "accept", "no answer over UDP from h2"),
     ("the ARI password was changed", 1, "cp -p etc/ari.conf etc/saved | sed -i 's/^password=/&x/' etc/ari.conf | rx module reload res_ari.so",
         "mv etc/saved etc/ari.conf | rx module reload res_ari.so", "FAIL  ARI: "),
@@ -87,6 +109,10 @@ fn perform(host: &Host, steps: &str) -> Result<()> {
             _ => {
                 let mut shell = Command::new("sh");
                 shell.args(["-ec", step]).env("DATA", host.node()?.data_dir());
+                shell.env(
+                    "EXPIRED",
+                    concat!(env!("CARGO_MANIFEST_DIR"), "/tests/lab/checks/expired.pem"),
+                );
                 finish(shell.current_dir(host.asterisk.etc().join("..")))?;
             }
         }
@@ -95,10 +121,10 @@ fn perform(host: &Host, steps: &str) -> Result<()> {
 }
 
 /// The findings of a command, without the lines of the checks that have passed.
-fn findings(host: &Host, command: &str) -> Result<String> {
+pub(super) fn findings(host: &Host, command: &str) -> Result<String> {
     let (_, text) = outcome(host, command)?;
     let is_finding = |line: &&str| {
-        ["FAIL  ", "WARN  ", "      fix:"]
+        ["FAIL  ", "WARN  ", "      log:", "      fix:"]
             .iter()
             .any(|start| line.starts_with(start))
     };
@@ -124,7 +150,7 @@ fn examine(lab: &Lab, faults: &[Fault], find: impl Fn(&Host, &str) -> Result<()>
     Ok(())
 }
 
-fn names(host: &Host, command: &str, cause: &str) -> Result<()> {
+pub(super) fn names(host: &Host, command: &str, cause: &str) -> Result<()> {
     let found = findings(host, command)?;
     ensure!(
         found.contains(cause),
@@ -134,6 +160,7 @@ fn names(host: &Host, command: &str, cause: &str) -> Result<()> {
 }
 
 pub(super) fn each_fault_of_calls_is_named(lab: &mut Lab) -> Result<()> {
+    lab.add_user(0, "ann", &["--number", "1001"])?;
     let check = || is_green(&lab.hosts[0].node()?.json(&["check", "calls"])?, 2);
     check()?;
     examine(lab, OF_CALLS, |host, cause| names(host, "check calls", cause))?;
@@ -141,6 +168,7 @@ pub(super) fn each_fault_of_calls_is_named(lab: &mut Lab) -> Result<()> {
 }
 
 pub(super) fn each_fault_of_the_installation_is_named(lab: &mut Lab) -> Result<()> {
+    lab.add_user(0, "ann", &["--number", "1001"])?;
     // The lab's own dialplan and this machine can have findings.
     let healthy = findings(&lab.hosts[0], "doctor")? + &findings(&lab.hosts[1], "doctor")?;
     if let Some((name, ..)) = OF_THE_INSTALLATION.iter().find(|(.., cause)| healthy.contains(cause)) {

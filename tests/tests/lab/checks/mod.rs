@@ -1,7 +1,9 @@
 //! `check calls`, `doctor`, `where` and `setup`.
 
+mod causes;
 mod database;
 mod exam;
+mod experience;
 mod setup;
 
 use anyhow::{Context, Result, ensure};
@@ -28,6 +30,26 @@ pub(crate) fn cases() -> Vec<Case> {
         full(&exam::EXAM).once(exam::each_fault_of_calls_is_named).consuming(),
         full(&exam::EXAM)
             .once(exam::each_fault_of_the_installation_is_named)
+            .consuming(),
+        full(&exam::EXAM)
+            .once(causes::the_cause_is_named_and_not_its_effects)
+            .consuming(),
+        gate(&experience::OBSERVED)
+            .once(experience::an_ordinary_office_has_no_finding_and_a_refusing_provider_shows_in_every_tool)
+            .consuming(),
+        gate(&OFFICE).both(experience::a_phone_hears_its_echo_and_is_tested_on_request),
+        at_edge().far(experience::a_phone_hears_its_echo_and_is_tested_on_request),
+        full(&experience::OBSERVED)
+            .once(experience::phones_that_do_not_respond_or_send_no_audio_are_named)
+            .consuming(),
+        full(&experience::OBSERVED)
+            .once(experience::a_trunk_that_cannot_register_is_named_with_asterisks_words)
+            .consuming(),
+        full(&experience::OBSERVED)
+            .once(experience::a_replica_behind_a_tunnel_that_drops_large_packets_is_named)
+            .consuming(),
+        full(&EMPTY)
+            .once(setup::a_server_that_the_leader_cannot_reach_stops_first_and_ipv6_alone_is_enough)
             .consuming(),
         full(&database::ONLY_TABLES)
             .once(database::a_pbx_with_endpoints_only_in_tables_joins_and_keeps_its_tables)
@@ -74,10 +96,14 @@ fn test_calls_pass_and_leave_nothing_and_blocked_audio_is_named(lab: &mut Lab) -
     for (server, host) in all_objects(&check["servers"]).into_iter().zip(&lab.hosts) {
         let hosted = if host.setup.edge { Value::Null } else { true.into() };
         ensure!(
-            server["sound"] == true && server["queue"] == hosted && server["mailbox"] == hosted,
+            server["bridge"] == true
+                && server["sound"] == true
+                && server["queue"] == hosted
+                && server["mailbox"] == hosted,
             "{server}"
         );
         ensure!(!host.asterisk.cli("queue show")?.contains("fed_check"));
+        ensure!(!host.asterisk.cli("dialplan show fed-users")?.contains("fedcheck"));
     }
     ensure!(ann.phone.invites() + bob.phone.invites() == 0, "a phone rang");
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use fed_tests::eventually;
-use fed_tests::lab::{Container, Lab, Version, fed_node_binary, password_of, replacements};
+use fed_tests::lab::{Container, Lab, Version, fed_node_binary, finish, password_of, replacements};
 use fed_tests::phone::{Phone, Transport};
 
 use super::{database, is_green};
@@ -51,10 +51,8 @@ fn set_up(server: &Container, flags: &str) -> Result<String> {
             .unwrap_or_default()
     };
     ensure!(code == 0, "{said}\n{}", journal());
-    eprintln!(
-        "{}",
-        Vec::from_iter(said.lines().filter(|line| !line.starts_with("ok  "))).join("\n")
-    );
+    ensure!(said.lines().count() < 70, "{said}");
+    eprintln!("{said}");
     Ok(said)
 }
 
@@ -120,6 +118,62 @@ pub(super) fn three_servers_need_one_command_each(lab: &mut Lab) -> Result<()> {
     for (server, other) in [(&first, &second), (&second, &first)] {
         the_unit_protects_the_host_and_the_calls(lab, server, other)?;
     }
+    Ok(())
+}
+
+/// Its jail has banned the first server.
+const FAIL2BAN: &str = r#"#!/bin/sh
+case "$*" in
+status) printf 'Status\n|- Number of jail:\t2\n`- Jail list:\tasterisk, sshd\n' ;;
+status*) printf '`- Actions\n   `- Banned IP list:\t198.51.100.7 fd00:77::31\n' ;;
+*) echo 'No IP address/network is ignored' ;;
+esac
+"#;
+
+pub(super) fn a_server_that_the_leader_cannot_reach_stops_first_and_ipv6_alone_is_enough(lab: &mut Lab) -> Result<()> {
+    let (first, second) = (boot(lab, Version::V22, 1)?, boot(lab, Version::V22, 2)?);
+    for (server, number) in [(&first, 31), (&second, 32)] {
+        let script = format!(
+            "ip -4 address flush dev eth0; ip address replace fd00:77::{number}/64 dev eth0 nodad
+             ip -6 route add default via fd00:77::1"
+        );
+        finish(server.namespace.command("sh").args(["-ec", &script]))?;
+        server.sh("systemctl restart asterisk")?;
+        eventually(DEADLINE, || server.sh("asterisk -rx 'core waitfullybooted'"))?;
+    }
+    set_up(&first, "")?;
+    let token = first.sh("fed-node token join 2>/root/hint; grep -q 'setup --join' /root/hint")?;
+    let flags = format!("--join {}", token.trim());
+
+    let nft = |script: &str| finish(second.namespace.command("nft").arg(script));
+    let state = || attempt(&second, &format!("{STATE}; getent passwd fed-node"));
+    let before = state()?;
+    nft("table inet wall { chain input { type filter hook input priority 0; tcp dport 7401 drop; }; }")?;
+    let closed = attempt(&second, &format!("{SETUP} --yes {flags}"))?;
+    nft("delete table inet wall")?;
+    let misdirected = attempt(&second, &format!("{SETUP} --yes {flags} --address fd00:77::99"))?;
+    for (code, said) in [closed, misdirected] {
+        ensure!(code == 2 && said.contains("cannot connect to this server"), "{said}");
+    }
+    ensure!(state()? == before && first.sh("fed-node status")?.starts_with("1 of 1"));
+
+    ensure!(set_up(&second, &flags)?.contains("leader reaches it at [fd00:77::32]:7401"));
+    is_green(&serde_json::from_str(&first.sh("fed-node check calls -o json")?)?, 2)?;
+
+    fs::write(second.file("/usr/local/bin/fail2ban-client"), FAIL2BAN)?;
+    let (code, said) = attempt(
+        &second,
+        &format!("chmod 755 /usr/local/bin/fail2ban-client; {SETUP} --yes"),
+    )?;
+    let parts = [
+        "fail2ban has the jail asterisk",
+        "has banned fd00:77::31, the address of server pbx1",
+    ];
+    ensure!(code == 10 && parts.iter().all(|part| said.contains(part)), "{said}");
+
+    // As after `fed-node join` from the tarball.
+    second.sh("rm /usr/local/bin/fail2ban-client; systemctl stop fed-node; chown -R root /var/lib/fed-node")?;
+    ensure!(set_up(&second, "")?.contains("give /var/lib/fed-node to the account"));
     Ok(())
 }
 

@@ -182,7 +182,7 @@ fn third_voter(lab: &mut Lab) -> Result<()> {
     lab.wait_healthy(DEADLINE)?;
     let (carol, dave) = (user(lab, "carol", &[], 1)?, user(lab, "dave", &[], 2)?);
     talk(&carol, &lab.hosts[1], "dave", &dave)?;
-    let report = lab.hosts[1].node()?.try_run(&["doctor"])?.stdout;
+    let report = lab.hosts[1].node()?.try_run(&["doctor", "--all"])?.stdout;
     let report = String::from_utf8_lossy(&report);
     ensure!(
         report.contains("round trips: h1 ") && !report.contains("over UDP from h1"),

@@ -349,7 +349,7 @@ fn servers_that_restart_without_any_fed_node_carry_emergency_calls(lab: &mut Lab
 }
 
 fn doctor_has_asterisk_try_the_standby_configuration(t: &Roles<'_>) -> Result<()> {
-    let report = || anyhow::Ok(String::from_utf8(t.near.node()?.try_run(&["doctor"])?.stdout)?);
+    let report = || anyhow::Ok(String::from_utf8(t.near.node()?.try_run(&["doctor", "--all"])?.stdout)?);
     contains(&report()?, "Asterisk can load it")?;
     let file = t.near.asterisk.realtime_folder().join("standby/2-trunks.http");
     fs::set_permissions(&file, fs::Permissions::from_mode(0o600))?;

@@ -62,7 +62,7 @@ fn a_lamp_follows_a_user_at_another_server(t: &Roles<'_>) -> Result<()> {
 
     bob.phone.unregister(bob.server)?;
     presence.wait_for("Unavailable", DEADLINE)?;
-    let report = String::from_utf8(t.near.node()?.try_run(&["doctor"])?.stdout)?;
+    let report = String::from_utf8(t.near.node()?.try_run(&["doctor", "--all"])?.stdout)?;
     ensure!(
         report.contains("ok    service wiring") && report.contains("ok    busy lamp hints"),
         "{report}"

@@ -1,9 +1,12 @@
 //! This host: configuration, folder, disk, memory, names, clock.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use super::super::{Check, Facts, Finding, SecretFile, Subject, fail, ok, skipped, warn};
 use super::bytes;
+
+/// Where Debian's installer puts the host's own name.
+const DEBIAN_OWN_NAME: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 1, 1));
 
 pub(super) static CHECKS: &[Check] = &[
     Check {
@@ -100,7 +103,7 @@ fn data_folder(facts: &Facts) -> Finding {
         },
         Ok(None) => fail(
             format!("{path} is not initialized"),
-            "fed-node init (the first node), or fed-node join TOKEN (fed-node token join on another prints it)",
+            "fed-node setup or fed-node init (the first node), or fed-node setup --join TOKEN (from fed-node token join)",
         ),
         Err(why) => fail(
             why.clone(),
@@ -165,10 +168,10 @@ fn space(facts: &Facts) -> Finding {
             "free some space, or lower disk.min_free_mb",
         );
     }
-    if free < needed.saturating_mul(2) || free < total / 20 {
+    if free < needed.saturating_mul(4) || free < total / 20 {
         return warn(
             seen,
-            "free some space before changes are refused: df -h, journalctl --vacuum-size=500M",
+            "free some space, because recordings stop at four times disk.min_free_mb: df -h, journalctl --vacuum-size=500M",
         );
     }
     ok(seen)
@@ -202,10 +205,11 @@ fn fsync(facts: &Facts) -> Finding {
         ms(fsync.max_us)
     );
     let mend = "use a local SSD for data_dir, move other load from it, or raise raft.election_min_ms and raft.election_max_ms on every node; then: fed-node check perf";
-    if fsync.p99_us > election / 5 || fsync.max_us > election {
+    // Of so few samples, the 99th percentile is the slowest. Any disk has one slow write.
+    if fsync.p50_us > election / 5 {
         return fail(seen, mend);
     }
-    if fsync.p99_us > election / 15 {
+    if fsync.p50_us > election / 15 || fsync.max_us > election {
         return warn(seen, mend);
     }
     ok(seen)
@@ -227,12 +231,9 @@ fn memory(facts: &Facts) -> Finding {
 
 fn time(facts: &Facts) -> Finding {
     match facts.host.time_synced {
-        None => skipped("timedatectl does not report whether the clock is synchronized"),
+        None => skipped("this system does not keep its own clock, or does not report on it"),
         Some(true) => ok("the clock is synchronized"),
-        // A hypervisor may keep it right. The difference between the nodes has its own check.
-        Some(false) => {
-            ok("no time service runs here; unless the host keeps this clock right: timedatectl set-ntp true")
-        }
+        Some(false) => warn("the clock is not synchronized", "timedatectl set-ntp true"),
     }
 }
 
@@ -262,6 +263,7 @@ fn advertised(facts: &Facts) -> Finding {
         let differs = !own.address.is_empty() && address.port() != 0 && own.address != address.to_string();
         differs.then_some(&own.address)
     });
+    let listens_on_ipv4 = config.peer.listen.host().parse::<Ipv4Addr>().is_ok();
     let alone = facts.node.as_ref().is_ok_and(|node| node.status.members.len() <= 1);
     match (&facts.host.advertised_leads_to, known) {
         (Err(why), _) => fail(
@@ -273,6 +275,23 @@ fn advertised(facts: &Facts) -> Finding {
             "systemctl restart fed-node announces the address once there is a leader; if another node uses it, the \
              log says which",
         ),
+        (Ok(addresses), None) if listens_on_ipv4 && !addresses.is_empty() && addresses.iter().all(IpAddr::is_ipv6) => {
+            fail(
+                format!(
+                    "{address} is an IPv6 address, but this node listens at {}",
+                    config.peer.listen
+                ),
+                format!(
+                    "set peer.listen = \"[::]:{}\", and restart fed-node",
+                    config.peer.listen.port()
+                ),
+            )
+        }
+        (Ok(addresses), None) if addresses.contains(&DEBIAN_OWN_NAME) && address.host() != "127.0.1.1" && !alone => {
+            skipped(format!(
+                "/etc/hosts gives {address} a local address; only the other hosts can resolve it"
+            ))
+        }
         (Ok(addresses), None) if !addresses.is_empty() && addresses.iter().all(IpAddr::is_loopback) && !alone => warn(
             format!(
                 "{address} resolves to {}, which other hosts cannot reach",
@@ -358,6 +377,16 @@ mod tests {
     }
 
     #[test]
+    fn a_disk_warns_as_soon_as_recordings_stop() {
+        let mut facts = facts();
+        let reserve = facts.config.as_ref().unwrap().disk.min_free_mb << 20;
+        for (free, grade) in [(3 * reserve, Grade::Warn), (5 * reserve, Grade::Ok)] {
+            facts.host.space = Some((free, 10 * reserve));
+            assert_eq!(space(&facts).grade, grade);
+        }
+    }
+
+    #[test]
     fn a_disk_is_judged_by_the_election_timeout() {
         let mut facts = facts();
         for (us, grade) in [(2_000, Grade::Ok), (60_000, Grade::Warn), (160_000, Grade::Fail)] {
@@ -369,6 +398,13 @@ mod tests {
             }));
             assert_eq!(fsync(&facts).grade, grade, "{us}");
         }
+        facts.host.fsync = Some(Ok(pb::Latency {
+            samples: 60,
+            p50_us: 2_000,
+            p99_us: 200_000,
+            max_us: 200_000,
+        }));
+        assert_eq!(fsync(&facts).grade, Grade::Ok, "one slow write");
         facts.host.fsync = Some(Err("read-only".to_owned()));
         assert_eq!(fsync(&facts).grade, Grade::Fail);
     }
@@ -382,7 +418,11 @@ mod tests {
         };
         assert_eq!(data_folder(&facts).grade, Grade::Fail);
         facts.host.time_synced = Some(false);
-        assert!(time(&facts).seen.contains("set-ntp"));
+        assert_eq!(time(&facts).grade, Grade::Warn);
+        facts.host.advertised_leads_to = Ok(vec![DEBIAN_OWN_NAME]);
+        assert_eq!(advertised(&facts).grade, Grade::Skipped);
+        facts.host.advertised_leads_to = Ok(vec![[0x2001, 0xdb8, 0, 0, 0, 0, 0, 1].into()]);
+        assert!(advertised(&facts).mend.contains("[::]:7401"));
         facts.host.name_leads_to = Err("unknown".to_owned());
         assert!(host_name(&facts).mend.contains("/etc/hosts"));
         facts.host.advertised_leads_to = Ok(vec![IpAddr::from([127, 0, 0, 1])]);

@@ -285,7 +285,7 @@ fn validity(CertificateFacts { left_s, own_authority }: CertificateFacts) -> Fin
         (
             format!("it expired {hours} hours ago"),
             "check the clock; a voter renews its own certificate on systemctl restart fed-node; for a learner: \
-             fed-node leave NODE elsewhere, empty the folder, fed-node join TOKEN",
+             fed-node leave NODE elsewhere, empty the folder, fed-node setup --join TOKEN",
         )
     } else {
         (

@@ -61,9 +61,10 @@ pub(super) async fn look(config: &Config) -> Option<AsteriskFacts> {
     let (transport, why) = install::redirect_transport(config);
     facts.redirect_over_tcp = Some((transport == RedirectTransport::Tcp, why));
     let address = config.sip_advertised();
+    let (address, answers) = ports::own_sip(address, install::udp_transport(&asterisk.config_dir).0).await;
     facts.sip = Some(Sip {
-        answers: ports::speaks_sip(&address).await,
-        address: address.to_string(),
+        answers,
+        address,
         has_transport: install::has_transport(config),
     });
     Some(facts)

@@ -177,8 +177,11 @@ async fn resolve(host: String) -> Result<Vec<IpAddr>, String> {
     }
 }
 
-/// As systemd knows it; none where there is no systemd.
+/// As systemd knows it; none where there is no systemd, and in a container, whose host keeps the clock.
 async fn time_synced() -> Option<bool> {
+    if Path::new("/run/systemd/container").exists() {
+        return None;
+    }
     let mut command = tokio::process::Command::new("timedatectl");
     command
         .args(["show", "-p", "NTPSynchronized", "--value"])

@@ -1,5 +1,6 @@
 //! Probes which ports respond and which are free.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use fed_ari::sip;
@@ -61,8 +62,25 @@ pub(super) async fn redirect_answers(config: &Config) -> Option<bool> {
     Some(sip::answers(server, b"SIP/2.0 200", WITHIN).await.unwrap_or(false))
 }
 
+/// Where this host's Asterisk was asked, and whether it answers. A NAT router may not pass this host's requests back to
+/// it, so an outside address that is silent is left to the other servers' probes.
+pub(super) async fn own_sip(advertised: Address, bound: Option<SocketAddr>) -> (String, bool) {
+    let answers = speaks_sip(&advertised).await;
+    let is_own = async |at: SocketAddr| super::server::is_of_this_host(at.ip()).await;
+    match (bound, advertised.resolve_one().await) {
+        (Some(bound), Ok(outside)) if !answers && !is_own(outside).await => {
+            let inside = default_server(bound.into());
+            (
+                format!("{inside} ({advertised} is not an address of this host)"),
+                speaks_sip(&inside).await,
+            )
+        }
+        _ => (advertised.to_string(), answers),
+    }
+}
+
 /// Whether something speaks SIP there over UDP, be it to refuse, or takes connections.
-pub(super) async fn speaks_sip(address: &Address) -> bool {
+async fn speaks_sip(address: &Address) -> bool {
     let Ok(server) = address.resolve_one().await else {
         return false;
     };

@@ -31,7 +31,7 @@ pub(super) async fn elsewhere(
 }
 
 /// Only an address of this host can be listened on.
-async fn is_of_this_host(ip: IpAddr) -> bool {
+pub(super) async fn is_of_this_host(ip: IpAddr) -> bool {
     UdpSocket::bind((ip, 0)).await.is_ok()
 }
 

@@ -78,7 +78,7 @@ pub(super) static ROWS: &[Explanation] = &[
         &["a failing disk"],
         &[
             "fed-node check replicas",
-            "remove and rejoin the node: fed-node leave ID at another node, empty the folder, fed-node join TOKEN",
+            "remove and rejoin the node: fed-node leave ID at another node, empty the folder, fed-node setup --join TOKEN",
         ],
     ),
     row(

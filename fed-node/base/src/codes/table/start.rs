@@ -46,7 +46,7 @@ pub(super) static ROWS: &[Explanation] = &[
         &["this host is new", "data_dir points to the wrong folder"],
         &[
             "fed-node init   (the first node)",
-            "fed-node join TOKEN   (every other; `fed-node token join` on a running node prints the token)",
+            "fed-node setup --join TOKEN   (every other; `fed-node token join` on a running node prints the token)",
         ],
     ),
     row(
@@ -65,7 +65,10 @@ pub(super) static ROWS: &[Explanation] = &[
         Code::FolderMixed,
         "The parts of the data folder come from different nodes.",
         &["single files were copied or restored"],
-        &["restore the whole folder", "or empty it and: fed-node join TOKEN"],
+        &[
+            "restore the whole folder",
+            "or empty it and: fed-node setup --join TOKEN",
+        ],
     ),
     row(
         Code::FolderWiped,
@@ -74,7 +77,7 @@ pub(super) static ROWS: &[Explanation] = &[
         &[
             "fed-node leave ID --yes   (at another node)",
             "empty the folder",
-            "fed-node join TOKEN",
+            "fed-node setup --join TOKEN",
         ],
     ),
     row(
@@ -100,7 +103,7 @@ pub(super) static ROWS: &[Explanation] = &[
         "A file is damaged in a way that a crash cannot explain.",
         &["a failing disk", "the file was modified"],
         &[
-            "remove and rejoin the node: fed-node leave ID --yes at another node, empty the folder, fed-node join \
+            "remove and rejoin the node: fed-node leave ID --yes at another node, empty the folder, fed-node setup --join \
              TOKEN",
             "or, if it is the only node left: fed-node backup restore FILE into an empty folder",
             "or, without a backup: fed-node recover shows what is readable, and recovers it with --yes",
@@ -204,7 +207,10 @@ pub(super) static ROWS: &[Explanation] = &[
         Code::NodeRemoved,
         "This node was removed from the federation.",
         &["fed-node leave, at another node, while this one was down"],
-        &["empty the data folder", "fed-node join TOKEN   (it gets a new id)"],
+        &[
+            "empty the data folder",
+            "fed-node setup --join TOKEN   (it gets a new id)",
+        ],
     ),
     row(
         Code::DiskOrLogFailed,
@@ -234,7 +240,10 @@ pub(super) static ROWS: &[Explanation] = &[
             "other users can read a key",
             "the certificate belongs to another node, or was not signed by the CA",
         ],
-        &["chmod 600 FILE", "fed-node join TOKEN   (in an empty data folder)"],
+        &[
+            "chmod 600 FILE",
+            "fed-node setup --join TOKEN   (in an empty data folder)",
+        ],
     ),
     row(
         Code::TokenUnusable,
@@ -275,7 +284,7 @@ pub(super) static ROWS: &[Explanation] = &[
             "if no quorum remains without it, as with two voters: fed-node recover   (at the other node)",
             "fed-node leave NODE   (at another node)",
             "move the data folder aside",
-            "fed-node join TOKEN   (it gets a new id)",
+            "fed-node setup --join TOKEN   (it gets a new id)",
         ],
     ),
     row(

@@ -140,6 +140,7 @@ async fn start(
     let port: Arc<dyn MapPort> = edge.clone();
     let transport = Box::new(ClusterTransport(edge.clone()));
     let services = Services::new(port.clone(), Some(client.clone()), transport, config.data_dir.clone());
+    services::inspect_files(config, &services);
     services.disk.set_reserve(config.disk.min_free_mb << 20);
     let router = Arc::new(Router::remembering(
         port.clone(),

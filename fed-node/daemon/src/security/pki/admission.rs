@@ -11,6 +11,7 @@ use fed_core::ids::{NodeId, Revision, TokenId};
 use fed_core::map::{FederationMap, MapView};
 use fed_core::records::{Role, Token};
 use fed_node_base::address::Spelt;
+use fed_node_base::identity::connect_back::ConnectBack;
 use fed_node_base::identity::edge::{self, Core, EdgeApplication};
 use fed_node_base::identity::folder::{read, read_secret};
 use fed_node_base::identity::hosts::Claims;
@@ -52,7 +53,10 @@ pub(crate) struct Admission {
 impl Doorkeeper for Admission {
     fn admit(&self, from: IpAddr, address: String, application: Bytes) -> BoxFuture<'_, Result<(), Turned>> {
         Box::pin(async move {
-            let application = EdgeApplication::of(&application).map_or(application, |edge| edge.application);
+            let connect_back = ConnectBack::of(&application);
+            let inner = EdgeApplication::of(&application).map(|edge| edge.application);
+            let inner = inner.or_else(|| Some(connect_back.as_ref()?.application.clone()));
+            let application = inner.unwrap_or(application);
             let looked = self.look(&address, &application).await;
             if let Err(Turned::Away(why)) = &looked
                 && [UNKNOWN, EXPIRED].contains(&why.as_str())
@@ -60,6 +64,10 @@ impl Doorkeeper for Admission {
                 self.tell_of_guess(from, &application);
             }
             looked?;
+            if let Some(request) = connect_back {
+                tracing::info!(%from, ?address, "connecting back to a server that has a join token");
+                return Err(Turned::Away(request.answer(&address, from).await));
+            }
             if let Source::BuiltIn(folder) = &self.source {
                 // A rotation replaces the CA's certificate and key one after the other.
                 let _keeper = self.keeper.lock().await;

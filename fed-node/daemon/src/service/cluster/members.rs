@@ -181,7 +181,7 @@ impl ApiService {
                 Ok(node.leave.remove(who, NodeId(old), how(false, at)).await?)
             }
             Action::Join => Err(ServiceError::invalid_argument(
-                "a join starts on the new node: run `fed-node token join` here, then `fed-node join TOKEN` there",
+                "a join starts on the new node: run `fed-node token join` here, then `fed-node setup --join TOKEN` there",
             )),
         }
     }

@@ -28,6 +28,9 @@ pub(super) struct Asterisk {
     pub(super) config_dir: PathBuf,
     pub(super) module_dir: PathBuf,
     pub(super) version: Option<AsteriskVersion>,
+    pub(super) pid: i32,
+    /// Without one, it does not load the module that lamps need.
+    pub(super) has_entity_id: bool,
 }
 
 impl Asterisk {
@@ -50,7 +53,11 @@ impl Asterisk {
         let program = PathBuf::from(process.exe().ok()?.to_str()?.trim_end_matches(" (deleted)"));
         // Root is about to run this program, and any account can start one of that name.
         let is_roots = |path: &std::path::Path| path.metadata().is_ok_and(|of| of.uid() == 0 && of.mode() & 0o002 == 0);
-        let is_installed = program.ends_with("sbin/asterisk") && program.ancestors().all(is_roots);
+        // Fedora has merged sbin into bin.
+        let is_named = ["sbin/asterisk", "bin/asterisk"]
+            .iter()
+            .any(|end| program.ends_with(end));
+        let is_installed = is_named && program.ancestors().all(is_roots);
         let words = process.cmdline().ok().filter(|_| is_installed)?;
         let is_console =
             |word: &String| word.starts_with('-') && !word.starts_with("-C") && word.contains(['r', 'R', 'x']);
@@ -71,6 +78,8 @@ impl Asterisk {
             options,
             config_dir: PathBuf::new(),
             module_dir: PathBuf::new(),
+            pid: process.pid,
+            has_entity_id: true,
         };
         let settings = asterisk.cli("core show settings").ok()?;
         let setting = |name: &str| {
@@ -89,6 +98,7 @@ impl Asterisk {
         }
         asterisk.config_dir = setting("Configuration directory:")?.into();
         asterisk.module_dir = setting("Module directory:")?.into();
+        asterisk.has_entity_id = setting("Entity ID:") != Some("00:00:00:00:00:00");
         Some(asterisk)
     }
 

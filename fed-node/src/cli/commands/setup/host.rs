@@ -43,11 +43,21 @@ fn finish(mut command: Command, words: &[&str], input: &str) -> Outcome<String> 
     let output = child.wait_with_output()?;
     match output.status.success() {
         true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-        false => Err(Failure::failed(format!(
-            "{line}: {}",
-            String::from_utf8_lossy(&output.stderr).trim()
-        ))),
+        false => Err(failure(&line, String::from_utf8_lossy(&output.stderr).trim())),
     }
+}
+
+/// An error of fed-node itself keeps its message and its code.
+fn failure(line: &str, stderr: &str) -> Failure {
+    let own = || {
+        let (message, code) = stderr
+            .rsplit_once("fed-node: ")?
+            .1
+            .strip_suffix(']')?
+            .rsplit_once(" [")?;
+        Some(Failure::failed(message).coded(code.parse().ok()?))
+    };
+    own().unwrap_or_else(|| Failure::failed(format!("{line}: {stderr}")))
 }
 
 /// `None` unless systemd is the service manager.
@@ -72,8 +82,27 @@ pub(super) fn property(unit: &str, name: &str) -> String {
 
 /// The address from which this host would reach another, or else its default route. No packet is sent.
 pub(super) fn source_address(peer: Option<SocketAddr>) -> Option<IpAddr> {
-    let peer = peer.unwrap_or(SocketAddr::from(([192, 0, 2, 1], 9)));
+    let Some(peer) = peer else {
+        let anywhere = [
+            ([192, 0, 2, 1], 9).into(),
+            ([0x2001, 0xdb8, 0, 0, 0, 0, 0, 1], 9).into(),
+        ];
+        return anywhere.into_iter().find_map(|peer| source_address(Some(peer)));
+    };
     let socket = UdpSocket::bind(if peer.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).ok()?;
     socket.connect(peer).ok()?;
     Some(socket.local_addr().ok()?.ip()).filter(|ip| !ip.is_loopback())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn an_error_of_a_step_has_one_code() {
+        let own = super::failure(
+            "`fed-node join -`",
+            "a note\nfed-node: the token has expired [FED-0003]",
+        );
+        assert_eq!(own.to_string(), "the token has expired [FED-0003]");
+        assert_eq!(super::failure("`useradd`", "no [x]").message, "`useradd`: no [x]");
+    }
 }

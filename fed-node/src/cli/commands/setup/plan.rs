@@ -7,10 +7,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use fed_ari::stanzas::ConfigFile;
+use fed_node_admin::doctor::{Grade, protection};
 use fed_node_base::address::Address;
 use fed_node_base::config::{self, Config, DEFAULT_FILE, asterisk_group};
-use fed_node_base::identity::JoinToken;
-use fed_node_base::install::additions::Addition;
+use fed_node_base::identity::{JoinToken, connect_back};
+use fed_node_base::install::additions::{Addition, SECOND_SIP_PORT, SIP_PORT};
 use fed_node_base::install::{self, Reader, freepbx, modules, realtime};
 use fed_node_base::{Exit, Failure, Outcome, datadir};
 use nix::unistd::{Group, User};
@@ -76,6 +77,31 @@ fn realm(asterisk: &Asterisk) -> String {
     own.unwrap_or("asterisk").to_owned()
 }
 
+/// A new node's peer address. The other servers may not know this host's name, so an IP address is used.
+fn own_host(config: &Config, args: &SetupArgs, seed: Option<SocketAddr>, is_set: bool) -> Result<Address, String> {
+    let configured = (is_set || !config.peer.listen.is_wildcard()).then(|| config.peer_advertised().host().to_owned());
+    let given = args
+        .address
+        .as_ref()
+        .map(|host| host.trim_matches(['[', ']']).to_owned());
+    let host = given
+        .or(configured)
+        .or_else(|| Some(host::source_address(seed)?.to_string()));
+    let host = host.ok_or("this host has no default route: give its address with --address")?;
+    Address::new(&host, config.peer.listen.port()).map_err(|why| format!("--address: {why}"))
+}
+
+/// The keys with a new node's addresses.
+fn addresses(peer: &Address, sip: Option<SocketAddr>, is_given: bool) -> Keys {
+    let sip = sip.map(|sip| match sip.ip().is_unspecified() || is_given {
+        true => peer.with_port(sip.port()).to_string(),
+        false => sip.to_string(),
+    });
+    let sip = sip.filter(|sip| *sip != peer.with_port(5060).to_string());
+    let sip = sip.map(|sip| ("sip.advertise", sip));
+    [("peer.advertise", peer.to_string())].into_iter().chain(sip).collect()
+}
+
 impl Plan {
     pub(super) async fn make(args: &SetupArgs) -> Outcome<Self> {
         let (mut plan, mut keys) = (Self::default(), Keys::new());
@@ -90,13 +116,22 @@ impl Plan {
         let (identity, seed) = plan
             .identity(&before, args.join.as_deref(), asterisk.as_ref().map(realm))
             .await;
+        let host = match identity {
+            Some(_) => plan.unless_obstacle(own_host(&before, args, seed, file.has("peer.advertise"))),
+            None => Some(before.peer_advertised()),
+        };
+        let resolved = async { host.as_ref()?.resolve().await.ok() }.await.unwrap_or_default();
+        let is_ipv6 = !resolved.is_empty() && resolved.iter().all(SocketAddr::is_ipv6);
         let mut additions = Vec::new();
         let sip = asterisk.as_ref().and_then(|asterisk| {
             keys.extend(plan.layout(asterisk, &before));
-            plan.sip(asterisk, &mut additions)
+            plan.sip(asterisk, is_ipv6, &mut additions)
         });
-        if identity.is_some() {
-            keys.extend(plan.addresses(&before, args, (seed, sip), file.has("peer.advertise")));
+        if let Some(peer) = host.filter(|_| identity.is_some()) {
+            keys.extend(addresses(&peer, sip, args.address.is_some()));
+        }
+        if is_ipv6 && before.peer.listen.host() == "0.0.0.0" {
+            keys.push(("peer.listen", format!("[::]:{}", before.peer.listen.port())));
         }
         keys.retain(|(key, _)| !file.has(key) || *key == "peer.advertise" && args.address.is_some());
         keys.extend(
@@ -110,7 +145,7 @@ impl Plan {
             && args
                 .address
                 .as_ref()
-                .is_some_and(|host| host != config.peer_advertised().host())
+                .is_some_and(|host| host.trim_matches(['[', ']']) != config.peer_advertised().host())
         {
             plan.obstacles.push(format!(
                 "this node has another address: change it in {DEFAULT_FILE}, and omit --address"
@@ -133,8 +168,13 @@ impl Plan {
             plan.steps.push(Step::Configure(file.with(&keys), keys));
         }
         plan.service(&config, identity.is_some())?;
+        if let Some(Step::Join(token)) = identity.as_ref().filter(|_| plan.obstacles.is_empty()) {
+            plan.connect_back(&config, token).await;
+        }
+        let is_new = identity.is_some();
         plan.steps.extend(identity);
         if let Some(asterisk) = &asterisk {
+            plan.protections(asterisk, is_new).await;
             plan.wiring(&config, asterisk, additions).await;
         }
         plan.start(&config);
@@ -191,6 +231,38 @@ impl Plan {
         (token.map(|token| Step::Join(token.to_owned())), seed.ok())
     }
 
+    /// A port that is taken is reported with the others.
+    async fn connect_back(&mut self, config: &Config, token: &str) {
+        let listener = async { tokio::net::TcpListener::bind(config.peer.listen.resolve_one().await?).await };
+        let (Ok(listener), Ok(token)) = (listener.await, token.parse()) else {
+            return;
+        };
+        let address = config.peer_advertised();
+        match self.unless_obstacle(connect_back::request(config, &token, listener).await) {
+            Some(true) => self
+                .found
+                .push(format!("the federation's leader reaches it at {address}")),
+            Some(false) => self
+                .found
+                .push(format!("not checked: the leader's release cannot try {address}")),
+            None => {}
+        }
+    }
+
+    /// A node that exists may work with a policy module of the administrator's; `doctor` judges it.
+    async fn protections(&mut self, asterisk: &Asterisk, is_new: bool) {
+        let selinux = protection::selinux(Path::new(&format!("/proc/{}", asterisk.pid))).await;
+        let confining = selinux.filter(|finding| is_new && finding.grade >= Grade::Warn);
+        (self.obstacles).extend(confining.map(|finding| format!("{}: {}", finding.seen, finding.mend)));
+        for jail in protection::jails().await.unwrap_or_default() {
+            self.found.push(format!(
+                "fail2ban has the jail {}: add the other servers and your offices to its ignoreip, or it may ban them \
+                 while a restarted Asterisk is provisioned",
+                jail.name
+            ));
+        }
+    }
+
     /// The keys that say where Asterisk is.
     fn layout(&mut self, asterisk: &Asterisk, config: &Config) -> Keys {
         let (folder, account) = (asterisk.config_dir.display().to_string(), &asterisk.account);
@@ -231,17 +303,32 @@ impl Plan {
     }
 
     /// Where PJSIP will listen. Adds the lines that give it a port.
-    fn sip(&mut self, asterisk: &Asterisk, additions: &mut Vec<Addition>) -> Option<SocketAddr> {
+    fn sip(&mut self, asterisk: &Asterisk, is_ipv6: bool, additions: &mut Vec<Addition>) -> Option<SocketAddr> {
         let folder = &asterisk.config_dir;
-        let (existing, has_any) = install::udp_transport(folder);
-        if existing.is_none() && (has_any || freepbx::manages(folder)) {
-            self.obstacles
-                .push("calls between servers need a UDP transport for IPv4: add one to PJSIP".to_owned());
+        let (bound, has_any) = install::udp_transports(folder);
+        let find = |is_ipv6| bound.iter().copied().find(|at| at.is_ipv6() == is_ipv6);
+        let (existing, is_managed) = (find(is_ipv6), freepbx::manages(folder));
+        let can_add = !is_managed && (!has_any || is_ipv6 && !bound.is_empty());
+        if (existing.is_none() || find(false).is_none()) && !can_add {
+            let family = if existing.is_none() && is_ipv6 { "IPv6" } else { "IPv4" };
+            (self.obstacles).push(format!(
+                "calls between servers need a UDP transport for {family}: add one to PJSIP"
+            ));
             return None;
         }
         let chan_sip = asterisk.runs("chan_sip.so").then(|| install::chan_sip(folder));
         let (port, unloads) = self.unless_obstacle(files::sip_port(existing.map(|at| at.port()), chan_sip))?;
-        additions.extend(existing.is_none().then_some(Addition::Transports(port)));
+        additions.extend((!has_any).then_some(Addition::Transports(port)));
+        let loopback = Addition::LoopbackTransports(if chan_sip.is_some() { SECOND_SIP_PORT } else { SIP_PORT });
+        additions.extend((has_any && find(false).is_none()).then_some(loopback));
+        additions.extend((is_ipv6 && existing.is_none()).then_some(Addition::Ipv6Transport(port)));
+        let options = parsed(asterisk, "asterisk.conf");
+        if !asterisk.has_entity_id && options.option("options", "entityid").is_none() {
+            let ([a, b, c, d, e], has_options) = (rand::random::<[u8; 5]>(), options.has_section("options"));
+            // A locally administered address, which no interface has.
+            let id = [2, a, b, c, d, e];
+            additions.push(Addition::EntityId { id, has_options });
+        }
         additions.extend((unloads && !modules::is_disabled(folder, "chan_sip.so")).then_some(Addition::NoChanSip));
         let rtp = parsed(asterisk, "rtp.conf");
         let [first, last] = [("rtpstart", "5000"), ("rtpend", "31000")]
@@ -254,37 +341,6 @@ impl Plan {
                 .to_owned(),
         ]);
         existing.or(Some(SocketAddr::from(([0, 0, 0, 0], port))))
-    }
-
-    /// The keys with a new node's addresses. The other servers may not know this host's name, so an IP address is used.
-    fn addresses(
-        &mut self,
-        config: &Config,
-        args: &SetupArgs,
-        (seed, sip): (Option<SocketAddr>, Option<SocketAddr>),
-        is_set: bool,
-    ) -> Keys {
-        let configured =
-            (is_set || !config.peer.listen.is_wildcard()).then(|| config.peer_advertised().host().to_owned());
-        let host = args
-            .address
-            .clone()
-            .or(configured)
-            .or_else(|| Some(host::source_address(seed)?.to_string()));
-        let host = host.ok_or("this host has no default route: give its address with --address".to_owned());
-        let peer = host
-            .and_then(|host| Address::new(&host, config.peer.listen.port()).map_err(|why| format!("--address: {why}")));
-        let Some(peer) = self.unless_obstacle(peer) else {
-            return Keys::new();
-        };
-        let sip = sip.map(|sip| match sip.ip().is_unspecified() || args.address.is_some() {
-            true => peer.with_port(sip.port()).to_string(),
-            false => sip.to_string(),
-        });
-        let sip = sip
-            .filter(|sip| *sip != peer.with_port(5060).to_string())
-            .map(|sip| ("sip.advertise", sip));
-        [("peer.advertise", peer.to_string())].into_iter().chain(sip).collect()
     }
 
     fn account(&mut self, config: &Config, has_asterisk: bool) {
@@ -310,8 +366,11 @@ impl Plan {
                     self.steps.push(Step::Folder(folder))
                 }
                 Ok(_) if folder == config.backup.dir => {}
+                Ok(found) if found.uid() == 0 && datadir::cluster_dir(&config.data_dir).is_dir() => {
+                    self.steps.push(Step::Own(folder))
+                }
                 Ok(_) => self.obstacles.push(format!(
-                    "{} has files, and does not belong to the account {ACCOUNT}",
+                    "{} has files, and does not belong to the account {ACCOUNT}: move them away, or choose another folder",
                     folder.display()
                 )),
             }

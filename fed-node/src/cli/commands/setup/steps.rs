@@ -23,6 +23,8 @@ pub(super) enum Step {
     /// Adds the account to Asterisk's group.
     Group(String),
     Folder(PathBuf),
+    /// A folder that root has filled, as by `fed-node join`.
+    Own(PathBuf),
     /// The text of the configuration file, and its new keys.
     Configure(String, Vec<(&'static str, String)>),
     Program {
@@ -54,6 +56,7 @@ impl fmt::Display for Step {
             Self::Account => write!(f, "create the account {ACCOUNT}"),
             Self::Group(group) => write!(f, "add it to the group {group}, to read Asterisk's configuration"),
             Self::Folder(folder) => write!(f, "create {}", folder.display()),
+            Self::Own(folder) => write!(f, "give {} to the account {ACCOUNT}", folder.display()),
             Self::Configure(_, keys) => {
                 write!(f, "write {DEFAULT_FILE}")?;
                 keys.iter().try_for_each(|(key, value)| write!(f, ", {key} = {value}"))
@@ -65,6 +68,9 @@ impl fmt::Display for Step {
             Self::Join(_) => write!(f, "join the federation (fed-node join)"),
             Self::Append { addition, .. } => match addition {
                 Addition::Transports(port) => write!(f, "add UDP and TCP transports on port {port} to pjsip.conf"),
+                Addition::Ipv6Transport(port) => write!(f, "add a UDP transport for IPv6 on port {port} to pjsip.conf"),
+                Addition::LoopbackTransports(_) => write!(f, "add transports on 127.0.0.1 for fed-node to pjsip.conf"),
+                Addition::EntityId { .. } => write!(f, "add an entityid, which lamps need, to asterisk.conf"),
                 Addition::NoChanSip => write!(
                     f,
                     "add a noload for chan_sip, which has no peers and holds PJSIP's port, to modules.conf"
@@ -147,6 +153,7 @@ impl Step {
                     .and_then(|()| chown(folder, Some(uid), Some(gid)))
                     .map_err(|error| at(folder, &error))
             }
+            Self::Own(folder) => run("chown", &["-R", "--from=root", ACCOUNT, &folder.to_string_lossy()]).map(drop),
             Self::Configure(text, _) => write(Path::new(DEFAULT_FILE), text.as_bytes(), 0o640, Some(account()?.1)),
             Self::Program { from, to } => write(to, &fs::read(from)?, 0o755, None),
             Self::Unit(path, text) => write(Path::new(path), text.as_bytes(), 0o644, None),

@@ -33,6 +33,8 @@ impl StatusView {
             lines.push(format!("voicemail: {problem}; run `fed-node doctor`"));
         }
         lines.extend(fed_node_admin::client::bans::describe(&self.banned));
+        lines.extend(self.findings.iter().map(|finding| finding.line()));
+        lines.extend((!self.findings.is_empty()).then(|| "`fed-node doctor` gives the remedies".to_owned()));
         lines.join("\n")
     }
 

@@ -1,9 +1,9 @@
-// The overview's cards for the test calls and for the warnings of `doctor`.
+// The overview's findings, and its cards for the test calls and for the warnings of `doctor`.
 
 import { call, holds } from "./api.js";
 import { badge, button, capitalize, card, dateTime, empty, failure, h, notice, table, update } from "./dom.js";
 
-/** @import {CallCheck, DoctorReport} from "./types.js" */
+/** @import {CallCheck, DoctorReport, Findings} from "./types.js" */
 
 /** @param {boolean | null | undefined} result */
 const mark = (result) => (typeof result === "boolean" ? badge(result ? "OK" : "Failed", result ? "good" : "bad") : "–");
@@ -20,13 +20,22 @@ function results({ unix_ms, calls, servers, problems }) {
     ...[signalling, audio_out, audio_back, keys].map(mark),
     typeof delay_ms === "number" ? `${delay_ms} ms` : "–",
   ]);
-  const serverRows = servers.map(({ name, sound, queue, mailbox }) => [name, ...[sound, queue, mailbox].map(mark)]);
+  const serverRows = servers.map((of) => [of.name, ...[of.bridge, of.sound, of.queue, of.mailbox].map(mark)]);
   return [
     h("small", {}, `Tested on ${dateTime(Number(unix_ms) / 1000)}`),
     ...problems.map(({ cause, remedy, is_failure }) => problem(cause, remedy, is_failure)),
     calls.length > 0 && table(["Call", "Signalling", "Audio out", "Audio back", "Keys", "Delay"], callRows, ""),
-    table(["Server", "Sound", "Queue", "Mailbox"], serverRows, "No server has an Asterisk."),
+    table(["Server", "Bridge", "Sound", "Queue", "Mailbox"], serverRows, "No server has an Asterisk."),
   ];
+}
+
+/** The problems that the servers report. */
+export async function findingNotices() {
+  /** @type {Findings} */
+  const { findings } = await call("findings");
+  return findings
+    .filter(({ grade }) => ["warn", "fail"].includes(grade))
+    .map(({ node, seen, remedy, grade }) => problem(node ? `at ${node}, ${seen}` : seen, remedy, grade === "fail"));
 }
 
 export function callCheckCard() {

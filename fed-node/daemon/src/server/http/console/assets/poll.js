@@ -9,8 +9,9 @@ const MAX_INTERVAL_MS = 15_000;
  * Runs `load` now and repeatedly while the tab is visible. Returns an element that shows its current error.
  * @param {AbortSignal} signal
  * @param {() => Promise<void>} load
+ * @param {number} intervalMs
  */
-export function poll(signal, load) {
+export function poll(signal, load, intervalMs = INTERVAL_MS) {
   const errors = h("div", { class: "poll-error" });
   async function run() {
     if (signal.aborted) return;
@@ -24,7 +25,7 @@ export function poll(signal, load) {
       (error) => update(errors, failure(error)),
     );
     // Slow requests are repeated less often, so that open consoles do not keep a loaded node busy.
-    setTimeout(run, Math.min(MAX_INTERVAL_MS, INTERVAL_MS + 3 * (performance.now() - started)));
+    setTimeout(run, Math.min(MAX_INTERVAL_MS, intervalMs + 3 * (performance.now() - started)));
   }
   run();
   return errors;

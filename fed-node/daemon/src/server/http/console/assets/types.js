@@ -110,9 +110,11 @@
  * @typedef {object} CallCheck
  * @property {string} unix_ms
  * @property {({from: string, to: string, delay_ms?: number} & Partial<Record<CallPart, boolean>>)[]} calls
- * @property {{name: string, sound?: boolean, queue?: boolean, mailbox?: boolean}[]} servers
+ * @property {{name: string, bridge?: boolean, sound?: boolean, queue?: boolean, mailbox?: boolean}[]} servers
  * @property {{is_failure: boolean, cause: string, remedy: string}[]} problems
  */
+
+/** @typedef {{findings: {node: string, check: string, grade: string, seen: string, remedy: string}[]}} Findings */
 
 /** @typedef {"signalling" | "audio_out" | "audio_back" | "keys"} CallPart */
 

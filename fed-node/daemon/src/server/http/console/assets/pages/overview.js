@@ -1,7 +1,7 @@
 // The live picture of the federation.
 
 import { getStatus, holds, listEvents, listKinds, listServers, runSql } from "../api.js";
-import { callCheckCard, warningsCard } from "../checks.js";
+import { callCheckCard, findingNotices, warningsCard } from "../checks.js";
 import { card, h, heading, notice, timeline, update } from "../dom.js";
 import { setUpCard } from "../first-steps.js";
 import { liveCards } from "../live-cards.js";
@@ -11,6 +11,8 @@ import { serverMap, totalCalls } from "../server-map.js";
 /** @import {Traffic} from "../server-map.js" */
 /** @import {Page, Server, Status} from "../types.js" */
 
+/** Each request makes every server inspect its Asterisk. */
+const FINDINGS_INTERVAL_MS = 10_000;
 const TRAFFIC = "SELECT caller_node, coalesce(callee_node, caller_node), count(*) FROM calls GROUP BY 1, 2";
 
 /** @type {(label: string, value: string | number | undefined, href: string) => HTMLElement} */
@@ -19,8 +21,9 @@ const figure = (label, value, href) =>
 
 /** @param {Page} page */
 export async function overviewPage({ root, signal }) {
-  const [figures, troubles, map, missing, events] = [
+  const [figures, troubles, findings, map, missing, events] = [
     h("div", { class: "figures" }),
+    h("div"),
     h("div"),
     h("div"),
     h("small"),
@@ -67,7 +70,9 @@ export async function overviewPage({ root, signal }) {
     poll(signal, async () => draw({ servers: await listServers() })),
     poll(signal, loadTraffic),
     poll(signal, async () => update(events, timeline(await listEvents({ last: "6" }), "No events yet."))),
+    poll(signal, async () => update(findings, ...(await findingNotices())), FINDINGS_INTERVAL_MS),
     troubles,
+    findings,
     figures,
     h("div", { class: "split" }, card("Servers", map, missing), card("Recent events", events)),
     callCheckCard(),
