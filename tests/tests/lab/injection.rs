@@ -132,7 +132,7 @@ impl Sender<'_> {
                 let mut call = self.phone.call(server, self.number)?;
                 call.wait_answer(DEADLINE)?;
                 let incoming = self.callee.incoming()?;
-                incoming.wait_acknowledged(DEADLINE)?;
+                incoming.rtp().wait_voice(self.phone, DEADLINE)?;
                 incoming.transfer(&format!("sip:{target}@{}", server.ip()))?;
                 call.hang_up()?;
             }

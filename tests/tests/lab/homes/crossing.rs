@@ -63,7 +63,10 @@ pub(super) fn the_caller_keeps_its_recording_caller_id_and_keys(lab: &mut Lab) -
     one.second.connect("*73")?.wait_hang_up(DEADLINE)?;
 
     let (mut call, taken) = (two.first.connect("202")?, callee.incoming()?);
-    taken.transfer(&format!("sip:*102@{}", callee.server))?;
+    // Asterisk sends the answer before it bridges the call, and refuses a transfer until then.
+    hear_each_other((&two.first.phone, call.rtp()), (&callee.phone, taken.rtp()))?;
+    let status = taken.transfer(&format!("sip:*102@{}", callee.server))?;
+    ensure!(status / 100 == 2, "the transfer got {status}");
     call.rtp()
         .wait_prompt("vm-intro", DEADLINE)
         .context("the other site's mailbox")?;

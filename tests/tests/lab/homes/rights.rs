@@ -69,6 +69,7 @@ pub(super) fn no_fraud_by_crossing_to_another_site(lab: &mut Lab) -> Result<()> 
     }
     let mut call = ann.connect("102")?;
     let taken = one.second.incoming()?;
+    taken.rtp().wait_voice(&ann.phone, DEADLINE)?;
     let status = call.transfer(&format!("sip:05550123@{}", ann.server));
     ensure!(
         status.is_err() || status.as_ref().is_ok_and(|status| *status >= 400),
