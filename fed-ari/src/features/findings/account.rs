@@ -74,6 +74,8 @@ pub(super) struct Attempt<'a> {
 pub(super) struct Entry {
     /// Since the last success.
     pub(super) failures: u32,
+    /// How often the last failure has been reported again under its id.
+    pub(super) repeats: u32,
     /// That of the last failure; `None` after a success.
     pub(super) symptom: Option<Symptom>,
     /// When the first and the last of these attempts began.
@@ -111,13 +113,14 @@ impl Account {
             self.entries.retain(|_, entry| entry.last_ms > oldest_kept);
         }
         let entry = self.entries.entry(key).or_default();
-        if symptom.is_some() && !attempt.id.is_empty() && entry.id == attempt.id {
+        if symptom.is_some() && !attempt.id.is_empty() && entry.id == attempt.id && entry.is_recent(attempt.at_ms) {
+            entry.repeats = entry.repeats.saturating_add(1);
             return;
         }
         if symptom.is_none() || entry.failures == 0 || !entry.is_recent(attempt.at_ms) {
             (entry.failures, entry.first_ms) = (0, attempt.at_ms);
         }
-        entry.failures = entry.failures.saturating_add(symptom.is_some().into());
+        (entry.failures, entry.repeats) = (entry.failures.saturating_add(symptom.is_some().into()), 0);
         (entry.symptom, entry.last_ms, entry.id) = (symptom, attempt.at_ms, attempt.id.to_owned());
     }
 
@@ -184,7 +187,8 @@ impl Account {
             }
             // A provider may play early media for long, and so look silent.
             (Subject::Network(_) | Subject::Peer(_), Fate::Silent) => Some(Symptom::Silence),
-            (Subject::Endpoint(_), Fate::Refused(TIMED_OUT)) => return,
+            // The handler of a trunk's call reports a refusal, with the number if that may be the reason.
+            (Subject::Endpoint(_), Fate::Refused(TIMED_OUT)) | (Subject::Trunk(_), Fate::Refused(REJECTED)) => return,
             (_, Fate::Refused(TIMED_OUT)) => Some(Symptom::Silence),
             // A peer passes on the causes of its callees. Only the peer can tell whether the leg has arrived.
             (Subject::Peer(_), Fate::Refused(cause)) => Some(Symptom::Cause(cause)),

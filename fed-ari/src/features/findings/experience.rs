@@ -154,6 +154,16 @@ fn judge(subject: &Subject, aspect: Aspect, entry: &Entry, name: &str) -> Option
                 "check --strip and --prepend of the route against the provider's format, then ask the provider";
             entry.after(UNKNOWN_NUMBERS, Check::CALLS.warn(seen, remedy).guessed(), &[])
         }
+        (Subject::Trunk(_), Aspect::Outgoing, Some(Symptom::Cause(REJECTED)))
+            if entry.failures < IN_A_ROW && entry.repeats >= OFTEN - 1 =>
+        {
+            let calls = entry.repeats.saturating_add(1);
+            let seen =
+                format!("the provider of {name} has refused the last {calls} calls with SIP 403, all to one number");
+            let remedy = provider_remedy(Symptom::Cause(REJECTED));
+            let remedy = format!("call another number; if that works, this one is barred, and otherwise {remedy}");
+            Check::CALLS.warn(seen, remedy).guessed()
+        }
         (Subject::Endpoint(id), Aspect::Outgoing, Some(symptom)) => {
             let seen = format!("{calls} to {name} {}", symptom.text());
             let problem = Check::TRUNKS.warn(seen, provider_remedy(symptom)).guessed();
@@ -445,6 +455,19 @@ mod tests {
         let refused = Some(Symptom::Cause(REJECTED));
         let counts = [("a", refused), ("a", refused), ("b", None), ("b", refused)].map(|(id, of)| note(id, of));
         assert_eq!(counts, [1, 1, 0, 0]);
+    }
+
+    #[test]
+    fn a_number_that_is_refused_again_and_again_is_named_and_does_not_fail_its_trunk() {
+        let (mut server, trunk) = (Server::default(), Subject::Trunk("t".into()));
+        let mut dial = |id| {
+            let (attempt, refused) = (Attempt { id, at_ms: NOW_MS }, Some(Symptom::Cause(REJECTED)));
+            server.0.note(trunk.clone(), Aspect::Outgoing, attempt, refused);
+            server.leg(&trunk, None, Fate::Refused(REJECTED));
+            (server.trunk_failures(&trunk), server.problems().len())
+        };
+        let seen = ["0900", "0900", "0900", "030"].map(&mut dial);
+        assert_eq!(seen, [(1, 0), (1, 0), (1, 1), (2, 0)]);
     }
 
     #[test]

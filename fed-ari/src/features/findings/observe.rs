@@ -6,7 +6,7 @@ use fed_core::{features::site::address_of, ids::DeviceId};
 
 use super::{
     IN_A_ROW, State,
-    account::{Aspect, Attempt, Entry, Subject, Symptom, network},
+    account::{Aspect, Attempt, Entry, REJECTED, Subject, Symptom, network},
     now_ms,
 };
 use crate::{
@@ -97,6 +97,12 @@ impl Services {
         let call = self.calls(|model| model.channel(caller).map(|channel| channel.call.clone()));
         let subject = Subject::Trunk(trunk.to_owned());
         self.record(subject, Aspect::Outgoing, &call.unwrap_or_default(), symptom);
+    }
+
+    /// A provider answers 403 for a barred number too, so the same number twice counts once.
+    pub(crate) fn note_forbidden_number(&self, trunk: &str, number: &str) {
+        let symptom = Some(Symptom::Cause(REJECTED));
+        self.record(Subject::Trunk(trunk.to_owned()), Aspect::Outgoing, number, symptom);
     }
 
     /// The same number twice counts once.

@@ -92,6 +92,7 @@ pub(super) async fn ended(cx: &mut Context<'_>) -> Result<Step> {
     };
     // The model has only the cause: it takes a callee's decline for a refusal, and cannot tell silence from early media.
     match ending {
+        None if code == Some(403) => cx.services.note_forbidden_number(&trunk, &number),
         None => cx.services.note_attempt(&trunk, cx.channel_name(), symptom),
         Some(Ending::FAILED) if status != "ANSWER" && progressed.is_empty() => {
             cx.services.note_attempt(&trunk, cx.channel_name(), symptom);

@@ -60,7 +60,7 @@ impl Services {
                     let (seen, plain) = (format!("trunk {id} is {state}: {seen}"), remedy.strip_prefix(GUESS));
                     match (plain, calls) {
                         (None, _) => Check::TRUNKS.fail(seen, remedy),
-                        // A caller may have dialled one bad number twice.
+                        // Both calls may have failed for their numbers.
                         (Some(remedy), Some((..=IN_A_ROW, _))) => Check::TRUNKS.warn(seen, remedy).guessed(),
                         (Some(remedy), _) => Check::TRUNKS.fail(seen, remedy).guessed(),
                     }

@@ -10,6 +10,7 @@ use super::exam::{findings, names};
 use super::outcome;
 use crate::support::carrier::{self, Scripted, contains, refused, talk};
 use crate::support::parties::speak_for;
+use crate::support::records::numbered;
 use crate::support::{DEADLINE, Roles, User, no_channels};
 use crate::topologies::Topology;
 
@@ -100,6 +101,9 @@ pub(super) fn an_ordinary_office_has_no_finding_and_a_refusing_provider_shows_in
 
     provider.phone.behave(Behaviour::Refuse(403));
     (0..3).try_for_each(|_| refused(ann.call(&outside)?, 503))?;
+    says(t.far, "doctor", (9, "the last 3 calls with SIP 403, all to one number"))?;
+    ensure!(!findings(t.near, "doctor")?.contains("emergency"));
+    (1..3).try_for_each(|digit| refused(ann.call(&format!("{outside}{digit}"))?, 503))?;
     let seen = format!("at h1, trunk {} is rejected", provider.trunk);
     eventually(DEADLINE, || says(t.far, "status", (0, &seen)))?;
     says(t.far, "doctor", (10, &seen))?;
@@ -112,6 +116,65 @@ pub(super) fn an_ordinary_office_has_no_finding_and_a_refusing_provider_shows_in
     provider.phone.forget_incoming();
     talk(ann.call(&outside)?, &ann.phone, &provider.phone)?;
     eventually(DEADLINE, || is_clear(t.third))
+}
+
+/// Twelve pairs call without a pause, across all servers. Every other callee is behind NAT.
+pub(super) fn a_busy_office_has_no_finding(lab: &mut Lab) -> Result<()> {
+    let t = &Roles::new(lab, 0, 1);
+    let pair = |index: usize| {
+        let (caller, mut callee) = (t.user("ann", &t.lab.hosts[index % 3], "")?, t.offline_user("bob", "")?);
+        if index.is_multiple_of(2) {
+            callee.phone.use_private_address();
+        }
+        t.register(&mut callee, &t.lab.hosts[index / 4])?;
+        Ok((caller, callee))
+    };
+    let pairs = (0..12).map(pair).collect::<Result<Vec<_>>>()?;
+    let work = |(caller, callee): &(User, User)| {
+        callee.phone.behave(Behaviour::Answer);
+        (0..5).try_for_each(|_| talk(caller.call(&callee.number)?, &caller.phone, &callee.phone).map(drop))?;
+        long_call(caller, callee)?;
+        callee.phone.behave(Behaviour::Refuse(486));
+        (0..3).try_for_each(|_| refused(caller.call(&callee.number)?, 486))?;
+        callee.phone.forget_incoming();
+        refused(caller.call("59999")?, 404)
+    };
+    std::thread::scope(|scope| {
+        let start = |pair| scope.spawn(move || (0..4).try_for_each(|_| work(pair)));
+        let workers = Vec::from_iter(pairs.iter().map(start));
+        while !workers.iter().all(|worker| worker.is_finished()) {
+            is_clear(t.third)?;
+        }
+        workers.into_iter().try_for_each(|of| of.join().expect("no panic"))
+    })?;
+    is_clear(t.third)
+}
+
+pub(super) fn muted_listeners_are_no_finding_and_a_provider_that_takes_no_number_is_one(lab: &mut Lab) -> Result<()> {
+    let t = &Roles::new(lab, 0, 1);
+    let (_, room) = numbered(t, "room", &format!("--node {}", t.far.name))?;
+    let ann = t.user("ann", t.far, "")?;
+    let listeners = [t.near, t.near, t.far, t.far].map(|host| t.user("listener", host, ""));
+    let listeners = listeners.into_iter().collect::<Result<Vec<_>>>()?;
+    listeners.iter().for_each(|listener| listener.phone.mute());
+    let calls = listeners.iter().chain([&ann]).map(|user| user.connect(&room));
+    let mut calls = calls.collect::<Result<Vec<_>>>()?;
+    speak_for(calls[listeners.len()].rtp(), LONG_CALL_PACKETS)?;
+    is_clear(t.third)?;
+    calls.iter_mut().try_for_each(|call| call.hang_up())?;
+
+    let provider = Scripted::new(t, &[t.near], "")?;
+    let prefix = carrier::route(t, &format!("--trunk {}", provider.trunk))?;
+    let dial = |digit: u8| ann.call(&format!("{prefix}555010{digit}"));
+    provider.phone.behave(Behaviour::Refuse(480));
+    (0..5).try_for_each(|_| dial(0)?.wait_refusal(DEADLINE).map(drop))?;
+    is_clear(t.third)?;
+    (1..5).try_for_each(|digit| dial(digit)?.wait_refusal(DEADLINE).map(drop))?;
+    says(t.third, "doctor", (9, "has refused the last 5 number(s)"))?;
+    provider.phone.behave(Behaviour::Answer);
+    provider.phone.forget_incoming();
+    talk(dial(0)?, &ann.phone, &provider.phone)?;
+    is_clear(t.third)
 }
 
 pub(super) fn a_phone_hears_its_echo_and_is_tested_on_request(t: &Roles<'_>) -> Result<()> {

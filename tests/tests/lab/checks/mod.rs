@@ -12,7 +12,7 @@ use fed_tests::lab::{Host, Lab, all_objects, run};
 use fed_tests::phone::Transport;
 use serde_json::Value;
 
-use crate::runner::{Case, at_edge, full, gate};
+use crate::runner::{Case, at_edge, full, gate, stress};
 use crate::support::office::{add, ringing_user, takes};
 use crate::support::{DEADLINE, Roles};
 use crate::topologies::{EMPTY, OFFICE, PAIR};
@@ -36,6 +36,12 @@ pub(crate) fn cases() -> Vec<Case> {
             .consuming(),
         gate(&experience::OBSERVED)
             .once(experience::an_ordinary_office_has_no_finding_and_a_refusing_provider_shows_in_every_tool)
+            .consuming(),
+        stress(&experience::OBSERVED)
+            .once(experience::a_busy_office_has_no_finding)
+            .consuming(),
+        full(&experience::OBSERVED)
+            .once(experience::muted_listeners_are_no_finding_and_a_provider_that_takes_no_number_is_one)
             .consuming(),
         gate(&OFFICE).both(experience::a_phone_hears_its_echo_and_is_tested_on_request),
         at_edge().far(experience::a_phone_hears_its_echo_and_is_tested_on_request),
