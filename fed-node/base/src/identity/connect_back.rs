@@ -29,7 +29,7 @@ const UNSUPPORTED: &str = "joining requires a token";
 pub struct ConnectBack {
     #[prost(bytes = "bytes", tag = "110")]
     pub application: Bytes,
-    /// What the server sends to whoever connects.
+    /// What the server sends on every connection.
     #[prost(fixed64, tag = "111")]
     nonce: u64,
 }

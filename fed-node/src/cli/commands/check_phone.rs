@@ -16,7 +16,7 @@ pub(in crate::cli) fn extend(root: Command) -> Command {
             .about("Ring a phone, and test its audio in both directions")
             .long_about(
                 "Ring a phone, and test its audio in both directions.\n\n\
-             Whoever answers is asked to press 5. Exits with 10 if the call or its audio fails, and with 9 if nobody\n\
+             The callee is asked to press 5. Exits with 10 if the call or its audio fails, and with 9 if nobody\n\
              answers or nothing confirms that the phone hears the server.",
             );
         check.subcommand(phone.arg(who.help("A user, a number or a device")))
