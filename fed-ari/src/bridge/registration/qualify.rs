@@ -89,8 +89,7 @@ impl QualifyFilter {
         if let Some(Doubt::Inherited { expiry }) = doubt
             && !is_stand_in(uri)
             && let (Ok(device), Ok(uri)) = (DeviceId::new(aor), ContactUri::new(uri))
-            // A deletion counts its events in order.
-            && !registrations.queue().devices.get(&device).is_some_and(DeviceState::awaits_removal)
+            && let Some(was_evicting) = prepare_read(registrations.queue().devices.get_mut(&device), &uri)
         {
             let arrival = Arrival {
                 at: event_time(timestamp),
@@ -105,11 +104,23 @@ impl QualifyFilter {
                     && Contact::from_fields(device.as_str(), uri.as_str(), &fields).expires_unix_s != Some(expiry)
                 {
                     registrations.feed(&device, Input::ContactUp(uri, arrival));
+                } else if was_evicting {
+                    registrations.superseded(&device, &uri);
                 }
             });
         } else if doubt != Some(Doubt::Unqualified) {
             registrations.contact_changed(aor, uri, status, timestamp);
         }
+    }
+}
+
+/// Keeps an eviction from deleting the contact before its expiry has been read, and returns whether it has stopped one.
+/// `None` if a deletion has begun, which counts its events in order.
+fn prepare_read(device: Option<&mut DeviceState>, uri: &ContactUri) -> Option<bool> {
+    match device {
+        Some(device) if device.awaits_removal() => None,
+        Some(device) => Some(device.interrupt_eviction(uri)),
+        None => Some(false),
     }
 }
 

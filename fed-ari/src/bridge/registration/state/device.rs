@@ -139,6 +139,13 @@ impl DeviceState {
         self.contacts.iter().any(|contact| contact.echoes.awaits_removal())
     }
 
+    /// Stops an eviction of the contact before its first write, as a REGISTER does. Returns whether there was one.
+    pub(crate) fn interrupt_eviction(&mut self, uri: &ContactUri) -> bool {
+        let is_evicted = |contact: &&mut ContactState| contact.uri == *uri && contact.state == State::Stale;
+        let contact = self.contacts.iter_mut().find(is_evicted);
+        contact.map(|contact| contact.epoch += 1).is_some()
+    }
+
     /// Whether the state can be dropped, given the local replica's revision.
     pub(crate) fn is_empty(&self, applied: Revision) -> bool {
         self.contacts.is_empty() && !self.is_ahead_of(applied)

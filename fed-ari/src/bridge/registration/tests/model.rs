@@ -39,6 +39,8 @@ pub(super) enum Move {
     /// The oldest event arrives.
     Event,
     LoseEvent,
+    /// The oldest event may be a qualify, so it is withheld while its contact is read.
+    DoubtEvent,
     /// The running job takes effect or, if it has, its response arrives.
     Work,
     /// The running job, or its response, times out.
@@ -218,6 +220,10 @@ impl World {
                 }
             }
             Move::LoseEvent => drop(node.events.pop_front()?),
+            Move::DoubtEvent => {
+                let (uri, ..) = node.events.pop_front()?;
+                node.queue.devices.get_mut(&alice())?.interrupt_eviction(&uri);
+            }
             Move::Work => match node.job.take() {
                 Some(job) => self.nodes[n].response = Some(self.perform(n, job)),
                 None => {

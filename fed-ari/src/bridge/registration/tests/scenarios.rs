@@ -11,6 +11,12 @@ type Case = (&'static str, &'static str, &'static str, &'static str);
 /// Races that occur on real Asterisk under load.
 const RACES: &[Case] = &[
     (
+        "a contact is not deleted while its refresh is being told from a qualify",
+        "+a settle wait:11000 1 +b events run 0 | replicate +a doubt run ?a",
+        "sync a",
+        "0a",
+    ),
+    (
         "a contact that a resync deletes before its event arrives is restored",
         "1 +b settle 0 reconnect +a | check run events run",
         "offer a, sync a, read a, expire a, delete a, read a, restore a",
@@ -239,6 +245,7 @@ fn run(max_contacts: u8, (name, script, jobs, registered): &Case) -> Option<Stri
             "job" => must(&[Move::Work, Move::Work]),
             "fail" => must(&[Move::Fail]),
             "lose" => must(&[Move::LoseEvent]),
+            "doubt" => must(&[Move::DoubtEvent]),
             "reconnect" => must(&[Move::Reconnect]),
             "list" => must(&[Move::RequestCheck, Move::Check]),
             "apply" => must(&[Move::Check]),
