@@ -133,7 +133,7 @@ async fn fail2ban(known: &Known) -> Option<Finding> {
         return runs.then(|| skipped("it runs, and only root can ask it"));
     };
     let (Some(client), Ok(node)) = (known.client.as_ref(), &known.facts.node) else {
-        return (!jails.is_empty()).then(|| skipped("fed-node does not answer"));
+        return (!jails.is_empty()).then(|| super::checks::no_answer(&known.facts));
     };
     let mut users = BTreeMap::<IpAddr, (String, usize)>::new();
     let Ok(Ok(devices)) = timeout(TIMEOUT, all_devices(client, "", false)).await else {

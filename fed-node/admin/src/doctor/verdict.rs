@@ -31,6 +31,7 @@ pub(super) async fn gather(client: Option<&crate::client::Client>, facts: &super
             Ok(_) => "the node runs an earlier release, or is starting".to_owned(),
             Err(why) => why,
         },
+        None if super::checks::is_edge(facts) => "`fed-node doctor` at a member shows those of this edge".to_owned(),
         None => "fed-node does not answer".to_owned(),
     };
     let mut own = Inspection::default();

@@ -127,7 +127,7 @@ fn an_edge_holds_no_key_and_only_its_own_users_digests(lab: &mut Lab) -> Result<
 fn doctor_finds_a_healthy_edge_unbroken_and_a_stopped_one_broken(lab: &mut Lab) -> Result<()> {
     let node = lab.hosts[EDGES[1]].node_mut()?;
     // `try_run` would pass --server.
-    let doctor = format!("{} doctor", node.shell());
+    let doctor = format!("{} doctor --all", node.shell());
     let report = || {
         anyhow::Ok(String::from_utf8(
             Command::new("sh").args(["-c", &doctor]).output()?.stdout,
@@ -136,6 +136,7 @@ fn doctor_finds_a_healthy_edge_unbroken_and_a_stopped_one_broken(lab: &mut Lab) 
     eventually(DEADLINE, || {
         let report = report()?;
         ensure!(report.contains("is serving") && !report.contains("FAIL"), "{report}");
+        ensure!(!report.contains("fed-node does not answer"), "{report}");
         Ok(())
     })?;
     node.process()?.stop(DEADLINE)?;

@@ -23,7 +23,7 @@ pub static CHECKS: [&[Check]; 6] = [
 ];
 
 /// Whether this host runs an edge node, which cannot be asked.
-fn is_edge(facts: &Facts) -> bool {
+pub(super) fn is_edge(facts: &Facts) -> bool {
     facts
         .node
         .as_ref()
@@ -31,7 +31,7 @@ fn is_edge(facts: &Facts) -> bool {
 }
 
 /// The finding of a check that needs the node's client API.
-fn no_answer(facts: &Facts) -> Finding {
+pub(super) fn no_answer(facts: &Facts) -> Finding {
     super::skipped(match is_edge(facts) {
         true => "an edge node has no client API",
         false => "fed-node does not answer",
