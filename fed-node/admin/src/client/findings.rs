@@ -1,7 +1,7 @@
 //! The servers' findings, from which `doctor`, `health`, `status` and `where` draw their verdicts.
 
 use fed_proto::client as pb;
-use fed_proto::client::checks_client::ChecksClient;
+use fed_proto::client::diagnosis_client::DiagnosisClient;
 use serde::Serialize;
 
 use super::Client;
@@ -79,7 +79,7 @@ impl Finding {
 pub async fn of(client: &Client, nodes: Vec<String>, is_thorough: bool) -> Result<Vec<Finding>, String> {
     let mut request = pb::ListFindingsRequest::default();
     (request.nodes, request.is_thorough) = (nodes, is_thorough);
-    match ChecksClient::new(client.channel()).list_findings(request).await {
+    match DiagnosisClient::new(client.channel()).list_findings(request).await {
         Ok(reply) => Ok(reply.into_inner().findings.into_iter().map(Into::into).collect()),
         Err(status) if status.code() == tonic::Code::Unimplemented => Ok(Vec::new()),
         Err(status) => Err(fed_node_base::Failure::of_read(status).message),

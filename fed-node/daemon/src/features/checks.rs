@@ -11,7 +11,7 @@ use crate::server::http::api::routes::{Verb, route};
 use crate::service::error::damaged;
 use crate::service::{ApiService, Caller, ServiceError, ServiceResult};
 
-pub(super) const FEATURE: Feature = Feature::new(&[CHECKS]).with_routes(&[
+pub(super) const FEATURE: Feature = Feature::new(&[CHECKS, DIAGNOSIS]).with_routes(&[
     route(Verb::Post, "/v1/checks/calls", "CheckCalls"),
     route(Verb::Get, "/v1/checks/calls", "LastCallCheck"),
     route(Verb::Post, "/v1/checks/phone", "CheckPhone"),
@@ -23,9 +23,13 @@ api! {
     CHECKS = checks_server::{Checks, ChecksServer} {}
     CheckCalls: check_calls(pb::CheckCallsRequest) -> pb::CallCheck, Operator, Audited;
     LastCallCheck: last_call_check(pb::LastCallCheckRequest) -> pb::CallCheck, Reader, Unaudited;
+    ListRefusals: list_refusals(pb::ListRefusalsRequest) -> pb::ListRefusalsReply, Operator, Unaudited;
+}
+
+api! {
+    DIAGNOSIS = diagnosis_server::{Diagnosis, DiagnosisServer} {}
     CheckPhone: check_phone(pb::CheckPhoneRequest) -> pb::CallCheck, Operator, Audited;
     ListFindings: list_findings(pb::ListFindingsRequest) -> pb::ListFindingsReply, Reader, Unaudited;
-    ListRefusals: list_refusals(pb::ListRefusalsRequest) -> pb::ListRefusalsReply, Operator, Unaudited;
 }
 
 impl ApiService {

@@ -4,7 +4,7 @@ use clap::{Arg, Command};
 use fed_node_admin::client::Client;
 use fed_node_base::{Failure, Outcome, talk};
 use fed_proto::client as pb;
-use fed_proto::client::checks_client::ChecksClient;
+use fed_proto::client::diagnosis_client::DiagnosisClient;
 
 use super::check_calls::report;
 use crate::cli::{Intent, table};
@@ -36,6 +36,6 @@ pub(crate) async fn run(client: &Client, who: String, intent: Intent) -> Outcome
     talk!("calling {who}: answer, and press 5");
     let mut request = pb::CheckPhoneRequest::default();
     request.user = who;
-    let reply = ChecksClient::new(client.channel()).check_phone(request).await;
+    let reply = DiagnosisClient::new(client.channel()).check_phone(request).await;
     report(&reply.map_err(Failure::of_read)?.into_inner(), intent)
 }
