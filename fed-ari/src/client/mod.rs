@@ -24,6 +24,7 @@ mod recordings;
 mod registrations;
 mod shadows;
 mod system;
+mod turn;
 mod version;
 
 use std::sync::Arc;
@@ -49,6 +50,7 @@ pub(crate) use realtime::{ENDPOINT_EVENT, Listener};
 pub use system::{AsteriskInfo, MODULES_NEEDED, Module};
 use tokio::sync::Semaphore;
 use tower::util::AndThenLayer;
+pub(crate) use turn::{ContactOwner, Turn};
 pub use version::{AsteriskVersion, InvalidVersion};
 
 /// A handle on one Asterisk; clones share the connection pool.
@@ -71,7 +73,7 @@ struct Inner {
     scratch: tokio::sync::Mutex<()>,
     shadows: shadows::Shadows,
     unverified: shadows::Unverified,
-    endpoint_written: Mutex<Option<std::time::SystemTime>>,
+    contact_owner: Mutex<Option<std::sync::Weak<dyn ContactOwner>>>,
 }
 
 /// REST calls about objects at the same time; further ones wait. Asterisk has a queue of ten for new connections (`main/tcptls.c`), a thread for each, and
@@ -122,7 +124,7 @@ impl AriClient {
             inner: Arc::new(Inner {
                 scratch: tokio::sync::Mutex::default(),
                 shadows: Mutex::default(),
-                endpoint_written: Mutex::default(),
+                contact_owner: Mutex::default(),
                 password: Mutex::new(config.password.clone()),
                 config,
                 http,

@@ -135,17 +135,9 @@ impl AriClient {
         if let Some(store) = self.store_for(object_type).await? {
             return self.store_auth(store, id, tuples.into()).await;
         }
-        if object_type == ObjectType::Endpoint {
-            *self.inner.endpoint_written.lock() = Some(SystemTime::now());
-        }
         let body = serde_json::json!({ "fields": tuples });
         let tuples: Vec<ConfigTuple> = self.fetch(call(Method::PUT, object_type, id).body(body)).await?;
         Ok(tuples.into())
-    }
-
-    /// When this client last began to write an endpoint.
-    pub(crate) fn endpoint_written(&self) -> Option<SystemTime> {
-        *self.inner.endpoint_written.lock()
     }
 
     /// The object's fields, or `None` where there is no such object.

@@ -7,7 +7,6 @@ mod backlog;
 mod contact_list;
 pub(super) mod drift;
 mod peers;
-mod qualify;
 mod queue;
 pub(super) mod resync;
 mod sources;
@@ -19,7 +18,6 @@ pub(super) mod watermark;
 mod worker;
 
 pub(super) use contact_list::list_all;
-pub(super) use qualify::QualifyFilter;
 pub(super) use sources::follow_peers;
 pub use worker::Heard;
 pub(super) use worker::Registrations;

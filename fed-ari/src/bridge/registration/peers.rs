@@ -1,45 +1,86 @@
-//! Asks other nodes how long ago phones registered there.
+//! Asks other nodes for their evidence about a device's contacts, and answers them.
 
 use std::{
-    collections::BTreeMap,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
-use fed_core::ids::NodeId;
+use fed_core::ids::DeviceId;
 use futures::future::join_all;
+use tokio::time::sleep;
 
-use super::state::{Age, Ages, Rival};
-use crate::port::{MapPort, Registration};
+use super::{
+    Heard,
+    state::{Answer, Answers, Evidence, Rival},
+};
+use crate::{
+    port::{MapPort, Registration},
+    runtime::peers::{PeerError, PeerRequest, Peers, Senders},
+};
+
+const EVIDENCE: PeerRequest<Registration, Evidence> = PeerRequest::new("registration-evidence", Senders::Members);
 
 /// How long a node is retried: connections take a moment to return after a partition heals.
 const DEADLINE: Duration = Duration::from_secs(3);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(500);
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// Sends one request per node. Omits rivals whose node is unreachable or does not know their age.
-pub(super) async fn ages(port: &dyn MapPort, rivals: Vec<Rival>) -> Ages {
-    let mut by_node: BTreeMap<NodeId, Vec<Registration>> = BTreeMap::new();
-    for (node, registration) in rivals {
-        by_node.entry(node).or_default().push(registration);
-    }
-    let requests = by_node
-        .into_iter()
-        .map(|(node, registrations)| ask(port, node, registrations));
-    join_all(requests).await.into_iter().flatten().collect()
+pub(super) fn serve(peers: &Peers, heard: Arc<Heard>) {
+    peers.handle(EVIDENCE, move |_, registration| {
+        std::future::ready(Ok(heard.evidence(&registration)))
+    });
 }
 
-async fn ask(port: &dyn MapPort, node: NodeId, registrations: Vec<Registration>) -> Ages {
+/// Omits rivals whose node is unreachable.
+pub(super) async fn ask(port: &dyn MapPort, peers: Option<&Peers>, device: &DeviceId, rivals: Vec<Rival>) -> Answers {
     let deadline = Instant::now() + DEADLINE;
-    while Instant::now() < deadline {
-        let asked = Instant::now();
-        if let Some(ages) = port.heard(node, &registrations, ATTEMPT_TIMEOUT).await {
-            let round_trip = asked.elapsed();
-            let answers = registrations.into_iter().zip(ages);
-            return answers
-                .filter_map(|(registration, age)| age.map(|age| ((node, registration), Age { asked, round_trip, age })))
-                .collect();
+    let ask = async |rival: Rival| {
+        while Instant::now() < deadline {
+            let asked = Instant::now();
+            if let Some(evidence) = attempt(port, peers, device, &rival).await {
+                let round_trip = asked.elapsed();
+                return Some((
+                    rival,
+                    Answer {
+                        asked,
+                        round_trip,
+                        evidence,
+                    },
+                ));
+            }
+            sleep(RETRY_DELAY).await;
         }
-        tokio::time::sleep(RETRY_DELAY).await;
+        None
+    };
+    join_all(rivals.into_iter().map(ask))
+        .await
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+async fn attempt(
+    port: &dyn MapPort,
+    peers: Option<&Peers>,
+    device: &DeviceId,
+    (node, uri): &Rival,
+) -> Option<Evidence> {
+    let registration = (device.clone(), uri.clone());
+    if let Some(peers) = peers {
+        match peers.ask(*node, EVIDENCE, &registration, ATTEMPT_TIMEOUT).await {
+            Ok(evidence) => return Some(evidence),
+            Err(PeerError::Unreachable(_)) => return None,
+            Err(_) => {}
+        }
     }
-    Ages::new()
+    // An earlier release and Kamailio report only the age, and an edge may ask for nothing else.
+    let age = port
+        .heard(*node, &[registration], ATTEMPT_TIMEOUT)
+        .await?
+        .pop()
+        .flatten();
+    Some(Evidence {
+        age_us: age.and_then(|age| age.as_micros().try_into().ok()),
+        remaining_us: None,
+    })
 }

@@ -116,20 +116,14 @@ impl Queue {
         !self.is_resyncing()
             && !self.batch_running
             && self.by_device.is_empty()
-            && self.devices.values().all(DeviceState::is_settled)
+            && !self.devices.values().any(DeviceState::is_busy)
     }
 
-    /// Drops expired state. Call it only between batches: tombstones are what marks a listing as outdated.
+    /// Drops expired state. Call it only between batches: a contact's entry is what marks a listing as outdated.
     pub(super) fn expire(&mut self, applied: Revision, now: Instant) {
-        let mut lost_events = Vec::new();
-        self.devices.retain(|device, state| {
-            if state.expire(now) {
-                lost_events.push(device.clone());
-            }
+        self.devices.retain(|_, state| {
+            state.expire(now);
             !state.is_empty(applied)
         });
-        for device in &lost_events {
-            self.schedule(device, When::Now, now);
-        }
     }
 }

@@ -25,7 +25,7 @@ use super::{
     drift::device_ids,
     peers,
     queue::{Batch, MANY},
-    state::{Action, DeviceState, Failure, Input, Job, Listing, Outcome},
+    state::{Action, Failure, Input, Job, Listing, Outcome},
     watermark::Watermark,
     worker::Registrations,
 };
@@ -122,15 +122,14 @@ async fn check(
     watermark: &Watermark,
     status: &watch::Sender<BridgeStatus>,
 ) -> Result<(), CheckError> {
-    let (port, full, began) = (&*registrations.port, batch.full, registrations.now());
+    let (port, began) = (&*registrations.port, registrations.now());
     let (found, started) = (list(registrations, batch, status).await?, began.at);
-    for (device, contacts) in &found {
-        registrations.observe(device, contacts.iter().map(|contact| &contact.uri), began);
-        consume_budget().await;
-    }
     let (devices, listing) = (found.len(), started.elapsed());
     // Open the session after the listing: other nodes send calls here from then on.
     if batch.first {
+        registrations
+            .peers()
+            .inspect(|peers| peers::serve(peers, Arc::clone(&registrations.heard)));
         let session = Some(open_session(port).await?);
         let mut node = registrations.node.lock();
         node.online &= node.session == session;
@@ -146,23 +145,6 @@ async fn check(
         return Ok(());
     }
 
-    let mut rivals = Vec::new();
-    for device in found.keys() {
-        if registrations
-            .queue()
-            .devices
-            .get(device)
-            .is_some_and(DeviceState::has_contacts)
-        {
-            let map = registrations.bindings(device);
-            let needs_ages = |state: &DeviceState| state.needs_ages(&map);
-            if registrations.queue().devices.get(device).is_some_and(needs_ages) {
-                rivals.extend(map.rivals());
-            }
-            consume_budget().await;
-        }
-    }
-    let ages = Arc::new(peers::ages(port, rivals).await);
     let watermark = watermark.at(snapshot.revision);
     registrations.node.lock().online = true;
 
@@ -175,17 +157,14 @@ async fn check(
         while proposals.pending.len() < CHUNK
             && let Some((device, contacts)) = found.next()
         {
-            let ages = Arc::clone(&ages);
-            proposals.step(
-                device,
-                Input::Listed(Listing {
-                    contacts,
-                    started,
-                    full,
-                    watermark,
-                    ages,
-                }),
-            );
+            let polled = registrations.untracked.lock().listed(&device, &contacts, began);
+            let listing = Listing {
+                contacts,
+                started,
+                after: polled.or(watermark),
+                is_check: true,
+            };
+            proposals.step(device, Input::Listed(listing));
             consume_budget().await;
         }
         if proposals.pending.is_empty() {

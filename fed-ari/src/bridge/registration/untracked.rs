@@ -1,4 +1,4 @@
-//! Derives contact events from listings, for the realtime devices that Asterisk has loaded but does not track yet.
+//! Polls the contacts of the realtime devices that Asterisk has loaded but does not track yet.
 //!
 //! Tracking a device costs Asterisk several REGISTERs' worth, so in a storm it falls minutes behind.
 
@@ -10,14 +10,14 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use fed_core::ids::{ContactUri, DeviceId};
+use fed_core::ids::{ContactUri, DeviceId, Revision};
 use tokio::{task::coop::consume_budget, time::sleep};
 
 use super::{
     Registrations, contact_list,
-    state::{Arrival, Input},
+    state::{Arrival, Input, Listing},
 };
-use crate::classic::Driver;
+use crate::{classic::Driver, client::Contact};
 
 const POLL: Duration = Duration::from_secs(1);
 
@@ -26,37 +26,27 @@ const FEW: usize = 32;
 
 /// For each device, when its last listing began and what it found. `None` if the next listing is only a baseline.
 #[derive(Default)]
-pub(super) struct Untracked(HashMap<DeviceId, (Arrival, Option<Vec<ContactUri>>)>);
-
-/// The difference between two listings of a device.
-struct Difference {
-    /// The new contacts registered after this.
-    since: Arrival,
-    added: Vec<ContactUri>,
-    has_removal: bool,
-}
+pub(super) struct Untracked(HashMap<DeviceId, (Arrival, Option<Vec<String>>)>);
 
 impl Untracked {
-    /// `None` if the device is tracked, or the listing is outdated or the baseline.
-    fn listed(&mut self, device: &DeviceId, uris: Vec<ContactUri>, began: Arrival) -> Option<Difference> {
+    /// If the contacts differ from those of the previous listing, the revision at which that began. `None` also if the
+    /// device is tracked, or the listing is outdated or the baseline.
+    pub(super) fn listed(&mut self, device: &DeviceId, contacts: &[Contact], began: Arrival) -> Option<Revision> {
         let last = self.0.get_mut(device).filter(|(since, _)| since.at <= began.at)?;
+        let mut uris = Vec::from_iter(contacts.iter().map(|contact| contact.uri.clone()));
+        uris.retain(|uri| Driver::of_contact(uri).is_none());
+        uris.sort_unstable();
         let (since, before) = mem::replace(last, (began, Some(uris.clone())));
-        let before = before?;
-        Some(Difference {
-            since,
-            added: uris.iter().filter(|uri| !before.contains(uri)).cloned().collect(),
-            has_removal: before.iter().any(|uri| !uris.contains(uri)),
-        })
+        (before? != uris).then_some(since.basis)
     }
 
-    /// Notes that the bridge has deleted a contact. Returns whether its event will be missing.
-    pub(super) fn deleted(&mut self, device: &DeviceId, uri: &ContactUri, now: Instant) -> bool {
-        let Some((since, uris)) = self.0.get_mut(device) else {
-            return false;
-        };
-        since.at = now;
-        uris.iter_mut().for_each(|uris| uris.retain(|other| other != uri));
-        true
+    /// Notes that the bridge has deleted a contact.
+    pub(super) fn deleted(&mut self, device: &DeviceId, uri: &ContactUri, now: Instant) {
+        if let Some((since, uris)) = self.0.get_mut(device) {
+            since.at = now;
+            uris.iter_mut()
+                .for_each(|uris| uris.retain(|other| other != uri.as_str()));
+        }
     }
 }
 
@@ -82,8 +72,8 @@ impl Registrations {
             self.now(),
             matches!(self.untracked.lock().0.get(device), Some((_, Some(_)))),
         );
-        match self.client.contact_uris(device.as_str()).await {
-            Ok(Some(uris)) if is_observed => self.observe(device, &uris, began),
+        match self.client.live_contacts([device.to_string()]).await {
+            Ok(found) if is_observed && found.unread.is_empty() => self.observe(device, found.contacts, began),
             _ => self.check_now(device),
         }
         self.stop_observing(device);
@@ -94,29 +84,16 @@ impl Registrations {
     }
 
     /// Takes a listing of a device's contacts. Does nothing if Asterisk tracks the device.
-    pub(super) fn observe<'a>(
-        self: &Arc<Self>,
-        device: &DeviceId,
-        uris: impl IntoIterator<Item = &'a String>,
-        began: Arrival,
-    ) {
-        let uris = uris.into_iter().filter(|uri| Driver::of_contact(uri).is_none());
-        let uris = Vec::from_iter(uris.filter_map(|uri| ContactUri::new(uri.as_str()).ok()));
-        let Some(difference) = self.untracked.lock().listed(device, uris, began) else {
-            return;
-        };
-        for uri in difference.added {
-            let registered = self
-                .queue()
-                .devices
-                .get(device)
-                .and_then(|state| state.registered(&uri));
-            if registered < Some(difference.since.at) {
-                self.feed(device, Input::ContactUp(uri, difference.since));
-            }
-        }
-        if difference.has_removal {
-            self.check_now(device);
+    fn observe(self: &Arc<Self>, device: &DeviceId, contacts: Vec<Contact>, began: Arrival) {
+        let after = self.untracked.lock().listed(device, &contacts, began);
+        if after.is_some() {
+            let listing = Listing {
+                contacts,
+                started: began.at,
+                after,
+                is_check: false,
+            };
+            self.feed(device, Input::Listed(listing));
         }
     }
 
@@ -130,13 +107,13 @@ impl Registrations {
                 && let Some(all) = contact_list::list_all(&self.client).await
             {
                 let (contacts, doubtful) = contact_list::select(all, &aors, SystemTime::now());
-                let mut found = BTreeMap::from_iter(aors.difference(&doubtful).map(|aor| (aor, Vec::new())));
-                for contact in &contacts {
-                    found.entry(&contact.aor).or_default().push(&contact.uri);
+                let mut found = BTreeMap::from_iter(aors.difference(&doubtful).map(|aor| (aor.clone(), Vec::new())));
+                for contact in contacts {
+                    found.entry(contact.aor.clone()).or_default().push(contact);
                 }
-                for (aor, uris) in found {
+                for (aor, contacts) in found {
                     if let Ok(device) = aor.parse() {
-                        self.observe(&device, uris, began);
+                        self.observe(&device, contacts, began);
                     }
                     consume_budget().await;
                 }
@@ -147,33 +124,31 @@ impl Registrations {
 
 #[cfg(test)]
 mod tests {
-    use fed_core::ids::Revision;
-
     use super::*;
+    use crate::client::Fields;
 
     #[test]
-    fn a_contact_is_reported_once_for_each_appearance_and_dated_by_the_previous_listing() {
+    fn a_change_is_reported_once_and_dated_by_the_previous_listing() {
         let (ann, start) = (DeviceId::new("ann").expect("valid"), Instant::now());
-        let [a, b] = ["sip:a@h", "sip:b@h"].map(|uri| ContactUri::new(uri).expect("valid"));
+        let (a, b) = ("sip:a@h", "sip:b@h");
         let time = |n| Arrival {
             basis: Revision(n),
             at: start + Duration::from_secs(n),
         };
-        let list = |untracked: &mut Untracked, uri: &ContactUri, n| {
-            let found = untracked.listed(&ann, vec![uri.clone()], time(n))?;
-            Some((found.added.len(), found.since.basis.0, found.has_removal))
+        let list = |untracked: &mut Untracked, uri, n| {
+            let contact = Contact::from_fields("ann", uri, &Fields(Vec::new()));
+            Some(untracked.listed(&ann, &[contact], time(n))?.0)
         };
         let mut untracked = Untracked::default();
-        assert_eq!(list(&mut untracked, &a, 1), None, "tracked");
-        assert!(!untracked.deleted(&ann, &a, start));
+        assert_eq!(list(&mut untracked, a, 1), None, "tracked");
         untracked.0.insert(ann.clone(), (time(0), None));
-        assert_eq!(list(&mut untracked, &b, 1), None, "the baseline");
-        assert_eq!(list(&mut untracked, &a, 2), Some((1, 1, true)));
-        assert_eq!(list(&mut untracked, &a, 3), Some((0, 2, false)));
-        assert_eq!(list(&mut untracked, &b, 5), Some((1, 3, true)));
-        assert_eq!(list(&mut untracked, &a, 4), None, "overtaken");
-        assert!(untracked.deleted(&ann, &b, time(7).at));
-        assert_eq!(list(&mut untracked, &b, 6), None, "older than the deletion");
-        assert_eq!(list(&mut untracked, &b, 8), Some((1, 5, false)));
+        assert_eq!(list(&mut untracked, b, 1), None, "the baseline");
+        assert_eq!(list(&mut untracked, a, 2), Some(1));
+        assert_eq!(list(&mut untracked, a, 3), None, "unchanged");
+        assert_eq!(list(&mut untracked, b, 5), Some(3));
+        assert_eq!(list(&mut untracked, a, 4), None, "overtaken");
+        untracked.deleted(&ann, &ContactUri::new(b).expect("valid"), time(7).at);
+        assert_eq!(list(&mut untracked, b, 6), None, "older than the deletion");
+        assert_eq!(list(&mut untracked, b, 8), Some(5));
     }
 }

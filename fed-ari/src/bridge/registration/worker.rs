@@ -1,7 +1,7 @@
 //! Feeds events to the state machines and performs their effects. Devices run concurrently.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeSet, HashMap, VecDeque},
     panic::AssertUnwindSafe,
     sync::Arc,
     time::{Duration, Instant, SystemTime},
@@ -13,13 +13,16 @@ use fed_core::{
 };
 use futures::FutureExt;
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::{Notify, mpsc, oneshot};
 
 use super::{
     backlog::Backlog,
     peers,
     queue::Queue,
-    state::{self, Action, Arrival, DeviceBindings, DeviceState, Effect, Failure, Input, Job, Outcome, When},
+    state::{
+        self, Action, Arrival, DeviceBindings, DeviceState, Effect, Event, Evidence, Failure, Input, Job, Now, Outcome,
+        When,
+    },
     untracked::Untracked,
 };
 use crate::{
@@ -30,10 +33,11 @@ use crate::{
     },
     call::Router,
     classic::Driver,
-    client::{AriClient, AriError, ContactStatus, Ended},
+    client::{AriClient, AriError, ContactOwner, ContactStatus, Ended, Turn},
     names::is_stand_in,
     port::{MapPort, Proposed, Registration, SEEN_AT},
     render::is_redirect_aor,
+    runtime::peers::Peers,
 };
 
 /// How long the cluster may take to confirm that a contact is stale. After that the local replica decides.
@@ -49,9 +53,21 @@ pub struct Heard(Mutex<Queue>);
 impl Heard {
     /// The age of each registration; `None` if it has ended or had no event since this process started.
     pub fn ago(&self, registrations: &[Registration]) -> Vec<Option<Duration>> {
-        let queue = self.0.lock();
-        let age = |(device, uri): &Registration| Some(queue.devices.get(device)?.registered(uri)?.elapsed());
+        let age = |registration| {
+            Some(Duration::from_micros(
+                self.evidence(registration).age_us?.try_into().ok()?,
+            ))
+        };
         registrations.iter().map(age).collect()
+    }
+
+    pub(super) fn evidence(&self, (device, uri): &Registration) -> Evidence {
+        let queue = self.0.lock();
+        queue
+            .devices
+            .get(device)
+            .map(|state| state.evidence(uri, now()))
+            .unwrap_or_default()
     }
 }
 
@@ -84,6 +100,8 @@ pub(crate) struct Registrations {
     turn: tokio::sync::Mutex<()>,
     backlog: Mutex<Backlog<Job>>,
     pub(super) untracked: Mutex<Untracked>,
+    /// The other writers of contacts that wait for their turn.
+    reservations: Mutex<HashMap<DeviceId, VecDeque<oneshot::Sender<Turn>>>>,
 }
 
 impl Registrations {
@@ -95,7 +113,7 @@ impl Registrations {
         background_delay: Duration,
     ) -> Arc<Self> {
         let heard = Arc::new(Heard(Mutex::new(Queue::new(background_delay))));
-        Arc::new(Self {
+        let this = Arc::new(Self {
             client,
             port,
             router,
@@ -105,8 +123,16 @@ impl Registrations {
             reroute,
             backlog: Mutex::new(Backlog::new()),
             untracked: Mutex::default(),
+            reservations: Mutex::default(),
             turn: tokio::sync::Mutex::default(),
-        })
+        });
+        this.client.set_contact_owner(Arc::<Self>::downgrade(&this));
+        this
+    }
+
+    /// The services are attached to the router after the bridge has started.
+    pub(super) fn peers(&self) -> Option<&Peers> {
+        self.router.services.get().map(|services| &services.peers)
     }
 
     pub(super) fn queue(&self) -> MutexGuard<'_, Queue> {
@@ -238,15 +264,19 @@ impl Registrations {
             Ok(uri) => uri,
             Err(error) => return tracing::warn!(%device, %error, "ignoring a registration with an invalid contact"),
         };
-        let input = match status {
-            ContactStatus::Created | ContactStatus::NonQualified | ContactStatus::Reachable => {
-                let (basis, at) = (self.port.applied(), event_time(timestamp));
-                Input::ContactUp(uri, Arrival { basis, at })
-            }
-            ContactStatus::Removed => Input::ContactDown(uri, event_time(timestamp)),
-            ContactStatus::Unreachable | ContactStatus::Unknown => return,
-        };
-        self.feed(&device, input);
+        let (basis, at) = (self.port.applied(), event_time(timestamp));
+        let arrival = Arrival { basis, at };
+        self.feed(
+            &device,
+            Input::Event(
+                uri,
+                Event {
+                    status,
+                    timestamp,
+                    arrival,
+                },
+            ),
+        );
     }
 
     pub(crate) fn superseded(self: &Arc<Self>, device: &DeviceId, uri: &ContactUri) {
@@ -267,29 +297,48 @@ impl Registrations {
     }
 
     /// Applies an input. The device is blocked until the outcome of the returned job is applied in turn.
-    pub(super) fn step(&self, device: &DeviceId, input: Input) -> Option<Job> {
+    pub(super) fn step(self: &Arc<Self>, device: &DeviceId, input: Input) -> Option<Job> {
         if !matches!(input, Input::Done(_)) {
             // What follows from this input waits for the current job.
             self.backlog.lock().expedite(device);
         }
         let mut queue = self.queue();
         // Read under the lock, so that a device never sees the map or the clock go backwards.
-        let (map, now) = (self.bindings(device), Instant::now());
+        let (map, now) = (self.bindings(device), now());
         tracing::trace!(%device, ?input, "registration input");
-        let mut next = None;
+        let (mut next, mut is_granted) = (None, false);
         for effect in state::step(queue.devices.entry(device.clone()).or_default(), input, &map, now) {
             tracing::trace!(%device, ?effect, "registration effect");
             match effect {
                 Effect::Run(job) => next = Some(job),
+                Effect::Grant => is_granted = true,
                 Effect::Check(when) => {
-                    queue.schedule(device, when, now);
+                    queue.schedule(device, when, now.instant);
                     self.wake.notify_one();
                 }
                 // The receiver ends only with the bridge.
                 Effect::RerouteCalls => drop(self.reroute.send(Trigger::Moved(device.clone()))),
             }
         }
+        drop(queue);
+        if is_granted {
+            self.grant(device);
+        }
         next
+    }
+
+    /// Hands a turn to the oldest reservation. If that has given up, the turn is dropped and so released.
+    fn grant(self: &Arc<Self>, device: &DeviceId) {
+        let mut reservations = self.reservations.lock();
+        let writer = reservations.get_mut(device).and_then(VecDeque::pop_front);
+        reservations.retain(|_, waiting| !waiting.is_empty());
+        drop(reservations);
+        let turn = Turn {
+            owner: Some(Arc::<Self>::clone(self)),
+            device: device.clone(),
+            restored: Vec::new(),
+        };
+        drop(writer.map(|writer| writer.send(turn)));
     }
 
     /// Runs a job and those that follow from it. The task outlives the link, so a deletion is never left half done.
@@ -346,9 +395,7 @@ impl Registrations {
             if matches!(outcome, Outcome::Ended(Ended::Gone)) {
                 tracing::debug!(%device, contact = %uri, "deleted a stale contact");
                 self.count(|counts| counts.stale_deleted += 1);
-                if self.untracked.lock().deleted(&device, &uri, Instant::now()) {
-                    self.feed(&device, Input::ContactDown(uri, Instant::now()));
-                }
+                self.untracked.lock().deleted(&device, &uri, Instant::now());
             }
             next = self.step(&device, Input::Done(outcome));
         }
@@ -362,21 +409,8 @@ impl Registrations {
         let read = || source.read(aor, uri);
         Ok(match action {
             Action::Propose(command) => {
-                let is_pjsip = Driver::of_contact(uri).is_none();
-                if matches!(*command, Command::Bind { .. })
-                    && is_pjsip
-                    && Box::pin(self.client.check_foreign(&*self.port, device)).await?
-                {
-                    return Ok(Outcome::Failed(Failure::Refused));
-                }
                 self.router.registering.note(device.clone());
-                let details = match &*command {
-                    Command::Bind { user_agent, path, .. } => user_agent.is_some() || path.is_some(),
-                    _ => false,
-                };
                 match self.port.propose(*command).await {
-                    // The registration was counted when it was bound.
-                    Ok(proposed) if details => Outcome::Committed(proposed),
                     Ok(proposed) => self.committed(device, proposed),
                     Err(error) => {
                         tracing::warn!(%device, %error, "failed to record a registration change; will retry");
@@ -388,8 +422,16 @@ impl Registrations {
                 Ok(_) => Outcome::Synced,
                 Err(_) => Outcome::Failed(Failure::Busy),
             },
-            Action::AskPeers(rivals) => Outcome::Ages(peers::ages(&*self.port, rivals).await),
-            Action::ReadContact => Outcome::Read(read().await?),
+            Action::AskPeers(rivals) => Outcome::Answers(peers::ask(&*self.port, self.peers(), device, rivals).await),
+            Action::ReadContact => {
+                // Asterisk may be ahead of the map from here on.
+                self.router.registering.note(device.clone());
+                let fields = read().await?;
+                let is_foreign = fields.is_some()
+                    && Driver::of_contact(uri).is_none()
+                    && Box::pin(self.client.check_foreign(&*self.port, device)).await?;
+                Outcome::Read(fields.filter(|_| !is_foreign))
+            }
             Action::ExpireContact => Outcome::Written(source.expire(aor, uri).await?),
             Action::PurgeContact => Outcome::Ended(source.purge(aor, uri).await?),
             Action::DeleteContact(expected) => Outcome::Ended(match read().await? {
@@ -416,6 +458,29 @@ impl Registrations {
             _ => self.count(|counts| counts.unbound += 1),
         }
         Outcome::Committed(proposed)
+    }
+}
+
+impl ContactOwner for Registrations {
+    fn reserve(self: Arc<Self>, device: &DeviceId, granted: oneshot::Sender<Turn>) {
+        self.reservations
+            .lock()
+            .entry(device.clone())
+            .or_default()
+            .push_back(granted);
+        self.feed(device, Input::Reserve);
+    }
+
+    fn release(self: Arc<Self>, device: &DeviceId, restored: &[String]) {
+        let restored = restored.iter().filter_map(|uri| ContactUri::new(uri.as_str()).ok());
+        self.feed(device, Input::Release(restored.collect()));
+    }
+}
+
+fn now() -> Now {
+    Now {
+        instant: Instant::now(),
+        wall: SystemTime::now(),
     }
 }
 

@@ -10,7 +10,7 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
-use super::{copies::Copies, follow::Supervisor, health};
+use super::{follow::Supervisor, health};
 use crate::{
     bridge::{
         BridgeFault, Phase,
@@ -18,7 +18,7 @@ use crate::{
         calls::{self, Trigger},
         config::RETRY_DELAYS,
         provision::owner::Before,
-        registration::{QualifyFilter, Registrations},
+        registration::Registrations,
     },
     call::{Router, answer_stasis},
     client::{
@@ -94,7 +94,7 @@ impl Supervisor {
     }
 
     pub(super) async fn serve_ari(&self, retry_delay: &mut Duration) -> BridgeFault {
-        let (info, before, filter, events) = match self.connect().await {
+        let (info, before, events) = match self.connect().await {
             Ok(link) => link,
             Err(fault) => return fault,
         };
@@ -104,7 +104,6 @@ impl Supervisor {
             self.client.clone(),
             router,
             registrations,
-            filter,
             events,
             fatal.clone(),
         ));
@@ -156,7 +155,7 @@ impl Supervisor {
         ));
     }
 
-    async fn connect(&self) -> Result<(AsteriskInfo, Before, QualifyFilter, EventStream), BridgeFault> {
+    async fn connect(&self) -> Result<(AsteriskInfo, Before, EventStream), BridgeFault> {
         let fault = |error| BridgeFault::of_error(&error);
         let info = self.client.info().await.map_err(fault)?;
         let before = self.owner.claim(&self.client).await.map_err(fault)??;
@@ -164,7 +163,6 @@ impl Supervisor {
         // On the new socket, the echo of an earlier write would look like a REGISTER.
         let _ = timeout(DRAIN_TIMEOUT, self.registrations.drain()).await;
         let is_realtime = self.client.is_realtime().await.map_err(fault)?;
-        let filter = QualifyFilter::new(&self.client).await;
         let mut events = self.client.events(if is_realtime { &[ENDPOINTS] } else { &[] });
         match events.next().await {
             Link::Disconnected { why } => return Err(BridgeFault::NoAri(why)),
@@ -184,7 +182,7 @@ impl Supervisor {
         {
             tracing::warn!(%error, "failed to set the event filter; Asterisk will send unneeded events");
         }
-        Ok((info, before, filter, events))
+        Ok((info, before, events))
     }
 
     /// Ends the session at once, so that other nodes stop sending calls here.
@@ -224,11 +222,10 @@ async fn dispatch(
     client: AriClient,
     router: Arc<Router>,
     registrations: Arc<Registrations>,
-    mut filter: QualifyFilter,
     mut events: EventStream,
     fatal: mpsc::Sender<BridgeFault>,
 ) {
-    let mut copies = Copies::default();
+    let mut last = None;
     let fault = loop {
         match events.next().await {
             Link::Disconnected { why } => break BridgeFault::NoAri(why),
@@ -245,9 +242,14 @@ async fn dispatch(
             }
             Link::Event(AriEvent::ContactStatusChange {
                 aor, uri, status, told, ..
-            }) if !copies.is_copy(&aor, &uri, status, told, client.endpoint_written()) => {
-                filter.contact_changed(&registrations, (&aor, &uri), status, told);
-                (router.services.get()).inspect(|services| services.note_contact(&aor, &uri, status));
+            }) => {
+                registrations.contact_changed(&aor, &uri, status, told);
+                // An endpoint can deliver each event several times in a row.
+                let event = (aor, uri, status, told);
+                if last.as_ref() != Some(&event) {
+                    (router.services.get()).inspect(|services| services.note_contact(&event.0, &event.1, status));
+                }
+                last = Some(event);
             }
             Link::Event(AriEvent::Other { type_ }) if type_ == PROBE_EVENT => {
                 router

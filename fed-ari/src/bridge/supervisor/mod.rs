@@ -1,7 +1,6 @@
 //! Keeps the link to Asterisk up and runs provisioning, registration tracking and call rerouting on it.
 
 pub(super) mod classic;
-mod copies;
 mod follow;
 mod health;
 mod link;

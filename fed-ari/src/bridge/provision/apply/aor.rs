@@ -1,8 +1,8 @@
 //! Changes a device's aor and keeps its registrations.
 //!
 //! A PUT turns the aor's registrations into static contacts, and a DELETE drops them. So they are saved, removed for the
-//! duration of the write and restored with their expiry. The phone notices nothing. The bridge sees the contact go and
-//! return, and binds it again.
+//! duration of the write and restored with their expiry. The phone notices nothing, and its binding stays: the
+//! registration machine waits meanwhile, and then finds the same registration.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use fed_core::ids::DeviceId;
 
 use super::write::until_gone;
 use crate::{
-    client::{AriClient, AriError, Fields, ObjectType, patiently},
+    client::{AriClient, AriError, Fields, ObjectType, Turn, patiently},
     port::MapPort,
 };
 
@@ -31,23 +31,13 @@ pub(super) struct AorUpdate {
 }
 
 impl AorUpdate {
-    /// True if one of these contacts may be stale: the device is bound at another node, and the contact is not bound
-    /// here. Restoring it would look like a new registration and take the binding from the other node.
-    pub(super) fn is_contested(&self, uris: &[String]) -> bool {
-        let Ok(bindings) = self.port.local().view().live_bindings_of(&self.device) else {
-            return true;
-        };
-        let (here, elsewhere): (Vec<_>, Vec<_>) = bindings.iter().partition(|b| b.value.node == self.port.here());
-        let is_bound = |uri: &String| here.iter().any(|binding| binding.value.contact.as_str() == uri);
-        !elsewhere.is_empty() && !uris.iter().all(is_bound)
-    }
-
     /// Merges if possible: creating an aor makes Asterisk scan every endpoint.
     pub(super) async fn run(self, merge: Option<Fields>, create: Fields) -> Result<Fields, AriError> {
+        let mut turn = self.client.turn(&self.device).await;
         if let Some(merge) = merge {
             let saved = self.save().await?;
             let written = self.merge(&saved, &merge).await;
-            self.restore(saved, written.as_ref().ok()).await?;
+            self.restore(saved, written.as_ref().ok(), &mut turn).await?;
             let written = written?;
             // Otherwise a phone registered during the merge and may have become a static contact.
             if written.joined("contact").is_empty() {
@@ -56,7 +46,7 @@ impl AorUpdate {
         }
         let saved = self.save().await?;
         let written = self.recreate(&saved, &create).await;
-        self.restore(saved, written.as_ref().ok()).await?;
+        self.restore(saved, written.as_ref().ok(), &mut turn).await?;
         written
     }
 
@@ -100,12 +90,17 @@ impl AorUpdate {
         patiently(|| self.client.put_object(ObjectType::Aor, aor, &fields.0)).await
     }
 
-    async fn restore(&self, saved: Vec<(String, Fields)>, written: Option<&Fields>) -> Result<(), AriError> {
+    async fn restore(
+        &self,
+        saved: Vec<(String, Fields)>,
+        written: Option<&Fields>,
+        turn: &mut Turn,
+    ) -> Result<(), AriError> {
         let aor = self.device.as_str();
         let mut result = Ok(());
         for (uri, mut fields) in saved {
             let has_refreshed = matches!(self.client.contact_fields(aor, &uri).await, Ok(Some(_)));
-            if has_refreshed || self.has_moved() {
+            if has_refreshed {
                 continue;
             }
             for (name, value) in &mut fields.0 {
@@ -116,16 +111,8 @@ impl AorUpdate {
                 }
             }
             result = result.and(patiently(|| self.client.put_contact_back(aor, &uri, &fields)).await);
+            turn.restored.push(uri);
         }
         result
-    }
-
-    /// True if registrations at other nodes use up the device's `max_contacts`.
-    fn has_moved(&self) -> bool {
-        let snapshot = self.port.local();
-        let view = snapshot.view();
-        let bindings = view.live_bindings_of(&self.device).unwrap_or_default();
-        let elsewhere = bindings.iter().filter(|b| b.value.node != self.port.here()).count();
-        matches!(view.device(&self.device), Ok(Some(device)) if elsewhere >= device.value.max_contacts as usize)
     }
 }

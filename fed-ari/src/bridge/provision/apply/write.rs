@@ -101,9 +101,6 @@ impl Applier {
         if !uris.is_empty() && self.known.lock().read_only.contains(&object.key()) {
             return Ok(name_taken(object));
         }
-        if update.is_contested(&uris) {
-            return Ok(Done::Postponed(object.key()));
-        }
         // In a task of its own, so that the registrations are restored even if the link ends meanwhile.
         let Ok(written) = tokio::spawn(update.run(merge, create)).await else {
             return Ok(Done::Postponed(object.key()));

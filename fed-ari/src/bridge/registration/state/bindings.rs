@@ -1,13 +1,4 @@
-//! What the map holds about one device, and how a local registration is ordered against those at other nodes.
-//!
-//! The log cannot order registrations made on both sides of a partition. Nodes then compare registration ages, each
-//! measured on its own monotonic clock, so wall clocks need not agree.
-
-use std::{
-    cmp::Ordering,
-    collections::HashMap,
-    time::{Duration, Instant},
-};
+//! What the map holds about one device.
 
 use fed_core::{
     ids::{ContactUri, DeviceId, NodeId, Revision, SessionId},
@@ -15,34 +6,10 @@ use fed_core::{
     records::{Binding, Record},
 };
 
-use crate::port::{MapSnapshot, Registration};
+use crate::port::MapSnapshot;
 
 /// A live binding of the same device at another node.
-pub(crate) type Rival = (NodeId, Registration);
-
-pub(crate) type Ages = HashMap<Rival, Age>;
-
-/// Another node's report of how long ago a phone registered there.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Age {
-    pub(crate) asked: Instant,
-    pub(crate) round_trip: Duration,
-    pub(crate) age: Duration,
-}
-
-impl Age {
-    /// `Greater` if a local registration made `at` is the later one; `Equal` if they are within the round trip.
-    pub(crate) fn order(&self, at: Instant) -> Ordering {
-        let ours = self.asked.saturating_duration_since(at);
-        if ours + self.round_trip < self.age {
-            Ordering::Greater
-        } else if self.age < ours {
-            Ordering::Less
-        } else {
-            Ordering::Equal
-        }
-    }
-}
+pub(crate) type Rival = (NodeId, ContactUri);
 
 /// One device in the local replica.
 pub(crate) struct DeviceBindings {
@@ -54,7 +21,7 @@ pub(crate) struct DeviceBindings {
     /// `None` if the map has no such device, as for an endpoint from Asterisk's own files.
     pub(super) max_contacts: Option<usize>,
     /// Bindings at this node, including those of ended sessions.
-    pub(super) local: Vec<Binding>,
+    pub(super) local: Vec<Record<Binding>>,
     /// Bindings at other nodes, and whether each is live.
     remote: Vec<(Record<Binding>, bool)>,
 }
@@ -83,7 +50,7 @@ impl DeviceBindings {
         self.max_contacts = view.device(&self.id)?.map(|device| device.value.max_contacts.into());
         for binding in view.bindings_of(&self.id)? {
             if binding.value.node == self.node {
-                self.local.push(binding.value);
+                self.local.push(binding);
             } else {
                 let live = view.session(binding.value.session)?.is_some();
                 self.remote.push((binding, live));
@@ -94,7 +61,7 @@ impl DeviceBindings {
 
     /// This node's binding of the contact in any session.
     pub(super) fn binding(&self, uri: &ContactUri) -> Option<&Binding> {
-        self.local.iter().find(|binding| binding.contact == *uri)
+        self.local.iter().map(|b| &b.value).find(|b| b.contact == *uri)
     }
 
     /// This node's binding of the contact in the current session.
@@ -103,43 +70,25 @@ impl DeviceBindings {
             .filter(|binding| Some(binding.session) == self.session)
     }
 
-    pub(crate) fn rivals(&self) -> Vec<Rival> {
-        let live = self.remote.iter().filter(|(_, live)| *live);
-        live.map(|(b, _)| (b.value.node, (self.id.clone(), b.value.contact.clone())))
-            .collect()
-    }
-
-    /// Whether another node has a binding, live or not.
-    pub(super) fn is_bound_elsewhere(&self) -> bool {
-        !self.remote.is_empty()
+    /// The live bindings at other nodes.
+    pub(super) fn rivals(&self) -> impl Iterator<Item = &Record<Binding>> {
+        self.remote.iter().filter(|(_, live)| *live).map(|(binding, _)| binding)
     }
 
     /// Whether a live binding at another node was created after `basis`.
     pub(super) fn has_rival_since(&self, basis: Revision) -> bool {
-        self.remote.iter().any(|(b, live)| *live && b.created > basis)
+        self.rivals().any(|rival| rival.created > basis)
     }
 
-    /// Whether any binding at another node was created after `basis`.
-    pub(super) fn has_moved_since(&self, basis: Revision) -> bool {
-        self.remote.iter().any(|(b, _)| b.created > basis)
+    /// Whether the contact can be bound beside all live bindings. This node keeps `kept` others.
+    pub(super) fn has_room(&self, uri: &ContactUri, kept: usize) -> bool {
+        Some(self.rivals().count() + kept) < self.max_contacts && self.rivals().all(|b| b.value.contact != *uri)
     }
 
-    /// Whether binding this contact would displace a binding that was created after `basis`, at a node without its session.
-    /// This node keeps `kept` other bindings.
+    /// Whether binding the contact would displace a binding that was created after `basis`, at a node without its session.
     pub(super) fn would_displace_newer(&self, uri: &ContactUri, kept: usize, basis: Revision) -> bool {
         let standing = || self.remote.iter().filter(|(b, live)| *live || b.created > basis);
         let is_full = Some(standing().count() + kept) >= self.max_contacts;
         standing().any(|(b, live)| !live && (is_full || b.value.contact == *uri))
-    }
-
-    /// `Greater` if a registration made `at` is later than some rival, `Less` if it is earlier than all of them, and
-    /// `Equal` if that is unknown.
-    pub(super) fn order(&self, at: Option<Instant>, ages: &Ages) -> Ordering {
-        let against = |rival: Rival| {
-            ages.get(&rival)
-                .zip(at)
-                .map_or(Ordering::Equal, |(age, at)| age.order(at))
-        };
-        self.rivals().into_iter().map(against).max().unwrap_or(Ordering::Equal)
     }
 }

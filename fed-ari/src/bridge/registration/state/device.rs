@@ -1,154 +1,180 @@
-//! The state of one device: its contacts and its queue of tasks.
+//! The state of one device: what is known about its contacts, and its running job.
 
-use std::{
-    collections::VecDeque,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant, SystemTime};
 
 use fed_core::ids::{ContactUri, Revision};
 
 use super::{
     bindings::DeviceBindings,
-    echo::Echoes,
-    io::{Arrival, Effect, When},
+    io::{Arrival, Effect, Now, When},
+    order::{Answers, Evidence, micros},
+    removal::Removal,
 };
-use crate::client::Fields;
+use crate::client::{ContactStatus, Fields};
 
-/// Asterisk reports a removed contact as present when a listing that began earlier reaches it, which can take many
-/// seconds. For this long after a removal, the contact is read before it is bound.
-pub(super) const TOMBSTONE: Duration = Duration::from_mins(1);
+/// How long the events of a contact that is gone may be late.
+const EVENTS_ARRIVE_WITHIN: Duration = Duration::from_mins(1);
 
 /// No registration lasts longer without a refresh (the aor's `maximum_expiration`).
 const MAX_EXPIRY: Duration = Duration::from_hours(2);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
-    /// Present, and a task is about to bind it.
-    Pending,
-    /// Reported by an event, but it takes a check to bind it.
-    Deferred {
-        basis: Revision,
-    },
-    Bound,
-    /// One check found it unwanted, but its event may still be on the way.
-    Suspect {
-        since: Instant,
-    },
-    /// Unwanted by the map and being deleted.
-    Stale,
-    Removed,
+    /// Neither in Asterisk nor in the map, or not read yet.
+    Absent,
+    /// Still in the map.
+    Gone,
+    Unbound(Claim),
+    /// In every replica that has this revision, until it is superseded.
+    Bound(Revision),
 }
 
-#[derive(Debug)]
-pub(super) struct ContactState {
-    pub(super) uri: ContactUri,
-    pub(super) state: State,
-    /// When `state` was last set. An older listing cannot overrule it.
-    pub(super) updated: Instant,
-    /// Counts the phone's events. A task from an earlier epoch cannot set `state` or start a deletion.
-    pub(super) epoch: u64,
-    /// The latest REGISTER, including refreshes.
-    pub(super) registered: Option<Instant>,
-    /// The start of the tombstone.
-    pub(super) removed: Option<Instant>,
-    pub(super) echoes: Echoes,
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Claim {
+    /// A read has just confirmed its event. It supersedes the bindings that were known then, without asking.
+    Fresh,
+    /// It is bound if there is room, or if it is later than a rival.
+    Standing,
+    /// Its binding has disappeared, and the map has yet to report why.
+    Missing,
+    /// Since this time. It is deleted even if its successor has unregistered.
+    Superseded(Instant),
 }
 
-impl ContactState {
-    pub(super) fn set(&mut self, state: State, now: Instant) {
-        (self.state, self.updated) = (state, now);
-        if state == State::Removed {
-            (self.registered, self.removed) = (None, Some(now));
-        }
-    }
+/// What an event means, given the one before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Meaning {
+    /// Asterisk has begun to track the contact: it is new, or its aor is.
+    Creation,
+    /// The status is repeated, which only a write causes.
+    Refresh,
+    /// A refresh or a qualify.
+    Unknown,
+    /// A qualify has changed the status, or the bridge has restored the contact.
+    NoRegister,
 }
 
-#[derive(Debug)]
-pub(super) struct Task {
-    pub(super) uri: ContactUri,
-    pub(super) epoch: u64,
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Hint {
+    pub(super) meaning: Meaning,
+    pub(super) arrival: Arrival,
+}
+
+/// The last read of a contact that is present.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Stored {
+    pub(super) expiry: Option<u64>,
+    /// When this expiry was first read.
     pub(super) since: Instant,
-    pub(super) stage: Stage,
-}
-
-/// The progress of a task. Stages in brackets are the exception.
-///
-/// ```text
-/// registration:  [Confirm -> [Restore] ->] Bind -> ReadDetails -> BindDetails
-/// eviction:      Evict -> [Contest ->] Backup -> Expire -> Purge or [Delete]
-/// ```
-#[derive(Clone, Debug)]
-pub(super) enum Stage {
-    /// Verify that the contact exists. If it does not, restore it from the backup, if any.
-    Confirm(Arrival, Option<Fields>),
-    Restore(Arrival, Fields),
-    Bind(Arrival),
-    ReadDetails,
-    BindDetails(Details),
-    /// Bind a contact from a listing. If the map refuses, it is evicted or else becomes a suspect.
-    BindListed {
-        basis: Option<Revision>,
-        details: Details,
-        evict: bool,
-    },
-    Unbind,
-    /// Verify against an up-to-date replica that the contact is unbound.
-    Evict,
-    /// Ask whether the registration that superseded this one is in fact older.
-    Contest(Arrival),
-    Backup,
-    /// The arrival dates a refresh that the deletion runs into.
-    Expire(Arrival, Fields),
-    Purge(Arrival),
-    Delete(Arrival, Fields),
+    /// The event of the REGISTER that set it.
+    pub(super) registered: Option<Instant>,
 }
 
 /// User agent and path.
 pub(super) type Details = (Option<String>, Option<String>);
 
+#[derive(Debug)]
+pub(super) struct ContactState {
+    pub(super) uri: ContactUri,
+    pub(super) state: State,
+    /// The last event, read or write. An older listing cannot overrule it.
+    pub(super) updated: Instant,
+    pub(super) last_event: Option<(ContactStatus, Option<SystemTime>, Meaning)>,
+    /// The latest possible REGISTER since the last read began.
+    pub(super) hint: Option<Hint>,
+    pub(super) needs_read: bool,
+    /// Whether the next creation is the bridge's own.
+    pub(super) is_restored: bool,
+    pub(super) stored: Option<Stored>,
+    /// Its last REGISTER came after this revision.
+    pub(super) after: Option<Revision>,
+    /// Kept until it is bound.
+    pub(super) details: Option<Box<Details>>,
+    /// Until then it waits for an event that may be on its way.
+    pub(super) held: Option<Instant>,
+    /// The conflicts that its last REGISTER has won.
+    pub(super) wins: u8,
+    pub(super) removal: Option<Box<Removal>>,
+}
+
+impl ContactState {
+    /// The evidence about its last REGISTER, as of `at`. A refresh that was not read has kept the interval.
+    pub(super) fn evidence(&self, at: Instant, now: Now) -> Evidence {
+        let Some(stored) = self.stored else {
+            return Evidence::default();
+        };
+        let refreshed = self.hint.filter(|hint| hint.meaning == Meaning::Refresh);
+        let refreshed = refreshed.map(|hint| hint.arrival.at);
+        let extension = stored
+            .registered
+            .zip(refreshed)
+            .map_or(0, |(from, to)| micros(from, to));
+        let remaining_us = stored.expiry.and_then(|expiry| {
+            let wall = now.wall.duration_since(SystemTime::UNIX_EPOCH).ok()?.as_micros();
+            let left = i128::from(expiry) * 1_000_000 - i128::try_from(wall).ok()?;
+            i64::try_from(left + i128::from(extension + micros(at, now.instant))).ok()
+        });
+        Evidence {
+            age_us: refreshed.or(stored.registered).map(|registered| micros(registered, at)),
+            remaining_us,
+        }
+    }
+}
+
+/// The rivals' evidence, and the revision at which they were asked.
+pub(super) type Inquiry = (Revision, Answers);
+
+/// ```text
+/// registration:  Read -> Bind
+/// conflict:      Sync -> Ask -> Read -> Bind, or Expire -> Purge or Delete
+/// ```
+#[derive(Debug)]
+pub(super) enum Stage {
+    Read(Option<Hint>, Option<Inquiry>),
+    /// With a basis, it supersedes bindings at other nodes. Without, it is refused if it would have to.
+    Bind(Option<Revision>),
+    Unbind,
+    Sync,
+    Ask(Revision),
+    /// The arrival dates a refresh that the deletion runs into.
+    Expire(Arrival),
+    Purge(Arrival),
+    Delete(Arrival, Fields),
+    /// Write back a contact whose REGISTER the deletion has discarded.
+    Restore(Arrival, Fields),
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct DeviceState {
     pub(super) contacts: Vec<ContactState>,
-    pub(super) running: Option<Box<Task>>,
-    pub(super) waiting: VecDeque<Task>,
+    pub(super) running: Option<Box<(ContactUri, Stage)>>,
+    /// Other writers that wait, and whether one has its turn.
+    pub(super) reservations: usize,
+    pub(super) is_granted: bool,
+    /// A job has failed, and neither an event nor a check has followed.
+    pub(super) is_paused: bool,
     /// The revision of this node's last proposal for the device.
     pub(super) committed: Revision,
     /// A proposal has failed since the last check, and may still be committed.
     pub(super) in_doubt: bool,
-    /// When the last listing was applied.
-    pub(super) listed: Option<Instant>,
 }
 
 impl DeviceState {
     pub(crate) fn is_busy(&self) -> bool {
-        self.running.is_some()
+        self.running.is_some() || self.is_granted
     }
 
-    /// Whether a registration has yet to be bound.
+    /// Whether the running job reads what may be a new registration.
     pub(crate) fn awaits_binding(&self) -> bool {
-        let is_unbound = |contact: &ContactState| matches!(contact.state, State::Pending | State::Deferred { .. });
-        self.contacts.iter().any(is_unbound)
-    }
-
-    /// Whether no task is running and every deletion has been reported.
-    pub(crate) fn is_settled(&self) -> bool {
-        !self.is_busy() && !self.awaits_removal()
-    }
-
-    pub(crate) fn awaits_removal(&self) -> bool {
-        self.contacts.iter().any(|contact| contact.echoes.awaits_removal())
-    }
-
-    /// Stops an eviction of the contact before its first write, as a REGISTER does. Returns whether there was one.
-    pub(crate) fn interrupt_eviction(&mut self, uri: &ContactUri) -> bool {
-        let is_evicted = |contact: &&mut ContactState| contact.uri == *uri && contact.state == State::Stale;
-        let contact = self.contacts.iter_mut().find(is_evicted);
-        contact.map(|contact| contact.epoch += 1).is_some()
+        matches!(
+            self.running.as_deref(),
+            Some((_, Stage::Read(Some(_), None) | Stage::Restore(..)))
+        )
     }
 
     /// Whether the state can be dropped, given the local replica's revision.
     pub(crate) fn is_empty(&self, applied: Revision) -> bool {
-        self.contacts.is_empty() && !self.is_ahead_of(applied)
+        self.contacts.is_empty() && !self.is_busy() && !self.is_ahead_of(applied)
     }
 
     /// Whether a replica at `applied` may lack one of this node's own proposals.
@@ -156,54 +182,38 @@ impl DeviceState {
         self.in_doubt || self.committed > applied
     }
 
-    pub(super) fn was_listed_after(&self, at: Instant) -> bool {
-        self.listed.is_some_and(|listed| at < listed)
-    }
-
     pub(crate) fn has_contacts(&self) -> bool {
         !self.contacts.is_empty()
     }
 
-    pub(super) fn has_deferred(&self) -> bool {
-        self.contacts
-            .iter()
-            .any(|contact| matches!(contact.state, State::Deferred { .. }))
+    pub(super) fn find(&self, uri: &ContactUri) -> Option<&ContactState> {
+        self.contacts.iter().find(|contact| contact.uri == *uri)
     }
 
-    /// Whether a check has to order one of the contacts against the registrations at other nodes.
-    pub(crate) fn needs_ages(&self, map: &DeviceBindings) -> bool {
-        let is_displaced =
-            |contact: &ContactState| contact.state == State::Bound && map.binding(&contact.uri).is_none();
-        self.has_deferred() || self.contacts.iter().any(is_displaced)
+    /// What this node tells a peer about a contact.
+    pub(crate) fn evidence(&self, uri: &ContactUri, now: Now) -> Evidence {
+        self.find(uri)
+            .map(|contact| contact.evidence(now.instant, now))
+            .unwrap_or_default()
     }
 
-    pub(crate) fn registered(&self, uri: &ContactUri) -> Option<Instant> {
-        self.contacts.iter().find(|contact| contact.uri == *uri)?.registered
-    }
-
-    /// The event socket is gone, and with it the events that were still expected.
+    /// Events have been lost with their socket, so nothing that was derived from events holds.
     pub(crate) fn disconnected(&mut self) {
         for contact in &mut self.contacts {
-            contact.echoes = Echoes::default();
+            (contact.last_event, contact.hint, contact.stored) = (None, None, None);
+            (contact.is_restored, contact.removal) = (false, None);
         }
     }
 
-    /// Drops expired entries. Returns whether an expected event was lost, which calls for a check.
-    pub(crate) fn expire(&mut self, now: Instant) -> bool {
-        let mut lost = false;
+    /// Drops the contacts about which nothing has been seen for too long.
+    pub(crate) fn expire(&mut self, now: Instant) {
         if !self.is_busy() {
-            self.contacts.retain_mut(|contact| {
-                lost |= contact.echoes.expire(now);
-                let lifetime = match contact.state {
-                    State::Deferred { .. } => return true,
-                    State::Removed => TOMBSTONE,
-                    _ => MAX_EXPIRY,
-                };
-                contact.echoes.awaits_removal() || now < contact.updated + lifetime
+            self.contacts.retain(|contact| match contact.state {
+                State::Absent if !contact.needs_read => now < contact.updated + EVENTS_ARRIVE_WITHIN,
+                _ => now < contact.updated + MAX_EXPIRY,
             });
             self.contacts.shrink_to_fit();
         }
-        lost
     }
 }
 
@@ -211,7 +221,7 @@ impl DeviceState {
 pub(super) struct Step<'a> {
     pub(super) device: &'a mut DeviceState,
     pub(super) map: &'a DeviceBindings,
-    pub(super) now: Instant,
+    pub(super) now: Now,
     pub(super) effects: Vec<Effect>,
 }
 
@@ -219,50 +229,38 @@ impl Step<'_> {
     /// The state of a contact, created on first use.
     pub(super) fn contact(&mut self, uri: &ContactUri) -> &mut ContactState {
         let contacts = &mut self.device.contacts;
-        let index = contacts
-            .iter()
-            .position(|contact| contact.uri == *uri)
-            .unwrap_or(contacts.len());
+        let index = contacts.iter().position(|contact| contact.uri == *uri);
+        let index = index.unwrap_or(contacts.len());
         if index == contacts.len() {
             contacts.reserve_exact(1);
             contacts.push(ContactState {
                 uri: uri.clone(),
-                state: State::Pending,
-                updated: self.now,
-                epoch: 0,
-                registered: None,
-                removed: None,
-                echoes: Echoes::default(),
+                state: State::Absent,
+                updated: self.now.instant,
+                last_event: None,
+                hint: None,
+                needs_read: false,
+                is_restored: false,
+                stored: None,
+                after: None,
+                details: None,
+                held: None,
+                wins: 0,
+                removal: None,
             });
         }
         &mut contacts[index]
-    }
-
-    pub(super) fn enqueue(&mut self, uri: &ContactUri, stage: Stage) {
-        let epoch = self.contact(uri).epoch;
-        self.device.waiting.push_back(Task {
-            uri: uri.clone(),
-            epoch,
-            since: self.now,
-            stage,
-        });
     }
 
     pub(super) fn check(&mut self, when: When) {
         self.effects.push(Effect::Check(when));
     }
 
-    /// Whether the phone has caused no event for the contact since the task was queued.
-    pub(super) fn is_current(&mut self, task: &Task) -> bool {
-        self.contact(&task.uri).epoch == task.epoch
-    }
-
-    /// Sets the state of a task's contact, unless a newer event has.
-    pub(super) fn set(&mut self, task: &Task, state: State) {
-        if self.is_current(task) {
-            let now = self.now;
-            self.contact(&task.uri).set(state, now);
-        }
+    /// Leaves the rest to a check.
+    pub(super) fn pause<T>(&mut self, when: When) -> Option<T> {
+        self.device.is_paused = true;
+        self.check(when);
+        None
     }
 
     pub(super) fn replica_lags(&self) -> bool {

@@ -1,56 +1,97 @@
-//! Transitions for events from Asterisk and the map.
-
-use std::time::Instant;
+//! Transitions for events from Asterisk, the map and other writers. None of them binds or deletes anything.
 
 use fed_core::ids::ContactUri;
 
 use super::{
-    device::{Stage, State, Step, TOMBSTONE},
-    io::{Arrival, When},
+    device::{Claim, Hint, Meaning, State, Step},
+    io::{Effect, Event, SOON},
 };
+use crate::client::ContactStatus::{Created, NonQualified, Removed};
 
-pub(super) fn contact_up(step: &mut Step<'_>, uri: &ContactUri, arrival: Arrival) {
-    let now = step.now;
+pub(super) fn contact_changed(step: &mut Step<'_>, uri: &ContactUri, event: Event) {
+    let (
+        now,
+        Event {
+            status,
+            timestamp,
+            arrival,
+        },
+    ) = (step.now.instant, event);
     let contact = step.contact(uri);
-    let Some(at) = contact.echoes.up(arrival.at) else {
+    let last = contact.last_event;
+    let copied = last.filter(|last| timestamp.is_some() && (last.0, last.1) == (status, timestamp));
+    // Asterisk reports a qualify only if it changes the status, and a write with the status that the contact has.
+    let mut meaning = match (copied, last.map(|last| last.0), status) {
+        (Some((.., meaning)), ..) => meaning,
+        (_, _, Removed) => Meaning::NoRegister,
+        (_, Some(before), _) if before == status => Meaning::Refresh,
+        (_, Some(Removed), _) | (_, _, Created | NonQualified) => Meaning::Creation,
+        (_, None, _) => Meaning::Unknown,
+        _ => Meaning::NoRegister,
+    };
+    if meaning == Meaning::Creation && copied.is_none() && std::mem::take(&mut contact.is_restored) {
+        meaning = Meaning::NoRegister;
+    }
+    contact.last_event = Some((status, timestamp, meaning));
+
+    let is_echo = contact.removal.as_mut().is_some_and(|removal| match meaning {
+        _ if status == Removed => removal.removed(copied.is_some(), now),
+        Meaning::NoRegister => true,
+        _ => removal.written(arrival, copied.is_some()) && meaning == Meaning::Refresh,
+    });
+    if copied.is_some() || meaning == Meaning::NoRegister && status != Removed {
         return;
-    };
-    let arrival = Arrival { at, ..arrival };
-    contact.epoch += 1;
-    contact.registered = contact.registered.max(Some(at));
-    contact.set(State::Pending, now);
-    let backup = contact.echoes.backup.clone();
-    let stage = if backup.is_some() || contact.removed.is_some_and(|removed| now < removed + TOMBSTONE) {
-        Stage::Confirm(arrival, backup)
-    } else {
-        Stage::Bind(arrival)
-    };
-    // A repeat replaces the last queued event, so that refreshes cannot grow the queue.
-    step.device
-        .waiting
-        .pop_back_if(|last| last.uri == *uri && matches!(last.stage, Stage::Bind(_) | Stage::Confirm(_, None)));
-    step.enqueue(uri, stage);
+    }
+    contact.hint = (status != Removed).then_some(Hint { meaning, arrival });
+    (contact.updated, contact.held) = (now, None);
+    // A refresh costs nothing, once the contact's interval is known.
+    let is_dated = contact.stored.is_some_and(|stored| stored.registered.is_some());
+    contact.needs_read |=
+        !is_echo && !(meaning == Meaning::Refresh && is_dated && matches!(contact.state, State::Bound(_)));
+    step.device.is_paused = false;
 }
 
-pub(super) fn contact_down(step: &mut Step<'_>, uri: &ContactUri, at: Instant) {
-    let now = step.now;
-    let contact = step.contact(uri);
-    if !contact.echoes.down() {
-        contact.epoch += 1;
-        contact.set(State::Removed, now);
-        if step.device.was_listed_after(at) {
-            // The listing may have seen the contact return without an event, as it can after an aor update.
-            step.check(When::Soon);
-        }
-        return step.enqueue(uri, Stage::Unbind);
+/// Compares the contacts with the local replica, which can be ahead of the map's reports.
+pub(super) fn follow_map(step: &mut Step<'_>) {
+    if step.map.session.is_none() {
+        return;
     }
-    (contact.removed, contact.updated) = (Some(now), now);
-    if !matches!(contact.state, State::Stale | State::Removed) {
-        // The phone came back during the deletion, so this removal may be the phone's after all.
-        step.check(When::Soon);
+    let lags = step.replica_lags();
+    for contact in &mut step.device.contacts {
+        match (contact.state, step.map.binding(&contact.uri)) {
+            (State::Gone, None) if !lags => contact.state = State::Absent,
+            (State::Bound(since), _) if step.map.revision < since => {}
+            (State::Bound(_), None) => {
+                (contact.state, contact.held) = (State::Unbound(Claim::Missing), Some(step.now.instant + SOON));
+            }
+            (State::Bound(_), Some(binding)) if Some(binding.session) != step.map.session => {
+                contact.state = State::Unbound(Claim::Standing);
+            }
+            _ => {}
+        }
     }
 }
 
 pub(super) fn superseded(step: &mut Step<'_>, uri: &ContactUri) {
-    step.enqueue(uri, Stage::Evict);
+    let is_unknown = step.device.find(uri).is_none();
+    let (now, is_bound) = (step.now.instant, step.map.binding(uri).is_some());
+    let contact = step.contact(uri);
+    match contact.state {
+        State::Absent | State::Gone if !is_unknown => step.effects.push(Effect::RerouteCalls),
+        State::Absent | State::Unbound(Claim::Missing) if !is_bound => {
+            (contact.state, contact.held) = (State::Unbound(Claim::Superseded(now)), None);
+        }
+        _ => {}
+    }
+    step.device.is_paused = false;
+}
+
+pub(super) fn released(step: &mut Step<'_>, restored: &[ContactUri]) {
+    let now = step.now.instant;
+    step.device.is_granted = false;
+    for uri in restored {
+        let contact = step.contact(uri);
+        let reported = contact.hint.take_if(|hint| hint.meaning == Meaning::Creation);
+        (contact.is_restored, contact.needs_read, contact.updated) = (reported.is_none(), true, now);
+    }
 }

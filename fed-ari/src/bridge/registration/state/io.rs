@@ -1,36 +1,49 @@
 //! Inputs and effects of the state machine.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant, SystemTime};
 
 use fed_core::{
     command::Command,
     ids::{ContactUri, Revision},
 };
 
-use super::bindings::{Ages, Rival};
+use super::{bindings::Rival, order::Answers};
 use crate::{
-    client::{Contact, Ended, Fields},
+    client::{Contact, ContactStatus, Ended, Fields},
     port::Proposed,
 };
 
-/// Long enough for a loaded registrar to finish replacing one contact with another.
+/// Long enough for most events that are on their way to arrive.
 pub(crate) const SOON: Duration = Duration::from_millis(250);
 
-#[derive(Clone, Debug)]
+/// One moment on this host's two clocks. Asterisk stores expiries by the wall clock.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Now {
+    pub(crate) instant: Instant,
+    pub(crate) wall: SystemTime,
+}
+
+#[derive(Debug)]
 pub(crate) enum Input {
-    /// Asterisk reports a contact as present: a registration, a refresh or the echo of the bridge's own write.
-    ContactUp(ContactUri, Arrival),
-    /// Asterisk reports a contact as removed at this time.
-    ContactDown(ContactUri, Instant),
+    Event(ContactUri, Event),
     /// The map replaced this node's binding of the contact.
     Superseded(ContactUri),
-    /// The result of a check.
     Listed(Listing),
+    /// Another part of the node has to write the device's contacts.
+    Reserve,
+    /// It has finished, and has created these contacts again.
+    Release(Vec<ContactUri>),
     /// The result of the running job.
     Done(Outcome),
+}
+
+/// An unfiltered `ContactStatusChange`: a REGISTER, a qualify, the bridge's own write, or a copy of one of these.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Event {
+    pub(crate) status: ContactStatus,
+    /// Identifies copies.
+    pub(crate) timestamp: Option<SystemTime>,
+    pub(crate) arrival: Arrival,
 }
 
 /// When a registration happened.
@@ -42,22 +55,24 @@ pub(crate) struct Arrival {
     pub(crate) at: Instant,
 }
 
-/// A device's contacts in Asterisk. The local replica has caught up with the cluster since they were read.
+/// All contacts of a device in Asterisk.
 #[derive(Clone, Debug)]
 pub(crate) struct Listing {
     pub(crate) contacts: Vec<Contact>,
     /// When reading began.
     pub(crate) started: Instant,
-    /// Whether it is part of a full resync.
-    pub(crate) full: bool,
-    pub(crate) watermark: Option<Revision>,
-    /// Ages of the rivals of deferred and displaced registrations.
-    pub(crate) ages: Arc<Ages>,
+    /// An unknown contact has registered after this revision: the sync watermark, or that of the previous poll.
+    pub(crate) after: Option<Revision>,
+    /// Whether this is a check, so that the local replica has caught up with the cluster since. A poll
+    /// lists only PJSIP's contacts.
+    pub(crate) is_check: bool,
 }
 
 #[derive(Debug)]
 pub(crate) enum Effect {
     Run(Job),
+    /// Let the oldest reservation write. No job runs until it is released.
+    Grant,
     /// List the device's contacts and answer with [`Input::Listed`].
     Check(When),
     /// Reroute calls that still ring the device at this node.
@@ -78,7 +93,7 @@ pub(crate) enum When {
 pub(crate) struct Job {
     pub(crate) uri: ContactUri,
     pub(crate) action: Action,
-    /// When the input that caused it arrived.
+    /// The event of a new registration, or else the contact's last event or read.
     pub(crate) since: Instant,
 }
 
@@ -109,7 +124,7 @@ impl Action {
 pub(crate) enum Outcome {
     Committed(Proposed),
     Synced,
-    Ages(Ages),
+    Answers(Answers),
     Read(Option<Fields>),
     /// Whether Asterisk accepted the write.
     Written(bool),

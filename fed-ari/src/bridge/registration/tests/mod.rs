@@ -2,20 +2,14 @@
 
 mod model;
 mod properties;
+mod registrar;
 mod scenarios;
 
-use std::{
-    cmp::Ordering,
-    time::{Duration, Instant, SystemTime},
-};
+use std::time::{Duration, Instant, SystemTime};
 
 use fed_core::ids::DeviceId;
 
-use super::{
-    queue::Queue,
-    state::{Age, When},
-    worker::event_time,
-};
+use super::{queue::Queue, state::When, worker::event_time};
 
 #[test]
 fn an_urgent_check_overtakes_an_import_and_requests_are_coalesced() {
@@ -39,24 +33,6 @@ fn an_urgent_check_overtakes_an_import_and_requests_are_coalesced() {
         [33, 32, 32, 3]
     );
     assert!(queue.is_settled());
-}
-
-#[test]
-fn registrations_closer_than_the_round_trip_are_not_ordered() {
-    let (ms, at) = (Duration::from_millis, Instant::now());
-    for (ours, theirs, expected) in [
-        (1_000, 5_000, Ordering::Greater),
-        (5_000, 1_000, Ordering::Less),
-        (1_000, 1_010, Ordering::Equal),
-        (1_000, 1_000, Ordering::Equal),
-    ] {
-        let age = Age {
-            asked: at + ms(ours),
-            round_trip: ms(20),
-            age: ms(theirs),
-        };
-        assert_eq!(age.order(at), expected, "{ours} against {theirs}");
-    }
 }
 
 #[test]

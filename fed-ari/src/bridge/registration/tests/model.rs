@@ -1,10 +1,6 @@
-//! Two nodes and one device. Every event, request, response and replica update is a move that a test can delay.
+//! Three nodes and one device. Every event, request, response and replica update is a move that a test can delay.
 
-use std::{
-    collections::VecDeque,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant, SystemTime};
 
 use fed_core::{
     command::{Command, Expect, Reply},
@@ -14,17 +10,20 @@ use fed_core::{
 };
 use futures::FutureExt;
 
+use super::registrar::Registrar;
 use crate::{
     bridge::registration::{
         queue::Queue,
         state::{
-            Action, Age, Ages, Arrival, DeviceBindings, Effect, Failure, Input, Job, Listing, Outcome, Rival, When,
-            step,
+            Action, Answer, Answers, Arrival, DeviceBindings, Effect, Event, Failure, Input, Job, Listing, Now,
+            Outcome, Rival, When, step,
         },
     },
-    client::{Contact, Ended, Fields, has_run_out},
+    client::{ContactStatus, Ended, Fields},
     port::{MapEvent, MapPort, MapSnapshot, MapWatch, memory::MemoryMap},
 };
+
+pub(super) const NODES: usize = 3;
 
 /// Something that happens at one node. Contacts are named by a letter.
 #[derive(Clone, Copy, Debug)]
@@ -34,14 +33,16 @@ pub(super) enum Move {
     /// The registrar accepts a contact and keeps the others.
     Add(char),
     Unregister(char),
-    /// Asterisk reports a contact as present, whether it is or not.
+    /// A slow listing makes Asterisk report a contact that has been removed.
     Announce(char),
+    /// Asterisk probes its contacts, which answer or do not.
+    Qualify(bool),
     /// The oldest event arrives.
     Event,
     LoseEvent,
-    /// The oldest event may be a qualify, so it is withheld while its contact is read.
-    DoubtEvent,
-    /// The running job takes effect or, if it has, its response arrives.
+    /// Asterisk dates the waiting events now, as it does if it is behind.
+    DelayEvents,
+    /// The running job takes effect or, if it has, its response arrives. Or the aor's update takes its next step.
     Work,
     /// The running job, or its response, times out.
     Fail,
@@ -50,48 +51,56 @@ pub(super) enum Move {
     RequestCheck,
     /// A due check reads the contacts or, if it has, its listing is applied.
     Check,
+    /// Lists the contacts of a realtime aor that Asterisk does not track.
+    Poll,
+    /// Provisioning wants to rewrite the aor, which removes its contacts and restores them.
+    UpdateAor,
     /// Events in flight are lost, the session ends and a full resync is requested.
     Reconnect,
+    RestartAsterisk,
+    /// fed-node ends, and keeps only its watermark. Asterisk continues.
+    Stop,
+    Start,
+    /// The node loses the others, which end its session.
+    Isolate,
+    Heal,
     Wait(u64),
+}
+
+#[derive(PartialEq)]
+enum Process {
+    Running,
+    Isolated,
+    Stopped,
+}
+
+enum AorUpdate {
+    Granted,
+    Removed(Vec<(ContactUri, Fields)>),
+    Restored(Vec<ContactUri>),
 }
 
 pub(super) struct Node {
     id: NodeId,
-    contacts: Vec<(ContactUri, Fields)>,
-    /// Contact, whether it is present, and timestamp.
-    pub(super) events: VecDeque<(ContactUri, bool, Instant)>,
+    pub(super) asterisk: Registrar,
+    process: Process,
+    /// An earlier release reports no lifetimes.
+    pub(super) is_released_version: bool,
     queue: Queue,
     session: Option<SessionId>,
     pub(super) watermark: Option<Revision>,
+    polled: Option<Revision>,
     replica: MapSnapshot,
     changes: Box<dyn MapWatch>,
     pub(super) job: Option<Job>,
     response: Option<Outcome>,
+    update: Option<AorUpdate>,
     listing: Option<Listing>,
 }
 
 impl Node {
-    pub(super) fn is_busy(&self) -> bool {
+    fn is_busy(&self) -> bool {
         self.job.is_some() || self.response.is_some()
-    }
-
-    fn read(&self, uri: &ContactUri) -> Option<Fields> {
-        Some(self.contacts.iter().find(|(found, _)| found == uri)?.1.clone())
-    }
-
-    fn write(&mut self, uri: &ContactUri, fields: Fields, now: Instant) {
-        self.contacts.retain(|(found, _)| found != uri);
-        self.contacts.push((uri.clone(), fields));
-        self.events.push_back((uri.clone(), true, now));
-    }
-
-    fn remove(&mut self, now: Instant, which: impl Fn(&ContactUri, &Fields) -> bool) {
-        let removed = self.contacts.extract_if(.., |(uri, fields)| which(uri, fields));
-        self.events.extend(removed.map(|(uri, _)| (uri, false, now)));
-    }
-
-    fn purge(&mut self, now: Instant) {
-        self.remove(now, |_, fields| has_run_out(fields));
     }
 
     fn bindings(&self) -> DeviceBindings {
@@ -100,18 +109,17 @@ impl Node {
 
     /// Where this node's replica has the device.
     pub(super) fn bound(&self) -> Vec<(usize, char)> {
-        let bindings = self.replica.view().live_bindings_of(&alice()).expect("readable");
-        bindings
-            .iter()
-            .map(|b| (b.value.node.0 as usize - 1, letter(&b.value.contact)))
-            .collect()
+        bound(&self.replica)
     }
 }
 
 pub(super) struct World {
     pub(super) map: MemoryMap,
-    pub(super) nodes: [Node; 2],
-    now: Instant,
+    pub(super) nodes: [Node; NODES],
+    start: Instant,
+    elapsed: Duration,
+    /// How long each move takes.
+    pub(super) tick: Duration,
     /// The moves so far, and the jobs they started as `<node> <action> <contact>`.
     pub(super) trace: Vec<String>,
 }
@@ -128,13 +136,6 @@ fn letter(uri: &ContactUri) -> char {
     uri.as_str().as_bytes()[4].into()
 }
 
-fn fields(expiry: usize) -> Fields {
-    Fields(vec![
-        ("expiration_time".into(), expiry.to_string()),
-        ("user_agent".into(), "phone".into()),
-    ])
-}
-
 impl World {
     pub(super) fn new(max_contacts: u8) -> Self {
         let (map, expect) = (MemoryMap::new(), Expect::Any);
@@ -147,7 +148,7 @@ impl World {
         device.max_contacts = max_contacts;
         map.apply(Command::PutUser { user, expect });
         map.apply(Command::PutDevice { device, expect });
-        let nodes = [1, 2].map(NodeId).map(|id| {
+        let nodes = [1, 2, 3].map(NodeId).map(|id| {
             let node = records::Node {
                 id,
                 name: format!("n{id}"),
@@ -163,67 +164,125 @@ impl World {
             map.apply(Command::PutNode { node, expect });
             Node {
                 id,
-                contacts: Vec::new(),
-                events: VecDeque::new(),
+                asterisk: Registrar::new(),
+                process: Process::Running,
+                is_released_version: false,
                 queue: Queue::new(Duration::from_secs(5)),
                 session: Some(open_session(&map, id)),
                 watermark: None,
+                polled: None,
                 replica: map.snapshot(),
                 changes: map.port(id).watch(map.snapshot().revision),
                 job: None,
                 response: None,
+                update: None,
                 listing: None,
             }
         });
         Self {
             map,
             nodes,
-            now: Instant::now(),
+            start: Instant::now(),
+            elapsed: Duration::ZERO,
+            tick: Duration::from_millis(1),
             trace: Vec::new(),
         }
     }
 
-    /// The contacts in both registrars.
+    /// The hosts' wall clocks are hours apart, and their seconds begin at different times.
+    fn now(&self, n: usize) -> Now {
+        Now {
+            instant: self.start + self.elapsed,
+            wall: SystemTime::UNIX_EPOCH + Duration::from_millis(1_000_000_000 + 7_200_300 * n as u64) + self.elapsed,
+        }
+    }
+
+    /// The contacts in all registrars.
     pub(super) fn registered(&self) -> Vec<(usize, char)> {
-        let at = |n: usize| self.nodes[n].contacts.iter().map(move |(uri, _)| (n, letter(uri)));
-        at(0).chain(at(1)).collect()
+        let at = |n: usize| {
+            self.nodes[n]
+                .asterisk
+                .uris()
+                .into_iter()
+                .map(move |uri| (n, letter(&uri)))
+        };
+        sorted((0..NODES).flat_map(at))
+    }
+
+    pub(super) fn bound(&self) -> Vec<(usize, char)> {
+        bound(&self.map.snapshot())
     }
 
     /// Makes a move at node `n`. Returns `None` if there was nothing to do.
     pub(super) fn play(&mut self, n: usize, step: Move) -> Option<()> {
-        self.now += Duration::from_millis(1);
+        self.elapsed += self.tick;
         self.trace.push(format!("{n}:{step:?}"));
-        let played = self.try_play(n, step);
+        let played = self.play_at_asterisk(n, step).or_else(|| self.play_at_node(n, step));
         if played.is_none() {
+            self.elapsed -= self.tick;
             self.trace.pop();
         }
         played
     }
 
-    fn try_play(&mut self, n: usize, step: Move) -> Option<()> {
-        let (node, now) = (&mut self.nodes[n], self.now);
+    fn play_at_asterisk(&mut self, n: usize, step: Move) -> Option<()> {
+        let now = self.now(n);
+        let asterisk = &mut self.nodes[n].asterisk;
         match step {
-            Move::Register(contact) | Move::Add(contact) => {
-                node.purge(now);
-                node.write(&uri(contact), fields(1_000 + self.trace.len()), now);
-                node.remove(now, |uri, _| {
-                    matches!(step, Move::Register(_)) && letter(uri) != contact
-                });
+            Move::Register(contact) => {
+                asterisk.register(&uri(contact), now);
+                asterisk.remove(now, |uri, _| letter(uri) != contact);
             }
-            Move::Unregister(contact) => node.remove(now, |uri, _| letter(uri) == contact),
-            Move::Announce(contact) => node.events.push_back((uri(contact), true, now)),
+            Move::Add(contact) => asterisk.register(&uri(contact), now),
+            Move::Unregister(contact) => asterisk.remove(now, |uri, _| letter(uri) == contact),
+            Move::Announce(contact) if asterisk.read(&uri(contact)).is_none() => {
+                asterisk.report(&uri(contact), ContactStatus::NonQualified, now);
+            }
+            Move::Qualify(answers) => {
+                asterisk.qualify(
+                    [ContactStatus::Unreachable, ContactStatus::Reachable][usize::from(answers)],
+                    now,
+                );
+                // Nothing tells a write in the same millisecond from a copy of this event.
+                self.elapsed += Duration::from_millis(1);
+            }
+            Move::LoseEvent => drop(asterisk.events.pop_front()?),
+            Move::DelayEvents => asterisk.events.iter_mut().for_each(|event| event.2 = now),
+            Move::Wait(ms) => self.elapsed += Duration::from_millis(ms),
+            _ => return None,
+        }
+        Some(())
+    }
+
+    fn play_at_node(&mut self, n: usize, step: Move) -> Option<()> {
+        let now = self.now(n);
+        let node = &mut self.nodes[n];
+        match step {
+            Move::Start if node.process == Process::Stopped => {
+                (node.process, node.queue) = (Process::Running, Queue::new(Duration::from_secs(5)));
+                (node.replica, node.queue.resync) = (self.map.snapshot(), true);
+                node.changes = self.map.port(node.id).watch(node.replica.revision);
+                node.asterisk.events.clear();
+            }
+            _ if node.process == Process::Stopped => return None,
             Move::Event => {
-                let basis = node.replica.revision;
-                match node.events.pop_front()? {
-                    (uri, true, at) => self.feed(n, Input::ContactUp(uri, Arrival { basis, at })),
-                    (uri, false, at) => self.feed(n, Input::ContactDown(uri, at)),
-                }
+                let (uri, status, at) = node.asterisk.events.pop_front()?;
+                let millis = at
+                    .wall
+                    .duration_since(SystemTime::UNIX_EPOCH)
+                    .expect("after 1970")
+                    .as_millis();
+                let event = Event {
+                    status,
+                    timestamp: Some(SystemTime::UNIX_EPOCH + Duration::from_millis(millis as u64)),
+                    arrival: Arrival {
+                        basis: node.replica.revision,
+                        at: at.instant,
+                    },
+                };
+                self.feed(n, Input::Event(uri, event));
             }
-            Move::LoseEvent => drop(node.events.pop_front()?),
-            Move::DoubtEvent => {
-                let (uri, ..) = node.events.pop_front()?;
-                node.queue.devices.get_mut(&alice())?.interrupt_eviction(&uri);
-            }
+            Move::Work if node.update.is_some() => self.update_aor(n),
             Move::Work => match node.job.take() {
                 Some(job) => self.nodes[n].response = Some(self.perform(n, job)),
                 None => {
@@ -236,47 +295,80 @@ impl World {
                 (node.job, node.response) = (None, None);
                 self.feed(n, Input::Done(Outcome::Failed(Failure::Unknown)));
             }
-            Move::Replicate => return self.replicate(n),
-            Move::RequestCheck => node.queue.schedule(&alice(), When::Now, now),
-            Move::Check => return self.check(n),
-            Move::Reconnect => {
-                let session = node.session.take()?;
-                (node.listing, node.queue.resync) = (None, true);
-                self.map.apply(Command::EndSession { session });
-                while self.play(n, Move::Work).is_some() {}
-                self.nodes[n].events.clear();
-                self.nodes[n].queue.devices.entry(alice()).or_default().disconnected();
+            Move::Replicate if node.process == Process::Running => return self.replicate(n),
+            Move::RequestCheck => node.queue.schedule(&alice(), When::Now, now.instant),
+            Move::Check if node.process == Process::Running => return self.check(n),
+            Move::Poll => {
+                let listing = Listing {
+                    contacts: node.asterisk.list(now),
+                    started: now.instant,
+                    after: node.polled.replace(node.replica.revision),
+                    is_check: false,
+                };
+                self.feed(n, Input::Listed(listing));
             }
-            Move::Wait(ms) => self.now += Duration::from_millis(ms),
+            Move::UpdateAor => self.feed(n, Input::Reserve),
+            Move::Reconnect | Move::RestartAsterisk | Move::Stop => {
+                self.end_session(n);
+                while self.play(n, Move::Work).is_some() {}
+                let node = &mut self.nodes[n];
+                node.asterisk.events.clear();
+                node.queue.devices.entry(alice()).or_default().disconnected();
+                match step {
+                    Move::RestartAsterisk => node.asterisk.restart(),
+                    Move::Stop => node.process = Process::Stopped,
+                    _ => {}
+                }
+            }
+            Move::Isolate => {
+                node.process = Process::Isolated;
+                self.end_session(n);
+            }
+            Move::Heal if node.process == Process::Isolated => node.process = Process::Running,
+            _ => return None,
         }
         Some(())
     }
 
-    /// Plays until both nodes have nothing left to do.
+    fn end_session(&mut self, n: usize) {
+        let node = &mut self.nodes[n];
+        (node.listing, node.queue.resync) = (None, true);
+        if let Some(session) = node.session.take() {
+            self.map.apply(Command::EndSession { session });
+        }
+    }
+
+    /// Plays until the nodes that can work have nothing left to do.
     pub(super) fn settle(&mut self) {
-        for _ in 0..1_000 {
+        for _ in 0..2_000 {
             let before = self.trace.len();
             for step in [Move::Event, Move::Replicate, Move::Work, Move::Check] {
-                self.play(0, step);
-                self.play(1, step);
+                for n in 0..NODES {
+                    self.play(n, step);
+                }
             }
             if self.trace.len() == before {
-                if self.nodes.iter().all(|node| node.queue.is_settled()) {
+                if self
+                    .nodes
+                    .iter()
+                    .all(|node| node.process != Process::Running || node.queue.is_settled())
+                {
                     return;
                 }
-                self.now += Duration::from_millis(500);
+                self.elapsed += Duration::from_millis(250);
             }
         }
-        panic!("the nodes never settle: {}", self.trace.join(", "));
+        panic!("the nodes never settle: {}", self.trace[..300].join(", "));
     }
 
     fn feed(&mut self, n: usize, input: Input) {
+        let now = self.now(n);
         let node = &mut self.nodes[n];
         let map = node.bindings();
-        for effect in step(node.queue.devices.entry(alice()).or_default(), input, &map, self.now) {
+        for effect in step(node.queue.devices.entry(alice()).or_default(), input, &map, now) {
             match effect {
                 Effect::Run(job) => {
-                    assert!(!node.is_busy(), "two jobs at once");
+                    assert!(!node.is_busy() && node.update.is_none(), "two jobs at once");
                     let name = match &job.action {
                         Action::Propose(command) => match **command {
                             Command::Bind { basis: Some(_), .. } => "bind",
@@ -293,44 +385,91 @@ impl World {
                     self.trace.push(format!("{n} {name} {}", letter(&job.uri)));
                     node.job = Some(job);
                 }
-                Effect::Check(when) => node.queue.schedule(&alice(), when, self.now),
+                Effect::Grant => {
+                    assert!(!node.is_busy() && node.update.is_none(), "two writers at once");
+                    node.update = Some(AorUpdate::Granted);
+                }
+                Effect::Check(when) => node.queue.schedule(&alice(), when, now.instant),
                 Effect::RerouteCalls => {}
             }
         }
     }
 
+    fn update_aor(&mut self, n: usize) {
+        let now = self.now(n);
+        let Node { asterisk, update, .. } = &mut self.nodes[n];
+        match update.take().expect("an update") {
+            AorUpdate::Granted => {
+                asterisk.purge(now);
+                let saved = asterisk
+                    .uris()
+                    .into_iter()
+                    .filter_map(|uri| Some((uri.clone(), asterisk.read(&uri)?)));
+                *update = Some(AorUpdate::Removed(saved.collect()));
+                asterisk.remove(now, |_, _| true);
+            }
+            AorUpdate::Removed(mut saved) => {
+                saved.retain(|(uri, _)| asterisk.read(uri).is_none());
+                *update = Some(AorUpdate::Restored(saved.iter().map(|(uri, _)| uri.clone()).collect()));
+                saved
+                    .into_iter()
+                    .for_each(|(uri, fields)| asterisk.write(&uri, fields, now));
+            }
+            AorUpdate::Restored(uris) => self.feed(n, Input::Release(uris)),
+        }
+    }
+
     fn perform(&mut self, n: usize, Job { uri, action, .. }: Job) -> Outcome {
-        let (node, now) = (&mut self.nodes[n], self.now);
+        let now = self.now(n);
+        let node = &mut self.nodes[n];
+        let asterisk = &mut node.asterisk;
         match action {
+            Action::AskPeers(rivals) => Outcome::Answers(self.answers(n, rivals)),
+            Action::Propose(_) | Action::SyncReplica if node.process == Process::Isolated => {
+                Outcome::Failed(Failure::Unknown)
+            }
             Action::Propose(command) => Outcome::Committed(self.map.apply(*command)),
             Action::SyncReplica => {
                 node.replica = self.map.snapshot();
                 Outcome::Synced
             }
-            Action::AskPeers(rivals) => Outcome::Ages(self.ages(1 - n, rivals)),
-            Action::ReadContact => Outcome::Read(node.read(&uri)),
-            Action::ExpireContact => {
-                Outcome::Written(node.read(&uri).inspect(|_| node.write(&uri, fields(1), now)).is_some())
-            }
+            Action::ReadContact => Outcome::Read(asterisk.read(&uri)),
+            Action::ExpireContact => Outcome::Written(asterisk.expire(&uri, now)),
             Action::PurgeContact => {
-                node.purge(now);
-                Outcome::Ended(node.read(&uri).map_or(Ended::Gone, |_| Ended::Renewed))
+                asterisk.purge(now);
+                Outcome::Ended(asterisk.read(&uri).map_or(Ended::Gone, |_| Ended::Renewed))
             }
             // This registrar refuses to expire only a contact that is missing.
-            Action::DeleteContact(_) => Outcome::Ended(node.read(&uri).map_or(Ended::NotThere, |_| Ended::Renewed)),
+            Action::DeleteContact(_) => Outcome::Ended(asterisk.read(&uri).map_or(Ended::NotThere, |_| Ended::Renewed)),
             Action::RestoreContact(fields) => {
-                node.write(&uri, fields, now);
+                asterisk.write(&uri, fields, now);
                 Outcome::Written(true)
             }
         }
     }
 
-    fn ages(&self, n: usize, rivals: Vec<Rival>) -> Ages {
-        let (asked, round_trip) = (self.now, Duration::ZERO);
+    fn answers(&self, asker: usize, rivals: Vec<Rival>) -> Answers {
         let answer = |rival: Rival| {
-            let (_, (device, uri)) = &rival;
-            let age = asked - self.nodes[n].queue.devices.get(device)?.registered(uri)?;
-            Some((rival, Age { asked, round_trip, age }))
+            let n = rival.0.0 as usize - 1;
+            [asker, n]
+                .iter()
+                .all(|n| self.nodes[*n].process == Process::Running)
+                .then_some(())?;
+            let mut evidence = self.nodes[n]
+                .queue
+                .devices
+                .get(&alice())?
+                .evidence(&rival.1, self.now(n));
+            evidence.remaining_us.take_if(|_| self.nodes[n].is_released_version);
+            let (asked, round_trip) = (self.now(asker).instant, Duration::ZERO);
+            Some((
+                rival,
+                Answer {
+                    asked,
+                    round_trip,
+                    evidence,
+                },
+            ))
         };
         rivals.into_iter().filter_map(answer).collect()
     }
@@ -346,7 +485,7 @@ impl World {
             {
                 match why {
                     UnboundWhy::Superseded => self.feed(n, Input::Superseded(binding.contact)),
-                    UnboundWhy::Dead => self.nodes[n].queue.schedule(&alice(), When::Now, self.now),
+                    UnboundWhy::Dead => drop(self.play_at_node(n, Move::RequestCheck)),
                     _ => {}
                 }
             }
@@ -355,31 +494,39 @@ impl World {
     }
 
     fn check(&mut self, n: usize) -> Option<()> {
-        let (node, now) = (&mut self.nodes[n], self.now);
+        let now = self.now(n);
+        let node = &mut self.nodes[n];
         if let Some(listing) = node.listing.take() {
             node.session.get_or_insert_with(|| open_session(&self.map, node.id));
             node.replica = self.map.snapshot();
-            let rivals = node.bindings().rivals();
-            let ages = Arc::new(self.ages(1 - n, rivals));
-            self.feed(n, Input::Listed(Listing { ages, ..listing }));
+            self.feed(n, Input::Listed(listing));
             return Some(());
         }
-        node.queue.expire(node.replica.revision, now);
-        let full = node.queue.next_batch(now)?.full;
-        node.purge(now);
-        let contacts = node
-            .contacts
-            .iter()
-            .map(|(uri, fields)| Contact::from_fields("alice", uri.as_str(), fields));
+        node.queue.expire(node.replica.revision, now.instant);
+        node.queue.next_batch(now.instant)?;
         node.listing = Some(Listing {
-            contacts: contacts.collect(),
-            started: now,
-            full,
-            watermark: node.watermark,
-            ages: Arc::default(),
+            contacts: node.asterisk.list(now),
+            started: now.instant,
+            after: node.watermark,
+            is_check: true,
         });
         Some(())
     }
+}
+
+fn bound(snapshot: &MapSnapshot) -> Vec<(usize, char)> {
+    let bindings = snapshot.view().live_bindings_of(&alice()).expect("readable");
+    sorted(
+        bindings
+            .iter()
+            .map(|b| (b.value.node.0 as usize - 1, letter(&b.value.contact))),
+    )
+}
+
+pub(super) fn sorted(places: impl IntoIterator<Item = (usize, char)>) -> Vec<(usize, char)> {
+    let mut places = Vec::from_iter(places);
+    places.sort_unstable();
+    places
 }
 
 fn open_session(map: &MemoryMap, node: NodeId) -> SessionId {

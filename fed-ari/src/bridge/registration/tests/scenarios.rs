@@ -1,7 +1,9 @@
 //! Exact interleavings, as tables.
 //!
-//! A script is a list of words. `0` and `1` select a node; `+a`, `-a`, `&a` and `?a` register, unregister, add and
+//! A script is a list of words. A digit selects a node; `+a`, `-a`, `&a` and `?a` register, unregister, add and
 //! announce contact `a`. After `|`, the jobs of node 0 are recorded. `offer` is a bind that supersedes no other node.
+
+use std::time::Duration;
 
 use super::model::{Move, World};
 
@@ -11,27 +13,27 @@ type Case = (&'static str, &'static str, &'static str, &'static str);
 /// Races that occur on real Asterisk under load.
 const RACES: &[Case] = &[
     (
-        "a contact is not deleted while its refresh is being told from a qualify",
-        "+a settle wait:11000 1 +b events run 0 | replicate +a doubt run ?a",
-        "sync a",
+        "a contact is not deleted while its refresh is on the way",
+        "+a settle wait:11000 1 +b events run wait:3000 0 | replicate +a run",
+        "sync a, ask a, read a, bind a",
         "0a",
     ),
     (
         "a contact that a resync deletes before its event arrives is restored",
-        "1 +b settle 0 reconnect +a | check run events run",
-        "offer a, sync a, read a, expire a, delete a, read a, restore a",
+        "1 +b settle 0 reconnect +a check run wait:300 check run | events run",
+        "read a, read a, restore a, read a, bind a",
         "0a",
     ),
     (
         "a listing that a registration overtakes does not unbind it",
         "+a settle | -a list +b events run replicate apply run",
-        "unbind a, bind b, read b, offer b",
+        "read a, read b, bind b, read b",
         "0b",
     ),
     (
-        "a contact replaced before its details are read is unbound after its successor is bound",
+        "a contact that is replaced before it is read is never bound",
         "| +a events +b run check run",
-        "bind a, read a, offer b, unbind a",
+        "read a, offer b",
         "0b",
     ),
     (
@@ -41,37 +43,37 @@ const RACES: &[Case] = &[
         "1b",
     ),
     (
-        "late details do not recreate a superseded binding",
-        "+a events job 1 replicate +b events run -b events run 0 replicate | settle",
-        "sync a, read a, expire a, delete a",
+        "a late response does not recreate a superseded binding",
+        "+a events job job 1 replicate +b events run -b events run 0 replicate | settle",
+        "read a, expire a, delete a",
         "",
     ),
     (
         "a contact replaced during a resync is not bound over its successor",
         "reconnect | +a +b +a +b events run settle",
-        "read a, read b, bind b",
+        "offer b",
         "0b",
     ),
     (
         "a registration does not wait for a running check",
-        "list | +a events",
-        "bind a",
+        "list | +a events run",
+        "read a, bind a",
         "0a",
     ),
     (
         "one check does not delete a contact whose event is late",
-        "1 +b settle 0 | +a check run wait:1000 settle",
-        "offer a, bind a",
+        "1 +b settle 0 | +a check run events run",
+        "sync a, ask a, read a, read a, bind a",
         "0a",
     ),
     (
-        "an event that a check has already bound is not replayed after the phone has moved on",
+        "an event that arrives after the phone has moved on loses",
         "+a check run 1 replicate +b events run 0 replicate | events settle",
-        "offer a, sync a, ask a, read a, expire a, delete a",
+        "read a, bind a, sync a, ask a, read a, expire a, delete a",
         "1b",
     ),
     (
-        "the tombstone outlasts an event that is seconds late",
+        "nor does one that is seconds late",
         "+a settle 1 +b settle 0 | wait:2500 check ?a settle",
         "read a",
         "1b",
@@ -84,14 +86,14 @@ const RACES: &[Case] = &[
     ),
     (
         "a contact whose deletion failed does not return when its successor's session lapses",
-        "+a settle wait:11000 1 +b events run 0 replicate job fail 1 reconnect 0 replicate | check run",
-        "sync a, read a, expire a, delete a",
+        "+a settle wait:11000 1 +b events run 0 replicate until:expire fail 1 reconnect 0 replicate | check run",
+        "",
         "1b",
     ),
     (
         "a registration that an older one displaced while neither node had a session is bound again",
         "1 +b settle wait:11000 reconnect 0 +a events run wait:11000 reconnect 1 replicate check run 0 replicate | check run",
-        "bind a",
+        "offer a",
         "0a",
     ),
 ];
@@ -110,9 +112,9 @@ const INVARIANTS: &[Case] = &[
         "0a",
     ),
     (
-        "nothing is read before an ordinary bind",
-        "| +a settle",
-        "bind a, read a, offer a",
+        "a new registration takes one read and one log entry",
+        "| +a qualify settle",
+        "read a, bind a",
         "0a",
     ),
     ("a refresh proposes nothing", "+a settle | +a +a settle", "", "0a"),
@@ -129,15 +131,15 @@ const INVARIANTS: &[Case] = &[
         "0a",
     ),
     (
-        "events keep their order",
+        "a contact that has gone again is never bound",
         "| +a +b -b events run",
-        "bind a, bind b, unbind a, unbind b",
+        "read a, read a, read b",
         "",
     ),
     (
         "queued refreshes are coalesced",
         "+a events | +b +b +b +b events run",
-        "bind b, read b, offer b, unbind a, bind b, read b, offer b",
+        "read a, read b, bind b",
         "0b",
     ),
     (
@@ -147,39 +149,39 @@ const INVARIANTS: &[Case] = &[
         "0a",
     ),
     (
-        "a read that a second removal overtakes leaves the tombstone",
+        "an event after a read that a second removal overtakes binds nothing",
         "+a settle -a events run wait:1 +a events work -a events run replicate | ?a events run",
         "read a",
         "",
     ),
     (
         "a lagging replica does not make a registration look like a refresh",
-        "+a settle -a events run wait:61000 | +a events",
-        "bind a",
+        "+a settle -a events run wait:61000 | +a events run",
+        "read a, bind a",
         "0a",
     ),
     (
         "the basis is taken when the event arrives",
-        "+a events work +b events 1 replicate +c events run 0 replicate | work",
-        "offer b",
+        "+a events 1 +c events run 0 replicate | run",
+        "sync a, ask a, read a, expire a, delete a",
         "1c",
     ),
     (
         "the second check deletes a contact that had no event",
         "1 +b settle 0 | +a lose check settle",
-        "offer a, offer a, sync a, read a, expire a, delete a",
+        "sync a, ask a, read a, sync a, ask a, read a, expire a, delete a, read a",
         "1b",
     ),
     (
         "the watermark dates a contact that had no event",
         "1 +b settle 0 watermark | +a reconnect settle",
-        "bind a",
+        "sync a, ask a, read a, bind a",
         "0a",
     ),
     (
         "an outdated listing does not displace a newer contact",
         "+a list events +b events run replicate run | apply run",
-        "",
+        "read a, read b",
         "0b",
     ),
     (
@@ -191,37 +193,161 @@ const INVARIANTS: &[Case] = &[
     (
         "a late removal does not outlast a silent return",
         "+a settle | -a +a check event lose settle",
-        "unbind a, offer a",
+        "read a",
         "0a",
     ),
     (
         "a surplus contact is deleted and the bound one stays",
         "+a settle | &b reconnect settle",
-        "offer a, sync b, read b, expire b, delete b",
+        "offer a, sync b, read b, sync b, read b, expire b, delete b, read b",
         "0a",
     ),
     (
         "of two unknown contacts the one that expires later stays",
-        "| +b &a reconnect settle",
-        "sync b, read b, expire b, delete b, offer a",
+        "| +b wait:3000 &a reconnect settle",
+        "offer a, sync b, read b, expire b, delete b, read b",
         "0a",
     ),
     (
         "a refresh before the write cancels the deletion",
-        "+a settle 1 +b events run 0 replicate job job | +a events job",
-        "bind a",
+        "+a settle 1 +b events run 0 replicate until:read | +a events run",
+        "read a, bind a",
         "0a",
     ),
     (
         "a refresh survives a deletion whose response is lost",
-        "+a settle 1 +b events run 0 replicate job job job +a work fail | events job",
-        "read a, restore a",
+        "+a settle 1 +b events run 0 replicate until:expire +a work fail | events settle",
+        "sync a, read a, read a, restore a, read a, bind a",
         "0a",
     ),
     (
         "a failed bind is repeated by a check",
-        "1 +b settle 0 +a events | fail settle",
-        "bind a",
+        "1 +b settle 0 +a events job | fail settle",
+        "sync a, ask a, read a, bind a",
+        "0a",
+    ),
+];
+
+/// Orders that no sequence of events shows. Only the result is compared.
+const ORDERS: &[(&str, &str, &str)] = &[
+    (
+        "an event that is dated seconds late loses against a longer lifetime",
+        "+a wait:3000 1 +b events run 0 replicate delay",
+        "1b",
+    ),
+    (
+        "a later REGISTER wins with a shorter interval",
+        "+a settle wait:3000 1 short +b",
+        "1b",
+    ),
+    (
+        "after a partition, the later REGISTER wins although its node has restarted",
+        "watermark isolate 1 +b settle wait:3000 0 +a events stop start",
+        "0a",
+    ),
+    (
+        "after a partition, the earlier REGISTER loses although its rival has restarted",
+        "isolate +a events wait:3000 1 +b settle stop start settle 0 heal",
+        "1b",
+    ),
+    (
+        "after a partition, the later REGISTER wins although its rival has restarted",
+        "isolate 1 +b settle stop start settle wait:3000 0 +a events heal",
+        "0a",
+    ),
+    (
+        "after a partition, ages order REGISTERs against an earlier release",
+        "isolate 1 released +b settle 0 +a events heal",
+        "0a",
+    ),
+    (
+        "a move to a stopped node wins over a REGISTER after its watermark",
+        "watermark stop 1 +b settle wait:3000 0 +a start",
+        "0a",
+    ),
+    (
+        "a move to a stopped node loses against a later one to a third",
+        "1 +b settle 0 watermark stop +a wait:3000 2 +c settle 0 start",
+        "2c",
+    ),
+    (
+        "a server that returns long after the phone's previous one takes the phone back",
+        "+a settle watermark stop wait:3000 1 +b settle watermark stop 0 start settle wait:600000 1 start",
+        "1b",
+    ),
+    (
+        "a phone that visits a stopped node and returns stays where it is",
+        "+a settle 1 watermark stop wait:3000 +b wait:3000 0 +a settle 1 start",
+        "0a",
+    ),
+    (
+        "the same without refresh events",
+        "silent +a settle 1 watermark stop wait:3000 +b wait:3000 0 +a settle 1 start",
+        "0a",
+    ),
+    (
+        "a return before the move is applied wins",
+        "+a settle wait:20000 1 +b events run 0 +a events wait:20000",
+        "0a",
+    ),
+    (
+        "a return during a resync wins",
+        "+a settle watermark wait:3000 1 +b events run wait:3000 0 +a reconnect",
+        "0a",
+    ),
+    (
+        "a restarted Asterisk's first qualify does not revive a contact",
+        "+a qualify settle watermark restart 1 +b events run 0 replicate qualify events",
+        "1b",
+    ),
+    (
+        "a qualify after a restart of both does not revive a contact",
+        "+a settle watermark restart stop 1 +b settle 0 start qualify events",
+        "1b",
+    ),
+    (
+        "a return counts although the phone does not answer a qualify",
+        "+a unreachable settle 1 +b events run 0 replicate +a",
+        "0a",
+    ),
+    (
+        "a phone that unregisters and registers the contact that is being deleted keeps it",
+        "+a settle wait:20000 1 +b events run 0 replicate until:expire -a +a run",
+        "0a",
+    ),
+    (
+        "a REGISTER in the millisecond of a deletion is no copy",
+        "+a settle stop start settle wait:20000 1 +b events run 0 replicate until:expire freeze +a run thaw",
+        "0a",
+    ),
+    (
+        "the same if each event is delivered twice",
+        "+a settle copies wait:20000 1 +b events run 0 replicate until:expire freeze +a run thaw",
+        "0a",
+    ),
+    (
+        "the copies of a deletion's events are no REGISTER",
+        "copies +a qualify settle 1 +b",
+        "1b",
+    ),
+    (
+        "an update of the aor does not revive a contact that the phone has left",
+        "+a settle 1 +b events run 0 update run events replicate",
+        "1b",
+    ),
+    (
+        "an update of the aor waits for a deletion",
+        "+a settle 1 +b events run 0 replicate until:expire update",
+        "1b",
+    ),
+    (
+        "a poll finds a move to an untracked aor",
+        "1 +b settle 0 untracked poll +a poll",
+        "0a",
+    ),
+    (
+        "a phone returns to an aor that was untracked when its contact was deleted",
+        "untracked poll +a poll settle 1 +b settle 0 tracked +a",
         "0a",
     ),
 ];
@@ -233,7 +359,25 @@ fn run(max_contacts: u8, (name, script, jobs, registered): &Case) -> Option<Stri
         let mut play = |moves: &[Move]| moves.iter().all(|step| world.play(n, *step).is_some());
         let mut must = |moves: &[Move]| assert!(play(moves), "{name}: nothing to do for `{word}`");
         match word {
-            "0" | "1" => n = usize::from(word == "1"),
+            "0" | "1" | "2" => n = word.parse().expect("a digit"),
+            "silent" => world.nodes[n].asterisk.reports_refreshes = false,
+            "untracked" => world.nodes[n].asterisk.deliveries = 0,
+            "tracked" => world.nodes[n].asterisk.deliveries = 1,
+            "copies" => world.nodes[n].asterisk.deliveries = 2,
+            "short" => world.nodes[n].asterisk.interval = 60,
+            "released" => world.nodes[n].is_released_version = true,
+            "freeze" => world.tick = Duration::from_micros(1),
+            "thaw" => world.tick = Duration::from_millis(1),
+            "qualify" => must(&[Move::Qualify(true)]),
+            "unreachable" => must(&[Move::Qualify(false)]),
+            "delay" => must(&[Move::DelayEvents]),
+            "poll" => must(&[Move::Poll]),
+            "update" => must(&[Move::UpdateAor]),
+            "restart" => must(&[Move::RestartAsterisk]),
+            "stop" => must(&[Move::Stop]),
+            "start" => must(&[Move::Start]),
+            "isolate" => must(&[Move::Isolate]),
+            "heal" => must(&[Move::Heal]),
             "|" => from = world.trace.len(),
             "settle" => world.settle(),
             "watermark" => world.nodes[n].watermark = Some(world.map.snapshot().revision),
@@ -245,11 +389,16 @@ fn run(max_contacts: u8, (name, script, jobs, registered): &Case) -> Option<Stri
             "job" => must(&[Move::Work, Move::Work]),
             "fail" => must(&[Move::Fail]),
             "lose" => must(&[Move::LoseEvent]),
-            "doubt" => must(&[Move::DoubtEvent]),
             "reconnect" => must(&[Move::Reconnect]),
             "list" => must(&[Move::RequestCheck, Move::Check]),
             "apply" => must(&[Move::Check]),
             "check" => must(&[Move::RequestCheck, Move::Check, Move::Check]),
+            _ if word.starts_with("until:") => {
+                let job = format!("{n} {} ", word.trim_start_matches("until:"));
+                while !world.trace.last().is_some_and(|line| line.starts_with(&job)) {
+                    assert!(world.play(n, Move::Work).is_some(), "{name}: no `{word}`");
+                }
+            }
             _ => must(&[match &word[..1] {
                 "+" => Move::Register(contact),
                 "-" => Move::Unregister(contact),
@@ -272,8 +421,9 @@ fn run(max_contacts: u8, (name, script, jobs, registered): &Case) -> Option<Stri
             .collect::<Vec<_>>()
             .join(" ")
     };
-    let found = [started, show(world.registered()), show(world.nodes[0].bound())];
-    (found != [*jobs, *registered, *registered]).then(|| format!("{name}: {found:?}"))
+    let found = [started, show(world.registered()), show(world.bound())];
+    let jobs = if script.contains('|') { jobs } else { found[0].as_str() };
+    (found != [jobs, *registered, *registered]).then(|| format!("{name}: {found:?}"))
 }
 
 fn run_all(max_contacts: u8, cases: &[Case]) {
@@ -284,6 +434,14 @@ fn run_all(max_contacts: u8, cases: &[Case]) {
 #[test]
 fn races_seen_under_load_lose_no_registration() {
     run_all(1, RACES);
+}
+
+#[test]
+fn the_last_register_wins() {
+    let cases = ORDERS
+        .iter()
+        .map(|(name, script, registered)| (*name, *script, "", *registered));
+    run_all(1, &Vec::from_iter(cases));
 }
 
 #[test]
@@ -299,19 +457,19 @@ fn a_device_may_have_several_contacts() {
             (
                 "a found contact leaves room for a newer binding at a node that has yet to return",
                 "+a settle watermark &b lose reconnect 1 +c events run reconnect 0 replicate | check run",
-                "offer a",
+                "offer a, sync b",
                 "0b 1c",
             ),
             (
-                "reported contacts are bound after found ones",
+                "reported and found contacts are bound",
                 "reconnect | &a events &b lose settle",
-                "offer b, bind a",
+                "offer a, offer b",
                 "0a 0b",
             ),
             (
                 "an unbind makes room before the next bind",
-                "1 +c settle 0 +a settle | -a +b events job",
-                "unbind a, bind b",
+                "1 +c settle 0 +a settle | -a +b events run",
+                "read a, read b, unbind a, bind b",
                 "0b 1c",
             ),
         ],
