@@ -2,6 +2,7 @@
 
 use std::io::{BufRead, IsTerminal, Write};
 
+use fed_node_admin::sheet;
 use fed_node_base::codes::Code;
 use fed_node_base::config::{Secret, read_secret_file};
 use fed_node_base::{Failure, Outcome};
@@ -38,8 +39,16 @@ pub(crate) fn read(args: &PasswordArgs, device: &str) -> Outcome<Secret> {
 /// The password, when stdin or a file was named for it.
 ///
 /// # Errors
-/// When that cannot be read or is empty.
+/// When that cannot be read, is empty, or is a placeholder.
 pub(crate) fn read_given(args: &PasswordArgs) -> Outcome<Option<Secret>> {
+    let literal = |given: Secret| match sheet::secret(given.reveal()) {
+        Ok(password) => Ok(Secret::new(password)),
+        Err(why) => Err(unusable(format!("the password {why}; nothing was changed"))),
+    };
+    read_text(args)?.map(literal).transpose()
+}
+
+fn read_text(args: &PasswordArgs) -> Outcome<Option<Secret>> {
     if args.password_stdin {
         let mut line = String::new();
         let read = std::io::stdin().lock().read_line(&mut line);

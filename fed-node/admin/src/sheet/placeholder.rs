@@ -23,11 +23,11 @@ pub fn is_placeholder(text: &str) -> bool {
     let is_name =
         |name: &str| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "_-. ".contains(c));
     let names_secret = |name: &str| {
-        let name = name.to_ascii_lowercase();
+        let name = format!("_{}", name.to_ascii_lowercase());
         is_name(&name)
             && ["password", "secret", "token", "pin", "pass", "_pw", "_pwd"]
                 .iter()
-                .any(|word| name.ends_with(word) || name.starts_with(&format!("{word}_")))
+                .any(|word| name.ends_with(word) || name[1..].starts_with(&format!("{word}_")))
     };
     let is_embedded = |&(open, close): &(&str, &str)| {
         let mut rests = text.split(open).skip(1);
@@ -66,7 +66,7 @@ mod tests {
     #[test]
     fn placeholders_are_told_from_passwords() {
         let placeholders = "${A}|${A:-b}|pre-${SITE}-1|{{ a }}|{{ lookup('env', 'A') }}|${{ secrets.A }}|<%= @a %>|$(A)|\
-            $ALICE_PW|$PASSWORD_ALICE|@A_PASSWORD@|ENC[AES256_GCM,data:x]|$ALICE_PASSWORD|%ALICE_PIN%|<password>|__SECRET__|((a))|'${A}";
+            $ALICE_PW|$PASSWORD_ALICE|@A_PASSWORD@|ENC[AES256_GCM,data:x]|$ALICE_PASSWORD|%ALICE_PIN%|%PW%|<password>|__SECRET__|((a))|'${A}";
         for text in placeholders.split('|') {
             assert!(is_placeholder(text), "{text}");
             assert_eq!(secret(&escape_secret(text)), Ok(text));
