@@ -3,7 +3,7 @@
 //! A PUT on an existing object *merges*: fields that are not named keep their value, and lists such as
 //! `contact` add up. So put the whole object, and never put an aor that has live contacts.
 
-use std::{fmt, time::SystemTime};
+use std::fmt;
 
 use reqwest::Method;
 use serde::{Deserialize, Serialize};
@@ -145,7 +145,11 @@ impl AriClient {
     /// # Errors
     /// As every call.
     pub async fn get_object(&self, object_type: ObjectType, id: &str) -> Result<Option<Fields>, AriError> {
-        match self.fetch::<Vec<ConfigTuple>>(call(Method::GET, object_type, id)).await {
+        self.get_fields(call(Method::GET, object_type, id)).await
+    }
+
+    pub(super) async fn get_fields(&self, call: Call<'_>) -> Result<Option<Fields>, AriError> {
+        match self.fetch::<Vec<ConfigTuple>>(call).await {
             Ok(tuples) => Ok(Some(tuples.into())),
             Err(e) if e.is_not_found() => Ok(None),
             Err(e) => Err(e),

@@ -4,7 +4,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use super::{
-    AriClient, AriError,
+    AriClient, AriError, Fields,
     http::{Call, encode},
 };
 
@@ -22,6 +22,10 @@ impl AriClient {
             .collect();
         self.perform(call(Method::PUT, id).body(json!({ "fields": fields })))
             .await
+    }
+
+    pub(crate) async fn get_registration(&self, id: &str) -> Result<Option<Fields>, AriError> {
+        self.get_fields(call(Method::GET, id)).await
     }
 
     /// Unregisters and deletes it, if it exists.

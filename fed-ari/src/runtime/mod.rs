@@ -9,6 +9,7 @@ pub(crate) mod calls;
 mod clock;
 mod commit;
 pub(crate) mod config_file;
+pub(crate) mod declared;
 mod dialplan_readers;
 mod dirty;
 pub(crate) mod disk;

@@ -8,7 +8,7 @@ use std::{
 };
 
 use fed_core::{
-    command::{Command, Refusal, Reply},
+    command::{Refusal, Reply},
     ids::{ContactUri, DeviceId, SessionId},
 };
 use futures::FutureExt;

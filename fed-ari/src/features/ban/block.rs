@@ -20,7 +20,11 @@ use super::exempt::{Exempt, Known};
 use crate::{
     client::{AriClient, AriError, ObjectType},
     names::NO_MESSAGES,
-    runtime::{Fault, Follower, Services, link},
+    runtime::{
+        Fault, Follower, Services,
+        declared::{Declaration, Owner, Part, Reconciler, item},
+        link,
+    },
 };
 
 const BANNED: &str = "fed-banned";
@@ -28,8 +32,16 @@ const BANNED: &str = "fed-banned";
 /// An address can become exempt without a change that is watched here.
 const RECHECK: Duration = Duration::from_secs(10);
 
-/// An identify cannot be changed in place, so the list of bans alternates between two.
-const LISTS: [&str; 2] = ["~fed-banned-0", "~fed-banned-1"];
+const OWNER: Owner = Owner {
+    inventory: "FED_BANS",
+    name: |(part, id, digest)| match part {
+        Part::Identify => format!("{LIST}part{id}-{digest}"),
+        _ => BANNED.to_owned(),
+    },
+};
+
+/// Begins the name of each identify.
+const LIST: &str = "~fed-banned-";
 
 /// Addresses in one identify. Asterisk reads at most 40,960 bytes of a request.
 const PART: usize = 500;
@@ -38,44 +50,43 @@ const PART: usize = 500;
 #[derive(Default)]
 pub(super) struct Blocked(pub(super) Mutex<BTreeSet<IpAddr>>);
 
-fn part_name(list: &str, part: usize) -> String {
-    if part == 0 {
-        list.to_owned()
-    } else {
-        format!("{list}-{part}")
-    }
-}
-
-async fn put_list(ari: &AriClient, list: &str, addresses: &BTreeSet<IpAddr>) -> Result<(), AriError> {
-    if ari.get_object(ObjectType::Endpoint, BANNED).await?.is_none() {
-        let fields = [
-            ("identify_by", "ip"),
-            ("context", NO_MESSAGES),
-            ("deny", "0.0.0.0/0,::/0"),
-        ];
-        ari.put_object(ObjectType::Endpoint, BANNED, &fields).await?;
-    }
+fn declare(addresses: &BTreeSet<IpAddr>) -> Declaration {
     let networks = Vec::from_iter(addresses.iter().map(|address| Ban::network(*address).to_string()));
-    for (part, networks) in networks.chunks(PART).enumerate() {
-        let fields = [("endpoint", BANNED), ("match", &networks.join(","))];
-        ari.put_object(ObjectType::Identify, &part_name(list, part), &fields)
-            .await?;
+    let mut wanted = Declaration::new();
+    let mut add = |part, id: &str, kind, options: &[(&'static str, &str)]| {
+        let options = Vec::from_iter(options.iter().map(|(name, value)| (*name, (*value).to_owned())));
+        wanted.insert(
+            item(part, id, &format!("{options:?}")),
+            vec![vec![(Some(kind), options)]],
+        );
+    };
+    let endpoint = [
+        ("identify_by", "ip"),
+        ("context", NO_MESSAGES),
+        ("deny", "0.0.0.0/0,::/0"),
+    ];
+    for (number, networks) in networks.chunks(PART).enumerate() {
+        add(Part::Endpoint, "", ObjectType::Endpoint, &endpoint);
+        let identify = [("endpoint", BANNED), ("match", &networks.join(","))];
+        add(Part::Identify, &number.to_string(), ObjectType::Identify, &identify);
     }
-    Ok(())
+    wanted
 }
 
-/// From the last part to the first, so that an interruption leaves no gap.
-async fn delete_list(ari: &AriClient, list: &str) -> Result<(), AriError> {
-    let mut parts = 1;
-    while ari
-        .get_object(ObjectType::Identify, &part_name(list, parts))
-        .await?
-        .is_some()
-    {
-        parts += 1;
-    }
-    for part in (0..parts).rev() {
-        ari.delete_object(ObjectType::Identify, &part_name(list, part)).await?;
+/// Deletes the two lists of an earlier release, from the last part to the first so that an interruption leaves no gap.
+async fn delete_released_lists(ari: &AriClient) -> Result<(), AriError> {
+    for list in 0..2 {
+        let mut names = vec![format!("{LIST}{list}")];
+        loop {
+            let next = format!("{LIST}{list}-{}", names.len());
+            match ari.get_object(ObjectType::Identify, &next).await? {
+                Some(_) => names.push(next),
+                None => break,
+            }
+        }
+        for name in names.iter().rev() {
+            ari.delete_object(ObjectType::Identify, name).await?;
+        }
     }
     Ok(())
 }
@@ -84,7 +95,7 @@ async fn delete_list(ari: &AriClient, list: &str) -> Result<(), AriError> {
 fn identified(listing: &str) -> Vec<IpNet> {
     let sections = listing
         .split("Identify:")
-        .filter(|section| !LISTS.iter().any(|list| section.trim_start().starts_with(list)));
+        .filter(|section| !section.trim_start().starts_with(LIST));
     let matches = sections
         .flat_map(str::lines)
         .filter_map(|line| line.trim().strip_prefix("Match:"));
@@ -103,8 +114,8 @@ fn identified(listing: &str) -> Vec<IpNet> {
 /// Keeps Asterisk's list in line with the map until the AMI connection ends. Bans end on time also without a quorum.
 pub(super) async fn enforce(services: &Services, ari: &AriClient) -> Result<(), Fault> {
     let ami = services.connected().await;
-    let (mut follower, mut written, mut lists) = (Follower::new(services, &ami), None, LISTS);
-    let mut has_contacts = false;
+    let (mut follower, mut objects) = (Follower::new(services, &ami), Reconciler::open(ari, OWNER).await?);
+    let (mut has_contacts, mut is_first) = (false, true);
     loop {
         let (exempt, now) = (Exempt::read(services).await?, SystemTime::now());
         let (mut addresses, mut wait) = (BTreeSet::new(), None);
@@ -127,18 +138,13 @@ pub(super) async fn enforce(services: &Services, ari: &AriClient) -> Result<(), 
             let overlap = |one: IpNet, other: &IpNet| one.contains(other) || other.contains(&one);
             addresses.retain(|address| !peers.iter().any(|peer| overlap(Ban::network(*address), peer)));
         }
-        if written.as_ref() != Some(&addresses) {
-            let blocked = services.state::<Blocked>();
-            blocked.0.lock().extend(&addresses);
-            delete_list(ari, lists[0]).await?;
-            if !addresses.is_empty() {
-                put_list(ari, lists[0], &addresses).await?;
-            }
-            delete_list(ari, lists[1]).await?;
-            lists.reverse();
-            blocked.0.lock().clone_from(&addresses);
-            written = Some(addresses);
+        let blocked = services.state::<Blocked>();
+        blocked.0.lock().extend(&addresses);
+        objects.require(ari, &declare(&addresses)).await?;
+        if std::mem::take(&mut is_first) {
+            delete_released_lists(ari).await?;
         }
+        *blocked.0.lock() = addresses;
         let matters = |change: &_| Follower::is_of(change, &[Ban::NAME, BanPolicy::NAME, Site::NAME]);
         if !follower.next(wait, matters).await {
             return Ok(());
@@ -147,10 +153,11 @@ pub(super) async fn enforce(services: &Services, ari: &AriClient) -> Result<(), 
 }
 
 pub(crate) async fn withdraw(ari: &AriClient) -> Result<(), AriError> {
-    for list in LISTS {
-        delete_list(ari, list).await?;
-    }
-    Ok(())
+    Reconciler::open(ari, OWNER)
+        .await?
+        .require(ari, &Declaration::new())
+        .await?;
+    delete_released_lists(ari).await
 }
 
 #[cfg(test)]

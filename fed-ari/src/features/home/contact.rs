@@ -27,7 +27,11 @@ use crate::{
     client::{AriClient, AriError, ObjectType, contact_id},
     names::{NO_MESSAGES, STAND_IN, VISIT, is_stand_in},
     port::MapEvent,
-    runtime::{Follower, Services, udp_transports},
+    runtime::{
+        Follower, Services,
+        declared::{Declaration, Owner, Part, Reconciler, item},
+        udp_transports,
+    },
     sip,
 };
 
@@ -40,6 +44,11 @@ const RESERVED: Duration = Duration::from_secs(300);
 
 /// Sorts first, and matches only what Asterisk sends to itself.
 const IDENTIFY: &str = "!fed-visit";
+
+const OWNER: Owner = Owner {
+    inventory: "FED_VISIT_OBJECTS",
+    name: |(part, ..)| if *part == Part::Identify { IDENTIFY } else { VISIT }.to_owned(),
+};
 
 /// Asterisk's reason for refusing an authenticated REGISTER if the aor is full.
 const AOR_IS_FULL: &str = "registrar_attempt_exceeds_maximum_configured_contacts";
@@ -81,8 +90,8 @@ async fn own_addresses(services: &Services, ami: &Ami) -> Result<Vec<SocketAddr>
         .ok_or("pjsip.conf has no UDP transport for IPv4")?)
 }
 
-/// Provisions the endpoint that takes the calls to the stand-in contacts.
-async fn put_receiver(services: &Services, ari: &AriClient, addresses: &[SocketAddr]) -> Result {
+/// The endpoint that takes the calls to the stand-in contacts.
+fn receiver(services: &Services, addresses: &[SocketAddr]) -> Result<Declaration> {
     let allow = format!("!all,{},all", services.port.local().view().trunk_codecs()?);
     let fields = [
         ("context", VISIT),
@@ -100,30 +109,24 @@ async fn put_receiver(services: &Services, ari: &AriClient, addresses: &[SocketA
         ("trust_id_inbound", "yes"),
         ("send_connected_line", "no"),
         ("allow_subscribe", "no"),
-        // An update copies the endpoint, and would take the `<unknown>` of an unset caller ID for a number.
-        ("callerid", ""),
         ("allow_transfer", "no"),
         ("t38_udptl", "yes"),
         ("t38_udptl_ec", "redundancy"),
         ("incoming_call_offer_pref", "remote_first"),
     ];
-    match ari.put_object(ObjectType::Endpoint, VISIT, &fields).await {
-        // Asterisk 16 lacks the last option.
-        Err(AriError::Refused { status: 400, .. }) => {
-            ari.put_object(ObjectType::Endpoint, VISIT, &fields[..fields.len() - 1])
-                .await
-        }
-        written => written,
-    }?;
+    let fields = Vec::from(fields.map(|(name, value)| (name, value.to_owned())));
+    // Asterisk 16 lacks the last option.
+    let endpoints =
+        [fields.len(), fields.len() - 1].map(|known| vec![(Some(ObjectType::Endpoint), fields[..known].to_vec())]);
     let sources = Vec::from_iter(addresses.iter().map(ToString::to_string)).join(",");
-    // The addresses would add up.
-    let stored = ari.get_object(ObjectType::Identify, IDENTIFY).await?;
-    if stored.is_none_or(|fields| fields.get("@fed_sources") != Some(&sources)) {
-        ari.delete_object(ObjectType::Identify, IDENTIFY).await?;
-        let fields = [("endpoint", VISIT), ("match", &sources), ("@fed_sources", &sources)];
-        ari.put_object(ObjectType::Identify, IDENTIFY, &fields).await?;
-    }
-    Ok(())
+    let identify = vec![("endpoint", VISIT.to_owned()), ("match", sources.clone())];
+    Ok(Declaration::from([
+        (item(Part::Endpoint, "", &format!("{fields:?}")), endpoints.into()),
+        (
+            item(Part::Identify, "", &sources),
+            vec![vec![(Some(ObjectType::Identify), identify)]],
+        ),
+    ]))
 }
 
 struct StandIns<'a> {
@@ -138,7 +141,8 @@ struct StandIns<'a> {
 /// Runs until the connection or the watch ends.
 pub(super) async fn keep(services: &Services, ari: &AriClient, ami: &Ami) -> Result {
     let addresses = own_addresses(services, ami).await?;
-    put_receiver(services, ari, &addresses).await?;
+    let mut objects = Reconciler::open(ari, OWNER).await?;
+    objects.require(ari, &receiver(services, &addresses)?).await?;
     let mut refusals = ami.events(&["FailedACL"]);
     let filter = Action::new("Filter").with("Operation", "Add");
     ami.send(filter.with("Filter", format!("^Event: FailedACL.*{AOR_IS_FULL}")))
@@ -182,7 +186,10 @@ pub(super) async fn keep(services: &Services, ari: &AriClient, ami: &Ami) -> Res
                     stand_ins.update(&device, false).await?;
                 }
             }
-            _ = renewals.tick() => stand_ins.renew().await?,
+            _ = renewals.tick() => {
+                objects.require(ari, &receiver(services, &addresses)?).await?;
+                stand_ins.renew().await?;
+            }
         }
     }
 }
@@ -260,5 +267,6 @@ pub(super) async fn withdraw(ari: &AriClient, ami: &Ami) -> Result {
     }
     ari.delete_object(ObjectType::Identify, IDENTIFY).await?;
     ari.delete_object(ObjectType::Endpoint, VISIT).await?;
+    ari.set_global(OWNER.inventory, "").await?;
     Ok(())
 }

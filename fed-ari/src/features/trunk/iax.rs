@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use fed_core::kinds::Trunk;
 
-use super::line::{Line, Options};
+use super::line::Line;
 use crate::{
     ami::{Ami, AmiError},
     names::{IAX_REGISTRATIONS, IAX_TRUNKS},
-    runtime::config_file::ConfigFile,
+    runtime::{config_file::ConfigFile, declared::Options},
 };
 
 const FILE: ConfigFile = ConfigFile(IAX_TRUNKS);

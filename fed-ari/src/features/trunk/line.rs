@@ -8,11 +8,9 @@ use fed_core::{
     trunks::Servers,
 };
 
-use crate::{port::MapPort, render::NO_MESSAGES};
+use crate::{port::MapPort, render::NO_MESSAGES, runtime::declared::Options};
 
 const CONTEXT: &str = "fed-inbound";
-
-pub(crate) type Options = Vec<(&'static str, String)>;
 
 /// The name of a trunk's objects in Asterisk. No device id begins with `fed-`.
 pub(crate) fn object_name(trunk: &str) -> String {

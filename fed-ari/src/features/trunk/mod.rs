@@ -9,7 +9,7 @@ mod line;
 mod sip;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::atomic::{AtomicBool, Ordering},
     time::Duration,
 };
@@ -26,12 +26,16 @@ pub use health::TrunkHealth;
 pub(super) use limit::{Counted, admit};
 pub(super) use line::Line;
 
-use self::{iax::IaxFile, sip::Objects};
+use self::iax::IaxFile;
 use crate::{
     ami::{Action, Ami, AmiError},
     call::{Feature, Router},
     client::AriClient,
-    runtime::{Fault, Follower, Services, link},
+    runtime::{
+        Fault, Follower, Services,
+        declared::{self, Declaration, Reconciler},
+        link,
+    },
     standby::{Part, Requests, Standby},
 };
 
@@ -69,7 +73,7 @@ async fn keep(services: &Services, router: &Router) -> Result<(), Fault> {
     };
     let ami = services.connected_for_cdr().await;
     let mut follower = Follower::new(services, &ami);
-    let (mut objects, mut file) = (Objects::open(ari).await?, IaxFile::default());
+    let (mut objects, mut file) = (Reconciler::open(ari, sip::OWNER).await?, IaxFile::default());
     let (realtime, mut is_first) = (ari.is_realtime().await?, true);
     while services.is_claimed() {
         let lines = Line::all_here(&*services.port)?
@@ -80,17 +84,51 @@ async fn keep(services: &Services, router: &Router) -> Result<(), Fault> {
             file = IaxFile::default();
         }
         let mut faults = file.sync(&ami, &iax).await?;
+        let registered = objects
+            .written()
+            .iter()
+            .filter(|item| item.0 == declared::Part::Registration);
+        let registered = BTreeSet::from_iter(registered.map(|item| item.1.clone()));
         let leaving = sip
             .iter()
-            .filter(|line| line.trunk.overlap && !line.registers && objects.registers(&line.id));
+            .filter(|line| line.trunk.overlap && !line.registers && registered.contains(&line.id));
         let taken_over = handover::overlap(services, leaving).await;
-        let before = objects.endpoints();
-        let mut unregistered = objects.sync(ari, Some(&ami), &sip, &router.relay_key()?).await?;
-        let after = objects.endpoints();
-        let changed = before.iter().filter(|old| !after.contains(old));
-        changed.for_each(|(trunk, _)| services.forget_trunk(trunk));
-        unregistered.retain(|trunk| !taken_over.contains(trunk));
-        faults.extend(objects.faults());
+        let changes = objects
+            .reconcile(ari, &sip::declare(&sip, &router.relay_key()?))
+            .await?;
+        let line = |id: &str| sip.iter().find(|line| line.id == id);
+        let mut unregistered = Vec::new();
+        for (part, trunk, _) in changes.deleted {
+            match part {
+                declared::Part::Endpoint => services.forget_trunk(&trunk),
+                declared::Part::Registration if !taken_over.contains(&trunk) => unregistered.push(trunk),
+                _ => {}
+            }
+        }
+        for ((_, trunk, _), fallback) in changes
+            .created
+            .iter()
+            .filter(|(item, _)| item.0 == declared::Part::Endpoint)
+        {
+            if *fallback == sip::WITHOUT_OPTIONS {
+                tracing::warn!(
+                    trunk,
+                    "Asterisk rejected an option of the trunk, so none applies; see Asterisk's log"
+                );
+            }
+            if let Some(line) = line(trunk).filter(|line| line.provider.qualify > 0) {
+                // Only brings the first probe forward.
+                let _ = ami
+                    .send(Action::new("PJSIPQualify").with("Endpoint", line.name()))
+                    .await;
+            }
+        }
+        // The fault of a trunk's first part comes last, and stays.
+        faults.extend(
+            objects.failures().rev().filter_map(|((part, trunk, _), error)| {
+                Some((trunk.clone(), sip::explain(*part, line(trunk)?, error)))
+            }),
+        );
         *services.state::<State>().faults.lock() = faults;
         if std::mem::take(&mut is_first) {
             ari.set_global(Part::Trunks.marker(), "1").await?;
@@ -118,7 +156,10 @@ pub(super) fn matters(change: &Change) -> bool {
 }
 
 pub(super) async fn withdraw_sip(ari: &AriClient) -> Result<(), Fault> {
-    Objects::open(ari).await?.sync(ari, None, &[], "").await?;
+    Reconciler::open(ari, sip::OWNER)
+        .await?
+        .require(ari, &Declaration::new())
+        .await?;
     Ok(())
 }
 

@@ -190,6 +190,15 @@ fn a_call_waits_for_a_trunk_that_is_still_being_loaded(t: &Roles<'_>) -> Result<
     let (number, ann) = (route(t, &[&provider.trunk])?, t.user("ann", t.near, "")?);
     let endpoint = format!("fed-line-{}", provider.trunk);
     let path = format!("/asterisk/config/dynamic/res_pjsip/endpoint/{endpoint}");
+    // fed-node repairs it, and verifies it next after five seconds.
+    t.near.asterisk.ari("DELETE", &path)?;
+    eventually(DEADLINE, || {
+        ensure!(
+            t.near.asterisk.ari("GET", &path)?.0 == 200,
+            "the trunk was not repaired"
+        );
+        Ok(())
+    })?;
     t.near.asterisk.ari("DELETE", &path)?;
     let call = ann.call(&number)?;
     eventually(DEADLINE, || {

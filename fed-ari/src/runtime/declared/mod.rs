@@ -1,0 +1,212 @@
+//! Writes, verifies and repairs the PJSIP objects that features declare.
+//!
+//! ARI cannot list them, so a global variable holds a digest of each. It is lost with them when Asterisk restarts, and
+//! lets a restarted fed-node leave a working registration alone.
+
+mod plan;
+
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+use tokio::time::sleep;
+
+pub(crate) use self::plan::{Declaration, Item, Objects, Options, Part};
+use self::plan::{Step, plan};
+use crate::{
+    client::{AriClient, AriError, Fields, ObjectType},
+    digest::md5_hex,
+};
+
+const RETRY: Duration = Duration::from_secs(30);
+const UNREGISTERING: Duration = Duration::from_millis(500);
+
+/// The items that one reconciliation reads back. They take turns.
+const VERIFIED_AT_ONCE: usize = 30;
+
+/// A feature that has objects.
+#[derive(Clone, Copy)]
+pub(crate) struct Owner {
+    /// The global variable.
+    pub(crate) inventory: &'static str,
+    /// An item's name in Asterisk.
+    pub(crate) name: fn(&Item) -> String,
+}
+
+/// What a reconciliation has changed.
+#[derive(Default)]
+pub(crate) struct Changes {
+    /// Each with the number of the fallback that Asterisk accepted; 0 for none.
+    pub(crate) created: Vec<(Item, usize)>,
+    pub(crate) deleted: Vec<Item>,
+}
+
+pub(crate) struct Reconciler {
+    owner: Owner,
+    written: Vec<Item>,
+    /// What Asterisk returned for an item when it was first read.
+    read_back: BTreeMap<Item, Vec<Option<Fields>>>,
+    next_to_verify: usize,
+    failed: BTreeMap<Item, (Instant, AriError)>,
+}
+
+pub(crate) fn item(part: Part, id: &str, content: &str) -> Item {
+    (part, id.to_owned(), md5_hex(content)[..8].to_owned())
+}
+
+/// The types that a part can have, in the order of creation.
+fn types(part: Part) -> &'static [Option<ObjectType>] {
+    match part {
+        Part::Endpoint => &[
+            Some(ObjectType::Auth),
+            Some(ObjectType::Aor),
+            Some(ObjectType::Endpoint),
+        ],
+        Part::Registration => &[None],
+        Part::Identify => &[Some(ObjectType::Identify)],
+    }
+}
+
+impl Reconciler {
+    pub(crate) async fn open(ari: &AriClient, owner: Owner) -> Result<Self, AriError> {
+        Ok(Self {
+            owner,
+            written: serde_json::from_str(&ari.get_global(owner.inventory).await?).unwrap_or_default(),
+            read_back: BTreeMap::new(),
+            next_to_verify: 0,
+            failed: BTreeMap::new(),
+        })
+    }
+
+    pub(crate) fn written(&self) -> &[Item] {
+        &self.written
+    }
+
+    /// The items that Asterisk has refused. They are tried again after [`RETRY`].
+    pub(crate) fn failures(&self) -> impl DoubleEndedIterator<Item = (&Item, &AriError)> {
+        self.failed.iter().map(|(item, (_, error))| (item, error))
+    }
+
+    /// For an owner that starts again after any failure.
+    pub(crate) async fn require(&mut self, ari: &AriClient, wanted: &Declaration) -> Result<(), AriError> {
+        self.reconcile(ari, wanted).await?;
+        self.failures().next().map_or(Ok(()), |(_, error)| Err(error.clone()))
+    }
+
+    /// Makes Asterisk hold exactly `wanted`.
+    pub(crate) async fn reconcile(&mut self, ari: &AriClient, wanted: &Declaration) -> Result<Changes, AriError> {
+        self.failed
+            .retain(|item, (at, _)| wanted.contains_key(item) && at.elapsed() < RETRY);
+        self.verify(ari, wanted).await?;
+        let mut changes = Changes::default();
+        for step in plan(&self.written, wanted, self.owner.name) {
+            match step {
+                Step::AwaitUnregistration => sleep(UNREGISTERING).await,
+                Step::Retire(item) if self.failed.keys().any(|failed| failed.1 == item.1) => continue,
+                Step::Delete(item) | Step::Retire(item) => {
+                    self.delete(ari, &item).await?;
+                    self.forget(&item);
+                    changes.deleted.push(item);
+                }
+                Step::Create(item) if self.failed.contains_key(&item) => continue,
+                Step::Create(item) => match self.create(ari, &item, &wanted[&item]).await {
+                    Ok(fallback) => {
+                        self.written.push(item.clone());
+                        if let Some(objects) = self.read(ari, &item).await? {
+                            self.read_back.insert(item.clone(), objects);
+                        }
+                        changes.created.push((item, fallback));
+                    }
+                    Err(error @ AriError::Unreachable { .. }) => return Err(error),
+                    Err(error) => drop(self.failed.insert(item, (Instant::now(), error))),
+                },
+            }
+            ari.set_global(self.owner.inventory, &serde_json::json!(self.written).to_string())
+                .await?;
+        }
+        Ok(changes)
+    }
+
+    fn forget(&mut self, item: &Item) {
+        self.written.retain(|other| other != item);
+        self.read_back.remove(item);
+    }
+
+    /// Forgets the items that have been changed or deleted in Asterisk, which reports neither.
+    async fn verify(&mut self, ari: &AriClient, wanted: &Declaration) -> Result<(), AriError> {
+        let items = Vec::from_iter(self.written.iter().filter(|item| wanted.contains_key(*item)).cloned());
+        let turn = items.iter().cycle().skip(self.next_to_verify % items.len().max(1));
+        self.next_to_verify = self.next_to_verify.wrapping_add(VERIFIED_AT_ONCE);
+        for item in turn.take(VERIFIED_AT_ONCE.min(items.len())) {
+            let Some(found) = self.read(ari, item).await? else {
+                continue;
+            };
+            let is_declared = |kind| {
+                wanted[item]
+                    .iter()
+                    .all(|objects| objects.iter().any(|(other, _)| other == kind))
+            };
+            let is_missing = types(item.0)
+                .iter()
+                .zip(&found)
+                .any(|(kind, found)| found.is_none() && is_declared(kind));
+            if is_missing || *self.read_back.entry(item.clone()).or_insert_with(|| found.clone()) != found {
+                let name = (self.owner.name)(item);
+                tracing::warn!("reverting a change made directly in Asterisk: {:?} {name}", item.0);
+                self.forget(item);
+            }
+        }
+        Ok(())
+    }
+
+    /// One entry for each of the part's types. `None` if Asterisk cannot return one of the objects.
+    async fn read(&self, ari: &AriClient, item: &Item) -> Result<Option<Vec<Option<Fields>>>, AriError> {
+        let (name, mut objects) = ((self.owner.name)(item), Vec::new());
+        for kind in types(item.0) {
+            let object = match kind {
+                Some(kind) => ari.get_object(*kind, &name).await,
+                None => ari.get_registration(&name).await,
+            };
+            match object {
+                Err(error) if error.concerns_one_object() => return Ok(None),
+                object => objects.push(object?),
+            }
+        }
+        Ok(Some(objects))
+    }
+
+    async fn delete(&self, ari: &AriClient, item: &Item) -> Result<(), AriError> {
+        let name = (self.owner.name)(item);
+        for kind in types(item.0).iter().rev() {
+            match kind {
+                Some(kind) => drop(ari.delete_object(*kind, &name).await?),
+                None => ari.delete_registration(&name).await?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns which of the alternatives Asterisk has accepted.
+    async fn create(&self, ari: &AriClient, item: &Item, alternatives: &[Objects]) -> Result<usize, AriError> {
+        let (name, mut result) = ((self.owner.name)(item), Ok(0));
+        for (number, objects) in alternatives.iter().enumerate() {
+            // An interrupted attempt may have left something.
+            self.delete(ari, item).await?;
+            let write = async {
+                for (kind, options) in objects {
+                    match kind {
+                        Some(kind) => drop(ari.put_object(*kind, &name, options).await?),
+                        None => ari.put_registration(&name, options).await?,
+                    }
+                }
+                Ok(number)
+            };
+            result = write.await;
+            if !matches!(result, Err(AriError::Refused { status: 400, .. })) {
+                break;
+            }
+        }
+        result
+    }
+}
