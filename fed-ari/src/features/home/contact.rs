@@ -24,7 +24,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use crate::{
     ami::{Action, Ami},
     call::Result,
-    client::{AriClient, AriError, ObjectType, contact_id},
+    client::{AriClient, ObjectType, contact_id},
     names::{NO_MESSAGES, STAND_IN, VISIT, is_stand_in},
     port::MapEvent,
     runtime::{

@@ -47,7 +47,7 @@ pub(super) fn contact_changed(step: &mut Step<'_>, uri: &ContactUri, event: Even
     // A refresh costs nothing, once the contact's interval is known.
     let is_dated = contact.stored.is_some_and(|stored| stored.registered.is_some());
     contact.needs_read |=
-        !is_echo && !(meaning == Meaning::Refresh && is_dated && matches!(contact.state, State::Bound(_)));
+        !(is_echo || meaning == Meaning::Refresh && is_dated && matches!(contact.state, State::Bound(_)));
     step.device.is_paused = false;
 }
 

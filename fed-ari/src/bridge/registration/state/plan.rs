@@ -61,11 +61,10 @@ fn choose(step: &mut Step<'_>, mut progress: Option<(ContactUri, Progress)>) -> 
     let contacts = &step.device.contacts;
     let is_settled = |c: &ContactState| !c.needs_read && matches!(c.state, State::Absent | State::Bound(_));
     let verdict = |c: &ContactState| c.removal.as_ref().map_or(Verdict::NothingLost, |r| r.verdict(now));
-    if step.device.is_paused {
-        return None;
-    } else if contacts
-        .iter()
-        .all(|c| is_settled(c) && matches!(verdict(c), Verdict::NothingLost))
+    if step.device.is_paused
+        || contacts
+            .iter()
+            .all(|c| is_settled(c) && matches!(verdict(c), Verdict::NothingLost))
     {
         return None;
     } else if map.session.is_none() {

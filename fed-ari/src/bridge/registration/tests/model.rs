@@ -106,11 +106,6 @@ impl Node {
     fn bindings(&self) -> DeviceBindings {
         DeviceBindings::read(&self.replica, &alice(), self.id, self.session)
     }
-
-    /// Where this node's replica has the device.
-    pub(super) fn bound(&self) -> Vec<(usize, char)> {
-        bound(&self.replica)
-    }
 }
 
 pub(super) struct World {
