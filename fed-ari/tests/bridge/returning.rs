@@ -35,6 +35,21 @@ async fn office(phones: usize) -> (MemoryMap, Site) {
     (map, site)
 }
 
+fn change_password(map: &MemoryMap, id: &str) {
+    let (mut device, expect) = (device(id), Expect::Any);
+    device.credentials.md5_ha1 = "f".repeat(32);
+    done(map, Command::PutDevice { device, expect });
+}
+
+/// Stops the node, which has recorded a sync watermark.
+async fn stop_with_watermark(site: &mut Site) {
+    site.stop().await;
+    site.settle = Duration::from_millis(40);
+    site.start_looking_again(NEVER);
+    until("there is a sync watermark", || site.settled() > 0).await;
+    site.stop().await;
+}
+
 /// The requests to Asterisk from now until a phone is bound.
 async fn requests_until_bound(site: &Site) -> usize {
     site.sim.clear_requests();
@@ -63,7 +78,7 @@ async fn a_new_session_does_not_wait_for_the_devices_of_other_nodes() {
 #[tokio::test]
 async fn a_restarted_node_serves_before_it_has_verified_every_object() {
     let (map, mut site) = office(1).await;
-    site.stop().await;
+    stop_with_watermark(&mut site).await;
     site.register("u000", &contact("u000"));
     site.client
         .delete_object(ObjectType::Auth, "u001")
@@ -90,27 +105,10 @@ async fn a_restarted_node_serves_before_it_has_verified_every_object() {
 #[tokio::test]
 async fn what_changed_during_an_outage_is_applied_before_the_other_devices_are_verified() {
     let (map, mut site) = office(1).await;
-    site.stop().await;
-    site.settle = Duration::from_millis(40);
-    site.start_looking_again(NEVER);
-    until("there is a sync watermark", || site.settled() > 0).await;
-    site.stop().await;
-    let (mut changed, expect) = (device("u150"), Expect::Any);
-    changed.credentials.md5_ha1 = "f".repeat(32);
-    done(
-        &map,
-        Command::PutDevice {
-            device: changed,
-            expect,
-        },
-    );
-    done(
-        &map,
-        Command::DeleteDevice {
-            id: device("u151").id,
-            expect,
-        },
-    );
+    stop_with_watermark(&mut site).await;
+    change_password(&map, "u150");
+    let (id, expect) = (device("u151").id, Expect::Any);
+    done(&map, Command::DeleteDevice { id, expect });
     site.sim.clear_requests();
     site.start_looking_again(NEVER);
     site.up().await;
@@ -131,19 +129,37 @@ async fn what_changed_during_an_outage_is_applied_before_the_other_devices_are_v
 }
 
 #[tokio::test]
-async fn a_restarted_asterisk_gets_the_endpoints_of_its_own_phones_first() {
+async fn without_a_watermark_every_password_is_verified_before_the_node_serves() {
+    let (map, mut site) = office(1).await;
+    site.stop().await;
+    assert_eq!(site.settled(), 0);
+    change_password(&map, "u000");
+    change_password(&map, "u298");
+    site.start_looking_again(NEVER);
+    requests_until_bound(&site).await;
+    for id in ["u000", "u298"] {
+        let path = format!("/auth/{id}");
+        let requests = site.sim.requests();
+        let of_auth = requests.iter().filter(|request| request.path.ends_with(&path));
+        assert_eq!(of_auth.count(), 2, "{id} is read and written");
+    }
+}
+
+#[tokio::test]
+async fn a_restarted_asterisk_has_every_device_before_the_node_serves() {
     let (_map, mut site) = office(110).await;
     site.stop().await;
     site.sim.restart().await.expect("starts");
     site.start_looking_again(NEVER);
     requests_until_bound(&site).await;
-    let has = |site: &Site, id| site.sim.object("endpoint", id).is_some();
-    assert!(has(&site, "u299") && !has(&site, "u189"));
-    until("the standby loader may stop", || {
-        site.sim.global("FED_NUMBERS_LOADED").as_deref() == Some("1")
-    })
-    .await;
-    assert!(has(&site, "u189"));
+    for id in (0..USERS).map(|n| format!("u{n:03}")) {
+        assert!(
+            ["auth", "aor", "endpoint"]
+                .iter()
+                .all(|kind| site.sim.object(kind, &id).is_some()),
+            "{id}"
+        );
+    }
     site.up().await;
     site.agrees().await;
 }

@@ -136,13 +136,7 @@ impl Applying {
                     applied
                 })
             }
-            Stage::Devices(devices) if !devices.is_empty() => {
-                // A phone that is trying to register or call does not wait for the devices that are not in use here.
-                if let Some(services) = self.router.services.get() {
-                    services.move_refused_last(devices);
-                }
-                self.applier.apply_deferred(devices).await
-            }
+            Stage::Devices(devices) if !devices.is_empty() => self.applier.apply_deferred(devices).await,
             Stage::Devices(_) | Stage::Complete => return,
         };
         match result {

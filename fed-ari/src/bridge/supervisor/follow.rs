@@ -147,10 +147,12 @@ impl Supervisor {
             loaded.is_some(),
         );
         let snapshot = self.port.local();
-        let (applied, deferred) = match applier
-            .apply_first(&snapshot, before, self.watermark.at(snapshot.revision))
-            .await
-        {
+        let watermark = self.watermark.at(snapshot.revision);
+        let first = async {
+            let applied = applier.apply_first(&snapshot, before, watermark).await?;
+            applier.apply_lock_outs(&snapshot, watermark).await.map(|()| applied)
+        };
+        let (applied, deferred) = match first.await {
             Ok(applied) => applied,
             Err(ApplyError::Ari(error)) => return BridgeFault::of_error(&error),
             Err(error) => return BridgeFault::Map(error.to_string()),

@@ -1,4 +1,4 @@
-//! Why this server last refused each phone, for `fed-node where` and the order of provisioning.
+//! Why this server last refused each phone, for `fed-node where`.
 
 use std::{
     net::IpAddr,
@@ -119,12 +119,6 @@ pub(super) fn note(services: &Services, event: &Packet, source: IpAddr) {
 }
 
 impl Services {
-    /// Moves the devices whose last request this server refused to the end, and otherwise keeps the order.
-    pub(crate) fn move_refused_last(&self, devices: &mut [DeviceId]) {
-        let refusals = self.state::<Refusals>();
-        devices.sort_by_cached_key(|device| refusals.0.get(device.as_str()).flatten().is_some());
-    }
-
     /// The last refusal at any server for each of a user's names and numbers, and for those devices that are offline.
     ///
     /// # Errors

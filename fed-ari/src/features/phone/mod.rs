@@ -37,12 +37,7 @@ async fn tell(services: &Services, from: NodeId, device: DeviceId, event: &str) 
         let ami = services.ami().ok_or("AMI is not connected")?;
         ami.send(notify.with("Variable", format!("Event={event}"))).await?;
     } else if from == services.port.here() || services.members().contains(&from) {
-        let ari = services.ari.as_ref().ok_or("no ARI")?;
-        let _turn = ari.turn(&device).await;
-        for uri in ari.contact_uris(device.as_str()).await?.unwrap_or_default() {
-            ari.run_out(device.as_str(), &uri).await?;
-            ari.clear_away(device.as_str(), &uri).await?;
-        }
+        services.ari.as_ref().ok_or("no ARI")?.unregister(&device).await?;
     }
     Ok(())
 }

@@ -59,6 +59,10 @@ impl Phone {
     /// The [`Phone::placement`] of a new phone.
     pub const AT_SITE: &str = "site";
 
+    /// Begins the secrets that `phone lock-out` generates.
+    #[doc(hidden)]
+    pub const LOCKED: &str = "Locked";
+
     /// The MAC address of the device's phone, if it has one.
     ///
     /// # Errors

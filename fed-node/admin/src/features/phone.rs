@@ -29,7 +29,7 @@ pub(super) const FEATURE: Feature = Feature::listed(Form {
 });
 
 /// Begins the secrets that `lock-out` generates. Files do not replace those, since they may hold the lost phone's.
-pub const LOCKED: &str = "Locked";
+pub const LOCKED: &str = Phone::LOCKED;
 pub const SECRETS: [&str; 2] = ["url_token", "password"];
 
 /// Whether `lock-out` generated this secret of a phone that was read with its secrets.

@@ -19,6 +19,7 @@ pub(crate) fn cases() -> Vec<Case> {
     vec![
         gate(&DRAIN).once(only_a_token_or_an_enrolment_gets_a_file_also_without_a_quorum),
         gate(&DRAIN).once(vendors::each_desk_phone_registers_with_what_it_fetches_and_is_told_of_changes),
+        full(&DRAIN).once(a_returning_node_ends_the_registration_of_a_phone_that_was_locked_out),
         gate(&DRAIN).once(a_new_phone_goes_to_its_sites_server).owning("annex"),
         full(&DRAIN)
             .once(linphone::linphone_configures_itself_calls_and_follows_a_move)
@@ -216,4 +217,27 @@ fn access(lab: &mut Lab) -> Result<()> {
     );
     run(lab, &format!("phone remove {mac} --yes"))?;
     run(lab, "user remove pia --yes").map(drop)
+}
+
+fn a_returning_node_ends_the_registration_of_a_phone_that_was_locked_out(lab: &mut Lab) -> Result<()> {
+    served(lab, |lab| {
+        for at in [1, 2] {
+            let (id, mac) = (lab.name("lost"), format!("00156500aa0{at}"));
+            lab.own(&mac);
+            lab.add_user(0, &id, &["--number", &lab.number()])?;
+            run(lab, &format!("phone add {mac} --vendor snom --device {id}"))?;
+            let _lost = lab.registered(&id, Transport::Udp, at)?;
+            crate::load::recovery::settled(&lab.hosts[at], DEADLINE)?;
+            lab.hosts[at].node_mut()?.kill()?;
+            eventually(DEADLINE, || {
+                lab.hosts[0].node()?.run(&["phone", "lock-out", &mac, "--yes"])
+            })?;
+            lab.hosts[at].restart_node()?;
+            lab.wait_healthy(DEADLINE)?;
+            let contacts = lab.hosts[at].asterisk.contacts()?;
+            ensure!(contacts.iter().all(|(aor, _)| *aor != id), "{contacts:?}");
+            run(lab, &format!("phone remove {mac} --yes"))?;
+        }
+        Ok(())
+    })
 }

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use fed_core::{
+    features::phone::Phone,
     ids::{DeviceId, NodeId, Revision},
-    kinds::Domain,
     kv::StoreError,
     map::MapView,
 };
@@ -54,7 +54,36 @@ fn changed(view: &MapView<'_>, id: &str, since: Option<Revision>) -> Option<Scop
     (device.modified > since?).then_some(Scope::Device(device.value.id))
 }
 
+/// The devices whose phones were locked out after `since`.
+fn locked_out(view: &MapView<'_>, since: Option<Revision>) -> Result<Vec<DeviceId>, StoreError> {
+    let phones = view.records::<Phone>()?.into_iter().map(|(_, phone)| phone);
+    let recent = phones.filter(|phone| since.is_some_and(|since| phone.modified > since));
+    let is_locked = |phone: &Phone| phone.password.as_ref().is_some_and(|of| of.starts_with(Phone::LOCKED));
+    let locked = recent.map(|phone| phone.value).filter(is_locked);
+    let devices = locked.filter(|phone| changed(view, &phone.device, since).is_some());
+    Ok(devices.filter_map(|phone| phone.device.parse().ok()).collect())
+}
+
 impl Applier {
+    /// Ends the registrations of the phones that were locked out while this node had no link. Their new passwords must
+    /// be in effect.
+    pub(crate) async fn apply_lock_outs(
+        &self,
+        snapshot: &MapSnapshot,
+        watermark: Option<Revision>,
+    ) -> Result<(), ApplyError> {
+        let snapshot = snapshot.clone();
+        for device in blocking::run(move || locked_out(&snapshot.view(), watermark)).await? {
+            match self.client.unregister(&device).await {
+                Err(error) if error.concerns_one_object() => {
+                    tracing::warn!(%device, %error, "failed to end the registrations of a locked-out phone");
+                }
+                ended => ended?,
+            }
+        }
+        Ok(())
+    }
+
     /// The first provisioning of a link. An Asterisk that still has its many devices gets only the trunks, and
     /// the devices that have changed after the sync `watermark`.
     pub(crate) async fn apply_first(
@@ -71,6 +100,7 @@ impl Applier {
             Ok::<_, StoreError>((all, bound_at(&view, here)?, scopes))
         };
         if !self.realtime
+            && watermark.is_some()
             && let (all, own, mut scopes) = blocking::run(read).await?
             && all.len() > MANY_SCOPES
             && scopes.len() <= MANY_SCOPES
@@ -88,9 +118,11 @@ impl Applier {
         self.apply_urgent(snapshot, before, watermark).await
     }
 
-    /// Makes up for the survey that [`Applier::apply_first`] has skipped.
+    /// Makes up for the survey that [`Applier::apply_first`] has skipped. The changed devices are applied already.
     pub(crate) async fn apply_skipped(&self) -> Result<(Applied, Deferred), ApplyError> {
-        self.apply_urgent(&self.port.local(), Before::Somebody, None).await
+        let snapshot = self.port.local();
+        self.apply_urgent(&snapshot, Before::Somebody, Some(snapshot.revision))
+            .await
     }
 
     /// Surveys all objects, and applies those that cannot wait.
@@ -108,29 +140,21 @@ impl Applier {
 }
 
 impl Work {
-    /// Takes out what this node's phones need not wait for, if that is much:
-    ///
-    /// - verifying the devices that Asterisk already has;
-    /// - after a restart of Asterisk, the auths and endpoints of the devices that are not bound here. Their aors cannot
-    ///   wait, because each would cost a scan of all endpoints. With a domain nothing of this waits, because DNS sends
-    ///   phones to every node with a session.
+    /// Takes out the verification of the devices that Asterisk already has, if those are many. A missing device never
+    /// waits: its phone gets 401 meanwhile, also for an emergency call. Without a watermark, any password may be old.
     fn defer(&mut self, view: &MapView<'_>, here: NodeId, watermark: Option<Revision>) -> Result<Deferred, StoreError> {
         let own = bound_at(view, here)?;
         let is_device =
             |id: &String| DeviceId::new(id.as_str()).is_ok_and(|id| matches!(view.device(&id), Ok(Some(_))));
         let endpoints = self.wanted.keys().filter(|(kind, _)| *kind == ObjectType::Endpoint);
         let devices = endpoints.map(|(_, id)| id.clone()).filter(is_device);
-        let (mut present, mut absent): (BTreeSet<_>, _) = devices.partition(|id| self.listed.contains(id));
-        present.retain(|id| changed(view, id, watermark).is_none());
-        absent.retain(|id| !own.contains(id));
+        let is_unchanged = |id: &String| self.listed.contains(id) && changed(view, id, watermark).is_none();
+        let mut present = BTreeSet::from_iter(devices.filter(is_unchanged));
         if present.len() <= MANY_SCOPES {
             present.clear();
         }
-        if absent.len().min(own.len()) <= MANY_SCOPES || !view.records::<Domain>()?.is_empty() {
-            absent.clear();
-        }
         let waits =
-            |(kind, id): &Key| present.contains(endpoint_of(id)) || *kind != ObjectType::Aor && absent.contains(id);
+            |(kind, id): &Key| present.contains(endpoint_of(id)) && (*kind != ObjectType::Auth || watermark.is_some());
         self.look.retain(|key| !(self.wanted.contains_key(key) && waits(key)));
         self.wanted.retain(|key, _| !waits(key));
         let parse = |id: &String| DeviceId::new(id.as_str()).ok();
@@ -140,7 +164,6 @@ impl Work {
             let device = view.device(id).ok()??;
             Some(device.modified.max(view.user(&device.value.user).ok()??.modified))
         });
-        devices.extend(absent.iter().rev().filter_map(parse));
         Ok(Deferred {
             stage: if devices.is_empty() {
                 Stage::Complete
