@@ -59,8 +59,8 @@ fn own_contacts(device: &DeviceId, dial: &str) -> Option<String> {
         .split(&next)
         .filter(|contact| !is_stand_in(contact));
     let legs = registered.map(|contact| {
-        let contact = ContactUri::new(harmless(contact)).ok()?;
-        Some(format!("{before}{contact}"))
+        let contact = harmless(contact);
+        ContactUri::has_safe_syntax(&contact).then(|| format!("{before}{contact}"))
     });
     Some(legs.collect::<Option<Vec<_>>>()?.join("&"))
 }

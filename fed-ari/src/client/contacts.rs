@@ -6,11 +6,17 @@
 //! Phones put `&` into the parameters of their URIs (RFC 8599: `pn-param=...&remote`), and to a dial string it begins another destination.
 //! Asterisk never writes `%26`: what arrives so it reads, and writes, as `&`. So everywhere on this side of the client a `&` of a contact
 //! is `%26` ([`harmless`]), which can be dialled, and stands for the same contact.
+//!
+//! Push parameters can also make a URI longer than the map allows. Such a contact goes by an [`alias`]. Calls take the
+//! whole URI from Asterisk.
 
 use std::collections::BTreeSet;
 
 use data_encoding::HEXLOWER;
-use fed_core::records::as_it_reads;
+use fed_core::{
+    ids::{ContactUri, DeviceId},
+    records::as_it_reads,
+};
 use futures::{StreamExt, TryStreamExt, stream};
 use md5::{Digest, Md5};
 
@@ -19,6 +25,12 @@ use crate::names::is_stand_in;
 
 /// An expiration in the past; 0 would be taken for none.
 const RUN_OUT: &str = "1";
+
+/// The longest [`ContactUri`].
+const LONGEST: usize = 255;
+
+/// Precedes the digest in an alias. PJSIP writes no escape where none is needed, so a phone cannot imitate this.
+const DIGEST: &str = ";fed%5Fdigest=";
 
 /// Looks at an aor whose registrations change between two calls: a phone that goes on changing them is told of by events.
 const READS: u32 = 5;
@@ -37,7 +49,7 @@ pub struct Listing {
 pub struct Contact {
     /// The aor it belongs to.
     pub aor: String,
-    /// The URI that the phone registered, a `&` in it as `%26`.
+    /// The URI that the phone registered, a `&` in it as `%26`. If it is over 255 bytes, a digest replaces its parameters.
     pub uri: String,
     /// When it expires, in Unix seconds by Asterisk's clock; `None` for a static contact.
     pub expires_unix_s: Option<u64>,
@@ -71,7 +83,28 @@ pub(crate) fn has_run_out(fields: &Fields) -> bool {
 
 /// The id of a contact object: `{aor};@{md5 of the URI}`, as Asterisk writes that.
 pub fn contact_id(aor: &str, uri: &str) -> String {
-    format!("{aor};@{}", HEXLOWER.encode(&Md5::digest(uri.replace("%26", "&"))))
+    match uri.split_once(DIGEST) {
+        Some((_, digest)) => format!("{aor};@{digest}"),
+        None => format!("{aor};@{}", digest(uri)),
+    }
+}
+
+fn digest(uri: &str) -> String {
+    HEXLOWER.encode(&Md5::digest(uri.replace("%26", "&")))
+}
+
+/// The name in the map of a URI that Asterisk wrote. A long one keeps its address and its transport.
+pub(crate) fn alias(uri: &str) -> String {
+    let uri = harmless(uri);
+    if uri.len() <= LONGEST || !ContactUri::has_safe_syntax(&uri) {
+        return uri;
+    }
+    let mut parts = uri.split(';');
+    let kept = parts
+        .next()
+        .into_iter()
+        .chain(parts.find(|part| part.starts_with("transport=")));
+    format!("{}{DIGEST}{}", Vec::from_iter(kept).join(";"), digest(&uri))
 }
 
 /// The URI of a contact that Asterisk wrote, without the `&` that would mean something where it is dialled.
@@ -85,7 +118,7 @@ impl Contact {
         let text = |name: &str| fields.get(name).filter(|v| !v.is_empty()).map(str::to_owned);
         Self {
             aor: aor.to_owned(),
-            uri: text("uri").map_or_else(|| uri.to_owned(), |uri| harmless(&uri)),
+            uri: text("uri").map_or_else(|| uri.to_owned(), |uri| alias(&uri)),
             expires_unix_s: text("expiration_time").and_then(|v| v.parse().ok()).filter(|s| *s > 0),
             via_address: text("via_addr"),
             via_port: text("via_port").and_then(|v| v.parse().ok()).filter(|p| *p > 0),
@@ -140,7 +173,7 @@ impl AriClient {
         let Some(left) = self.contact_uris(aor).await? else {
             return Ok(Ended::NotThere);
         };
-        if !left.iter().any(|left| left == uri) {
+        if !left.iter().any(|left| alias(left) == alias(uri)) {
             return Ok(Ended::Gone);
         }
         match self.contact_fields(aor, uri).await? {
@@ -149,6 +182,16 @@ impl AriClient {
             Some(_) if self.delete_contact(aor, uri).await? => Ok(Ended::Gone),
             Some(_) => Ok(Ended::NotThere),
         }
+    }
+
+    /// Ends all registrations of a device.
+    pub(crate) async fn unregister(&self, device: &DeviceId) -> Result<(), AriError> {
+        let (_turn, aor) = (self.turn(device).await, device.as_str());
+        for uri in self.contact_uris(aor).await?.unwrap_or_default() {
+            self.run_out(aor, &uri).await?;
+            self.clear_away(aor, &uri).await?;
+        }
+        Ok(())
     }
 
     /// Removes one registration as an object; `false` where there was none. The phone is not told. What its phone does meanwhile may be
@@ -260,6 +303,18 @@ mod tests {
         assert_eq!(contact_id("alice", &ours), contact_id("alice", asterisks));
         let fields = Fields(vec![("uri".to_owned(), asterisks.to_owned())]);
         assert_eq!(Contact::from_fields("alice", &ours, &fields).uri, ours);
+    }
+
+    #[test]
+    fn a_long_contact_has_a_valid_alias_with_the_same_id() {
+        let long = |token: &str| format!("sip:a@192.0.2.1:5061;pn-prid=a&{};transport=TLS", token.repeat(300));
+        let short = alias(&long("x"));
+        assert!(short.starts_with("sip:a@192.0.2.1:5061;transport=TLS;"), "{short}");
+        assert!(ContactUri::new(short.as_str()).is_ok(), "{short}");
+        assert_eq!(contact_id("a", &short), contact_id("a", &long("x")));
+        assert_eq!(alias(&short), short);
+        assert_ne!(alias(&long("y")), short);
+        assert!(ContactUri::new(alias(&long("$"))).is_err());
     }
 
     #[test]

@@ -35,7 +35,7 @@ pub use capabilities::{Capabilities, Feature};
 pub use channels::{Channel, Dialplan, HangupReason, LegState, Party};
 pub use config::{AriConfig, PasswordNow, Timeouts};
 pub use contacts::{Contact, Ended, Listing, contact_id};
-pub(crate) use contacts::{harmless, has_run_out};
+pub(crate) use contacts::{alias, harmless, has_run_out};
 pub use endpoints::{Endpoint, EndpointState};
 pub use error::AriError;
 pub(crate) use event::PROBE_EVENT;

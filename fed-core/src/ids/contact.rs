@@ -16,8 +16,22 @@ use super::is_made_of;
 const LONGEST: usize = 255;
 const SCHEMES: [&str; 3] = ["sip:", "sips:", "iax2:"];
 
-/// Whether new contacts may look like this: `scheme:[user[:password]@]host[:port][;name[=value]...]`.
+impl super::ContactUri {
+    /// Whether a URI of any length can be part of a dial string.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_safe_syntax(text: &str) -> bool {
+        has_syntax(text)
+    }
+}
+
+/// Whether new contacts may look like this.
 pub(super) fn is_contact(text: &str) -> bool {
+    text.len() <= LONGEST && has_syntax(text)
+}
+
+/// `scheme:[user[:password]@]host[:port][;name[=value]...]`.
+fn has_syntax(text: &str) -> bool {
     let Some(rest) = after_scheme(text) else {
         return false;
     };
@@ -29,10 +43,7 @@ pub(super) fn is_contact(text: &str) -> bool {
         Some((user, host)) => (Some(user), host),
         None => (None, address),
     };
-    text.len() <= LONGEST
-        && user.is_none_or(is_user)
-        && is_host_and_port(host)
-        && parameters.is_none_or(|all| all.split(';').all(is_parameter))
+    user.is_none_or(is_user) && is_host_and_port(host) && parameters.is_none_or(|all| all.split(';').all(is_parameter))
 }
 
 /// Whether a contact could be stored at any time: this rule is in old logs and is never tightened.

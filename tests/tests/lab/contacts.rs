@@ -24,8 +24,10 @@ pub(crate) fn cases() -> Vec<Case> {
         with_users(gate(&PAIR), |lab| everywhere(lab, true))
             .named("no_contact_makes_a_call_ring_anybody_else_without_fed_node"),
         with_users(gate(&PAIR), named_in_latin_1).named("a_phone_whose_name_is_no_utf8_is_found_and_called"),
-        with_users(gate(&PAIR), with_push_tokens)
+        with_users(gate(&PAIR), |lab| with_push_tokens(lab, 4))
             .named("a_phone_with_ampersands_in_its_contact_is_called_moves_and_is_called_without_fed_node"),
+        with_users(gate(&PAIR), |lab| with_push_tokens(lab, 300))
+            .named("a_phone_with_a_contact_over_255_bytes_is_called_moves_and_is_called_without_fed_node"),
         with_users(gate(&PAIR), text_messages).named("a_text_message_rings_nobody"),
         with_users(full(&PAIR), asked)
             .named("phones_are_asked_whether_they_are_there_as_often_as_the_setting_says")
@@ -112,15 +114,16 @@ fn named_in_latin_1(lab: &mut Lab) -> Result<()> {
 }
 
 /// As apps do that are woken by push messages (RFC 8599): `&` is a character of SIP's parameters, and the end of a destination to `Dial`.
-fn with_push_tokens(lab: &mut Lab) -> Result<()> {
+fn with_push_tokens(lab: &mut Lab, token_length: usize) -> Result<()> {
     let nodes = lab.hosts.len();
     for at in 0..nodes {
         let name = lab.hosts[at].name.clone();
         let ann = lab.registered("ann", Transport::Udp, (at + 1) % nodes)?;
         let mallory = lab.phone_of("mallory", Transport::Udp)?;
         let contact = format!(
-            "{};pn-prid=00fc13:remote&77ab:voip;pn-param=app&remote",
-            mallory.contact()
+            "{};pn-prid=00fc13:remote&{}:voip;pn-param=app&remote",
+            mallory.contact(),
+            "7".repeat(token_length)
         );
         for to in [at, (at + 1) % nodes, at] {
             mallory.register_contact(lab.hosts[to].sip(), &contact, REGISTERED_S)?;

@@ -33,7 +33,7 @@ use crate::{
     },
     call::Router,
     classic::Driver,
-    client::{AriClient, AriError, ContactOwner, ContactStatus, Ended, Turn},
+    client::{AriClient, AriError, ContactOwner, ContactStatus, Ended, Turn, alias},
     names::is_stand_in,
     port::{MapPort, Proposed, Registration, SEEN_AT},
     render::is_redirect_aor,
@@ -260,7 +260,7 @@ impl Registrations {
         else {
             return;
         };
-        let uri = match ContactUri::new(uri) {
+        let uri = match ContactUri::new(alias(uri)) {
             Ok(uri) => uri,
             Err(error) => return tracing::warn!(%device, %error, "ignoring a registration with an invalid contact"),
         };
@@ -472,7 +472,7 @@ impl ContactOwner for Registrations {
     }
 
     fn release(self: Arc<Self>, device: &DeviceId, restored: &[String]) {
-        let restored = restored.iter().filter_map(|uri| ContactUri::new(uri.as_str()).ok());
+        let restored = restored.iter().filter_map(|uri| ContactUri::new(alias(uri)).ok());
         self.feed(device, Input::Release(restored.collect()));
     }
 }
