@@ -16,7 +16,7 @@ use fed_core::{
 use ipnet::IpNet;
 use parking_lot::Mutex;
 
-use super::exempt::{Exempt, Known};
+use super::exempt::{Exempt, Known, registered};
 use crate::{
     client::{AriClient, AriError, ObjectType},
     names::NO_MESSAGES,
@@ -129,7 +129,7 @@ pub(super) async fn enforce(services: &Services, ari: &AriClient) -> Result<(), 
         if !addresses.is_empty() && !has_contacts {
             // On a connection of its own, because a long list holds back the events of calls.
             let own = link::connect(ari).await?.ok_or("Asterisk lacks the service stanzas")?;
-            services.state::<Known>().read_contacts(&own).await?;
+            services.state::<Known>().read_contacts(services, &own).await?;
             has_contacts = true;
             continue;
         }
@@ -137,6 +137,11 @@ pub(super) async fn enforce(services: &Services, ari: &AriClient) -> Result<(), 
             let peers = identified(&ami.command("pjsip show identifies").await?);
             let overlap = |one: IpNet, other: &IpNet| one.contains(other) || other.contains(&one);
             addresses.retain(|address| !peers.iter().any(|peer| overlap(Ban::network(*address), peer)));
+            // Only known addresses can be registered, and reading all bindings is slow.
+            if addresses.iter().any(|address| services.knows_address(*address)) {
+                let registered = registered(services.port.local()).await?;
+                addresses.retain(|address| !registered.contains(&Ban::network(*address)));
+            }
         }
         let blocked = services.state::<Blocked>();
         blocked.0.lock().extend(&addresses);

@@ -1,6 +1,7 @@
-//! The addresses that are never blocked.
+//! The addresses that are never blocked, and those that may fail more often before they are.
 
 use std::{
+    collections::HashSet,
     net::{IpAddr, SocketAddr},
     sync::Arc,
     time::Duration,
@@ -10,6 +11,7 @@ use fed_core::{
     event::Change,
     features::{
         ban::{Ban, BanPolicy},
+        home::HomeExtension,
         site::{Sites, address_of},
     },
     kv::StoreError,
@@ -23,12 +25,15 @@ use tokio::{
 
 use crate::{
     ami::{Action, Ami, AmiError},
-    port::MapEvent,
+    port::{MapEvent, MapSnapshot},
     runtime::{Fault, Recent, Services, config_file::unless_refused},
 };
 
-/// An office stays exempt over a weekend, or a power cut.
+/// An office stays known over a weekend, or a power cut.
 const REMEMBERED: Duration = Duration::from_secs(4 * 86_400);
+
+/// The longest registration that Asterisk grants by default.
+const REGISTERED: Duration = Duration::from_secs(7_200);
 
 /// A registration that is only refreshed causes no event.
 const RESCAN: Duration = Duration::from_secs(3_600);
@@ -36,6 +41,8 @@ const RESCAN: Duration = Duration::from_secs(3_600);
 /// The networks from which the federation's phones have registered, or that this Asterisk has authenticated.
 pub(super) struct Known {
     networks: Recent<IpNet>,
+    /// Those of the phones in this Asterisk's own files, whose registrations are not in the map.
+    of_own_phones: Recent<IpNet>,
     is_read: watch::Sender<bool>,
 }
 
@@ -43,64 +50,80 @@ impl Default for Known {
     fn default() -> Self {
         Self {
             networks: Recent::new(REMEMBERED),
+            of_own_phones: Recent::new(REGISTERED),
             is_read: watch::Sender::new(false),
         }
     }
 }
 
 impl Known {
-    pub(super) fn note(&self, address: IpAddr) {
+    fn note(&self, address: IpAddr) {
         self.networks.note(Ban::network(address));
+    }
+
+    /// Notes that Asterisk has accepted an endpoint's password from this address.
+    pub(super) fn note_endpoint(&self, view: &MapView<'_>, endpoint: &str, address: IpAddr) {
+        self.note(address);
+        let is_device = endpoint.parse().is_ok_and(|id| matches!(view.device(&id), Ok(Some(_))));
+        if !is_device || matches!(HomeExtension::of(view, endpoint), Ok(Some(_))) {
+            self.of_own_phones.note(Ban::network(address));
+        }
     }
 
     pub(super) fn holds(&self, address: IpAddr) -> bool {
         self.networks.holds(&Ban::network(address))
     }
 
-    fn note_contact(&self, uri: &str) {
-        address_of(uri).into_iter().for_each(|address| self.note(address));
-    }
-
     /// Notes the phones that have registered at this Asterisk while no fed-node received its events.
-    pub(super) async fn read_contacts(&self, ami: &Ami) -> Result<(), AmiError> {
+    pub(super) async fn read_contacts(&self, services: &Services, ami: &Ami) -> Result<(), AmiError> {
         // Refused if there are none.
         let contacts = unless_refused(ami.list(Action::new("PJSIPShowContacts")).await)?;
-        contacts
-            .iter()
-            .flatten()
-            .for_each(|contact| self.note_contact(contact.get("Uri")));
-        Ok(())
-    }
-
-    fn read(&self, view: &MapView<'_>) -> Result<(), StoreError> {
-        for node in view.nodes()? {
-            view.bindings_at(node.value.id)?
-                .iter()
-                .for_each(|binding| self.note_contact(binding.value.contact.as_str()));
+        let snapshot = services.port.local();
+        for contact in contacts.iter().flatten() {
+            if let Some(address) = address_of(contact.get("Uri")) {
+                self.note_endpoint(&snapshot.view(), contact.get("Endpoint"), address);
+            }
         }
-        self.is_read.send_replace(true);
         Ok(())
     }
+}
+
+/// The networks from which a phone is registered at any server.
+pub(super) async fn registered(snapshot: MapSnapshot) -> Result<HashSet<IpNet>, Fault> {
+    let read = move || {
+        let (view, mut networks) = (snapshot.view(), HashSet::new());
+        for node in view.nodes()? {
+            let bindings = view.bindings_at(node.value.id)?;
+            let addresses = bindings.iter().filter_map(|of| address_of(of.value.contact.as_str()));
+            networks.extend(addresses.map(Ban::network));
+        }
+        Ok::<_, StoreError>(networks)
+    };
+    Ok(tokio::task::spawn_blocking(read).await??)
 }
 
 pub(super) async fn follow(services: &Services) -> Result<(), Fault> {
     let (known, snapshot) = (services.state::<Known>(), services.port.local());
     let is_binding = |change: &Change| matches!(change, Change::Bound { .. } | Change::Unbound { .. });
     let mut watch = services.port.watch_only(snapshot.revision, Box::new(is_binding));
-    let reader = Arc::clone(&known);
-    tokio::task::spawn_blocking(move || reader.read(&snapshot.view())).await??;
+    for network in registered(snapshot).await? {
+        known.networks.note(network);
+    }
+    known.is_read.send_replace(true);
     let rescan = Instant::now() + RESCAN;
     while let Ok(MapEvent::Changes { changes, .. }) = timeout_at(rescan, watch.next()).await {
         for change in changes {
-            if let Change::Bound { binding } | Change::Unbound { binding, .. } = change {
-                known.note_contact(binding.contact.as_str());
+            if let Change::Bound { binding } | Change::Unbound { binding, .. } = change
+                && let Some(address) = address_of(binding.contact.as_str())
+            {
+                known.note(address);
             }
         }
     }
     Ok(())
 }
 
-/// The policy, and what else is exempt at the moment.
+/// The policy, and what else is exempt at the moment besides the [`registered`] networks.
 pub(super) struct Exempt {
     pub(super) policy: BanPolicy,
     known: Arc<Known>,
@@ -135,7 +158,7 @@ impl Exempt {
         // The network of ::1 is ::/64.
         address.is_loopback()
             || address.is_unspecified()
-            || self.known.holds(address)
+            || self.known.of_own_phones.holds(&network)
             || self.nodes.contains(&network)
             || self.sites.at(address).is_some()
             || self.policy.allows(address)

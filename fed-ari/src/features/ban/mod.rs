@@ -66,6 +66,9 @@ const MOST_BANS: usize = 500;
 /// The list takes no further address that may be forged.
 const MOST_UNPROVEN: usize = 250;
 
+/// An address from which a phone has authenticated, but none is registered, may fail this many times as often.
+const KNOWN_FACTOR: u64 = 10;
+
 struct Counter {
     tally: Mutex<Tally>,
     /// The addresses that the log has named as not banned.
@@ -104,7 +107,7 @@ async fn count(services: &Services, batch: Vec<(IpAddr, Failures)>) -> Result<()
             tally.forget(address);
             continue;
         }
-        let is_exempt = failures.is_exempt || exempt.covers(address);
+        let is_known = failures.is_exempt || services.knows_address(address);
         let Failures { all, proven, .. } = tally.add(address, failures, Instant::now());
         let failures = if exempt.policy.ignore_udp { proven } else { all };
         let most = if proven < limit { MOST_UNPROVEN } else { MOST_BANS };
@@ -118,8 +121,13 @@ async fn count(services: &Services, batch: Vec<(IpAddr, Failures)>) -> Result<()
                 none.insert(bans.iter().filter(|(_, ban)| ban.value.is_automatic()).count())
             }
         };
-        if is_exempt {
+        let is_tolerated = is_known && failures < limit.saturating_mul(KNOWN_FACTOR);
+        if is_tolerated || exempt.covers(address) {
             warn(Some(address), "it is exempt; check its phones' passwords");
+        } else if is_known && exempt::registered(snapshot).await?.contains(&Ban::network(address)) {
+            warn(Some(address), "it is exempt; check its phones' passwords");
+            // Spaces out the reads of all bindings.
+            tally.forget(address);
         } else if *automatic >= most {
             warn(None, "the list is full");
         } else {

@@ -61,7 +61,7 @@ pub(super) async fn run(services: &Services, ari: &AriClient) -> Result<(), Faul
             if event.event() == SUCCEEDED {
                 // Without a password, the source could be forged.
                 if event.get("UsingPassword") == "1" {
-                    known.note(address);
+                    known.note_endpoint(&services.port.local().view(), event.get("AccountID"), address);
                 }
             } else if event.event() == FAILED
                 && !blocked.0.lock().contains(&address)

@@ -17,6 +17,7 @@ pub(crate) fn cases() -> Vec<Case> {
     vec![
         gate(&OFFICE).once(a_guesser_is_banned_everywhere_until_the_ban_is_lifted_or_ends),
         gate(&OFFICE).once(offices_providers_and_by_choice_udp_sources_are_not_banned),
+        gate(&OFFICE).once(an_address_that_has_only_authenticated_earlier_can_be_banned),
         gate(&OFFICE).both(a_phone_of_asterisks_own_files_is_not_cut_off_by_its_neighbour),
         gate(&OFFICE)
             .once(thousands_of_listed_addresses_are_blocked_and_leave_room_for_automatic_bans)
@@ -63,7 +64,7 @@ impl Place {
         })
     }
 
-    /// Also checks what the right password achieves. Where it is accepted, the address is exempt from then on.
+    /// Also checks what the right password achieves.
     fn wait_served(&self, t: &Roles<'_>, user: &User, expected: bool) -> Result<()> {
         self.wait_blocked(t, !expected)?;
         for host in &t.lab.hosts {
@@ -120,6 +121,32 @@ fn a_guesser_is_banned_everywhere_until_the_ban_is_lifted_or_ends(lab: &mut Lab)
         })?;
     }
     Ok(())
+}
+
+fn an_address_that_has_only_authenticated_earlier_can_be_banned(lab: &mut Lab) -> Result<()> {
+    let t = &Roles::new(lab, 0, 1);
+    let (ann, place) = (t.offline_user("ann", "")?, Place::new(t, 76)?);
+    let phone = place.phone(&ann, &password_of(&ann.id), Transport::Udp)?;
+    phone.register(t.near.sip())?;
+    eventually(DEADLINE, || t.far.expect_located(&ann.id, t.near))?;
+    phone.unregister(t.near.sip())?;
+    eventually(DEADLINE, || {
+        ensure!(
+            !t.run(&format!("where {}", ann.id))?.contains(&place.1.to_string()),
+            "still bound"
+        );
+        Ok(())
+    })?;
+    t.run(&format!("ban add {}", place.1))?;
+    place.wait_served(t, &ann, false)?;
+    t.run(&format!("ban remove {} --yes", place.1))?;
+    place.wait_served(t, &ann, true)?;
+
+    (0..9 * LIMIT).try_for_each(|_| place.guess(&ann, t.far, Transport::Udp))?;
+    place.wait_served(t, &ann, true)?;
+    (0..LIMIT).try_for_each(|_| place.guess(&ann, t.far, Transport::Udp))?;
+    place.wait_served(t, &ann, false)?;
+    t.run(&format!("ban remove {} --yes", place.1)).map(drop)
 }
 
 fn a_phone_of_asterisks_own_files_is_not_cut_off_by_its_neighbour(t: &Roles<'_>) -> Result<()> {
