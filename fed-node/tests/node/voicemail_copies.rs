@@ -88,6 +88,24 @@ fn a_node_stays_until_another_one_has_an_undamaged_copy() {
 }
 
 #[test]
+fn a_damaged_copy_is_found_without_being_played() {
+    let mut federation = Federation::start(3);
+    let [first, second, third] = &mut federation.nodes[..] else {
+        panic!()
+    };
+    first.add_user("alice", "1001").ok();
+    let id = add_record(first, "one", false);
+    third.kill();
+    give(second, &id, &audio());
+    give(third, &id, b"damaged");
+    give(first, &id, &audio());
+    third.run();
+    until("the damaged file is set aside", || {
+        audio_file(third, &id).with_extension("damaged").exists().then_some(())
+    });
+}
+
+#[test]
 fn missing_copies_are_reported_and_keep_a_stopped_node_from_being_removed() {
     let mut federation = Federation::start(3);
     let [first, second, third] = &mut federation.nodes[..] else {

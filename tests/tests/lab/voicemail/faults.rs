@@ -18,6 +18,7 @@ pub(crate) fn cases() -> Vec<Case> {
         gate(&OFFICE).once(a_full_disk_is_announced),
         full(&OFFICE).once(a_recording_without_fed_node_is_delivered_once_even_if_deleted),
         full(&OFFICE).once(without_a_quorum_messages_are_heard_and_delivered_later),
+        full(&OFFICE).once(a_node_does_not_leave_while_it_records_a_message),
         full(&OFFICE).once(messages_survive_the_server_that_recorded_them),
     ]
 }
@@ -111,6 +112,20 @@ fn without_a_quorum_messages_are_heard_and_delivered_later(lab: &mut Lab) -> Res
     restore(lab)?;
     wait_collected(&lab.hosts[0], &bob)?;
     stored(&lab.hosts[1], &bob, &["new", "new"]).map(drop)
+}
+
+fn a_node_does_not_leave_while_it_records_a_message(lab: &mut Lab) -> Result<()> {
+    let (ann, bob) = parties(lab, 1)?;
+    let mut call = ann.connect(&bob.number)?;
+    speak(&call, 75)?;
+    let refusal = lab.hosts[1]
+        .node()?
+        .run(&["leave", "--yes"])
+        .err()
+        .context("it has left")?;
+    crate::support::carrier::contains(&format!("{refusal:#}"), "1 voicemail message(s) are being recorded")?;
+    call.hang_up()?;
+    stored(&lab.hosts[0], &bob, &["new"]).map(drop)
 }
 
 fn messages_survive_the_server_that_recorded_them(lab: &mut Lab) -> Result<()> {

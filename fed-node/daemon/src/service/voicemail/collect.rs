@@ -155,6 +155,19 @@ impl Voicemail {
         Ok(recordings.len())
     }
 
+    /// Delivers what it can, and returns how many recordings for existing users remain. 0 if Asterisk does not tell.
+    pub(super) async fn undelivered(&self) -> usize {
+        if self.services.ari.is_none() || matches!(self.collect().await, Ok(0)) {
+            return 0;
+        }
+        let names = self.services.spooled(false).await.unwrap_or_default();
+        let snapshot = self.services.port.local();
+        let recordings = names.iter().filter_map(|name| Recording::parse(name));
+        recordings
+            .filter(|of| !matches!(snapshot.view().user(&of.user), Ok(None)))
+            .count()
+    }
+
     async fn collect_one(
         &self,
         ari: &AriClient,

@@ -10,7 +10,7 @@ use std::time::Duration;
 use fed_core::ids::NodeId;
 
 use super::census::{Census, Counted};
-use super::replicas::{PAGE, spread};
+use super::replicas::PAGE;
 use super::{Result, Voicemail};
 use crate::service::ServiceError;
 
@@ -37,6 +37,12 @@ impl Drop for Leaving<'_> {
 impl Voicemail {
     /// Gives each recording of this node two verified copies at other members, or one if no more accept it.
     pub(crate) async fn hand_over(&self) -> std::result::Result<Leaving<'_>, ServiceError> {
+        if let waiting @ 1.. = self.undelivered().await {
+            return Err(ServiceError::failed_precondition(format!(
+                "this node has not left, because {waiting} voicemail message(s) are being recorded here or cannot be \
+                 delivered yet. Drain the node and retry; `fed-node doctor` names what keeps a message in the spool"
+            )));
+        }
         self.leaving.store(true, Ordering::SeqCst);
         let leaving = Leaving(&self.leaving);
         match self.copy_all().await {
@@ -61,7 +67,7 @@ impl Voicemail {
             let ids = page.iter().map(|(id, _)| id.clone()).collect();
             let mut inventory = self.inventory_at(&peers, ids).await;
             'messages: for (id, message) in page {
-                let mut candidates = spread(id, inventory.keys().copied());
+                let mut candidates = self.placement(id, None, inventory.keys().copied());
                 // A node that has the audio only verifies it.
                 candidates.sort_by_key(|peer| !inventory.get(peer).is_some_and(|held| held.contains(id)));
                 let mut confirmed = 0;

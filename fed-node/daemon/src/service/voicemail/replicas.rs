@@ -95,7 +95,7 @@ impl Voicemail {
         Ok(())
     }
 
-    async fn read_here(&self, id: &str, message: &VoiceMessage) -> Result<Vec<u8>> {
+    pub(super) async fn read_here(&self, id: &str, message: &VoiceMessage) -> Result<Vec<u8>> {
         let (id, message) = (id.to_owned(), message.clone());
         self.on_disk(move |store| Ok(store.read(&id, &message)?)).await
     }
@@ -187,8 +187,8 @@ impl Voicemail {
         if self.cluster.members().len() == 1 {
             return Ok(());
         }
-        let mut peers = spread(id, reachable.keys().copied());
-        peers.retain(|node| *node != self.cluster.id());
+        let others = reachable.keys().copied().filter(|node| *node != self.cluster.id());
+        let peers = self.placement(id, Some(self.cluster.id()), others);
         let mut why = "no other node is reachable".to_owned();
         for node in peers {
             match self.copy_to(node, id, message).await {
@@ -206,15 +206,55 @@ impl Voicemail {
             .await
             .map(drop)
     }
+
+    /// The order in which to offer a message to these nodes, if `holder` keeps its copy.
+    pub(super) fn placement(
+        &self,
+        id: &str,
+        holder: Option<NodeId>,
+        nodes: impl Iterator<Item = NodeId>,
+    ) -> Vec<NodeId> {
+        let snapshot = self.services.port.local();
+        spread(id, holder, nodes, |node| snapshot.view().node(node).ok()??.value.zone)
+    }
 }
 
-/// The nodes in an order that spreads messages evenly.
-pub(super) fn spread(id: &str, nodes: impl Iterator<Item = NodeId>) -> Vec<NodeId> {
+/// Orders the nodes so that messages spread evenly, and that a zone gets a further copy only after all others have one.
+fn spread(
+    id: &str,
+    holder: Option<NodeId>,
+    nodes: impl Iterator<Item = NodeId>,
+    zone_of: impl Fn(NodeId) -> Option<String>,
+) -> Vec<NodeId> {
     let mut nodes: Vec<NodeId> = nodes.collect();
     nodes.sort_by_key(|node| {
         let mut hasher = DefaultHasher::new();
         (id, node).hash(&mut hasher);
         hasher.finish()
     });
-    nodes
+    let (mut zones, mut ranked) = (Vec::from_iter(holder.map(&zone_of)), Vec::new());
+    for node in nodes {
+        let zone = zone_of(node);
+        ranked.push((zones.iter().filter(|other| **other == zone).count(), node));
+        zones.push(zone);
+    }
+    ranked.sort_by_key(|(rank, _)| *rank);
+    ranked.into_iter().map(|(_, node)| node).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_two_copies_of_a_message_are_in_different_zones() {
+        let zone_of = |node: NodeId| Some(if node.0 <= 3 { "north" } else { "south" }.to_owned());
+        let mut chosen = HashSet::new();
+        for id in (0..50).map(|n| n.to_string()) {
+            chosen.insert(spread(&id, Some(NodeId(1)), (2..=5).map(NodeId), zone_of)[0]);
+            let after_leaving = spread(&id, None, (2..=5).map(NodeId), zone_of);
+            assert_ne!(zone_of(after_leaving[0]), zone_of(after_leaving[1]));
+        }
+        assert_eq!(chosen, HashSet::from([NodeId(4), NodeId(5)]));
+    }
 }

@@ -1,7 +1,7 @@
-//! Removes the audio of deleted messages, and copies audio that no other reachable node has.
+//! Removes the audio of deleted messages, verifies the rest, and copies audio that no other reachable node has.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use fed_core::kinds::VoiceMessage;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -13,19 +13,22 @@ const INTERVAL: Duration = Duration::from_secs(60);
 const RETRY: Duration = Duration::from_secs(10);
 const RECOUNT: Duration = Duration::from_secs(5);
 const TICK: Duration = Duration::from_millis(500);
+/// The files that are verified in each [`INTERVAL`]: 72,000 in a day.
+const VERIFIED: usize = 50;
 
 impl Voicemail {
     /// Runs periodically, after a deletion, and when a node comes or goes or the leader changes.
     pub(super) async fn run_upkeep(self: Arc<Self>) {
         let cluster = || (self.cluster.leader(), self.cluster.members().len());
-        let mut led = false;
+        let (mut led, mut verified) = (false, None);
         loop {
             let (live, before, started) = (self.services.live_nodes(), cluster(), Instant::now());
             let leads = before.0 == Some(self.cluster.id());
             if !std::mem::replace(&mut led, leads) && leads {
                 self.email_due.notify_one();
             }
-            let (copied, resolved, healthy) = tokio::join!(self.upkeep(), self.resolve_orphans(), self.take_census());
+            let (copied, resolved, healthy) =
+                tokio::join!(self.upkeep(&mut verified), self.resolve_orphans(), self.take_census());
             let pause = match copied.and(resolved).and(healthy) {
                 Ok(true) => INTERVAL,
                 // Counts again soon, so that a repair shows.
@@ -59,9 +62,14 @@ impl Voicemail {
         }
     }
 
-    async fn upkeep(&self) -> Result {
+    /// `verified` is when files were last verified.
+    async fn upkeep(&self, verified: &mut Option<Instant>) -> Result {
         let mut held = self.collect_garbage().await?;
         held.retain(|(_, message)| !message.pending);
+        if verified.is_none_or(|at| at.elapsed() >= INTERVAL) {
+            *verified = Some(Instant::now());
+            self.verify_some(&mut held).await;
+        }
         let mut result = Ok(());
         for page in held.chunks(PAGE) {
             let ids = page.iter().map(|(id, _)| id.clone()).collect();
@@ -80,6 +88,21 @@ impl Voicemail {
             }
         }
         result
+    }
+
+    /// Reads a few files, and drops the damaged ones, which the store sets aside. The other copy's node then replaces them.
+    /// The clock chooses the files, so that a restart does not begin with the same ones.
+    async fn verify_some(&self, held: &mut Vec<(String, VoiceMessage)>) {
+        held.sort_unstable_by(|one, other| one.0.cmp(&other.0));
+        let round = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() / INTERVAL.as_secs();
+        let first = (round as usize * VERIFIED) % held.len().max(1);
+        let mut damaged = Vec::new();
+        for (id, message) in held.iter().cycle().skip(first).take(VERIFIED.min(held.len())) {
+            if self.read_here(id, message).await.is_err() {
+                damaged.push(id.clone());
+            }
+        }
+        held.retain(|(id, _)| !damaged.contains(id));
     }
 
     /// Returns the messages whose audio remains here.
