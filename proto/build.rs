@@ -51,6 +51,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         "ListFindingsRequest",
         "ListFindingsReply",
         "Finding",
+        "CheckSourceRequest",
+        "CheckSourceReply",
     ];
     let builder = extensible.iter().fold(tonic_prost_build::configure(), |builder, name| {
         builder.type_attribute(format!(".federated.client.v1.{name}"), "#[non_exhaustive]")

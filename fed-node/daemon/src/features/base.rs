@@ -9,7 +9,17 @@ use crate::server::grpc::LARGEST_REQUEST;
 use crate::server::http::api::routes;
 
 pub(super) const FEATURE: Feature = Feature::new(&[
-    FEDERATION, BATCHES, OPERATIONS, CONSOLE, PLACEMENT, EDGE, REGISTRAR, RECORDS, SQL, WARNINGS,
+    FEDERATION,
+    BATCHES,
+    OPERATIONS,
+    CONSOLE,
+    PLACEMENT,
+    EDGE,
+    REGISTRAR,
+    REGISTRAR_ACCESS,
+    RECORDS,
+    SQL,
+    WARNINGS,
 ])
 .with_routes(routes::BASE);
 
@@ -93,6 +103,11 @@ api! {
     CheckDigest: check_digest(pb::CheckDigestRequest) -> pb::CheckDigestReply, Registrar, Audited;
     RouteInvite: route_invite(pb::RouteInviteRequest) -> pb::RouteInviteReply, Registrar, Audited;
     SyncBindings: sync_bindings(pb::SyncBindingsRequest) -> pb::SyncBindingsReply, Registrar, Audited;
+}
+
+api! {
+    REGISTRAR_ACCESS = registrar_access_server::{RegistrarAccess, RegistrarAccessServer} {}
+    CheckSource: check_source(pb::CheckSourceRequest) -> pb::CheckSourceReply, Registrar, Audited;
 }
 
 api! {

@@ -1,10 +1,11 @@
 //! Debian's Kamailio with the shipped configuration, beside a node without an Asterisk.
 
 use std::fs;
+use std::net::UdpSocket;
 
 use anyhow::{Context, Result, ensure};
 use fed_tests::eventually;
-use fed_tests::lab::{Daemon, FedNode, Host, Lab, Located, checkout};
+use fed_tests::lab::{Daemon, FedNode, Host, Lab, Located, checkout, password_of};
 use fed_tests::phone::{Behaviour, Phone, Transport};
 
 use super::support::{
@@ -27,10 +28,16 @@ fn start_kamailio(site: &Host, node: &FedNode) -> Result<Daemon> {
         .find(|word| word.starts_with("fed1"))
         .context("no token")?;
     let own = format!(
-        "#!define FED_TOKEN \"{token}\"\n#!substdef \"/FED_REALM/federated/\"\nlisten={}\n",
-        site.sip()
+        "#!define FED_TOKEN \"{token}\"\n#!substdef \"/FED_REALM/federated/\"\nlisten={}\n\
+         #!define FED_SAVED \"{}/fed-\"\n",
+        site.sip(),
+        site.folder.display()
     );
     fs::write(site.folder.join("fed-site.cfg"), own)?;
+    run_kamailio(site)
+}
+
+fn run_kamailio(site: &Host) -> Result<Daemon> {
     let config = site.folder.join("kamailio.cfg");
     fs::copy(checkout().join("packaging/kamailio/kamailio.cfg"), &config)?;
     // The process namespace ends Kamailio's workers with it.
@@ -61,6 +68,8 @@ pub(crate) fn a_site_registers_calls_and_hands_over_users(lab: &mut Lab) -> Resu
         other.talks_to(&ann)?;
     }
     refusals(lab, &ann)?;
+    a_profiles_acl_applies(lab, site)?;
+    a_request_in_a_dialog_reaches_only_the_other_party(lab, &ann, &bob)?;
 
     bob.register(lab, site, 5060)?;
     ann.talks_to(&bob)?;
@@ -93,8 +102,68 @@ pub(crate) fn a_site_registers_calls_and_hands_over_users(lab: &mut Lab) -> Resu
     }
     located(lab, bob.id, None)?;
     cat.talks_to(&ann)?;
-    ann.phone.unregister(ann.server)?;
-    located(lab, ann.id, None)
+    many[0].unregister(site.sip())?;
+    located(lab, many[0].id(), None)?;
+
+    // Kamailio restarts during a call, and without fed-node.
+    let (mut call, answered) = (ann.connect(cat.id)?, cat.rung_by(ann.id)?);
+    node.kill()?;
+    kamailio.kill()?;
+    let _restarted = run_kamailio(site)?;
+    eventually(DEADLINE, || {
+        let log = fs::read_to_string(site.folder.join("kamailio.log"))?;
+        ensure!(log.contains("loaded the saved emergency routes"), "{log}");
+        Ok(())
+    })?;
+    call.hang_up()?;
+    answered.wait_hang_up(DEADLINE)?;
+    provider
+        .is_called(&ann, "110", ("110", "15550102"))
+        .context("after a restart")?;
+    stranger(lab, &ann)?.is_refused("110", 503)
+}
+
+fn a_profiles_acl_applies(lab: &Lab, site: &Host) -> Result<()> {
+    let acl = format!("--set deny=0.0.0.0/0 --set permit={}", lab.phones_ip());
+    run(lab, &format!("profile add office {acl}"))?;
+    let mut dan = User::at(lab, "2205", MODERN, "--profile office")?;
+    dan.register(lab, site, 5060)?;
+    let (place, ip) = lab.extra_place("outside", 103)?;
+    let phone = Phone::new(&place, ip, dan.id, &password_of(dan.id), Transport::Udp)?;
+    fails_with(phone.register(site.sip()), "403")?;
+    User { phone, ..dan }.is_refused("2202", 403)
+}
+
+/// The caller sends a request with the dialog's route to another address.
+fn a_request_in_a_dialog_reaches_only_the_other_party(lab: &Lab, ann: &User, bob: &User) -> Result<()> {
+    let (mut call, answered) = (ann.connect(bob.id)?, bob.rung_by(ann.id)?);
+    let (answer, socket) = (
+        call.answer().context("no answer")?,
+        lab.phones().enter(|| UdpSocket::bind((lab.phones_ip(), 0)))??,
+    );
+    let header = |name| answer.header(name).unwrap_or_default();
+    let request = format!(
+        "OPTIONS sip:other@{} SIP/2.0\r\nVia: SIP/2.0/UDP {};branch=z9hG4bK-other\r\nRoute: {}\r\nFrom: {}\r\nTo: {}\r\n\
+         Call-ID: {}\r\nCSeq: 0 OPTIONS\r\nMax-Forwards: 70\r\nContent-Length: 0\r\n\r\n",
+        socket.local_addr()?,
+        socket.local_addr()?,
+        header("Record-Route"),
+        header("From"),
+        header("To"),
+        answer.call_id()
+    );
+    socket.send_to(request.as_bytes(), ann.server)?;
+    socket.set_read_timeout(Some(DEADLINE))?;
+    let mut received = [0; 2_000];
+    let length = socket.recv(&mut received)?;
+    let received = String::from_utf8_lossy(&received[..length]);
+    ensure!(
+        received.starts_with("SIP/2.0 ") && received.contains("Asterisk"),
+        "{received}"
+    );
+    call.hold(true)?;
+    call.hang_up()?;
+    answered.wait_hang_up(DEADLINE).map(drop)
 }
 
 /// Registers 100 phones and rings 20. Kamailio's defaults would synchronize 80 and ring 12.

@@ -21,6 +21,7 @@ mod registrar;
 mod reserved_names;
 pub(crate) mod route;
 mod services;
+mod source_acl;
 mod trunk_encryption;
 mod warnings;
 pub(crate) mod watch;
