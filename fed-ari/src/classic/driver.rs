@@ -3,7 +3,10 @@
 //! With read-only realtime, both keep each peer's one registration in Asterisk's database, and read it back whenever
 //! they load the peer. Only a loaded peer's registration expires.
 
-use std::{collections::BTreeSet, net::SocketAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+};
 
 use fed_core::records::Technology;
 
@@ -109,6 +112,26 @@ impl Driver {
         Ok(ami.database(self.registry()).await?.into_keys().collect())
     }
 
+    /// Those of the `selected` peers that are registered over a connection, each with a `transport` option that keeps
+    /// it: `chan_sip` loads a peer with its first transport, and then finds the connection by its address.
+    pub(crate) async fn connected(
+        self,
+        ami: &Ami,
+        selected: impl Fn(&str) -> bool,
+    ) -> Result<BTreeMap<String, String>, AmiError> {
+        let mut found = BTreeMap::new();
+        if self == Self::Sip {
+            for (peer, entry) in ami.database(self.registry()).await? {
+                let entry = entry.to_ascii_lowercase();
+                if (entry.contains(";transport=t") || entry.contains(":sips:")) && selected(&peer) {
+                    let shown = ami.command(&format!("sip show peer {peer}")).await;
+                    found.extend(shown.ok().and_then(|shown| transports(&shown)).map(|list| (peer, list)));
+                }
+            }
+        }
+        Ok(found)
+    }
+
     /// Loads a peer unless it is cached, and returns whether it exists.
     pub(crate) async fn load(self, ami: &Ami, peer: &str) -> Result<bool, AmiError> {
         let function = format!("{}({peer},dynamic)", self.pick("SIPPEER", "IAXPEER"));
@@ -134,6 +157,20 @@ impl Driver {
             .await
             .map(drop)
     }
+}
+
+/// The transports that the output of `sip show peer` allows, with the current one first.
+fn transports(shown: &str) -> Option<String> {
+    let value = |label| {
+        let rest = shown.lines().find_map(|line| line.trim().strip_prefix(label))?;
+        Some(rest.trim_start_matches([' ', ':']))
+    };
+    let (current, mut all) = (
+        value("Prim.Transp.")?,
+        Vec::from_iter(value("Allowed.Trsp")?.split(',')),
+    );
+    all.sort_by_key(|name| *name != current);
+    Some(all.join(",").to_ascii_lowercase())
 }
 
 #[cfg(test)]

@@ -110,6 +110,17 @@ pub(crate) fn put(db: &Connection, owner: &str, row: &Row) -> Result<()> {
     insert()
 }
 
+/// Sets or clears the `transport` of `chan_sip` peers, which no rendered row has.
+pub(crate) fn set_transports(db: &Connection, peers: &BTreeMap<String, String>, is_set: bool) -> Result<()> {
+    if !strings(db, "SELECT name FROM pragma_table_info(?)", ["sip_peer"])?.contains("transport") {
+        db.execute("ALTER TABLE sip_peer ADD COLUMN transport", [])?;
+    }
+    let mut update = db.prepare_cached("UPDATE sip_peer SET transport = ? WHERE id = ?")?;
+    peers
+        .iter()
+        .try_for_each(|(id, list)| update.execute((is_set.then_some(list), id)).map(drop))
+}
+
 pub(crate) fn delete(db: &Connection, table: &str, id: &str) -> Result<bool> {
     Ok(db
         .prepare_cached(&format!("DELETE FROM {table} WHERE id = ?"))?

@@ -23,7 +23,9 @@ pub(super) fn configure(etc: &Path, root: &Path, drivers: &str) -> Result<()> {
         let port = if has("pjsip") { Lab::CHAN_SIP_PORT } else { 5060 };
         fs::write(
             etc.join("sip.conf"),
-            format!("[general]\ncontext=public\nudpbindaddr=0.0.0.0:{port}\n"),
+            format!(
+                "[general]\ncontext=public\nudpbindaddr=0.0.0.0:{port}\ntcpenable=yes\ntcpbindaddr=0.0.0.0:{port}\ntransport=udp,tcp\n"
+            ),
         )?;
     }
     if !has("pjsip") {

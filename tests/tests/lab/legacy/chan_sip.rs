@@ -1,6 +1,6 @@
 //! `chan_sip`, beside PJSIP and on the server without ARI.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use fed_tests::eventually;
 use fed_tests::lab::Lab;
 use fed_tests::phone::{Behaviour, Transport};
@@ -61,6 +61,26 @@ pub(crate) fn changes_reach_a_cached_peer(lab: &mut Lab) -> Result<()> {
     run(lab, "user remove 2021 --yes")?;
     evicted(&lab.hosts[OLD], ann.id)?;
     bob.is_refused(ann.id, 404)
+}
+
+pub(crate) fn a_tcp_phone_rings_after_a_change_and_a_restart_of_fed_node(lab: &mut Lab) -> Result<()> {
+    let (ann, mut bob) = (User::at(lab, "2051", MODERN, "")?, User::at(lab, "2052", OLD, "")?);
+    bob.phone.unregister(bob.server)?;
+    bob.phone = lab.phone_of(bob.id, Transport::Tcp)?;
+    bob.register(lab, &lab.hosts[OLD], 5060)?;
+    ann.talks_to(&bob)?;
+    run(lab, "user set 2052 --name Renamed")?;
+    eventually(DEADLINE, || {
+        let peer = lab.hosts[OLD].asterisk.cli("sip show peer 2052")?;
+        ensure!(peer.contains("Renamed"), "{peer}");
+        Ok(())
+    })?;
+    ann.talks_to(&bob).context("after a change")?;
+    lab.hosts[OLD].node_mut()?.kill()?;
+    located(lab, bob.id, None)?;
+    lab.hosts[OLD].restart_node()?;
+    located(lab, bob.id, Some(&lab.hosts[OLD]))?;
+    ann.talks_to(&bob).context("after a restart")
 }
 
 pub(crate) fn bad_settings_are_refused_with_a_remedy(lab: &mut Lab) -> Result<()> {

@@ -19,6 +19,7 @@ pub(crate) fn cases() -> Vec<Case> {
         gate(&LEGACY).once(chan_sip::a_phone_moves_between_drivers_and_calls_go_both_ways),
         full(&LEGACY).once(chan_sip::a_ringing_call_follows_a_move_and_a_forward),
         full(&LEGACY).once(chan_sip::changes_reach_a_cached_peer),
+        full(&LEGACY).once(chan_sip::a_tcp_phone_rings_after_a_change_and_a_restart_of_fed_node),
         full(&LEGACY).once(services::rooms_queues_codes_and_mailboxes),
         full(&LEGACY).once(services::groups_forwards_and_lamps),
         full(&LEGACY).once(services::parking),

@@ -158,6 +158,21 @@ impl<'a> Peers<'a> {
     ) -> Result<(), Error> {
         let most = if driver == Driver::Sip { SINGLE_PRUNES } else { 0 };
         let is_all = is_unknown || changed.len() > most;
+        let is_pruned =
+            |peer: &str| (is_all || changed.contains(peer)) && self.drivers.has_peer(self.port, driver, peer);
+        let connected = Arc::new(driver.connected(&self.ami, is_pruned).await?);
+        let set_transports = async |is_set| {
+            let peers = Arc::clone(&connected);
+            match peers.is_empty() {
+                true => Ok(()),
+                false => {
+                    self.store
+                        .run(move |db| tables::set_transports(db, &peers, is_set))
+                        .await
+                }
+            }
+        };
+        set_transports(true).await?;
         if is_all {
             driver.prune(&self.ami, None).await?;
         } else {
@@ -175,7 +190,7 @@ impl<'a> Peers<'a> {
                 }
             }
         }
-        Ok(())
+        Ok(set_transports(false).await?)
     }
 
     /// `chan_sip` has one realm, and reads it only from its file.
