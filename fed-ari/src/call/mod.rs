@@ -5,6 +5,7 @@
 //! handler, which returns the next [`Step`]. Asterisk's own applications then connect the call, so it outlives fed-node.
 
 mod admission;
+pub(crate) mod behind;
 mod beyond;
 mod channel;
 mod clocks;

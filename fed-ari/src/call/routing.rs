@@ -10,7 +10,7 @@ use fed_core::{
 };
 
 use super::{
-    Ask, Ending, Question, Router, Source, Turn, Variables, admission,
+    Ask, Ending, Question, Router, Source, Turn, Variables, admission, behind,
     channel::{Channel, read},
     contacts,
     dialling::{Dialling, member_leg},
@@ -179,13 +179,17 @@ pub(super) async fn answer(
         && [state, dial_status, queue_status] == ["Ring", "", ""]
         && matches!(source.origin, Origin::Dialled | Origin::Inbound)
         && !channel.name().starts_with("Local/");
+    let behind = behind::of_caller(router, channel, &snapshot, &source, request == Request::Trunk).await?;
+    if !behind.is_empty() {
+        set.push((behind::BEHIND.to_owned(), behind.clone()));
+    }
     let caller = Caller {
         call_id: if call.is_empty() {
             format!("{}-{linked}", router.port.here())
         } else {
             call
         },
-        has_headers: !(headers.is_empty() && forwards.is_empty() && target.is_empty()),
+        has_headers: !(headers.is_empty() && forwards.is_empty() && target.is_empty() && behind.is_empty()),
         stays_shared: source.is_shared && (is_from_trunk || source.origin == Origin::Forwarded),
         music,
         label,

@@ -17,6 +17,8 @@ pub(crate) fn cases() -> Vec<Case> {
         gate(&OFFICE).once(an_emergency_call_leaves_through_the_phones_site_with_and_without_fed_node),
         gate(&OFFICE).once(people_are_alerted_and_the_dispatcher_reaches_the_caller),
         gate(&OFFICE).once(a_caller_who_is_transferred_to_an_emergency_number_keeps_the_own_site),
+        gate(&OFFICE).once(a_caller_who_is_forwarded_to_an_emergency_number_keeps_the_own_site),
+        gate(&OFFICE).once(the_dispatcher_reaches_an_endpoint_that_is_no_device),
         full(&OFFICE).once(short_numbers_and_routes_follow_the_callers_site),
         full(&OFFICE).both(the_dialplan_finds_the_narrowest_network),
     ]
@@ -216,6 +218,65 @@ fn transferred_emergency(lab: &mut Lab, [near, far]: [usize; 2], company: &Compa
         Ok(())
     })?;
     call.hang_up()
+}
+
+fn a_caller_who_is_forwarded_to_an_emergency_number_keeps_the_own_site(lab: &mut Lab) -> Result<()> {
+    [[0, 1], [1, 0]]
+        .into_iter()
+        .try_for_each(|roles| Company::run(lab, roles, forwarded_emergency))
+}
+
+/// All phones are at the far site's server, or call through the third.
+fn forwarded_emergency(lab: &mut Lab, [near, far]: [usize; 2], company: &Company) -> Result<()> {
+    let t = &Roles::new(lab, near, far);
+    let (desk, line) = (
+        t.user("desk", t.far, "")?,
+        t.offline_user("line", &format!("--forward-always {SOS}"))?,
+    );
+    desk.phone.behave(Behaviour::Redirect(SOS, desk.server));
+    for (host, callback) in [(t.far, "+15550495"), (t.third, "+15550496")] {
+        let ann = t.user("ann", host, "")?;
+        t.run(&format!("location add {} --site near --callback {callback}", ann.id))?;
+        [host, t.far].into_iter().try_for_each(|host| is_located(host, &ann))?;
+        for forwarder in [&line, &desk] {
+            reaches(&ann, &forwarder.number, &company.near, callback)?;
+        }
+    }
+    Ok(())
+}
+
+fn the_dispatcher_reaches_an_endpoint_that_is_no_device(lab: &mut Lab) -> Result<()> {
+    [[0, 1], [1, 0]]
+        .into_iter()
+        .try_for_each(|roles| Company::run(lab, roles, own_endpoint_is_called_back))
+}
+
+fn own_endpoint_is_called_back(lab: &mut Lab, [near, far]: [usize; 2], company: &Company) -> Result<()> {
+    let t = &Roles::new(lab, near, far);
+    let (earlier, desk) = (t.user("ann", t.far, "")?, t.user("desk", t.near, "")?);
+    let callback = did(t, &format!("--to {}", desk.number))?;
+    t.run(&format!("site set far --callback +{callback}"))?;
+    has_global(t.far, &format!("FED_SOS_{SOS}~far"), &callback)?;
+    let id = format!("static{}", far + 1);
+    let own = User {
+        phone: lab.phone(&id, &password_of(&id), Transport::Udp)?,
+        number: String::new(),
+        server: t.far.sip(),
+        id,
+    };
+    own.phone.register(own.server)?;
+    for caller in [&earlier, &own] {
+        reaches(caller, SOS, &company.far, &format!("+{callback}"))?;
+    }
+    for (provider, host) in [(&company.far.phone, t.far), (&company.near.phone, t.near)] {
+        own.phone.behave(Behaviour::Answer);
+        talk(provider.call(host.sip(), &callback)?, provider, &own.phone).context(host.name.clone())?;
+        own.phone.behave(Behaviour::Refuse(480));
+        talk(provider.call(host.sip(), &callback)?, provider, &desk.phone).context("by the inbound route")?;
+        own.phone.forget_incoming();
+    }
+    ensure!(earlier.phone.invites() == 0, "the earlier caller rang");
+    own.phone.unregister(own.server).map(drop)
 }
 
 fn people_are_alerted_and_the_dispatcher_reaches_the_caller(lab: &mut Lab) -> Result<()> {

@@ -16,8 +16,8 @@ use crate::{
     runtime::{Services, local_time},
 };
 
-pub(super) const FEATURE: Feature =
-    Feature::new(&[entry!("fed-in/s", receive)]).with_dialplan(&[include_str!("inbound.conf")]);
+pub(super) const FEATURE: Feature = Feature::new(&[entry!("fed-in/s", receive), entry!("fed-in/unreached", unreached)])
+    .with_dialplan(&[include_str!("inbound.conf")]);
 
 async fn receive(cx: &mut Context<'_>) -> Result<Step> {
     let [trunk, did, to, caller, presentation] = cx
@@ -51,44 +51,64 @@ async fn receive(cx: &mut Context<'_>) -> Result<Step> {
         number: shown,
         is_withheld: presentation.starts_with("prohib"),
     });
-    let decided = destination(cx.services, &cx.map().view(), &line, &did, &to)?;
+    let decided = destination(Some(cx.services), &cx.map().view(), &line, &did, &to)?;
+    route(cx, &line, &did, decided).await
+}
+
+/// The dispatcher's call back has not reached its endpoint, so the inbound route applies.
+async fn unreached(cx: &mut Context<'_>) -> Result<Step> {
+    let [trunk, did, to] = cx.read(["FED_TRUNK", "FED_DID", "FED_TO"]).await?;
+    let Some(line) = Line::find(&*cx.services.port, &trunk)? else {
+        return Ok(Step::End(Ending::FAILED));
+    };
+    let decided = destination(None, &cx.map().view(), &line, &did, &to)?;
+    route(cx, &line, &did, decided).await
+}
+
+/// Where a call goes, and its DID; or the reason for refusing it.
+type Decided = std::result::Result<(Step, String), String>;
+
+async fn route(cx: &mut Context<'_>, line: &Line, did: &str, decided: Decided) -> Result<Step> {
     cx.note(Note::Step(
         Kind::Inbound,
-        decided.as_ref().map_or(&did, |(_, matched)| matched).clone(),
+        decided.as_ref().map_or(did, |(_, matched)| matched).to_owned(),
     ));
     // A dispatcher's call back is counted, but not limited.
     let limit = match decided {
-        Ok((Destination::Phone(_), _)) => cx.set(site::IS_EMERGENCY, "1").await.map(|()| 0)?,
+        Ok((Step::Route(Destination::Phone(_), _) | Step::Send { .. }, _)) => {
+            cx.set(site::IS_EMERGENCY, "1").await.map(|()| 0)?
+        }
         _ => line.trunk.max_channels,
     };
     Ok(match decided {
-        Ok((to, matched)) if admit(cx, Counted::Trunk, &line.id, limit).await? => {
+        Ok((step, matched)) if admit(cx, Counted::Trunk, &line.id, limit).await? => {
             if matched != did {
                 cx.set("CALLERID(dnid)", &matched).await?;
             }
-            Step::Route(to, Origin::Inbound)
+            step
         }
         Ok(_) => {
             cx.note(Note::Routed(format!("refused: the trunk {} is full", line.id), None));
             Step::End(Ending::BUSY)
         }
         Err(why) => {
-            tracing::info!(trunk, did, to, why, "inbound call refused");
+            let [to] = cx.read(["FED_TO"]).await?;
+            tracing::info!(trunk = line.id, did, to, why, "inbound call refused");
             cx.note(Note::Routed(format!("refused: {why}"), None));
             Step::End(Ending::UNKNOWN)
         }
     })
 }
 
-/// The destination and its DID, from the user parts of the request URI and of `To` or the trunk's `did_header`. `Err`
-/// holds the reason for refusing the call.
+/// Decides by the user parts of the request URI and of `To` or the trunk's `did_header`. With `services`, a dispatcher's
+/// call back takes precedence.
 fn destination(
-    services: &Services,
+    services: Option<&Services>,
     view: &MapView<'_>,
     line: &Line,
     requested: &str,
     to: &str,
-) -> Result<std::result::Result<(Destination, String), String>> {
+) -> Result<Decided> {
     // A provider that calls the registered contact names the DID in `To`, or not at all.
     let numbers = match requested == line.username() || requested == "s" {
         true => vec![to, requested, line.trunk.caller_id.as_deref().unwrap_or_default()],
@@ -103,12 +123,23 @@ fn destination(
         now
     };
     for did in numbers {
-        if let Some(device) = site::called_back(services, view, did)? {
-            return Ok(Ok((Destination::Phone(device.into()), did.to_owned())));
+        if let Some(services) = services
+            && let Some(caller) = site::called_back(services, view, did)?
+        {
+            let step = match caller {
+                site::Caller::Device(device) => Step::Route(Destination::Phone(device.into()), Origin::Inbound),
+                site::Caller::Endpoint(node, name) => Step::Send {
+                    node,
+                    context: site::ENDPOINT,
+                    argument: name.into(),
+                    then: site::UNREACHED,
+                },
+            };
+            return Ok(Ok((step, did.to_owned())));
         }
         if let Some(Inbound { id, to, .. }) = Inbound::find(view, did, clock)? {
             return Ok(match to.fault(view)? {
-                None => Ok((to, did.to_owned())),
+                None => Ok((Step::Route(to, Origin::Inbound), did.to_owned())),
                 Some(fault) => Err(format!("inbound-route {id}: {fault}")),
             });
         }

@@ -8,7 +8,7 @@ use std::{collections::HashMap, future::ready, sync::Arc, time::Duration};
 
 use fed_core::{
     features::site::{Location, Site},
-    ids::DeviceId,
+    ids::{DeviceId, NodeId},
     kv::StoreError,
     map::MapView,
 };
@@ -17,7 +17,11 @@ use parking_lot::Mutex;
 use tokio::{sync::Notify, time::timeout};
 
 use super::emergency::{Emergency, now};
-use crate::runtime::Services;
+use crate::{
+    call::{Context, Ending, Result, Step, Then},
+    names::PREFIX,
+    runtime::Services,
+};
 
 const SERVICE: PeerRequest<Vec<Emergency>, ()> = PeerRequest::new("emergency-calls", Senders::AllNodes);
 const REPEAT: Duration = Duration::from_secs(5);
@@ -33,8 +37,8 @@ const SHORTEST_NATIONAL: usize = 7;
 
 #[derive(Default)]
 struct State {
-    /// The last call with each callback number, and whether it was made at this node.
-    calls: Mutex<HashMap<String, (Emergency, bool)>>,
+    /// The last call with each callback number, and the node at which it was made.
+    calls: Mutex<HashMap<String, (Emergency, NodeId)>>,
     changed: Notify,
 }
 
@@ -43,32 +47,29 @@ fn is_current(call: &Emergency) -> bool {
 }
 
 /// The number that the call has presented. It comes from the map, so a peer cannot claim another.
-pub(super) fn number_of(view: &MapView<'_>, call: &Emergency) -> Result<Option<String>, StoreError> {
+pub(super) fn number_of(view: &MapView<'_>, call: &Emergency) -> std::result::Result<Option<String>, StoreError> {
     let location = call.device.as_ref().map(|id| Location::of(view, id));
     let own = location.transpose()?.flatten().and_then(|location| location.callback);
     Ok(own.or(view.record::<Site>(&call.site)?.and_then(|site| site.value.callback)))
 }
 
-fn remember(services: &Services, call: &Emergency, is_own: bool) {
+fn remember(services: &Services, call: &Emergency, node: NodeId) {
     let (state, snapshot) = (services.state::<State>(), services.port.local());
     // A caller that cannot be called back must not displace one that can.
-    let is_device = matches!(
-        call.device.as_ref().map(|id| snapshot.view().device(id)),
-        Some(Ok(Some(_)))
-    );
+    let is_phone = call.device.as_ref().is_some_and(|id| !id.as_str().starts_with(PREFIX));
     let mut calls = state.calls.lock();
     if let Ok(Some(number)) = number_of(&snapshot.view(), call)
-        && is_device
+        && is_phone
         && is_current(call)
         && calls.get(&number).is_none_or(|(last, _)| last.at <= call.at)
     {
-        calls.insert(number, (call.clone(), is_own));
+        calls.insert(number, (call.clone(), node));
     }
 }
 
 /// Notes a call at this node.
 pub(super) fn expect(services: &Services, call: &Emergency) {
-    remember(services, call, true);
+    remember(services, call, services.port.here());
     services.state::<State>().changed.notify_one();
 }
 
@@ -79,7 +80,7 @@ pub(super) fn serve(services: &Arc<Services>) {
         let credible = calls
             .iter()
             .filter(|call| call.is_credible(&snapshot.view(), from) == Ok(true));
-        credible.for_each(|call| remember(&shared, call, false));
+        credible.for_each(|call| remember(&shared, call, from));
         ready(Ok(()))
     });
 }
@@ -91,7 +92,7 @@ pub(super) async fn announce(services: &Services) {
         let own: Vec<Emergency> = {
             let mut calls = state.calls.lock();
             calls.retain(|_, (call, _)| is_current(call));
-            let own = calls.values().filter(|(_, is_own)| *is_own);
+            let own = calls.values().filter(|(_, node)| *node == services.port.here());
             own.map(|(call, _)| call.clone()).collect()
         };
         if !own.is_empty() {
@@ -112,23 +113,58 @@ pub(crate) fn is_same_number(one: &str, other: &str) -> bool {
     short == long || short.len() >= SHORTEST_NATIONAL && long.len() <= short.len() + 3 && long.ends_with(short)
 }
 
-/// The device that a call to `did` must ring, because it has just presented that number to a dispatcher. `None` also if
-/// that device is offline, so that the inbound route applies.
-pub(crate) fn called_back(services: &Services, view: &MapView<'_>, did: &str) -> Result<Option<DeviceId>, StoreError> {
+/// A phone that the dispatcher calls back.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Caller {
+    Device(DeviceId),
+    /// An endpoint in the own files of a node's Asterisk.
+    Endpoint(NodeId, DeviceId),
+}
+
+/// The phone that a call to `did` must ring, because it has just presented that number to a dispatcher. `None` also for a
+/// device that is offline, so that the inbound route applies.
+pub(crate) fn called_back(services: &Services, view: &MapView<'_>, did: &str) -> Result<Option<Caller>> {
     let state = services.state::<State>();
-    let device = {
+    let last = {
         let calls = state.calls.lock();
         let matching = calls.iter().filter(|(number, _)| is_same_number(number, did));
-        let last = matching.map(|(_, (call, _))| call).max_by_key(|call| call.at);
-        last.filter(|call| is_current(call))
-            .and_then(|call| call.device.clone())
+        let last = matching.map(|(_, last)| last).max_by_key(|(call, _)| call.at);
+        last.filter(|(call, _)| is_current(call))
+            .and_then(|(call, node)| Some((call.device.clone()?, *node)))
     };
-    let Some(device) = device else { return Ok(None) };
+    let Some((device, node)) = last else { return Ok(None) };
+    if view.device(&device)?.is_none() {
+        return Ok(Some(Caller::Endpoint(node, device)));
+    }
     let is_here = view
         .bindings_of(&device)?
         .iter()
         .any(|of| of.value.node == services.port.here());
-    Ok((is_here || !view.live_bindings_of(&device)?.is_empty()).then_some(device))
+    Ok((is_here || !view.live_bindings_of(&device)?.is_empty()).then_some(Caller::Device(device)))
+}
+
+/// The context of [`ring`].
+pub(crate) const ENDPOINT: &str = "fed-site-phone";
+
+/// Follows if [`ring`] reaches nobody.
+pub(crate) const UNREACHED: Then = Then::ask("fed-in/unreached", Ending::FAILED).unless_answered();
+
+/// Rings the endpoint in the argument, if it has made an emergency call at this server.
+pub(super) async fn ring(cx: &mut Context<'_>) -> Result<Step> {
+    let (name, here) = (cx.argument.clone(), cx.services.port.here());
+    let is_its = |(call, node): &(Emergency, NodeId)| {
+        *node == here && is_current(call) && call.device.as_ref().is_some_and(|id| id.as_str() == name)
+    };
+    if !cx.services.state::<State>().calls.lock().values().any(is_its) {
+        return Ok(Step::enter(UNREACHED.handler, ""));
+    }
+    cx.set(super::IS_EMERGENCY, "1").await?;
+    let all = ["PJSIP", "SIP", "IAX2"].map(|technology| format!("{technology}/{name}"));
+    let states = all.each_ref().map(|device| format!("DEVICE_STATE({device})"));
+    let states = cx.read(states.each_ref().map(String::as_str)).await?;
+    let existing = all.iter().zip(states).find(|(_, state)| state != "INVALID");
+    let device = existing.map_or(&all[0], |(device, _)| device);
+    Ok(Step::Execute(format!("Dial({device},,i)"), UNREACHED))
 }
 
 #[cfg(test)]
@@ -153,7 +189,11 @@ mod tests {
         };
         let rings = |did| {
             let device = called_back(&office.services, &office.map.snapshot().view(), did);
-            device.expect("reads").map(String::from).unwrap_or_default()
+            match device.expect("reads") {
+                Some(Caller::Device(device)) => device.to_string(),
+                Some(Caller::Endpoint(node, name)) => format!("{name} at {node}"),
+                None => String::new(),
+            }
         };
         call("ann", WINDOW_S);
         call("ann", -2 * CLOCK_ERROR_S);
@@ -171,7 +211,10 @@ mod tests {
             "",
         ];
         assert_eq!(dids.map(rings), ["bob", "bob", "cat", "", "", "", ""]);
-        call("gone", 0);
+        call("", 0);
+        call("fed-line-main", 0);
         assert_eq!(rings("+4930123456"), "bob");
+        call("lift", 0);
+        assert_eq!(rings("+4930123456"), "lift at 1");
     }
 }

@@ -14,6 +14,7 @@ use tokio::time::timeout;
 use super::{alert, callback};
 use crate::{
     ami::Action,
+    call::behind::has_sites,
     runtime::{Fault, Recent, Services},
 };
 
@@ -118,7 +119,7 @@ pub(super) async fn follow(services: &Arc<Services>) -> Result<(), Fault> {
     let ami = services.connected_for_cdr().await;
     let (mut events, mut is_first) = (ami.events(&["UserEvent"]), true);
     loop {
-        if super::exist(&services.port.local().view()) {
+        if has_sites(&services.port.local().view()) {
             let list = ami.variable("", CALLS).await?;
             let [new, old] = split(&list, &ami.variable("", HANDLED).await?);
             for call in old.iter().filter(|_| is_first) {

@@ -10,7 +10,6 @@ use std::collections::BTreeMap;
 use fed_core::{
     features::site::{Location, Site, Sites},
     ids::{DeviceId, NodeId},
-    kinds::Schema,
     kv::StoreError,
     map::MapView,
     route::resolve,
@@ -19,29 +18,28 @@ use fed_core::{
 
 use self::emergency::Emergency;
 pub(super) use self::{
-    callback::{WINDOW_S, called_back, is_same_number},
+    callback::{Caller, ENDPOINT, UNREACHED, WINDOW_S, called_back, is_same_number},
     emergency::report,
 };
 use crate::{
     ami::Ami,
-    call::Feature,
+    call::{Feature, entry},
     runtime::{Services, link},
 };
 
-pub(super) const FEATURE: Feature =
-    Feature::new(&[])
-        .with_dialplan(&[include_str!("site.conf")])
-        .with_task(|services, _| {
-            alert::serve(&services);
-            callback::serve(&services);
-            Box::pin(async move {
-                tokio::join!(
-                    link::repeat("emergency alerts", || emergency::follow(&services)),
-                    link::repeat("the sites of remote parties", || behind::follow(&services)),
-                    callback::announce(&services)
-                );
-            })
-        });
+pub(super) const FEATURE: Feature = Feature::new(&[entry!("fed-site-phone/here", callback::ring)])
+    .with_dialplan(&[include_str!("site.conf")])
+    .with_task(|services, _| {
+        alert::serve(&services);
+        callback::serve(&services);
+        Box::pin(async move {
+            tokio::join!(
+                link::repeat("emergency alerts", || emergency::follow(&services)),
+                link::repeat("the sites of remote parties", || behind::follow(&services)),
+                callback::announce(&services)
+            );
+        })
+    });
 
 /// A variable on the channel of an alert, or of the dispatcher's call back.
 pub(super) const IS_EMERGENCY: &str = "FED_IS_EMERGENCY";
@@ -127,8 +125,4 @@ pub(super) fn variables(
         );
     }
     Ok(values)
-}
-
-fn exist(view: &MapView<'_>) -> bool {
-    view.record_count(Schema::of::<Site>()) != Ok(0)
 }
