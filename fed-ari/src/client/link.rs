@@ -125,14 +125,15 @@ impl AriClient {
         #[derive(serde::Deserialize)]
         struct Application {
             endpoint_ids: Vec<String>,
+            #[serde(default)]
+            bridge_ids: Vec<String>,
         }
         let app = &self.config().app;
         let object = format!("the subscriptions of application {app}");
         let call = Call::new(Method::GET, format!("applications/{}", encode(app)), object);
-        let Application { endpoint_ids } = self.fetch(call).await?;
-        Ok(endpoint_ids
-            .iter()
-            .any(|id| source.strip_prefix("endpoint:") == Some(id)))
+        let application: Application = self.fetch(call).await?;
+        let has = |ids: &[String], kind| ids.iter().any(|id| source.strip_prefix(kind) == Some(id));
+        Ok(has(&application.endpoint_ids, "endpoint:") || has(&application.bridge_ids, "bridge:"))
     }
 
     fn subscription<'a>(&self, method: Method, source: &'a str) -> Call<'a> {
@@ -152,16 +153,20 @@ impl AriClient {
     /// Subscribes to the events of all contacts, and none of channels.
     ///
     /// Asterisk 22 frees an application with only that subscription when its socket closes, and crashes if a contact event
-    /// is still queued. A subscription to one endpoint keeps the application. It then goes on receiving all contacts'
+    /// is still queued. A subscription to one object keeps the application: an endpoint of the service stanzas, or else
+    /// an empty bridge. It then goes on receiving all contacts'
     /// events, and subscribing again would duplicate them.
     pub(crate) async fn subscribe_contacts(&self) -> Result<(), AriError> {
         let anchor = format!("endpoint:PJSIP/{}", crate::names::PUBLISHER);
-        if self.is_subscribed(&anchor).await? {
+        let bridge = format!("bridge:{ANCHOR_BRIDGE}");
+        if self.is_subscribed(&anchor).await? || self.is_subscribed(&bridge).await? {
             return Ok(());
         }
+        let create = Call::new(Method::POST, format!("bridges/{ANCHOR_BRIDGE}"), "a bridge".to_owned());
         // In one request, so that the first implies the second. Asterisk would ignore them in the other order.
         let sources = match self.endpoint("PJSIP", crate::names::PUBLISHER).await? {
             Some(_) => format!("{anchor},endpoint:"),
+            None if self.perform(create.query("type", "mixing")).await.is_ok() => format!("{bridge},endpoint:"),
             None => "endpoint:".to_owned(),
         };
         self.perform(self.subscription(Method::POST, &sources)).await
@@ -180,6 +185,9 @@ impl AriClient {
         }
     }
 }
+
+/// See [`AriClient::subscribe_contacts`].
+const ANCHOR_BRIDGE: &str = "fed-anchor";
 
 type Socket = WebSocketStream<Paced>;
 

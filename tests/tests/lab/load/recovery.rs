@@ -31,6 +31,9 @@ pub(crate) fn cases() -> Vec<Case> {
             .once(asterisk_keeps_the_application_of_a_killed_node)
             .consuming(),
         full(&TRIO)
+            .once(asterisk_keeps_the_application_without_the_service_stanzas)
+            .consuming(),
+        full(&TRIO)
             .once(the_first_qualify_after_a_power_cut_revives_no_contact)
             .consuming(),
         full(&REALTIME_TRIO)
@@ -48,9 +51,39 @@ pub(crate) fn cases() -> Vec<Case> {
             .once(phones_move_and_take_calls_before_asterisk_tracks_them)
             .consuming(),
         full(&REALTIME_TRIO)
+            .once(an_asterisk_that_starts_without_the_wal_files_is_repaired)
+            .consuming(),
+        full(&REALTIME_TRIO)
             .once(a_power_cut_during_tracking_loses_no_registration)
             .consuming(),
     ]
+}
+
+/// As after a restore that has only `devices.db`. Asterisk cannot read that until fed-node has opened it.
+fn an_asterisk_that_starts_without_the_wal_files_is_repaired(lab: &mut Lab) -> Result<()> {
+    disable_qualify(lab)?;
+    let (names, client) = (import(lab, 3, DEADLINE)?, RegisterClient::open(lab)?);
+    let register = |lab: &Lab, instance| {
+        for host in [0, 2] {
+            let is_accepted = client.register(lab.hosts[host].sip(), &names[host], instance)?;
+            ensure!(is_accepted, "{} was refused", names[host]);
+        }
+        let wanted = [0, 2].map(|host| (host, client.contact(&names[host], instance)));
+        eventually(Duration::from_secs(5), || expect_bound(lab, &wanted))
+    };
+    register(lab, 0)?;
+    for host in [0, 2] {
+        settled(&lab.hosts[host], DEADLINE)?;
+        power_off(lab, &[host])?;
+        let folder = lab.hosts[host].asterisk.realtime_folder();
+        rusqlite::Connection::open(folder.join("devices.db"))?.pragma_update(None, "wal_checkpoint", "TRUNCATE")?;
+        ensure!(!folder.join("devices.db-wal").exists(), "SQLite has kept the WAL");
+        lab.hosts[host].asterisk.start()?;
+        lab.hosts[host].asterisk.wait_ready(DEADLINE)?;
+        lab.hosts[host].node_mut()?.start()?;
+        eventually(DEADLINE, || lab.expect_no_drift(3))?;
+    }
+    (1..3).try_for_each(|instance| register(lab, instance))
 }
 
 /// The cut leaves the file listing one endpoint. At h1 Asterisk starts with that, and at h2 fed-node starts first.
@@ -96,6 +129,16 @@ fn a_power_cut_during_tracking_loses_no_registration(lab: &mut Lab) -> Result<()
         ensure!(has_reloaded == is_expected, "{} reloaded: {has_reloaded}", host.name);
     }
     Ok(())
+}
+
+fn asterisk_keeps_the_application_without_the_service_stanzas(lab: &mut Lab) -> Result<()> {
+    let file = lab.hosts[0].asterisk.etc().join("pjsip.conf");
+    let text = fs::read_to_string(&file)?;
+    ensure!(text.contains("[fed-publisher]"), "{text}");
+    fs::write(file, text.replace("fed-publisher", "unused"))?;
+    lab.hosts[0].asterisk.kill()?;
+    lab.hosts[0].restart_asterisk()?;
+    asterisk_keeps_the_application_of_a_killed_node(lab)
 }
 
 /// Asterisk 22 crashes if it frees the application while a contact event is queued.
@@ -372,7 +415,7 @@ pub(super) fn expect_bound(lab: &Lab, wanted: &[(usize, String)]) -> Result<()> 
 }
 
 /// Waits until the node's sync watermark has reached the current revision. Asterisk has then saved its contacts.
-pub(super) fn settled(host: &Host, timeout: Duration) -> Result<()> {
+pub(crate) fn settled(host: &Host, timeout: Duration) -> Result<()> {
     let revision = host.node()?.json(&["status"])?["revision"]
         .as_u64()
         .context("no revision")?;

@@ -78,10 +78,10 @@ impl Tracker {
     ) -> Result<Self, BridgeFault> {
         let (store, changes) = (Arc::clone(&writer.store), writer.changes.subscribe());
         let tracked = store.run(move |db| tables::drop_outdated(db, &started).and_then(|()| tables::tracked(db)));
-        let tracked = tracked.await.map_err(|error| database_fault(&store, error))?;
+        let mut tracked = tracked.await.map_err(|error| database_fault(&store, error))?;
         let registered: HashSet<String> = contacts(client).await.into_iter().map(|(aor, _)| aor).collect();
         let fault = |error| BridgeFault::of_error(&error);
-        let mut unloaded = BTreeSet::from_iter(registered.iter().filter(|id| !tracked.contains(*id)).cloned());
+        let mut unloaded = BTreeSet::from_iter(registered.iter().cloned());
         let loaded = Arc::new(Mutex::new(registered));
         let ((arrive, arrivals), (touch, touched)) = (mpsc::unbounded_channel(), mpsc::unbounded_channel());
         let (seen, observer) = (Arc::clone(&loaded), Arc::clone(registrations));
@@ -100,6 +100,8 @@ impl Tracker {
             unloaded.remove(&endpoint.resource);
             loaded.lock().insert(endpoint.resource);
         }
+        // Asterisk has not listed these, for example because it could not read the file at its start.
+        tracked.retain(|id| !unloaded.contains(id));
         let load = |id: String| async move { read::object(client, ObjectType::Endpoint, &id).await.map(drop) };
         let loads = stream::iter(unloaded).map(load).buffer_unordered(IN_BULK);
         loads.try_collect::<()>().await.map_err(fault)?;
