@@ -109,6 +109,10 @@ fn a_password_and_its_digest_are_found_nowhere() {
     let bad = first.hears(&["user", "add", "da;ve", "--password-stdin"], password("refused"));
     let twice = first.hears(&["user", "add", "alice", "--password-stdin"], password("twice"));
     assert!(bad.code != 0 && twice.code != 0);
+    for placeholder in ["%PW%", "${PASSWORD}"] {
+        let refused = first.hears(&["user", "add", "erin", "--password-stdin"], placeholder);
+        assert!(refused.code != 0 && refused.err.contains("placeholder"), "{refused:?}");
+    }
     said += &format!("{bad:?}{twice:?}");
     all.extend(canaries("refused", "da;ve"));
     all.extend(canaries("twice", "alice"));

@@ -129,6 +129,7 @@ fn cases() -> Vec<Case> {
         pickup::cases,
         provisioning::cases,
         provisioning::bare::cases,
+        provisioning::bulk::cases,
         queues::cases,
         queues::options::cases,
         realtime::cases,

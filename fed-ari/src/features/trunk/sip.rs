@@ -93,7 +93,7 @@ pub(super) fn standby(mut requests: Requests, lines: &[Line], realtime: bool) ->
         );
         let mut sent = Vec::new();
         for object @ (kind, options) in plain.into_iter().chain(rest).flatten() {
-            if !sent.contains(&object) && !(realtime && *kind == Some(ObjectType::Auth)) {
+            if !(sent.contains(&object) || realtime && *kind == Some(ObjectType::Auth)) {
                 requests.put(kind.map_or("registration", ObjectType::as_str), &name(item), options);
                 sent.push(object);
             }

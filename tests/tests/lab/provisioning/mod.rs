@@ -1,6 +1,7 @@
 //! Provisioning on real Asterisk: isolation of bad objects, encodings, byte limits and profiles.
 
 pub(crate) mod bare;
+pub(crate) mod bulk;
 mod isolation;
 mod profiles;
 mod support;
