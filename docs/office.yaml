@@ -8,7 +8,7 @@ x-mailbox: &mailbox
 setting:
   emergency_numbers: "911"
   qualify_frequency: 25
-  trunk_media: native
+  trunk_media: auto
 
 user:
   alice: {name: Alice, numbers: ["1001"]}

@@ -303,7 +303,7 @@ fn a_new_federation_has_its_initial_settings_when_it_reports_ready() {
     for (key, value) in [
         ("realm", "asterisk"),
         ("qualify_frequency", "25"),
-        ("trunk_media", "native"),
+        ("trunk_media", "auto"),
         ("capability_key", "***"),
     ] {
         let is_set = |setting: &serde_json::Value| setting["key"] == key && setting["value"] == value;

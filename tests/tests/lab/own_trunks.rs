@@ -170,7 +170,7 @@ fn wait_identified(lab: &Lab, by_mark: bool) -> Result<()> {
 
 fn native_nodes(lab: &Lab) -> Result<usize> {
     let nodes = lab.hosts[0].node()?.run(&["node", "list", "-o", "json"])?;
-    Ok(nodes.matches("native_legs").count())
+    Ok(nodes.matches("native_legs").count() - nodes.matches("native_legs:").count())
 }
 
 fn restart_asterisk(host: &mut Host) -> Result<()> {

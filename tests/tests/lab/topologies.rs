@@ -83,12 +83,16 @@ fn start_office(edge: bool) -> Result<Lab> {
         call_records: true,
         ..Setup::labelled(version)
     });
-    let lab = carrier::connect(Lab::start_federated(&[
-        first,
-        Setup { edge, ..second },
-        realtime(third),
-    ])?)?;
+    let lab = Lab::start_federated(&[first, Setup { edge, ..second }, realtime(third)])?;
+    // The branch keeps the default, with which the lab's Asterisk 22 has no native legs.
+    let lab = carrier::connect(if edge { lab } else { with_native_legs(lab)? })?;
     office::add_lines(&lab).map(|()| lab)
+}
+
+pub(crate) fn with_native_legs(mut lab: Lab) -> Result<Lab> {
+    lab.hosts[0].node()?.run(&["setting", "set", "trunk_media", "native"])?;
+    fed_tests::eventually(crate::support::DEADLINE, || lab.expect_no_drift(lab.hosts.len()))?;
+    Ok(lab)
 }
 
 pub(crate) fn stasis(version: Version) -> Setup {

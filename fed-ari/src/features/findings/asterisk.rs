@@ -4,7 +4,7 @@ use super::{Check, Finding, log::DATABASE_REMEDY};
 use crate::{
     ami::{Action, Ami, AmiError, Packet},
     names::PREFIX,
-    runtime::config_file::unless_refused,
+    runtime::{calls::hooks::is_patched, config_file::unless_refused},
 };
 
 /// A limit with a warning from this percentage on.
@@ -31,7 +31,8 @@ impl Load {
     }
 }
 
-pub(super) async fn inspect(ami: &Ami, load: Load) -> Result<Vec<Finding>, AmiError> {
+/// `is_native`: the setting `trunk_media` asks for native legs at every server.
+pub(super) async fn inspect(ami: &Ami, load: Load, is_native: bool) -> Result<Vec<Finding>, AmiError> {
     // If Asterisk refuses these, its other refusals say nothing.
     let (settings, calls) = (
         ami.command("core show settings").await?,
@@ -50,9 +51,23 @@ pub(super) async fn inspect(ami: &Ami, load: Load) -> Result<Vec<Finding>, AmiEr
     let technologies = unless_refused(ami.command("bridge technology show").await)?;
     found.push(technologies.map_or_else(|| Check::BRIDGING.skipped("not reported"), |shown| bridging(&shown)));
     found.push(database(ami).await?);
+    let version = unless_refused(ami.variable("", "VERSION()").await)?;
+    found.extend(build(&version.unwrap_or_default(), is_native));
     let listed = unless_refused(ami.list(Action::new("PJSIPShowRegistrationsOutbound")).await)?;
     found.extend(listed.iter().flatten().filter_map(own_registration));
     Ok(found)
+}
+
+fn build(version: &str, is_native: bool) -> Option<Finding> {
+    let seen = format!("Debian's Asterisk {version} has a patch that can silence one direction of a transcoded call");
+    let other = "build Asterisk from its source at downloads.asterisk.org, which lacks that patch";
+    is_patched(version).then(|| match is_native {
+        true => Check::BUILD.warn(
+            format!("{seen}, and native legs add cases"),
+            format!("fed-node setting set trunk_media auto; or {other}"),
+        ),
+        false => Check::BUILD.skipped(format!("{seen}; use one codec everywhere, or {other}")),
+    })
 }
 
 /// Why an inspection has broken off.
@@ -221,6 +236,13 @@ mod tests {
             assert!(grade == Grade::Fail && seen.contains(part), "{seen}");
         }
         assert_eq!(worst(free, "", idle).0, Grade::Skipped);
+    }
+
+    #[test]
+    fn debians_build_is_named_and_never_counts_as_ok() {
+        let grades = |version| [false, true].map(|is_native| build(version, is_native).map(|found| found.grade));
+        assert_eq!(grades("22.10.1~dfsg+~cs6-1"), [Some(Grade::Skipped), Some(Grade::Warn)]);
+        assert_eq!(grades("22.10.1"), [None, None]);
     }
 
     #[test]

@@ -29,6 +29,7 @@ checks! {
     LIMITS = "Asterisk's limits", "Asterisk refuses new calls at a limit, also emergency calls";
     DATABASE = "Asterisk's database", "Asterisk confirms a REGISTER that it cannot store, and the phone never rings";
     BRIDGING = "bridging", "without a bridge, a call ends when it is answered";
+    BUILD = "Asterisk's build", "a patch in Debian's Asterisk 22 drops audio that it has to decode";
     DIALPLAN = "dialplan of phones", "a phone's call reaches the federation only through the phone's context";
     CERTIFICATES = "certificates for phones", "phones refuse a TLS connection with an expired certificate";
     REPLICATION = "replication", "a server with a stale replica sends calls to the wrong place";

@@ -155,7 +155,8 @@ async fn inspect(services: &Services) -> Inspection {
     if let Some(ami) = services.cdr_ami().filter(|_| services.ari.is_some()) {
         let legs = services.calls(|model| model.channels().filter(|(name, _)| name.starts_with("PJSIP/")).count());
         let own = async {
-            let found = asterisk::inspect(&ami, asterisk::Load::now(legs as u64)).await?;
+            let is_native = crate::trunk_media::is_forced(&services.port.local().view())?;
+            let found = asterisk::inspect(&ami, asterisk::Load::now(legs as u64), is_native).await?;
             crate::call::Result::Ok([found, dialplan::inspect(services, &ami).await?].concat())
         };
         let (own, peers) = tokio::join!(own, peers::inspect(services));

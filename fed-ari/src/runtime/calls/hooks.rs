@@ -24,6 +24,7 @@ use crate::{
         config_file::unless_refused,
         peers::{PeerRequest, Senders},
     },
+    trunk_media,
 };
 
 /// On a leg from another server: 1 while that server may bridge it natively. On any leg: 0 once it does not.
@@ -42,11 +43,11 @@ const RECHECK: Duration = Duration::from_secs(5);
 #[derive(Default)]
 struct Build {
     is_unpatched: AtomicBool,
-    takes_native_legs: watch::Sender<bool>,
+    capabilities: watch::Sender<Option<Vec<&'static str>>>,
 }
 
 /// Whether this version has Debian's patch, with which a translator drops audio after its RTP numbering steps back.
-fn is_patched(version: &str) -> bool {
+pub(crate) fn is_patched(version: &str) -> bool {
     version.contains("dfsg") && !version.starts_with("16.")
 }
 
@@ -96,8 +97,16 @@ pub(in crate::runtime) async fn inspect(services: &Services, ami: &Ami) -> Resul
 async fn check_configuration(services: &Services, ami: &Ami) -> Result<(), Fault> {
     let has = unless_refused(ami.variable("", HAS_DIALPLAN).await)?.is_some_and(|exists| exists == "1");
     if let Some(is_intercepted) = own_trunks::inspect(services, ami).await? {
-        let (known, takes) = (&services.state::<Build>().takes_native_legs, has && !is_intercepted);
-        known.send_if_modified(|took| std::mem::replace(took, takes) != takes);
+        let takes = has && !is_intercepted;
+        let all = [
+            (trunk_media::CAPABILITY, takes),
+            (trunk_media::UNPATCHED, takes && !services.drops_audio()),
+        ];
+        let now = Some(Vec::from_iter(
+            all.into_iter().filter_map(|(name, has)| has.then_some(name)),
+        ));
+        let known = &services.state::<Build>().capabilities;
+        known.send_if_modified(|before| std::mem::replace(before, now.clone()) != now);
     }
     Ok(())
 }
@@ -207,10 +216,10 @@ impl Services {
         ask(self, channel, false).await;
     }
 
-    /// Whether this node has [`trunk_media::CAPABILITY`](crate::trunk_media::CAPABILITY).
+    /// This node's capabilities that begin with [`trunk_media::CAPABILITY`]; `None` until AMI and the resolver have told.
     #[doc(hidden)]
-    pub fn takes_native_legs(&self) -> watch::Receiver<bool> {
-        self.state::<Build>().takes_native_legs.subscribe()
+    pub fn takes_native_legs(&self) -> watch::Receiver<Option<Vec<&'static str>>> {
+        self.state::<Build>().capabilities.subscribe()
     }
 }
 

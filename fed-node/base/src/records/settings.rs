@@ -100,7 +100,7 @@ pub const KNOWN: &[Known] = &[
         default: trunk_media::RELAY,
         help: "how servers pass audio to each other. native: by the native RTP bridge where that is safe; relay: never; \
             one-hop: as native, and a server steps out of the calls of its phones with direct_media. \
-            A new federation starts with native",
+            auto: as native, except at Debian's Asterisk 22, which can then lose audio. A new federation starts with auto",
         secret: false,
     },
     Known {

@@ -321,7 +321,7 @@ pub(super) async fn tell(
         tokio::time::sleep(AMI_GRACE).await;
     });
     loop {
-        let is_native = *native.borrow_and_update() && has_services;
+        let native_legs = native.borrow_and_update().clone().filter(|_| has_services);
         // Together with native legs, so that the endpoints are replaced once.
         let reads_marks = marks.borrow_and_update().clone().filter(|_| has_services);
         if let Some(version) = status.borrow_and_update().version {
@@ -336,7 +336,7 @@ pub(super) async fn tell(
                 )
                 .chain(has_services.then_some(fed_core::features::home::TAKES_MEMBERS))
                 .chain(has_services.then_some(fed_core::services::CAPABILITY))
-                .chain(is_native.then_some(fed_ari::trunk_media::CAPABILITY))
+                .chain(native_legs.iter().flatten().copied())
                 .chain(services.ari.is_none().then_some(fed_ari::classic::WITHOUT_PJSIP))
                 .map(str::to_owned)
                 .chain(reads_marks.iter().flatten().cloned())
@@ -346,7 +346,8 @@ pub(super) async fn tell(
                 version: Some(version.to_string()),
                 capabilities,
                 undecided: [
-                    (expects_ami && !has_services).then_some(fed_ari::trunk_media::CAPABILITY),
+                    (native_legs.is_none() && (expects_ami || has_services))
+                        .then_some(fed_ari::trunk_media::CAPABILITY),
                     // Without a time limit: identifying by address would take the calls of the administrator's trunks.
                     reads_marks.is_none().then_some(fed_ari::trunk_marks::READS),
                 ],

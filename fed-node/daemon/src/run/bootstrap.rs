@@ -22,7 +22,7 @@ const POLL: Duration = Duration::from_millis(20);
 /// OPTIONS every 25 s keeps a phone's NAT binding open: many routers drop an idle UDP binding after 30 s.
 const INITIAL: &[(&str, &str)] = &[
     (setting::QUALIFY_FREQUENCY, "25"),
-    (setting::TRUNK_MEDIA, trunk_media::NATIVE),
+    (setting::TRUNK_MEDIA, trunk_media::AUTO),
 ];
 
 /// Writes the settings that are missing, and retries until the outcome is known. A realm that is already set stays.

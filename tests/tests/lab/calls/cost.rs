@@ -9,7 +9,7 @@ use crate::runner::{Case, gate};
 use crate::support::carrier::{contains, talk};
 use crate::support::parties::{hear_each_other, speak_for};
 use crate::support::{DEADLINE, Roles, User, no_channels};
-use crate::topologies::Topology;
+use crate::topologies::{Topology, with_native_legs};
 
 /// An Asterisk 22 with push provisioning and call records, which logs its steps.
 const SERVER: Setup = Setup {
@@ -23,7 +23,7 @@ const QUIET: Setup = Setup {
 
 static COUNTED: Topology = Topology {
     name: "counted",
-    start: || Lab::start_federated(&[SERVER, SERVER, QUIET]),
+    start: || with_native_legs(Lab::start_federated(&[SERVER, SERVER, QUIET])?),
 };
 
 pub(crate) fn cases() -> Vec<Case> {

@@ -8,6 +8,7 @@ use fed_tests::phone::Codec::{Alaw, Ulaw};
 
 use super::audio::{MUSIC, STEP, install_music, receives_a_second};
 use crate::runner::{Case, full, gate};
+use crate::support::carrier::contains;
 use crate::support::office::shows;
 use crate::support::{DEADLINE, Roles, in_roles, no_channels};
 use crate::survival::conversation::{CALLEE, Conversation};
@@ -112,17 +113,22 @@ fn hold_music_outlasts_a_call_that_waits_at_the_held_phone(lab: &mut Lab) -> Res
 }
 
 fn trunk_media_chooses_the_bridge_and_the_hops(lab: &mut Lab) -> Result<()> {
-    // As in an upgraded federation.
-    Roles::new(lab, 0, 1).run("setting unset trunk_media")?;
-    each_way(lab, |t| {
-        let (ann, bob) = (t.user("ann", t.near, "")?, t.user("bob", t.far, "")?);
-        let mut call = Conversation::by(&bob.number.clone(), ann, bob)?;
-        for host in [t.near, t.far] {
-            shows(host, "bridge show all", "simple_bridge")?;
-        }
-        call.hang_up(CALLEE)?;
-        no_channels(&[t.near, t.far])
-    })?;
+    let doctor = |lab: &Lab| anyhow::Ok(String::from_utf8(lab.hosts[0].node()?.try_run(&["doctor"])?.stdout)?);
+    contains(&doctor(lab)?, "setting set trunk_media auto")?;
+    // As in a new federation, and in an upgraded one.
+    for command in ["setting set trunk_media auto", "setting unset trunk_media"] {
+        Roles::new(lab, 0, 1).run(command)?;
+        each_way(lab, |t| {
+            let (ann, bob) = (t.user("ann", t.near, "")?, t.user("bob", t.far, "")?);
+            let mut call = Conversation::by(&bob.number.clone(), ann, bob)?;
+            for host in [t.near, t.far] {
+                shows(host, "bridge show all", "simple_bridge")?;
+            }
+            call.hang_up(CALLEE)?;
+            no_channels(&[t.near, t.far])
+        })?;
+        contains(&doctor(lab)?, "downloads.asterisk.org")?;
+    }
     let t = Roles::new(lab, 0, 1);
     t.run("setting set trunk_media one-hop")?;
     t.run("profile add hop --set direct_media=yes")?;
