@@ -55,15 +55,9 @@ fn has(view: &MapView<'_>, node: NodeId, capability: &str) -> Result<bool, Store
     Ok(view.node(node)?.is_some_and(is_capable))
 }
 
-/// Whether a node's legs may be native.
+/// Whether a node's legs may be native. If so, its dialplan adds the frame hook to the other legs.
 pub(crate) fn is_native_at(view: &MapView<'_>, node: NodeId) -> Result<bool, StoreError> {
     Ok(is_set_to(view, AUTO)? && has(view, node, UNPATCHED)? || is_forced(view)? && has(view, node, CAPABILITY)?)
-}
-
-/// Whether a node's dialplan adds the frame hook to the legs that are not native. At an unpatched server this does not
-/// depend on the setting, because moving the hook there from the trunks' endpoints replaces them.
-pub(crate) fn hooks_in_dialplan(view: &MapView<'_>, node: NodeId) -> Result<bool, StoreError> {
-    Ok(has(view, node, UNPATCHED)? || is_native_at(view, node)?)
 }
 
 #[cfg(test)]
@@ -95,7 +89,6 @@ mod tests {
             let snapshot = map.snapshot();
             let is_native = |id| is_native_at(&snapshot.view(), NodeId(id)).expect("reads");
             assert_eq!([1, 2, 3].map(is_native), expected, "{value}");
-            assert_eq!(hooks_in_dialplan(&snapshot.view(), NodeId(3)), Ok(true), "{value}");
         }
     }
 }

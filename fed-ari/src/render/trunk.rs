@@ -27,7 +27,7 @@ pub(crate) fn wants_direct_media(profile: &Profile) -> bool {
 ///
 /// This does not depend on the other nodes, because Asterisk refuses calls while an endpoint is replaced to remove it.
 pub(crate) fn hooks_every_leg(view: &MapView<'_>, here: NodeId) -> Result<bool, StoreError> {
-    Ok(!has_direct_media(view)? && !trunk_media::hooks_in_dialplan(view, here)?)
+    Ok(!has_direct_media(view)? && !trunk_media::is_native_at(view, here)?)
 }
 
 /// Whether trunks allow direct media.

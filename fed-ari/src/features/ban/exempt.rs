@@ -41,8 +41,8 @@ const RESCAN: Duration = Duration::from_secs(3_600);
 /// The networks from which the federation's phones have registered, or that this Asterisk has authenticated.
 pub(super) struct Known {
     networks: Recent<IpNet>,
-    /// Those of the phones in this Asterisk's own files, whose registrations are not in the map.
-    of_own_phones: Recent<IpNet>,
+    /// Those of phones whose address the map may lack: in this Asterisk's own files, or without `rewrite_contact`.
+    unmapped: Recent<IpNet>,
     is_read: watch::Sender<bool>,
 }
 
@@ -50,7 +50,7 @@ impl Default for Known {
     fn default() -> Self {
         Self {
             networks: Recent::new(REMEMBERED),
-            of_own_phones: Recent::new(REGISTERED),
+            unmapped: Recent::new(REGISTERED),
             is_read: watch::Sender::new(false),
         }
     }
@@ -64,10 +64,19 @@ impl Known {
     /// Notes that Asterisk has accepted an endpoint's password from this address.
     pub(super) fn note_endpoint(&self, view: &MapView<'_>, endpoint: &str, address: IpAddr) {
         self.note(address);
-        let is_device = endpoint.parse().is_ok_and(|id| matches!(view.device(&id), Ok(Some(_))));
-        if !is_device || matches!(HomeExtension::of(view, endpoint), Ok(Some(_))) {
-            self.of_own_phones.note(Ban::network(address));
+        let is_in_map = || {
+            let device = view.device(&endpoint.parse().ok()?).ok()??.value.id;
+            let profile = view.profile_of(&view.device_options(&device).ok()?).ok()?;
+            let rewrites = profile.options.get("rewrite_contact").is_none_or(|value| value == "yes");
+            Some(rewrites && HomeExtension::of(view, endpoint).ok()?.is_none())
+        };
+        if is_in_map() != Some(true) {
+            self.unmapped.note(Ban::network(address));
         }
+    }
+
+    pub(super) fn has_unmapped_phone(&self, address: IpAddr) -> bool {
+        self.unmapped.holds(&Ban::network(address))
     }
 
     pub(super) fn holds(&self, address: IpAddr) -> bool {
@@ -158,7 +167,7 @@ impl Exempt {
         // The network of ::1 is ::/64.
         address.is_loopback()
             || address.is_unspecified()
-            || self.known.of_own_phones.holds(&network)
+            || self.known.has_unmapped_phone(address)
             || self.nodes.contains(&network)
             || self.sites.at(address).is_some()
             || self.policy.allows(address)

@@ -107,7 +107,8 @@ async fn count(services: &Services, batch: Vec<(IpAddr, Failures)>) -> Result<()
             tally.forget(address);
             continue;
         }
-        let is_known = failures.is_exempt || services.knows_address(address);
+        let is_exempt = failures.is_exempt || exempt.covers(address);
+        let is_known = failures.is_known || services.knows_address(address);
         let Failures { all, proven, .. } = tally.add(address, failures, Instant::now());
         let failures = if exempt.policy.ignore_udp { proven } else { all };
         let most = if proven < limit { MOST_UNPROVEN } else { MOST_BANS };
@@ -122,7 +123,7 @@ async fn count(services: &Services, batch: Vec<(IpAddr, Failures)>) -> Result<()
             }
         };
         let is_tolerated = is_known && failures < limit.saturating_mul(KNOWN_FACTOR);
-        if is_tolerated || exempt.covers(address) {
+        if is_tolerated || is_exempt {
             warn(Some(address), "it is exempt; check its phones' passwords");
         } else if is_known && exempt::registered(snapshot).await?.contains(&Ban::network(address)) {
             warn(Some(address), "it is exempt; check its phones' passwords");

@@ -34,7 +34,7 @@ fn failure(event: &Packet) -> Option<(IpAddr, Failures)> {
     let failures = Failures {
         all: 1,
         proven: is_proven.into(),
-        is_exempt: false,
+        ..Failures::default()
     };
     // The other drivers do not obey bans. An unknown user name, of 36 bytes, cannot forge an event with this header.
     (event.get("Service") == "PJSIP").then_some((address.parse().ok()?, failures))
@@ -69,7 +69,7 @@ pub(super) async fn run(services: &Services, ari: &AriClient) -> Result<(), Faul
             {
                 let sum = unreported.entry(address).or_default();
                 sum.add(failures);
-                sum.is_exempt = known.holds(address);
+                (sum.is_exempt, sum.is_known) = (known.has_unmapped_phone(address), known.holds(address));
                 arrived.notify_one();
             }
         }

@@ -19,9 +19,12 @@ pub(super) struct Failures {
     pub(super) all: u64,
     /// Those on a connection, whose address cannot be forged.
     pub(super) proven: u64,
-    /// Whether the reporting server has authenticated the address. Not added up.
+    /// Whether the reporting server never blocks the address. Not added up.
     #[serde(default)]
     pub(super) is_exempt: bool,
+    /// Whether that server has authenticated the address. Not added up.
+    #[serde(default)]
+    pub(super) is_known: bool,
 }
 
 impl Failures {
@@ -76,7 +79,7 @@ mod tests {
                 Failures {
                     all,
                     proven,
-                    is_exempt: false,
+                    ..Failures::default()
                 },
                 start + after,
             );

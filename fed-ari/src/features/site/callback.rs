@@ -143,6 +143,8 @@ pub(crate) fn called_back(services: &Services, view: &MapView<'_>, did: &str) ->
     Ok((is_here || !view.live_bindings_of(&device)?.is_empty()).then_some(Caller::Device(device)))
 }
 
+const RING_S: u8 = 60;
+
 /// The context of [`ring`].
 pub(crate) const ENDPOINT: &str = "fed-site-phone";
 
@@ -159,12 +161,16 @@ pub(super) async fn ring(cx: &mut Context<'_>) -> Result<Step> {
         return Ok(Step::enter(UNREACHED.handler, ""));
     }
     cx.set(super::IS_EMERGENCY, "1").await?;
-    let all = ["PJSIP", "SIP", "IAX2"].map(|technology| format!("{technology}/{name}"));
-    let states = all.each_ref().map(|device| format!("DEVICE_STATE({device})"));
-    let states = cx.read(states.each_ref().map(String::as_str)).await?;
-    let existing = all.iter().zip(states).find(|(_, state)| state != "INVALID");
-    let device = existing.map_or(&all[0], |(device, _)| device);
-    Ok(Step::Execute(format!("Dial({device},,i)"), UNREACHED))
+    let (sip, iax2) = (format!("SIP/{name}"), format!("IAX2/{name}"));
+    let questions = [format!("PJSIP_DIAL_CONTACTS({name})"), format!("DEVICE_STATE({sip})"), format!("DEVICE_STATE({iax2})")];
+    let [contacts, of_sip, of_iax2] = cx.read(questions.each_ref().map(String::as_str)).await?;
+    let exists = |state: &str| !["", "INVALID"].contains(&state);
+    // A contact without a user is that of a trunk, which needs a number.
+    let all = [(contacts.contains('@'), format!("PJSIP/{name}")), (exists(&of_sip), sip), (exists(&of_iax2), iax2)];
+    Ok(match all.into_iter().find(|(is_there, _)| *is_there) {
+        Some((_, device)) => Step::Execute(format!("Dial({device},{RING_S},i)"), UNREACHED),
+        None => Step::enter(UNREACHED.handler, ""),
+    })
 }
 
 #[cfg(test)]

@@ -90,13 +90,15 @@ fn registered(step: &mut Step<'_>, uri: &ContactUri, arrival: Arrival) -> Option
 
 fn proposed(step: &mut Step<'_>, uri: &ContactUri, stage: &Stage, outcome: Outcome) -> Option<Progress> {
     let contact = step.contact(uri);
-    if contact.state == State::Unbound(Claim::Fresh) {
+    let is_first = contact.state == State::Unbound(Claim::Fresh);
+    if is_first {
         contact.state = State::Unbound(Claim::Standing);
     }
     let Outcome::Committed(proposed) = outcome else {
         step.device.in_doubt = true;
-        return step.pause(When::Now);
+        return step.pause(if is_first { When::Now } else { When::Soon });
     };
+    contact.wins += u8::from(!is_first && matches!(stage, Stage::Bind(Some(_))));
     step.device.committed = proposed.revision;
     match (stage, proposed.reply) {
         (Stage::Unbind, _) => step.contact(uri).state = State::Absent,

@@ -146,7 +146,7 @@ fn for_unbound(step: &mut Step<'_>, uri: &ContactUri, claim: Claim, progress: Op
         return None;
     } else if step.replica_lags() {
         return Some(Stage::Sync);
-    } else if map.binding(uri).is_some() {
+    } else if map.live_binding(uri).is_some() || map.binding(uri).is_some() && map.has_room(uri, kept) {
         return Some(Stage::Bind(None));
     } else if map.has_room(uri, kept) {
         // The map protects only live bindings, and after a power cut nodes return in any order.
@@ -215,7 +215,6 @@ fn for_unbound(step: &mut Step<'_>, uri: &ContactUri, claim: Claim, progress: Op
     let is_recent = stored.is_some_and(|stored| now < stored.registered.unwrap_or(stored.since) + SOON);
     let contact = step.contact(uri);
     if contact.wins < MAX_WINS && ordering.is_gt() {
-        contact.wins += 1;
         Some(Stage::Bind(Some(map.revision)))
     } else if ordering.is_eq() && is_recent {
         // Its event, or the rival's, may be on the way.

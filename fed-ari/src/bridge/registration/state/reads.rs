@@ -13,6 +13,9 @@ use crate::{classic::Driver, client::Contact};
 /// After its first read, an expiry can be set again for this long, because it has whole seconds.
 const SAME_EXPIRY: Duration = Duration::from_secs(1).saturating_add(SOON);
 
+/// A replica reports a move within this time, or the node loses its session.
+const LONGEST_LAG: Duration = Duration::from_secs(10);
+
 pub(super) fn listed(step: &mut Step<'_>, listing: &Listing) {
     let found = listing.contacts.iter();
     let found =
@@ -90,6 +93,12 @@ pub(super) fn apply(step: &mut Step<'_>, uri: &ContactUri, found: Option<&Contac
         }
         (State::Bound(since), _) => State::Bound(since),
         (_, Some(_)) => State::Bound(revision),
+        // A refresh causes no read, so its hint can be much older than the move.
+        (state @ State::Unbound(Claim::Superseded(since)), _)
+            if register.is_some_and(|hint| hint.arrival.at + LONGEST_LAG < since) =>
+        {
+            state
+        }
         _ if register.is_some() => State::Unbound(claim),
         (State::Unbound(claim), _) if !is_renewed => State::Unbound(claim),
         _ => State::Unbound(Claim::Standing),

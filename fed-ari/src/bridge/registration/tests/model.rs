@@ -184,6 +184,14 @@ impl World {
         }
     }
 
+    /// Changes the device's limit, which keeps its bindings.
+    pub(super) fn limit(&self, max_contacts: u8) {
+        let stored = self.map.snapshot().view().device(&alice()).expect("reads");
+        let (mut device, expect) = (stored.expect("a device").value, Expect::Any);
+        device.max_contacts = max_contacts;
+        self.map.apply(Command::PutDevice { device, expect });
+    }
+
     /// The hosts' wall clocks are hours apart, and their seconds begin at different times.
     fn now(&self, n: usize) -> Now {
         Now {

@@ -231,6 +231,21 @@ const INVARIANTS: &[Case] = &[
 /// Orders that no sequence of events shows. Only the result is compared.
 const ORDERS: &[(&str, &str, &str)] = &[
     (
+        "a REGISTER with a shorter interval wins against a contact without a date",
+        "+a settle watermark stop start settle wait:3000 1 short +b",
+        "1b",
+    ),
+    (
+        "a move survives any number of failed proposals",
+        "1 +b settle wait:3000 0 +a events fail:12",
+        "0a",
+    ),
+    (
+        "an old refresh does not revive a contact whose successor has unregistered",
+        "+a settle wait:20000 +a settle wait:20000 1 +b events run -b events run 0 replicate",
+        "",
+    ),
+    (
         "an event that is dated seconds late loses against a longer lifetime",
         "+a wait:3000 1 +b events run 0 replicate delay",
         "1b",
@@ -393,6 +408,16 @@ fn run(max_contacts: u8, (name, script, jobs, registered): &Case) -> Option<Stri
             "list" => must(&[Move::RequestCheck, Move::Check]),
             "apply" => must(&[Move::Check]),
             "check" => must(&[Move::RequestCheck, Move::Check, Move::Check]),
+            "one" => world.limit(1),
+            _ if word.starts_with("fail:") => {
+                for _ in 0..word.trim_start_matches("fail:").parse().expect("a count") {
+                    let is_binding = |world: &World| world.trace.last().is_some_and(|line| line.contains(" bind "));
+                    while !is_binding(&world) && world.play(n, Move::Work).is_some() {}
+                    for step in [Move::Fail, Move::Wait(1_000), Move::RequestCheck, Move::Check, Move::Check] {
+                        world.play(n, step);
+                    }
+                }
+            }
             _ if word.starts_with("until:") => {
                 let job = format!("{n} {} ", word.trim_start_matches("until:"));
                 while !world.trace.last().is_some_and(|line| line.starts_with(&job)) {
@@ -442,6 +467,12 @@ fn the_last_register_wins() {
         .iter()
         .map(|(name, script, registered)| (*name, *script, "", *registered));
     run_all(1, &Vec::from_iter(cases));
+}
+
+#[test]
+fn a_lowered_limit_keeps_the_later_contact_after_a_new_session() {
+    let script = "+a settle wait:3000 1 +b settle one 0 reconnect";
+    run_all(2, &[("a lowered limit", script, "", "1b")]);
 }
 
 #[test]

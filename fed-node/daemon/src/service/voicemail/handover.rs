@@ -37,19 +37,25 @@ impl Drop for Leaving<'_> {
 impl Voicemail {
     /// Gives each recording of this node two verified copies at other members, or one if no more accept it.
     pub(crate) async fn hand_over(&self) -> std::result::Result<Leaving<'_>, ServiceError> {
-        if let waiting @ 1.. = self.undelivered().await {
-            return Err(ServiceError::failed_precondition(format!(
-                "this node has not left, because {waiting} voicemail message(s) are being recorded here or cannot be \
-                 delivered yet. Drain the node and retry; `fed-node doctor` names what keeps a message in the spool"
-            )));
-        }
+        self.check_spool().await?;
         self.leaving.store(true, Ordering::SeqCst);
         let leaving = Leaving(&self.leaving);
         match self.copy_all().await {
-            Ok(()) => Ok(leaving),
+            // The copying may have taken minutes.
+            Ok(()) => self.check_spool().await.map(|()| leaving),
             Err(why) => Err(ServiceError::failed_precondition(format!(
                 "this node has not left, because it cannot hand over its voicemail audio: {why}. Retry when another \
                  node is up and has free space"
+            ))),
+        }
+    }
+
+    async fn check_spool(&self) -> std::result::Result<(), ServiceError> {
+        match self.undelivered().await {
+            0 => Ok(()),
+            waiting => Err(ServiceError::failed_precondition(format!(
+                "this node has not left, because {waiting} voicemail message(s) are being recorded here or cannot be \
+                 delivered yet. Drain the node and retry; `fed-node doctor` names what keeps a message in the spool"
             ))),
         }
     }
