@@ -148,11 +148,7 @@ impl Supervisor {
         );
         let snapshot = self.port.local();
         let watermark = self.watermark.at(snapshot.revision);
-        let first = async {
-            let applied = applier.apply_first(&snapshot, before, watermark).await?;
-            applier.apply_lock_outs(&snapshot, watermark).await.map(|()| applied)
-        };
-        let (applied, deferred) = match first.await {
+        let (applied, deferred) = match applier.apply_first(&snapshot, before, watermark).await {
             Ok(applied) => applied,
             Err(ApplyError::Ari(error)) => return BridgeFault::of_error(&error),
             Err(error) => return BridgeFault::Map(error.to_string()),
@@ -209,6 +205,7 @@ impl Supervisor {
         let fault = tokio::select! {
             fault = resync::run(&self.registrations, &self.watermark, &self.status) => fault,
             fault = self.watch_map(from, &followed, &scopes, loaded) => fault,
+            never = self.apply_lock_outs(watermark) => match never {},
         };
         drop((applying, looking, writing, saving));
         fault

@@ -4,6 +4,7 @@ pub(super) mod classic;
 mod follow;
 mod health;
 mod link;
+mod lock_outs;
 pub(super) mod withdraw;
 
 pub(super) use follow::Supervisor;

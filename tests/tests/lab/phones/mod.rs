@@ -233,9 +233,12 @@ fn a_returning_node_ends_the_registration_of_a_phone_that_was_locked_out(lab: &m
                 lab.hosts[0].node()?.run(&["phone", "lock-out", &mac, "--yes"])
             })?;
             lab.hosts[at].restart_node()?;
+            eventually(DEADLINE, || {
+                let contacts = lab.hosts[at].asterisk.contacts()?;
+                ensure!(contacts.iter().all(|(aor, _)| *aor != id), "{contacts:?}");
+                Ok(())
+            })?;
             lab.wait_healthy(DEADLINE)?;
-            let contacts = lab.hosts[at].asterisk.contacts()?;
-            ensure!(contacts.iter().all(|(aor, _)| *aor != id), "{contacts:?}");
             run(lab, &format!("phone remove {mac} --yes"))?;
         }
         Ok(())

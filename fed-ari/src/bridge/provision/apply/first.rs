@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use fed_core::{
-    features::phone::Phone,
     ids::{DeviceId, NodeId, Revision},
     kv::StoreError,
     map::MapView,
@@ -54,36 +53,7 @@ fn changed(view: &MapView<'_>, id: &str, since: Option<Revision>) -> Option<Scop
     (device.modified > since?).then_some(Scope::Device(device.value.id))
 }
 
-/// The devices whose phones were locked out after `since`.
-fn locked_out(view: &MapView<'_>, since: Option<Revision>) -> Result<Vec<DeviceId>, StoreError> {
-    let phones = view.records::<Phone>()?.into_iter().map(|(_, phone)| phone);
-    let recent = phones.filter(|phone| since.is_some_and(|since| phone.modified > since));
-    let is_locked = |phone: &Phone| phone.password.as_ref().is_some_and(|of| of.starts_with(Phone::LOCKED));
-    let locked = recent.map(|phone| phone.value).filter(is_locked);
-    let devices = locked.filter(|phone| changed(view, &phone.device, since).is_some());
-    Ok(devices.filter_map(|phone| phone.device.parse().ok()).collect())
-}
-
 impl Applier {
-    /// Ends the registrations of the phones that were locked out while this node had no link. Their new passwords must
-    /// be in effect.
-    pub(crate) async fn apply_lock_outs(
-        &self,
-        snapshot: &MapSnapshot,
-        watermark: Option<Revision>,
-    ) -> Result<(), ApplyError> {
-        let snapshot = snapshot.clone();
-        for device in blocking::run(move || locked_out(&snapshot.view(), watermark)).await? {
-            match self.client.unregister(&device).await {
-                Err(error) if error.concerns_one_object() => {
-                    tracing::warn!(%device, %error, "failed to end the registrations of a locked-out phone");
-                }
-                ended => ended?,
-            }
-        }
-        Ok(())
-    }
-
     /// The first provisioning of a link. An Asterisk that still has its many devices gets only the trunks, and
     /// the devices that have changed after the sync `watermark`.
     pub(crate) async fn apply_first(
