@@ -1,4 +1,4 @@
-//! A node with many devices serves its own phones before it has compared all the others.
+//! A node with many devices: what it does before it serves, and what a change to all of them costs.
 
 use std::time::Duration;
 
@@ -162,4 +162,36 @@ async fn a_restarted_asterisk_has_every_device_before_the_node_serves() {
     }
     site.up().await;
     site.agrees().await;
+}
+
+/// Each aor that is created, also the probe that paces them, costs Asterisk a scan of all endpoints.
+#[tokio::test]
+async fn a_change_to_all_users_creates_no_aor() {
+    let (map, site) = office(1).await;
+    site.sim.clear_requests();
+    let users = map.snapshot().view().users(None, USERS).expect("reads");
+    for mut user in users.into_iter().map(|user| user.value) {
+        user.mailbox = Some(user.id.to_string());
+        done(
+            &map,
+            Command::PutUser {
+                user,
+                expect: Expect::Any,
+            },
+        );
+    }
+    until("every aor is written", || {
+        let is_endpoint = |path: &str| path.contains("/endpoint/u");
+        site.sim
+            .requests()
+            .iter()
+            .filter(|request| is_endpoint(&request.path))
+            .count()
+            >= 2 * USERS
+    })
+    .await;
+    site.agrees().await;
+    let requests = site.sim.requests();
+    assert!(!requests.iter().any(|request| request.path.contains("fed-pulse")));
+    assert_eq!(places(&map, "u299"), [(1, contact("u299"))]);
 }

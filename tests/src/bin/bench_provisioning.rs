@@ -18,9 +18,9 @@ fn main() -> Result<()> {
     let phones = variable("PHONES", "200").parse().context("PHONES")?;
     println!("Seconds until a phone can register; CPU milliseconds per REGISTER, Asterisk + fed-node\n");
     println!(
-        "| Mode | Users | Import: command | Import | Ten more | Restart | First REGISTER | Refresh | Asterisk, MiB |"
+        "| Mode | Users | Import: command | Import | Ten more | Restart | First REGISTER | Refresh | Asterisk, MiB | Mailboxes for all |"
     );
-    println!("|{}", " --- |".repeat(9));
+    println!("|{}", " --- |".repeat(10));
     for (mode, name, default) in [
         (Provisioning::Push, "PUSH", "1000,10000"),
         (Provisioning::Realtime, "REALTIME", "1000,10000,100000"),
@@ -56,8 +56,9 @@ fn measure(lab: &mut Lab, users: usize, phones: usize) -> Result<String> {
     let phones = phones.collect::<Result<Vec<_>>>()?;
     let (first, refresh) = (cost(lab, &phones)?, cost(lab, &phones)?);
     let memory = memory_kib(lab.hosts[0].asterisk.process()?.pid())? / 1024;
+    let mailboxes = add_mailboxes(lab, users)?;
     Ok(format!(
-        "{command:.1} | {imported:.1} | {more:.2} | {restart:.1} | {first} | {refresh} | {memory}"
+        "{command:.1} | {imported:.1} | {more:.2} | {restart:.1} | {first} | {refresh} | {memory} | {mailboxes:.1}"
     ))
 }
 
@@ -73,6 +74,27 @@ fn import(lab: &Lab, users: Range<usize>) -> Result<(f64, f64)> {
     register(lab, users.start)?;
     register(lab, users.end.saturating_sub(1))?;
     Ok((command, started.elapsed().as_secs_f64()))
+}
+
+/// Returns the seconds until Asterisk and fed-node are idle again.
+fn add_mailboxes(lab: &mut Lab, users: usize) -> Result<f64> {
+    let row = |user| {
+        format!(
+            "{0},{0},{1},{2},{1}\n",
+            id(user),
+            1_000_000 + user,
+            password_of(&id(user))
+        )
+    };
+    let (rows, file) = (
+        String::from_iter((0..users).map(row)),
+        lab.folder().join("mailboxes.csv"),
+    );
+    write_private(&file, &format!("user,device,numbers,password,mailbox\n{rows}"))?;
+    let (host, started) = (&mut lab.hosts[0], Instant::now());
+    host.node()?.run(&["user", "import", &file.to_string_lossy()])?;
+    when_idle([host.asterisk.process()?.pid(), host.node_mut()?.process()?.pid()])?;
+    Ok(started.elapsed().as_secs_f64())
 }
 
 fn register(lab: &Lab, user: usize) -> Result<()> {

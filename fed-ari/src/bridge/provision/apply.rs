@@ -399,26 +399,39 @@ impl Applier {
             .await
     }
 
-    /// The same, not faster than Asterisk can follow.
-    /// After a while whatever else waits comes first; what is left then.
+    /// The same in steps, between which other changes may come first. Also returns how many actions are left.
+    ///
+    /// Only the aors that have to be created are paced, and they come last. The probe that paces them is a new aor
+    /// itself, so it would cost an update in place a scan of all endpoints.
     async fn perform_in_steps(
         &self,
         mut actions: Vec<Action>,
         actual: &Actual,
         waits: Waits<'_>,
     ) -> (Vec<(Key, Done)>, usize) {
-        let began = Instant::now();
-        let mut pulse = Pulse::begin(&self.client).await;
-        let mut results = Vec::with_capacity(actions.len());
+        let is_created = |action: &Action| !matches!(action, Action::Replace(aor) if !is_redirect_aor(&aor.id));
+        actions.sort_by_key(is_created);
+        let (began, mut results, mut pulse) = (Instant::now(), Vec::with_capacity(actions.len()), None);
         while !actions.is_empty() {
-            let later = actions.split_off(pulse.next().min(actions.len()));
+            let step = match actions.partition_point(|action| !is_created(action)) {
+                0 => match &pulse {
+                    Some(pulse) => Pulse::next(pulse),
+                    None => pulse.insert(Pulse::begin(&self.client).await).next(),
+                },
+                updates => updates.min(MANY_SCOPES),
+            };
+            let later = actions.split_off(step.min(actions.len()));
             results.extend(self.perform_all(std::mem::replace(&mut actions, later), actual).await);
-            pulse.beat().await;
+            if let Some(pulse) = &mut pulse {
+                pulse.beat().await;
+            }
             if began.elapsed() >= TURN && waits(ObjectType::Aor) {
                 break;
             }
         }
-        pulse.end().await;
+        if let Some(pulse) = pulse {
+            pulse.end().await;
+        }
         (results, actions.len())
     }
 

@@ -67,7 +67,10 @@ impl Known {
         let is_in_map = || {
             let device = view.device(&endpoint.parse().ok()?).ok()??.value.id;
             let profile = view.profile_of(&view.device_options(&device).ok()?).ok()?;
-            let rewrites = profile.options.get("rewrite_contact").is_none_or(|value| value == "yes");
+            let rewrites = profile
+                .options
+                .get("rewrite_contact")
+                .is_none_or(|value| value == "yes");
             Some(rewrites && HomeExtension::of(view, endpoint).ok()?.is_none())
         };
         if is_in_map() != Some(true) {

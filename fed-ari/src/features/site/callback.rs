@@ -162,11 +162,19 @@ pub(super) async fn ring(cx: &mut Context<'_>) -> Result<Step> {
     }
     cx.set(super::IS_EMERGENCY, "1").await?;
     let (sip, iax2) = (format!("SIP/{name}"), format!("IAX2/{name}"));
-    let questions = [format!("PJSIP_DIAL_CONTACTS({name})"), format!("DEVICE_STATE({sip})"), format!("DEVICE_STATE({iax2})")];
+    let questions = [
+        format!("PJSIP_DIAL_CONTACTS({name})"),
+        format!("DEVICE_STATE({sip})"),
+        format!("DEVICE_STATE({iax2})"),
+    ];
     let [contacts, of_sip, of_iax2] = cx.read(questions.each_ref().map(String::as_str)).await?;
     let exists = |state: &str| !["", "INVALID"].contains(&state);
     // A contact without a user is that of a trunk, which needs a number.
-    let all = [(contacts.contains('@'), format!("PJSIP/{name}")), (exists(&of_sip), sip), (exists(&of_iax2), iax2)];
+    let all = [
+        (contacts.contains('@'), format!("PJSIP/{name}")),
+        (exists(&of_sip), sip),
+        (exists(&of_iax2), iax2),
+    ];
     Ok(match all.into_iter().find(|(is_there, _)| *is_there) {
         Some((_, device)) => Step::Execute(format!("Dial({device},{RING_S},i)"), UNREACHED),
         None => Step::enter(UNREACHED.handler, ""),

@@ -1,7 +1,7 @@
 //! A change to many pushed users.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use fed_tests::lab::{Lab, password_of};
@@ -19,7 +19,7 @@ pub(crate) fn cases() -> Vec<Case> {
 
 /// For each aor that is created, Asterisk scans all endpoints.
 fn mailboxes_for_all_users_recreate_no_aor(lab: &mut Lab) -> Result<()> {
-    let users: usize = std::env::var("BULK_USERS").map_or(Ok(300), |users| users.parse())?;
+    let users = 300;
     let import = |lab: &mut Lab, column: &str, value: &dyn Fn(usize) -> String| {
         let row = |n| {
             format!(
@@ -29,13 +29,11 @@ fn mailboxes_for_all_users_recreate_no_aor(lab: &mut Lab) -> Result<()> {
                 value(n)
             )
         };
-        let (file, began) = (lab.folder().join(format!("{column}.csv")), Instant::now());
+        let file = lab.folder().join(format!("{column}.csv"));
         let rows = String::from_iter((0..users).map(row));
         write_private(&file, &format!("user,device,numbers,password,{column}\n{rows}"))?;
         lab.hosts[0].node()?.run(&["user", "import", &file.to_string_lossy()])?;
-        eventually(DEADLINE, || lab.expect_no_drift(lab.hosts.len()))?;
-        println!("    {users} users with {column}: {:.1?}", began.elapsed());
-        anyhow::Ok(())
+        eventually(DEADLINE, || lab.expect_no_drift(lab.hosts.len()))
     };
     // Each aor has a task processor with a serial number.
     let processors = |lab: &Lab| {

@@ -57,7 +57,10 @@ pub(super) fn order(ours: Evidence, theirs: &Answer, is_same_agent: bool) -> Ord
         difference(difference(one.remaining_us, other.remaining_us), other.age_us) > Some(LATEST_EVENT_US)
     };
     let by_lifetime = difference(ours.remaining_us, theirs.evidence.remaining_us).filter(|lead| {
-        is_same_agent && !exceeds(ours, theirs.evidence) && !exceeds(theirs.evidence, ours) && by_age.is_none_or(|by_age| by_age.abs_diff(*lead) < LATEST_EVENT_US.unsigned_abs())
+        is_same_agent
+            && !exceeds(ours, theirs.evidence)
+            && !exceeds(theirs.evidence, ours)
+            && by_age.is_none_or(|by_age| by_age.abs_diff(*lead) < LATEST_EVENT_US.unsigned_abs())
     });
     let compare = |lead: Option<i64>, margin: i64| match lead {
         Some(lead) if lead > margin + round_trip => Ordering::Greater,

@@ -413,7 +413,13 @@ fn run(max_contacts: u8, (name, script, jobs, registered): &Case) -> Option<Stri
                 for _ in 0..word.trim_start_matches("fail:").parse().expect("a count") {
                     let is_binding = |world: &World| world.trace.last().is_some_and(|line| line.contains(" bind "));
                     while !is_binding(&world) && world.play(n, Move::Work).is_some() {}
-                    for step in [Move::Fail, Move::Wait(1_000), Move::RequestCheck, Move::Check, Move::Check] {
+                    for step in [
+                        Move::Fail,
+                        Move::Wait(1_000),
+                        Move::RequestCheck,
+                        Move::Check,
+                        Move::Check,
+                    ] {
                         world.play(n, step);
                     }
                 }
