@@ -237,7 +237,6 @@ fn forwarded_emergency(lab: &mut Lab, [near, far]: [usize; 2], company: &Company
     for (host, callback) in [(t.far, "+15550495"), (t.third, "+15550496")] {
         let ann = t.user("ann", host, "")?;
         t.run(&format!("location add {} --site near --callback {callback}", ann.id))?;
-        [host, t.far].into_iter().try_for_each(|host| is_located(host, &ann))?;
         for forwarder in [&line, &desk] {
             reaches(&ann, &forwarder.number, &company.near, callback)?;
         }

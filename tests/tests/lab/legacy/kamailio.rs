@@ -134,7 +134,7 @@ fn a_profiles_acl_applies(lab: &Lab, site: &Host) -> Result<()> {
     User { phone, ..dan }.is_refused("2202", 403)
 }
 
-/// The caller sends a request with the dialog's route to another address.
+/// The caller sends a request with the dialog's route to its own address. The callee's Asterisk must answer it.
 fn a_request_in_a_dialog_reaches_only_the_other_party(lab: &Lab, ann: &User, bob: &User) -> Result<()> {
     let (mut call, answered) = (ann.connect(bob.id)?, bob.rung_by(ann.id)?);
     let (answer, socket) = (
@@ -158,7 +158,7 @@ fn a_request_in_a_dialog_reaches_only_the_other_party(lab: &Lab, ann: &User, bob
     let length = socket.recv(&mut received)?;
     let received = String::from_utf8_lossy(&received[..length]);
     ensure!(
-        received.starts_with("SIP/2.0 ") && received.contains("Asterisk"),
+        received.starts_with("SIP/2.0 ") && received.contains("Server: customer"),
         "{received}"
     );
     call.hold(true)?;

@@ -136,6 +136,8 @@ fn asterisk_keeps_the_application_without_the_service_stanzas(lab: &mut Lab) -> 
     let text = fs::read_to_string(&file)?;
     ensure!(text.contains("[fed-publisher]"), "{text}");
     fs::write(file, text.replace("fed-publisher", "unused"))?;
+    // Nor does such a server start the standby loader.
+    fs::write(lab.hosts[0].asterisk.etc().join("cli.conf"), "")?;
     lab.hosts[0].asterisk.kill()?;
     lab.hosts[0].restart_asterisk()?;
     asterisk_keeps_the_application_of_a_killed_node(lab)
