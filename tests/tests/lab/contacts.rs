@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use fed_tests::eventually;
-use fed_tests::lab::Lab;
+use fed_tests::lab::{Host, Lab};
 use fed_tests::phone::{Behaviour, Phone, Transport, byte};
 
 use crate::runner::{Case, Slot, full, gate};
@@ -29,6 +29,7 @@ pub(crate) fn cases() -> Vec<Case> {
         with_users(gate(&PAIR), |lab| with_push_tokens(lab, 300))
             .named("a_phone_with_a_contact_over_255_bytes_is_called_moves_and_is_called_without_fed_node"),
         with_users(gate(&PAIR), text_messages).named("a_text_message_rings_nobody"),
+        with_users(full(&PAIR), expiry).named("only_a_register_changes_a_contacts_expiry"),
         with_users(full(&PAIR), asked)
             .named("phones_are_asked_whether_they_are_there_as_often_as_the_setting_says")
             .owning("qualify_frequency"),
@@ -351,4 +352,43 @@ fn leaving(lab: &mut Lab) -> Result<()> {
     mallory.register(lab.hosts[0].sip())?;
     eventually(PATIENCE, || lab.hosts[0].expect_located("mallory", &lab.hosts[0]))?;
     rings(lab, 0, &ann, "1002", &mallory)
+}
+
+/// The evidence by which the bridge orders two contacts.
+fn expiry(lab: &mut Lab) -> Result<()> {
+    for at in 0..lab.hosts.len() {
+        let ann = lab.registered("ann", Transport::Udp, at)?;
+        let host = &mut lab.hosts[at];
+        let stored = |host: &Host| {
+            let row = host.asterisk.cli("database show registrar/contact")?;
+            let row = row
+                .lines()
+                .find(|row| row.contains("/ann;@"))
+                .context("no contact")?
+                .to_owned();
+            let (_, rest) = row.split_once(r#""expiration_time":""#).context("no expiry")?;
+            anyhow::Ok(rest.split('"').next().unwrap_or_default().parse::<u64>()?)
+        };
+        let (first, asked) = (stored(host)?, ann.questions());
+        // Asterisk stores whole seconds, and commits them once a second.
+        std::thread::sleep(Duration::from_secs(2));
+        host.asterisk.cli("pjsip qualify ann")?;
+        eventually(PATIENCE, || {
+            (ann.questions() > asked).then_some(()).context("no qualify")
+        })?;
+        ensure!(stored(host)? == first, "a qualify has changed it at {}", host.name);
+        host.asterisk.kill()?;
+        host.restart_asterisk()?;
+        ensure!(stored(host)? == first, "a restart has changed it at {}", host.name);
+        lab.wait_healthy(PATIENCE)?;
+        let host = &lab.hosts[at];
+        ann.register(host.sip())?;
+        ensure!(
+            stored(host)? >= first + 2,
+            "a refresh has not extended it at {}",
+            host.name
+        );
+        ann.unregister(host.sip())?;
+    }
+    Ok(())
 }
