@@ -12,13 +12,19 @@ use crate::support::parties::{hear_each_other, speak};
 use crate::support::{DEADLINE, Roles, User, append_config, restore};
 use crate::topologies::OFFICE;
 
+/// Another case leaves devices with the names of the servers' own endpoints.
+static WITHOUT_NAMESAKES: crate::topologies::Topology = crate::topologies::Topology {
+    name: "without-namesakes",
+    start: || (OFFICE.start)(),
+};
+
 pub(crate) fn cases() -> Vec<Case> {
     vec![
         gate(&OFFICE).once(an_emergency_call_leaves_through_the_phones_site_with_and_without_fed_node),
         gate(&OFFICE).once(people_are_alerted_and_the_dispatcher_reaches_the_caller),
         gate(&OFFICE).once(a_caller_who_is_transferred_to_an_emergency_number_keeps_the_own_site),
         gate(&OFFICE).once(a_caller_who_is_forwarded_to_an_emergency_number_keeps_the_own_site),
-        gate(&OFFICE).once(the_dispatcher_reaches_an_endpoint_that_is_no_device),
+        gate(&WITHOUT_NAMESAKES).once(the_dispatcher_reaches_an_endpoint_that_is_no_device),
         full(&OFFICE).once(short_numbers_and_routes_follow_the_callers_site),
         full(&OFFICE).both(the_dialplan_finds_the_narrowest_network),
     ]
