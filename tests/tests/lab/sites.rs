@@ -12,19 +12,13 @@ use crate::support::parties::{hear_each_other, speak};
 use crate::support::{DEADLINE, Roles, User, append_config, restore};
 use crate::topologies::OFFICE;
 
-/// Another case leaves devices with the names of the servers' own endpoints.
-static WITHOUT_NAMESAKES: crate::topologies::Topology = crate::topologies::Topology {
-    name: "without-namesakes",
-    start: || (OFFICE.start)(),
-};
-
 pub(crate) fn cases() -> Vec<Case> {
     vec![
         gate(&OFFICE).once(an_emergency_call_leaves_through_the_phones_site_with_and_without_fed_node),
         gate(&OFFICE).once(people_are_alerted_and_the_dispatcher_reaches_the_caller),
         gate(&OFFICE).once(a_caller_who_is_transferred_to_an_emergency_number_keeps_the_own_site),
         gate(&OFFICE).once(a_caller_who_is_forwarded_to_an_emergency_number_keeps_the_own_site),
-        gate(&WITHOUT_NAMESAKES).once(the_dispatcher_reaches_an_endpoint_that_is_no_device),
+        gate(&OFFICE).once(the_dispatcher_reaches_an_endpoint_that_is_no_device),
         full(&OFFICE).once(short_numbers_and_routes_follow_the_callers_site),
         full(&OFFICE).both(the_dialplan_finds_the_narrowest_network),
     ]
@@ -270,16 +264,28 @@ fn own_endpoint_is_called_back(lab: &mut Lab, [near, far]: [usize; 2], company: 
         id,
     };
     own.phone.register(own.server)?;
-    for caller in [&earlier, &own] {
-        reaches(caller, SOS, &company.far, &format!("+{callback}"))?;
-    }
-    for (provider, host) in [(&company.far.phone, t.far), (&company.near.phone, t.near)] {
-        own.phone.behave(Behaviour::Answer);
-        talk(provider.call(host.sip(), &callback)?, provider, &own.phone).context(host.name.clone())?;
-        own.phone.behave(Behaviour::Refuse(480));
-        talk(provider.call(host.sip(), &callback)?, provider, &desk.phone).context("by the inbound route")?;
-        own.phone.forget_incoming();
-    }
+    let is_called_back = || {
+        for caller in [&earlier, &own] {
+            reaches(caller, SOS, &company.far, &format!("+{callback}"))?;
+        }
+        for (provider, host) in [(&company.far.phone, t.far), (&company.near.phone, t.near)] {
+            own.phone.behave(Behaviour::Answer);
+            talk(provider.call(host.sip(), &callback)?, provider, &own.phone).context(host.name.clone())?;
+            own.phone.behave(Behaviour::Refuse(480));
+            talk(provider.call(host.sip(), &callback)?, provider, &desk.phone).context("by the inbound route")?;
+            own.phone.forget_incoming();
+        }
+        anyhow::Ok(())
+    };
+    is_called_back()?;
+    lab.own(&own.id);
+    let add = ["user", "add", &own.id, "--password-stdin"];
+    t.near.node()?.run_with_input(&add, "another-password")?;
+    let namesake = lab.phone(&own.id, "another-password", Transport::Udp)?;
+    namesake.register(t.near.sip())?;
+    eventually(DEADLINE, || t.far.expect_located(&own.id, t.near))?;
+    is_called_back().context("beside a device of the same name")?;
+    ensure!(namesake.invites() == 0, "the device of the same name rang");
     ensure!(earlier.phone.invites() == 0, "the earlier caller rang");
     own.phone.unregister(own.server).map(drop)
 }

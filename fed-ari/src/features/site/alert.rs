@@ -241,6 +241,7 @@ mod tests {
             dialled: "112".to_owned(),
             site: "berlin".to_owned(),
             device: DeviceId::new("ann").ok(),
+            namesake: None,
             caller: "666".to_owned(),
         };
         assert!(deliver(&office.services, &call, "mail:x@b.c").await.is_err());

@@ -56,7 +56,7 @@ pub(super) fn number_of(view: &MapView<'_>, call: &Emergency) -> std::result::Re
 fn remember(services: &Services, call: &Emergency, node: NodeId) {
     let (state, snapshot) = (services.state::<State>(), services.port.local());
     // A caller that cannot be called back must not displace one that can.
-    let is_phone = call.device.as_ref().is_some_and(|id| !id.as_str().starts_with(PREFIX));
+    let is_phone = call.endpoint().is_some_and(|id| !id.as_str().starts_with(PREFIX));
     let mut calls = state.calls.lock();
     if let Ok(Some(number)) = number_of(&snapshot.view(), call)
         && is_phone
@@ -130,10 +130,12 @@ pub(crate) fn called_back(services: &Services, view: &MapView<'_>, did: &str) ->
         let matching = calls.iter().filter(|(number, _)| is_same_number(number, did));
         let last = matching.map(|(_, last)| last).max_by_key(|(call, _)| call.at);
         last.filter(|(call, _)| is_current(call))
-            .and_then(|(call, node)| Some((call.device.clone()?, *node)))
+            .and_then(|(call, node)| Some((call.endpoint()?.clone(), call.device.is_none(), *node)))
     };
-    let Some((device, node)) = last else { return Ok(None) };
-    if view.device(&device)?.is_none() {
+    let Some((device, is_namesake, node)) = last else {
+        return Ok(None);
+    };
+    if is_namesake || view.device(&device)?.is_none() {
         return Ok(Some(Caller::Endpoint(node, device)));
     }
     let is_here = view
@@ -155,7 +157,7 @@ pub(crate) const UNREACHED: Then = Then::ask("fed-in/unreached", Ending::FAILED)
 pub(super) async fn ring(cx: &mut Context<'_>) -> Result<Step> {
     let (name, here) = (cx.argument.clone(), cx.services.port.here());
     let is_its = |(call, node): &(Emergency, NodeId)| {
-        *node == here && is_current(call) && call.device.as_ref().is_some_and(|id| id.as_str() == name)
+        *node == here && is_current(call) && call.endpoint().is_some_and(|id| id.as_str() == name)
     };
     if !cx.services.state::<State>().calls.lock().values().any(is_its) {
         return Ok(Step::enter(UNREACHED.handler, ""));
@@ -192,14 +194,8 @@ mod tests {
         office.put("site", "berlin", r#"{"callback":"+4930123456"}"#);
         office.put("location", "cat", r#"{"site":"berlin","callback":"+4930123457"}"#);
         let call = |device: &str, age: i64| {
-            let call = Emergency {
-                at: now() - age,
-                dialled: "112".to_owned(),
-                site: "berlin".to_owned(),
-                device: DeviceId::new(device).ok(),
-                caller: String::new(),
-            };
-            expect(&office.services, &call);
+            let call = Emergency::parse(&format!("{}~112~berlin~{device}~&", now() - age));
+            expect(&office.services, &call.expect("valid"));
         };
         let rings = |did| {
             let device = called_back(&office.services, &office.map.snapshot().view(), did);
@@ -230,5 +226,7 @@ mod tests {
         assert_eq!(rings("+4930123456"), "bob");
         call("lift", 0);
         assert_eq!(rings("+4930123456"), "lift at 1");
+        call("+cat", 0);
+        assert_eq!(["+4930123456", "+4930123457"].map(rings), ["cat at 1", "cat"]);
     }
 }

@@ -39,13 +39,16 @@ pub(crate) struct Emergency {
     pub(super) site: String,
     /// The endpoint of the channel, which need not be a device.
     pub(super) device: Option<DeviceId>,
+    /// Instead, an endpoint of the server's own files that is another phone than the device of this name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) namesake: Option<DeviceId>,
     /// The caller ID, for a caller without a device.
     pub(super) caller: String,
 }
 
 impl Emergency {
     /// Reads `time~number~site~device~caller&`. The last entry of a list may be cut off.
-    fn parse(entry: &str) -> Option<Self> {
+    pub(super) fn parse(entry: &str) -> Option<Self> {
         let [at, dialled, site, device, caller] = Vec::from_iter(entry.strip_suffix('&')?.split('~'))[..] else {
             return None;
         };
@@ -54,8 +57,14 @@ impl Emergency {
             dialled: dialled.to_owned(),
             site: site.to_owned(),
             device: DeviceId::new(device).ok(),
+            namesake: device.strip_prefix('+').and_then(|name| name.parse().ok()),
             caller: caller.to_owned(),
         })
+    }
+
+    /// The endpoint that has called.
+    pub(super) fn endpoint(&self) -> Option<&DeviceId> {
+        self.device.as_ref().or(self.namesake.as_ref())
     }
 
     /// Whether the node `from` may report it. An edge node may do so only for its own site, or for one of its phones.

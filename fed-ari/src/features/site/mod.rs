@@ -98,6 +98,7 @@ impl Place {
             dialled: dialled.to_owned(),
             site: self.id.clone(),
             device: self.device.clone(),
+            namesake: None,
             caller: String::new(),
         }
     }
