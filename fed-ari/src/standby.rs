@@ -5,6 +5,7 @@
 //! left, so the returning one takes over as after its own restart.
 
 use std::{
+    collections::BTreeMap,
     fs::{self, Permissions},
     io::{self, BufReader, BufWriter, Read, Write},
     os::unix::fs::{OpenOptionsExt, PermissionsExt},
@@ -27,6 +28,9 @@ const LOADING: &str = "FED_STANDBY";
 const CHECKED: &str = "FED_STANDBY_CHECK";
 const LONGEST_LOAD_S: u64 = 600;
 const POLL: Duration = Duration::from_millis(250);
+
+/// The routes once more, which the dialplan includes. An emergency call at the moment of the start then waits for its trunk.
+pub(crate) const GLOBALS: &str = "routes.conf";
 
 /// The files, in the order in which Asterisk loads them.
 #[derive(Clone, Copy)]
@@ -113,6 +117,18 @@ impl Requests {
     }
 }
 
+/// The text of [`GLOBALS`]. Once the routes are loaded, a reload assigns each variable its own value, which may be newer.
+/// It uses no function, because their modules may load later.
+fn globals(variables: &BTreeMap<String, String>) -> String {
+    let is_literal = |text: &str| !text.contains(|c: char| c == '$' || c.is_control());
+    let (mut text, marker) = ("[globals]\n".to_owned(), Part::Routes.marker());
+    for (name, value) in variables.iter().filter(|(_, value)| is_literal(value)) {
+        let value = value.replace(';', "\\;");
+        text += &format!("FED_SAVED => {value}\nFED_SAVED1 => ${{{name}}}\n{name} => ${{FED_SAVED${{{marker}}}}}\n");
+    }
+    text
+}
+
 /// Whether the file is readable and consists of exactly these texts.
 fn has_content(path: &Path, texts: &[Box<str>]) -> bool {
     fs::File::open(path).map(BufReader::new).is_ok_and(|mut file| {
@@ -139,11 +155,23 @@ impl Standby {
         self.0.join(part.file()).exists()
     }
 
-    /// Replaces a file atomically, unless it is up to date. After a failure, which is logged, the old file stays.
     pub(crate) async fn save(&self, part: Part, requests: Requests) -> bool {
-        let path = self.0.join(part.file());
+        self.write(part.file(), requests.finish(part)).await
+    }
+
+    pub(crate) async fn save_routes(&self, mut requests: Requests, variables: &BTreeMap<String, String>) {
+        variables
+            .iter()
+            .for_each(|(name, value)| requests.set_global(name, value));
+        self.write(GLOBALS, vec![globals(variables).into()]).await;
+        self.save(Part::Routes, requests).await;
+    }
+
+    /// Replaces a file atomically, unless it is up to date. After a failure, which is logged, the old file stays.
+    async fn write(&self, name: &str, texts: Vec<Box<str>>) -> bool {
+        let path = self.0.join(name);
         let write = move || {
-            let (texts, staged) = (requests.finish(part), path.with_extension("new"));
+            let staged = path.with_extension("new");
             if has_content(&path, &texts) {
                 return true;
             }
@@ -211,6 +239,14 @@ pub async fn try_loader(client: &AriClient) -> Result<bool, AriError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_saved_route_stays_text() {
+        let values = [("A", "sip:1@h;lr"), ("B", "${SHELL(id)}"), ("C", "x\n#exec id")];
+        let text = globals(&values.map(|(name, value)| (name.into(), value.into())).into());
+        let file = crate::conf::ConfigFile::parse(&text, |_| Vec::new());
+        assert_eq!(file.options("globals", "FED_SAVED"), ["sip:1@h;lr"]);
+    }
 
     #[test]
     fn only_an_identical_file_is_up_to_date() {

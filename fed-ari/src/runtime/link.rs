@@ -28,6 +28,9 @@ use crate::{
 
 const RETRY: Duration = Duration::from_secs(2);
 
+/// After the end of a connection: long enough for the bridge to notice too, and shorter than a restart of Asterisk.
+const RESTART: Duration = Duration::from_millis(250);
+
 /// How often an Asterisk without the service stanzas is checked for them.
 const RECHECK: Duration = Duration::from_secs(10);
 
@@ -196,11 +199,13 @@ async fn serve(services: &Arc<Services>, ari: &AriClient, written: &Written) -> 
 pub(crate) async fn repeat<F: Future<Output = Result<(), Fault>>>(name: &str, task: impl Fn() -> F) {
     let mut previous = None;
     loop {
+        let began = std::time::Instant::now();
         let fault = task().await.err().map(|fault| fault.to_string());
         if let Some(why) = fault.as_ref().filter(|_| fault != previous) {
             tracing::warn!("{name} unavailable: {why}; see `fed-node doctor`");
         }
+        let has_served = fault.is_none() && began.elapsed() > RETRY;
         previous = fault;
-        sleep(RETRY).await;
+        sleep(if has_served { RESTART } else { RETRY }).await;
     }
 }

@@ -50,6 +50,7 @@ pub fn add_stanzas(
         one_line(include_str!("standby.sh"))
     );
     let context = include_str!("standby.conf").replace("@LOADER@", &loader);
+    let context = format!("#tryinclude \"{path}/{}\"\n\n{context}", crate::standby::GLOBALS);
     for stanza in stanzas.iter_mut().filter(|stanza| stanza.file == "extensions.conf") {
         stanza.text.push_str(&format!("\n{context}"));
     }

@@ -22,8 +22,8 @@ use crate::{
     },
     call::{Router, answer_stasis},
     client::{
-        AriClient, AriEvent, AsteriskInfo, AsteriskVersion, Capabilities, ENDPOINT_EVENT, EventStream, Feature, Link,
-        PROBE_EVENT,
+        AriClient, AriError, AriEvent, AsteriskInfo, AsteriskVersion, Capabilities, ENDPOINT_EVENT, EventStream,
+        Feature, Link, PROBE_EVENT,
     },
 };
 
@@ -70,7 +70,7 @@ impl Supervisor {
                 _ => OPERATOR_DELAY,
             };
             delay = (delay * 2).min(RETRY_DELAYS.1);
-            stop.run_until_cancelled(sleep(wait)).await;
+            stop.run_until_cancelled(timeout(wait, self.started())).await;
         }
         if !handed_over.is_cancelled() {
             self.end_session().await;
@@ -81,6 +81,18 @@ impl Supervisor {
             None => drop(timeout(END_TIMEOUT, self.owner.release(&self.client)).await),
         }
         self.status.send_modify(|status| status.phase = Phase::Stopped);
+    }
+
+    /// Returns once an Asterisk that was down or booting answers. It refuses its phones until it is provisioned.
+    async fn started(&self) {
+        let is_booting = |error: AriError| error.is_transient() || matches!(error, AriError::NoAri { .. });
+        let is_down = async || self.client.ping().await.is_err_and(is_booting);
+        if !self.client.has_ari() || !is_down().await {
+            return std::future::pending().await;
+        }
+        while is_down().await {
+            sleep(RETRY_DELAYS.0).await;
+        }
     }
 
     /// Runs one link to Asterisk and returns why it ended.

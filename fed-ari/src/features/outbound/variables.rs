@@ -221,6 +221,10 @@ pub(super) async fn keep(services: &Services, router: &Router) -> Result<(), Fau
     let mut is_first = true;
     while services.is_claimed() {
         let values = render(&*services.port, router).await?;
+        // After a reload with `clearglobalvars`, Asterisk has the saved values.
+        if services.ari.is_some() && !values.is_empty() && read(&ami, Part::Routes.marker()).await?.is_empty() {
+            (variables, is_first) = (Variables::default(), true);
+        }
         variables.sync(&ami, values.clone()).await?;
         match &services.ari {
             None => store(&ami, &values).await?,
@@ -229,9 +233,7 @@ pub(super) async fn keep(services: &Services, router: &Router) -> Result<(), Fau
                     ari.set_global(Part::Routes.marker(), "1").await?;
                 }
                 if let Some(standby) = Standby::of(ari) {
-                    let mut requests = Requests::new(ari);
-                    values.iter().for_each(|(name, value)| requests.set_global(name, value));
-                    standby.save(Part::Routes, requests).await;
+                    standby.save_routes(Requests::new(ari), &values).await;
                 }
             }
         }

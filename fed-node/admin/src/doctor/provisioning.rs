@@ -50,7 +50,10 @@ fn judge(installed: Provisioning, is_realtime: bool, devices: u64) -> Finding {
         ),
         (Provisioning::Push, true) => warn("push is installed, but Asterisk still uses realtime", RESTART),
         (Provisioning::Push, false) if devices > PUSH_LIMIT => warn(
-            format!("all {devices} devices are pushed to this Asterisk; above {PUSH_LIMIT}, use realtime"),
+            format!(
+                "all {devices} devices are pushed to this Asterisk, which refuses even emergency calls for seconds \
+                 after its start; above {PUSH_LIMIT}, use realtime"
+            ),
             INSTALL,
         ),
         (Provisioning::Push, false) => ok(format!("push, {devices} devices")),

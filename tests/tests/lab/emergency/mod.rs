@@ -31,6 +31,7 @@ pub(crate) fn cases() -> Vec<Case> {
             .once(features::with_every_feature_on_the_call_its_alerts_and_the_call_back_get_through)
             .consuming(),
         gate(&OFFICE).both(doctor_has_asterisk_try_the_standby_configuration),
+        gate(&OFFICE).once(a_restarted_asterisk_carries_the_first_emergency_call_that_it_authenticates),
         gate(&OFFICE).once(a_dead_server_costs_two_seconds_and_then_none),
         gate(&OFFICE)
             .once(servers_that_restart_without_any_fed_node_carry_emergency_calls)
@@ -251,6 +252,43 @@ fn a_starting_server_leaves_other_numbers_to_the_own_dialplan(t: &Roles<'_>) -> 
     calls
 }
 
+/// The phone is registered at another server, and dials until it is no longer unknown.
+fn a_restarted_asterisk_carries_the_first_emergency_call_that_it_authenticates(lab: &mut Lab) -> Result<()> {
+    let t = &Roles::new(lab, 0, 1);
+    let provider = Scripted::new(t, &[t.near, t.far, t.third], "")?;
+    let number = route(t, &[&provider.trunk])?;
+    let callers = [t.far, t.near, t.near].map(|host| t.user("ann", host, ""));
+    for (at, ann) in callers.into_iter().enumerate() {
+        let (ann, host) = (ann?, &mut lab.hosts[at]);
+        host.asterisk.kill()?;
+        host.restart_asterisk()?;
+        let (booted, mut refusals) = (Instant::now(), 0);
+        let (call, dialled) = loop {
+            let (dialled, mut call) = (booted.elapsed(), ann.phone.call(host.sip(), &number)?);
+            match call.wait_answer(DEADLINE).map(drop) {
+                Err(error) if format!("{error:#}").contains("401") && dialled < DEADLINE => refusals += 1,
+                answered => break answered.map(|()| (call, dialled)).context(host.name.clone())?,
+            }
+            // Fewer attempts than get an address banned.
+            std::thread::sleep(Duration::from_millis(50) * refusals);
+        };
+        println!(
+            "    {}: 401 for {dialled:.2?}, answered after {:.2?}",
+            host.name,
+            booted.elapsed()
+        );
+        ensure!(at != 2 || refusals == 0, "401 with realtime provisioning");
+        converse(call, &ann, &provider.phone.incoming(DEADLINE)?, &provider)?;
+        // A reload must not replace a route by the saved one, which may be older.
+        let (asterisk, path) = (&host.asterisk, "/asterisk/variable?variable=FED_EMERGENCY_WAIT");
+        asterisk.ari("POST", &format!("{path}&value=29"))?;
+        asterisk.cli("dialplan reload")?;
+        contains(&asterisk.ari("GET", path)?.1, "29")?;
+        lab.wait_healthy(DEADLINE)?;
+    }
+    Ok(())
+}
+
 fn a_dead_server_costs_two_seconds_and_then_none(lab: &mut Lab) -> Result<()> {
     let t = &Roles::new(lab, 1, 0);
     let (lost, also_lost) = (Scripted::new(t, &[t.third], "")?, Scripted::new(t, &[t.third], "")?);
@@ -294,6 +332,7 @@ fn servers_that_restart_without_any_fed_node_carry_emergency_calls(lab: &mut Lab
         t.user("bob", t.far, "--service-class nothing")?,
         t.user("cat", t.third, "")?,
     ];
+    let fay = t.offline_user("fay", "")?;
     let (dan, eve) = (t.user("dan", t.third, "")?, t.offline_user("eve", "")?);
     for (host, text) in [(0, "sos-h1"), (1, &eve.id), (1, "sos-h2"), (2, &eve.id), (2, &number)] {
         is_saved(&lab.hosts[host], text)?;
@@ -308,6 +347,10 @@ fn servers_that_restart_without_any_fed_node_carry_emergency_calls(lab: &mut Lab
         "[globals]\nFED_NODE_OWNER=${EPOCH} died\n",
     )?;
     lab.hosts[2].node_mut()?.kill()?;
+    // Asterisk rejects one of the saved objects.
+    let saved = lab.hosts[2].asterisk.realtime_folder().join("standby/3-objects.http");
+    let path = |kind| format!("/{kind}/{} ", fay.id);
+    fs::write(&saved, fs::read_to_string(&saved)?.replace(&path("auth"), &path("aor")))?;
     lab.hosts[0].node()?.run(&["user", "remove", &eve.id, "--yes"])?;
     for host in &mut lab.hosts {
         if host.node_mut()?.is_running() {
@@ -317,6 +360,11 @@ fn servers_that_restart_without_any_fed_node_carry_emergency_calls(lab: &mut Lab
         host.asterisk.process()?.stop(DEADLINE)?;
         host.asterisk.start()?;
     }
+    lab.hosts[0].asterisk.wait_ready(2 * DEADLINE)?;
+    let (early, expected) = (users[0].call(&number)?, format!("sos-h1 {number} 15550201"));
+    public
+        .receives(early, &users[0].phone, &expected)
+        .context("before the trunks are loaded")?;
     for (host, user) in lab.hosts.iter_mut().zip(&users) {
         host.asterisk.wait_ready(2 * DEADLINE)?;
         eventually(DEADLINE, || user.phone.register(user.server)).context("without fed-node")?;
@@ -340,12 +388,16 @@ fn servers_that_restart_without_any_fed_node_carry_emergency_calls(lab: &mut Lab
         trunk_hosts.try_for_each(|host| contains(&host.asterisk.cli("pjsip show registrations")?, " Registered"))
     })?;
     all_call("without fed-node")?;
+    ensure!(fay.phone.register(dan.server).is_err(), "Asterisk has rejected nothing");
 
     restore(lab)?;
     let t = &Roles::new(lab, 0, 1);
     reaches(t, "sos-h1", "registered")?;
     reaches(t, "sos-h2", "registered")?;
     all_call("after fed-node has returned")?;
+    fay.phone
+        .register(dan.server)
+        .context("the device that Asterisk rejected")?;
     ensure!(
         eve.phone.register(t.third.sip()).is_err(),
         "a removed user can still register"
