@@ -61,6 +61,9 @@ pub struct AriClient {
     realtime: Option<Arc<realtime::Realtime>>,
 }
 
+/// An object that a feature declares: its type, its name, and what Asterisk returned after accepting it.
+pub(crate) type Declared = (ObjectType, String, Option<Fields>);
+
 struct Inner {
     config: AriConfig,
     /// The password in use.
@@ -73,6 +76,8 @@ struct Inner {
     scratch: tokio::sync::Mutex<()>,
     shadows: shadows::Shadows,
     unverified: shadows::Unverified,
+    /// By the feature that declares them.
+    declared: Mutex<std::collections::BTreeMap<&'static str, Vec<Declared>>>,
     contact_owner: Mutex<Option<std::sync::Weak<dyn ContactOwner>>>,
 }
 
@@ -124,6 +129,7 @@ impl AriClient {
             inner: Arc::new(Inner {
                 scratch: tokio::sync::Mutex::default(),
                 shadows: Mutex::default(),
+                declared: Mutex::default(),
                 contact_owner: Mutex::default(),
                 password: Mutex::new(config.password.clone()),
                 config,

@@ -112,6 +112,15 @@ fn call(method: Method, object_type: ObjectType, id: &str) -> Call<'static> {
 }
 
 impl AriClient {
+    pub(crate) fn set_declared(&self, owner: &'static str, objects: Vec<super::Declared>) {
+        self.inner.declared.lock().insert(owner, objects);
+    }
+
+    /// The objects of trunks, bans and homes, as of their last reconciliation.
+    pub(crate) fn declared(&self) -> Vec<super::Declared> {
+        self.inner.declared.lock().values().flatten().cloned().collect()
+    }
+
     /// Creates the object, or merges these fields into it. Answers the object's fields as Asterisk now has them.
     ///
     /// # Errors

@@ -152,6 +152,18 @@ async fn once(port: &dyn MapPort, client: &AriClient, target: &Target) -> Result
             break;
         }
     }
+    for (kind, name, expected) in client.declared() {
+        wanted += 1;
+        let (found, key) = (read::object(client, kind, &name).await?, (kind, name));
+        match (found, expected) {
+            (None, _) => drift.push(ObjectDrift::Missing(key)),
+            (Some(found), Some(expected)) if found != expected => {
+                let attribute = if found.is_unreadable() { UNREADABLE } else { WRITTEN };
+                drift.push(ObjectDrift::Differs { key, attribute });
+            }
+            _ => {}
+        }
+    }
     wanted += globals.len();
     if let Some(database) = Database::open(client).await {
         let stored = database.read().await.unwrap_or_default();

@@ -61,7 +61,8 @@ pub(crate) async fn verify_periodically(
                 continue;
             }
         };
-        // Objects that are not written yet, and reported deviations, are not changes made in Asterisk.
+        // Objects that are not written yet, and reported deviations, are not changes made in Asterisk. Features
+        // repair their own.
         let is_expected = |drift: &ObjectDrift| match drift {
             ObjectDrift::Differs { key, attribute } if known.lock().deviates(key, attribute) => true,
             ObjectDrift::Missing(key) | ObjectDrift::Differs { key, .. } => !known.lock().has(key),

@@ -15,7 +15,7 @@ use tokio::time::sleep;
 pub(crate) use self::plan::{Declaration, Item, Objects, Options, Part};
 use self::plan::{Step, plan};
 use crate::{
-    client::{AriClient, AriError, Fields, ObjectType},
+    client::{AriClient, AriError, Declared, Fields, ObjectType},
     digest::md5_hex,
 };
 
@@ -66,6 +66,12 @@ fn types(part: Part) -> &'static [Option<ObjectType>] {
         Part::Registration => &[None],
         Part::Identify => &[Some(ObjectType::Identify)],
     }
+}
+
+fn is_declared(alternatives: &[Objects], kind: Option<ObjectType>) -> bool {
+    alternatives
+        .iter()
+        .all(|objects| objects.iter().any(|(other, _)| *other == kind))
 }
 
 impl Reconciler {
@@ -125,7 +131,21 @@ impl Reconciler {
             ari.set_global(self.owner.inventory, &serde_json::json!(self.written).to_string())
                 .await?;
         }
+        ari.set_declared(self.owner.inventory, self.expected(wanted));
         Ok(changes)
+    }
+
+    /// What the drift check compares. The state of a registration is its trunk's.
+    fn expected(&self, wanted: &Declaration) -> Vec<Declared> {
+        let mut all = Vec::new();
+        for (item, alternatives) in wanted {
+            for (index, kind) in types(item.0).iter().enumerate() {
+                let read_back = self.read_back.get(item).and_then(|objects| objects[index].clone());
+                let kind = kind.filter(|_| is_declared(alternatives, *kind));
+                all.extend(kind.map(|kind| (kind, (self.owner.name)(item), read_back)));
+            }
+        }
+        all
     }
 
     fn forget(&mut self, item: &Item) {
@@ -142,15 +162,10 @@ impl Reconciler {
             let Some(found) = self.read(ari, item).await? else {
                 continue;
             };
-            let is_declared = |kind| {
-                wanted[item]
-                    .iter()
-                    .all(|objects| objects.iter().any(|(other, _)| other == kind))
-            };
             let is_missing = types(item.0)
                 .iter()
                 .zip(&found)
-                .any(|(kind, found)| found.is_none() && is_declared(kind));
+                .any(|(kind, found)| found.is_none() && is_declared(&wanted[item], *kind));
             if is_missing || *self.read_back.entry(item.clone()).or_insert_with(|| found.clone()) != found {
                 let name = (self.owner.name)(item);
                 tracing::warn!("reverting a change made directly in Asterisk: {:?} {name}", item.0);

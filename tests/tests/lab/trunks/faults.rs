@@ -7,14 +7,14 @@ use fed_tests::eventually;
 use fed_tests::lab::Lab;
 
 use crate::runner::{Case, full, gate};
-use crate::support::carrier::{PASSWORD, Public, contains, did, has_global, password, route};
+use crate::support::carrier::{PASSWORD, Public, Scripted, contains, did, has_global, password, route};
 use crate::support::{DEADLINE, Roles, kill_server, restore};
 use crate::topologies::OFFICE;
 
 pub(crate) fn cases() -> Vec<Case> {
     vec![
         full(&OFFICE).once(an_outside_party_is_called_back_only_if_enabled),
-        // fed-node does not notice that a trunk's endpoint was deleted in Asterisk.
+        full(&OFFICE).serial(drift_names_a_deleted_trunk_until_it_is_repaired),
         gate(&OFFICE)
             .once(emergency_calls_use_the_own_site_without_a_quorum_and_without_fed_node)
             .consuming(),
@@ -159,4 +159,18 @@ fn a_registration_moves_when_its_owner_is_drained_or_killed(lab: &mut Lab) -> Re
     )?;
     let host = &lab.hosts[drained];
     host.node()?.run(&["node", "undrain", &host.name]).map(drop)
+}
+
+fn drift_names_a_deleted_trunk_until_it_is_repaired(t: &Roles<'_>) -> Result<()> {
+    let provider = Scripted::new(t, &[t.near], "")?;
+    let name = format!("fed-line-{}", provider.trunk);
+    let path = format!("/asterisk/config/dynamic/res_pjsip/endpoint/{name}");
+    // The repair may come before the check.
+    eventually(DEADLINE, || {
+        t.near.asterisk.ari("DELETE", &path)?;
+        contains(&String::from_utf8(t.near.node()?.try_run(&["drift"])?.stdout)?, &name)
+    })?;
+    eventually(DEADLINE, || t.run("drift"))?;
+    ensure!(t.near.asterisk.ari("GET", &path)?.0 == 200, "no drift, and no trunk");
+    Ok(())
 }
