@@ -9,20 +9,23 @@ use std::{
     time::Duration,
 };
 
-use fed_core::ids::{NodeId, SessionId};
+use fed_core::{
+    edge::is_edge,
+    ids::{NodeId, SessionId},
+};
 use futures::future::join_all;
 use serde_json::json;
 use tokio::time::sleep;
 
 use super::{
-    DIALLED, Policy, REPAIR, has_quorum,
+    DIALLED, LEADS_TO_ROOM, Policy, REPAIR, has_quorum, redirect,
     repairs::{Lost, Repairs},
 };
 use crate::{
     ami::{Action, Ami, AmiError},
     call::{Result, Router},
     features::hosting::RELEASED,
-    live::{self, Change, Key, Kind, Model, Next, Note, Report, Side, State},
+    live::{self, Change, End, Key, Kind, Model, Next, Note, Report, Side, State},
     names::node_of_channel,
     port::MapPort,
     runtime::{Services, peers::PeerError},
@@ -235,15 +238,17 @@ async fn release(services: &Services, ami: &Ami, node: NodeId, dead: &[String]) 
         let repairs = services.state::<Repairs>();
         let is_up = services.calls(|model| model.channel(leg).is_some_and(|leg| leg.state == State::Up));
         let lost = services.calls(|model| Lost::behind(node, &key, model.report(leg)?.route()));
+        let is_service = ami.variable(leg, "FED_SERVICE_LEG").await? == "1";
         let started = match lost.filter(|_| is_up) {
             Some(lost) => start_repair(services, ami, (&key, lost), leg, dead).await,
+            None if is_up && !is_service => rejoin_room(services, ami, node, leg).await.map(|()| false),
             None => Ok(false),
         };
         if !matches!(started, Ok(true)) {
             repairs.end(&key);
         }
         tracing::info!(%node, leg, ?started, "released a leg to a failed server");
-        let cause = match (is_up, ami.variable(leg, "FED_SERVICE_LEG").await? == "1") {
+        let cause = match (is_up, is_service) {
             (false, _) => ABSENT,
             // This makes a caller rejoin the queue or room at its next owner.
             (true, true) => RELEASED,
@@ -256,6 +261,22 @@ async fn release(services: &Services, ami: &Ami, node: NodeId, dead: &[String]) 
     for error in join_all(dead.iter().map(one)).await.into_iter().filter_map(Result::err) {
         tracing::debug!(%node, %error, "a leg to a failed server has ended meanwhile");
     }
+}
+
+/// Sends the party at this end of `leg` to the next owner of the room that it was transferred or called into.
+async fn rejoin_room(services: &Services, ami: &Ami, node: NodeId, leg: &str) -> Result {
+    let member = services.calls(|model| match (model.end(leg, Side::Behind), model.peer(leg)) {
+        (End::Room(room), Some(member)) => Some((room, member.to_owned())),
+        _ => None,
+    });
+    // No PIN is asked for, so the report of an edge does not count.
+    let reporter = services.port.local().view().node(node)?;
+    if let Some((room, member)) = member.filter(|_| reporter.is_some_and(|node| !is_edge(&node.value))) {
+        ami.set_variable(&member, &format!("_{LEADS_TO_ROOM}"), "1").await?;
+        ami.set_variable(&member, "FED_HOSTED", &format!("room/{room}")).await?;
+        redirect(ami, &member, "fed-hosted").await?;
+    }
+    Ok(())
 }
 
 /// Sends the party at this end of `leg` to wait, unless there is nobody to reconnect.
@@ -326,9 +347,6 @@ async fn start_repair(
     };
     ami.set_variable(&survivor, DIALLED, &dialled).await?;
     ami.set_variable(&survivor, REPAIR, key).await?;
-    let redirect = Action::new("Redirect")
-        .with("Channel", &survivor)
-        .with("Context", "fed-reconnect");
-    ami.send(redirect.with("Exten", "s").with("Priority", 1)).await?;
+    redirect(ami, &survivor, "fed-reconnect").await?;
     Ok(true)
 }

@@ -266,8 +266,12 @@ async fn requeue_caller(services: &Services, waiting: &str) -> Result {
     if !ami.variable(&caller, "FED_HOSTED").await?.starts_with("queue/") {
         return Err("the party did not call a queue".into());
     }
-    let redirect = Action::new("Redirect").with("Channel", &caller);
-    let redirect = redirect.with("Context", "fed-hosted").with("Exten", "s");
+    redirect(&ami, &caller, "fed-hosted").await
+}
+
+async fn redirect(ami: &Ami, channel: &str, context: &str) -> Result {
+    let redirect = Action::new("Redirect").with("Channel", channel);
+    let redirect = redirect.with("Context", context).with("Exten", "s");
     Ok(ami.send(redirect.with("Priority", 1)).await.map(drop)?)
 }
 

@@ -74,12 +74,20 @@ fn receive(services: &Services, from: NodeId, reports: Vec<(Key, Report)>) {
     let is_small = |report: &_| is_member || serde_json::to_vec(report).is_ok_and(|json| json.len() <= LARGEST_REPORT);
     // Only the last report about a leg counts.
     for (key, mut report) in BTreeMap::from_iter(reports.into_iter().filter(is_small)) {
-        // A stolen edge would choose whom a member calls back.
+        // A stolen edge would choose whom a member calls back, so it may name only its own phones.
         if !is_member {
-            (report.next, report.onward) = (None, Vec::new());
+            report
+                .next
+                .take_if(|next| !matches!(next, Next::Phone(device) if is_bound_at(services, device, from)));
+            report.onward.clear();
         }
         services.update_calls(|model| model.receive(from, key, report));
     }
+}
+
+fn is_bound_at(services: &Services, device: &DeviceId, node: NodeId) -> bool {
+    let bindings = services.port.local().view().bindings_of(device);
+    bindings.is_ok_and(|bindings| bindings.iter().any(|binding| binding.value.node == node))
 }
 
 pub(super) async fn run(services: &Services, ami: &Ami) {
@@ -210,20 +218,23 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_node_that_is_no_member_names_the_party_but_nobody_to_call_back() {
+    async fn a_node_that_is_no_member_names_the_party_but_no_other_servers_phone_to_call_back() {
         let (office, leg) = (Office::new(), "PJSIP/fed-node-9-01");
         office.event("Newchannel", leg, "Up", "");
         office.services.update_calls(|model| model.set_dialog(leg, "x"));
-        let report = Report {
-            next: Some(Next::Leg(NodeId(2), key_of("y"))),
-            onward: vec![Next::Outside],
-            end: Some(End::Open),
-            ..Report::default()
-        };
-        receive(&office.services, NodeId(9), vec![(key_of("x"), report)]);
-        office.services.calls(|model| {
-            assert_eq!(model.end(leg, Side::Behind), End::Open);
-            assert_eq!(model.report(leg).expect("received").route().count(), 0);
-        });
+        let bob = DeviceId::new("bob").expect("an id");
+        for next in [Next::Leg(NodeId(2), key_of("y")), Next::Phone(bob), Next::Outside] {
+            let report = Report {
+                next: Some(next),
+                onward: vec![Next::Outside],
+                end: Some(End::Open),
+                ..Report::default()
+            };
+            receive(&office.services, NodeId(9), vec![(key_of("x"), report)]);
+            office.services.calls(|model| {
+                assert_eq!(model.end(leg, Side::Behind), End::Open);
+                assert_eq!(model.report(leg).expect("received").route().count(), 0);
+            });
+        }
     }
 }

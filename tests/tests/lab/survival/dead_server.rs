@@ -7,7 +7,7 @@ use fed_tests::lab::Lab;
 use fed_tests::phone::{Behaviour, Leg, Transport};
 use serde_json::json;
 
-use crate::runner::{Case, full, gate};
+use crate::runner::{Case, at_edge, full, gate};
 use crate::support::office::{add, ringing_user, takes};
 use crate::support::sql::{expect, wait_for_ami};
 use crate::support::{DEADLINE, Roles, kill_server, no_channels, restore};
@@ -18,6 +18,8 @@ pub(crate) fn cases() -> Vec<Case> {
     vec![
         full(&OFFICE).once(calls_that_passed_through_go_on_without_ringing),
         gate(&OFFICE).once(lost_phones_are_called_back),
+        at_edge().once(the_phones_of_a_failed_edge_are_called_back),
+        full(&OFFICE).once(members_who_were_transferred_into_a_room_rejoin_it),
         full(&OFFICE).once(calls_go_on_after_a_call_back),
         full(&OFFICE).once(nothing_stays_behind).owning("lot"),
         full(&OFFICE).once(calls_lost_in_an_unnoticed_restart_are_called_back),
@@ -145,6 +147,51 @@ fn lost_phones_are_called_back(lab: &mut Lab) -> Result<()> {
     calls
         .iter()
         .try_for_each(|(call, _)| has_one_reconnected_record(lab, call))
+}
+
+fn the_phones_of_a_failed_edge_are_called_back(lab: &mut Lab) -> Result<()> {
+    let t = Roles::new(lab, 0, 1);
+    let mut calls = [
+        (Conversation::between(&t, t.near, t.far)?, CALLEE),
+        (Conversation::between(&t, t.far, t.third)?, CALLER),
+    ];
+    calls.iter_mut().try_for_each(|(call, _)| call.hold_and_resume())?;
+    kill_server(lab, 1)?;
+    for (call, lost) in &mut calls {
+        call.called_back(*lost)?;
+        call.hold_and_resume()?;
+        call.hang_up(CALLER)?;
+    }
+    no_channels(&[&lab.hosts[0], &lab.hosts[2]])
+}
+
+fn members_who_were_transferred_into_a_room_rejoin_it(lab: &mut Lab) -> Result<()> {
+    let t = Roles::new(lab, 0, 1);
+    wait_for_ami(&t)?;
+    let (_, room) = add(&t, "room", &format!("--node {}", t.third.name))?;
+    let Conversation {
+        users: [caller, _],
+        legs: [placed, mut first],
+    } = Conversation::between(&t, t.near, t.third)?;
+    let Conversation {
+        users: [_, callee],
+        legs: [mut second, received],
+    } = Conversation::between(&t, t.third, t.far)?;
+    for leg in [&mut first, &mut second] {
+        leg.transfer(&format!("sip:{room}@{}", t.third.ip))?;
+    }
+    let mut members = Conversation {
+        users: [caller, callee],
+        legs: [placed, received],
+    };
+    members.talk()?;
+    members.hold_and_resume()?;
+    kill_server(lab, 2)?;
+    members.talk().context("after the room's server has died")?;
+    members.hold_and_resume()?;
+    ensure!(members.rung() == [0, 1], "a phone rang again");
+    members.legs.iter_mut().try_for_each(Leg::end)?;
+    no_channels(&[&lab.hosts[0], &lab.hosts[1]])
 }
 
 fn calls_go_on_after_a_call_back(lab: &mut Lab) -> Result<()> {
