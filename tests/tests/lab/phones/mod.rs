@@ -19,6 +19,7 @@ pub(crate) fn cases() -> Vec<Case> {
     vec![
         gate(&DRAIN).once(only_a_token_or_an_enrolment_gets_a_file_also_without_a_quorum),
         gate(&DRAIN).once(vendors::each_desk_phone_registers_with_what_it_fetches_and_is_told_of_changes),
+        full(&DRAIN).once(a_drained_server_stays_listed_for_a_poly_until_it_has_moved),
         full(&DRAIN).once(a_returning_node_ends_the_registration_of_a_phone_that_was_locked_out),
         gate(&DRAIN).once(a_new_phone_goes_to_its_sites_server).owning("annex"),
         full(&DRAIN)
@@ -242,5 +243,31 @@ fn a_returning_node_ends_the_registration_of_a_phone_that_was_locked_out(lab: &m
             run(lab, &format!("phone remove {mac} --yes"))?;
         }
         Ok(())
+    })
+}
+
+fn a_drained_server_stays_listed_for_a_poly_until_it_has_moved(lab: &mut Lab) -> Result<()> {
+    served(lab, |lab| {
+        let (id, other, mac) = (lab.name("poly"), lab.name("other"), "0004f200aa01");
+        lab.own(mac);
+        lab.add_user(0, &id, &[])?;
+        lab.add_user(0, &other, &[])?;
+        let file = lab.folder().join("poly-password");
+        fed_tests::write_private(&file, &fed_tests::lab::password_of(&id))?;
+        let flags = format!("--vendor poly --device {id} --password-file {}", file.display());
+        run(lab, &format!("phone add {mac} {flags}"))?;
+        let (poly, _other) = (
+            lab.registered(&id, Transport::Udp, 2)?,
+            lab.registered(&other, Transport::Udp, 2)?,
+        );
+        let lists =
+            |user: &str, texts| crate::drain::dns::expect(lab, &format!("_sip._udp.{user}.user.sip.test SRV"), texts);
+        run(lab, "node drain h3 --no-wait")?;
+        lists(&other, &["ANSWER: 2,"])?;
+        lists(&id, &["ANSWER: 3,", "SRV 3 300 5060 node-h3."])?;
+        poly.register(lab.hosts[0].sip())?;
+        lists(&id, &["ANSWER: 2,"])?;
+        run(lab, "node undrain h3")?;
+        run(lab, &format!("phone remove {mac} --yes")).map(drop)
     })
 }

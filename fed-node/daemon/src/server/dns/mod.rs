@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use fed_ari::port::{MapEvent, MapPort, MapSnapshot};
 use fed_core::event::Change;
+use fed_core::features::phone::Phone;
 use fed_core::features::site::{Site, Sites};
 use fed_core::ids::NodeId;
 use fed_core::kinds::{Assignment, Domain, Kind, RecordChange};
@@ -134,6 +135,9 @@ impl Follower {
             snapshot.view().nodes()?
         };
         let sites = Sites::read(&snapshot.view())?;
+        let drained = nodes.iter().filter(|node| node.value.state == NodeState::Draining);
+        let (map, drained) = (snapshot.clone(), Vec::from_iter(drained.map(|node| node.value.id)));
+        let retained = tokio::task::spawn_blocking(move || retained(&map, &drained)).await??;
         let lookups: Vec<_> = nodes.iter().map(|node| resolve(&node.value)).collect();
         self.resolved.extend(join_all(lookups).await.into_iter().flatten());
         let (mut zones, mut listen, here) = (Vec::new(), BTreeSet::new(), self.port.here());
@@ -154,6 +158,7 @@ impl Follower {
                 // Serial numbers wrap around (RFC 1982).
                 serial: snapshot.revision.0 as u32,
                 name_servers: (self.name_servers)(),
+                retained: retained.clone(),
                 domain,
                 servers,
             });
@@ -189,6 +194,25 @@ fn assignments(snapshot: &MapSnapshot) -> Result<HashMap<String, String>, Fault>
     Ok(records
         .map(|(user, record)| (user.to_ascii_lowercase(), record.value.node))
         .collect())
+}
+
+/// The users who still have a Poly at one of these nodes. It takes calls only from the servers that its name lists, and
+/// returns to the first of them by itself. Other phones may stay at any server that is listed.
+fn retained(snapshot: &MapSnapshot, drained: &[NodeId]) -> Result<BTreeSet<(String, NodeId)>, Fault> {
+    let (view, mut users) = (snapshot.view(), BTreeSet::new());
+    for node in drained {
+        for binding in view.bindings_at(*node)? {
+            if let Some(mac) = Phone::of_device(&view, &binding.value.device)?
+                && view
+                    .record::<Phone>(&mac)?
+                    .is_some_and(|phone| phone.value.vendor == "poly")
+                && let Some(device) = view.device(&binding.value.device)?
+            {
+                users.insert((device.value.user.as_str().to_ascii_lowercase(), *node));
+            }
+        }
+    }
+    Ok(users)
 }
 
 async fn resolve(node: &Node) -> Option<(NodeId, Vec<SocketAddr>)> {

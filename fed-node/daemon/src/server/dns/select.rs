@@ -69,6 +69,13 @@ pub(super) fn for_user<'a>(
     (0..SERVERS_PER_USER).zip(ranked).collect()
 }
 
+/// Adds a drained server as the last fallback, unless it is among the targets.
+pub(super) fn append<'a>(targets: &mut Targets<'a>, servers: &'a [Server], node: NodeId) {
+    let is_new = targets.iter().all(|(_, server)| server.id != node);
+    let is_wanted = |server: &&Server| is_new && server.id == node && server.availability == Availability::Drained;
+    targets.extend(servers.iter().find(is_wanted).map(|server| (SERVERS_PER_USER, server)));
+}
+
 fn is_outside(server: &Server, zone: Option<&str>) -> bool {
     zone.is_some() && server.zone.as_deref() != zone
 }

@@ -26,6 +26,7 @@ fn catalog(count: u8) -> Catalog {
         domain: Domain::default(),
         servers: servers(count),
         name_servers: vec![NodeId(1)],
+        retained: BTreeSet::new(),
     };
     Catalog {
         zones: vec![zone],

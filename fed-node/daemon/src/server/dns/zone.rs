@@ -3,7 +3,7 @@
 //! `DOMAIN`, `ZONE.zone.DOMAIN`, `USER.user.DOMAIN` and `USER.SITE.site.DOMAIN` each have NAPTR, SRV and address
 //! records; `node-ID.DOMAIN` is a host. Every label is answered, so a query does not reveal whether a user exists.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
 
 use data_encoding::HEXLOWER;
@@ -40,6 +40,8 @@ pub(super) struct Zone {
     pub(super) domain: Domain,
     pub(super) servers: Vec<Server>,
     pub(super) name_servers: Vec<NodeId>,
+    /// Drained servers that stay the last fallback of a user, by lower-case id.
+    pub(super) retained: BTreeSet<(String, NodeId)>,
 }
 
 /// The sections of a response.
@@ -104,7 +106,14 @@ impl Zone {
         let (service, host) = labels.split_at(labels.iter().take_while(|label| label.starts_with('_')).count());
         let for_user = |labels: &[&str], site| {
             let user = user_of(labels);
-            select::for_user(&self.servers, &user, assignments.get(&user).map(String::as_str), site)
+            let mut targets = select::for_user(&self.servers, &user, assignments.get(&user).map(String::as_str), site);
+            for (_, node) in self
+                .retained
+                .range((user.clone(), NodeId(0))..=(user, NodeId(u64::MAX)))
+            {
+                select::append(&mut targets, &self.servers, *node);
+            }
+            targets
         };
         let targets = match host {
             [] => select::shared(&self.servers, None, client),
