@@ -206,7 +206,8 @@ pub(super) fn plan_for_version(
                 .push_str(&format!("\n#tryinclude \"{}\"\n", directory.display()));
         }
         if managed && stanza.file == "ari.conf" {
-            stanza.text += &freepbx::dormant_users(&file(stanza.file), &options.ari_password);
+            let (ari, custom) = (file(stanza.file), remove(&text)?);
+            stanza.text = freepbx::lock_dormant_users(&stanza.text, &ari, &custom, &options.ari_password);
         }
         let after = install(&text, &(reader.note(&path, &text) + &stanza.text))?;
         files.push(Change {

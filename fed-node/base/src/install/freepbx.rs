@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use fed_ari::stanzas::ConfigFile;
+use fed_ari::stanzas::{ConfigFile, ConfigObject};
 use fed_ari::trunk_encryption::FOLDER;
 
 /// Lists what `fwconsole chown` leaves alone. It makes everything else in the folder readable by all.
@@ -57,11 +57,22 @@ pub(super) fn blacklist<'a>(folder: &Path, secret: impl Iterator<Item = &'a Path
 
 /// While FreePBX has ARI off, its own ARI users must not come to life with fed-node's. They get `password` instead of
 /// theirs. The template takes the addition if FreePBX has renamed the user; otherwise Asterisk would reject the file.
-pub(super) fn dormant_users(ari: &ConfigFile, password: &str) -> String {
+///
+/// `custom` is the rest of the file with the `block`. If that opens no section, the block begins within FreePBX's last
+/// one, which is that of its internal user under any name.
+pub(super) fn lock_dormant_users(block: &str, ari: &ConfigFile, custom: &str, password: &str) -> String {
     let is_off = ari.option("general", "enabled").is_some_and(|value| value == "no");
-    let users = ari.objects().filter(|of| is_off && of.option("type") == Some("user"));
-    let lines = format!("password={password}\npassword_format=plain");
-    String::from_iter(users.map(|user| format!("\n[{0}](!)\n[{0}](+TEMPLATES=include)\n{lines}\n", user.name())))
+    let is_dormant = |of: &ConfigObject<'_>| is_off && of.option("type") == Some("user");
+    let lines = format!("password={password}\npassword_format=plain\n");
+    let opens_section = custom.lines().any(|line| line.trim_start().starts_with(['[', '#']));
+    let follows_user = !opens_section && ari.objects().last().is_some_and(|last| is_dormant(&last));
+    let users = ari.objects().filter(is_dormant);
+    let by_name = users.map(|user| format!("\n[{0}](!)\n[{0}](+TEMPLATES=include)\n{lines}", user.name()));
+    format!(
+        "{}{block}{}",
+        if follows_user { &lines } else { "" },
+        String::from_iter(by_name)
+    )
 }
 
 /// Advice for a server that FreePBX manages.

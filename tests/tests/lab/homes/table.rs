@@ -108,7 +108,7 @@ fn files(host: &Host) -> Result<BTreeMap<PathBuf, Vec<u8>>> {
         .collect()
 }
 
-/// No file that all can read has fed-node's password, and the dormant ARI user stays dormant.
+/// No file that all can read has fed-node's password, and the dormant ARI user stays dormant, also if it is renamed.
 fn keeps_secrets(host: &Host) -> Result<()> {
     let (_, password) = host.asterisk.ari_credentials()?;
     for (path, bytes) in files(host)? {
@@ -121,10 +121,20 @@ fn keeps_secrets(host: &Host) -> Result<()> {
     }
     let mode = host.asterisk.etc().join("fed-tls").metadata()?.permissions().mode();
     ensure!(mode & 0o2007 == 0o2000, "fed-tls has the mode {mode:o}");
-    ensure!(
-        host.asterisk.ari_status_as("dormant", "dormant")? == 401,
-        "the dormant ARI user can log in"
-    );
+    let generated = host.asterisk.etc().join("ari_additional.conf");
+    let text = fs::read_to_string(&generated)?;
+    for name in ["renamed", "dormant"] {
+        fs::write(&generated, text.replace("[dormant]", &format!("[{name}]")))?;
+        host.asterisk.cli("module reload res_ari.so")?;
+        ensure!(
+            host.asterisk.cli("ari show users")?.contains(name),
+            "{name} is not loaded"
+        );
+        ensure!(
+            host.asterisk.ari_status_as(name, "dormant")? == 401,
+            "the ARI user {name} can log in"
+        );
+    }
     Ok(())
 }
 
