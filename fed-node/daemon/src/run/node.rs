@@ -200,6 +200,7 @@ impl Running {
             .with_audio(voicemail.audio_for_backups(), sounds.audio_for_backups())
             .with_budget(services.disk.clone());
         let view = NodeView {
+            pending: Default::default(),
             cluster: cluster.clone(),
             name: config.node.name.clone(),
             asterisk,

@@ -108,6 +108,7 @@ pub struct NodeView {
     pub(crate) sql: Arc<super::sql::Sql>,
     /// The edge nodes that are attached here.
     pub(crate) edges: super::edge::Edges,
+    pub(crate) pending: super::records::pending::Pending,
     /// The call router.
     pub(crate) router: Arc<fed_ari::router::Router>,
     /// The telephone services.

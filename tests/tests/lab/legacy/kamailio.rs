@@ -50,13 +50,17 @@ fn run_kamailio(site: &Host) -> Result<Daemon> {
     Daemon::start("Kamailio", &mut command, &site.folder.join("kamailio.log"))
 }
 
-pub(crate) fn a_site_registers_calls_and_hands_over_users(lab: &mut Lab) -> Result<()> {
-    // The IAX2 phone leaves its host's SIP port free.
+/// The IAX2 phone leaves its host's SIP port free.
+fn start_site(lab: &Lab) -> Result<(FedNode, Daemon)> {
     let site = &lab.controls[0];
     let mut node = site.prepare_node(&site.name, 0)?;
     node.run(&["join", &lab.hosts[MODERN].node()?.invitation()?])?;
     start_node(&mut node)?;
-    let mut kamailio = start_kamailio(site, &node)?;
+    start_kamailio(site, &node).map(|kamailio| (node, kamailio))
+}
+
+pub(crate) fn a_site_registers_calls_and_hands_over_users(lab: &mut Lab) -> Result<()> {
+    let (site, (mut node, mut kamailio)) = (&lab.controls[0], start_site(lab)?);
     let mut ann = User::at(lab, "2201", MODERN, "--service-class local")?;
     let (mut bob, cat) = (User::at(lab, "2202", MODERN, "")?, User::at(lab, "2203", OLD, "")?);
     kamailio.check()?;
@@ -251,4 +255,36 @@ fn refusals(lab: &Lab, ann: &User) -> Result<()> {
     stranger.connect(&capability)?;
     ann.phone.incoming(DEADLINE)?;
     stranger.is_refused(&capability, 403)
+}
+
+/// Two phones move to the site while it is cut off, and one of them returns.
+pub(crate) fn the_last_register_wins_after_a_partition(lab: &mut Lab) -> Result<()> {
+    let (_node, _kamailio) = start_site(lab)?;
+    let (mut ann, bob) = (User::at(lab, "2211", MODERN, "")?, User::at(lab, "2212", OLD, "")?);
+    let mut cat = User::at(lab, "2213", MODERN, "")?;
+    cat.register(lab, &lab.controls[0], 5060)?;
+    for host in &lab.hosts {
+        lab.network.cut(&lab.controls[0].name, &host.name)?;
+    }
+    located(lab, cat.id, None)?;
+    ann.server = cat.server;
+    for user in [&ann, &bob] {
+        user.phone.register(cat.server)?;
+    }
+    let logs = |text: &str, times| {
+        eventually(DEADLINE, || {
+            let log = fs::read_to_string(lab.controls[0].folder.join("kamailio.log"))?;
+            ensure!(log.matches(text).count() == times, "{log}");
+            Ok(())
+        })
+    };
+    logs(": Bind failed", 2)?;
+    bob.phone.register(bob.server)?;
+    lab.network.heal()?;
+    logs("dropped the registration of 2212", 1)?;
+    evicted(&lab.hosts[MODERN], ann.id)?;
+    located(lab, ann.id, Some(&lab.controls[0]))?;
+    located(lab, bob.id, Some(&lab.hosts[OLD]))?;
+    ann.talks_to(&bob)?;
+    bob.talks_to(&ann)
 }

@@ -33,6 +33,9 @@ pub(crate) fn cases() -> Vec<Case> {
         gate(&LEGACY)
             .once(kamailio::a_site_registers_calls_and_hands_over_users)
             .consuming(),
+        full(&LEGACY)
+            .once(kamailio::the_last_register_wins_after_a_partition)
+            .consuming(),
         full(&LEGACY).once(chan_sip::local_calls_survive_fed_node_and_bindings_return),
     ]
 }

@@ -54,9 +54,12 @@ pub(crate) async fn bind(
     let device: DeviceId = parse("device", &asked.device)?;
     let contact: ContactUri = parse("contact", &asked.contact)?;
     let snapshot = node.cluster.local();
+    if matches!(MapView::new(&snapshot).device(&device), Ok(Some(_))) {
+        node.pending.insert(&device, &contact, snapshot.revision());
+    }
     let session = open_session(&MapView::new(&snapshot), here)?;
     let command = Command::Bind {
-        device,
+        device: device.clone(),
         contact,
         node: here,
         session,
@@ -67,6 +70,7 @@ pub(crate) async fn bind(
     let proposed = tell(service, caller, command).await?;
     match proposed.reply {
         Reply::Bound { revision, superseded } => {
+            node.pending.remove(&device);
             let gone = superseded
                 .into_iter()
                 .map(|binding| as_it_was(revision, binding, false));

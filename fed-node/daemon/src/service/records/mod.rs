@@ -14,6 +14,7 @@ mod kinds;
 pub(crate) mod lookup;
 pub(crate) mod merge;
 mod methods;
+pub(crate) mod pending;
 pub mod phones;
 pub(crate) mod pipeline;
 pub mod read;

@@ -86,11 +86,11 @@ impl ApiService {
             for chunk in changes.chunks(CONCURRENT) {
                 let mut proposals = Vec::new();
                 for (command, _) in chunk {
-                    proposals.push(tell(self, caller, command.clone()));
+                    proposals.push(self.sync_one(caller, command.clone()));
                 }
                 let replies = futures::future::try_join_all(proposals).await?;
-                for ((_, registration), proposed) in chunk.iter().zip(replies) {
-                    if let Reply::BindingRefused { .. } | Reply::Refused(Refusal::NotFound { .. }) = proposed.reply {
+                for ((_, registration), reply) in chunk.iter().zip(replies) {
+                    if let Reply::BindingRefused { .. } | Reply::Refused(Refusal::NotFound { .. }) = reply {
                         stale.extend(registration.clone());
                     }
                 }
@@ -111,6 +111,22 @@ impl ApiService {
             })
         };
         self.call(caller, "SyncBindings", run).await
+    }
+
+    async fn sync_one(&self, caller: &Caller, mut command: Command) -> ServiceResult<Reply> {
+        let (node, mut bound) = (&self.0, None);
+        if let Command::Bind {
+            device, contact, basis, ..
+        } = &mut command
+        {
+            *basis = node.pending.basis(&*node.services.port, device, contact).await?;
+            bound = Some(device.clone());
+        }
+        let reply = tell(self, caller, command).await?.reply;
+        if let Some(device) = bound.filter(|_| !matches!(reply, Reply::Refused(Refusal::SessionEnded { .. }))) {
+            node.pending.remove(&device);
+        }
+        Ok(reply)
     }
 
     fn may_dial(&self, here: NodeId, device: &DeviceId, dialled: &str) -> ServiceResult<bool> {
