@@ -5,6 +5,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use fed_core::ids::DeviceId;
 use tokio::time::timeout;
 
 use crate::{
@@ -114,6 +115,17 @@ pub(super) fn select(
     let contacts = items.into_iter().filter_map(|item| item.contact);
     let contacts = contacts.filter(|contact| !doubtful.contains(&contact.aor) && !is_stand_in(&contact.uri));
     (contacts.collect(), doubtful)
+}
+
+/// Has an entry for each of `aors`, also without contacts.
+pub(super) fn by_device(aors: &BTreeSet<String>, contacts: Vec<Contact>) -> BTreeMap<DeviceId, Vec<Contact>> {
+    let mut found = BTreeMap::from_iter(aors.iter().filter_map(|aor| Some((aor.parse().ok()?, Vec::new()))));
+    for contact in contacts {
+        if let Ok(device) = contact.aor.parse() {
+            found.entry(device).or_default().push(contact);
+        }
+    }
+    found
 }
 
 #[cfg(test)]

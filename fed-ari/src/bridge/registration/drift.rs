@@ -61,26 +61,17 @@ impl Drift {
 
 impl std::fmt::Display for Drift {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
+        f.write_str(&match self {
             Self::NotRegistered { node, device, contact } => {
-                write!(
-                    f,
-                    "the map binds {device} ({contact}) at node {node}, where it is not registered"
-                )
+                format!("the map binds {device} ({contact}) at node {node}, where it is not registered")
             }
             Self::NotBound { node, device, contact } => {
-                write!(
-                    f,
-                    "{device} ({contact}) is registered at node {node} but not bound in the map"
-                )
+                format!("{device} ({contact}) is registered at node {node} but not bound in the map")
             }
             Self::DeadBinding { node, device, contact } => {
-                write!(
-                    f,
-                    "the binding of {device} ({contact}) at node {node} belongs to a session that has ended"
-                )
+                format!("the binding of {device} ({contact}) at node {node} belongs to a session that has ended")
             }
-        }
+        })
     }
 }
 
@@ -90,42 +81,20 @@ impl std::fmt::Display for Drift {
 /// Where the map cannot be read.
 pub fn drift(view: &MapView<'_>, node: NodeId, contacts: &[Contact]) -> Result<Vec<Drift>, StoreError> {
     let session = view.session_of(node)?;
-    let registered: BTreeSet<(&str, &str)> = contacts.iter().map(|c| (c.aor.as_str(), c.uri.as_str())).collect();
-    let mut bound = BTreeSet::new();
+    let mut unbound = BTreeSet::from_iter(contacts.iter().map(|of| (of.aor.clone(), of.uri.clone())));
     let mut found = Vec::new();
     for binding in view.bindings_at(node)? {
-        let binding = binding.value;
-        let (device, contact) = (binding.device.to_string(), binding.contact.to_string());
-        let there = registered.contains(&(device.as_str(), contact.as_str()));
-        match session {
-            // A node that is down has no live binding to be wrong.
-            None => {}
-            Some(open) if there && binding.session != open => {
-                found.push(Drift::DeadBinding {
-                    node,
-                    device: device.clone(),
-                    contact: contact.clone(),
-                });
-            }
-            Some(open) if !there && binding.session == open => {
-                found.push(Drift::NotRegistered {
-                    node,
-                    device: device.clone(),
-                    contact: contact.clone(),
-                });
-            }
-            Some(_) => {}
+        let key = (binding.value.device.to_string(), binding.value.contact.to_string());
+        let (is_registered, (device, contact)) = (unbound.remove(&key), key);
+        // A node without a session has no live binding that could be wrong.
+        match (is_registered, session.map(|open| open == binding.value.session)) {
+            (true, Some(false)) => found.push(Drift::DeadBinding { node, device, contact }),
+            (false, Some(true)) => found.push(Drift::NotRegistered { node, device, contact }),
+            _ => {}
         }
-        bound.insert((device, contact));
     }
-    for contact in contacts {
-        if !bound.contains(&(contact.aor.clone(), contact.uri.clone())) {
-            found.push(Drift::NotBound {
-                node,
-                device: contact.aor.clone(),
-                contact: contact.uri.clone(),
-            });
-        }
+    for (device, contact) in unbound {
+        found.push(Drift::NotBound { node, device, contact });
     }
     found.sort();
     Ok(found)
@@ -199,11 +168,7 @@ pub(crate) async fn device_ids<E: From<BackendError> + From<StoreError>>(
 }
 
 fn loaded_or_bound(view: &MapView<'_>, here: NodeId, loaded: &[String]) -> Result<Vec<String>, StoreError> {
-    let mut ids: BTreeSet<DeviceId> = view
-        .bindings_at(here)?
-        .into_iter()
-        .map(|binding| binding.value.device)
-        .collect();
+    let mut ids = BTreeSet::from_iter(view.bindings_at(here)?.into_iter().map(|binding| binding.value.device));
     for id in loaded.iter().filter_map(|name| name.parse().ok()) {
         ids.extend(view.device(&id)?.map(|_| id));
     }

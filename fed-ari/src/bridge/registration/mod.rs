@@ -18,6 +18,5 @@ pub(super) mod watermark;
 mod worker;
 
 pub(super) use contact_list::list_all;
-pub(super) use sources::follow_peers;
 pub use worker::Heard;
 pub(super) use worker::Registrations;

@@ -36,51 +36,34 @@ pub(super) async fn ask(port: &dyn MapPort, peers: Option<&Peers>, device: &Devi
     let deadline = Instant::now() + DEADLINE;
     let ask = async |rival: Rival| {
         while Instant::now() < deadline {
-            let asked = Instant::now();
-            if let Some(evidence) = attempt(port, peers, device, &rival).await {
-                let round_trip = asked.elapsed();
-                return Some((
-                    rival,
-                    Answer {
-                        asked,
-                        round_trip,
-                        evidence,
-                    },
-                ));
+            if let Some(answer) = attempt(port, peers, device, &rival).await {
+                return Some((rival, answer));
             }
             sleep(RETRY_DELAY).await;
         }
         None
     };
-    join_all(rivals.into_iter().map(ask))
-        .await
-        .into_iter()
-        .flatten()
-        .collect()
+    Answers::from_iter(join_all(rivals.into_iter().map(ask)).await.into_iter().flatten())
 }
 
-async fn attempt(
-    port: &dyn MapPort,
-    peers: Option<&Peers>,
-    device: &DeviceId,
-    (node, uri): &Rival,
-) -> Option<Evidence> {
-    let registration = (device.clone(), uri.clone());
+async fn attempt(port: &dyn MapPort, peers: Option<&Peers>, device: &DeviceId, (node, uri): &Rival) -> Option<Answer> {
+    let (registration, asked) = ((device.clone(), uri.clone()), Instant::now());
+    let answer = |evidence| Answer {
+        asked,
+        round_trip: asked.elapsed(),
+        evidence,
+    };
     if let Some(peers) = peers {
         match peers.ask(*node, EVIDENCE, &registration, ATTEMPT_TIMEOUT).await {
-            Ok(evidence) => return Some(evidence),
+            Ok(evidence) => return Some(answer(evidence)),
             Err(PeerError::Unreachable(_)) => return None,
             Err(_) => {}
         }
     }
     // An earlier release and Kamailio report only the age, and an edge may ask for nothing else.
-    let age = port
-        .heard(*node, &[registration], ATTEMPT_TIMEOUT)
-        .await?
-        .pop()
-        .flatten();
-    Some(Evidence {
-        age_us: age.and_then(|age| age.as_micros().try_into().ok()),
+    let age = port.heard(*node, &[registration], ATTEMPT_TIMEOUT).await?.pop();
+    Some(answer(Evidence {
+        age_us: age.and_then(|age| age?.as_micros().try_into().ok()),
         remaining_us: None,
-    })
+    }))
 }

@@ -22,6 +22,7 @@ use tokio::{
 };
 
 use super::{
+    contact_list::by_device,
     drift::device_ids,
     peers,
     queue::{Batch, MANY},
@@ -213,14 +214,7 @@ async fn list(
         let (object, why) = (CONTACT, format!("its registrations cannot be read: {error}"));
         status.send_modify(|status| status.add_fault(BridgeFault::Object { object, id, why }));
     }
-    let mut found: BTreeMap<String, Vec<Contact>> = aors.into_iter().map(|aor| (aor, Vec::new())).collect();
-    for contact in listing.contacts {
-        found.entry(contact.aor.clone()).or_default().push(contact);
-    }
-    let found = found.into_iter();
-    Ok(found
-        .filter_map(|(aor, contacts)| Some((aor.parse().ok()?, contacts)))
-        .collect())
+    Ok(by_device(&aors, listing.contacts))
 }
 
 async fn open_session(port: &dyn MapPort) -> Result<SessionId, CheckError> {

@@ -1,30 +1,25 @@
 //! The registrars: PJSIP's over ARI, and those of the classic drivers over AMI.
 
-use std::{collections::BTreeSet, sync::Arc, time::SystemTime};
+use std::{collections::BTreeSet, time::SystemTime};
 
 use async_trait::async_trait;
 use fed_core::ids::DeviceId;
 use futures::{StreamExt, stream};
-use tokio::{sync::mpsc, task::coop::consume_budget};
+use tokio::task::coop::consume_budget;
 
-use super::{Registrations, contact_list, queue::MANY};
+use super::{contact_list, queue::MANY};
 use crate::{
-    ami::{AmiError, Packet},
     bridge::backend::{BackendResult, ContactSource},
     classic::{Classic, Driver},
-    client::{AriClient, Contact, ContactStatus, Ended, Fields, IN_BULK, Listing, patiently},
+    client::{AriClient, Contact, Ended, Fields, IN_BULK, Listing, patiently},
     port::MapPort,
 };
 
 #[async_trait]
 impl ContactSource for AriClient {
     async fn candidates(&self) -> BackendResult<Vec<String>> {
-        Ok(self
-            .endpoints("PJSIP")
-            .await?
-            .into_iter()
-            .map(|endpoint| endpoint.resource)
-            .collect())
+        let endpoints = self.endpoints("PJSIP").await?;
+        Ok(endpoints.into_iter().map(|endpoint| endpoint.resource).collect())
     }
 
     async fn list(&self, port: &dyn MapPort, devices: &BTreeSet<String>) -> BackendResult<Listing> {
@@ -121,44 +116,4 @@ impl ContactSource for Classic {
         driver.unregister(&self.ami()?, device).await?;
         Ok(true)
     }
-}
-
-/// Turns `PeerStatus` events into contact events until the connection ends.
-pub(crate) async fn follow_peers(
-    classic: &Classic,
-    registrations: &Arc<Registrations>,
-    mut events: mpsc::UnboundedReceiver<Packet>,
-) -> Result<(), AmiError> {
-    while let Some(event) = events.recv().await {
-        let Some((driver, device)) = Driver::split(event.get("Peer")) else {
-            continue;
-        };
-        if !classic.drivers.has_peer(&*registrations.port, driver, device) {
-            continue;
-        }
-        let key = (driver, device.to_owned());
-        let ended = match event.get("PeerStatus") {
-            "Registered" => {
-                // The event of IAX2 lacks the port.
-                let Some(uri) = driver.contact(&classic.ami()?, device).await? else {
-                    continue;
-                };
-                let previous = classic.reported.lock().insert(key, uri.clone());
-                registrations.contact_changed(device, &uri, ContactStatus::Created, None);
-                previous.filter(|previous| *previous != uri)
-            }
-            "Unregistered" => {
-                // A listing may have been under way.
-                if let Ok(device) = DeviceId::new(device) {
-                    registrations.check_later(&device);
-                }
-                classic.reported.lock().remove(&key)
-            }
-            _ => None,
-        };
-        if let Some(uri) = ended {
-            registrations.contact_changed(device, &uri, ContactStatus::Removed, None);
-        }
-    }
-    Ok(())
 }

@@ -3,7 +3,7 @@
 //! Tracking a device costs Asterisk several REGISTERs' worth, so in a storm it falls minutes behind.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeSet, HashMap},
     convert::Infallible,
     mem,
     sync::Arc,
@@ -68,10 +68,8 @@ impl Registrations {
 
     /// Asterisk raises events for this device from now on. Catches up with what happened before.
     pub(crate) async fn tracked(self: &Arc<Self>, device: &DeviceId) {
-        let (began, is_observed) = (
-            self.now(),
-            matches!(self.untracked.lock().0.get(device), Some((_, Some(_)))),
-        );
+        let began = self.now();
+        let is_observed = matches!(self.untracked.lock().0.get(device), Some((_, Some(_))));
         match self.client.live_contacts([device.to_string()]).await {
             Ok(found) if is_observed && found.unread.is_empty() => self.observe(device, found.contacts, began),
             _ => self.check_now(device),
@@ -107,14 +105,8 @@ impl Registrations {
                 && let Some(all) = contact_list::list_all(&self.client).await
             {
                 let (contacts, doubtful) = contact_list::select(all, &aors, SystemTime::now());
-                let mut found = BTreeMap::from_iter(aors.difference(&doubtful).map(|aor| (aor.clone(), Vec::new())));
-                for contact in contacts {
-                    found.entry(contact.aor.clone()).or_default().push(contact);
-                }
-                for (aor, contacts) in found {
-                    if let Ok(device) = aor.parse() {
-                        self.observe(&device, contacts, began);
-                    }
+                for (device, contacts) in contact_list::by_device(&(&aors - &doubtful), contacts) {
+                    self.observe(&device, contacts, began);
                     consume_budget().await;
                 }
             }

@@ -3,93 +3,63 @@
 //! An unbound contact found later began after the watermark, so it is newer than every binding up to that revision. The
 //! watermark is stored in a file because a phone may register while fed-node is down.
 
-use std::{fs, io, mem, path::PathBuf};
+use std::{fs, io, path::PathBuf, sync::Arc};
 
 use fed_core::ids::Revision;
-use futures::FutureExt;
 use parking_lot::Mutex;
-use tokio::task::JoinHandle;
 
 /// Begins the file.
 const TITLE: &str = "federated-asterisk settled 1";
 
 const CONSEQUENCE: &str = "phones that move here while fed-node is down are found at their next REGISTER";
 
-/// The revision in the file, and the write in progress.
-#[derive(Default)]
-struct FileState {
-    written: Option<Revision>,
-    writing: Option<(Revision, JoinHandle<bool>)>,
-}
-
-/// Up to where this node's Asterisk and the map agreed.
 pub(crate) struct Watermark {
     file: Option<PathBuf>,
     identity: String,
     at: Mutex<Option<Revision>>,
-    file_state: Mutex<FileState>,
+    /// The revision in the file. Locked during a write, so that a hung disk has only one writer.
+    saved: Arc<tokio::sync::Mutex<Option<Revision>>>,
 }
 
 impl Watermark {
-    /// What the file says, if it was written under this identity. One that cannot be read is as good as none: what is found standing gives way then.
+    /// Ignores a file that is unreadable, or was written under another identity.
     pub(crate) fn open(file: Option<PathBuf>, identity: &str) -> Self {
-        let at = file.as_ref().and_then(|path| match fs::read_to_string(path) {
-            Ok(text) => {
-                let at = parse(&text, identity);
-                if at.is_none() {
-                    tracing::warn!(file = %path.display(), "ignoring a damaged or foreign sync watermark; {CONSEQUENCE}");
-                }
-                at
-            }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            Err(error) => {
-                tracing::warn!(file = %path.display(), %error, "failed to read the sync watermark; {CONSEQUENCE}");
-                None
-            }
+        let at = file.as_ref().filter(|path| path.exists()).and_then(|path| {
+            let parse = |text: String| parse(&text, identity).ok_or(io::Error::other("damaged, or another node's"));
+            let warn = |error| tracing::warn!(?path, %error, "failed to read the sync watermark; {CONSEQUENCE}");
+            fs::read_to_string(path).and_then(parse).map_err(warn).ok()
         });
         Self {
             file,
             identity: identity.to_owned(),
             at: Mutex::new(at),
-            file_state: Mutex::default(),
+            saved: Arc::default(),
         }
     }
 
-    /// Up to where they agreed, of what a copy of the map with this revision can know: the map may have been set up anew from less.
+    /// `None` if it is ahead of the replica's revision `newest`, as after a restore.
     pub(crate) fn at(&self, newest: Revision) -> Option<Revision> {
         self.at.lock().filter(|at| *at <= newest)
     }
 
-    /// They agreed here too. An older file is right as well, so the caller does not wait for the disk.
+    /// Advances it. An older file is correct too, so this does not wait for the disk.
     pub(crate) fn agreed(&self, at: Revision) {
         *self.at.lock() = Some(at);
-        let Some(file) = self.file.clone() else { return };
-        let mut state = self.file_state.lock();
-        if let Some((revision, task)) = state.writing.take() {
-            // A disk that hangs has one writer waiting, not one for each round.
-            if !task.is_finished() {
-                state.writing = Some((revision, task));
-                return;
-            }
-            if matches!(task.now_or_never(), Some(Ok(true))) {
-                state.written = Some(revision);
-            }
+        if let (Some(path), Ok(mut saved)) = (self.file.clone(), Arc::clone(&self.saved).try_lock_owned())
+            && *saved != Some(at)
+        {
+            let (text, staged) = (
+                format!("{TITLE}\n{}\n{at}\n", self.identity),
+                path.with_extension("new"),
+            );
+            tokio::task::spawn_blocking(move || {
+                let written = fs::write(&staged, text).and_then(|()| fs::File::open(&staged)?.sync_data());
+                match written.and_then(|()| fs::rename(&staged, &path)) {
+                    Ok(()) => *saved = Some(at),
+                    Err(error) => tracing::warn!(?path, %error, "failed to write the sync watermark; {CONSEQUENCE}"),
+                }
+            });
         }
-        if state.written == Some(at) {
-            return;
-        }
-        let text = format!("{TITLE}\n{}\n{at}\n", self.identity);
-        let task = tokio::task::spawn_blocking(move || {
-            let beside = file.with_extension("new");
-            let written = fs::write(&beside, text)
-                .and_then(|()| fs::File::open(&beside)?.sync_data())
-                .and_then(|()| fs::rename(&beside, &file));
-            if let Err(error) = &written {
-                tracing::warn!(file = %file.display(), %error, "failed to write the sync watermark; {CONSEQUENCE}");
-            }
-            written.is_ok()
-        });
-        state.writing = Some((at, task));
     }
 }
 
@@ -97,18 +67,6 @@ fn parse(text: &str, identity: &str) -> Option<Revision> {
     let mut lines = text.lines();
     let ours = lines.next() == Some(TITLE) && lines.next() == Some(identity);
     lines.next().filter(|_| ours)?.parse().ok().map(Revision)
-}
-
-/// A revision at which nothing was left to do, during one link to Asterisk. It counts a round later: Asterisk writes its database once a second, and would have a registration
-/// back that was deleted just before it is killed.
-#[derive(Default)]
-pub(crate) struct Candidate(Option<Revision>);
-
-impl Candidate {
-    /// A round is over, and at its end nothing is left to do up to here (`None`: something is). Answers what counts from now on.
-    pub(crate) fn round(&mut self, now: Option<Revision>) -> Option<Revision> {
-        mem::replace(&mut self.0, now)
-    }
 }
 
 #[cfg(test)]
@@ -130,15 +88,6 @@ mod fuzz {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_revision_counts_a_round_later() {
-        let mut candidate = Candidate::default();
-        assert_eq!(candidate.round(Some(Revision(5))), None);
-        assert_eq!(candidate.round(Some(Revision(7))), Some(Revision(5)));
-        assert_eq!(candidate.round(None), Some(Revision(7)));
-        assert_eq!(candidate.round(Some(Revision(9))), None);
-    }
-
     #[tokio::test]
     async fn the_next_process_knows_it_and_nobody_elses() {
         let folder = tempfile::tempdir().expect("a folder");
@@ -147,8 +96,7 @@ mod tests {
         let first = open("one/1");
         assert_eq!(first.at(Revision(9)), None);
         first.agreed(Revision(7));
-        let (_, task) = first.file_state.lock().writing.take().expect("it is being written");
-        assert!(task.await.expect("no panic"), "written");
+        assert_eq!(*first.saved.lock().await, Some(Revision(7)));
         assert_eq!(open("one/1").at(Revision(9)), Some(Revision(7)));
         assert_eq!(open("one/1").at(Revision(6)), None, "a map that was set up anew");
         assert_eq!(open("one/2").at(Revision(9)), None, "another node's");

@@ -53,21 +53,13 @@ pub struct Heard(Mutex<Queue>);
 impl Heard {
     /// The age of each registration; `None` if it has ended or had no event since this process started.
     pub fn ago(&self, registrations: &[Registration]) -> Vec<Option<Duration>> {
-        let age = |registration| {
-            Some(Duration::from_micros(
-                self.evidence(registration).age_us?.try_into().ok()?,
-            ))
-        };
+        let age = |of| Some(Duration::from_micros(self.evidence(of).age_us?.try_into().ok()?));
         registrations.iter().map(age).collect()
     }
 
     pub(super) fn evidence(&self, (device, uri): &Registration) -> Evidence {
-        let queue = self.0.lock();
-        queue
-            .devices
-            .get(device)
-            .map(|state| state.evidence(uri, now()))
-            .unwrap_or_default()
+        let evidence = |state: &DeviceState| state.evidence(uri, now());
+        self.0.lock().devices.get(device).map(evidence).unwrap_or_default()
     }
 }
 
@@ -254,10 +246,7 @@ impl Registrations {
         timestamp: Option<SystemTime>,
     ) {
         // The static contacts of redirect aors raise the same events, as do the stand-ins at a home.
-        let Some(device) = DeviceId::new(aor)
-            .ok()
-            .filter(|_| !is_redirect_aor(aor) && !is_stand_in(uri))
-        else {
+        let (Ok(device), false) = (DeviceId::new(aor), is_redirect_aor(aor) || is_stand_in(uri)) else {
             return;
         };
         let uri = match ContactUri::new(alias(uri)) {
@@ -265,18 +254,12 @@ impl Registrations {
             Err(error) => return tracing::warn!(%device, %error, "ignoring a registration with an invalid contact"),
         };
         let (basis, at) = (self.port.applied(), event_time(timestamp));
-        let arrival = Arrival { basis, at };
-        self.feed(
-            &device,
-            Input::Event(
-                uri,
-                Event {
-                    status,
-                    timestamp,
-                    arrival,
-                },
-            ),
-        );
+        let event = Event {
+            status,
+            timestamp,
+            arrival: Arrival { basis, at },
+        };
+        self.feed(&device, Input::Event(uri, event));
     }
 
     pub(crate) fn superseded(self: &Arc<Self>, device: &DeviceId, uri: &ContactUri) {
@@ -289,7 +272,7 @@ impl Registrations {
         }
     }
 
-    pub(super) fn bindings(&self, device: &DeviceId) -> DeviceBindings {
+    fn bindings(&self, device: &DeviceId) -> DeviceBindings {
         let session = Some(self.node.lock())
             .filter(|node| node.online)
             .and_then(|node| node.session);
@@ -348,7 +331,7 @@ impl Registrations {
             tokio::spawn(async move { this.run(device, job).await });
             return;
         }
-        if self.backlog.lock().push(device.clone(), job) {
+        if self.backlog.lock().push(device, job.is_urgent, job) {
             tokio::spawn(async move {
                 let pop = || this.backlog.lock().pop();
                 while let Some((device, job)) = pop() {
@@ -356,21 +339,13 @@ impl Registrations {
                 }
             });
         }
-        if self
-            .queue()
-            .devices
-            .get(&device)
-            .is_some_and(DeviceState::awaits_binding)
-        {
-            self.backlog.lock().expedite(&device);
-        }
     }
 
     /// Consecutive requests to Asterisk do not queue again, so that a deletion directly follows its last check.
     async fn run(self: &Arc<Self>, device: DeviceId, job: Job) {
         let (is_for_asterisk, mut next) = (job.action.is_for_asterisk(), Some(job));
-        while let Some(Job { uri, action, since }) = next.take_if(|job| job.action.is_for_asterisk() == is_for_asterisk)
-        {
+        while let Some(job) = next.take_if(|job| job.action.is_for_asterisk() == is_for_asterisk) {
+            let Job { uri, action, since, .. } = job;
             let run = SEEN_AT.scope(SystemTime::now() - since.elapsed(), self.perform(&device, &uri, action));
             let result = AssertUnwindSafe(run).catch_unwind().await;
             if !is_for_asterisk {

@@ -2,7 +2,7 @@
 
 use std::{fmt::Display, sync::Arc, time::Duration};
 
-use fed_core::ids::Revision;
+use fed_core::ids::{DeviceId, Revision};
 use parking_lot::Mutex;
 use tokio::{
     sync::{mpsc, watch},
@@ -12,14 +12,15 @@ use tokio::{
 use super::follow::Supervisor;
 use crate::bridge::provision::owner::Before;
 use crate::{
-    ami::{Action, Ami},
+    ami::{Action, Ami, AmiError, Packet},
     bridge::{
         BridgeFault,
         provision::realtime::{self, Peers},
-        registration::{follow_peers, resync},
+        registration::{Registrations, resync},
     },
-    classic::{AMI_USER, Classic, VARIABLES},
-    client::{AriClient, AsteriskVersion, Capabilities},
+    classic::{AMI_USER, Classic, Driver, VARIABLES},
+    client::{AriClient, AsteriskVersion, Capabilities, ContactStatus},
+    port::MapPort,
     render::Target,
 };
 
@@ -98,7 +99,7 @@ impl Supervisor {
         };
         Ok(tokio::select! {
             biased;
-            _ = follow_peers(classic, &self.registrations, events) => fault("the AMI connection was lost"),
+            _ = follow_peers(classic, &*self.port, &self.registrations, events) => fault("the AMI connection was lost"),
             error = peers.run(&self.peers) => fault(format!("failed to provision peers: {error}")),
             ended = link => ended,
         })
@@ -143,6 +144,47 @@ pub(crate) async fn withdraw(client: &AriClient) -> Result<(), BridgeFault> {
         ami.command(&format!("database deltree {family}"))
             .await
             .map_err(fault)?;
+    }
+    Ok(())
+}
+
+/// Turns `PeerStatus` events into contact events until the connection ends.
+async fn follow_peers(
+    classic: &Classic,
+    port: &dyn MapPort,
+    registrations: &Arc<Registrations>,
+    mut events: mpsc::UnboundedReceiver<Packet>,
+) -> Result<(), AmiError> {
+    while let Some(event) = events.recv().await {
+        let Some((driver, device)) = Driver::split(event.get("Peer")) else {
+            continue;
+        };
+        if !classic.drivers.has_peer(port, driver, device) {
+            continue;
+        }
+        let key = (driver, device.to_owned());
+        let ended = match event.get("PeerStatus") {
+            "Registered" => {
+                // The event of IAX2 lacks the port.
+                let Some(uri) = driver.contact(&classic.ami()?, device).await? else {
+                    continue;
+                };
+                let previous = classic.reported.lock().insert(key, uri.clone());
+                registrations.contact_changed(device, &uri, ContactStatus::Created, None);
+                previous.filter(|previous| *previous != uri)
+            }
+            "Unregistered" => {
+                // A listing may have been under way.
+                if let Ok(device) = DeviceId::new(device) {
+                    registrations.check_later(&device);
+                }
+                classic.reported.lock().remove(&key)
+            }
+            _ => None,
+        };
+        if let Some(uri) = ended {
+            registrations.contact_changed(device, &uri, ContactStatus::Removed, None);
+        }
     }
     Ok(())
 }

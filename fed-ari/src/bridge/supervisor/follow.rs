@@ -25,10 +25,7 @@ use crate::{
             verify::{verify_periodically, write_again},
             worker::{Applying, head_start, report, retry_later, send},
         },
-        registration::{
-            Registrations, resync,
-            watermark::{Candidate, Watermark},
-        },
+        registration::{Registrations, resync, watermark::Watermark},
     },
     call::Router,
     client::{AriClient, AsteriskInfo, Capabilities},
@@ -222,7 +219,7 @@ impl Supervisor {
         let every = self.config.rhythm.settle;
         let mut rounds = interval_at(Instant::now() + every, every);
         rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut events, mut candidate) = (self.port.watch(from), Candidate::default());
+        let (mut events, mut candidate) = (self.port.watch(from), None);
         loop {
             tokio::select! {
                 biased;
@@ -245,7 +242,8 @@ impl Supervisor {
                 },
                 _ = rounds.tick() => {
                     let settled = self.registrations.is_settled().then(|| *followed.borrow());
-                    if let Some(revision) = candidate.round(settled) {
+                    // A round late: a killed Asterisk revives the contacts that were deleted in its last second.
+                    if let Some(revision) = std::mem::replace(&mut candidate, settled) {
                         self.watermark.agreed(revision);
                     }
                 }

@@ -164,14 +164,6 @@ impl DeviceState {
         self.running.is_some() || self.is_granted
     }
 
-    /// Whether the running job reads what may be a new registration.
-    pub(crate) fn awaits_binding(&self) -> bool {
-        matches!(
-            self.running.as_deref(),
-            Some((_, Stage::Read(Some(_), None) | Stage::Restore(..)))
-        )
-    }
-
     /// Whether the state can be dropped, given the local replica's revision.
     pub(crate) fn is_empty(&self, applied: Revision) -> bool {
         self.contacts.is_empty() && !self.is_busy() && !self.is_ahead_of(applied)

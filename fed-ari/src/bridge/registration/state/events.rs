@@ -9,14 +9,7 @@ use super::{
 use crate::client::ContactStatus::{Created, NonQualified, Removed};
 
 pub(super) fn contact_changed(step: &mut Step<'_>, uri: &ContactUri, event: Event) {
-    let (
-        now,
-        Event {
-            status,
-            timestamp,
-            arrival,
-        },
-    ) = (step.now.instant, event);
+    let (now, status, timestamp, arrival) = (step.now.instant, event.status, event.timestamp, event.arrival);
     let contact = step.contact(uri);
     let last = contact.last_event;
     let copied = last.filter(|last| timestamp.is_some() && (last.0, last.1) == (status, timestamp));

@@ -95,6 +95,8 @@ pub(crate) struct Job {
     pub(crate) action: Action,
     /// The event of a new registration, or else the contact's last event or read.
     pub(crate) since: Instant,
+    /// Whether a new registration may wait for it.
+    pub(crate) is_urgent: bool,
 }
 
 #[derive(Debug)]

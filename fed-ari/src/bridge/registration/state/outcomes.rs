@@ -42,7 +42,13 @@ fn progress(step: &mut Step<'_>, uri: &ContactUri, stage: Stage, outcome: Outcom
         (Stage::Ask(revision), Outcome::Answers(answers)) => Some(Progress::Asked((revision, answers))),
         (Stage::Expire(arrival), Outcome::Written(true)) => Some(Progress::Next(Stage::Purge(arrival))),
         (Stage::Expire(arrival), Outcome::Written(false)) => {
-            let Some(removal) = step.contact(uri).removal.as_mut() else {
+            let contact = step.contact(uri);
+            // Nothing was written, so an event is the phone's.
+            if contact.hint.is_some() {
+                (contact.removal, contact.needs_read) = (None, true);
+                return None;
+            }
+            let Some(removal) = contact.removal.as_mut() else {
                 return step.pause(When::Now);
             };
             removal.writes = 0;
@@ -78,13 +84,8 @@ fn progress(step: &mut Step<'_>, uri: &ContactUri, stage: Stage, outcome: Outcom
 fn registered(step: &mut Step<'_>, uri: &ContactUri, arrival: Arrival) -> Option<Progress> {
     let (contact, meaning) = (step.contact(uri), Meaning::Refresh);
     let later = contact.hint.filter(|hint| hint.arrival.at > arrival.at);
-    (contact.hint, contact.needs_read) = (
-        Some(Hint {
-            meaning,
-            arrival: later.map_or(arrival, |hint| hint.arrival),
-        }),
-        true,
-    );
+    let arrival = later.map_or(arrival, |hint| hint.arrival);
+    (contact.hint, contact.needs_read) = (Some(Hint { meaning, arrival }), true);
     None
 }
 

@@ -47,8 +47,14 @@ pub(super) fn start_next(step: &mut Step<'_>, progress: Option<(ContactUri, Prog
         let since = registered
             .filter(|_| contact.state == State::Unbound(Claim::Fresh))
             .unwrap_or(contact.updated);
+        let is_urgent = matches!(stage, Stage::Read(Some(_), None) | Stage::Restore(..));
         step.device.running = Some(Box::new((uri.clone(), stage)));
-        step.effects.push(Effect::Run(Job { uri, action, since }));
+        step.effects.push(Effect::Run(Job {
+            uri,
+            action,
+            since,
+            is_urgent,
+        }));
     } else if step.device.reservations > 0 {
         (step.device.reservations, step.device.is_granted) = (step.device.reservations - 1, true);
         step.effects.push(Effect::Grant);
@@ -180,12 +186,7 @@ fn for_unbound(step: &mut Step<'_>, uri: &ContactUri, claim: Claim, progress: Op
         _ => return Some(Stage::Sync),
     };
     let against = |rival: &Record<Binding>| {
-        let Binding {
-            node,
-            contact: theirs,
-            user_agent,
-            ..
-        } = &rival.value;
+        let (node, theirs, user_agent) = (&rival.value.node, &rival.value.contact, &rival.value.user_agent);
         let here = || Answer {
             asked: now,
             round_trip: Duration::ZERO,

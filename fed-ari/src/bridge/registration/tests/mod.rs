@@ -4,6 +4,7 @@ mod model;
 mod properties;
 mod registrar;
 mod scenarios;
+mod script;
 
 use std::time::{Duration, Instant, SystemTime};
 

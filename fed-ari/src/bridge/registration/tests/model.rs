@@ -442,8 +442,14 @@ impl World {
                 asterisk.purge(now);
                 Outcome::Ended(asterisk.read(&uri).map_or(Ended::Gone, |_| Ended::Renewed))
             }
-            // This registrar refuses to expire only a contact that is missing.
-            Action::DeleteContact(_) => Outcome::Ended(asterisk.read(&uri).map_or(Ended::NotThere, |_| Ended::Renewed)),
+            Action::DeleteContact(expected) => Outcome::Ended(match asterisk.read(&uri) {
+                Some(fields) if asterisk.is_classic && fields == expected => {
+                    asterisk.remove(now, |other, _| *other == uri);
+                    Ended::Gone
+                }
+                found => found.map_or(Ended::NotThere, |_| Ended::Renewed),
+            }),
+            Action::RestoreContact(_) if asterisk.is_classic => Outcome::Written(false),
             Action::RestoreContact(fields) => {
                 asterisk.write(&uri, fields, now);
                 Outcome::Written(true)

@@ -18,6 +18,8 @@ pub(super) struct Registrar {
     /// What phones ask for, in seconds.
     pub(super) interval: u64,
     pub(super) reports_refreshes: bool,
+    /// Like `chan_sip` and IAX2, it shows no expiry and takes no write.
+    pub(super) is_classic: bool,
     /// How often each event is delivered; 0 for a realtime aor that is not tracked.
     pub(super) deliveries: usize,
 }
@@ -29,6 +31,7 @@ impl Registrar {
             events: VecDeque::new(),
             interval: 3_600,
             reports_refreshes: true,
+            is_classic: false,
             deliveries: 1,
         }
     }
@@ -56,11 +59,16 @@ impl Registrar {
         let expiry = now.wall + Duration::from_secs(self.interval);
         let expiry = expiry.duration_since(SystemTime::UNIX_EPOCH).expect("after 1970");
         self.purge(now);
-        self.write(uri, fields(expiry.as_secs()), now);
+        let stored = if self.is_classic {
+            Fields(Vec::new())
+        } else {
+            fields(expiry.as_secs())
+        };
+        self.write(uri, stored, now);
     }
 
     pub(super) fn expire(&mut self, uri: &ContactUri, now: Now) -> bool {
-        self.read(uri).inspect(|_| self.write(uri, fields(1), now)).is_some()
+        !self.is_classic && self.read(uri).inspect(|_| self.write(uri, fields(1), now)).is_some()
     }
 
     pub(super) fn write(&mut self, uri: &ContactUri, fields: Fields, now: Now) {

@@ -1,14 +1,6 @@
-//! Exact interleavings, as tables.
-//!
-//! A script is a list of words. A digit selects a node; `+a`, `-a`, `&a` and `?a` register, unregister, add and
-//! announce contact `a`. After `|`, the jobs of node 0 are recorded. `offer` is a bind that supersedes no other node.
+//! Exact interleavings, as tables of [scripts](super::script).
 
-use std::time::Duration;
-
-use super::model::{Move, World};
-
-/// Name, script, the jobs of node 0 until the script ends, and the final registrations.
-type Case = (&'static str, &'static str, &'static str, &'static str);
+use super::script::{Case, run_all};
 
 /// Races that occur on real Asterisk under load.
 const RACES: &[Case] = &[
@@ -356,6 +348,21 @@ const ORDERS: &[(&str, &str, &str)] = &[
         "1b",
     ),
     (
+        "chan_sip loses a contact that has moved",
+        "classic +a settle wait:20000 1 +b",
+        "1b",
+    ),
+    (
+        "chan_sip keeps a refresh that is reported before the removal",
+        "classic +a settle wait:20000 1 +b events run 0 replicate until:expire +a events run",
+        "0a",
+    ),
+    (
+        "a resync finds a move that a reload has left without an event",
+        "1 +b settle wait:3000 0 untracked +a wait:10000 tracked check",
+        "0a",
+    ),
+    (
         "a poll finds a move to an untracked aor",
         "1 +b settle 0 untracked poll +a poll",
         "0a",
@@ -366,101 +373,6 @@ const ORDERS: &[(&str, &str, &str)] = &[
         "0a",
     ),
 ];
-
-fn run(max_contacts: u8, (name, script, jobs, registered): &Case) -> Option<String> {
-    let (mut world, mut n, mut from) = (World::new(max_contacts), 0, 0);
-    for word in script.split(' ') {
-        let contact = word.chars().last().expect("a word");
-        let mut play = |moves: &[Move]| moves.iter().all(|step| world.play(n, *step).is_some());
-        let mut must = |moves: &[Move]| assert!(play(moves), "{name}: nothing to do for `{word}`");
-        match word {
-            "0" | "1" | "2" => n = word.parse().expect("a digit"),
-            "silent" => world.nodes[n].asterisk.reports_refreshes = false,
-            "untracked" => world.nodes[n].asterisk.deliveries = 0,
-            "tracked" => world.nodes[n].asterisk.deliveries = 1,
-            "copies" => world.nodes[n].asterisk.deliveries = 2,
-            "short" => world.nodes[n].asterisk.interval = 60,
-            "released" => world.nodes[n].is_released_version = true,
-            "freeze" => world.tick = Duration::from_micros(1),
-            "thaw" => world.tick = Duration::from_millis(1),
-            "qualify" => must(&[Move::Qualify(true)]),
-            "unreachable" => must(&[Move::Qualify(false)]),
-            "delay" => must(&[Move::DelayEvents]),
-            "poll" => must(&[Move::Poll]),
-            "update" => must(&[Move::UpdateAor]),
-            "restart" => must(&[Move::RestartAsterisk]),
-            "stop" => must(&[Move::Stop]),
-            "start" => must(&[Move::Start]),
-            "isolate" => must(&[Move::Isolate]),
-            "heal" => must(&[Move::Heal]),
-            "|" => from = world.trace.len(),
-            "settle" => world.settle(),
-            "watermark" => world.nodes[n].watermark = Some(world.map.snapshot().revision),
-            "events" => while play(&[Move::Event]) {},
-            "replicate" => while play(&[Move::Replicate]) {},
-            "run" => while play(&[Move::Work]) {},
-            "event" => must(&[Move::Event]),
-            "work" => must(&[Move::Work]),
-            "job" => must(&[Move::Work, Move::Work]),
-            "fail" => must(&[Move::Fail]),
-            "lose" => must(&[Move::LoseEvent]),
-            "reconnect" => must(&[Move::Reconnect]),
-            "list" => must(&[Move::RequestCheck, Move::Check]),
-            "apply" => must(&[Move::Check]),
-            "check" => must(&[Move::RequestCheck, Move::Check, Move::Check]),
-            "one" => world.limit(1),
-            _ if word.starts_with("fail:") => {
-                for _ in 0..word.trim_start_matches("fail:").parse().expect("a count") {
-                    let is_binding = |world: &World| world.trace.last().is_some_and(|line| line.contains(" bind "));
-                    while !is_binding(&world) && world.play(n, Move::Work).is_some() {}
-                    for step in [
-                        Move::Fail,
-                        Move::Wait(1_000),
-                        Move::RequestCheck,
-                        Move::Check,
-                        Move::Check,
-                    ] {
-                        world.play(n, step);
-                    }
-                }
-            }
-            _ if word.starts_with("until:") => {
-                let job = format!("{n} {} ", word.trim_start_matches("until:"));
-                while !world.trace.last().is_some_and(|line| line.starts_with(&job)) {
-                    assert!(world.play(n, Move::Work).is_some(), "{name}: no `{word}`");
-                }
-            }
-            _ => must(&[match &word[..1] {
-                "+" => Move::Register(contact),
-                "-" => Move::Unregister(contact),
-                "&" => Move::Add(contact),
-                "?" => Move::Announce(contact),
-                _ => Move::Wait(word.trim_start_matches("wait:").parse().expect("milliseconds")),
-            }]),
-        }
-    }
-    let started: Vec<_> = world.trace[from..]
-        .iter()
-        .filter_map(|line| line.strip_prefix("0 "))
-        .collect();
-    let started = started.join(", ");
-    world.settle();
-    let show = |places: Vec<(usize, char)>| {
-        places
-            .iter()
-            .map(|(n, c)| format!("{n}{c}"))
-            .collect::<Vec<_>>()
-            .join(" ")
-    };
-    let found = [started, show(world.registered()), show(world.bound())];
-    let jobs = if script.contains('|') { jobs } else { found[0].as_str() };
-    (found != [jobs, *registered, *registered]).then(|| format!("{name}: {found:?}"))
-}
-
-fn run_all(max_contacts: u8, cases: &[Case]) {
-    let failures: Vec<_> = cases.iter().filter_map(|case| run(max_contacts, case)).collect();
-    assert!(failures.is_empty(), "{}", failures.join("\n"));
-}
 
 #[test]
 fn races_seen_under_load_lose_no_registration() {
