@@ -85,11 +85,11 @@ pub(crate) fn to_merge(object: &Object, probed: &Probed, before: &Fields) -> Opt
     Some(Fields(fields))
 }
 
-fn can_merge(object: &Object, before: &Fields) -> bool {
+pub(crate) fn can_merge(object: &Object, before: &Fields) -> bool {
     match object.kind {
         _ if before.is_unreadable() => false,
         // Static contacts and addresses accumulate.
-        ObjectType::Aor => !is_redirect_aor(&object.id),
+        ObjectType::Aor => !is_redirect_aor(&object.id) || before.joined("contact").is_empty(),
         ObjectType::Identify | ObjectType::Contact => false,
         ObjectType::Auth => true,
         ObjectType::Endpoint => {

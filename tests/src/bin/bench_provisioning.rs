@@ -2,6 +2,7 @@
 //!
 //! `PUSH` and `REALTIME` list the numbers of users, separated by commas. `PHONES` of them register.
 
+use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
@@ -18,9 +19,9 @@ fn main() -> Result<()> {
     let phones = variable("PHONES", "200").parse().context("PHONES")?;
     println!("Seconds until a phone can register; CPU milliseconds per REGISTER, Asterisk + fed-node\n");
     println!(
-        "| Mode | Users | Import: command | Import | Ten more | Restart | First REGISTER | Refresh | Asterisk, MiB | Mailboxes for all |"
+        "| Mode | Users | Import: command | Import | Ten more | Restart | First REGISTER | Refresh | Asterisk, MiB | Mailboxes | Profile | Calls failed |"
     );
-    println!("|{}", " --- |".repeat(10));
+    println!("|{}", " --- |".repeat(12));
     for (mode, name, default) in [
         (Provisioning::Push, "PUSH", "1000,10000"),
         (Provisioning::Realtime, "REALTIME", "1000,10000,100000"),
@@ -56,9 +57,9 @@ fn measure(lab: &mut Lab, users: usize, phones: usize) -> Result<String> {
     let phones = phones.collect::<Result<Vec<_>>>()?;
     let (first, refresh) = (cost(lab, &phones)?, cost(lab, &phones)?);
     let memory = memory_kib(lab.hosts[0].asterisk.process()?.pid())? / 1024;
-    let mailboxes = add_mailboxes(lab, users)?;
+    let changes = change_all(lab, users, &phones)?;
     Ok(format!(
-        "{command:.1} | {imported:.1} | {more:.2} | {restart:.1} | {first} | {refresh} | {memory} | {mailboxes:.1}"
+        "{command:.1} | {imported:.1} | {more:.2} | {restart:.1} | {first} | {refresh} | {memory} | {changes}"
     ))
 }
 
@@ -76,8 +77,9 @@ fn import(lab: &Lab, users: Range<usize>) -> Result<(f64, f64)> {
     Ok((command, started.elapsed().as_secs_f64()))
 }
 
-/// Returns the seconds until Asterisk and fed-node are idle again.
-fn add_mailboxes(lab: &mut Lab, users: usize) -> Result<f64> {
+/// Gives all users a mailbox, and then another profile, while they call each other. Returns the seconds until Asterisk and
+/// fed-node are idle again, and the calls that have failed.
+fn change_all(lab: &mut Lab, users: usize, phones: &[Phone]) -> Result<String> {
     let row = |user| {
         format!(
             "{0},{0},{1},{2},{1}\n",
@@ -91,10 +93,43 @@ fn add_mailboxes(lab: &mut Lab, users: usize) -> Result<f64> {
         lab.folder().join("mailboxes.csv"),
     );
     write_private(&file, &format!("user,device,numbers,password,mailbox\n{rows}"))?;
-    let (host, started) = (&mut lab.hosts[0], Instant::now());
-    host.node()?.run(&["user", "import", &file.to_string_lossy()])?;
-    when_idle([host.asterisk.process()?.pid(), host.node_mut()?.process()?.pid()])?;
-    Ok(started.elapsed().as_secs_f64())
+    let host = &mut lab.hosts[0];
+    let pids = [host.asterisk.process()?.pid(), host.node_mut()?.process()?.pid()];
+    let (node, server) = (host.node()?, host.sip());
+    let time = |command: &[&str]| {
+        let started = Instant::now();
+        node.run(command)?;
+        when_idle(pids).map(|_| started.elapsed().as_secs_f64())
+    };
+    std::thread::scope(|scope| {
+        let changes = scope.spawn(|| {
+            let mailboxes = time(&["user", "import", &file.to_string_lossy()])?;
+            let profile = "profile add default --set language=de --set aor.maximum_expiration=3600";
+            anyhow::Ok((mailboxes, time(&Vec::from_iter(profile.split(' ')))?))
+        });
+        let (mut calls, mut failed) = (0, 0);
+        for pair in phones.windows(2).cycle().take_while(|_| !changes.is_finished()) {
+            calls += 1;
+            if let Err(error) = talk(server, &pair[0], &pair[1]) {
+                eprintln!("{} calls {}: {error:#}", pair[0].id(), pair[1].id());
+                failed += 1;
+            }
+            // Leaves a whole sampling window idle.
+            std::thread::sleep(Duration::from_secs(2));
+        }
+        let (mailboxes, profile) = changes.join().ok().context("a change has panicked")??;
+        Ok(format!("{mailboxes:.1} | {profile:.1} | {failed} of {calls}"))
+    })
+}
+
+fn talk(server: SocketAddr, caller: &Phone, callee: &Phone) -> Result<()> {
+    const WITHIN: Duration = Duration::from_secs(5);
+    let mut call = caller.call(server, callee.id())?;
+    call.wait_answer(WITHIN)?;
+    let incoming = callee.incoming(WITHIN)?;
+    call.rtp().wait_voice(callee, WITHIN)?;
+    incoming.rtp().wait_voice(caller, WITHIN)?;
+    call.hang_up()
 }
 
 fn register(lab: &Lab, user: usize) -> Result<()> {

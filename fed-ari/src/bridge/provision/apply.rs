@@ -32,7 +32,7 @@ use super::{backpressure::Pulse, owner::Before, read};
 use crate::{
     bridge::{BridgeFault, blocking},
     client::{AriClient, AriError, IN_BULK, ObjectType},
-    plan::{Action, Actual, Plan, holds, plan},
+    plan::{Action, Actual, Plan, holds, payload, plan},
     port::{MapPort, MapSnapshot},
     render::{Desired, Key, Object, Scope, Target, identify, is_redirect_aor, redirect_aor, render_scope},
 };
@@ -409,8 +409,11 @@ impl Applier {
         actual: &Actual,
         waits: Waits<'_>,
     ) -> (Vec<(Key, Done)>, usize) {
-        let is_created = |action: &Action| !matches!(action, Action::Replace(aor) if !is_redirect_aor(&aor.id));
-        actions.sort_by_key(is_created);
+        let is_created = |action: &Action| match (action, actual.objects.get(&action.key())) {
+            (Action::Replace(aor), Some(before)) => !payload::can_merge(aor, before),
+            _ => true,
+        };
+        actions.sort_by_cached_key(is_created);
         let (began, mut results, mut pulse) = (Instant::now(), Vec::with_capacity(actions.len()), None);
         while !actions.is_empty() {
             let step = match actions.partition_point(|action| !is_created(action)) {
