@@ -3,6 +3,7 @@
 use super::{Check, Finding, log::DATABASE_REMEDY};
 use crate::{
     ami::{Action, Ami, AmiError, Packet},
+    client::AsteriskVersion,
     names::PREFIX,
     runtime::{calls::hooks::is_patched, config_file::unless_refused},
 };
@@ -51,8 +52,12 @@ pub(super) async fn inspect(ami: &Ami, load: Load, is_native: bool) -> Result<Ve
     let technologies = unless_refused(ami.command("bridge technology show").await)?;
     found.push(technologies.map_or_else(|| Check::BRIDGING.skipped("not reported"), |shown| bridging(&shown)));
     found.push(database(ami).await?);
-    let version = unless_refused(ami.variable("", "VERSION()").await)?;
-    found.extend(build(&version.unwrap_or_default(), is_native));
+    let version = unless_refused(ami.variable("", "VERSION()").await)?.unwrap_or_default();
+    found.extend(
+        [build(&version, is_native), hangup_crash(&version)]
+            .into_iter()
+            .flatten(),
+    );
     let listed = unless_refused(ami.list(Action::new("PJSIPShowRegistrationsOutbound")).await)?;
     found.extend(listed.iter().flatten().filter_map(own_registration));
     Ok(found)
@@ -68,6 +73,19 @@ fn build(version: &str, is_native: bool) -> Option<Finding> {
         ),
         false => Check::BUILD.skipped(format!("{seen}; use one codec everywhere, or {other}")),
     })
+}
+
+/// See "Crash at a hangup" in `docs/internals/asterisk-behaviour.md`.
+fn hangup_crash(version: &str) -> Option<Finding> {
+    let AsteriskVersion { major, minor, .. } = version.parse().ok()?;
+    let mut affected = [(20, 18..21), (22, 8..11), (23, 2..5)].into_iter();
+    let fixed = affected
+        .find(|(branch, minors)| *branch == major && minors.contains(&minor))?
+        .1
+        .end;
+    Some(Check::BUILD.skipped(format!(
+        "Asterisk {major}.{minor} can crash on a busy host when a call is picked up; {major}.{fixed} removes the cause"
+    )))
 }
 
 /// Why an inspection has broken off.
@@ -243,6 +261,15 @@ mod tests {
         let grades = |version| [false, true].map(|is_native| build(version, is_native).map(|found| found.grade));
         assert_eq!(grades("22.10.1~dfsg+~cs6-1"), [Some(Grade::Skipped), Some(Grade::Warn)]);
         assert_eq!(grades("22.10.1"), [None, None]);
+    }
+
+    #[test]
+    fn the_versions_that_crash_at_a_hangup_are_named() {
+        let versions = ["16.9.0", "20.18.0", "22.7.0", "22.10.1~dfsg", "22.11.0", ""];
+        assert_eq!(
+            versions.map(|version| hangup_crash(version).is_some()),
+            [false, true, false, true, false, false]
+        );
     }
 
     #[test]
