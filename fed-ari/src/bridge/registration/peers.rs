@@ -64,6 +64,6 @@ async fn attempt(port: &dyn MapPort, peers: Option<&Peers>, device: &DeviceId, (
     let age = port.heard(*node, &[registration], ATTEMPT_TIMEOUT).await?.pop();
     Some(answer(Evidence {
         age_us: age.and_then(|age| age?.as_micros().try_into().ok()),
-        remaining_us: None,
+        ..Evidence::default()
     }))
 }

@@ -146,7 +146,7 @@ async fn check(
         return Ok(());
     }
 
-    let watermark = watermark.at(snapshot.revision);
+    let watermark = watermark.dated(snapshot.revision);
     registrations.node.lock().online = true;
 
     let mut found = found.into_iter();

@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use fed_core::ids::{ContactUri, DeviceId, Revision};
+use fed_core::ids::{ContactUri, DeviceId};
 use tokio::{task::coop::consume_budget, time::sleep};
 
 use super::{
@@ -29,15 +29,15 @@ const FEW: usize = 32;
 pub(super) struct Untracked(HashMap<DeviceId, (Arrival, Option<Vec<String>>)>);
 
 impl Untracked {
-    /// If the contacts differ from those of the previous listing, the revision at which that began. `None` also if the
+    /// If the contacts differ from those of the previous listing, when that began. `None` also if the
     /// device is tracked, or the listing is outdated or the baseline.
-    pub(super) fn listed(&mut self, device: &DeviceId, contacts: &[Contact], began: Arrival) -> Option<Revision> {
+    pub(super) fn listed(&mut self, device: &DeviceId, contacts: &[Contact], began: Arrival) -> Option<Arrival> {
         let last = self.0.get_mut(device).filter(|(since, _)| since.at <= began.at)?;
         let mut uris = Vec::from_iter(contacts.iter().map(|contact| contact.uri.clone()));
         uris.retain(|uri| Driver::of_contact(uri).is_none());
         uris.sort_unstable();
         let (since, before) = mem::replace(last, (began, Some(uris.clone())));
-        (before? != uris).then_some(since.basis)
+        (before? != uris).then_some(since)
     }
 
     /// Notes that the bridge has deleted a contact.
@@ -124,12 +124,12 @@ mod tests {
         let (ann, start) = (DeviceId::new("ann").expect("valid"), Instant::now());
         let (a, b) = ("sip:a@h", "sip:b@h");
         let time = |n| Arrival {
-            basis: Revision(n),
+            basis: fed_core::ids::Revision(n),
             at: start + Duration::from_secs(n),
         };
         let list = |untracked: &mut Untracked, uri, n| {
             let contact = Contact::from_fields("ann", uri, &Fields(Vec::new()));
-            Some(untracked.listed(&ann, &[contact], time(n))?.0)
+            Some(untracked.listed(&ann, &[contact], time(n))?.basis.0)
         };
         let mut untracked = Untracked::default();
         assert_eq!(list(&mut untracked, a, 1), None, "tracked");

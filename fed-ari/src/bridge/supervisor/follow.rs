@@ -241,10 +241,10 @@ impl Supervisor {
                     MapEvent::Stopped => return BridgeFault::Map("the map has been stopped".into()),
                 },
                 _ = rounds.tick() => {
-                    let settled = self.registrations.is_settled().then(|| *followed.borrow());
+                    let settled = self.registrations.is_settled().then(|| (*followed.borrow(), Instant::now()));
                     // A round late: a killed Asterisk revives the contacts that were deleted in its last second.
-                    if let Some(revision) = std::mem::replace(&mut candidate, settled) {
-                        self.watermark.agreed(revision);
+                    if let Some((revision, at)) = std::mem::replace(&mut candidate, settled) {
+                        self.watermark.agreed(revision, at.into_std());
                     }
                 }
             }

@@ -68,6 +68,8 @@ pub(super) struct Stored {
     pub(super) since: Instant,
     /// The event of the REGISTER that set it.
     pub(super) registered: Option<Instant>,
+    /// When the contact did not exist yet.
+    pub(super) absent: Option<Instant>,
 }
 
 /// User agent and path.
@@ -116,6 +118,7 @@ impl ContactState {
         });
         Evidence {
             age_us: refreshed.or(stored.registered).map(|registered| micros(registered, at)),
+            max_age_us: stored.absent.map(|absent| micros(absent, at)),
             remaining_us,
         }
     }

@@ -61,8 +61,8 @@ pub(crate) struct Listing {
     pub(crate) contacts: Vec<Contact>,
     /// When reading began.
     pub(crate) started: Instant,
-    /// An unknown contact has registered after this revision: the sync watermark, or that of the previous poll.
-    pub(crate) after: Option<Revision>,
+    /// An unknown contact has registered after this: the sync watermark, or the previous poll.
+    pub(crate) after: Option<Arrival>,
     /// Whether this is a check, so that the local replica has caught up with the cluster since. A poll
     /// lists only PJSIP's contacts.
     pub(crate) is_check: bool,

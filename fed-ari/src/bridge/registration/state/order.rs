@@ -24,6 +24,8 @@ const LATEST_EVENT_US: i64 = 10_000_000;
 pub(crate) struct Evidence {
     /// Since its event.
     pub(crate) age_us: Option<i64>,
+    /// Since it was last known to be absent.
+    pub(crate) max_age_us: Option<i64>,
     /// Until the contact expires. Only PJSIP has it, and an earlier release does not report it.
     pub(crate) remaining_us: Option<i64>,
 }
@@ -67,7 +69,12 @@ pub(super) fn order(ours: Evidence, theirs: &Answer, is_same_agent: bool) -> Ord
         Some(lead) if lead < -margin => Ordering::Less,
         _ => Ordering::Equal,
     };
-    compare(by_lifetime, RESOLUTION_US).then(compare(by_age, 0))
+    let is_later = compare(difference(theirs.evidence.age_us, ours.max_age_us), 0).is_gt();
+    let is_earlier = compare(difference(theirs.evidence.max_age_us, ours.age_us), 0).is_lt();
+    is_later
+        .cmp(&is_earlier)
+        .then(compare(by_lifetime, RESOLUTION_US))
+        .then(compare(by_age, 0))
 }
 
 #[cfg(test)]
@@ -80,6 +87,7 @@ mod tests {
     fn the_later_register_wins_or_neither() {
         let evidence = |(age_ms, remaining_ms): (Option<i64>, Option<i64>)| Evidence {
             age_us: age_ms.map(|ms| ms * 1_000),
+            max_age_us: None,
             remaining_us: remaining_ms.map(|ms| ms * 1_000),
         };
         let dated = |age, remaining| (Some(age), Some(remaining));

@@ -52,9 +52,18 @@ pub(super) fn listed(step: &mut Step<'_>, listing: &Listing) {
             // Its event may have waited for a quorum, so the rivals are asked.
             apply(step, uri, found, hint, Claim::Standing);
         }
-        let contact = step.contact(uri);
-        if found.is_some() && (is_new || listing.is_check) {
-            contact.after = contact.after.or(listing.after);
+        let (map, contact) = (step.map, step.contact(uri));
+        if let Some(after) = listing
+            .after
+            .filter(|_| found.is_some() && (is_new || listing.is_check))
+        {
+            contact.after = contact.after.or(Some(after.basis));
+            // Unless the rivals left no room for it then, it may be an old contact that has been superseded since.
+            let is_newcomer =
+                is_new && map.binding(uri).is_none() && !map.has_room(uri, 0) && !map.has_rival_since(after.basis);
+            if let Some(stored) = contact.stored.as_mut().filter(|_| is_newcomer) {
+                stored.absent = Some(after.at);
+            }
         }
     }
 }
@@ -77,6 +86,7 @@ pub(super) fn apply(step: &mut Step<'_>, uri: &ContactUri, found: Option<&Contac
         expiry,
         since: now,
         registered: None,
+        absent: None,
     }));
     if let Some(Hint { arrival, .. }) = register {
         stored.registered = stored.registered.max(Some(arrival.at));

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant, SystemTime};
 use fed_core::{
     command::{Command, Expect, Reply},
     event::{Change, UnboundWhy},
-    ids::{ContactUri, DeviceId, NodeId, Revision, SessionId, UserId},
+    ids::{ContactUri, DeviceId, NodeId, SessionId, UserId},
     records::{self, Device, DigestCredentials, NodeState, User},
 };
 use futures::FutureExt;
@@ -88,8 +88,8 @@ pub(super) struct Node {
     pub(super) is_released_version: bool,
     queue: Queue,
     session: Option<SessionId>,
-    pub(super) watermark: Option<Revision>,
-    polled: Option<Revision>,
+    watermark: Option<Arrival>,
+    polled: Option<Arrival>,
     replica: MapSnapshot,
     changes: Box<dyn MapWatch>,
     pub(super) job: Option<Job>,
@@ -305,7 +305,10 @@ impl World {
                 let listing = Listing {
                     contacts: node.asterisk.list(now),
                     started: now.instant,
-                    after: node.polled.replace(node.replica.revision),
+                    after: node.polled.replace(Arrival {
+                        basis: node.replica.revision,
+                        at: now.instant,
+                    }),
                     is_check: false,
                 };
                 self.feed(n, Input::Listed(listing));
@@ -396,6 +399,11 @@ impl World {
                 Effect::RerouteCalls => {}
             }
         }
+    }
+
+    pub(super) fn record_watermark(&mut self, n: usize) {
+        let (basis, at) = (self.map.snapshot().revision, self.now(n).instant);
+        self.nodes[n].watermark = Some(Arrival { basis, at });
     }
 
     fn update_aor(&mut self, n: usize) {

@@ -150,7 +150,7 @@ fn two_phones_of_a_device_move_independently() {
 fn a_move_whose_events_are_lost_with_the_link_is_found() {
     for_all_seeds(1, |run| {
         run.world.settle();
-        run.world.nodes[1].watermark = Some(run.world.map.snapshot().revision);
+        run.world.record_watermark(1);
         for contact in ('b'..).take(1 + run.below(4)) {
             run.register(1, contact);
             if run.below(2) == 0 {

@@ -228,6 +228,11 @@ const ORDERS: &[(&str, &str, &str)] = &[
         "1b",
     ),
     (
+        "a move to a stopped node wins with a shorter interval",
+        "1 +b settle wait:45000 0 watermark stop short wait:3000 +a start",
+        "0a",
+    ),
+    (
         "a move survives any number of failed proposals",
         "1 +b settle wait:3000 0 +a events fail:12",
         "0a",

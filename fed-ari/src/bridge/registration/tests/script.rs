@@ -39,7 +39,7 @@ fn run(max_contacts: u8, (name, script, jobs, registered): &Case) -> Option<Stri
             "heal" => must(&[Move::Heal]),
             "|" => from = world.trace.len(),
             "settle" => world.settle(),
-            "watermark" => world.nodes[n].watermark = Some(world.map.snapshot().revision),
+            "watermark" => world.record_watermark(n),
             "events" => while play(&[Move::Event]) {},
             "replicate" => while play(&[Move::Replicate]) {},
             "run" => while play(&[Move::Work]) {},
