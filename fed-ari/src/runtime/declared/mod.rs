@@ -10,6 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use serde_json::json;
 use tokio::time::sleep;
 
 pub(crate) use self::plan::{Declaration, Item, Objects, Options, Part};
@@ -34,6 +35,19 @@ pub(crate) struct Owner {
     pub(crate) name: fn(&Item) -> String,
 }
 
+impl Owner {
+    fn seals(self) -> String {
+        format!("{}_READ", self.inventory)
+    }
+}
+
+/// The digests of an item and of what Asterisk returns for it.
+fn seal(item: &Item, objects: &[Option<Fields>]) -> [String; 2] {
+    let fields = Vec::from_iter(objects.iter().flatten().flat_map(Fields::iter));
+    let [item, fields] = [json!(item), json!(fields)].map(|value| md5_hex(&value.to_string()));
+    [format!("&{}=", &item[..8]), fields[..8].to_owned()]
+}
+
 /// What a reconciliation has changed.
 #[derive(Default)]
 pub(crate) struct Changes {
@@ -45,8 +59,10 @@ pub(crate) struct Changes {
 pub(crate) struct Reconciler {
     owner: Owner,
     written: Vec<Item>,
-    /// What Asterisk returned for an item when it was first read.
+    /// What Asterisk returned for each intact item.
     read_back: BTreeMap<Item, Vec<Option<Fields>>>,
+    /// The [`seal`] of each of those, as another global variable holds it for the next fed-node.
+    seals: String,
     next_to_verify: usize,
     failed: BTreeMap<Item, (Instant, AriError)>,
 }
@@ -80,6 +96,7 @@ impl Reconciler {
             owner,
             written: serde_json::from_str(&ari.get_global(owner.inventory).await?).unwrap_or_default(),
             read_back: BTreeMap::new(),
+            seals: ari.get_global(&owner.seals()).await?,
             next_to_verify: 0,
             failed: BTreeMap::new(),
         })
@@ -128,8 +145,13 @@ impl Reconciler {
                     Err(error) => drop(self.failed.insert(item, (Instant::now(), error))),
                 },
             }
-            ari.set_global(self.owner.inventory, &serde_json::json!(self.written).to_string())
+            ari.set_global(self.owner.inventory, &json!(self.written).to_string())
                 .await?;
+        }
+        let seals = String::from_iter(self.read_back.iter().flat_map(|(item, objects)| seal(item, objects)));
+        if seals != self.seals {
+            ari.set_global(&self.owner.seals(), &seals).await?;
+            self.seals = seals;
         }
         ari.set_declared(self.owner.inventory, self.expected(wanted));
         Ok(changes)
@@ -158,7 +180,13 @@ impl Reconciler {
         let items = Vec::from_iter(self.written.iter().filter(|item| wanted.contains_key(*item)).cloned());
         let turn = items.iter().cycle().skip(self.next_to_verify % items.len().max(1));
         self.next_to_verify = self.next_to_verify.wrapping_add(VERIFIED_AT_ONCE);
-        for item in turn.take(VERIFIED_AT_ONCE.min(items.len())) {
+        // All at first, while the seals are still those of the previous fed-node.
+        let most = if self.read_back.is_empty() {
+            usize::MAX
+        } else {
+            VERIFIED_AT_ONCE
+        };
+        for item in turn.take(most.min(items.len())) {
             let Some(found) = self.read(ari, item).await? else {
                 continue;
             };
@@ -166,7 +194,13 @@ impl Reconciler {
                 .iter()
                 .zip(&found)
                 .any(|(kind, found)| found.is_none() && is_declared(&wanted[item], *kind));
-            if is_missing || *self.read_back.entry(item.clone()).or_insert_with(|| found.clone()) != found {
+            let [key, digest] = seal(item, &found);
+            let is_changed = self
+                .seals
+                .split_once(&key)
+                .is_some_and(|(_, rest)| !rest.starts_with(&digest));
+            self.read_back.insert(item.clone(), found);
+            if is_missing || is_changed {
                 let name = (self.owner.name)(item);
                 tracing::warn!("reverting a change made directly in Asterisk: {:?} {name}", item.0);
                 self.forget(item);

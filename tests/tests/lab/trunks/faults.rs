@@ -7,13 +7,14 @@ use fed_tests::eventually;
 use fed_tests::lab::Lab;
 
 use crate::runner::{Case, full, gate};
-use crate::support::carrier::{PASSWORD, Public, Scripted, contains, did, has_global, password, route};
+use crate::support::carrier::{PASSWORD, Public, Scripted, contains, did, has_global, password, route, talk};
 use crate::support::{DEADLINE, Roles, kill_server, restore};
 use crate::topologies::OFFICE;
 
 pub(crate) fn cases() -> Vec<Case> {
     vec![
         full(&OFFICE).once(an_outside_party_is_called_back_only_if_enabled),
+        full(&OFFICE).once(a_returning_node_reverts_a_change_to_a_trunk_and_leaves_the_others),
         full(&OFFICE).serial(drift_names_a_deleted_trunk_until_it_is_repaired),
         gate(&OFFICE)
             .once(emergency_calls_use_the_own_site_without_a_quorum_and_without_fed_node)
@@ -172,5 +173,31 @@ fn drift_names_a_deleted_trunk_until_it_is_repaired(t: &Roles<'_>) -> Result<()>
     })?;
     eventually(DEADLINE, || t.run("drift"))?;
     ensure!(t.near.asterisk.ari("GET", &path)?.0 == 200, "no drift, and no trunk");
+    Ok(())
+}
+
+fn a_returning_node_reverts_a_change_to_a_trunk_and_leaves_the_others(lab: &mut Lab) -> Result<()> {
+    for at in [0, 1] {
+        let t = &Roles::new(lab, at, 2);
+        let (provider, ann) = (Scripted::new(t, &[t.near], "")?, t.user("ann", t.far, "")?);
+        let number = did(t, &format!("--to {}", ann.number))?;
+        let path = format!(
+            "/asterisk/config/dynamic/res_pjsip/endpoint/fed-line-{}",
+            provider.trunk
+        );
+        let host = &mut lab.hosts[at];
+        host.node_mut()?.kill()?;
+        host.asterisk.ari("DELETE", &path)?;
+        ensure!(
+            host.asterisk.ari("PUT", &path)?.0 == 200,
+            "no endpoint with the defaults"
+        );
+        restore(lab)?;
+        let host = &lab.hosts[at];
+        eventually(DEADLINE, || contains(&host.asterisk.ari("GET", &path)?.1, r#""fed-"#))?;
+        talk(provider.phone.call(host.sip(), &number)?, &provider.phone, &ann.phone)?;
+        let log = host.node()?.said()?;
+        ensure!(log.matches("reverting a change").count() == 1, "{log}");
+    }
     Ok(())
 }
