@@ -20,6 +20,7 @@ pub(crate) fn cases() -> Vec<Case> {
         gate(&DRAIN).once(only_a_token_or_an_enrolment_gets_a_file_also_without_a_quorum),
         gate(&DRAIN).once(vendors::each_desk_phone_registers_with_what_it_fetches_and_is_told_of_changes),
         full(&DRAIN).once(a_drained_server_stays_listed_for_a_poly_until_it_has_moved),
+        full(&DRAIN).once(a_lock_out_ends_a_registration_while_provisioning_is_off),
         full(&DRAIN).once(a_returning_node_ends_the_registration_of_a_phone_that_was_locked_out),
         gate(&DRAIN).once(a_new_phone_goes_to_its_sites_server).owning("annex"),
         full(&DRAIN)
@@ -270,4 +271,19 @@ fn a_drained_server_stays_listed_for_a_poly_until_it_has_moved(lab: &mut Lab) ->
         run(lab, "node undrain h3")?;
         run(lab, &format!("phone remove {mac} --yes")).map(drop)
     })
+}
+
+fn a_lock_out_ends_a_registration_while_provisioning_is_off(lab: &mut Lab) -> Result<()> {
+    let (id, mac) = (lab.name("lost"), "00156500aa09");
+    lab.own(mac);
+    lab.add_user(0, &id, &[])?;
+    let _lost = lab.registered(&id, Transport::Udp, 1)?;
+    run(lab, &format!("phone add {mac} --vendor snom --device {id}"))?;
+    run(lab, &format!("phone lock-out {mac} --yes"))?;
+    eventually(DEADLINE, || {
+        let contacts = lab.hosts[1].asterisk.contacts()?;
+        ensure!(contacts.iter().all(|(aor, _)| *aor != id), "{contacts:?}");
+        Ok(())
+    })?;
+    run(lab, &format!("phone remove {mac} --yes")).map(drop)
 }

@@ -13,7 +13,7 @@ use fed_core::features::desk::DeskLogin;
 use fed_core::features::phone::{Phone, Provisioning};
 use fed_core::features::site::{Location, Site, address_of};
 use fed_core::ids::{DeviceId, NodeId, UserId};
-use fed_core::kinds::{DeviceOptions, Domain, FeatureCodes, Kind, Profile, RecordChange};
+use fed_core::kinds::{DeviceOptions, Domain, FeatureCodes, Kind, Profile, RecordChange, Schema};
 use fed_core::map::MapView;
 use fed_core::records::Binding;
 use parking_lot::Mutex;
@@ -109,11 +109,10 @@ impl Known {
         nodes: &[NodeId],
     ) -> Result<Vec<Notice>, Fault> {
         let (view, mut notices) = (snapshot.view(), Vec::new());
-        let Some(service) = account::service(&view)? else {
+        let service = account::service(&view)?;
+        if service.is_none() {
             self.phones.clear();
-            self.secrets.clear();
-            return Ok(notices);
-        };
+        }
         let deleted = std::mem::take(&mut stale.deleted);
         if !deleted.is_empty() {
             let orphans = self
@@ -128,6 +127,7 @@ impl Known {
                 self.secrets.remove(mac);
             }
         }
+        let changed = stale.phones.clone();
         for device in stale.devices(&view)? {
             let Some(mac) = Phone::of_device(&view, &device)? else {
                 continue;
@@ -138,12 +138,21 @@ impl Known {
             // Without its token, a phone cannot fetch a new password: it is locked out, and must get no more calls.
             let secrets = [&phone.value.url_token, &phone.value.password].map(|secret| self.hasher.hash_one(secret));
             let before = self.secrets.insert(mac.clone(), secrets);
-            if before.is_some_and(|[token, password]| token != secrets[0] && password != secrets[1]) {
+            // It was added and locked out since the last pass.
+            let is_locked = phone
+                .value
+                .password
+                .as_ref()
+                .is_some_and(|of| of.starts_with(Phone::LOCKED));
+            if before.map_or(is_locked && changed.contains(&mac), |[token, password]| {
+                token != secrets[0] && password != secrets[1]
+            }) {
                 let bindings = view.bindings_of(&device)?.into_iter().map(|binding| binding.value);
                 let own = bindings.filter(|binding| nodes.contains(&binding.node));
                 notices.extend(own.map(|of| (of.node, of.device, of.contact.to_string(), UNREGISTER)));
                 self.phones.remove(&mac);
             }
+            let Some(service) = &service else { continue };
             // A phone that has been given another device is still registered as the old one.
             let (hash, registered) = self.phones.get(&mac).cloned().unzip();
             let live = |device| {
@@ -158,7 +167,7 @@ impl Known {
             let address = binding
                 .as_ref()
                 .and_then(|binding| address_of(binding.contact.as_str()));
-            let Ok(account) = Account::read(&view, &service, (&mac, phone.value), address) else {
+            let Ok(account) = Account::read(&view, service, (&mac, phone.value), address) else {
                 continue;
             };
             let new = self.hasher.hash_one(&account);
@@ -179,8 +188,8 @@ pub(super) async fn run(services: &Services) {
     let follow = async {
         loop {
             let from = port.applied();
-            if matches!(account::service(&port.local().view()), Ok(None))
-                && port.watch_only(from, of_kinds(&[Provisioning::NAME])).next().await == MapEvent::Stopped
+            if port.local().view().record_count(Schema::of::<Phone>()) == Ok(0)
+                && port.watch_only(from, of_kinds(&[Phone::NAME])).next().await == MapEvent::Stopped
             {
                 return;
             }
