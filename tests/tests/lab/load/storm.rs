@@ -382,7 +382,12 @@ fn nodes_agree(lab: &Lab, storm: &Storm) -> Result<()> {
         for host in &lab.hosts {
             // Concurrent lookups share their linearizable reads.
             for users in users.chunks(users.len().div_ceil(8).max(1)) {
-                asked.push(scope.spawn(move || host.expect_all_located(users.iter().copied())));
+                // Together they stay within the redirect server's limit of 2,000 requests a second.
+                let paced = users
+                    .iter()
+                    .copied()
+                    .inspect(|_| thread::sleep(Duration::from_millis(4)));
+                asked.push(scope.spawn(move || host.expect_all_located(paced)));
             }
         }
         asked
