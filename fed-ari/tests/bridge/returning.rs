@@ -162,6 +162,20 @@ async fn a_restarted_asterisk_has_every_device_before_the_node_serves() {
     }
     site.up().await;
     site.agrees().await;
+    let is_marker = |path: &str| path.ends_with("variable=FED_NUMBERS_LOADED&value=1");
+    until("the standby loader may stop", || {
+        site.sim.requests().iter().any(|request| is_marker(&request.path))
+    })
+    .await;
+    let requests = site.sim.requests();
+    let last_endpoint = requests
+        .iter()
+        .rposition(|request| request.method == "PUT" && request.path.contains("/endpoint/u"));
+    let marker = requests.iter().position(|request| is_marker(&request.path));
+    assert!(
+        last_endpoint.is_some() && marker > last_endpoint,
+        "{marker:?} before {last_endpoint:?}"
+    );
 }
 
 /// Each aor that is created, also the probe that paces them, costs Asterisk a scan of all endpoints.
