@@ -26,6 +26,8 @@ use crate::{
 const LOADING: &str = "FED_STANDBY";
 /// The result of `fed-standby-check`, after its extension.
 const CHECKED: &str = "FED_STANDBY_CHECK";
+/// A variable that nothing reads.
+const PROBE: &str = "FED_STANDBY_PROBE";
 const LONGEST_LOAD_S: u64 = 600;
 const POLL: Duration = Duration::from_millis(250);
 
@@ -36,6 +38,8 @@ pub(crate) const GLOBALS: &str = "routes.conf";
 #[derive(Clone, Copy)]
 pub(crate) enum Part {
     Routes,
+    /// Asterisk loads it whenever it loads the trunks.
+    Bans,
     Trunks,
     Objects,
 }
@@ -44,6 +48,7 @@ impl Part {
     fn file(self) -> &'static str {
         match self {
             Self::Routes => "1-routes.http",
+            Self::Bans => "2-bans.http",
             Self::Trunks => "2-trunks.http",
             Self::Objects => "3-objects.http",
         }
@@ -53,6 +58,7 @@ impl Part {
     pub(crate) fn marker(self) -> &'static str {
         match self {
             Self::Routes => "FED_ROUTES_LOADED",
+            Self::Bans => PROBE,
             Self::Trunks => "FED_TRUNKS_LOADED",
             Self::Objects => NUMBERS_LOADED,
         }
@@ -78,7 +84,7 @@ impl Requests {
             authorization: BASE64.encode(account.as_bytes()),
             texts: Vec::new(),
         };
-        (0..2).for_each(|_| requests.set_global("FED_STANDBY_PROBE", ""));
+        (0..2).for_each(|_| requests.set_global(PROBE, ""));
         requests
     }
 

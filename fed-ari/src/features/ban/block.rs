@@ -15,6 +15,7 @@ use fed_core::{
 };
 use ipnet::IpNet;
 use parking_lot::Mutex;
+use serde_json::json;
 
 use super::exempt::{Exempt, Known, registered};
 use crate::{
@@ -25,6 +26,7 @@ use crate::{
         declared::{Declaration, Owner, Part, Reconciler, item},
         link,
     },
+    standby::{self, Requests, Standby},
 };
 
 const BANNED: &str = "fed-banned";
@@ -71,6 +73,20 @@ fn declare(addresses: &BTreeSet<IpAddr>) -> Declaration {
         add(Part::Identify, &number.to_string(), ObjectType::Identify, &identify);
     }
     wanted
+}
+
+/// The requests that create the same objects, which a returning fed-node therefore keeps.
+fn requests(ari: &AriClient, wanted: &Declaration) -> Requests {
+    let mut requests = Requests::new(ari);
+    requests.set_global(OWNER.inventory, &json!(Vec::from_iter(wanted.keys())).to_string());
+    for (item, alternatives) in wanted {
+        for (kind, options) in alternatives.iter().flatten() {
+            if let Some(kind) = kind {
+                requests.put(kind.as_str(), &(OWNER.name)(item), options);
+            }
+        }
+    }
+    requests
 }
 
 /// Deletes the two lists of an earlier release, from the last part to the first so that an interruption leaves no gap.
@@ -145,11 +161,15 @@ pub(super) async fn enforce(services: &Services, ari: &AriClient) -> Result<(), 
         }
         let blocked = services.state::<Blocked>();
         blocked.0.lock().extend(&addresses);
-        objects.require(ari, &declare(&addresses)).await?;
+        let wanted = declare(&addresses);
+        objects.require(ari, &wanted).await?;
         if std::mem::take(&mut is_first) {
             delete_released_lists(ari).await?;
         }
         *blocked.0.lock() = addresses;
+        if let Some(saved) = Standby::of(ari) {
+            saved.save(standby::Part::Bans, requests(ari, &wanted)).await;
+        }
         let matters = |change: &_| Follower::is_of(change, &[Ban::NAME, BanPolicy::NAME, Site::NAME]);
         if !follower.next(wait, matters).await {
             return Ok(());

@@ -420,7 +420,7 @@ fn doctor_has_asterisk_try_the_standby_configuration(t: &Roles<'_>) -> Result<()
 }
 
 /// Waits until the server's standby configuration contains `text`.
-fn is_saved(host: &Host, text: &str) -> Result<()> {
+pub(crate) fn is_saved(host: &Host, text: &str) -> Result<()> {
     let folder = host.asterisk.realtime_folder().join("standby");
     eventually(DEADLINE, || {
         // Not the file that is still being written, which Asterisk would not load.
