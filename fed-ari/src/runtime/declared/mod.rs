@@ -145,16 +145,25 @@ impl Reconciler {
                     Err(error) => drop(self.failed.insert(item, (Instant::now(), error))),
                 },
             }
-            ari.set_global(self.owner.inventory, &json!(self.written).to_string())
-                .await?;
+            self.save_inventory(ari).await?;
+        }
+        // A reload with `clearglobalvars` removes both variables, but no object.
+        let is_cleared = !self.written.is_empty() && ari.get_global(self.owner.inventory).await?.is_empty();
+        if is_cleared {
+            self.save_inventory(ari).await?;
         }
         let seals = String::from_iter(self.read_back.iter().flat_map(|(item, objects)| seal(item, objects)));
-        if seals != self.seals {
+        if is_cleared || seals != self.seals {
             ari.set_global(&self.owner.seals(), &seals).await?;
             self.seals = seals;
         }
         ari.set_declared(self.owner.inventory, self.expected(wanted));
         Ok(changes)
+    }
+
+    async fn save_inventory(&self, ari: &AriClient) -> Result<(), AriError> {
+        ari.set_global(self.owner.inventory, &json!(self.written).to_string())
+            .await
     }
 
     /// What the drift check compares. The state of a registration is its trunk's.

@@ -8,9 +8,10 @@ use fed_tests::eventually;
 use fed_tests::lab::{Host, Lab, Namespace, password_of};
 use fed_tests::phone::{Phone, Transport};
 
+use crate::emergency::is_saved;
 use crate::runner::{Case, gate};
-use crate::support::carrier::{Scripted, applied, contains, did, talk};
-use crate::support::{DEADLINE, Roles, User};
+use crate::support::carrier::{Scripted, applied, contains, did, has_global, talk};
+use crate::support::{DEADLINE, Roles, User, restore};
 use crate::topologies::OFFICE;
 
 pub(crate) fn cases() -> Vec<Case> {
@@ -18,6 +19,8 @@ pub(crate) fn cases() -> Vec<Case> {
         gate(&OFFICE).once(a_guesser_is_banned_everywhere_until_the_ban_is_lifted_or_ends),
         gate(&OFFICE).once(offices_providers_and_by_choice_udp_sources_are_not_banned),
         gate(&OFFICE).once(an_address_that_has_only_authenticated_earlier_can_be_banned),
+        gate(&OFFICE).once(a_ban_outlasts_a_restart_without_fed_node),
+        gate(&OFFICE).once(a_ban_is_lifted_after_the_global_variables_were_cleared),
         gate(&OFFICE).both(a_phone_of_asterisks_own_files_is_not_cut_off_by_its_neighbour),
         gate(&OFFICE)
             .once(thousands_of_listed_addresses_are_blocked_and_leave_room_for_automatic_bans)
@@ -147,6 +150,52 @@ fn an_address_that_has_only_authenticated_earlier_can_be_banned(lab: &mut Lab) -
     (0..LIMIT).try_for_each(|_| place.guess(&ann, t.far, Transport::Udp))?;
     place.wait_served(t, &ann, false)?;
     t.run(&format!("ban remove {} --yes", place.1)).map(drop)
+}
+
+/// Removes the ban while some fed-nodes are down, which must lift it when they return.
+fn lift_before_the_return(lab: &mut Lab, place: &Place, user: &User) -> Result<()> {
+    let remove = ["ban", "remove", &place.1.to_string(), "--yes"];
+    eventually(DEADLINE, || lab.hosts[0].node()?.run(&remove))?;
+    restore(lab)?;
+    place.wait_served(&Roles::new(lab, 0, 1), user, true)
+}
+
+fn a_ban_outlasts_a_restart_without_fed_node(lab: &mut Lab) -> Result<()> {
+    for at in [1, 2] {
+        let t = &Roles::new(lab, 0, at);
+        let (ann, place) = (t.offline_user("ann", "")?, Place::new(t, lab.free_octet())?);
+        t.run(&format!("ban add {}", place.1))?;
+        place.wait_served(t, &ann, false)?;
+        is_saved(t.far, &format!("{}/32", place.1))?;
+        if at == 1 {
+            is_saved(t.far, &ann.id)?;
+        }
+        let host = &mut lab.hosts[at];
+        host.node_mut()?.kill()?;
+        host.asterisk.kill()?;
+        host.restart_asterisk()?;
+        let server = host.sip();
+        has_global(host, "FED_TRUNKS_LOADED", "1")?;
+        eventually(DEADLINE, || ann.phone.register(server))?;
+        let banned = place.phone(&ann, &password_of(&ann.id), Transport::Udp)?;
+        ensure!(banned.register(server).is_err(), "{} has forgotten the ban", host.name);
+        lift_before_the_return(lab, &place, &ann)?;
+    }
+    Ok(())
+}
+
+fn a_ban_is_lifted_after_the_global_variables_were_cleared(lab: &mut Lab) -> Result<()> {
+    let t = &Roles::new(lab, 0, 1);
+    let (ann, place) = (t.offline_user("ann", "")?, Place::new(t, lab.free_octet())?);
+    t.run(&format!("ban add {}", place.1))?;
+    place.wait_served(t, &ann, false)?;
+    has_global(t.far, "FED_BANS", "Identify")?;
+    t.far
+        .asterisk
+        .ari("POST", "/asterisk/variable?variable=FED_BANS&value=")?;
+    has_global(t.far, "FED_BANS", "Identify").context("not written again")?;
+    lab.hosts[1].node_mut()?.kill()?;
+    lift_before_the_return(lab, &place, &ann)
 }
 
 fn a_phone_of_asterisks_own_files_is_not_cut_off_by_its_neighbour(t: &Roles<'_>) -> Result<()> {
