@@ -10,6 +10,7 @@ use super::director::Director;
 use super::done::{Done, names};
 use super::journal::Entry;
 use super::roles::Roles;
+use crate::disk::Fault;
 use crate::plan::{Cover, Selector};
 use crate::process::Access;
 
@@ -79,7 +80,39 @@ impl Director<'_> {
                 ));
                 break;
             }
+            self.restore_quorum()?;
             self.wait_until(Instant::now() + Duration::from_millis(200))?;
+        }
+        Ok(())
+    }
+
+    /// Plans count on all nodes voting, which they do not during a promotion. If a failed disk has therefore cost the
+    /// quorum, it is repaired. A quorum that runs must elect a leader without help.
+    fn restore_quorum(&mut self) -> Result<(), RunFailure> {
+        let members = self.arena.members().into_iter();
+        let (running, stopped): (Vec<_>, Vec<_>) =
+            members.partition(|node| self.arena.nodes[*node].process.is_running());
+        let ids = Vec::from_iter(running.iter().map(|node| self.id_of(*node)));
+        let ask = |node: &usize| voter_groups(self.arena.nodes[*node].process.access());
+        let groups = running.iter().find_map(|node| self.runtime.block_on(ask(node)));
+        let is_lost = |group: &Vec<u64>| 2 * group.iter().filter(|id| ids.contains(id)).count() <= group.len();
+        let Some(lost) = groups.into_iter().flatten().find(is_lost) else {
+            return Ok(());
+        };
+        for node in stopped {
+            let failed = &self.arena.nodes[node];
+            if let Some(disk) = failed.disk.as_ref().filter(|_| failed.may_end) {
+                disk.set_fault(Fault::default());
+                self.arena.start_node(node)?;
+                self.journal.write(Entry::Seen {
+                    at_ns: self.journal.now_ns(),
+                    words: format!(
+                        "of the voters {lost:?} only {ids:?} ran; n{} got a sound disk",
+                        node + 1
+                    ),
+                    cover: Vec::new(),
+                });
+            }
         }
         Ok(())
     }
@@ -178,6 +211,13 @@ impl Director<'_> {
             words,
         });
     }
+}
+
+async fn voter_groups(address: Access) -> Option<Vec<Vec<u64>>> {
+    let mut connection = connect(&address).await?;
+    let status = tokio::time::timeout(Duration::from_secs(1), connection.status(pb::StatusRequest {}));
+    let groups = status.await.ok()?.ok()?.into_inner().voter_groups;
+    Some(Vec::from_iter(groups.into_iter().map(|group| group.ids)))
 }
 
 async fn ask_to_remove(address: Access, id: u64) -> Result<(), String> {
