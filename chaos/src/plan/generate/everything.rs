@@ -136,7 +136,7 @@ fn one_bad_disk(script: &mut Script) {
             torn: script.random.chance(50),
         },
         2 => bad(Fault {
-            capacity: 64 << 10,
+            capacity: 4 << 10,
             ..Fault::default()
         }),
         3 => bad(Fault {
