@@ -16,6 +16,7 @@ pub use crate::{
     },
     live::{Fact, Kind as FactKind, Outcome, Party},
     metrics::Metric,
+    runtime::reload::reload_module,
     runtime::{
         calls::feed::{Batch, Cursor},
         disk::{DiskBudget, DiskUse, Space},

@@ -28,6 +28,7 @@ use super::{
     dirty::Dirty,
     link::Written,
     publisher::{Account, Publisher},
+    reload::reload_module,
 };
 use crate::{
     ami::{Action, Ami, AmiError, Packet},
@@ -160,7 +161,7 @@ pub(super) async fn run(
                 worker.observe(&event);
                 continue;
             }
-                        Some(login) = logins.recv() => {
+            Some(login) = logins.recv() => {
                 subscribing.extend(worker.lit_by(login.get("AccountID"))?.map(|user| sleep(SUBSCRIBED).map(|()| user)));
                 continue;
             }
@@ -213,7 +214,7 @@ pub(super) async fn run(
         // Only a reload makes Asterisk notice an endpoint's changed `mailboxes`. It notifies nobody; republishing does.
         if subscribed {
             let _complete = ari.lock_listing().await;
-            ari.reload_module("res_pjsip_mwi.so").await?;
+            reload_module(ari, "res_pjsip_mwi.so").await?;
         }
         for device in due {
             tokio::task::consume_budget().await;

@@ -26,6 +26,7 @@ mod presence;
 mod publisher;
 mod readers;
 mod recent;
+pub(crate) mod reload;
 mod restart;
 pub(crate) mod retry;
 mod spool;

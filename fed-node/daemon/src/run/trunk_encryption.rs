@@ -10,6 +10,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use fed_ari::client::AriClient;
 use fed_ari::port::{MapEvent, MapPort};
+use fed_ari::services::reload_module;
 use fed_ari::trunk_encryption::{self, CA_FILE, FOLDER, IDENTITY_FILE, TRANSPORT_FILE, transport_id};
 use fed_core::event::Change;
 use fed_node_base::address::Address;
@@ -102,7 +103,7 @@ impl TrunkEncryption {
             self.retry_at = Some(Instant::now() + RETRY_INTERVAL);
             // Asterisk skips the reload unless a configuration file is newer.
             folder.write(TRANSPORT_FILE, &transport)?;
-            self.client.reload_module("res_pjsip.so").await?;
+            reload_module(&self.client, "res_pjsip.so").await?;
             if self.client.has_transport(&transport_id(port)).await? {
                 self.retry_at = None;
             }

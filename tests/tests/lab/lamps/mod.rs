@@ -1,6 +1,7 @@
 //! Busy lamps and message lamps.
 
 pub(crate) mod interest;
+mod reloads;
 
 use std::fs;
 
@@ -11,7 +12,7 @@ use fed_tests::phone::Behaviour;
 
 use crate::runner::{Case, at_edge, full, gate};
 use crate::support::{DEADLINE, Roles, append_config, in_roles, restore};
-use crate::topologies::OFFICE;
+use crate::topologies::{OFFICE, PAIR};
 
 pub(crate) fn cases() -> Vec<Case> {
     vec![
@@ -23,6 +24,9 @@ pub(crate) fn cases() -> Vec<Case> {
         full(&OFFICE).once(presence_expires_and_returns_with_its_node),
         full(&OFFICE)
             .once(lamps_work_where_ami_allows_one_login_for_each_user)
+            .consuming(),
+        full(&PAIR)
+            .once(reloads::a_reload_during_that_of_the_lamps_takes_effect)
             .consuming(),
     ]
 }

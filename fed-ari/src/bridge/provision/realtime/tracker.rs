@@ -36,6 +36,7 @@ use crate::{
         tables::{self, RowKey},
     },
     render::{is_ours, redirect_aor},
+    runtime::reload::reload_module,
 };
 
 /// Devices that are tracked at once. Asterisk loads all their endpoints for each of their aors.
@@ -201,7 +202,7 @@ impl Tracker {
         if !confirmed || !self.touch(&[CANARY.to_owned()]).await? {
             tracing::warn!("Asterisk raises no events for some realtime devices; reloading res_pjsip");
             // Retrying the batch would skip the resync if the events have returned meanwhile.
-            while let Err(error) = self.client.reload_module("res_pjsip.so").await {
+            while let Err(error) = reload_module(&self.client, "res_pjsip.so").await {
                 tracing::warn!(%error, "failed to reload res_pjsip; retrying");
                 sleep(RETRY).await;
             }
