@@ -52,6 +52,9 @@ pub const PEERS: &str = "fed-peers";
 /// Endpoint and aor by which it is told whether Asterisk keeps up with a crowd of new devices; there only meanwhile.
 pub const PULSE: &str = "fed-pulse";
 
+/// The scratch endpoint whose deletion shows that Asterisk has processed the endpoints before it.
+pub(crate) const BARRIER: &str = "fed-barrier";
+
 /// The scratch endpoint and aor on which profile options are tried. They exist only during a probe.
 pub(crate) const PROBE: &str = "fed-probe";
 
@@ -140,7 +143,7 @@ pub fn identify(trunk: &str) -> String {
 /// restart of fed-node, as Asterisk does not tell a pushed endpoint from one of its files.
 pub fn is_ours(endpoint: &str, aors: &str) -> bool {
     let redirect = redirect_aor(endpoint);
-    [PEERS, PULSE, PROBE].contains(&endpoint)
+    [PEERS, PULSE, PROBE, BARRIER].contains(&endpoint)
         || endpoint.starts_with(TRUNK_PREFIX)
         || aors.split(',').any(|aor| aor.trim() == redirect)
 }

@@ -178,6 +178,24 @@ async fn a_restarted_asterisk_has_every_device_before_the_node_serves() {
     );
 }
 
+/// Asterisk raises no contact event for an endpoint that it has not processed yet.
+#[tokio::test]
+async fn a_register_is_found_while_asterisk_is_behind_with_new_endpoints() {
+    let (map, mut site) = office(0).await;
+    site.stop().await;
+    site.sim.restart().await.expect("restarts");
+    site.sim.lose_events(true);
+    // The barrier fails, so only time can pass it.
+    site.sim
+        .fail_next_of("DELETE /asterisk/config/dynamic/res_pjsip/endpoint/fed-barrier", 400);
+    site.settle = Duration::from_secs(1);
+    site.start_looking_again(NEVER);
+    site.when("a session", |status| status.session.is_some()).await;
+    site.register("u000", &contact("u000"));
+    site.up().await;
+    assert_eq!(places(&map, "u000"), [(1, contact("u000"))]);
+}
+
 /// Each aor that is created, also the probe that paces them, costs Asterisk a scan of all endpoints.
 #[tokio::test]
 async fn a_change_to_all_users_creates_no_aor() {

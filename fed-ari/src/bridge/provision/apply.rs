@@ -77,6 +77,8 @@ pub(crate) struct Applied {
     pub(crate) faults: Vec<BridgeFault>,
     /// Aors that were written: registrations that Asterisk keeps in its database come back with them, and are not told of.
     pub(crate) aors: Vec<String>,
+    /// How many endpoints were created. One that is recreated waits for Asterisk by itself.
+    new_endpoints: usize,
     /// More was asked for before the first endpoint of many was written: none was, and the same has to be asked for again together with that.
     pub(crate) interrupted: bool,
     /// The objects that were looked at; `None` for all there are.
@@ -84,6 +86,11 @@ pub(crate) struct Applied {
 }
 
 impl Applied {
+    /// Whether Asterisk may need a long time for the new endpoints. `is_behind` is true if it already does for others.
+    pub(crate) fn delays_events(&self, is_behind: bool) -> bool {
+        self.new_endpoints > if is_behind { 0 } else { MANY_SCOPES }
+    }
+
     /// True where this says anew how an object is.
     pub(crate) fn covers(&self, kind: &str, id: &str) -> bool {
         self.looked_at
@@ -346,6 +353,10 @@ impl Applier {
             if many > MANY_SCOPES && kind == ObjectType::Endpoint && waits(kind) {
                 applied.interrupted = true;
                 break;
+            }
+            if kind == ObjectType::Endpoint {
+                let is_new = |action: &&Action| !actual.objects.contains_key(&action.key());
+                applied.new_endpoints += phase.iter().filter(is_new).count();
             }
             let results = if many > MANY_SCOPES && kind == ObjectType::Aor {
                 let (results, rest) = self.perform_in_steps(phase, actual, waits).await;

@@ -9,6 +9,7 @@ use super::{database::Database, read};
 use crate::{
     bridge::{blocking, registration::drift::DriftError},
     client::{AriClient, Capabilities, Fields, IN_BULK, ObjectType},
+    names::BARRIER,
     plan::{differing, left_out},
     port::MapPort,
     render::{
@@ -187,7 +188,7 @@ async fn once(port: &dyn MapPort, client: &AriClient, target: &Target) -> Result
     for endpoint in listed {
         let key = (ObjectType::Endpoint, endpoint.resource);
         // Scratch endpoints exist only during a write.
-        if endpoints.contains(&key) || key.1 == PULSE || key.1 == PROBE {
+        if endpoints.contains(&key) || [PULSE, PROBE, BARRIER].contains(&key.1.as_str()) {
             continue;
         }
         if read::is_federation_endpoint(client, &key.1).await? {

@@ -2,6 +2,7 @@
 
 pub(super) mod apply;
 pub(super) mod backpressure;
+pub(super) mod barrier;
 pub(super) mod database;
 pub(super) mod dns;
 pub(super) mod drift;

@@ -184,11 +184,6 @@ impl Applying {
     /// Writes these, and sees to it that this bridge is told of what registers with them.
     async fn write(&self, wanted: &BTreeSet<Scope>, waits: Waits<'_>) -> Result<Applied, ApplyError> {
         let applied = self.applier.apply(wanted, waits).await?;
-        for aor in &applied.aors {
-            if let Ok(device) = DeviceId::new(aor.as_str()) {
-                self.registrations.aor_written(&device);
-            }
-        }
         if self
             .registrations
             .subscribe_pending(self.applier.has_endpoints())
@@ -245,7 +240,7 @@ impl Behind {
     }
 }
 
-/// Tells the status what was applied.
+/// Reports what was applied to the status, and schedules checks for the contacts that may have had no event.
 pub(crate) fn report(
     status: &watch::Sender<BridgeStatus>,
     registrations: &Registrations,
@@ -256,6 +251,14 @@ pub(crate) fn report(
         counts.written += applied.written;
         counts.deleted += applied.deleted;
     });
+    let is_behind = *registrations.lacks_events.borrow();
+    if applied.delays_events(is_behind) {
+        registrations.lacks_events.send_replace(true);
+    } else {
+        for device in applied.aors.iter().filter_map(|aor| DeviceId::new(aor.as_str()).ok()) {
+            registrations.aor_written(&device);
+        }
+    }
     for fault in &applied.faults {
         if let BridgeFault::NameTaken { id, .. } = fault {
             registrations.name_taken(id);

@@ -233,7 +233,7 @@ async fn open_session(port: &dyn MapPort) -> Result<SessionId, CheckError> {
 fn report_up(registrations: &Registrations, status: &watch::Sender<BridgeStatus>) {
     let (session, counts) = (registrations.session(), registrations.counts());
     let is_provisioning = registrations.node.lock().provisioning;
-    if is_provisioning || registrations.queue().is_resyncing() {
+    if is_provisioning || *registrations.lacks_events.borrow() || registrations.queue().is_resyncing() {
         status.send_if_modified(|status| {
             let before = (mem::replace(&mut status.session, session), status.faults.len());
             status

@@ -13,7 +13,7 @@ use fed_core::{
 };
 use futures::FutureExt;
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 
 use super::{
     backlog::Backlog,
@@ -86,6 +86,8 @@ pub(crate) struct Registrations {
     pub(super) node: Mutex<NodeState>,
     /// Notified when a check is queued.
     pub(super) wake: Notify,
+    /// Whether Asterisk may have endpoints that raise no contact events yet.
+    pub(crate) lacks_events: watch::Sender<bool>,
     reroute: mpsc::UnboundedSender<Trigger>,
     /// Held by the job that continues next. Thousands can finish at once, and as runnable tasks they would delay
     /// keep-alives and calls by seconds.
@@ -112,6 +114,7 @@ impl Registrations {
             heard,
             node: Mutex::default(),
             wake: Notify::new(),
+            lacks_events: watch::Sender::new(false),
             reroute,
             backlog: Mutex::new(Backlog::new()),
             untracked: Mutex::default(),
@@ -188,7 +191,8 @@ impl Registrations {
     pub(crate) fn is_settled(&self) -> bool {
         let queue = self.queue();
         let node = self.node.lock();
-        node.session.is_some() && !node.provisioning && node.unsubscribed.is_empty() && queue.is_settled()
+        let has_events = node.unsubscribed.is_empty() && !*self.lacks_events.borrow();
+        node.session.is_some() && !node.provisioning && has_events && queue.is_settled()
     }
 
     /// Waits until no job is running.

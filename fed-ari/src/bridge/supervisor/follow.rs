@@ -19,6 +19,7 @@ use crate::{
         calls::Trigger,
         provision::{
             apply::{Applier, ApplyError, Known, Stage},
+            barrier::resync_while_behind,
             owner::{Before, Owner},
             realtime::{self, Progress, Tracker, Writer},
             standby,
@@ -202,6 +203,7 @@ impl Supervisor {
         let fault = tokio::select! {
             fault = resync::run(&self.registrations, &self.watermark, &self.status) => fault,
             fault = self.watch_map(from, &followed, &scopes, loaded) => fault,
+            never = resync_while_behind(&self.client, &self.registrations, 2 * self.config.rhythm.settle) => match never {},
             never = self.apply_lock_outs(watermark) => match never {},
         };
         drop((applying, looking, writing, saving));
