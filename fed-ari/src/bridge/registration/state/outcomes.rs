@@ -27,6 +27,10 @@ fn progress(step: &mut Step<'_>, uri: &ContactUri, stage: Stage, outcome: Outcom
             let found = fields
                 .as_ref()
                 .map(|fields| Contact::from_fields(step.map.id.as_str(), uri.as_str(), fields));
+            // The events lag behind the phone, so that of the successor may be just as late.
+            if found.is_none() && hint.is_some_and(|hint| hint.meaning == Meaning::Creation) {
+                step.check(When::Now);
+            }
             reads::apply(step, uri, found.as_ref(), hint, Claim::Fresh);
             Some(Progress::Read(inquiry, fields))
         }

@@ -29,6 +29,12 @@ const RACES: &[Case] = &[
         "0b",
     ),
     (
+        "its successor is bound without waiting for an event that is just as late",
+        "| +a events +b lose settle",
+        "read a, read a, offer b",
+        "0b",
+    ),
+    (
         "an event after the removal does not bring a contact back",
         "+a settle 1 +b settle 0 | ?a settle",
         "read a",
