@@ -16,6 +16,9 @@ use super::bindings::Rival;
 /// Asterisk stores an expiry in whole seconds, and that of a restored contact is rounded again.
 const RESOLUTION_US: i64 = 2_000_000;
 
+/// The resolution of an expiry that the registrar has set.
+const SECOND_US: i64 = 1_000_000;
+
 /// Two registrations whose intervals seem to differ by less have the same one, and an event was late.
 const LATEST_EVENT_US: i64 = 10_000_000;
 
@@ -75,6 +78,7 @@ pub(super) fn order(ours: Evidence, theirs: &Answer, is_same_agent: bool) -> Ord
         .cmp(&is_earlier)
         .then(compare(by_lifetime, RESOLUTION_US))
         .then(compare(by_age, 0))
+        .then(compare(by_lifetime, SECOND_US))
 }
 
 #[cfg(test)]
@@ -108,6 +112,7 @@ mod tests {
                 true,
                 Equal,
             ),
+            ("two seconds", (None, Some(60_000)), dated(1_500, 58_000), true, Greater),
             ("another phone", (None, Some(60_000)), (None, Some(9_000)), false, Equal),
             ("a late event", dated(100, 55_000), dated(2_000, 58_000), true, Less),
             (

@@ -58,9 +58,9 @@ pub(super) fn listed(step: &mut Step<'_>, listing: &Listing) {
             .filter(|_| found.is_some() && (is_new || listing.is_check))
         {
             contact.after = contact.after.or(Some(after.basis));
-            // Unless the rivals left no room for it then, it may be an old contact that has been superseded since.
-            let is_newcomer =
-                is_new && map.binding(uri).is_none() && !map.has_room(uri, 0) && !map.has_rival_since(after.basis);
+            // A poll did not list it. At the watermark it may have existed, unless the rivals left no room for it.
+            let was_absent = !listing.is_check || !map.has_room(uri, 0) && !map.has_rival_since(after.basis);
+            let is_newcomer = is_new && map.binding(uri).is_none() && was_absent;
             if let Some(stored) = contact.stored.as_mut().filter(|_| is_newcomer) {
                 stored.absent = Some(after.at);
             }

@@ -379,6 +379,21 @@ const ORDERS: &[(&str, &str, &str)] = &[
         "0a",
     ),
     (
+        "a poll finds the second of two moves since the previous poll",
+        "untracked poll 1 +b events run 0 replicate wait:2000 +a poll",
+        "0a",
+    ),
+    (
+        "a poll that missed a contact dates it after a REGISTER that was not bound yet",
+        "1 +b events 0 untracked poll 1 run 0 replicate +a poll",
+        "0a",
+    ),
+    (
+        "a poll finds the first of two moves since the previous poll",
+        "untracked poll +a wait:1000 1 +b events run 0 replicate poll",
+        "1b",
+    ),
+    (
         "a phone returns to an aor that was untracked when its contact was deleted",
         "untracked poll +a poll settle 1 +b settle 0 tracked +a",
         "0a",
