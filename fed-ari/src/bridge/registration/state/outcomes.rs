@@ -55,7 +55,7 @@ fn progress(step: &mut Step<'_>, uri: &ContactUri, stage: Stage, outcome: Outcom
             let Some(removal) = contact.removal.as_mut() else {
                 return step.pause(When::Now);
             };
-            removal.writes = 0;
+            removal.writes = removal.writes.saturating_sub(1);
             Some(Progress::Next(Stage::Delete(arrival, removal.backup.clone())))
         }
         (Stage::Purge(_) | Stage::Delete(..), Outcome::Ended(Ended::Gone)) => {

@@ -224,11 +224,11 @@ fn for_unbound(step: &mut Step<'_>, uri: &ContactUri, claim: Claim, progress: Op
         None
     } else {
         let registered = stored.map_or(now, |stored| stored.registered.unwrap_or(stored.since));
-        contact.removal = Some(Box::new(Removal::new(fields, registered)));
-        Some(Stage::Expire(Arrival {
-            basis: map.revision,
-            at: now,
-        }))
+        // Asterisk reports a polled contact as new when it first loads it, which the read just now may have caused.
+        let awaits_creation = contact.last_event.is_none() && stored.is_some_and(|stored| stored.absent.is_some());
+        contact.removal = Some(Box::new(Removal::new(fields, registered, awaits_creation)));
+        let basis = map.revision;
+        Some(Stage::Expire(Arrival { basis, at: now }))
     }
 }
 

@@ -27,7 +27,7 @@ pub(super) struct Removal {
     pub(super) backup: Fields,
     /// When it was registered, or else first read.
     pub(super) registered: Instant,
-    /// 0 if the contact was deleted without being expired first.
+    /// The events that are no REGISTER: that of the expiry, if one is written, and a creation that may be pending.
     pub(super) writes: usize,
     open: Count,
     closed: Option<(Count, Instant)>,
@@ -41,11 +41,11 @@ pub(super) enum Verdict {
 }
 
 impl Removal {
-    pub(super) fn new(backup: Fields, registered: Instant) -> Self {
+    pub(super) fn new(backup: Fields, registered: Instant, awaits_creation: bool) -> Self {
         Self {
             backup,
             registered,
-            writes: 1,
+            writes: 1 + usize::from(awaits_creation),
             open: Count::default(),
             closed: None,
         }

@@ -35,6 +35,8 @@ pub(super) enum Move {
     Unregister(char),
     /// A slow listing makes Asterisk report a contact that has been removed.
     Announce(char),
+    /// Asterisk reports a contact of an aor that was untracked as new, because it loads it for the first time.
+    Load(char),
     /// Asterisk probes its contacts, which answer or do not.
     Qualify(bool),
     /// The oldest event arrives.
@@ -241,6 +243,7 @@ impl World {
             Move::Announce(contact) if asterisk.read(&uri(contact)).is_none() => {
                 asterisk.report(&uri(contact), ContactStatus::NonQualified, now);
             }
+            Move::Load(contact) => asterisk.report(&uri(contact), ContactStatus::NonQualified, now),
             Move::Qualify(answers) => {
                 asterisk.qualify(
                     [ContactStatus::Unreachable, ContactStatus::Reachable][usize::from(answers)],

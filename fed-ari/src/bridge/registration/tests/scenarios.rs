@@ -398,6 +398,26 @@ const ORDERS: &[(&str, &str, &str)] = &[
         "untracked poll +a poll settle 1 +b settle 0 tracked +a",
         "0a",
     ),
+    (
+        "a polled contact that Asterisk first reports during its deletion is not restored",
+        "untracked poll +a poll settle wait:20000 1 +b events run 0 replicate until:expire tracked !a",
+        "1b",
+    ),
+    (
+        "the same if each event is delivered twice",
+        "untracked poll +a poll settle wait:20000 1 +b events run 0 replicate until:expire copies !a",
+        "1b",
+    ),
+    (
+        "a REGISTER after that report is restored",
+        "untracked poll +a poll settle wait:20000 1 +b events run 0 replicate until:expire tracked !a +a",
+        "0a",
+    ),
+    (
+        "a REGISTER during the deletion of a polled contact that has been reported is restored",
+        "untracked poll +a poll settle wait:5000 tracked !a settle wait:20000 1 +b events run 0 replicate until:expire +a",
+        "0a",
+    ),
 ];
 
 #[test]

@@ -1,7 +1,8 @@
 //! Plays the scripts of the scenarios.
 //!
-//! A script is a list of words. A digit selects a node; `+a`, `-a`, `&a` and `?a` register, unregister, add and
-//! announce contact `a`. After `|`, the jobs of node 0 are recorded. `offer` is a bind that supersedes no other node.
+//! A script is a list of words. A digit selects a node; `+a`, `-a`, `&a`, `?a` and `!a` register, unregister, add,
+//! announce and load contact `a`. After `|`, the jobs of node 0 are recorded. `offer` is a bind that supersedes no
+//! other node.
 
 use std::time::Duration;
 
@@ -79,6 +80,7 @@ fn run(max_contacts: u8, (name, script, jobs, registered): &Case) -> Option<Stri
                 "-" => Move::Unregister(contact),
                 "&" => Move::Add(contact),
                 "?" => Move::Announce(contact),
+                "!" => Move::Load(contact),
                 _ => Move::Wait(word.trim_start_matches("wait:").parse().expect("milliseconds")),
             }]),
         }
