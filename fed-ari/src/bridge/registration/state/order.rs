@@ -53,7 +53,8 @@ pub(super) fn micros(from: Instant, to: Instant) -> i64 {
 ///
 /// Of two registrations with one interval, the later has the longer remaining lifetime, however late its event was.
 /// Only the same user agent is assumed to ask for the same interval, unless the ages show otherwise.
-pub(super) fn order(ours: Evidence, theirs: &Answer, is_same_agent: bool) -> Ordering {
+/// A new contact that `is_unbound` wins within the same second: had the phone left it, it was probably bound first.
+pub(super) fn order(ours: Evidence, theirs: &Answer, is_same_agent: bool, is_unbound: bool) -> Ordering {
     let round_trip = micros(theirs.asked, theirs.asked + theirs.round_trip);
     let difference = |a: Option<i64>, b: Option<i64>| Some(a?.saturating_sub(b?));
     let by_age = difference(theirs.evidence.age_us, ours.age_us);
@@ -79,6 +80,7 @@ pub(super) fn order(ours: Evidence, theirs: &Answer, is_same_agent: bool) -> Ord
         .then(compare(by_lifetime, RESOLUTION_US))
         .then(compare(by_age, 0))
         .then(compare(by_lifetime, SECOND_US))
+        .then((is_unbound && ours.max_age_us.is_some() && by_lifetime > Some(-SECOND_US / 2)).cmp(&false))
 }
 
 #[cfg(test)]
@@ -125,13 +127,12 @@ mod tests {
             ("one second", dated(100, 59_000), dated(200, 59_800), true, Greater),
         ] {
             let order = |ours, theirs| {
-                let (asked, round_trip, theirs) = (Instant::now(), Duration::from_millis(20), evidence(theirs));
                 let answer = Answer {
-                    asked,
-                    round_trip,
-                    evidence: theirs,
+                    asked: Instant::now(),
+                    round_trip: Duration::from_millis(20),
+                    evidence: evidence(theirs),
                 };
-                order(evidence(ours), &answer, is_same_agent)
+                order(evidence(ours), &answer, is_same_agent, false)
             };
             assert_eq!(order(ours, theirs), expected, "{case}");
             assert!(!(expected.is_gt() && order(theirs, ours).is_ge()), "{case}, reversed");

@@ -136,10 +136,9 @@ fn neighbours<'a>(step: &'a Step<'_>, uri: &'a ContactUri) -> impl Iterator<Item
 fn for_unbound(step: &mut Step<'_>, uri: &ContactUri, claim: Claim, progress: Option<Progress>) -> Option<Stage> {
     let (map, now, contact) = (step.map, step.now.instant, step.device.find(uri)?);
     let (kept, after, stored) = (neighbours(step, uri).count(), contact.after, contact.stored);
-    let superseded = if let Claim::Superseded(since) = claim {
-        Some(since)
-    } else {
-        None
+    let superseded = match claim {
+        Claim::Superseded(since) => Some(since),
+        _ => None,
     };
     let is_newest =
         |after: &Revision| !map.has_rival_since(*after) && neighbours(step, uri).all(|b| b.created <= *after);
@@ -193,12 +192,12 @@ fn for_unbound(step: &mut Step<'_>, uri: &ContactUri, claim: Claim, progress: Op
             evidence: step.device.evidence(theirs, step.now),
         };
         let answer = answers.get(&(*node, theirs.clone())).copied();
+        let answer = answer.or_else(|| (*node == map.node).then(here));
         let is_same_agent = contact.details.as_ref().is_some_and(|details| details.0 == *user_agent);
-        let by_evidence = answer
-            .or_else(|| (*node == map.node).then(here))
-            .map_or(Ordering::Equal, |answer| {
-                order(contact.evidence(answer.asked, step.now), &answer, is_same_agent)
-            });
+        let by_evidence = answer.map_or(Ordering::Equal, |answer| {
+            let ours = contact.evidence(answer.asked, step.now);
+            order(ours, &answer, is_same_agent, claim == Claim::Standing)
+        });
         // Without evidence, a contact is later than the bindings that were in the map before it appeared.
         let has_appeared_later = superseded.is_none() && after >= Some(rival.created);
         by_evidence.then(has_appeared_later.cmp(&false))

@@ -53,10 +53,8 @@ pub(super) fn listed(step: &mut Step<'_>, listing: &Listing) {
             apply(step, uri, found, hint, Claim::Standing);
         }
         let (map, contact) = (step.map, step.contact(uri));
-        if let Some(after) = listing
-            .after
-            .filter(|_| found.is_some() && (is_new || listing.is_check))
-        {
+        let is_dated = found.is_some() && (is_new || listing.is_check);
+        if let Some(after) = listing.after.filter(|_| is_dated) {
             contact.after = contact.after.or(Some(after.basis));
             // A poll did not list it. At the watermark it may have existed, unless the rivals left no room for it.
             let was_absent = !listing.is_check || !map.has_room(uri, 0) && !map.has_rival_since(after.basis);
@@ -77,9 +75,11 @@ pub(super) fn apply(step: &mut Step<'_>, uri: &ContactUri, found: Option<&Contac
     let (before, expiry) = (contact.stored, found.expires_unix_s);
     // Only a REGISTER changes the expiry. chan_sip and IAX2 have none, and report nothing but registrations.
     let is_renewed = before.is_some_and(|before| before.expiry != expiry);
+    // A contact that a poll has found is reported later, when its tracking starts.
+    let slack = |before: Stored| before.absent.map_or(SAME_EXPIRY, |_| Duration::ZERO);
     let register = hint.filter(|hint| match hint.meaning {
         _ if is_renewed || expiry.is_none() => true,
-        Meaning::Creation => before.is_none_or(|before| hint.arrival.at <= before.since + SAME_EXPIRY),
+        Meaning::Creation => before.is_none_or(|before| hint.arrival.at <= before.since + slack(before)),
         meaning => meaning == Meaning::Refresh,
     });
     let stored = contact.stored.insert(before.filter(|_| !is_renewed).unwrap_or(Stored {

@@ -389,6 +389,26 @@ const ORDERS: &[(&str, &str, &str)] = &[
         "0a",
     ),
     (
+        "a polled move in the second of a binding that its node has seen wins",
+        "untracked poll 1 +b events run 0 replicate +a poll",
+        "0a",
+    ),
+    (
+        "a polled move in the next second wins",
+        "1 untracked poll 0 wait:600 +b events run 1 replicate wait:200 +a poll",
+        "1a",
+    ),
+    (
+        "a move in the second of a polled binding wins",
+        "untracked poll +a poll run 1 replicate +b",
+        "1b",
+    ),
+    (
+        "the start of tracking does not date a polled contact after such a move",
+        "untracked poll +a poll run 1 replicate +b events run 0 wait:500 tracked !a events",
+        "1b",
+    ),
+    (
         "a poll finds the first of two moves since the previous poll",
         "untracked poll +a wait:1000 1 +b events run 0 replicate poll",
         "1b",
