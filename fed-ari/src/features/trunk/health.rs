@@ -123,13 +123,12 @@ pub(super) async fn poll(services: &Services) {
         let (mut trunks, before) = (Vec::new(), services.trunk_health());
         for line in Line::all_here(&*services.port).unwrap_or_default() {
             let observed = observe(services, &line).await;
+            let was = before.iter().find(|old| old.trunk == line.id).map(|old| old.state);
             let (state, problem) = match &observed {
                 _ if line.trunk.disabled => ("disabled", None),
-                Ok(observed) => judge(&line, observed),
+                Ok(observed) => judge(&line, observed, was),
                 Err(fault) => ("failed", Some(fault.to_string())),
             };
-            let was = before.iter().find(|old| old.trunk == line.id).map(|old| old.state);
-            // The first poll may precede the provisioning.
             if was.is_some_and(|was| was != state) {
                 match &problem {
                     Some(problem) => tracing::warn!(trunk = line.id, state, "{problem}"),
@@ -209,12 +208,19 @@ async fn observe(services: &Services, line: &Line) -> Result<Observed, Fault> {
     })
 }
 
-fn judge(line: &Line, observed: &Observed) -> (&'static str, Option<String>) {
+/// The state of a trunk that Asterisk lacks. One poll can precede its provisioning, or fall into its replacement.
+fn judge_missing(was: Option<&str>) -> (&'static str, Option<String>) {
+    let why = "Asterisk has not loaded it: run `fed-node asterisk-config --write` and `fed-node doctor` at this node";
+    match was {
+        Some("pending" | "failed") => ("failed", Some(why.to_owned())),
+        _ => ("pending", None),
+    }
+}
+
+fn judge(line: &Line, observed: &Observed, was: Option<&str>) -> (&'static str, Option<String>) {
     let (id, provider, address) = (&line.id, &line.trunk.provider, line.address());
     let Some(probe) = observed.probe.as_deref().and_then(|probe| probe.split(' ').next()) else {
-        let why =
-            "Asterisk has not loaded it: run `fed-node asterisk-config --write` and `fed-node doctor` at this node";
-        return ("failed", Some(why.to_owned()));
+        return judge_missing(was);
     };
     let password = format!("check the username, and run `fed-node trunk set {id} --password-file FILE`");
     let (failures, symptom) = observed.calls.unwrap_or_default();
@@ -252,5 +258,21 @@ fn judge(line: &Line, observed: &Observed) -> (&'static str, Option<String>) {
         ("avail" | "ok", _) => ("up", None),
         _ if line.provider.qualify == 0 => ("unmonitored", None),
         _ => ("pending", None),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::judge_missing;
+
+    #[test]
+    fn a_missing_trunk_fails_from_the_second_poll() {
+        for was in [None, Some("disabled"), Some("up"), Some("registered")] {
+            let first = judge_missing(was);
+            assert_eq!(first, ("pending", None), "{was:?}");
+            let second = judge_missing(Some(first.0));
+            assert!(second.0 == "failed" && second.1.is_some(), "{was:?}");
+            assert_eq!(judge_missing(Some(second.0)), second, "{was:?}");
+        }
     }
 }
