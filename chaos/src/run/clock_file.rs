@@ -123,6 +123,14 @@ impl ClockFile {
         Ok(())
     }
 
+    /// Sets the wall clock's offset, and returns when it is in effect.
+    pub fn jump(&self, offset_s: i64) -> Result<(), RunFailure> {
+        self.set(offset_s, 1.0)?;
+        // The library rounds the machine's suspended time, which can delay an order by another 50 ms.
+        std::thread::sleep(AHEAD * 2);
+        Ok(())
+    }
+
     fn write(&self, number: u64, order: &Order) -> Result<(), RunFailure> {
         // The count last: who sees it sees the order. Never a new file: the old one is mapped.
         let file = File::options().write(true).open(&self.path);
@@ -228,6 +236,16 @@ mod tests {
         let [before, wall, monotonic, after] = looks.look_later();
         assert!((wall - wall_time() - 3_600_000_000_000).abs() < 60_000_000_000);
         assert!((before - 20_000_000..=after + 20_000_000).contains(&monotonic));
+    }
+
+    #[test]
+    fn a_jump_is_in_effect_when_it_returns() {
+        let looks = Looks::new(Clock::Wall);
+        for offset_s in [3_600, 0, -3_600] {
+            looks.clock.jump(offset_s).unwrap();
+            let [_, wall, _, _] = looks.look();
+            assert!((wall - wall_time() - offset_s * 1_000_000_000).abs() < 60_000_000_000);
+        }
     }
 
     #[test]

@@ -217,7 +217,7 @@ fn own_clock(node: &mut Node) -> ClockFile {
 fn set_running(node: &Node, clock: &ClockFile, offset_s: i64) {
     let warnings = || ["the clock has jumped", "the clock was set back"].map(|text| node.log().matches(text).count());
     let before = warnings();
-    clock.set(offset_s, 1.0).unwrap();
+    clock.jump(offset_s).unwrap();
     until("the node warns of the jump", || (warnings() != before).then_some(()));
 }
 
@@ -252,7 +252,7 @@ fn a_clock_that_is_years_off_deletes_nothing_that_is_not_due() {
     for (offset_s, is_set_at_boot) in [(5 * YEAR, false), (9 * YEAR, true), (-25 * YEAR, false), (0, false)] {
         if is_set_at_boot {
             node.terminate();
-            clock.set(offset_s, 1.0).unwrap();
+            clock.jump(offset_s).unwrap();
         } else {
             set_running(node, &clock, offset_s);
         }
@@ -282,13 +282,13 @@ fn a_federation_founded_on_a_wrong_clock_grows_and_rotates_its_ca_once_the_clock
         let root = tempfile::tempdir().unwrap();
         let (mut first, mut second) = (Node::new(root.path(), "n1"), Node::new(root.path(), "n2"));
         let clock = own_clock(&mut first);
-        clock.set(offset_s, 1.0).unwrap();
+        clock.jump(offset_s).unwrap();
         let mut init = fed_node();
         init.arg("init").args(first.config()).envs(first.environment.clone());
         Said::of(init.output().unwrap()).ok();
         first.spawn();
         until("it serves", || first.log().contains("serving").then_some(()));
-        clock.set(0, 1.0).unwrap();
+        clock.jump(0).unwrap();
         second.setup(&["join", &first.invitation()]).ok();
         second.run();
         add_user(&second, "alice", "1001");
