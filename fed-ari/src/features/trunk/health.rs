@@ -35,6 +35,8 @@ pub struct TrunkHealth {
     pub channels: u64,
     /// What is wrong, and the remedy.
     pub problem: Option<String>,
+    /// Asterisk does not have it.
+    is_missing: bool,
 }
 
 impl Services {
@@ -48,37 +50,11 @@ impl Services {
         let (polled, lines) = (self.trunk_health(), Line::all_here(&*self.port).unwrap_or_default());
         let finding = |line: &Line| {
             let (id, health) = (&line.id, polled.iter().find(|health| health.trunk == line.id));
-            let state = health.map_or("pending", |health| health.state);
-            let finding = match (
-                health.and_then(|health| health.problem.as_deref()),
-                self.calls_through(id),
-            ) {
-                (Some(problem), calls) => {
-                    let (seen, remedy) = problem
-                        .rsplit_once(": ")
-                        .unwrap_or((problem, "see `fed-node trunk show`"));
-                    let (seen, plain) = (format!("trunk {id} is {state}: {seen}"), remedy.strip_prefix(GUESS));
-                    match (plain, calls) {
-                        (None, _) => Check::TRUNKS.fail(seen, remedy),
-                        // Both calls may have failed for their numbers.
-                        (Some(remedy), Some((..=IN_A_ROW, _))) => Check::TRUNKS.warn(seen, remedy).guessed(),
-                        (Some(remedy), _) => Check::TRUNKS.fail(seen, remedy).guessed(),
-                    }
-                }
-                (None, Some((_, Some(symptom)))) => {
-                    Check::TRUNKS.skipped(format!("trunk {id} is {state}, but its last call {}", symptom.text()))
-                }
-                (None, Some(_)) => Check::TRUNKS.ok(format!("a call has passed trunk {id} in the last hour")),
-                (None, None) if ["registered", "up"].contains(&state) => {
-                    Check::TRUNKS.ok(format!("trunk {id} is {state}; no call has tried it in the last hour"))
-                }
-                (None, None) => Check::TRUNKS.skipped(format!("trunk {id} is {state}")),
-            };
             let since_ms = std::time::UNIX_EPOCH
                 .elapsed()
                 .unwrap_or_default()
                 .saturating_sub(QUOTED_FOR);
-            finding
+            finding_of(id, health, self.calls_through(id))
                 .about(id)
                 .quoting(&[&line.name(), &line.provider.host], since_ms.as_millis() as u64)
         };
@@ -105,6 +81,35 @@ impl Services {
             }),
         ]
         .concat()
+    }
+}
+
+fn finding_of(id: &str, health: Option<&TrunkHealth>, calls: Option<(u32, Option<Symptom>)>) -> Finding {
+    let state = health.map_or("pending", |health| health.state);
+    match (health.and_then(|health| health.problem.as_deref()), calls) {
+        (Some(problem), calls) => {
+            let (seen, remedy) = problem
+                .rsplit_once(": ")
+                .unwrap_or((problem, "see `fed-node trunk show`"));
+            let (seen, plain) = (format!("trunk {id} is {state}: {seen}"), remedy.strip_prefix(GUESS));
+            match (plain, calls) {
+                (None, _) => Check::TRUNKS.fail(seen, remedy),
+                // Both calls may have failed for their numbers.
+                (Some(remedy), Some((..=IN_A_ROW, _))) => Check::TRUNKS.warn(seen, remedy).guessed(),
+                (Some(remedy), _) => Check::TRUNKS.fail(seen, remedy).guessed(),
+            }
+        }
+        (None, _) if health.is_some_and(|health| health.is_missing) => {
+            Check::TRUNKS.skipped(format!("trunk {id} is {state}: Asterisk has not loaded it"))
+        }
+        (None, Some((_, Some(symptom)))) => {
+            Check::TRUNKS.skipped(format!("trunk {id} is {state}, but its last call {}", symptom.text()))
+        }
+        (None, Some(_)) => Check::TRUNKS.ok(format!("a call has passed trunk {id} in the last hour")),
+        (None, None) if ["registered", "up"].contains(&state) => {
+            Check::TRUNKS.ok(format!("trunk {id} is {state}; no call has tried it in the last hour"))
+        }
+        (None, None) => Check::TRUNKS.skipped(format!("trunk {id} is {state}")),
     }
 }
 
@@ -135,6 +140,7 @@ pub(super) async fn poll(services: &Services) {
                     None => tracing::info!(trunk = line.id, state, "the state of a trunk changed"),
                 }
             }
+            let is_missing = observed.as_ref().is_ok_and(|observed| observed.probe.is_none());
             let channels = observed.map_or(0, |observed| observed.channels);
             trunks.push(TrunkHealth {
                 trunk: line.id,
@@ -142,6 +148,7 @@ pub(super) async fn poll(services: &Services) {
                 owner: line.registers,
                 channels,
                 problem,
+                is_missing,
             });
         }
         let pause = INTERVAL + INTERVAL_PER_TRUNK * trunks.len() as u32;
@@ -263,7 +270,23 @@ fn judge(line: &Line, observed: &Observed, was: Option<&str>) -> (&'static str, 
 
 #[cfg(test)]
 mod tests {
-    use super::judge_missing;
+    use super::{TrunkHealth, finding_of, judge_missing};
+    use crate::features::findings::Grade;
+
+    #[test]
+    fn an_earlier_call_does_not_make_a_missing_trunk_ok() {
+        for (is_missing, grade) in [(false, Grade::Ok), (true, Grade::Skipped)] {
+            let health = TrunkHealth {
+                trunk: "t".to_owned(),
+                state: "pending",
+                owner: false,
+                channels: 0,
+                problem: None,
+                is_missing,
+            };
+            assert_eq!(finding_of("t", Some(&health), Some((0, None))).grade, grade);
+        }
+    }
 
     #[test]
     fn a_missing_trunk_fails_from_the_second_poll() {
