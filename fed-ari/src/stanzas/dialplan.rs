@@ -64,6 +64,12 @@ const MACROS: &[(&str, &str, &str)] = &[
     ("@VARIABLE<", "${GLOBAL(%1)}", "${DB(@VARIABLES@/%1)}"),
     // Without ARI there is no standby configuration, so the routes must survive a restart in AstDB.
     ("@ROUTE<", "${GLOBAL(%1)}", "${DB(@ROUTES@/%1)}"),
+    // Whether Asterisk has started, and still lacks the trunks or the other servers that it gets over ARI.
+    (
+        "@IS_LOADING@",
+        r#"$["${GLOBAL(FED_TRUNKS_LOADED)}${GLOBAL(FED_NUMBERS_LOADED)}" != "11" & !${DIALPLAN_EXISTS(fed-edge)}]"#,
+        "0",
+    ),
     // Only ARI can fetch a recording.
     ("@STORES_AUDIO@", "$[!${DIALPLAN_EXISTS(fed-edge)}]", "0"),
 ];

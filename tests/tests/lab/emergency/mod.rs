@@ -338,14 +338,13 @@ fn servers_that_restart_without_any_fed_node_carry_emergency_calls(lab: &mut Lab
         is_saved(&lab.hosts[host], text)?;
     }
 
-    // At one server the loader cannot pipeline. At another, fed-node seems to die just after it has connected.
+    // At one server the loader cannot pipeline. At the others, fed-node seems to die just after it has connected,
+    // which delays the loader by several seconds.
     append_config(lab, &lab.hosts[1], "http.conf", "[general](+)\nsession_keep_alive=0\n")?;
-    append_config(
-        lab,
-        &lab.hosts[2],
-        "extensions.conf",
-        "[globals]\nFED_NODE_OWNER=${EPOCH} died\n",
-    )?;
+    let owner = "[globals]\nFED_NODE_OWNER=${EPOCH} died\n";
+    for host in [0, 2] {
+        append_config(lab, &lab.hosts[host], "extensions.conf", owner)?;
+    }
     lab.hosts[2].node_mut()?.kill()?;
     // Asterisk rejects one of the saved objects.
     let saved = lab.hosts[2].asterisk.realtime_folder().join("standby/3-objects.http");
