@@ -32,6 +32,7 @@ pub(crate) fn cases() -> Vec<Case> {
             .consuming(),
         gate(&OFFICE).both(doctor_has_asterisk_try_the_standby_configuration),
         gate(&OFFICE).once(a_restarted_asterisk_carries_the_first_emergency_call_that_it_authenticates),
+        gate(&OFFICE).once(a_relayed_call_waits_for_the_server_of_its_trunk),
         gate(&OFFICE).once(a_dead_server_costs_two_seconds_and_then_none),
         gate(&OFFICE)
             .once(servers_that_restart_without_any_fed_node_carry_emergency_calls)
@@ -42,6 +43,8 @@ pub(crate) fn cases() -> Vec<Case> {
 /// The setting `emergency_progress_timeout` in these cases.
 const PROGRESS: Duration = Duration::from_secs(4);
 const SILENCE: Duration = Duration::from_secs(2);
+/// Makes fed-node seem to die just after it has connected, which delays the standby loader by several seconds.
+const LATE_LOADER: &str = "[globals]\nFED_NODE_OWNER=${EPOCH} died\n";
 
 /// Adds a route over these trunks for a new emergency number, and returns the number.
 pub(crate) fn route(t: &Roles<'_>, trunks: &[&str]) -> Result<String> {
@@ -289,6 +292,43 @@ fn a_restarted_asterisk_carries_the_first_emergency_call_that_it_authenticates(l
     Ok(())
 }
 
+/// With realtime provisioning the starting server lacks only its trunk. With push it does not know the caller's either.
+fn a_relayed_call_waits_for_the_server_of_its_trunk(lab: &mut Lab) -> Result<()> {
+    for (origin, starting, other) in [(1, 2, 0), (2, 0, 1)] {
+        let t = &Roles::new(lab, origin, starting);
+        let (provider, refusing) = (
+            Scripted::new(t, &[t.far], "")?,
+            Scripted::new(t, &[&t.lab.hosts[other]], "")?,
+        );
+        let number = route(t, &[&provider.trunk, &refusing.trunk])?;
+        let ann = t.user("ann", t.near, "")?;
+        for scripted in [&provider, &refusing] {
+            scripted.phone.behave(Behaviour::Refuse(403));
+        }
+        refused(ann.call(&number)?, 503)?;
+        let invites = [&provider, &refusing].map(|scripted| scripted.phone.invites());
+        ensure!(invites == [1, 1], "a provider's refusal was retried: {invites:?}");
+        provider.phone.incoming(DEADLINE)?;
+        provider.phone.behave(Behaviour::Answer);
+        for text in [&format!("fed-line-{}", provider.trunk), &number] {
+            is_saved(t.far, text)?;
+        }
+
+        append_config(lab, &lab.hosts[starting], "extensions.conf", LATE_LOADER)?;
+        let host = &mut lab.hosts[starting];
+        host.node_mut()?.kill()?;
+        host.asterisk.kill()?;
+        host.restart_asterisk()?;
+        talk(ann.call(&number)?, &ann.phone, &provider.phone).context(host.name.clone())?;
+        ensure!(
+            refusing.phone.invites() > 1,
+            "the call did not fail over while it waited"
+        );
+        restore(lab)?;
+    }
+    Ok(())
+}
+
 fn a_dead_server_costs_two_seconds_and_then_none(lab: &mut Lab) -> Result<()> {
     let t = &Roles::new(lab, 1, 0);
     let (lost, also_lost) = (Scripted::new(t, &[t.third], "")?, Scripted::new(t, &[t.third], "")?);
@@ -338,12 +378,10 @@ fn servers_that_restart_without_any_fed_node_carry_emergency_calls(lab: &mut Lab
         is_saved(&lab.hosts[host], text)?;
     }
 
-    // At one server the loader cannot pipeline. At the others, fed-node seems to die just after it has connected,
-    // which delays the loader by several seconds.
+    // At one server the loader cannot pipeline.
     append_config(lab, &lab.hosts[1], "http.conf", "[general](+)\nsession_keep_alive=0\n")?;
-    let owner = "[globals]\nFED_NODE_OWNER=${EPOCH} died\n";
     for host in [0, 2] {
-        append_config(lab, &lab.hosts[host], "extensions.conf", owner)?;
+        append_config(lab, &lab.hosts[host], "extensions.conf", LATE_LOADER)?;
     }
     lab.hosts[2].node_mut()?.kill()?;
     // Asterisk rejects one of the saved objects.
