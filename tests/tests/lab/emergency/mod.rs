@@ -23,6 +23,7 @@ pub(crate) fn cases() -> Vec<Case> {
         gate(&OFFICE).both(a_silent_or_stalled_provider_is_left_and_a_slow_one_is_called_again),
         gate(&OFFICE).both(a_trunk_that_ignores_probes_is_tried_last),
         gate(&OFFICE).both(a_call_waits_for_a_trunk_that_is_still_being_loaded),
+        gate(&OFFICE).once(a_relay_without_its_trunk_lets_other_trunks_go_first_and_then_waits),
         gate(&OFFICE).both(a_starting_server_leaves_other_numbers_to_the_own_dialplan),
         gate(&OFFICE)
             .once(an_iax2_trunk_whose_probe_has_failed_is_still_called)
@@ -191,7 +192,31 @@ fn an_iax2_trunk_whose_probe_has_failed_is_still_called(lab: &mut Lab) -> Result
 
 fn a_call_waits_for_a_trunk_that_is_still_being_loaded(t: &Roles<'_>) -> Result<()> {
     let provider = Scripted::new(t, &[t.near], "")?;
-    let (number, ann) = (route(t, &[&provider.trunk])?, t.user("ann", t.near, "")?);
+    let number = route(t, &[&provider.trunk])?;
+    call_while_missing(t, &provider, &t.user("ann", t.near, "")?, &number, || Ok(()))
+}
+
+fn a_relay_without_its_trunk_lets_other_trunks_go_first_and_then_waits(lab: &mut Lab) -> Result<()> {
+    for (relay, origin) in [(0, 1), (1, 0)] {
+        let t = &Roles::new(lab, relay, origin);
+        let (provider, refusing) = (Scripted::new(t, &[t.near], "")?, Scripted::new(t, &[t.third], "")?);
+        refusing.phone.behave(Behaviour::Refuse(503));
+        let number = route(t, &[&provider.trunk, &refusing.trunk])?;
+        let fails_over = || refusing.phone.incoming(DEADLINE).map(drop);
+        call_while_missing(t, &provider, &t.user("bob", t.far, "")?, &number, fails_over)?;
+        ensure!(refusing.phone.invites() == 1, "the relay did not wait for its trunk");
+    }
+    Ok(())
+}
+
+/// Makes a call while `t.near` lacks the provider's trunk, which returns after a failed attempt and `meanwhile`.
+fn call_while_missing(
+    t: &Roles<'_>,
+    provider: &Scripted,
+    caller: &User,
+    number: &str,
+    meanwhile: impl FnOnce() -> Result<()>,
+) -> Result<()> {
     let endpoint = format!("fed-line-{}", provider.trunk);
     let path = format!("/asterisk/config/dynamic/res_pjsip/endpoint/{endpoint}");
     // fed-node repairs it, and verifies it next after five seconds.
@@ -204,7 +229,7 @@ fn a_call_waits_for_a_trunk_that_is_still_being_loaded(t: &Roles<'_>) -> Result<
         Ok(())
     })?;
     t.near.asterisk.ari("DELETE", &path)?;
-    let call = ann.call(&number)?;
+    let call = caller.call(number)?;
     eventually(DEADLINE, || {
         ensure!(
             t.near.asterisk.log_lines(&format!("'{endpoint}' was not found"))? > 0,
@@ -212,9 +237,10 @@ fn a_call_waits_for_a_trunk_that_is_still_being_loaded(t: &Roles<'_>) -> Result<
         );
         Ok(())
     })?;
+    meanwhile()?;
     // Any change makes fed-node write the endpoint again.
     t.run(&format!("provider set {} --codec ulaw", provider.trunk))?;
-    talk(call, &ann.phone, &provider.phone).map(drop)
+    talk(call, &caller.phone, &provider.phone).map(drop)
 }
 
 /// FreePBX includes `fed-users` before its own routes.
@@ -292,7 +318,7 @@ fn a_restarted_asterisk_carries_the_first_emergency_call_that_it_authenticates(l
     Ok(())
 }
 
-/// With realtime provisioning the starting server lacks only its trunk. With push it does not know the caller's either.
+/// The starting server does not know the caller's server yet, with realtime provisioning or with push.
 fn a_relayed_call_waits_for_the_server_of_its_trunk(lab: &mut Lab) -> Result<()> {
     for (origin, starting, other) in [(1, 2, 0), (2, 0, 1)] {
         let t = &Roles::new(lab, origin, starting);
