@@ -24,6 +24,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     let extensible = [
         "WatchCallsRequest",
         "CallEvent",
+        "CallAccount",
+        "CallAccountLeg",
+        "PlacedCall",
         "CallParty",
         "GetCallRequest",
         "CallStory",

@@ -14,11 +14,16 @@ pub use crate::{
         home::HomeReport,
         phone::PHONE_RESYNC,
     },
-    live::{Fact, Kind as FactKind, Outcome, Party},
+    live::{
+        Account, EndCause, Estimate, Fact, Kind as FactKind, Leg, Outcome, Party, Wait, outcome_of as queue_outcome,
+    },
     metrics::Metric,
     runtime::reload::reload_module,
     runtime::{
-        calls::feed::{Batch, Cursor},
+        calls::{
+            feed::{Batch, Past, Unsaved},
+            journal::Cursor,
+        },
         disk::{DiskBudget, DiskUse, Space},
         peers::{MAIL, PeerRequest, Senders},
     },
@@ -103,6 +108,7 @@ mod tests {
         }
         for name in [
             "call-facts",
+            "call-history",
             "leg-parties",
             "recording-file",
             "recording-handover",

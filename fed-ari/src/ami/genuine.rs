@@ -62,6 +62,7 @@ pub(crate) fn event(mut packet: Packet) -> Option<Packet> {
         "ParkedCall" | "UnParkedCall" | "ParkedCallGiveUp" | "ParkedCallTimeOut" => {
             is_intact(&packet, "call", "Parkee", &["Parkinglot", "ParkingSpace"])
         }
+        "DialState" => is_intact(&packet, "call", "", &["DestChannel", "DialStatus"]),
         "DTMFEnd" => is_intact(&packet, "dtmf", "", &["Digit", "Direction"]),
         "UserEvent" => is_intact(&packet, "user", "", &["UserEvent"]),
         "MessageWaiting" => begins_with(&packet, "call", "", MAILBOX) || is_intact(&packet, "call", "", MAILBOX),

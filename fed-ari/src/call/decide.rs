@@ -212,6 +212,7 @@ fn route(
             after: step.after,
             on: step.on,
             name_prefix: step.name_prefix,
+            group: step.group,
         });
     }
     Ok(match stages.is_empty() {

@@ -127,6 +127,7 @@ impl From<&Decision> for Dialling {
             dialling::Stage {
                 does: service.map_or(Does::Ring(legs), Does::Enter),
                 name_prefix: None,
+                group: None,
                 timeout_s,
                 after,
                 on,

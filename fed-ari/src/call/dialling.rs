@@ -84,6 +84,7 @@ pub(super) struct Stage {
     pub(super) after: usize,
     pub(super) on: StageCondition,
     pub(super) name_prefix: Option<String>,
+    pub(super) group: Option<String>,
 }
 
 impl Stage {

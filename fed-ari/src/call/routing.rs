@@ -313,6 +313,11 @@ pub(super) async fn decide(
                 }
                 note(decision.note());
             }
+            if let Some((services, stage)) = router.services.get().zip(decision.stages().first())
+                && let Some(id) = stage.group.clone()
+            {
+                services.note(&source.channel, Note::Step(Kind::Group, id));
+            }
             let further = if dials(&told.set) { further } else { Vec::new() };
             return Ok([router.ticket_variables(ask), further, told.set].concat());
         };

@@ -284,6 +284,7 @@ mod tests {
             after,
             on,
             name_prefix: None,
+            group: None,
         }
     }
 

@@ -53,7 +53,7 @@ impl Listed {
             queue: (argument.strip_prefix(PREFIX).filter(|_| application == "Queue")).map(str::to_owned),
             kind: match application {
                 "ConfBridge" | "Page" => BridgeKind::Conference(argument),
-                "Park" => BridgeKind::Holding,
+                "Park" | "BridgeWait" => BridgeKind::Holding,
                 _ => BridgeKind::Basic,
             },
             snapshot,
@@ -144,19 +144,22 @@ impl Model {
             if channel.party.is_some() && (channel.is_caller || channel.state != State::Down) {
                 channel.attendance = Attendance::Present;
             }
-            let (id, caller) = (
-                channel.call.clone(),
-                channel.party.clone().filter(|_| channel.is_caller),
-            );
+            let (id, is_caller) = (channel.call.clone(), channel.is_caller);
             if !is_conferring {
                 self.add_alias(&linked, &id);
             }
             self.calls.entry(id).and_modify(|call| {
                 call.is_routed = true;
-                call.queue = listed.queue.clone().or(call.queue.take());
-                call.caller = (call.caller.take()).or(caller.map(|party| ((name.clone(), party), String::new())));
+                call.caller = call.caller.take().or(is_caller.then(|| name.clone()));
             });
             self.restate_party(name).into_iter().for_each(|fact| self.record(fact));
+            if let Some(queue) = &listed.queue {
+                self.restate_wait(
+                    name,
+                    queue,
+                    listed.bridge.as_ref().is_some_and(|bridge| !bridge.is_empty()),
+                );
+            }
             if listed.is_up() {
                 self.changes.push(Change::Answered(name.clone()));
             }

@@ -2,7 +2,11 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{Change, Channel, Fact, Kind, Model, Outcome, Party, State, channel::Attendance, event::Snapshot};
+use fed_core::ids::NodeId;
+
+use super::{
+    Change, Channel, End, Fact, Kind, Model, Outcome, Party, Path, State, channel::Attendance, event::Snapshot,
+};
 use crate::ami::text::call_id;
 
 /// Earlier ids of one call that are remembered.
@@ -22,10 +26,15 @@ pub(super) struct Call {
     aliases: Vec<String>,
     /// The calls that were joined into it.
     pub(super) merged: Vec<String>,
-    /// The caller's channel and party, if it began here, and what that dialled.
-    pub(super) caller: Option<((String, Party), String)>,
-    pub(super) queue: Option<String>,
-    pub(super) outcome: Option<Outcome>,
+    /// The caller's channel, if it began here.
+    pub(super) caller: Option<String>,
+    /// The party at another server to whom the caller has last talked.
+    reached: Option<Party>,
+    recording: Option<String>,
+    is_emergency: bool,
+    /// The nodes to which it was sent.
+    sent_to: BTreeSet<NodeId>,
+    outcome: Option<Outcome>,
     facts: usize,
     /// Whether the federation has handled it, and not only the administrator's dialplan.
     pub(super) is_routed: bool,
@@ -91,6 +100,12 @@ impl Model {
         call.channels.remove(name);
         let is_caller = channel.is_caller && !channel.is_originated || channel.is_in_own_dialplan;
         call.is_caller_answered |= is_caller && channel.answered_ms.is_some();
+        let sent_to = channel
+            .leg
+            .as_ref()
+            .filter(|_| !channel.is_incoming && channel.party.is_none());
+        call.sent_to
+            .extend(sent_to.map(|leg| leg.node).filter(|node| *node != self.here));
         if !call.channels.is_empty() {
             return;
         }
@@ -100,7 +115,8 @@ impl Model {
             .outcome
             .max(Some(if is_served { Outcome::Answered } else { Outcome::Failed }));
         if call.facts > 0 {
-            self.record(self.fact(&channel.call, Kind::Ended, "", outcome));
+            let nodes = Vec::from_iter(call.sent_to.iter().take(MOST_IDS).map(ToString::to_string)).join(",");
+            self.record(self.fact(&channel.call, Kind::Ended, &nodes, outcome));
         }
         for alias in self
             .calls
@@ -117,8 +133,10 @@ impl Model {
         let (own, id) = (self.channels[leg].call.clone(), self.begin_call(id));
         match self.calls[&own].facts {
             0 => self.absorb(&own, &id),
-            _ => self.merge(&own, &id, false),
+            _ => self.merge(&own, &id, false, None),
         }
+        // The sender's reader waits for this server's part, even if that has only an end.
+        (self.calls.entry(id)).and_modify(|call| call.facts += 1);
     }
 
     /// The same for a leg that has taken a party's place in a call here, which then continues in the leg's.
@@ -130,7 +148,7 @@ impl Model {
         let (own, id) = (channel.call.clone(), self.begin_call(id));
         if own != id {
             self.record(self.fact(&id, Kind::Joined, &own, None));
-            self.merge(&own, &id, false);
+            self.merge(&own, &id, false, None);
         }
     }
 
@@ -143,7 +161,7 @@ impl Model {
         // The leg to a room's next owner has the linked id of the oldest member.
         let pairs = [(one, other), (other, one)];
         let Some((leg, member)) = pairs.into_iter().find(|(leg, member)| is_dialled_by(leg, member)) else {
-            return self.join(one, other);
+            return self.join(one, other, Some(Outcome::Answered));
         };
         let (before, id) = (self.channels[leg].clone(), self.channels[member].call.clone());
         self.remove_from_call(leg, &before);
@@ -152,38 +170,105 @@ impl Model {
     }
 
     /// Makes the older of two channels' calls continue with the channels of both.
-    pub(super) fn join(&mut self, one: &str, other: &str) {
-        let mut ids = [one, other].map(|name| self.channels[name].call.clone());
-        ids.sort_by_key(|id| {
+    ///
+    /// `met` is the outcome of both if the newer call's own caller has come to the other, as in a pickup.
+    pub(super) fn join(&mut self, one: &str, other: &str, met: Option<Outcome>) {
+        let mut ids = [one, other].map(|name| (self.channels[name].call.clone(), self.channels[name].is_incoming));
+        ids.sort_by_key(|(id, _)| {
             (
                 started_s(id).unwrap_or(u64::MAX),
                 self.calls.get(id).map(|call| call.order),
             )
         });
-        let [older, newer] = ids;
+        let [(older, _), (newer, has_come)] = ids;
         if older != newer {
-            self.record(self.fact(&older, Kind::Joined, &newer, None));
-            self.merge(&newer, &older, false);
+            let outcome = met.filter(|_| has_come);
+            self.record(self.fact(&older, Kind::Joined, &newer, outcome));
+            self.merge(&newer, &older, false, outcome);
         }
     }
 
     /// Lets the call `from` continue in `into`. That is a restatement if another server has joined them.
-    pub(super) fn merge(&mut self, from: &str, into: &str, is_restated: bool) {
+    pub(super) fn merge(&mut self, from: &str, into: &str, is_restated: bool, outcome: Option<Outcome>) {
         let into = self.begin_call(into);
         if from == into {
             return;
         }
-        let fact = self.fact(from, Kind::Merged, &into, None);
+        let Some(old) = self.calls.get(from) else { return };
+        let (moved, recording) = (old.channels.clone(), old.recording.clone());
+        let fact = self.fact(from, Kind::Merged, &into, outcome);
         self.changes
             .push(Change::Fact(Arc::new(Fact { is_restated, ..fact }), true));
         self.absorb(from, &into);
         let Some(call) = self.calls.get_mut(&into) else { return };
         call.merged.push(from.to_owned());
         call.merged.drain(..call.merged.len().saturating_sub(MOST_IDS));
-        (call.outcome, call.facts) = (Some(Outcome::Answered), call.facts + 1);
+        call.facts += 1;
         for name in call.channels.clone() {
             self.mark_leg(&name, true);
             self.changes.push(Change::Relabelled(name, into.clone()));
+        }
+        // What still holds of the joined call now holds of this one.
+        if let Some(id) = recording {
+            self.record(self.fact(&into, Kind::Recorded, &id, None));
+        }
+        for name in moved {
+            let Some(channel) = self.channels.get_mut(&name) else {
+                continue;
+            };
+            channel.is_newcomer = channel.is_caller || channel.state == State::Up;
+            if let Some(wait) = channel.wait.clone() {
+                self.tell(&name, Kind::Queued, &wait.queue, None);
+                if wait.outcome.is_some() {
+                    self.tell(&name, Kind::Dequeued, "answered", None);
+                }
+            }
+        }
+    }
+
+    /// States who talks in a conversation whose parties may have changed.
+    pub(super) fn follow_path(&mut self, path: &Path) {
+        path.channels.iter().for_each(|name| self.follow_wait(name));
+        let [one, other] = path.sides();
+        for ((_, names), (far, _)) in [(&one, &other), (&other, &one)] {
+            for name in names.iter().filter(|_| **far != End::Open) {
+                let Some(channel) = self.channels.get_mut(*name) else {
+                    continue;
+                };
+                let (is_new, detail) = (std::mem::take(&mut channel.is_newcomer), channel.is_caller);
+                if std::mem::take(&mut channel.is_reconnecting) {
+                    self.tell(name, Kind::Reconnected, "", None);
+                }
+                if is_new {
+                    self.tell_of_party(name, Kind::Connected, if detail { "caller" } else { "" });
+                }
+            }
+            let Some(id) = self.channels.get(names[0]).map(|channel| channel.call.clone()) else {
+                continue;
+            };
+            let Some(call) = self
+                .calls
+                .get_mut(&id)
+                .filter(|call| call.caller.as_deref() == Some(names[0]))
+            else {
+                continue;
+            };
+            let is_remote = names.last().is_some_and(|last| self.channels[*last].leg.is_some());
+            let party = match far {
+                End::Party(party) => party.clone(),
+                End::Room(_) => {
+                    call.outcome = Some(Outcome::Answered);
+                    continue;
+                }
+                End::Open | End::Unknown => continue,
+            };
+            if is_remote && call.reached.replace(party.clone()).as_ref() != Some(&party) {
+                let party = Some((String::new(), party));
+                self.record(Fact {
+                    party,
+                    ..self.fact(&id, Kind::Reached, "", None)
+                });
+            }
         }
     }
 
@@ -201,21 +286,26 @@ impl Model {
         let Some(call) = self.calls.get_mut(into) else { return };
         call.channels.extend(old.channels);
         call.merged.extend(old.merged);
-        call.queue = call.queue.take().or(old.queue);
-        call.outcome = call.outcome.max(old.outcome);
+        call.sent_to.extend(old.sent_to);
         call.facts += old.facts;
         call.is_routed |= old.is_routed;
     }
 
-    /// A provider's leg to a mobile is no party of its own: its voicemail may answer.
-    pub(super) fn hide_if_mobile(&mut self, name: &str) {
+    /// States the trunk of a new leg. A provider's leg to a mobile is no party of its own: its voicemail may answer.
+    pub(super) fn dial_outside(&mut self, name: &str) {
         let Some(call) = self.calls.get_mut(&self.channels[name].call) else {
             return;
         };
         let mut others = call.channels.iter().filter_map(|other| self.channels.get(other));
-        if others.any(|other| other.dials_mobile && other.state != State::Up) {
+        let is_mobile = others.any(|other| other.dials_mobile && other.state != State::Up);
+        if is_mobile {
             call.facts += 1;
             (self.channels.entry(name.to_owned())).and_modify(|leg| leg.attendance = Attendance::Absent);
+        }
+        let channel = &self.channels[name];
+        if let Some(party) = channel.party.as_ref().filter(|party| !party.trunk.is_empty()) {
+            let kind = if is_mobile { Kind::MobileTrunk } else { Kind::Trunk };
+            self.record(self.fact(&channel.call, kind, &party.trunk, None));
         }
     }
 
@@ -247,6 +337,18 @@ impl Model {
         self.tell(name, kind, detail, None);
     }
 
+    /// States once when a caller was answered.
+    pub(super) fn tell_served(&mut self, name: &str) {
+        let is_due = |of: &&mut Channel| of.is_caller && of.is_incoming && !of.is_served;
+        let Some(channel) = self.channels.get_mut(name).filter(is_due) else {
+            return;
+        };
+        let Some(at_ms) = channel.answered_ms else { return };
+        channel.is_served = true;
+        let fact = self.fact(&self.channels[name].call, Kind::Served, "", None);
+        self.record(Fact { at_ms, ..fact });
+    }
+
     /// States a fact about a channel's call.
     pub(super) fn tell(&mut self, name: &str, kind: Kind, detail: &str, outcome: Option<Outcome>) {
         let Some(channel) = self.channels.get(name) else { return };
@@ -276,15 +378,12 @@ impl Model {
             return;
         };
         let is_stored = call.facts < MOST_STORED || fact.outcome > call.outcome || fact.kind == Kind::Ended;
-        let is_stored = is_stored && fact.kind != Kind::Sought;
+        let is_stored = is_stored && fact.kind.is_step();
         (call.facts, call.outcome) = (call.facts + 1, call.outcome.max(fact.outcome));
-        match (fact.kind, &fact.party, &mut call.caller) {
-            (Kind::Started, Some(party), caller) => *caller = Some((party.clone(), fact.detail.clone())),
-            (Kind::Inbound | Kind::Dialled, Some(party), Some(caller)) if caller.0.0 == party.0 => {
-                *caller = (party.clone(), fact.detail.clone());
-            }
-
-            (Kind::Queued, ..) => call.queue = Some(fact.detail.clone()),
+        match fact.kind {
+            Kind::Started => call.caller = fact.party.as_ref().map(|(name, _)| name.clone()),
+            Kind::Recorded => call.recording = Some(fact.detail.clone()),
+            Kind::Emergency if std::mem::replace(&mut call.is_emergency, true) => return,
             _ => {}
         }
         self.changes.push(Change::Fact(Arc::new(fact), is_stored));
@@ -300,10 +399,10 @@ impl Model {
             return Vec::new();
         };
         let caller = self.calls.get(&channel.call).and_then(|call| call.caller.as_ref());
-        let (kind, detail) = match caller.filter(|((first, _), _)| first == name) {
-            Some((_, dialled)) => (Kind::Started, dialled.as_str()),
-            None if channel.is_caller || channel.state == State::Up => (Kind::Answered, ""),
-            None => (Kind::Ringing, ""),
+        let (kind, detail) = match caller {
+            Some(caller) if caller == name => (Kind::Started, ""),
+            _ if channel.is_caller || channel.state == State::Up => (Kind::Answered, ""),
+            _ => (Kind::Ringing, ""),
         };
         let kinds = [Some((kind, detail)), channel.is_holding.then_some((Kind::Held, ""))];
         let restate = |(kind, detail)| Fact {
@@ -314,28 +413,16 @@ impl Model {
         kinds.into_iter().flatten().map(restate).collect()
     }
 
-    /// Facts that describe all calls, for a reader that has missed the earlier ones.
-    pub(crate) fn restate(&self) -> Vec<Fact> {
-        let mut facts = Vec::new();
-        for (id, call) in self.calls.iter().filter(|(_, call)| call.facts > 0) {
-            facts.extend(call.merged.iter().map(|old| self.fact(old, Kind::Merged, id, None)));
-            facts.push(self.fact(id, Kind::Routed, "", call.outcome));
-            let is_present = |name| {
-                self.channels
-                    .get(name)
-                    .is_some_and(|of| of.attendance == Attendance::Present)
-            };
-            if let Some((caller, dialled)) = call.caller.as_ref().filter(|((name, _), _)| !is_present(name)) {
-                facts.extend([Kind::Started, Kind::Released].map(|kind| Fact {
-                    party: Some(caller.clone()),
-                    ..self.fact(id, kind, dialled, None)
-                }));
-            }
-            facts.extend(call.queue.iter().map(|queue| self.fact(id, Kind::Queued, queue, None)));
-            facts.extend(call.channels.iter().flat_map(|name| self.restate_party(name)));
+    /// States that a channel waits in a queue, or was served there.
+    pub(super) fn restate_wait(&mut self, name: &str, queue: &str, is_served: bool) {
+        let steps = [(Kind::Queued, queue), (Kind::Dequeued, "answered")];
+        for (kind, detail) in steps.into_iter().take(1 + usize::from(is_served)) {
+            let fact = self.fact(&self.channels[name].call, kind, detail, None);
+            self.record(Fact {
+                is_restated: true,
+                ..fact
+            });
         }
-        facts.iter_mut().for_each(|fact| fact.is_restated = true);
-        facts
     }
 
     /// The names of a call's channels at this server.

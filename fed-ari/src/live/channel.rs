@@ -2,7 +2,7 @@
 
 use fed_core::ids::{DeviceId, NodeId};
 
-use super::{Party, legs::Leg};
+use super::{Party, Wait, legs::Leg};
 use crate::ami::text::endpoint;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -60,6 +60,12 @@ pub(crate) struct Channel {
     pub(super) has_hung_up: bool,
     /// In a queue or menu.
     pub(super) is_waiting: bool,
+    pub(super) wait: Option<Wait>,
+    /// Its party has come from a joined call, and has not talked in this one.
+    pub(super) is_newcomer: bool,
+    pub(super) is_reconnecting: bool,
+    /// Whether a fact has said that this caller was answered.
+    pub(super) is_served: bool,
     pub(super) dials_mobile: bool,
     /// A leg from another server whose call id has not arrived.
     pub(super) awaits_id: bool,

@@ -15,6 +15,8 @@ use crate::{
 pub(crate) const EVENTS: &[&str] = &[
     "Newchannel",
     "Newstate",
+    "DialState",
+    "MessageWaiting",
     "Hold",
     "Unhold",
     "HangupRequest",
@@ -47,6 +49,8 @@ pub(crate) struct Snapshot {
     /// The ids are empty if a caller's text has added lines to the event.
     pub(super) id: String,
     pub(super) linked: String,
+    /// Whether it is in the dialplan for emergency calls.
+    pub(super) is_emergency: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,6 +67,8 @@ pub(crate) enum BridgeKind {
 pub(crate) enum Event {
     Created(Snapshot),
     Changed(Snapshot),
+    /// Its party plays early media. With the number that the channel shows.
+    Progressed(String),
     Holding(bool),
     /// Its party has hung up.
     HangupRequested,
@@ -88,6 +94,9 @@ pub(crate) enum Event {
     /// A leg from another server has brought this call id.
     Arrived(String),
     MessageRecorded,
+    /// It has changed a mailbox of `app_voicemail`, by leaving a message or by listening to some.
+    MailboxChanged,
+    Emergency,
     /// It has answered this leg from another server in another codec.
     Decodes(String),
     /// It has entered or left a parking slot.
@@ -113,6 +122,7 @@ impl Snapshot {
             extension: text(redacted(packet.get("Exten"))),
             id: id("Uniqueid"),
             linked: id("Linkedid"),
+            is_emergency: id("Context") == "fed-emergency",
         }
     }
 }
@@ -126,6 +136,13 @@ impl Event {
         let (prefix, event) = match packet.event() {
             "Newchannel" => ("", Self::Created(Snapshot::of(packet))),
             "Newstate" => ("", Self::Changed(Snapshot::of(packet))),
+            "DialState" if packet.get("DialStatus") == "PROGRESS" => {
+                let number = redacted(packet.get("DestCallerIDNum")).unwrap_or_default();
+                ("Dest", Self::Progressed(printable(&number, FIELD)))
+            }
+            "MessageWaiting" if genuine::has_whole_channel(packet) && packet.get("New") != "0" => {
+                ("", Self::MailboxChanged)
+            }
             name @ ("Hold" | "Unhold") => ("", Self::Holding(name == "Hold")),
             "HangupRequest" => ("", Self::HangupRequested),
             "Hangup" => (
@@ -134,7 +151,9 @@ impl Event {
             ),
             "BridgeEnter" => {
                 let kind = match (packet.get("BridgeType"), packet.get("BridgeCreator")) {
-                    ("parking" | "holding", _) => BridgeKind::Holding,
+                    // `BridgeWait` and parking differ in their type, but not in this.
+                    _ if packet.get("BridgeTechnology") == "holding_bridge" => BridgeKind::Holding,
+                    ("parking", _) => BridgeKind::Holding,
                     (_, "ConfBridge") => BridgeKind::Conference(printable(packet.get("BridgeName"), FIELD)),
                     _ => BridgeKind::Basic,
                 };
@@ -162,6 +181,7 @@ impl Event {
             "UserEvent" => match packet.get("UserEvent") {
                 "FedCall" => ("", Self::Arrived(printable(present(last("FedCall"))?, ID))),
                 "FedDecode" => ("", Self::Decodes(printable(last("Leg"), ID))),
+                "FedEmergency" => ("", Self::Emergency),
                 "FedVoicemail" => ("", Self::MessageRecorded),
                 _ => return None,
             },

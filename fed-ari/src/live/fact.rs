@@ -51,17 +51,41 @@ pub enum Kind {
     Inbound,
     /// The number, if the party's phone was called first to place the call.
     Dialled,
-    /// The user whom the call is for. It is not stored.
+    /// A client of the API has placed the call to this number.
+    Requested,
+    /// The user whom the call is for.
     Sought,
+    /// The id of a ring group.
+    Group,
+    /// The call is to an emergency number.
+    Emergency,
+    /// The id of a trunk that is dialled.
+    Trunk,
+    /// The same for a call to a user's mobile.
+    MobileTrunk,
+    /// A phone has forwarded the call to this number, by a 302.
+    Forwarded,
+    /// The caller has been answered, by a party or a service.
+    Served,
+    /// A party from a joined call now talks in this one. The detail is `caller` if it had placed that call.
+    Connected,
+    /// The caller talks to this party at another server, which may fail before it is asked.
+    Reached,
+    /// The id of a recording that has started.
+    Recorded,
+    /// A client of the API hangs up a channel.
+    Dropped,
     /// The explanation of a routing decision.
     Routed,
     /// The id of a menu.
     Menu,
     /// The caller's choice in a menu.
     Key,
+    /// Keys that the menu does not have.
+    InvalidKey,
     /// The id of a queue.
     Queued,
-    /// Why the caller has left a queue without an answer.
+    /// Why the caller has left a queue: `answered`, or Asterisk's status.
     Dequeued,
     /// The caller has hung up in a queue or menu.
     Abandoned,
@@ -77,6 +101,8 @@ pub enum Kind {
     Transferred,
     /// The parking slot.
     Parked,
+    /// The call has left this parking slot.
+    Unparked,
     /// The id of a room.
     Room,
     /// The user whose mailbox has answered.
@@ -85,6 +111,8 @@ pub enum Kind {
     Voicemail,
     /// The other server has failed, and the call waits to be reconnected.
     Reconnecting,
+    /// It has been reconnected.
+    Reconnected,
     /// The id of a call that continues in this one.
     Joined,
     /// The id of the call in which this one continues.
@@ -93,7 +121,7 @@ pub enum Kind {
     HungUp,
     /// The server has released the party. The detail is the Q.850 cause.
     Released,
-    /// The call has no channel left at this server.
+    /// The call has no channel left at this server. The detail lists the nodes to which it was sent, with commas.
     Ended,
     /// A kind of a later version.
     #[serde(other)]
@@ -107,9 +135,15 @@ impl Kind {
             Self::Ringing | Self::Queued | Self::Mailbox => Some(Outcome::Missed),
             Self::Abandoned => Some(Outcome::Abandoned),
             Self::Voicemail => Some(Outcome::Voicemail),
-            Self::Answered | Self::Room | Self::Joined | Self::Merged => Some(Outcome::Answered),
+            Self::Answered | Self::Room | Self::Connected | Self::Reached => Some(Outcome::Answered),
             _ => None,
         }
+    }
+
+    /// Whether it is a step of the call's story. The others only add to its account.
+    pub(crate) fn is_step(self) -> bool {
+        use Kind::{Group, MobileTrunk, Reached, Served, Sought, Trunk};
+        !matches!(self, Sought | Group | Trunk | MobileTrunk | Served | Reached)
     }
 }
 
@@ -151,6 +185,13 @@ impl Party {
 }
 
 impl Fact {
+    /// About the bytes that it takes.
+    pub(crate) fn size(&self) -> usize {
+        let texts = (self.party.iter())
+            .flat_map(|(channel, of)| [channel, &of.user, &of.device, &of.trunk, &of.number, &of.name]);
+        size_of::<Self>() + texts.chain([&self.call, &self.detail]).map(String::len).sum::<usize>()
+    }
+
     /// Whether an honest node can have stated it.
     pub(crate) fn is_plausible(&self) -> bool {
         let is_party = |(channel, party): &(String, Party)| channel.len() <= LONGEST_NAME && party.is_plausible();
@@ -174,6 +215,8 @@ pub(crate) enum Note {
         number: String,
         is_withheld: bool,
     },
+    /// The channel begins a wait, or rejoins it at this server.
+    Waits(super::Wait),
     /// The channel is about to dial a user's mobile.
     DialsMobile,
     /// The channel takes the call that this other one has made to the stand-in contact of a device.

@@ -11,7 +11,7 @@ use std::{
 use fed_core::ids::{DeviceId, NodeId};
 use serde::{Deserialize, Serialize};
 
-use super::{Change, End, Model, Outcome, Party, Role, Side, calls::MOST_IDS, fact::is_call_id};
+use super::{Change, End, Model, Party, Role, Side, calls::MOST_IDS, fact::is_call_id};
 use crate::digest::md5_hex;
 
 /// A report can arrive before this node has read its own end of the leg.
@@ -252,19 +252,14 @@ impl Model {
         };
         if report.merged.contains(&channel.call) && !report.call.is_empty() {
             let (from, into) = (channel.call.clone(), report.call.clone());
-            self.merge(&from, &into, true);
+            self.merge(&from, &into, true, None);
         } else if channel.awaits_id && self.is_connected(name) && !report.call.is_empty() {
             // An INVITE with `Replaces` runs no dialplan, which would have brought the id.
             let id = report.call.clone();
             self.arrive_late(name, &id);
         }
         let path = self.path(name);
-        // The call's records here then show the answer even if the other server is lost.
-        if path.ends.iter().all(|end| matches!(end, End::Party(_) | End::Room(_)))
-            && let Some(call) = self.calls.get_mut(&self.channels[name].call)
-        {
-            call.outcome = Some(Outcome::Answered);
-        }
+        self.follow_path(&path);
         self.changes.push(Change::PartyChanged(Arc::new(path)));
         if let Some(other) = self.terminal(name, Side::Bridge) {
             self.mark_leg(&other, true);

@@ -6,6 +6,7 @@
 //! Channels are joined by bridges, Local pairs and legs to other servers. A chain of those is a [`Path`], whose two
 //! [`End`]s are the present parties of a conversation.
 
+mod account;
 mod audit;
 mod calls;
 mod channel;
@@ -17,9 +18,15 @@ mod model;
 mod path;
 #[cfg(test)]
 pub(crate) mod tests;
+mod wait;
 
 use std::sync::Arc;
 
+pub use self::{
+    account::{Account, EndCause, Estimate, Leg},
+    fact::{Fact, Kind, Outcome, Party},
+    wait::{Wait, outcome_of},
+};
 pub(crate) use self::{
     audit::{Adopted, Listed},
     channel::{Channel, Role, State, other_half},
@@ -30,7 +37,6 @@ pub(crate) use self::{
     model::Model,
     path::{End, Path, Side, Stop},
 };
-pub use fact::{Fact, Kind, Outcome, Party};
 
 /// What an input has changed. Channels are given by name.
 #[derive(Clone, Debug, PartialEq)]
@@ -63,6 +69,8 @@ pub(crate) enum Change {
     },
     /// A fact, and whether it belongs into the call's stored story.
     Fact(Arc<Fact>, bool),
+    /// A wait in a queue has an outcome, or more is known about it.
+    Waited(Box<Wait>),
 }
 
 impl Change {

@@ -30,6 +30,8 @@ const LONGEST_DETAIL: usize = 1_000;
 /// Q.850 causes.
 const NORMAL: u8 = 16;
 const BUSY: u8 = 17;
+/// A provider's "no answer" and "subscriber absent".
+const NOT_TAKEN: [u8; 2] = [19, 20];
 /// With this one, a queue's former owner sends a caller on to the next.
 const RELEASED: u8 = 7;
 
@@ -134,6 +136,10 @@ impl Model {
         if let Event::Slot(slot, is_taken) = event {
             self.changes.push(Change::Slot(slot, is_taken));
         }
+        // Without a site, no event announces it.
+        if matches!(&event, Event::Changed(now) | Event::HungUp(_, now) if now.is_emergency) {
+            self.tell(name, Kind::Emergency, "", None);
+        }
         let Some(channel) = self.channels.get_mut(name) else {
             // Other events can follow a hangup. The audit finds a channel whose creation was missed.
             if let Event::Created(snapshot) = event {
@@ -142,7 +148,14 @@ impl Model {
             return;
         };
         match event {
-            Event::Created(_) | Event::Slot(_, false) => {}
+            Event::Created(_) | Event::MailboxChanged => {}
+            Event::Progressed(number) => {
+                if channel.attendance == Attendance::Unannounced && !name.starts_with("Local/") {
+                    (channel.party.iter_mut().filter(|party| party.user.is_empty()))
+                        .for_each(|party| party.number.clone_from(&number));
+                    self.announce(name, Kind::Ringing, "");
+                }
+            }
             Event::Changed(snapshot) => self.change_state(name, &snapshot),
             Event::Holding(is_holding) => {
                 if std::mem::replace(&mut channel.is_holding, is_holding) != is_holding {
@@ -160,7 +173,7 @@ impl Model {
                 }
                 channel.reported_cause = cause;
                 // The channel of a party who hangs up can still have the cause of an earlier `Dial`.
-                let is_own_choice = channel.has_hung_up && (channel.is_caller || channel.answered_ms.is_some());
+                let is_own_choice = channel.has_hung_up && (channel.is_incoming || channel.answered_ms.is_some());
                 let cause = if is_own_choice { NORMAL } else { cause };
                 self.remove(name, cause);
             }
@@ -199,7 +212,9 @@ impl Model {
                 }
             }
             Event::MessageRecorded => self.tell(name, Kind::Voicemail, "", None),
+            Event::Emergency => self.tell(name, Kind::Emergency, "", None),
             Event::Slot(slot, true) => self.tell(name, Kind::Parked, &slot.to_string(), None),
+            Event::Slot(slot, false) => self.tell(name, Kind::Unparked, &slot.to_string(), None),
         }
     }
 
@@ -208,12 +223,32 @@ impl Model {
             self.expire_early_notes(MOST_EARLY_NOTES - 1);
             return self.early_notes.push_back((self.now_ms, name.to_owned(), note));
         };
+        let is_handled = !matches!(note, Note::Step(Kind::Requested | Kind::Dropped | Kind::Recorded, _));
         if let Some(call) = self.calls.get_mut(&channel.call) {
-            call.is_routed = true;
+            call.is_routed |= is_handled;
         }
         let (kind, detail, outcome) = match note {
             Note::Step(Kind::Dialled, _) if !std::mem::take(&mut channel.is_originated) => return,
+            // These leave a caller where it is.
+            Note::Step(kind @ (Kind::Dropped | Kind::Recorded | Kind::InvalidKey | Kind::Requested), detail) => {
+                return self.tell(name, kind, &printable(&detail, LONGEST_DETAIL), None);
+            }
+            Note::Step(Kind::Dequeued, status) => {
+                channel.is_waiting = false;
+                self.report_wait(name, &status, true);
+                return self.tell(name, Kind::Dequeued, &printable(&status, LONGEST_DETAIL), None);
+            }
             Note::Step(kind, detail) => (kind, detail, None),
+            Note::Waits(wait) => {
+                let queue = wait.queue.clone();
+                // A member has transferred the caller to a queue.
+                if channel.wait.as_ref().is_some_and(|wait| wait.outcome.is_some()) {
+                    self.report_wait(name, "", true);
+                }
+                (self.channels.entry(name.to_owned())).and_modify(|channel| channel.wait = Some(wait));
+                self.note(name, Note::Step(Kind::Queued, queue));
+                return self.follow_wait(name);
+            }
             Note::Routed(why, outcome) => (Kind::Routed, why, outcome),
             Note::Caller {
                 trunk,
@@ -246,7 +281,15 @@ impl Model {
             }
         };
         channel.is_waiting = matches!(kind, Kind::Menu | Kind::Queued);
+        channel.is_reconnecting |= kind == Kind::Reconnecting;
+        // The caller has gone on without an outcome, as to the queue's next owner.
+        channel
+            .wait
+            .take_if(|wait| kind != Kind::Queued && wait.outcome.is_none());
         self.tell(name, kind, &printable(&detail, LONGEST_DETAIL), outcome);
+        if kind == Kind::Inbound {
+            self.tell_served(name);
+        }
     }
 
     pub(super) fn expire_early_notes(&mut self, most: usize) {
@@ -317,7 +360,9 @@ impl Model {
         if channel.is_caller {
             self.announce(name, Kind::Started, if is_incoming { &snapshot.extension } else { "" });
         } else if is_outside {
-            self.hide_if_mobile(name);
+            self.dial_outside(name);
+        } else if let Some(number) = forwarded_to(name) {
+            self.tell(name, Kind::Forwarded, number, None);
         }
         self.take_early_notes(name);
     }
@@ -335,13 +380,22 @@ impl Model {
         }
         channel.state = snapshot.state;
         let (is_callee, is_up) = (!channel.is_caller, snapshot.state == State::Up);
+        // Any fact makes a reader's node report the call, before it is known whether the number may be shown.
+        let is_screened = channel.is_outside() && self.calls.get(&channel.call).is_some_and(|call| !call.is_routed);
+        let is_called_first = channel.is_caller && !channel.is_incoming;
         self.changes.push(Change::State(name.to_owned()));
         if is_up && channel.answered_ms.is_none() {
             channel.answered_ms = Some(self.now_ms);
             self.changes.push(Change::Answered(name.to_owned()));
             if is_callee {
                 self.announce(name, Kind::Answered, "");
+            } else if is_called_first {
+                self.tell(name, Kind::Answered, "", Some(Outcome::Failed));
+            } else if !is_screened {
+                self.tell_served(name);
             }
+        } else if snapshot.state == State::Ringing && is_called_first {
+            self.tell(name, Kind::Ringing, "", Some(Outcome::Failed));
         // The leg to a mobile signals ringing during its delay too.
         } else if snapshot.state == State::Ringing && is_callee && !name.starts_with("Local/") {
             self.announce(name, Kind::Ringing, "");
@@ -356,14 +410,28 @@ impl Model {
         } else {
             Kind::Released
         };
-        let is_busy = cause == BUSY && channel.party.is_some() && channel.attendance == Attendance::Unannounced;
-        if channel.is_waiting && cause != RELEASED {
+        let is_silent = channel.party.is_some() && channel.attendance == Attendance::Unannounced;
+        let is_outside = channel.is_outside();
+        let is_unanswered = channel.is_caller && !channel.is_incoming && channel.answered_ms.is_none();
+        let is_served = channel.wait.as_ref().is_some_and(|wait| wait.outcome.is_some());
+        let is_abandoned = channel.is_waiting && cause != RELEASED;
+        if is_abandoned {
             self.tell(name, Kind::Abandoned, "", None);
         }
-        match is_busy {
-            true => self.tell(name, Kind::HungUp, &cause.to_string(), Some(Outcome::Missed)),
-            false => self.tell_of_party(name, kind, &cause.to_string()),
+        if is_abandoned || is_served {
+            self.report_wait(name, "", true);
         }
+        match cause.to_string() {
+            code if is_silent && cause == BUSY => self.tell(name, Kind::HungUp, &code, Some(Outcome::Missed)),
+            code if is_unanswered => self.tell(name, kind, &code, Some(Outcome::Missed)),
+            // A provider's refusal explains the call's end. A phone's leg may only have asked the redirect server.
+            code if is_silent && is_outside => {
+                let is_missed = kind == Kind::Released || NOT_TAKEN.contains(&cause);
+                self.tell(name, kind, &code, is_missed.then_some(Outcome::Missed));
+            }
+            code => self.tell_of_party(name, kind, &code),
+        }
+        self.tell_served(name);
         let Some(channel) = self.channels.remove(name) else {
             return;
         };
@@ -421,6 +489,7 @@ impl Model {
         }
         if peer.is_some() || self.conference(name).is_some() {
             let path = self.path(name);
+            self.follow_path(&path);
             self.changes.push(Change::Bridged(Arc::new(path)));
             self.mark_legs(name, true);
         }
@@ -468,23 +537,36 @@ impl Model {
             return;
         };
         old.successor = Some(transferee.to_owned());
-        let is_waiting = std::mem::take(&mut old.is_waiting);
+        let (is_waiting, wait) = (std::mem::take(&mut old.is_waiting), old.wait.take());
         let bridge = old
             .bridge
             .clone()
             .and_then(|id| Some((self.bridges.get(&id)?.kind.clone(), id)));
-        self.join(transferee, replaced);
+        self.join(transferee, replaced, None);
         self.leave(replaced);
+        self.leave(transferee);
+        if let Some(wait) = wait {
+            self.report_wait(transferee, "", true);
+            self.note(transferee, Note::Waits(wait));
+        }
+        (self.channels.entry(transferee.to_owned())).and_modify(|new| new.is_waiting = is_waiting);
         if let Some((kind, id)) = bridge {
             self.enter(transferee, id, kind);
         }
-        self.channels
-            .entry(transferee.to_owned())
-            .and_modify(|new| new.is_waiting = is_waiting);
     }
 }
 
+/// The number in the name of the channel that follows a phone's 302.
+fn forwarded_to(name: &str) -> Option<&str> {
+    let (extension, _) = name.strip_prefix("Local/")?.split_once("@fed-forwarded-")?;
+    Some(extension.split_once('~')?.1).filter(|_| name.ends_with(";1"))
+}
+
 impl Channel {
+    fn is_outside(&self) -> bool {
+        self.party.as_ref().is_some_and(|party| !party.trunk.is_empty())
+    }
+
     /// Names an outside party by its caller ID.
     fn show(&mut self, snapshot: &Snapshot) {
         if let Some(party) = self.party.as_mut().filter(|party| party.user.is_empty()) {

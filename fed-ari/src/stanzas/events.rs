@@ -15,7 +15,7 @@ const DECLINED: [&str; 4] = [
 ];
 
 const DISABLED: &str = "Newexten,VarSet,TestEvent,AGIExecStart,AGIExecEnd,NewCallerid,NewConnectedLine,DialBegin,\
-                        DialState,DialEnd,BridgeCreate,BridgeDestroy,SoftHangupRequest,HangupHandlerPush,\
+                        DialEnd,BridgeCreate,BridgeDestroy,SoftHangupRequest,HangupHandlerPush,\
                         HangupHandlerRun,DeviceStateChange,ChallengeSent,RTCPSent,RTCPReceived";
 
 /// The other users of AMI and ARI, each with its file. A file that programs add to may have any.

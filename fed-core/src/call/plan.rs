@@ -38,6 +38,9 @@ pub struct Step {
     pub at_home: Vec<UserId>,
     /// What the phones show before the caller's name.
     pub name_prefix: Option<String>,
+    /// The id of the ring group that it belongs to.
+    #[doc(hidden)]
+    pub group: Option<String>,
 }
 
 impl Step {
@@ -52,6 +55,7 @@ impl Step {
             mobile: None,
             at_home: Vec::new(),
             name_prefix: None,
+            group: None,
         }
     }
 }

@@ -95,6 +95,7 @@ impl Plan {
             has_mailbox: !call.mailboxes,
             guesses: 0,
             name_prefix: None,
+            group: None,
             steps: Vec::new(),
             chain: Vec::new(),
             explanation: Vec::new(),
@@ -126,6 +127,8 @@ pub(crate) struct Planner<'p> {
     pub(crate) chain: Vec<RecordRef>,
     /// That of the first group in the chain.
     pub(crate) name_prefix: Option<String>,
+    /// The id of the last group in the chain.
+    pub(crate) group: Option<String>,
     /// Targets that are here only if Asterisk says so.
     guesses: usize,
     explanation: Vec<String>,
@@ -339,6 +342,7 @@ impl Planner<'_> {
         let name_prefix = self.name_prefix.clone().filter(|_| matches!(action, Action::Ring(_)));
         self.steps.push(Step {
             name_prefix,
+            group: self.group.clone(),
             ..Step::new(action, timeout_s, after, on)
         });
         index

@@ -8,6 +8,7 @@ use tonic::{Request, Status};
 
 use crate::pb::call_events_client::CallEventsClient;
 use crate::pb::calls_client::CallsClient;
+use crate::pb::dialer_client::DialerClient;
 use crate::pb::federation_client::FederationClient;
 use crate::pb::operations_client::OperationsClient;
 use crate::pb::records_client::RecordsClient;
@@ -92,6 +93,11 @@ impl Node {
     /// Originate and hang up.
     pub fn calls(&self) -> CallsClient<Transport> {
         CallsClient::new(self.transport())
+    }
+
+    /// Originate, with the id of the call.
+    pub fn dialer(&self) -> DialerClient<Transport> {
+        DialerClient::new(self.transport())
     }
 
     /// The events and stories of calls.

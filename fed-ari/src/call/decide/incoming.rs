@@ -41,6 +41,7 @@ pub(super) fn admit(
             after: 0,
             on: StageCondition::NoAnswer,
             name_prefix: None,
+            group: None,
         });
     }
     Ok(Dialling::Dial {
@@ -70,6 +71,7 @@ pub(super) fn follow(
             after: 0,
             on: StageCondition::Always,
             name_prefix: None,
+            group: None,
         },
         Onward::Refused(cause, why) => return Ok(refuse(cause, why)),
     };
@@ -87,6 +89,7 @@ fn registered_stage(device: &DeviceId) -> Stage {
         after: 0,
         on: StageCondition::Always,
         name_prefix: None,
+        group: None,
     }
 }
 

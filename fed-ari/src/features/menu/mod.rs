@@ -39,7 +39,10 @@ async fn run(cx: &mut Context<'_>) -> Result<Step> {
                     cx.note(Note::Step(live::Kind::Key, typed));
                     return cx.follow_choice(to).await;
                 }
-                None => cx.announce("pbx-invalid").await?,
+                None => {
+                    cx.note(Note::Step(live::Kind::InvalidKey, typed));
+                    cx.announce("pbx-invalid").await?;
+                }
             }
         }
     }

@@ -21,7 +21,7 @@ pub(super) use variables::withdraw;
 use super::site::{self, Place};
 use crate::{
     call::{Context, Ending, Feature, Result, Step, Then, entry},
-    live::Note,
+    live::{self, Note},
     runtime::link,
 };
 
@@ -78,6 +78,9 @@ async fn place(cx: &mut Context<'_>) -> Result<Step> {
         Ok(caller) => caller,
         Err(why) => return refuse(cx, Ending::BARRED, &why),
     };
+    if outbound.emergency {
+        cx.note(Note::Step(live::Kind::Emergency, String::new()));
+    }
     let capped = cap::capped_user(&snapshot.view(), &caller)?.filter(|_| !outbound.emergency);
     if let Some(user) = &capped
         && cap::is_spent(cx.services, user).await?

@@ -1,4 +1,4 @@
-//! The events of callers' waits, which the dialplan saves in AstDB until fed-node has stored them.
+//! The events of callers' waits, which the dialplan saves in AstDB. They complete a [`Wait`] whose end fed-node has missed.
 //!
 //! A key is `queue~since~uniqueid~linkedid~caller~STATUS`, and its value the time. `ANSWERED` is followed by `~member`,
 //! and at the end of the call also by `~answered`. No key is written twice.
@@ -8,6 +8,7 @@ use std::time::UNIX_EPOCH;
 use crate::{
     ami::{Action, Ami, AmiError},
     call::{Context, Result},
+    live::{Note, Wait, outcome_of},
 };
 
 const FAMILY: &str = "fed-queue-calls";
@@ -52,14 +53,7 @@ impl QueueEvent {
             channel_id: channel_id.to_owned(),
             linked_id: linked_id.to_owned(),
             caller: caller.to_owned(),
-            outcome: match status {
-                "ANSWERED" => "answered",
-                "TIMEOUT" => "timeout",
-                "FULL" => "full",
-                "JOINEMPTY" | "LEAVEEMPTY" => "no members",
-                "KEY" => "exit key",
-                _ => "abandoned",
-            },
+            outcome: outcome_of(status),
             member: rest.first().map(|member| (*member).to_owned()),
             wait: answered.unwrap_or(time).saturating_sub(started),
             talk: answered.map(|answered| time.saturating_sub(answered)),
@@ -102,6 +96,13 @@ pub(super) async fn begin(cx: &mut Context<'_>, queue: &str, waited_s: u64) -> R
     // AstDB's keys hold 255 bytes.
     let (own, linked, caller) = (plain(cx.unique_id(), 48), plain(&linked, 48), plain(&caller, 25));
     let since = UNIX_EPOCH.elapsed()?.as_secs().saturating_sub(waited_s);
+    cx.note(Note::Waits(Wait {
+        queue: queue.to_owned(),
+        since,
+        channel_id: own.clone(),
+        caller: caller.clone(),
+        ..Wait::default()
+    }));
     cx.set(
         &format!("_{QUEUED}"),
         &format!("{queue}~{since}~{own}~{linked}~{caller}"),

@@ -103,7 +103,6 @@ async fn wait(cx: &mut Context<'_>) -> Result<Step> {
     cx.set("QUEUE_PRIO", &priority).await?;
     cx.answer().await?;
     let (queue, is_new) = (queue_or_default(cx, &id)?, priority == "0");
-    cx.note(Note::Step(live::Kind::Queued, id.clone()));
     log::begin(cx, &id, if is_new { 0 } else { hosting::waited(&joined) }).await?;
     let overflows = queue.overflows() && is_deserted(&cx.map(), &id, &queue)?;
     match queue

@@ -18,7 +18,7 @@ use crate::{
     ami::Ami,
     call::Result,
     features::{page::BROADCAST, queue::QUEUED},
-    live::{Role, other_half},
+    live::{self, Note, Role, other_half},
     render::wants_direct_media,
     runtime::{Services, config_file::unless_refused},
 };
@@ -112,6 +112,7 @@ pub(super) async fn begin(
         found = keep_oldest(services, channel).await;
     }
     if found.ids.first().is_none_or(|oldest| *oldest == id) && recorder.confirm(&id).await {
+        services.note(channel, Note::Step(live::Kind::Recorded, id));
         meet(services, ami, &found).await?;
     }
     Ok(())

@@ -1,5 +1,6 @@
 //! Tests of the model: scripted situations, events that real Asterisks have sent, and random events.
 
+mod accounts;
 mod random;
 mod situations;
 mod traces;

@@ -85,7 +85,11 @@ fn after_an_attended_transfer_both_other_servers_know_the_parties_and_the_older_
     let joined = bridge(&mut servers[1], "joined", &["PJSIP/fed-node-1-b", "PJSIP/fed-node-3-a"]);
     let merged = "2-1798620765.1 Merged 1-1798620760.1";
     assert_eq!(facts(&joined), ["1-1798620760.1 Joined 2-1798620765.1", merged]);
-    assert_eq!(facts(&exchange(&mut servers)), [merged]);
+    let told = [merged, "1-1798620760.1 Connected cat", "1-1798620760.1 Reached cat"];
+    let [mut found, mut told] = [facts(&exchange(&mut servers)), told.map(str::to_owned).into()];
+    found.sort();
+    told.sort();
+    assert_eq!(found, told);
     assert_eq!(user_of(servers[0].end("PJSIP/ann-1", Side::Bridge)), "cat");
     assert_eq!(user_of(servers[2].end("PJSIP/cat-4", Side::Bridge)), "ann");
     assert_eq!(servers[2].channels["PJSIP/cat-4"].call, "1-1798620760.1");
@@ -149,6 +153,7 @@ fn a_note_waits_for_its_channel_and_a_caller_who_leaves_a_queue_has_abandoned_it
     let expected = [
         "Started ann",
         "Queued ann q",
+        "Served",
         "Abandoned ann",
         "HungUp ann 16",
         "Ended Abandoned",
@@ -194,4 +199,14 @@ fn a_gateway_with_a_held_call_consults_nobody() {
         consulted.push(model.consulted(name).len());
     }
     assert_eq!(consulted, [0, 1, 2, 3, 4, 5, 6, 7, 0]);
+}
+
+#[test]
+fn the_answer_of_a_trunks_hook_is_stated_only_once_the_caller_is_known() {
+    let (mut model, line) = (Model::new(NodeId(1)), "PJSIP/fed-line-t-1");
+    assert_eq!(facts(&create(&mut model, line, ["7", "7"])), ["1-7 Started t"]);
+    let ((), changes) = model.at(NOW_MS, |model| {
+        model.note(line, Note::Step(Kind::Inbound, "600".into()))
+    });
+    assert_eq!(facts(&changes), ["1-7 Inbound t 600", "1-7 Served"]);
 }

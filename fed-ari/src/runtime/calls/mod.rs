@@ -3,6 +3,7 @@
 mod exchange;
 pub(crate) mod feed;
 pub(crate) mod hooks;
+pub(crate) mod journal;
 pub(crate) mod own_trunks;
 mod reader;
 
@@ -161,6 +162,7 @@ impl Services {
         for change in changes {
             match &change {
                 Change::Fact(fact, is_stored) => self.calls.feed.push(fact, *is_stored),
+                Change::Waited(wait) => self.calls.feed.save(feed::Unsaved::Wait(wait.clone())),
                 Change::LegsChanged { is_urgent } => self.calls.exchange.wake(*is_urgent),
                 change => reader::show_in_presence(self, state, change),
             }

@@ -12,18 +12,20 @@ use fed_core::{
     presence::{CallState, Entry, Subject},
 };
 use futures::future::join_all;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::{State, exchange, hooks, now_ms};
 use crate::{
     ami::{Action, Ami, AmiError, Packet, text::endpoint},
-    live::{self, Adopted, Change, EVENTS, Event, Listed, Party, Role},
+    live::{self, Adopted, Change, EVENTS, Event, Kind, Listed, Note, Party, Role},
     names::VISIT,
     runtime::{Fault, Services, presence},
 };
 
 /// The events that the AMI user's filter in `manager.conf` lacks.
-const FURTHER_EVENTS: &str = "^Event: (BlindTransfer|AttendedTransfer|BridgeEnter|BridgeLeave|MusicOnHoldStop)";
+const FURTHER_EVENTS: &str =
+    "^Event: (BlindTransfer|AttendedTransfer|BridgeEnter|BridgeLeave|MusicOnHoldStop|DialState.*DialStatus: PROGRESS)";
+const LOOKUP: Duration = Duration::from_millis(200);
 const AUDIT_EVERY: Duration = Duration::from_secs(60);
 /// Longer than Asterisk takes to deliver the events that precede a list.
 const AUDIT_AGAIN: Duration = Duration::from_secs(3);
@@ -44,7 +46,14 @@ pub(in crate::runtime) async fn run(services: &Services, ami: &Ami) -> Result<()
     services.restart.listed.notify_one();
     let read = async {
         while let Some(packet) = events.recv().await {
-            services.apply_event(&packet);
+            match Event::parse(&packet) {
+                // Later events wait, because the call may end at once.
+                Some((channel, Event::MailboxChanged)) if leaves_message(ami, &packet).await => {
+                    services.apply(channel, Event::MessageRecorded);
+                }
+                Some((channel, event)) => services.apply(channel, event),
+                None => {}
+            }
         }
     };
     tokio::select! {
@@ -55,6 +64,18 @@ pub(in crate::runtime) async fn run(services: &Services, ami: &Ami) -> Result<()
         result = relabel(services) => result,
         result = hooks::run(services, ami) => result,
     }
+}
+
+/// Whether the dialplan step at which a channel has changed a mailbox is not one that plays its messages.
+async fn leaves_message(ami: &Ami, event: &Packet) -> bool {
+    let steps = Action::new("ShowDialPlan").with("Context", event.get("Context"));
+    let steps = timeout(LOOKUP, ami.list(steps.with("Extension", event.get("Exten")))).await;
+    let mut steps = steps.into_iter().flatten().flatten();
+    let step = steps.find(|step| step.get("Priority") == event.get("Priority"));
+    step.is_some_and(|step| {
+        let text = [step.get("Application"), step.get("AppData")].concat();
+        !text.to_ascii_lowercase().contains("voicemailmain")
+    })
 }
 
 async fn list(ami: &Ami) -> Result<Vec<Listed>, AmiError> {
@@ -109,10 +130,27 @@ async fn relabel(services: &Services) -> Result<(), Fault> {
 }
 
 impl Services {
+    #[cfg(test)]
     pub(crate) fn apply_event(&self, packet: &Packet) {
         if let Some((channel, event)) = Event::parse(packet) {
-            self.update_calls(|model| model.apply(channel, event, &|name| identify(self, name)));
+            self.apply(channel, event);
         }
+    }
+
+    fn apply(&self, channel: &str, event: Event) {
+        self.update_calls(|model| model.apply(channel, event, &|name| identify(self, name)));
+    }
+
+    /// Notes that a client of the API has placed a channel's call to a number.
+    #[doc(hidden)]
+    pub fn note_requested(&self, channel: &str, number: &str) {
+        self.note(channel, Note::Step(Kind::Requested, number.to_owned()));
+    }
+
+    /// Notes that a client of the API hangs up a channel.
+    #[doc(hidden)]
+    pub fn note_dropped(&self, channel: &str) {
+        self.note(channel, Note::Step(Kind::Dropped, String::new()));
     }
 
     /// The device on whose endpoint a channel runs, unless the administrator's own endpoint has that name.

@@ -53,7 +53,10 @@ fn plan(planner: &mut Planner<'_>, record: &RecordRef, _: &str, follows: Follows
     }
     let timeout_s = u16::try_from(group.ring_timeout).unwrap_or(LONGEST_RING_S);
     let mailbox = mailbox_of(planner, group.mailbox.as_deref())?;
-    let outer = planner.name_prefix.clone();
+    let (outer, outer_group) = (
+        planner.name_prefix.clone(),
+        planner.group.replace(record.id.to_string()),
+    );
     if let Some(prefix) = group.name_prefix.as_ref().filter(|_| outer.is_none()) {
         planner.explain(format!("phones show {prefix:?} before the caller's name"));
         planner.name_prefix = Some(prefix.clone());
@@ -69,7 +72,7 @@ fn plan(planner: &mut Planner<'_>, record: &RecordRef, _: &str, follows: Follows
         let overflowed = planner.overflow(record, &group.number, group.overflow.as_deref(), next)?;
         Ok((overflowed || next != follows).then_some(()).ok_or(cause))
     });
-    planner.name_prefix = outer;
+    (planner.name_prefix, planner.group) = (outer, outer_group);
     decided
 }
 

@@ -1,8 +1,10 @@
 //! Originates and hangs up calls. The node that takes the request authorizes and audits it; the node beside the phone
 //! or channel carries it out.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use fed_ari::ami::text::call_id;
 use fed_ari::client::{AriClient, AriError, HangupReason};
 use fed_ari::services::{PeerError, Services};
 use fed_ari::services::{PeerRequest, Senders};
@@ -22,9 +24,9 @@ use crate::service::records::lookup::found;
 use crate::service::records::write;
 use crate::service::{ApiService, Caller, ServiceError, ServiceResult};
 
-pub(super) const FEATURE: Feature = Feature::new(&[CALLS])
+pub(super) const FEATURE: Feature = Feature::new(&[CALLS, DIALER])
     .with_routes(&[
-        route(Verb::Post, "/v1/calls", "Originate"),
+        route(Verb::Post, "/v1/calls", "PlaceCall"),
         route(Verb::Post, "/v1/hangup", "Hangup"),
     ])
     .serving_peers(|services| serve(services));
@@ -33,6 +35,11 @@ api! {
     CALLS = calls_server::{Calls, CallsServer} {}
     Originate: originate(pb::OriginateRequest) -> pb::OriginateReply, Operator, Audited;
     Hangup: hangup(pb::HangupRequest) -> pb::HangupReply, Operator, Audited;
+}
+
+api! {
+    DIALER = dialer_server::{Dialer, DialerServer} {}
+    PlaceCall: place_call(pb::OriginateRequest) -> pb::PlacedCall, Operator, Audited;
 }
 
 const SERVICE: PeerRequest<Action, Outcome> = PeerRequest::new("calls", Senders::Members);
@@ -59,15 +66,15 @@ enum Outcome {
 }
 
 /// Carries out the requests of this node and its peers.
-fn serve(services: &Services) {
-    let ari = services.ari.clone();
+fn serve(services: &Arc<Services>) {
+    let shared = Arc::downgrade(services);
     services.peers.handle(SERVICE, move |_, action: Action| {
-        let ari = ari.clone();
+        let services = shared.upgrade();
         async move {
-            let Some(ari) = ari else {
+            let Some((services, ari)) = services.and_then(|of| of.ari.clone().map(|ari| (of, ari))) else {
                 return Err("it has no Asterisk with ARI".to_owned());
             };
-            match perform(&ari, action).await {
+            match perform(&services, &ari, action).await {
                 Ok(channel) => Ok(channel.map_or(Outcome::NotFound, |channel| Outcome::Done { channel })),
                 Err(error @ AriError::Timeout { .. }) => Ok(Outcome::Unknown(error.to_string())),
                 Err(error) => Err(error.to_string()),
@@ -77,10 +84,11 @@ fn serve(services: &Services) {
 }
 
 /// Returns the channel's unique id, or `None` if Asterisk has no such endpoint or channel.
-async fn perform(ari: &AriClient, action: Action) -> Result<Option<String>, AriError> {
+async fn perform(services: &Services, ari: &AriClient, action: Action) -> Result<Option<String>, AriError> {
     match action {
         Action::Originate { device, to, timeout_s } => {
             let channel = ari.originate(device.as_str(), to.as_str(), timeout_s).await?;
+            (channel.iter()).for_each(|channel| services.note_requested(&channel.name, to.as_str()));
             Ok(channel.map(|channel| channel.id))
         }
         Action::Hangup { channel } => {
@@ -92,6 +100,7 @@ async fn perform(ari: &AriClient, action: Action) -> Result<Option<String>, AriE
             else {
                 return Ok(None);
             };
+            services.note_dropped(&live.name);
             Ok(ari.hangup(&live.id, HangupReason::Normal).await?.then_some(live.id))
         }
     }
@@ -134,6 +143,21 @@ impl ApiService {
         caller: &Caller,
         request: pb::OriginateRequest,
     ) -> ServiceResult<pb::OriginateReply> {
+        let pb::PlacedCall {
+            node, channel, device, ..
+        } = self.place(caller, "Originate", request).await?;
+        Ok(pb::OriginateReply { node, channel, device })
+    }
+
+    pub(crate) async fn place_call(
+        &self,
+        caller: &Caller,
+        request: pb::OriginateRequest,
+    ) -> ServiceResult<pb::PlacedCall> {
+        self.place(caller, "PlaceCall", request).await
+    }
+
+    async fn place(&self, caller: &Caller, rpc: &str, request: pb::OriginateRequest) -> ServiceResult<pb::PlacedCall> {
         let run = async {
             let from = &request.from;
             write::name(from).map_err(|why| BadRequest::field("the call", "from", why))?;
@@ -164,13 +188,12 @@ impl ApiService {
                 to,
                 timeout_s,
             };
-            Ok(pb::OriginateReply {
-                channel: self.act_at(caller, binding.node, &name, action).await?,
-                node: name,
-                device,
-            })
+            let mut call = pb::PlacedCall::default();
+            call.channel = self.act_at(caller, binding.node, &name, action).await?;
+            (call.call_id, call.node, call.device) = (call_id(binding.node, &call.channel), name, device);
+            Ok(call)
         };
-        self.call(caller, "Originate", run).await
+        self.call(caller, rpc, run).await
     }
 
     pub(crate) async fn hangup(&self, caller: &Caller, request: pb::HangupRequest) -> ServiceResult<pb::HangupReply> {

@@ -29,6 +29,9 @@ pub(crate) enum CallCommand {
         /// Only the calls on this trunk; repeatable
         #[arg(long, value_name = "ID")]
         trunk: Vec<String>,
+        /// Begin with the events that followed the one with this id, as `-o json` prints it
+        #[arg(long, value_name = "ID")]
+        after: Option<String>,
         /// Exit after this many events
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
         count: Option<u64>,
@@ -58,10 +61,12 @@ pub(crate) async fn run(client: &Client, command: CallCommand, intent: Intent) -
             user,
             queue,
             trunk,
+            after,
             count,
         } => {
             let mut request = pb::WatchCallsRequest::default();
             (request.user, request.queue, request.trunk) = (user, queue, trunk);
+            request.after = after.unwrap_or_default();
             let mut events = calls.watch_calls(request).await.map_err(Failure::of_read)?.into_inner();
             if intent.output == Output::Table {
                 fed_node_base::terminal::line(format_args!("watching calls; Ctrl+C stops"));
@@ -97,17 +102,20 @@ fn stamp(unix_ms: u64) -> String {
     time::stamp(UNIX_EPOCH + Duration::from_millis(unix_ms))
 }
 
-fn line(event: &pb::CallEvent) -> String {
-    let name = |party: &pb::CallParty| match [&party.user, &party.number].into_iter().find(|name| !name.is_empty()) {
+fn name(party: &pb::CallParty) -> String {
+    match [&party.user, &party.number].into_iter().find(|name| !name.is_empty()) {
         Some(name) if party.mobile => format!("{name} (mobile)"),
         name => name.map_or("unknown", String::as_str).to_owned(),
-    };
+    }
+}
+
+fn line(event: &pb::CallEvent) -> String {
     let party = event.party.as_ref().map(name).unwrap_or_default();
     let about = match event.kind.as_str() {
         "gap" if event.node.is_empty() => "all servers".to_owned(),
         "gap" => event.node.clone(),
         "started" if !event.dialled.is_empty() => format!("{party} dials {}", event.dialled),
-        "queued" => event.queue.clone(),
+        "queued" | "dequeued" => event.queue.clone(),
         "ongoing" | "joined" => Vec::from_iter(event.parties.iter().map(name)).join(", "),
         "ended" if !event.joined_into.is_empty() => format!("continues in {}", event.joined_into),
         "ended" if !party.is_empty() => format!("{}; {party} hung up", event.outcome),
@@ -126,6 +134,24 @@ fn line(event: &pb::CallEvent) -> String {
 
 fn story_text(story: &pb::CallStory) -> String {
     let mut fields = vec![("call", story.call_id.clone()), ("outcome", story.outcome.clone())];
+    if let Some(account) = &story.account {
+        let name = |party: &Option<pb::CallParty>| party.as_ref().map(name).unwrap_or_default();
+        let talk = account
+            .answered_by
+            .as_ref()
+            .map(|_| format!("{} s", account.talk_seconds));
+        let known = [
+            ("direction", account.direction.clone()),
+            ("trunk", account.trunk.clone()),
+            ("queue", account.queue.clone()),
+            ("group", account.group.clone()),
+            ("answered by", printable(&name(&account.answered_by))),
+            ("spoke last", printable(&name(&account.spoke_last))),
+            ("talk time", talk.unwrap_or_default()),
+            ("end cause", account.end_cause.clone()),
+        ];
+        fields.extend(known.into_iter().filter(|(_, value)| !value.is_empty()));
+    }
     for (name, ids) in [("joined calls", &story.joined_ids), ("recordings", &story.recordings)] {
         fields.extend((!ids.is_empty()).then(|| (name, ids.join(", "))));
     }
@@ -168,12 +194,31 @@ fn party_json(party: &pb::CallParty) -> Value {
     })
 }
 
+fn account_json(account: &pb::CallAccount) -> Value {
+    let party = |party: &Option<pb::CallParty>| party.as_ref().map(party_json);
+    let leg = |leg: &pb::CallAccountLeg| {
+        json!({
+            "party": party(&leg.party), "began_at_unix_ms": leg.began_at_unix_ms,
+            "answered_at_unix_ms": leg.answered_at_unix_ms, "left_at_unix_ms": leg.left_at_unix_ms, "cause": leg.cause,
+        })
+    };
+    json!({
+        "direction": account.direction, "trunk": account.trunk, "started_at_unix_ms": account.started_at_unix_ms,
+        "answered_at_unix_ms": account.answered_at_unix_ms, "ended_at_unix_ms": account.ended_at_unix_ms,
+        "talk_seconds": account.talk_seconds, "answered_by": party(&account.answered_by),
+        "spoke_last": party(&account.spoke_last), "hung_up_by": party(&account.hung_up_by), "queue": account.queue,
+        "group": account.group, "recordings": account.recordings, "emergency": account.emergency,
+        "outcome": account.outcome, "end_cause": account.end_cause, "legs": Vec::from_iter(account.legs.iter().map(leg)),
+    })
+}
+
 fn event_json(event: &pb::CallEvent) -> Value {
     json!({
         "kind": event.kind, "call_id": event.call_id, "at_unix_ms": event.at_unix_ms, "node": event.node,
         "party": event.party.as_ref().map(party_json), "caller": event.caller.as_ref().map(party_json),
         "dialled": event.dialled, "parties": Vec::from_iter(event.parties.iter().map(party_json)), "queue": event.queue,
-        "outcome": event.outcome, "detail": event.detail, "joined_into": event.joined_into,
+        "outcome": event.outcome, "detail": event.detail, "joined_into": event.joined_into, "id": event.id,
+        "account": event.account.as_ref().map(account_json), "queued": event.queued, "parking_slot": event.parking_slot,
     })
 }
 
@@ -193,7 +238,7 @@ fn story_json(story: &pb::CallStory) -> Value {
     json!({
         "call_id": story.call_id, "joined_ids": story.joined_ids, "outcome": story.outcome,
         "steps": Vec::from_iter(story.steps.iter().map(step)), "legs": Vec::from_iter(story.legs.iter().map(leg)),
-        "recordings": story.recordings,
+        "recordings": story.recordings, "account": story.account.as_ref().map(account_json),
         "missing": Vec::from_iter(story.missing.iter().map(|of| json!({ "node": of.node, "reason": of.reason }))),
     })
 }

@@ -151,3 +151,41 @@ fn a_store_of_format_1_opens_whole_and_old_records_expire() {
         (node.json_if_ok(&["sql", "SELECT id FROM cdr"])?["rows"] == json!([[2]])).then_some(())
     });
 }
+
+/// The fixture has the parts of two servers for one call, as nodes of the lab stored them.
+#[test]
+fn stored_accounts_open_whole_and_more_are_read_than_fit_into_one_reply() {
+    const CALLS: u32 = 9_000;
+    let federation = Federation::start(2);
+    let parts = include_str!("../../fixtures/accounts-1.jsonl").lines();
+    for (node, part) in federation.nodes.iter().zip(parts) {
+        let store = install_fixture(node);
+        store
+            .execute_batch(include_str!("../../fixtures/accounts-1.sql"))
+            .unwrap();
+        let insert = format!(
+            "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT {CALLS})
+             INSERT INTO cdr_accounts (started, call_id, is_open, is_whole, part) SELECT i / 7, 'c' || i, i = 5, 1, ? FROM n"
+        );
+        store.execute(&insert, [part]).unwrap();
+        // These exceed every limit, so the query works only if the nodes apply its condition.
+        let later = "INSERT INTO cdr (started, call_id, caller_name) VALUES (10000, 'x', printf('%5000000d', 1));
+                     INSERT INTO cdr_accounts (started, call_id, is_open, is_whole, part)
+                     VALUES (10000, 'x', 0, 1, printf('%5000000d', 1))";
+        store.execute_batch(later).unwrap();
+    }
+    let all = "SELECT count(*), direction, caller_number, answered_by, last_group, end_cause, call_outcome \
+               FROM cdr_calls WHERE started < 10000 GROUP BY 2, 3, 4, 5, 6, 7";
+    assert_eq!(
+        rows(&federation.nodes[0], &[all]),
+        json!([[
+            CALLS - 1,
+            "inbound",
+            "15550100",
+            "ann10",
+            "group13",
+            "hung up",
+            "answered"
+        ]])
+    );
+}

@@ -3,15 +3,15 @@
 //! Each node's facts arrive in order, but those of different nodes can overtake each other.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
-use std::sync::Arc;
 
-use fed_ari::services::{Fact, FactKind as Kind, Outcome};
+use fed_ari::services::{Cursor, Fact, FactKind as Kind};
 use fed_core::ids::NodeId;
 use fed_proto::client as pb;
 
-use super::wording::{cause, word};
+use super::call::{Call, MOST_ITEMS, News, Tagged};
+use super::position::{Place, Position};
 
-/// How long the facts of a call wait for those of the node where it began.
+/// How long a fact waits for those of another node that it has overtaken.
 const OVERTAKING_MS: u64 = 1_000;
 /// After this, the calls of a node that does not answer count as ended.
 const LOST_MS: u64 = 30_000;
@@ -19,47 +19,12 @@ const LOST_MS: u64 = 30_000;
 const MOST_ENDED: usize = 10_000;
 /// Bounds on what an edge node can make this node keep.
 const MOST_CALLS: usize = 200_000;
-const MOST_ITEMS: usize = 1_000;
 const MOST_EARLY: usize = 50;
 /// Calls, parties and tags of one node.
 const MOST_HELD: usize = 200_000;
-/// Parties in one event. A page can have more.
-const MOST_LISTED: usize = 50;
 
-const RINGING: &str = "ringing";
-const ACTIVE: &str = "active";
-
-/// What a filter can name.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Tag {
-    User(String),
-    Queue(String),
-    Trunk(String),
-}
-
-/// An event, with all that its call has involved so far. A gap has no tags.
-#[derive(Debug)]
-pub(super) struct Tagged {
-    pub(super) event: pb::CallEvent,
-    pub(super) tags: Option<Arc<BTreeSet<Tag>>>,
-}
-
-#[derive(Debug, Default)]
-struct Call {
-    caller: Option<pb::CallParty>,
-    dialled: String,
-    queue: String,
-    parties: Vec<pb::CallParty>,
-    /// Each node at which it has channels, with its id there.
-    parts: BTreeSet<(NodeId, String)>,
-    /// The ids of the calls that were joined into it.
-    joined: Vec<String>,
-    outcome: Option<Outcome>,
-    /// A provider's call is reported once its DID is known, and whether its caller is to be shown.
-    is_unreported: bool,
-    hung_up_by: Option<pb::CallParty>,
-    tags: Arc<BTreeSet<Tag>>,
-}
+/// A fact with its node, and its number there.
+pub(super) type Numbered = (NodeId, u64, Fact);
 
 #[derive(Debug, Default)]
 struct Node {
@@ -71,11 +36,12 @@ struct Node {
 #[derive(Debug, Default)]
 pub(super) struct Board {
     nodes: BTreeMap<NodeId, Node>,
+    pub(super) position: Position,
     calls: BTreeMap<String, Call>,
     /// The call in which each joined call continues.
     aliases: BTreeMap<String, String>,
-    /// By call: the facts that have overtaken its start, and when the first arrived.
-    early: BTreeMap<String, (u64, Vec<(NodeId, Fact)>)>,
+    /// By call: the facts that have overtaken others, and when the first arrived.
+    early: BTreeMap<String, (u64, Vec<Numbered>)>,
     ended: (HashSet<String>, VecDeque<String>),
     now_ms: u64,
     events: Vec<Tagged>,
@@ -96,99 +62,181 @@ impl Board {
         }
         let mut held = BTreeMap::<NodeId, usize>::new();
         for call in self.calls.values() {
-            let items = 1 + call.parties.len() + call.tags.len() + call.joined.len();
-            call.parts
-                .iter()
-                .for_each(|(node, _)| *held.entry(*node).or_default() += items);
+            (call.parts.iter()).for_each(|(node, _)| *held.entry(*node).or_default() += call.items());
         }
         for (node, _) in held.into_iter().filter(|(_, items)| *items > MOST_HELD) {
             self.interrupt(node, "it reports more calls than a server can carry");
         }
-        let is_lost = |node: &Node| {
-            node.gap
-                .as_ref()
-                .is_some_and(|(since, _)| self.now_ms.abs_diff(*since) > LOST_MS)
-        };
-        let lost = self
-            .nodes
-            .iter()
-            .filter(|(id, node)| !names.contains_key(id) || is_lost(node));
+        let now_ms = self.now_ms;
+        let is_lost = |node: &Node| (node.gap.as_ref()).is_some_and(|(since, _)| now_ms.abs_diff(*since) > LOST_MS);
+        let lost = (self.nodes.iter()).filter(|(id, node)| !names.contains_key(id) || is_lost(node));
         for node in Vec::from_iter(lost.map(|(id, _)| *id)) {
             for id in self.withdraw(node) {
                 self.end_if_over(&id, node, "gap");
             }
+            self.position.0.remove(&node);
         }
         self.nodes.retain(|id, _| names.contains_key(id));
-        let now_ms = self.now_ms;
-        let due = Vec::from_iter(
-            self.early
-                .extract_if(.., |_, (since, _)| now_ms.abs_diff(*since) > OVERTAKING_MS),
-        );
-        due.into_iter()
-            .flat_map(|(_, (_, facts))| facts)
-            .for_each(|(node, fact)| self.apply(node, &fact, true));
+        let is_due = |_: &String, (since, _): &mut (u64, _)| now_ms.abs_diff(*since) > OVERTAKING_MS;
+        for (_, (_, facts)) in Vec::from_iter(self.early.extract_if(.., is_due)) {
+            facts.into_iter().for_each(|fact| self.publish(fact));
+        }
     }
 
     /// Notes that a node's facts are missing from now on.
     pub(super) fn interrupt(&mut self, id: NodeId, why: &str) {
         if let Some(node) = self.nodes.get_mut(&id).filter(|node| node.gap.is_none()) {
             node.gap = Some((self.now_ms, why.to_owned()));
-            self.events.push(gap(self.now_ms, &node.name, why));
+            let event = notice("gap", self.now_ms, &node.name, why);
+            self.send(event);
         }
     }
 
-    /// Replaces all that a node has said by the facts that describe its present calls.
-    pub(super) fn replace(&mut self, node: NodeId, facts: &[Fact]) {
-        self.nodes.entry(node).and_modify(|node| node.gap = None);
-        let mut touched = self.withdraw(node);
-        for fact in facts {
-            self.ended.0.remove(&fact.call);
-            self.apply(node, fact, false);
+    /// Applies facts whose events a reader has had, or has missed for good. Returns the calls that they concern.
+    pub(super) fn recall(&mut self, facts: impl IntoIterator<Item = (NodeId, Fact)>) -> BTreeSet<String> {
+        let (known, mut touched) = (BTreeSet::from_iter(self.calls.keys().cloned()), BTreeSet::new());
+        for (node, fact) in facts {
+            self.revive(&fact.call);
             touched.insert(fact.call.clone());
+            // A reader that knows a call learns that it was joined.
+            let mut events = self.apply(node, fact).into_iter();
+            let ended = events.find(|of| of.event.kind == "ended" && known.contains(&of.event.call_id));
+            ended.into_iter().for_each(|event| self.send(event));
         }
+        let mut touched = BTreeSet::from_iter(touched.iter().map(|id| self.present_id(id)));
+        let is_over = |id: &String| !known.contains(id) && self.calls.get(id).is_none_or(|call| call.parts.is_empty());
+        Vec::from_iter(touched.extract_if(.., is_over))
+            .iter()
+            .for_each(|id| self.forget(id));
+        touched
+    }
+
+    /// Accepts facts again of a call that counted as ended.
+    pub(super) fn revive(&mut self, id: &str) {
+        self.ended.0.remove(id);
+    }
+
+    /// Replaces all that a node has said by the facts of its present calls, which end at the cursor.
+    pub(super) fn replace(&mut self, node: NodeId, facts: Vec<Fact>, cursor: Cursor) {
+        self.nodes.entry(node).and_modify(|node| node.gap = None);
+        self.early
+            .values_mut()
+            .for_each(|(_, facts)| facts.retain(|(of, ..)| *of != node));
+        // Until the reader has all of the following events, it cannot resume at this node.
+        self.position.0.remove(&node);
+        let mut touched = self.withdraw(node);
+        touched.extend(self.recall(facts.into_iter().map(|fact| (node, fact))));
         for id in BTreeSet::from_iter(touched.iter().map(|id| self.present_id(id))) {
             if !self.end_if_over(&id, node, "gap") {
-                self.emit("ongoing", &id, node, self.now_ms, |_| {});
+                let ongoing = self.event(("ongoing", None, String::new()), &id, node, self.now_ms);
+                ongoing.into_iter().for_each(|event| self.send(event));
                 self.release(&id);
             }
         }
+        self.position.0.insert(node, Place::at(cursor));
     }
 
-    pub(super) fn receive(&mut self, node: NodeId, fact: Fact) {
+    pub(super) fn receive(&mut self, (node, number, fact): Numbered) {
         if self.nodes.get(&node).is_some_and(|node| node.gap.is_some()) {
             return;
         }
-        let origin = fact.call.split('-').next().and_then(|id| id.parse().ok()).map(NodeId);
-        let is_reporting = |id: NodeId| id != node && self.nodes.get(&id).is_some_and(|origin| origin.gap.is_none());
-        let is_known = self.calls.contains_key(&self.present_id(&fact.call)) || self.ended.0.contains(&fact.call);
-        if !is_known && fact.kind != Kind::Merged && origin.is_some_and(is_reporting) && self.early.len() < MOST_ITEMS {
-            let (_, facts) = self.early.entry(fact.call.clone()).or_insert((self.now_ms, Vec::new()));
-            facts.push((node, fact.clone()));
-            if facts.len() == MOST_EARLY {
-                self.release(&fact.call);
-            }
-            return;
+        if let Some(place) = self.position.0.get_mut(&node) {
+            place.cursor.next = place.cursor.next.max(number.saturating_add(1));
+            place.pending.entry(number).or_default();
         }
-        self.apply(node, &fact, true);
-        self.release(&fact.call);
+        let (id, held) = (fact.call.clone(), self.early.get(&fact.call));
+        let is_behind = held.is_some_and(|(_, facts)| facts.iter().any(|(of, ..)| *of == node));
+        if !is_behind && !(self.has_overtaken(node, &fact) && self.early.len() < MOST_ITEMS) {
+            self.publish((node, number, fact));
+            return self.release(&id);
+        }
+        let (_, facts) = self.early.entry(id.clone()).or_insert((self.now_ms, Vec::new()));
+        facts.push((node, number, fact));
+        if facts.len() >= MOST_EARLY {
+            let facts = self.early.remove(&id).into_iter().flat_map(|(_, facts)| facts);
+            facts.for_each(|fact| self.publish(fact));
+        }
     }
 
-    /// The gaps and the calls in progress, for a reader that begins.
-    pub(super) fn overview(&self) -> Vec<Tagged> {
-        let gaps = self
-            .nodes
-            .values()
-            .filter_map(|node| Some(gap(node.gap.as_ref()?.0, &node.name, &node.gap.as_ref()?.1)));
-        let ongoing = |(id, call): (&String, &Call)| {
-            let node = call
-                .caller
-                .iter()
-                .chain(&call.parties)
-                .next()
-                .map_or("", |party| &party.node);
-            call.event("ongoing", id, node, self.now_ms)
-        };
-        gaps.chain(self.calls.iter().map(ongoing)).collect()
+    /// Whether a fact precedes the start of its call, or ends it before a node to which it was sent has told of it.
+    fn has_overtaken(&self, node: NodeId, fact: &Fact) -> bool {
+        let is_reporting = |id: &NodeId| *id != node && self.nodes.get(id).is_some_and(|other| other.gap.is_none());
+        let node_in = |text: &str| text.parse().ok().map(NodeId).filter(is_reporting);
+        match self.calls.get(&self.present_id(&fact.call)) {
+            Some(call) if fact.kind == Kind::Ended => {
+                (fact.detail.split(',').filter_map(node_in)).any(|other| !call.nodes.contains(&other))
+            }
+            Some(_) => false,
+            None => !self.ended.0.contains(&fact.call) && fact.call.split('-').next().and_then(node_in).is_some(),
+        }
+    }
+
+    /// Publishes the facts of a call that need not wait any longer.
+    fn release(&mut self, id: &str) {
+        while let Some((_, facts)) = self.early.get(id) {
+            let is_first = |at: usize| facts[..at].iter().all(|(other, ..)| *other != facts[at].0);
+            let is_ready = |at: &usize| is_first(*at) && !self.has_overtaken(facts[*at].0, &facts[*at].2);
+            // An end comes last, because the other facts may keep the call alive.
+            let ready = (0..facts.len())
+                .filter(is_ready)
+                .min_by_key(|at| facts[*at].2.kind == Kind::Ended);
+            let Some((at, (_, facts))) = ready.zip(self.early.get_mut(id)) else {
+                return;
+            };
+            let fact = facts.remove(at);
+            if facts.is_empty() {
+                self.early.remove(id);
+            }
+            self.publish(fact);
+        }
+    }
+
+    /// Sends those events of a fact that the reader has not had.
+    fn publish(&mut self, (node, number, fact): Numbered) {
+        let (id, is_end) = (self.present_id(&fact.call), fact.kind == Kind::Ended);
+        let mut events = self.apply(node, fact);
+        if is_end && let Some(call) = self.calls.get_mut(&id) {
+            // A node that does not answer cannot keep a call alive by itself.
+            let is_away = |(at, _): &(NodeId, _)| self.nodes.get(at).is_none_or(|at| at.gap.is_some());
+            let is_lost = call.parts.iter().all(is_away) && !std::mem::take(&mut call.parts).is_empty();
+            events.extend(self.end(&id, node, if is_lost { "gap" } else { "" }));
+        }
+        let pending = self.position.0.get_mut(&node).map(|place| &mut place.pending);
+        let (sent, count) = (pending.and_then(|all| all.remove(&number)), events.len());
+        for (index, event) in events.into_iter().enumerate().skip(sent.unwrap_or(0)) {
+            if let Some(place) = self.position.0.get_mut(&node) {
+                place.pending.remove(&number);
+                place.pending.extend((index + 1 < count).then_some((number, index + 1)));
+            }
+            self.send(event);
+        }
+    }
+
+    fn send(&mut self, mut tagged: Tagged) {
+        tagged.event.id = self.position.id(false);
+        self.events.push(tagged);
+    }
+
+    /// An event that only has the present id.
+    pub(super) fn progress(&self) -> Tagged {
+        let mut tagged = notice("progress", self.now_ms, "", "");
+        tagged.event.id = self.position.id(false);
+        tagged
+    }
+
+    /// The gaps and the calls in progress, for a reader that begins, or has missed events for this reason.
+    pub(super) fn overview(&self, missed: Option<&str>) -> Vec<Tagged> {
+        let gaps = (self.nodes.values()).filter_map(|node| {
+            let (since, why) = node.gap.as_ref()?;
+            Some(notice("gap", *since, &node.name, why))
+        });
+        let ongoing =
+            |(id, call): (&String, &Call)| call.event(("ongoing", None, String::new()), id, call.node(), self.now_ms);
+        let missed = missed.map(|why| notice("gap", self.now_ms, "", why));
+        let mut events = Vec::from_iter(missed.into_iter().chain(gaps).chain(self.calls.iter().map(ongoing)));
+        let id = self.position.id(true);
+        events.iter_mut().for_each(|tagged| tagged.event.id.clone_from(&id));
+        events.into_iter().chain([self.progress()]).collect()
     }
 
     fn present_id(&self, id: &str) -> String {
@@ -199,133 +247,80 @@ impl Board {
         self.nodes.get(&node).map(|node| node.name.clone()).unwrap_or_default()
     }
 
-    fn release(&mut self, id: &str) {
-        for (node, fact) in self.early.remove(id).into_iter().flat_map(|(_, facts)| facts) {
-            self.apply(node, &fact, true);
-        }
-    }
-
     /// Takes a node's parts out of all calls, and returns those.
     fn withdraw(&mut self, node: NodeId) -> BTreeSet<String> {
-        let (name, mut touched) = (self.name_of(node), BTreeSet::new());
-        for (id, call) in &mut self.calls {
-            if call.parts.extract_if(.., |(at, _)| *at == node).count() > 0 {
-                call.parties.retain(|party| party.node != name);
-                touched.insert(id.clone());
-            }
-        }
-        touched
+        let name = self.name_of(node);
+        let withdraw = |(id, call): (&String, &mut Call)| call.withdraw(node, &name).then(|| id.clone());
+        self.calls.iter_mut().filter_map(withdraw).collect()
     }
 
-    fn apply(&mut self, node: NodeId, fact: &Fact, is_news: bool) {
-        if fact.kind == Kind::Merged {
-            return self.merge(node, fact);
-        }
-        let (id, name) = (self.present_id(&fact.call), self.name_of(node));
-        if !self.calls.contains_key(&id) && (self.ended.0.contains(&id) || self.calls.len() >= MOST_CALLS) {
-            return;
+    /// Returns the events of a fact, except for the end of a call that has no part left.
+    fn apply(&mut self, node: NodeId, fact: Fact) -> Vec<Tagged> {
+        let (id, name, at_ms) = (self.present_id(&fact.call), self.name_of(node), fact.at_ms);
+        let is_closed = self.ended.0.contains(&id) || self.calls.len() >= MOST_CALLS;
+        if fact.kind == Kind::Merged && self.calls.len() < MOST_CALLS {
+            return self.merge(node, &fact);
+        } else if !self.calls.contains_key(&id) && is_closed {
+            return Vec::new();
         }
         let call = self.calls.entry(id.clone()).or_default();
-        call.outcome = call.outcome.max(fact.outcome);
-        if fact.kind == Kind::Ended {
-            call.parts.remove(&(node, fact.call.clone()));
-            let mut detail = "";
-            // A node that does not answer cannot keep a call alive by itself.
-            if call
-                .parts
-                .iter()
-                .all(|(at, _)| self.nodes.get(at).is_none_or(|at| at.gap.is_some()))
-            {
-                detail = if std::mem::take(&mut call.parts).is_empty() {
-                    ""
-                } else {
-                    "gap"
-                };
-            }
-            self.end_if_over(&id, node, detail);
-            return;
-        }
-        call.parts.insert((node, fact.call.clone()));
-        let mut party = fact
-            .party
-            .as_ref()
-            .map(|(channel, party)| super::party(&name, channel, party));
-        let is_early =
-            fact.kind == Kind::Started && !fact.is_restated && party.as_ref().is_some_and(|of| !of.trunk.is_empty());
-        let was_unreported = std::mem::replace(&mut call.is_unreported, is_early);
-        if let Some(party) = party
-            .as_mut()
-            .filter(|party| party.withheld || is_early || was_unreported && fact.kind != Kind::Inbound)
-        {
-            (party.number, party.name) = Default::default();
-        }
-        let event = call.follow(fact, party.as_mut()).filter(|_| is_news && !is_early);
-        if was_unreported && is_news {
-            self.emit("started", &id, node, fact.at_ms, |event| {
-                event.party = event.caller.clone()
-            });
-        }
-        if let Some((kind, detail)) = event {
-            self.emit(kind, &id, node, fact.at_ms, |event| {
-                (event.party, event.detail) = (party, detail)
-            });
-        }
+        call.nodes.insert(node);
+        match fact.kind {
+            Kind::Ended => call.parts.remove(&(node, fact.call.clone())),
+            _ => call.parts.insert((node, fact.call.clone())),
+        };
+        let is_own = id == fact.call;
+        let news = call.follow(&name, fact, is_own).into_iter();
+        news.map(|news| call.event(news, &id, &name, at_ms)).collect()
     }
 
-    fn merge(&mut self, node: NodeId, fact: &Fact) {
-        let (from, into) = (self.present_id(&fact.call), self.present_id(&fact.detail));
-        if self.calls.len() >= MOST_CALLS {
-            return;
-        }
-        let is_new = from != into && self.calls.contains_key(&from);
-        if is_new {
-            self.calls
-                .entry(from.clone())
-                .and_modify(|call| call.outcome = Some(Outcome::Answered));
-            self.emit("ended", &from, node, fact.at_ms, |event| {
-                (event.outcome, event.joined_into) = (word(Outcome::Answered), into.clone());
-                event.parties.clear();
+    fn merge(&mut self, node: NodeId, fact: &Fact) -> Vec<Tagged> {
+        let (from, into, name) = (
+            self.present_id(&fact.call),
+            self.present_id(&fact.detail),
+            self.name_of(node),
+        );
+        let mut events = Vec::new();
+        if from != into {
+            let known = self.calls.remove(&from).map(|mut old| {
+                old.account.add(&name, fact);
+                events.push(old.event(("ended", None, String::new()), &from, &name, fact.at_ms));
+                old
             });
-        }
-        let old = (from != into).then(|| self.calls.remove(&from).unwrap_or_default());
-        let call = self.calls.entry(into.clone()).or_default();
-        if let Some(old) = old {
-            for id in old
-                .joined
-                .into_iter()
-                .chain([from])
-                .take(MOST_ITEMS.saturating_sub(call.joined.len()))
-            {
+            let (mut old, call) = (known.unwrap_or_default(), self.calls.entry(into.clone()).or_default());
+            let room = MOST_ITEMS.saturating_sub(call.joined.len());
+            for id in std::mem::take(&mut old.joined).into_iter().chain([from]).take(room) {
                 self.aliases.insert(id.clone(), into.clone());
                 call.joined.push(id);
             }
-            call.parties.extend(old.parties);
-            call.parts.extend(old.parts);
-            old.tags.iter().for_each(|tag| call.tag(tag.clone()));
-            (call.outcome, call.hung_up_by) = (Some(Outcome::Answered), None);
+            call.absorb(old);
         }
+        let call = self.calls.entry(into.clone()).or_default();
+        call.nodes.insert(node);
         call.parts.remove(&(node, fact.call.clone()));
         call.parts.insert((node, fact.detail.clone()));
-        if is_new {
-            self.emit("joined", &into, node, fact.at_ms, |event| {
-                event.detail.clone_from(&fact.call)
-            });
+        if !events.is_empty() {
+            events.push(call.event(("joined", None, fact.call.clone()), &into, &name, fact.at_ms));
         }
+        events
     }
 
     /// Returns whether the call is over.
     fn end_if_over(&mut self, id: &str, node: NodeId, detail: &str) -> bool {
-        let Some(call) = self.calls.get_mut(id) else {
-            return true;
-        };
-        if !call.parts.is_empty() {
-            return false;
-        }
-        call.parties.clear();
-        let (party, outcome) = (call.hung_up_by.take(), word(call.outcome.unwrap_or(Outcome::Failed)));
-        self.emit("ended", id, node, self.now_ms, |event| {
-            (event.party, event.outcome, event.detail) = (party, outcome, detail.to_owned());
-        });
+        self.end(id, node, detail)
+            .into_iter()
+            .for_each(|event| self.send(event));
+        !self.calls.contains_key(id)
+    }
+
+    fn end(&mut self, id: &str, node: NodeId, detail: &str) -> Option<Tagged> {
+        self.calls.get(id).filter(|call| call.parts.is_empty())?;
+        let event = self.event(("ended", None, detail.to_owned()), id, node, self.now_ms);
+        self.forget(id);
+        event
+    }
+
+    fn forget(&mut self, id: &str) {
         let joined = self.calls.remove(id).into_iter().flat_map(|call| call.joined);
         let (set, order) = &mut self.ended;
         for id in joined.chain([id.to_owned()]) {
@@ -336,100 +331,17 @@ impl Board {
         for old in order.drain(..order.len().saturating_sub(MOST_ENDED)) {
             set.remove(&old);
         }
-        true
     }
 
-    fn emit(&mut self, kind: &str, id: &str, node: NodeId, at_ms: u64, complete: impl FnOnce(&mut pb::CallEvent)) {
-        if let Some(call) = self.calls.get(id) {
-            let mut tagged = call.event(kind, id, &self.name_of(node), at_ms);
-            complete(&mut tagged.event);
-            self.events.push(tagged);
-        }
+    fn event(&self, news: News, id: &str, node: NodeId, at_ms: u64) -> Option<Tagged> {
+        Some(self.calls.get(id)?.event(news, id, &self.name_of(node), at_ms))
     }
 }
 
-impl Call {
-    /// Applies a fact and sets its party's state. Returns the kind and detail of its event, if it has one.
-    fn follow(&mut self, fact: &Fact, party: Option<&mut pb::CallParty>) -> Option<(&'static str, String)> {
-        let detail = fact.detail.clone();
-        let (kind, state, detail) = match fact.kind {
-            Kind::Started => ("started", ACTIVE, String::new()),
-            Kind::Ringing => (RINGING, RINGING, String::new()),
-            Kind::Answered => ("answered", ACTIVE, String::new()),
-            Kind::Held => ("held", "holding", String::new()),
-            Kind::Resumed => ("resumed", ACTIVE, String::new()),
-            Kind::Transferred => ("transferred", "", detail),
-            Kind::HungUp | Kind::Released => ("left", "", cause(&detail)),
-            Kind::Parked => return Some(("parked", detail)),
-            Kind::Room => return Some(("answered", format!("room {detail}"))),
-            Kind::Queued => {
-                self.tag(Tag::Queue(detail.clone()));
-                self.queue = detail;
-                return Some(("queued", String::new()));
-            }
-            Kind::Dialled => {
-                self.dialled = detail;
-                return None;
-            }
-            Kind::Mailbox | Kind::Sought => {
-                self.tag(Tag::User(detail));
-                return None;
-            }
-            Kind::Inbound => ("", ACTIVE, String::new()),
-            _ => return None,
-        };
-        let party = party.filter(|_| self.parties.len() < MOST_ITEMS);
-        if fact.kind == Kind::Inbound || fact.kind == Kind::Started && self.dialled.is_empty() {
-            self.dialled.clone_from(&fact.detail);
-        }
-        let party = party?;
-        state.clone_into(&mut party.state);
-        let is_same = |other: &pb::CallParty| (&other.node, &other.channel) == (&party.node, &party.channel);
-        let before = self.parties.iter().position(is_same);
-        if fact.kind == Kind::Started || self.caller.as_ref().is_some_and(is_same) {
-            self.caller = Some(party.clone());
-        }
-        match fact.kind {
-            Kind::HungUp if before.is_some_and(|at| self.parties[at].state != RINGING) => {
-                self.hung_up_by.get_or_insert_with(|| party.clone());
-            }
-            Kind::Answered | Kind::Transferred => self.hung_up_by = None,
-            _ => {}
-        }
-        match (before, state.is_empty()) {
-            (Some(at), true) => drop(self.parties.remove(at)),
-            (Some(at), false) => self.parties[at] = party.clone(),
-            (None, is_absent) => self.parties.extend((!is_absent).then(|| party.clone())),
-        }
-        self.tag(Tag::User(party.user.clone()));
-        self.tag(Tag::Trunk(party.trunk.clone()));
-        (!kind.is_empty()).then_some((kind, detail))
-    }
-
-    fn tag(&mut self, tag: Tag) {
-        if !self.tags.contains(&tag) && self.tags.len() < MOST_ITEMS {
-            Arc::make_mut(&mut self.tags).insert(tag);
-        }
-    }
-
-    fn event(&self, kind: &str, id: &str, node: &str, at_ms: u64) -> Tagged {
-        let mut event = pb::CallEvent::default();
-        (event.kind, event.call_id, event.node, event.at_unix_ms) =
-            (kind.to_owned(), id.to_owned(), node.to_owned(), at_ms);
-        (event.caller, event.parties) = (
-            self.caller.clone(),
-            self.parties.iter().take(MOST_LISTED).cloned().collect(),
-        );
-        (event.dialled, event.queue) = (self.dialled.clone(), self.queue.clone());
-        let tags = Some(Arc::clone(&self.tags));
-        Tagged { event, tags }
-    }
-}
-
-/// `node` is empty if the events of all nodes are missing.
-pub(super) fn gap(at_ms: u64, node: &str, why: &str) -> Tagged {
+/// An event that concerns no call. `node` is empty if it concerns all nodes.
+fn notice(kind: &str, at_ms: u64, node: &str, why: &str) -> Tagged {
     let mut event = pb::CallEvent::default();
     (event.kind, event.node, event.detail, event.at_unix_ms) =
-        ("gap".to_owned(), node.to_owned(), why.to_owned(), at_ms);
+        (kind.to_owned(), node.to_owned(), why.to_owned(), at_ms);
     Tagged { event, tags: None }
 }

@@ -1,12 +1,15 @@
 //! Follows the facts of all nodes while this node has a subscriber, and passes the events on.
+//!
+//! Readers that begin in the present share one board. A reader that resumes has its own.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use fed_ari::services::{Batch, Cursor, PeerError, Services};
+use fed_ari::services::{Batch, Cursor, Past, PeerError, Services};
 use fed_core::ids::NodeId;
 use fed_proto::client as pb;
+use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use futures::{Stream, StreamExt};
 use parking_lot::Mutex;
@@ -14,12 +17,19 @@ use tokio::sync::{broadcast, watch};
 use tokio::time::{interval, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::board::{Board, Tag, Tagged, gap};
+use super::board::Board;
+use super::call::{Tag, Tagged};
+use super::position::{Place, Position};
+use super::replay::Replay;
 use crate::service::diagnostics::node_info::unix_ms;
 
 /// Events that wait for a subscriber. One that falls further behind gets a gap.
 const BACKLOG: usize = 8_192;
+/// Missed facts that are replayed at a time, once the reader has room for their events.
+const PORTION: usize = 200;
 const TICK: Duration = Duration::from_millis(500);
+/// Keeps the id of a reader current whose filter passes nothing.
+const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 /// Before a node is asked again that has not answered.
 const RETRY: Duration = Duration::from_millis(500);
 
@@ -41,45 +51,53 @@ struct Shared {
 }
 
 type Subscription = (VecDeque<Arc<Tagged>>, broadcast::Receiver<Arc<Tagged>>);
+/// A reader's position, and whether it was in an overview there.
+type Resumed = Option<(Position, bool)>;
 
 impl Hub {
     pub(super) async fn subscribe(
         &self,
         services: &Arc<Services>,
         request: pb::WatchCallsRequest,
+        after: Resumed,
     ) -> impl Stream<Item = pb::CallEvent> + use<> {
-        let running = self.start(services);
+        let own = Arc::new(Shared::new());
+        let (resumed, running) = match after {
+            Some(_) => (Some(own.events.subscribe()), Running::start(services, own, after)),
+            None => (None, self.join(|| Running::start(services, own, None))),
+        };
         // The sender outlives the receiver, so this cannot fail.
-        let _ = running
-            .shared
-            .is_complete
-            .subscribe()
-            .wait_for(|is_complete| *is_complete)
-            .await;
+        let _ = running.shared.is_complete.subscribe().wait_for(|is| *is).await;
+        let subscription = resumed.map_or_else(|| running.shared.begin(None), |events| (VecDeque::new(), events));
         let wanted = (request.user.into_iter().map(Tag::User))
             .chain(request.queue.into_iter().map(Tag::Queue))
             .chain(request.trunk.into_iter().map(Tag::Trunk));
         let wanted = BTreeSet::from_iter(wanted);
-        let events = futures::stream::unfold((running.shared.begin(), running), async |(mut own, running)| {
+        let events = futures::stream::unfold((subscription, running), async |(mut own, running)| {
             let event = running.shared.next(&mut own).await;
             Some((event, (own, running)))
         });
         events.filter_map(move |tagged| {
-            let is_wanted = wanted.is_empty() || tagged.tags.as_ref().is_none_or(|tags| !tags.is_disjoint(&wanted));
+            let is_wanted = match &tagged.tags {
+                Some(tags) => wanted.is_empty() || !tags.is_disjoint(&wanted),
+                None => request.progress || tagged.event.kind != "progress",
+            };
             std::future::ready(is_wanted.then(|| tagged.event.clone()))
         })
     }
 
-    fn start(&self, services: &Arc<Services>) -> Arc<Running> {
+    fn join(&self, start: impl FnOnce() -> Arc<Running>) -> Arc<Running> {
         let mut slot = self.0.lock();
-        slot.upgrade().unwrap_or_else(|| {
-            let shared = Arc::new(Shared::new());
-            let task = tokio::spawn(follow(Arc::clone(services), Arc::clone(&shared)));
-            let _task = AbortOnDropHandle::new(task);
-            let running = Arc::new(Running { shared, _task });
-            *slot = Arc::downgrade(&running);
-            running
-        })
+        let running = slot.upgrade().unwrap_or_else(start);
+        *slot = Arc::downgrade(&running);
+        running
+    }
+}
+
+impl Running {
+    fn start(services: &Arc<Services>, shared: Arc<Shared>, after: Resumed) -> Arc<Self> {
+        let _task = AbortOnDropHandle::new(tokio::spawn(follow(Arc::clone(services), Arc::clone(&shared), after)));
+        Arc::new(Self { shared, _task })
     }
 }
 
@@ -92,31 +110,33 @@ impl Shared {
         }
     }
 
-    fn begin(&self) -> Subscription {
+    fn begin(&self, missed: Option<&str>) -> Subscription {
         let board = self.board.lock();
-        (
-            board.overview().into_iter().map(Arc::new).collect(),
-            self.events.subscribe(),
-        )
+        let overview = board.overview(missed).into_iter().map(Arc::new);
+        (overview.collect(), self.events.subscribe())
     }
 
     async fn next(&self, own: &mut Subscription) -> Arc<Tagged> {
-        if let Some(event) = own.0.pop_front() {
-            return event;
+        loop {
+            if let Some(event) = own.0.pop_front() {
+                return event;
+            }
+            match own.1.recv().await {
+                Ok(event) => return event,
+                Err(_) => *own = self.begin(Some("the events were not read in time")),
+            }
         }
-        own.1.recv().await.unwrap_or_else(|_| {
-            *own = self.begin();
-            Arc::new(gap(unix_ms(), "", "the events were not read in time"))
-        })
     }
 
-    fn update(&self, inputs: impl FnOnce(&mut Board)) {
-        let mut board = self.board.lock();
+    fn update<T: Default>(&self, inputs: impl FnOnce(&mut Board) -> T) -> T {
+        let (mut board, mut result) = (self.board.lock(), T::default());
+        self.send(board.at(unix_ms(), |board| result = inputs(board)));
+        result
+    }
+
+    fn send(&self, events: impl IntoIterator<Item = Tagged>) {
         // There may be no receiver yet.
-        board
-            .at(unix_ms(), inputs)
-            .into_iter()
-            .for_each(|event| drop(self.events.send(Arc::new(event))));
+        (events.into_iter()).for_each(|event| drop(self.events.send(Arc::new(event))));
     }
 }
 
@@ -136,51 +156,117 @@ fn servers(services: &Services) -> BTreeMap<NodeId, String> {
         .collect()
 }
 
+enum Reply {
+    /// The facts from this number on.
+    Next(u64, Batch),
+    Past(Past),
+}
+
+/// Without a cursor, asks for the node's present calls.
 async fn ask(
     services: &Services,
     node: NodeId,
     cursor: Option<Cursor>,
     pause: Duration,
-) -> (NodeId, bool, Result<Batch, PeerError>) {
+) -> (NodeId, Result<Reply, PeerError>) {
     if !pause.is_zero() {
         sleep(pause).await;
     }
-    (node, cursor.is_some(), services.call_facts_of(node, cursor).await)
+    let reply = match cursor.as_ref().map(|cursor| cursor.next) {
+        Some(first) => (services.call_facts_of(node, cursor).await).map(|batch| Reply::Next(first, batch)),
+        None => services.call_past_of(node, None).await.map(Reply::Past),
+    };
+    (node, reply)
 }
 
-async fn follow(services: Arc<Services>, shared: Arc<Shared>) {
-    let (mut requests, mut ticks) = (FuturesUnordered::new(), interval(TICK));
-    let (mut names, mut asked, mut unheard) = (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
+/// Brings the board to the present, and sends a reader that resumes what it has missed. Returns each node's cursor.
+async fn catch_up(services: &Services, shared: &Shared, after: Resumed) -> BTreeMap<NodeId, Option<Cursor>> {
+    let (names, is_resumed) = (servers(services), after.is_some());
+    let (mut position, was_in_overview) = after.unwrap_or_default();
+    // Every id repeats the places. One of a former node is enough to cause the gap.
+    let mut has_former = false;
+    (position.0).retain(|node, _| names.contains_key(node) || !std::mem::replace(&mut has_former, true));
+    let read = async |node: &NodeId| {
+        let cursor = position.0.get(node).map(Place::first);
+        (*node, services.call_past_of(*node, cursor).await)
+    };
+    let (mut pasts, mut failures) = (BTreeMap::new(), Vec::new());
+    for (node, reply) in join_all(names.keys().map(read)).await {
+        match reply {
+            Ok(past) => drop(pasts.insert(node, past)),
+            Err(error) => failures.push((node, reason_and_pause(&error).0)),
+        }
+    }
+    let mut replay = Replay::default();
+    let gaps = shared.board.lock().at(unix_ms(), |board| {
+        board.tick(&names);
+        replay = Replay::begin(board, position, pasts);
+        failures.iter().for_each(|(node, why)| board.interrupt(*node, why));
+    });
+    // An overview has them too.
+    let needs_overview = is_resumed && (was_in_overview || !replay.lost.is_empty());
+    shared.send(gaps.into_iter().filter(|_| !needs_overview));
+    if is_resumed {
+        shared.is_complete.send_replace(true);
+    }
+    let mut missed = std::mem::take(&mut replay.missed).into_iter();
+    while missed.len() > 0 {
+        shared.update(|board| missed.by_ref().take(PORTION).for_each(|fact| board.receive(fact)));
+        tokio::task::yield_now().await;
+        while shared.events.len() > BACKLOG / 2 {
+            sleep(TICK / 10).await;
+        }
+    }
+    let lost = Vec::from_iter(
+        replay
+            .lost
+            .iter()
+            .map(|id| names.get(id).map_or("a former node", String::as_str)),
+    );
+    let why = format!("the stream cannot be resumed for {}", lost.join(", "));
+    let mut board = shared.board.lock();
+    replay.finish(&mut board);
+    match needs_overview {
+        true => shared.send(board.overview(Some(why.as_str()).filter(|_| !lost.is_empty()))),
+        false => shared.send([board.progress()]),
+    }
+    shared.is_complete.send_replace(true);
+    names
+        .into_keys()
+        .map(|node| (node, replay.ends.remove(&node)))
+        .collect()
+}
+
+async fn follow(services: Arc<Services>, shared: Arc<Shared>, after: Resumed) {
+    let cursors = catch_up(&services, &shared, after).await;
+    let (mut names, mut asked) = (servers(&services), BTreeSet::from_iter(cursors.keys().copied()));
+    let first = |(node, cursor): (NodeId, Option<Cursor>)| {
+        let pause = if cursor.is_some() { Duration::ZERO } else { RETRY };
+        ask(&services, node, cursor, pause)
+    };
+    let mut requests = FuturesUnordered::from_iter(cursors.into_iter().map(first));
+    let (mut ticks, mut progress) = (interval(TICK), interval(PROGRESS_EVERY));
+    progress.reset();
     loop {
         tokio::select! {
             _ = ticks.tick() => {
                 names = servers(&services);
                 shared.update(|board| board.tick(&names));
                 for node in names.keys().copied().filter(|node| asked.insert(*node)) {
-                    unheard.insert(node);
                     requests.push(ask(&services, node, None, Duration::ZERO));
                 }
             }
-            Some((node, had_cursor, reply)) = requests.next() => {
-                unheard.remove(&node);
-                match reply {
-                    _ if !names.contains_key(&node) => drop(asked.remove(&node)),
-                    Ok(Batch { facts, is_snapshot, cursor }) => {
-                        requests.push(ask(&services, node, Some(cursor), Duration::ZERO));
-                        shared.update(|board| take(board, node, facts, (is_snapshot, had_cursor)));
-                    }
-                    Err(error) => {
-                        let (why, pause) = reason_and_pause(&error);
-                        requests.push(ask(&services, node, None, pause));
-                        shared.update(|board| board.interrupt(node, &why));
-                    }
+            _ = progress.tick() => {
+                let board = shared.board.lock();
+                shared.send([board.progress()]);
+            }
+            Some((node, reply)) = requests.next() => match names.contains_key(&node) {
+                false => drop(asked.remove(&node)),
+                true => {
+                    let (cursor, pause) = shared.update(|board| take(board, node, reply));
+                    requests.push(ask(&services, node, cursor, pause));
                 }
             }
-        }
-        if unheard.is_empty() {
-            shared
-                .is_complete
-                .send_if_modified(|is_complete| !std::mem::replace(is_complete, true));
         }
     }
 }
@@ -196,14 +282,31 @@ fn reason_and_pause(error: &PeerError) -> (String, Duration) {
     }
 }
 
-fn take(board: &mut Board, node: NodeId, facts: Vec<fed_ari::services::Fact>, (is_snapshot, had_cursor): (bool, bool)) {
-    if !is_snapshot {
-        return facts.into_iter().for_each(|fact| board.receive(node, fact));
-    }
-    if had_cursor {
-        board.interrupt(node, "it has lost its connection to Asterisk, or was not asked in time");
-    }
-    board.replace(node, &facts);
+/// Returns the cursor and the pause for the next request.
+fn take(board: &mut Board, node: NodeId, reply: Result<Reply, PeerError>) -> (Option<Cursor>, Duration) {
+    let cursor = match reply {
+        Ok(Reply::Next(_, batch)) if batch.is_snapshot => {
+            board.interrupt(node, "it has lost its connection to Asterisk, or was not asked in time");
+            None
+        }
+        Ok(Reply::Next(first, batch)) => {
+            (first..=u64::MAX)
+                .zip(batch.facts)
+                .for_each(|(number, fact)| board.receive((node, number, fact)));
+            Some(batch.cursor)
+        }
+        Ok(Reply::Past(past)) => {
+            let facts = past.facts.into_iter().rev().map(|(_, fact)| fact);
+            board.replace(node, facts.collect(), past.end.clone());
+            Some(past.end)
+        }
+        Err(error) => {
+            let (why, pause) = reason_and_pause(&error);
+            board.interrupt(node, &why);
+            return (None, pause);
+        }
+    };
+    (cursor, Duration::ZERO)
 }
 
 #[cfg(test)]
@@ -261,8 +364,8 @@ mod tests {
         };
 
         let hub = Hub::default();
-        let first = hub.subscribe(&services, pb::WatchCallsRequest::default()).await;
-        let second = hub.subscribe(&services, pb::WatchCallsRequest::default()).await;
+        let first = hub.subscribe(&services, pb::WatchCallsRequest::default(), None).await;
+        let second = hub.subscribe(&services, pb::WatchCallsRequest::default(), None).await;
         drop(first);
         assert_ne!(sent_in_a_minute().await, 0);
         drop(second);
@@ -272,16 +375,17 @@ mod tests {
     #[tokio::test]
     async fn a_slow_reader_gets_a_gap_and_then_the_calls_in_progress() {
         let (shared, node) = (Shared::new(), NodeId(1));
-        let mut reader = shared.begin();
-        shared.update(|board| board.receive(node, fact("1-a started ann")));
+        let mut reader = shared.begin(None);
+        assert_eq!(shared.next(&mut reader).await.event.kind, "progress");
+        shared.update(|board| board.receive((node, 0, fact("1-a started ann"))));
         for _ in 0..BACKLOG {
-            shared.update(|board| board.receive(node, fact("1-a held ann")));
+            shared.update(|board| board.receive((node, 0, fact("1-a held ann"))));
         }
-        shared.update(|board| board.receive(node, fact("1-a resumed ann")));
-        for expected in ["gap", "ongoing"] {
+        shared.update(|board| board.receive((node, 0, fact("1-a resumed ann"))));
+        for expected in ["gap", "ongoing", "progress"] {
             assert_eq!(shared.next(&mut reader).await.event.kind, expected);
         }
-        shared.update(|board| board.receive(node, fact("1-a ended")));
+        shared.update(|board| board.receive((node, 0, fact("1-a ended"))));
         assert_eq!(shared.next(&mut reader).await.event.kind, "ended");
     }
 }

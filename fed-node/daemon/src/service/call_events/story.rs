@@ -9,6 +9,8 @@ use fed_proto::client as pb;
 use serde::Deserialize;
 
 use super::wording::{sentence, word};
+use crate::service::diagnostics::node_info::unix_ms;
+use crate::service::sql::cdr::history::Parts;
 use crate::service::{ApiService, Caller, ServiceError, ServiceResult};
 
 /// Calls that transfers and pickups have joined into one story.
@@ -17,7 +19,7 @@ const MOST_CALLS: usize = 32;
 /// A row of `story.sql`.
 #[derive(Deserialize)]
 enum Row {
-    Call(Option<Outcome>),
+    Part(String, u8, String),
     Leg(String, String, u64, u64, u64, u64),
     Recording(String),
     Event(Box<Event>),
@@ -42,6 +44,7 @@ pub(super) async fn read(api: &ApiService, caller: &Caller, id: &str) -> Service
     }
     let (mut ids, mut rows, mut missing) = (vec![id.to_owned()], Vec::new(), BTreeMap::new());
     let (mut merged, mut next) = (BTreeMap::new(), 0);
+    let mut parts = BTreeMap::<String, Parts>::new();
     while let Some(id) = ids.get(next).filter(|_| next < MOST_CALLS).cloned() {
         let request = pb::SqlRequest {
             sql: include_str!("story.sql").to_owned(),
@@ -53,6 +56,9 @@ pub(super) async fn read(api: &ApiService, caller: &Caller, id: &str) -> Service
         let unreadable = |error: serde_json::Error| ServiceError::internal(format!("unreadable call records: {error}"));
         for [text] in serde_json::from_str::<Vec<[String; 1]>>(&reply.rows).map_err(unreadable)? {
             let row = serde_json::from_str(&text).map_err(unreadable)?;
+            if let Row::Part(node, is_open, part) = &row {
+                parts.entry(id.clone()).or_default().add(node, *is_open != 0, part);
+            }
             if let Row::Event(event) = &row
                 && matches!(event.kind, Kind::Joined | Kind::Merged)
             {
@@ -77,6 +83,11 @@ pub(super) async fn read(api: &ApiService, caller: &Caller, id: &str) -> Service
     let last = ids.iter().position(|id| !merged.contains_key(id)).unwrap_or(0);
     (story.call_id, story.missing) = (ids.remove(last), missing.into_values().collect());
     story.joined_ids = ids;
+    if let Some(parts) = parts.remove(&story.call_id) {
+        let account = super::account(&parts.account(), !parts.is_open, unix_ms());
+        story.outcome.clone_from(&account.outcome);
+        story.account = Some(account);
+    }
     Ok(story)
 }
 
@@ -84,7 +95,7 @@ fn tell(rows: Vec<Row>) -> pb::CallStory {
     let (mut story, mut outcome, mut events) = (pb::CallStory::default(), None, Vec::new());
     for row in rows {
         match row {
-            Row::Call(of_records) => outcome = outcome.max(of_records),
+            Row::Part(..) => {}
             Row::Leg(node, to, received, lost, jitter_ms, rtt_ms) => {
                 let trunk = endpoint(&to).and_then(|endpoint| endpoint.strip_prefix("fed-line-"));
                 let (to, mut leg) = (
@@ -111,6 +122,7 @@ fn tell(rows: Vec<Row>) -> pb::CallStory {
             story.steps.push(step);
         }
     }
+    // It stands only for a call of an earlier release that has no record.
     story.outcome = outcome.map(word).unwrap_or_default();
     story
 }

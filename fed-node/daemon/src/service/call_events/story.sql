@@ -1,5 +1,5 @@
 -- A node of an earlier release lacks call_events and is then asked for nothing more, so that table comes last.
-SELECT json_object('Call', call_outcome) FROM cdr_calls WHERE call_id = ?1
+SELECT json_object('Part', json_array(node, is_open, part)) FROM cdr_parts WHERE call_id = ?1
 UNION ALL
 SELECT json_object('Leg', json_array(node, coalesce(device, peer, channel), received, lost, jitter_ms, coalesce(rtt_ms, 0)))
 FROM cdr_legs WHERE call_id = ?1

@@ -1,9 +1,9 @@
 //! The words for causes, outcomes and the steps of a story.
 
-use fed_ari::services::{FactKind as Kind, Outcome};
+use fed_ari::services::{Account, EndCause, FactKind as Kind, Outcome};
 use fed_proto::client as pb;
 
-pub(super) fn word(outcome: Outcome) -> String {
+pub(in crate::service) fn word(outcome: Outcome) -> String {
     serde_json::json!(outcome).as_str().unwrap_or_default().to_owned()
 }
 
@@ -23,6 +23,19 @@ pub(super) fn cause(code: &str) -> String {
         "58" => "no common codec",
         "102" => "timed out",
         other => return format!("Q.850 cause {other}"),
+    }
+    .to_owned()
+}
+
+pub(in crate::service) fn end_cause(account: &Account) -> String {
+    match account.end_cause() {
+        EndCause::Joined => "joined",
+        EndCause::Dropped => "hung up by a client",
+        EndCause::HungUp => "hung up",
+        EndCause::Cancelled => "cancelled",
+        EndCause::Released(code) if !cause(code).is_empty() => return cause(code),
+        EndCause::Released(_) => "released",
+        EndCause::Unknown => "unknown",
     }
     .to_owned()
 }
@@ -63,12 +76,22 @@ pub(super) fn sentence(
     Some(match kind {
         Kind::Started if detail.is_empty() => format!("{who} begins a call"),
         Kind::Started | Kind::Dialled => format!("{who} dials {detail}"),
+        Kind::Requested => format!("A client of the API asks for a call to {detail}"),
+        Kind::Dropped => format!("A client of the API hangs up the channel of {who}"),
+        Kind::Emergency => "It is an emergency call".to_owned(),
+        Kind::Forwarded => format!("A phone forwards the call to {detail}"),
+        Kind::Connected => format!("{who} takes part in this call"),
+        Kind::Recorded => format!("The recording {detail} starts"),
+        Kind::InvalidKey => format!("{who} presses {detail}, which the menu does not have"),
+        Kind::Unparked => format!("The call leaves the slot {detail}"),
+        Kind::Reconnected => "The call is reconnected".to_owned(),
         Kind::Inbound => format!("The call arrives for the DID {detail}"),
         Kind::Routed if detail.is_empty() => return None,
         Kind::Routed => format!("Routing: {detail}"),
         Kind::Menu => format!("The menu {detail} answers"),
         Kind::Key => format!("{who} presses {detail}"),
         Kind::Queued => format!("The call waits in the queue {detail}"),
+        Kind::Dequeued if detail == "answered" => return None,
         Kind::Dequeued => format!("The call leaves the queue: {}", left_queue(detail)),
         Kind::Abandoned => format!("{who} gives up waiting"),
         Kind::Ringing => format!("{who} rings"),
@@ -85,9 +108,11 @@ pub(super) fn sentence(
         Kind::Joined => format!("The call {detail} is joined into this one"),
         Kind::HungUp if detail == "17" => format!("{who} is busy"),
         Kind::HungUp if detail == "21" => format!("{who} declines"),
+        Kind::HungUp if seconds.is_none() && !why().is_empty() => format!("{who} refuses the call{}", why()),
         Kind::HungUp => format!("{who} hangs up{after}{}", why()),
         Kind::Released => format!("{who} is released{after}{}", why()),
-        Kind::Sought | Kind::Merged | Kind::Ended | Kind::Unknown => return None,
+        Kind::Sought | Kind::Group | Kind::Trunk | Kind::MobileTrunk | Kind::Served | Kind::Reached => return None,
+        Kind::Merged | Kind::Ended | Kind::Unknown => return None,
     })
 }
 

@@ -154,6 +154,10 @@ pub(super) fn for_older_node(sql: &str) -> Option<String> {
     let table = TABLES
         .iter()
         .find(|table| sql.contains(&format!(" FROM {} WHERE 1", table.name)))?;
+    // An earlier release has no accounts, and its call records stand in.
+    if table.name == cdr::history::ACCOUNTS {
+        return Some("SELECT 1 WHERE 0".to_owned());
+    }
     let replace = |sql: String, column: &Column| match column.older {
         Some(older) => sql.replace(&column.expression(), older),
         None => sql,
@@ -212,7 +216,7 @@ pub(super) static TABLES: LazyLock<Vec<Table>> = LazyLock::new(|| {
             ..Table::new(live.name, live.help, &columns, Source::Live(live.rows))
         }
     }));
-    tables.extend(cdr::tables().chain([cdr::history()]));
+    tables.extend(cdr::tables().chain(cdr::history::views()));
     tables.extend(replicated::tables());
     let (of_tables, of_columns) = (
         Source::Catalog(Table::describe),

@@ -158,9 +158,11 @@ async fn target(route: &Route, head: &mut Parts) -> ServiceResult<(&'static Meth
     }
     let rpc = rpc.ok_or_else(|| ServiceError::not_found("no such RPC; see /openapi.json"))?;
     // A reconnecting client repeats its original URL.
-    if let Some(revision) = header(head, "last-event-id").filter(|_| rpc.name() == "Watch") {
-        parameters.retain(|(name, _)| name != "after");
-        parameters.push(("after".to_owned(), revision.to_owned()));
+    let last = header(head, "last-event-id").filter(|_| ["Watch", "WatchCalls"].contains(&rpc.name()));
+    let progress = (rpc.name() == "WatchCalls").then_some(("progress", "true"));
+    for (field, value) in last.map(|id| ("after", id)).into_iter().chain(progress) {
+        parameters.retain(|(name, _)| name != field);
+        parameters.push((field.to_owned(), value.to_owned()));
     }
     Ok((rpc, parameters))
 }
@@ -192,6 +194,15 @@ pub(super) fn refuse_cross_site(media: &str, head: &Parts, caller: &Caller) -> S
 /// One reply as a server-sent event. The id of a watch event is the revision to resume after.
 fn event(rpc: &MethodDescriptor, reply: Result<Bytes, Status>) -> ServiceResult<Event> {
     let reply = json::reply(&rpc.output(), &reply?).map_err(ServiceError::internal)?;
+    if let Some(id) = reply["id"].as_str().filter(|_| rpc.name() == "WatchCalls") {
+        let event = Event::default().id(id);
+        // An event without data only sets the client's last id.
+        return Ok(if reply["kind"] == "progress" {
+            event
+        } else {
+            event.data(reply.to_string())
+        });
+    }
     let event = match reply["events"]["revision"].as_u64().or(reply["progress"].as_u64()) {
         Some(revision) => Event::default().id(revision.to_string()),
         None => Event::default(),

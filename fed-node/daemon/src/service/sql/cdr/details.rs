@@ -1,7 +1,7 @@
 //! The tables that are stored beside the call records: the calls of queues, the audio quality of legs, and the
 //! events of calls.
 
-use fed_ari::services::{Fact, MeasuredLeg, QueueEvent};
+use fed_ari::services::{Fact, MeasuredLeg, QueueEvent, Unsaved, Wait};
 use fed_core::ids::NodeId;
 use fed_core::map::MapView;
 
@@ -84,10 +84,54 @@ pub(super) const TABLES: [(&str, &str, &[Column]); 3] = [
     ),
 ];
 
-/// The events of one wait arrive in any order, and a hangup also follows an answer.
+/// A wait as the live model has seen it.
+const WAIT: &str = "INSERT INTO queue_calls VALUES (?, NULL, ?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO UPDATE SET \
+    (call_id, caller_number, outcome, agent, wait, talk) = (excluded.call_id, excluded.caller_number, excluded.outcome, \
+    coalesce(excluded.agent, agent), excluded.wait, coalesce(excluded.talk, talk))";
+
+/// The dialplan's events only fill in what the model has missed. They arrive in any order, and a hangup also follows an
+/// answer.
 const QUEUE_CALL: &str = "INSERT INTO queue_calls VALUES (?, NULL, ?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO UPDATE SET \
-    outcome = excluded.outcome, agent = excluded.agent, wait = excluded.wait, talk = coalesce(excluded.talk, talk) \
+    outcome = excluded.outcome, agent = coalesce(agent, excluded.agent), talk = coalesce(talk, excluded.talk), \
+    wait = iif(outcome = excluded.outcome, wait, excluded.wait) \
     WHERE excluded.outcome = 'answered' OR outcome = 'abandoned'";
+
+/// In the order in which they must be stored.
+pub(super) fn entries(unsaved: Vec<Unsaved>) -> Vec<Entry> {
+    let (mut entries, mut facts) = (Vec::new(), Vec::new());
+    for entry in unsaved {
+        match entry {
+            Unsaved::Fact(fact, is_step) => {
+                entries.extend(is_step.then(|| event(&fact)));
+                facts.push(fact);
+            }
+            Unsaved::Wait(of_model) => entries.push(wait(*of_model)),
+            Unsaved::Interrupted => {
+                let (insert, row) = ("UPDATE cdr_accounts SET is_open = 0 WHERE is_open", Vec::new());
+                entries.extend([Entry::Facts(std::mem::take(&mut facts)), Entry::Event { insert, row }]);
+            }
+        }
+    }
+    entries.extend((!facts.is_empty()).then_some(Entry::Facts(facts)));
+    entries
+}
+
+fn wait(wait: Wait) -> Entry {
+    Entry::Event {
+        insert: WAIT,
+        row: row![
+            wait.since,
+            wait.call,
+            wait.channel_id,
+            wait.queue,
+            present(&wait.caller),
+            wait.outcome,
+            wait.agent,
+            wait.waited,
+            wait.talk
+        ],
+    }
+}
 
 pub(super) fn queue_call(here: NodeId, event: QueueEvent) -> Entry {
     Entry::Detail {
@@ -130,7 +174,7 @@ pub(super) fn leg(view: &MapView<'_>, leg: &MeasuredLeg) -> Entry {
 const EVENT: &str = "INSERT INTO call_events SELECT ?, NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ? WHERE NOT ? OR NOT EXISTS \
     (SELECT 1 FROM call_events WHERE call_id = ?2 AND event = ?4 AND channel IS ?5)";
 
-pub(super) fn event(fact: &Fact) -> Entry {
+fn event(fact: &Fact) -> Entry {
     let (channel, party) = fact.party.clone().unwrap_or_default();
     Entry::Event {
         insert: EVENT,

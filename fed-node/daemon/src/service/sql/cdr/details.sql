@@ -47,3 +47,23 @@ CREATE TABLE IF NOT EXISTS call_events (
 );
 CREATE INDEX IF NOT EXISTS call_events_started ON call_events (started);
 CREATE INDEX IF NOT EXISTS call_events_call_id ON call_events (call_id);
+CREATE TABLE IF NOT EXISTS cdr_accounts (
+    started INTEGER NOT NULL,
+    id INTEGER PRIMARY KEY AUTOINCREMENT,
+    call_id TEXT NOT NULL,
+    is_open INTEGER NOT NULL,
+    is_whole INTEGER NOT NULL,
+    direction TEXT,
+    trunk TEXT,
+    caller_number TEXT,
+    caller_name TEXT,
+    caller_device TEXT,
+    dialled TEXT,
+    callee_device TEXT,
+    talk_seconds INTEGER,
+    call_outcome TEXT,
+    part TEXT NOT NULL
+);
+CREATE INDEX IF NOT EXISTS cdr_accounts_started ON cdr_accounts (started);
+CREATE INDEX IF NOT EXISTS cdr_accounts_call_id ON cdr_accounts (call_id);
+CREATE INDEX IF NOT EXISTS cdr_accounts_open ON cdr_accounts (id) WHERE is_open;

@@ -1,6 +1,7 @@
 //! Call records: received from Asterisk over AMI, and kept at this node until they expire.
 
 mod details;
+pub(in crate::service) mod history;
 mod store;
 
 use std::path::{Path, PathBuf};
@@ -9,7 +10,7 @@ use std::time::Duration;
 
 use fed_ari::ami::{Action, Packet};
 use fed_ari::services::Services;
-use fed_ari::services::{DiskBudget, DiskUse};
+use fed_ari::services::{DiskBudget, DiskUse, Unsaved};
 use fed_core::ids::NodeId;
 use fed_core::map::MapView;
 use fed_core::records::Role;
@@ -35,6 +36,10 @@ const EVENTS_EVERY: Duration = Duration::from_millis(500);
 const RECORDS_EVERY: Duration = Duration::from_millis(250);
 const PRUNE_EVERY: Duration = Duration::from_secs(60);
 const ARRIVAL_DAYS: u64 = 7;
+
+/// A call id ends in the time at which Asterisk created the first channel, a dot and a counter.
+const CALL_STARTED: &str = "CAST(iif(call_id GLOB '*-[1-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9].[0-9]*', \
+    substr(rtrim(call_id, '0123456789'), -11, 10), started) AS INTEGER)";
 
 /// After `node`, in the order of `schema.sql`.
 const COLUMNS: &[Column] = &[
@@ -69,11 +74,7 @@ const COLUMNS: &[Column] = &[
         "CASE WHEN callee_channel GLOB '[PI]*/fed-line-*' OR callee_channel GLOB 'IAX2/fed-unprobed-*' THEN 'outbound' \
          WHEN channel GLOB '[PI]*/fed-line-*' THEN 'inbound' END",
     ),
-    // A call id ends in the time at which Asterisk created the first channel, a dot and a counter.
-    Column::integer("call_started", "Seconds since 1970; the same in all records of a call").derived(
-        "CAST(iif(call_id GLOB '*-[1-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9].[0-9]*', \
-         substr(rtrim(call_id, '0123456789'), -11, 10), started) AS INTEGER)",
-    ),
+    Column::integer("call_started", "Seconds since 1970; the same in all records of a call").derived(CALL_STARTED),
     // Not `outcome`, which would make that name ambiguous in a join with `queue_calls`.
     Column::text(
         "call_outcome",
@@ -89,48 +90,16 @@ const COLUMNS: &[Column] = &[
     .or_older(include_str!("guessed_outcome.sql")),
 ];
 
-/// In the order of `history.sql`.
-const HISTORY_COLUMNS: &[Column] = &[
-    Column::integer("started", "Seconds since 1970; filter by it"),
-    Column::text("call_id", "As in cdr"),
-    Column::text(
-        "direction",
-        "inbound, outbound or internal; a forwarded outside call is inbound",
-    ),
-    Column::text("trunk", "The trunk of that direction"),
-    Column::text("caller_number", "Caller ID number"),
-    Column::text("caller_name", "Caller ID name"),
-    Column::text("caller_device", "The calling device"),
-    Column::text("dialled", "What the caller dialled"),
-    Column::text("callee_device", "The first device that answered"),
-    Column::text(
-        "disposition",
-        "ANSWERED, also by a service; otherwise that of the last attempt",
-    ),
-    Column::integer("answered", "Seconds since 1970"),
-    Column::integer("ended", "Seconds since 1970"),
-    Column::integer("billsec", "Seconds from the first answer to the end"),
-    Column::integer("records", "Its rows in cdr"),
-    Column::integer(
-        "reconnected",
-        "1 if its parties were joined again after a server had failed",
-    ),
-    Column::text("call_outcome", "answered, missed, voicemail, abandoned or failed"),
-];
-
-pub(super) fn history() -> Table {
-    let view = Source::View(include_str!("history.sql"));
-    Table {
-        role: ROLE,
-        ..Table::new("cdr_calls", "Finished calls, each in one row", HISTORY_COLUMNS, view)
-    }
-}
-
 /// The tables of the store.
 pub(super) fn tables() -> impl Iterator<Item = Table> {
     let records = ("cdr", "Call records, one for each leg that a server dialled", COLUMNS);
     // With `started` in the key, a scan in key order uses its index.
-    [records]
+    let accounts = (
+        history::ACCOUNTS,
+        "Each server's part of the account of a call",
+        history::ACCOUNT_COLUMNS,
+    );
+    [records, accounts]
         .into_iter()
         .chain(details::TABLES)
         .map(|(name, help, columns)| Table {
@@ -260,18 +229,22 @@ async fn collect_legs(services: &Services, store: &LazyStore) {
 async fn collect_events(services: &Services, store: &LazyStore) {
     let mut is_enabled = true;
     loop {
-        let facts = services.take_call_facts().await;
+        let mut unsaved = services.take_unsaved_calls().await;
         if let Some(ami) = services.ami()
             && let Ok(settings) = ami.send(Action::new("CoreSettings")).await
         {
             is_enabled = settings.get("CoreCDRenabled") != "No";
         }
-        let events = Arc::new(Vec::from_iter(
-            facts.iter().filter(|_| is_enabled).map(|fact| details::event(fact)),
-        ));
-        services
-            .clock
-            .protect(facts.first().map_or(0, |fact| (fact.at_ms / 1_000) as i64));
+        // Without a store, no call is in progress there.
+        unsaved.retain(|entry| match entry {
+            Unsaved::Interrupted => store.path.exists(),
+            Unsaved::Fact(..) => is_enabled,
+            Unsaved::Wait(_) => true,
+        });
+        if let Some(Unsaved::Fact(first, _)) = unsaved.iter().find(|entry| matches!(entry, Unsaved::Fact(..))) {
+            services.clock.protect((first.at_ms / 1_000) as i64);
+        }
+        let events = Arc::new(details::entries(unsaved));
         while !events.is_empty() && !store.append(events.clone()).await {
             sleep(RETRY).await;
         }

@@ -3,7 +3,9 @@
 use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
+use std::sync::Arc;
 
+use fed_ari::services::Fact;
 use rusqlite::{Connection, OptionalExtension, TransactionBehavior, params_from_iter};
 
 use crate::service::sql::catalog::row;
@@ -33,6 +35,8 @@ pub(super) enum Entry {
     },
     /// A row whose call id is final.
     Event { insert: &'static str, row: Row },
+    /// What this node's parts of accounts gain.
+    Facts(Vec<Arc<Fact>>),
 }
 
 pub(super) struct Store(Connection);
@@ -77,6 +81,7 @@ impl Store {
                     db.prepare_cached("UPDATE cdr SET call_id = ?2, is_origin = 0 WHERE call_id = ?1")?
                         .execute((local_id, call_id))?;
                 }
+                Entry::Facts(facts) => super::history::store(&db, facts.iter().map(|fact| &**fact))?,
                 Entry::Event { insert, row } => {
                     db.prepare_cached(insert)?
                         .execute(params_from_iter(row.iter().map(to_sql)))?;

@@ -15,6 +15,7 @@ use super::rows::{Fetcher, parse};
 use super::value::{identifier, to_json, to_sql};
 use super::{request, vtab};
 use crate::service::sql::catalog::{Source, TABLES};
+use crate::service::sql::cdr::history;
 use crate::service::sql::protocol::{Fault, Job, MAX_BYTES, MAX_ROWS, Message, Part, Scope, Statement};
 
 const READ_ONLY: &str = "only SELECT is allowed, over the tables that `SELECT * FROM tables` lists";
@@ -60,6 +61,7 @@ fn connect(job: &Job, fetcher: &Arc<Mutex<Fetcher>>) -> Result<Connection, Fault
     db.set_db_config(DbConfig::SQLITE_DBCONFIG_DQS_DML, false)?;
     let pure = FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_DETERMINISTIC;
     db.create_scalar_function("fold", 1, pure, |call| Ok(call.get_raw(0).as_str().ok().map(fold)))?;
+    history::register(&db)?;
     for table in TABLES.iter() {
         let view = match (&table.source, store) {
             (Source::View(select), _) => (*select).to_owned(),

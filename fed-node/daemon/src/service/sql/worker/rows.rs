@@ -11,6 +11,7 @@ use super::request;
 use super::scan::{Filter, Plan, Scan};
 use super::value::scalar;
 use crate::service::sql::catalog::{Source, Table};
+use crate::service::sql::cdr::history::ACCOUNTS;
 use crate::service::sql::protocol::{Fault, Job, MAX_ROWS, Message, Part, Row, Scope, Statement};
 
 /// Call records that each node sends at first. A statement with `LIMIT` rarely needs more.
@@ -205,10 +206,42 @@ impl Fetcher {
             .map(|filter| INDEX_ENTRY + filter.value.as_str().map_or(0, str::len))
             .sum();
         self.charge(CACHE_ENTRY + 3 * operands)?;
-        let parts = request(&self.message(table, &key.1))?;
+        let mut parts = request(&self.message(table, &key.1))?;
+        // Accounts are larger than call records, and must not lower the number of calls that one query can read.
+        if table.name == ACCOUNTS && key.1.limit == MAX_ROWS && key.1.order.starts_with(&[(1, false), (2, false)]) {
+            parts = self.complete(table, &key.1, parts)?;
+        }
         let rows = Arc::new(self.merge(table, key.1.clone(), parts)?);
         self.cache.insert(key, rows.clone());
         Ok(rows)
+    }
+
+    /// Fetches the further pages of the nodes that have more rows. The scan is in the order of `started` and `id`.
+    fn complete(&mut self, table: &Table, scan: &Scan, mut rest: Vec<Part>) -> Result<Vec<Part>, Fault> {
+        let (mut pages, mut bytes) = (Vec::new(), 0);
+        while let Some(mut page) = rest.pop() {
+            if std::mem::take(&mut page.truncated) {
+                // The next page begins with the whole of this one's last second.
+                let mut rows = parse(&page)?;
+                let last = rows.last().map(|row| scan.cell(row, 1).clone()).unwrap_or_default();
+                rows.retain(|row| *scan.cell(row, 1) != last);
+                bytes += page.rows.len();
+                if rows.is_empty() || bytes > self.free_bytes {
+                    return Err(too_many(table));
+                }
+                let (mut next, node) = (scan.clone(), Value::from(page.node));
+                let filter = |(column, operator, value)| Filter {
+                    column,
+                    operator,
+                    value,
+                };
+                next.filters.extend([(0, "=", node), (1, ">=", last)].map(filter));
+                rest.extend(request(&self.message(table, &next))?);
+                page = Part::of(rows);
+            }
+            pages.push(page);
+        }
+        Ok(pages)
     }
 
     fn message(&self, table: &Table, scan: &Scan) -> Message {

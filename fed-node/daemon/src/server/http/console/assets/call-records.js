@@ -1,46 +1,58 @@
 // Finds finished calls in the call records of all servers.
 
 import { rowsOf, runSql } from "./api.js";
-import { badge, capitalize, dateTime, duration, link, twoLines } from "./dom.js";
+import { badge, capitalize, dateTime, duration, link, notice, omissions, twoLines } from "./dom.js";
 
 /** @import {Column} from "./list.js" */
 /** @import {ListQuery, Values} from "./types.js" */
 /** @typedef {Record<string, string>} Call */
 
-/** @type {Record<string, string>} What a call's records at one server are sorted by, for each column. */
+/** @type {Record<string, string>} What a call's rows at one server are sorted by, for each column. */
 const ORDERS = {
   started: "call_started",
   caller: "min(caller_number)",
   dialled: "min(dialled)",
-  billsec: "max(billsec)",
+  billsec: "coalesce(max(talk) FILTER (WHERE is_whole), max(talk))",
 };
 
 /** From the least that can become of a call to the most. Of those that its servers know, the greatest counts. */
 export const OUTCOMES = { failed: "bad", missed: "warn", abandoned: "warn", voicemail: "info", answered: "good" };
 const RANKS = Object.keys(OUTCOMES).join(" ");
-/** Servers of earlier releases have no column `call_outcome`. */
-const OLDER_OUTCOME = "iif(disposition = 'ANSWERED', 'answered', 'missed')";
+const SEARCHED = "call_id, direction, trunk, caller_number, caller_name, caller_device, dialled, callee_device";
+/** @type {(since: number, outcome: string) => string} */
+const records = (since, outcome) =>
+  `SELECT ${SEARCHED}, call_started, 0 AS is_whole, billsec AS talk, ${outcome} AS outcome FROM cdr WHERE started > ${since}`;
+const WANTED = "call_id IN (SELECT value FROM json_each(:ids))";
+const SHOWN = [
+  ...["direction", "trunk", "caller_number", "caller_name", "dialled", "call_outcome", "billsec", "callee_device"],
+  ...["answered_by", "spoke_last", "talk_seconds", "end_cause", "joined_into"],
+];
 
 /**
- * Each server has a part of a call. That of the caller's server comes first.
- * @param {string} rank
+ * @typedef {object} Source
+ * @property {(since: number) => string} rows What a server searches.
+ * @property {[string, string]} calls The statement, and its map statement, for the calls with the ids `:ids`.
  */
-const parts = (rank) => `WITH legs AS MATERIALIZED (
-    SELECT call_id, max(is_origin) AS is_origin, ${rank} AS rank,
-      json_group_array(callee_device) FILTER (WHERE disposition = 'ANSWERED' AND callee_device IS NOT NULL) AS devices
-    FROM cdr WHERE call_id IN (SELECT value FROM json_each(:ids)) GROUP BY call_id
-  )
-  SELECT call_id, started, direction, trunk, caller_number, caller_name, dialled, answered, ended, is_origin, devices, rank
-  FROM cdr_calls c JOIN legs USING (call_id) WHERE c.call_id IN (SELECT value FROM json_each(:ids))`;
-/** @param {string} column */
-const first = (column) =>
-  `json_group_array(${column} ORDER BY is_origin DESC) FILTER (WHERE ${column} IS NOT NULL) ->> 0 AS ${column}`;
-const JOINED = `SELECT call_id, min(started) AS started, coalesce(min(nullif(direction, 'internal')), 'internal') AS direction,
-    ${["trunk", "caller_number", "caller_name", "dialled"].map(first).join(", ")},
-    json_group_array(json(devices) ORDER BY answered) AS devices,
-    substr('${RANKS} ', max(rank), instr(substr('${RANKS} ', max(rank)), ' ') - 1) AS outcome,
-    coalesce(max(ended) - min(answered), 0) AS billsec
-  FROM results GROUP BY call_id`;
+
+/** @type {Source} */
+const ACCOUNTS = {
+  rows: (since) => `${records(since, "call_outcome")} UNION ALL
+    SELECT ${SEARCHED}, started, is_whole, talk_seconds, call_outcome FROM cdr_accounts
+    WHERE started > ${since} AND NOT is_open`,
+  calls: [
+    `SELECT call_id, started, ${SHOWN.map((name) => `a ->> '${name}' AS ${name}`).join(", ")} FROM (
+      SELECT call_id, min(started) AS started, call_account(json_group_array(json_array(node, is_open, part))) AS a
+      FROM results GROUP BY call_id
+    ) WHERE a IS NOT NULL`,
+    `SELECT * FROM cdr_parts WHERE ${WANTED}`,
+  ],
+};
+
+/** @type {Source} A server of an earlier release refuses a map statement that names what it lacks. */
+const OLDER = {
+  rows: (since) => records(since, "iif(disposition = 'ANSWERED', 'answered', 'missed')"),
+  calls: [`SELECT call_id, started, ${SHOWN.join(", ")} FROM cdr_calls WHERE ${WANTED}`, ""],
+};
 
 /** With several conditions, a server sends this many of the calls that meet any. */
 const MOST_CANDIDATES = 20_000;
@@ -50,7 +62,7 @@ const MOST_CANDIDATES = 20_000;
  * @property {number} since Seconds since 1970.
  * @property {number} [until]
  * @property {string} [outcome]
- * @property {string[]} conditions On the columns of `cdr`. Each must hold for some record of the call, at any server.
+ * @property {string[]} conditions On the searched columns. Each must hold for some row of the call, at any server.
  * @property {Values} parameters Those of the conditions.
  */
 
@@ -59,39 +71,53 @@ const MOST_CANDIDATES = 20_000;
  * @type {(selection: Selection, request: Omit<ListQuery, "query">) => ReturnType<typeof search>}
  */
 export const findCalls = (selection, request) =>
-  search(selection, request, "call_outcome").catch((error) =>
-    error.status === 400 ? search(selection, request, OLDER_OUTCOME) : Promise.reject(error),
+  search(selection, request, ACCOUNTS).catch((error) =>
+    error.status === 400 ? search(selection, request, OLDER) : Promise.reject(error),
   );
 
 /**
  * @param {Selection} selection
  * @param {Omit<ListQuery, "query">} request
- * @param {string} column The outcome of a record.
+ * @param {Source} source
  */
-async function search({ since, until, outcome, conditions, parameters }, { sort, descending, offset, limit }, column) {
+async function search({ since, until, outcome, conditions, parameters }, { sort, descending, offset, limit }, source) {
   const [key, order] = Object.hasOwn(ORDERS, sort)
     ? [ORDERS[sort], descending ? "DESC" : "ASC"]
     : [ORDERS.started, "DESC"];
   const all = conditions.length ? conditions : ["1"];
-  const [rank, wanted] = [`max(instr('${RANKS}', ${column}))`, outcome ? RANKS.indexOf(outcome) + 1 : 0];
+  const [own, wanted] = [`max(instr('${RANKS}', outcome))`, outcome ? RANKS.indexOf(outcome) + 1 : 0];
+  const isFiltered = all.length > 1 || wanted > 0;
+  // The last row, without an id, tells whether a server has more candidates than it has sent.
   const page = await runSql(
-    `SELECT call_id, ${order === "ASC" ? "min" : "max"}(key) AS best FROM results GROUP BY call_id
-      HAVING ${all.map((_, index) => `max(met${index})`).join(" AND ")} AND max(rank) = ${wanted}
-      ORDER BY best ${order}, call_id LIMIT ${limit} OFFSET ${offset}`,
-    `SELECT call_id, ${key} AS key, ${wanted ? rank : 0} AS rank,
+    `SELECT call_id FROM (
+        SELECT call_id, ${order === "ASC" ? "min" : "max"}(key) AS best FROM results GROUP BY call_id
+        HAVING ${all.map((_, index) => `max(met${index})`).join(" AND ")} AND max(rank) = ${wanted}
+        ORDER BY best ${order}, call_id LIMIT ${limit} OFFSET ${offset}
+      ) UNION ALL SELECT DISTINCT NULL FROM results GROUP BY node HAVING ${+isFiltered} AND count(*) = ${MOST_CANDIDATES}`,
+    `SELECT call_id, ${key} AS key, ${wanted ? `coalesce(${own} FILTER (WHERE is_whole), ${own})` : 0} AS rank,
         ${all.map((test, index) => `max(${test}) AS met${index}`).join(", ")}
-      FROM cdr WHERE started > ${since} ${until ? `AND call_started < ${until}` : ""} AND (${wanted ? 1 : all.join(" OR ")})
+      FROM (${source.rows(since)}) WHERE ${until ? `call_started < ${until} AND` : ""} (${wanted ? 1 : all.join(" OR ")})
       GROUP BY call_started, call_id
-      ORDER BY key ${order}, call_id LIMIT ${all.length > 1 || wanted ? MOST_CANDIDATES : offset + limit}`,
+      ORDER BY key ${order}, call_id LIMIT ${isFiltered ? MOST_CANDIDATES : offset + limit}`,
     parameters,
+    limit + 1,
   );
-  const ids = page.rows.map(([id]) => id);
-  const found = ids.length ? rowsOf(await runSql(JOINED, parts(rank), { ids: JSON.stringify(ids) })) : [];
-  return { rows: found.sort((a, b) => ids.indexOf(a.call_id) - ids.indexOf(b.call_id)), result: page };
+  const ids = page.rows.map(([id]) => id).filter((id) => id !== null);
+  const found = ids.length ? rowsOf(await runSql(...source.calls, { ids: JSON.stringify(ids) })) : [];
+  const rows = found.filter((call) => !outcome || call.call_outcome === outcome);
+  const cut = `This search covers only ${MOST_CANDIDATES.toLocaleString()} calls of a server. Choose a shorter period.`;
+  return {
+    rows: rows.sort((a, b) => ids.indexOf(a.call_id) - ids.indexOf(b.call_id)),
+    // A call in progress has taken a place on the page.
+    hasMore: ids.length === limit,
+    omitted: [...omissions(page), ids.length < page.rows.length && notice(cut)].filter(Boolean),
+  };
 }
 
 /** @type {(call: Call) => string} */
-export const answeredBy = ({ devices }) => [...new Set(JSON.parse(devices).flat())].join(", ");
+const speakers = ({ callee_device, answered_by, spoke_last }) =>
+  answered_by &&
+  `Answered at ${callee_device || answered_by}${spoke_last === answered_by ? "" : `, last ${spoke_last}`}`;
 
 /** @param {string} outcome */
 export const outcomeBadge = (outcome) => badge(capitalize(outcome), new Map(Object.entries(OUTCOMES)).get(outcome));
@@ -108,9 +134,9 @@ export const CALL_COLUMNS = [
   {
     label: "To",
     sort: "dialled",
-    cell: (call) => twoLines(call.dialled, answeredBy(call) && `Answered at ${answeredBy(call)}`),
+    cell: (call) => twoLines(call.dialled, speakers(call)),
   },
   { label: "Direction", cell: ({ direction, trunk }) => twoLines(capitalize(direction), trunk) },
-  { label: "Result", cell: ({ outcome }) => outcomeBadge(outcome) },
-  { label: "Talk time", sort: "billsec", cell: ({ billsec }) => duration(billsec) },
+  { label: "Result", cell: (call) => twoLines(outcomeBadge(call.call_outcome), call.end_cause) },
+  { label: "Talk time", sort: "billsec", cell: ({ talk_seconds }) => duration(talk_seconds) },
 ];

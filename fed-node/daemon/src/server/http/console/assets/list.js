@@ -124,7 +124,7 @@ export function listView({ name, columns, load, ifEmpty, address, key = () => ""
   }
 
   function draw() {
-    const [{ rows, total }, { query, sort, descending, offset }] = [shown, request];
+    const [{ rows, total, hasMore }, { query, sort, descending, offset }] = [shown, request];
     const labels = [...(bulk.length ? [""] : []), ...columns.map(({ label }) => label)];
     /** @param {Row} row */
     const cells = (row) => [
@@ -139,7 +139,7 @@ export function listView({ name, columns, load, ifEmpty, address, key = () => ""
     const range = `${(offset + 1).toLocaleString()}–${(offset + rows.length).toLocaleString()}`;
     update(position, rows.length > 0 && (total === undefined ? range : `${range} of ${total.toLocaleString()}`));
     previous.disabled = !offset;
-    next.disabled = total === undefined ? rows.length < pageSize : offset + pageSize >= total;
+    next.disabled = total === undefined ? !(hasMore ?? rows.length >= pageSize) : offset + pageSize >= total;
     previous.hidden = next.hidden = previous.disabled && next.disabled;
     grid.hidden = !rows.length;
     pager.hidden = !rows.length && !offset;

@@ -73,7 +73,7 @@
 
 /**
  * @template Row
- * @typedef {{rows: Row[], total?: number}} Listing Without a total, a full page means that more may follow.
+ * @typedef {{rows: Row[], total?: number, hasMore?: boolean}} Listing By default, more may follow a full page.
  */
 
 /**

@@ -1,7 +1,7 @@
 // The finished calls at all servers.
 
-import { answeredBy, CALL_COLUMNS, findCalls, OUTCOMES } from "../call-records.js";
-import { button, capitalize, download, empty, h, heading, notice, omissions, toast, update } from "../dom.js";
+import { CALL_COLUMNS, findCalls, OUTCOMES } from "../call-records.js";
+import { button, capitalize, download, empty, h, heading, notice, toast, update } from "../dom.js";
 import { listView } from "../list.js";
 
 /** @import {ListQuery, Page} from "../types.js" */
@@ -16,7 +16,10 @@ const PERIODS = {
 };
 const SEARCHED =
   "fold(concat_ws(' ', caller_number, caller_name, caller_device, dialled, callee_device, trunk, direction))";
-const EXPORTED = ["call_id", "direction", "trunk", "caller_number", "caller_name", "dialled", "outcome", "billsec"];
+const EXPORTED = [
+  ...["call_id", "direction", "trunk", "caller_number", "caller_name", "dialled", "outcome", "billsec", "answered_by"],
+  ...["spoke_last", "talk_seconds", "end_cause", "joined_into"],
+];
 const [EXPORT_PAGE, MOST_EXPORTED] = [1000, 20_000];
 
 /** @type {(text: string) => string} A spreadsheet must not evaluate a caller's name. */
@@ -59,14 +62,14 @@ export async function historyPage({ root, query }) {
         : { since: Math.floor(Date.now() / 1000) - Number(period.value) * DAY_S };
     const conditions = words.map((_, index) => `instr(${SEARCHED}, fold(:word${index})) > 0`);
     const parameters = Object.fromEntries(words.map((word, index) => [`word${index}`, word]));
-    const { rows, result } = await findCalls({ ...span, outcome: outcome.value, conditions, parameters }, request);
-    update(missing, ...omissions(result));
-    return { rows };
+    const found = await findCalls({ ...span, outcome: outcome.value, conditions, parameters }, request);
+    update(missing, ...found.omitted);
+    return found;
   }
 
   async function exportCalls() {
     /** @type {Map<string, string[]>} A call that ends meanwhile moves the others to later pages. */
-    const lines = new Map([["", ["started", ...EXPORTED, "answered_by"]]]);
+    const lines = new Map([["", ["started", ...EXPORTED]]]);
     for (let offset = 0, more = true; more; offset += EXPORT_PAGE) {
       if (offset === MOST_EXPORTED) {
         toast(
@@ -74,12 +77,20 @@ export async function historyPage({ root, query }) {
         );
         break;
       }
-      const { rows } = await load({ query: list.input.value, sort: "", descending: true, offset, limit: EXPORT_PAGE });
+      const { rows, hasMore } = await load({
+        query: list.input.value,
+        sort: "",
+        descending: true,
+        offset,
+        limit: EXPORT_PAGE,
+      });
       for (const call of rows) {
         const started = new Date(Number(call.started) * 1000).toISOString();
-        lines.set(call.call_id, [started, ...EXPORTED.map((name) => call[name]), answeredBy(call)]);
+        /** @type {Record<string, string>} */
+        const all = { ...call, outcome: call.call_outcome, answered_by: call.callee_device || call.answered_by };
+        lines.set(call.call_id, [started, ...EXPORTED.map((name) => all[name])]);
       }
-      more = rows.length === EXPORT_PAGE;
+      more = hasMore;
     }
     const text = Array.from(lines.values(), (line) => `${line.map(cell).join(",")}\r\n`);
     // The byte order mark makes spreadsheets read UTF-8.

@@ -3,7 +3,7 @@
 import { call, holds, listEvents, listKinds, read, rowsOf, runSql, write } from "../api.js";
 import { CALL_COLUMNS, findCalls } from "../call-records.js";
 import { actions, badge, button, capitalize, card, dateTime, duration, empty, failure, h, heading } from "../dom.js";
-import { link, omissions, playButton, refresh, table, timeline, twoLines, update } from "../dom.js";
+import { link, playButton, refresh, table, timeline, twoLines, update } from "../dom.js";
 import { openConfirmation } from "../form.js";
 import { findObject, isEditable, isInternal, kindNamed, nounOf, objectLink } from "../objects.js";
 import { poll } from "../poll.js";
@@ -70,7 +70,7 @@ const linksCard = (title, sql, parameters, ifEmpty) =>
 
 /** @type {(devices: string, numbers: string) => Promise<Child[]>} Both are JSON arrays. */
 async function recentCalls(devices, numbers) {
-  const { rows, result } = await findCalls(
+  const { rows, omitted } = await findCalls(
     {
       since: Math.floor(Date.now() / 1000) - RECENT_S,
       conditions: [
@@ -83,7 +83,7 @@ async function recentCalls(devices, numbers) {
   );
   const cells = rows.map((row) => CALL_COLUMNS.map(({ cell }) => cell(row)));
   const labels = CALL_COLUMNS.map(({ label }) => label);
-  return [...omissions(result), table(labels, cells, "No calls in the last 30 days.")];
+  return [...omitted, table(labels, cells, "No calls in the last 30 days.")];
 }
 
 /** @param {string} user */
