@@ -44,6 +44,8 @@ pub struct Call {
     pub invited: Instant,
     /// When the first 180 or 183 was there.
     pub ringing: Option<Instant>,
+    /// The response that did so, which begins an early dialog.
+    early: Option<Message>,
     /// When the 200 OK was there.
     pub answered: Option<Instant>,
 }
@@ -81,6 +83,7 @@ impl Call {
             requests: 0,
             invited,
             ringing: None,
+            early: None,
             answered: None,
         };
         let (at, first) = call
@@ -331,7 +334,12 @@ impl Call {
 
     /// This dialog as the value of `Replaces` in a URI (RFC 3891).
     pub(super) fn replaces(&self) -> Option<String> {
-        let (_, server_tag) = self.answer.as_ref()?.header("To")?.split_once(";tag=")?;
+        let (_, server_tag) = self
+            .answer
+            .as_ref()
+            .or(self.early.as_ref())?
+            .header("To")?
+            .split_once(";tag=")?;
         let (_, own_tag) = self.invite.header("From")?.split_once(";tag=")?;
         let id = self.invite.call_id();
         Some(format!("{id}%3Bto-tag%3D{server_tag}%3Bfrom-tag%3D{own_tag}"))
@@ -375,6 +383,7 @@ impl Call {
         match message.status() {
             Some(180 | 183) => {
                 self.ringing.get_or_insert(at);
+                self.early = Some(message.clone());
                 if let Some((remote, codec)) = media_of(&message.body, &self.phone) {
                     self.rtp.talk_to(remote, codec);
                 }

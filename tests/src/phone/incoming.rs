@@ -42,7 +42,7 @@ impl Incoming {
         let own = phone.contact();
         let (status, reason, contact) = match behaviour {
             Behaviour::Answer | Behaviour::Ring => (180, "Ringing", own),
-            Behaviour::Stall | Behaviour::Ignore => (100, "Trying", own),
+            Behaviour::Stall | Behaviour::Ignore | Behaviour::EarlyMedia => (100, "Trying", own),
             Behaviour::Refuse(status) => (status, "Refused", own),
             Behaviour::BusyWithReason => (486, "Busy Here", own),
             Behaviour::Redirect(user, address) => (302, "Moved Temporarily", format!("sip:{user}@{address}")),
@@ -72,8 +72,10 @@ impl Incoming {
             answered: Mutex::new(false),
             is_over: status >= 300,
         };
-        if behaviour == Behaviour::Answer {
-            call.answer()?;
+        match behaviour {
+            Behaviour::Answer => call.answer()?,
+            Behaviour::EarlyMedia => call.play_early_media()?,
+            _ => {}
         }
         Ok(call)
     }
@@ -100,6 +102,14 @@ impl Incoming {
             self.rtp.talk_to(remote, codec);
         }
         self.phone.wire.reply(&answer, &self.origin)
+    }
+
+    fn play_early_media(&self) -> Result<()> {
+        let codecs = Vec::from_iter(media_of(&self.invite.body, &self.phone).map(|(_, codec)| codec));
+        let response = (self.invite.response(183, "Session Progress", &self.tag))
+            .with("Contact", format!("<{}>", self.phone.contact()))
+            .with_body("application/sdp", sdp(&self.phone, &self.rtp, &codecs)?);
+        self.phone.wire.reply(&response, &self.origin)
     }
 
     /// Refuses with this status.

@@ -120,7 +120,7 @@ impl Leg {
     /// The URI for an attended transfer to this leg's other party.
     ///
     /// # Errors
-    /// If the call is not answered.
+    /// If the call neither rings nor is answered.
     pub fn replacing_uri(&self) -> Result<String> {
         let replaces = match self {
             Self::Placed(call) => call.replaces(),

@@ -58,6 +58,8 @@ pub enum Behaviour {
     Answer,
     /// Rings and leaves the rest to the test.
     Ring,
+    /// Sends 183 with SDP instead, as a provider does that plays the ringback tone itself.
+    EarlyMedia,
     /// Sends 100 Trying and no more.
     Stall,
     /// Sends nothing.

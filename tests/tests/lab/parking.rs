@@ -23,7 +23,7 @@ pub(crate) fn cases() -> Vec<Case> {
 }
 
 /// Adds a lot of two slots, whose numbers end in 8 and 9, and waits until both servers know them.
-fn add_lot(t: &Roles<'_>, members: [&User; 2], seconds: u32) -> Result<[String; 2]> {
+pub(crate) fn add_lot(t: &Roles<'_>, members: [&User; 2], seconds: u32) -> Result<[String; 2]> {
     let stem = t.number();
     let slots = [8, 9].map(|digit| format!("5{stem}{digit}"));
     t.run(&format!(
@@ -38,7 +38,7 @@ fn add_lot(t: &Roles<'_>, members: [&User; 2], seconds: u32) -> Result<[String; 
 }
 
 /// Calls the parker, who transfers the call blindly to `target`.
-fn park(caller: &User, parker: &User, target: &str) -> Result<Call> {
+pub(crate) fn park(caller: &User, parker: &User, target: &str) -> Result<Call> {
     let call = caller.connect(&parker.number)?;
     let incoming = parker.incoming()?;
     incoming.rtp().wait_voice(&caller.phone, DEADLINE)?;

@@ -27,6 +27,8 @@ pub(crate) enum Quirk {
     KeysByInfo,
     /// Omits its site's prefix.
     ShortNumbers,
+    /// The provider rings by 183, and refuses with 404 or 503.
+    EarlyMedia,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
@@ -122,10 +124,12 @@ impl Plan {
         for party in Party::ALL {
             let is_phone = party != Party::Outsider;
             let is_other_law = random.chance(30) && scope.mixes_codecs;
+            let [is_tcp, is_hidden] = [25; 2].map(|percent| random.chance(percent));
             let quirks = [
                 (Quirk::Alaw, is_alaw != is_other_law),
-                (Quirk::Tcp, random.chance(25) && is_phone),
-                (Quirk::Nat, random.chance(25) && is_phone),
+                (Quirk::Tcp, is_tcp && is_phone),
+                (Quirk::Nat, is_hidden && is_phone),
+                (Quirk::EarlyMedia, (is_tcp || is_hidden) && !is_phone),
                 (Quirk::KeysByInfo, random.chance(30)),
                 (
                     Quirk::ShortNumbers,
@@ -249,6 +253,7 @@ impl Plan {
         plans.sort_by_key(|plan| plan.steps.len());
         for quirks in [
             &[Quirk::Tcp, Quirk::Nat, Quirk::KeysByInfo, Quirk::ShortNumbers][..],
+            &[Quirk::EarlyMedia],
             &[Quirk::Alaw],
         ] {
             let mut plan = self.clone();

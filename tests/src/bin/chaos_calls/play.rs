@@ -6,7 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail};
 use fed_tests::eventually;
-use fed_tests::phone::{Behaviour, Codec, Leg, Phone, Tone, Transport};
+use fed_tests::phone::{Behaviour, Codec, Leg, LegState, Phone, Tone, Transport};
 
 use crate::action::{Party, Target};
 use crate::check::{Failure, Lamps, Promise};
@@ -22,6 +22,7 @@ pub(crate) struct Desk {
     pub(crate) server: usize,
     sends_info: bool,
     dials_short: bool,
+    has_early_media: bool,
 }
 
 /// A sequence in progress.
@@ -73,7 +74,8 @@ pub(crate) fn play(
     if failure.is_none() && office.has_features && plan.faults().is_empty() {
         ended = ended
             .and_then(|()| run.check_recordings(second))
-            .and_then(|()| run.check_stories());
+            .and_then(|()| run.check_stories())
+            .and_then(|()| run.check_history(second));
     }
     if failure.is_some() || ended.is_err() {
         run.clear()?;
@@ -115,7 +117,11 @@ impl<'a> Run<'a> {
                 Party::Outsider => office.provider.clone(),
                 _ => office.lab().phone_of(&office.id(party), transport)?,
             };
-            phone.behave(Behaviour::Ring);
+            phone.behave(if has(Quirk::EarlyMedia) {
+                Behaviour::EarlyMedia
+            } else {
+                Behaviour::Ring
+            });
             phone.enable_keypad();
             phone.send_tone(Tone(party as usize));
             phone.speak(&[if has(Quirk::Alaw) { Codec::Alaw } else { Codec::Ulaw }]);
@@ -127,6 +133,7 @@ impl<'a> Run<'a> {
                 phone,
                 server,
                 sends_info,
+                has_early_media: has(Quirk::EarlyMedia),
                 dials_short: has(Quirk::ShortNumbers) && party.is_at_main_site(),
             };
             run.desks.insert(party, desk);
@@ -192,7 +199,12 @@ impl<'a> Run<'a> {
                 office.host(0).node()?.run(&["room", "kick", &room, &number])?;
             }
             Gesture::End(id) => {
-                self.leg(id)?.end()?;
+                let is_provider = desk.has_early_media;
+                let leg = self.leg(id)?;
+                match (leg.poll()?, leg) {
+                    (LegState::Early, Leg::Received(call)) if is_provider => call.refuse([404, 503][id % 2])?,
+                    (_, leg) => leg.end()?,
+                }
                 self.remove(id);
             }
             Gesture::Hold(id, is_held) => self.leg(id)?.hold(is_held)?,

@@ -1,10 +1,11 @@
-//! Checks that no call has two rows in `cdr_calls`, and the talk time of the calls that were not joined with others.
+//! Checks the rows of `cdr_calls`: one for each call, like its last event, and with the time that its caller has talked.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use anyhow::Result;
 use serde::Deserialize;
+use serde_json::{Value, json};
 
 use crate::action::{Party, Target};
 use crate::check::{Failure, Promise, expect, within_deadline};
@@ -51,6 +52,9 @@ struct Recorded {
     caller: String,
     dialled: Option<String>,
     billsec: f64,
+    id: String,
+    /// As a JSON array.
+    account: String,
 }
 
 impl Run<'_> {
@@ -76,6 +80,41 @@ impl Run<'_> {
                 let seen =
                     || format!("{caller} called {dialled} at {started:.1} for {talked:.1} s; recorded: {rows:?}");
                 rows.remove(found.ok_or_else(|| Failure::new(Promise::Records, seen()))?);
+            }
+            Ok(())
+        })
+    }
+
+    /// Checks that each call that was placed since a time has one row, which tells what its last event did.
+    pub(crate) fn check_history(&self, since: u64) -> Result<(), Failure> {
+        let Some(stream) = self.stream.as_ref().filter(|_| self.office.has_records) else {
+            return Ok(());
+        };
+        within_deadline(Duration::ZERO, || {
+            let failed = |why: anyhow::Error| Failure::new(Promise::Records, format!("{why:#}"));
+            let (rows, placed) = (self.recorded(since as f64).map_err(failed)?, self.placed.len());
+            expect(rows.len() == placed, Promise::Records, || {
+                format!("{placed} calls have the rows {rows:?}")
+            })?;
+            for row in rows {
+                let ended = stream.ended.get(&row.id).unwrap_or(&Value::Null);
+                let account = &ended["account"];
+                let who = |field: &str| {
+                    let names = ["user", "device", "number"].map(|name| &account[field][name]);
+                    names.into_iter().find(|name| **name != "").cloned()
+                };
+                let told = json!([
+                    ended["outcome"],
+                    account["direction"],
+                    account["end_cause"],
+                    who("answered_by"),
+                    who("spoke_last"),
+                    account["talk_seconds"],
+                ]);
+                let stored: Value = serde_json::from_str(&row.account).unwrap_or_default();
+                expect(stored == told, Promise::Records, || {
+                    format!("the row {row:?} is not {told}")
+                })?;
             }
             Ok(())
         })
@@ -120,7 +159,8 @@ impl Run<'_> {
     fn recorded(&self, since: f64) -> Result<Vec<Recorded>> {
         let callers = Party::ALL.map(|party| format!("'{}'", self.office.number(Target::Person(party))));
         let query = format!(
-            "SELECT started, caller_number, dialled, billsec FROM cdr_calls \
+            "SELECT started, caller_number, dialled, billsec, call_id, \
+             json_array(call_outcome, direction, end_cause, answered_by, spoke_last, talk_seconds) FROM cdr_calls \
              WHERE started >= {since:.0} AND caller_number IN ({}) ORDER BY 1",
             callers.join(", ")
         );

@@ -47,9 +47,11 @@ impl Run<'_> {
         let calls = Vec::from_iter(ids.iter().filter_map(|id| stream.expected.get(id)));
         let (outcome, steps) = (&story["outcome"], story["steps"].as_array().context("no steps")?);
         let told = Vec::from_iter(steps.iter().map(|step| &step["text"]));
+        let (account, ended) = (&story["account"], stream.ended.get(last).context("no last event")?);
         ensure!(
-            stream.ended.get(last).is_some_and(|ended| outcome == ended),
-            "{outcome}, unlike its event: {told:?}"
+            *outcome == ended["outcome"] && *account == ended["account"],
+            "{account}, unlike its event {}: {told:?}",
+            ended["account"]
         );
         for (kind, party) in calls.iter().flat_map(|call| &call.steps) {
             let is_it = |step: &Value| step["kind"] == *kind && phone_of(self.office, &step["party"]) == *party;
@@ -58,12 +60,37 @@ impl Run<'_> {
         if calls.iter().any(|call| call.is_ambiguous) {
             return Ok(ids);
         }
+        // A room, a page or an intercom call has no pair that talks.
+        let talkers = stream.expected.get(last).and_then(|call| call.talkers);
+        for (field, pair) in ["answered_by", "spoke_last"]
+            .into_iter()
+            .zip(talkers.into_iter().flatten())
+        {
+            let party = Some(&account[field]).filter(|party| party.is_object());
+            let is_right = party.is_some_and(|party| pair.contains(&phone_of(self.office, party)));
+            ensure!(is_right, "{field} is none of {pair:?} in {account}: {told:?}");
+        }
+        let is_emergency = calls.iter().any(|call| call.is_emergency);
+        ensure!(
+            is_emergency == steps.iter().any(|step| step["kind"] == "emergency"),
+            "is_emergency is {is_emergency}, unlike in {told:?}"
+        );
+        let is_refused = calls.iter().all(|call| !call.is_answered);
+        ensure!(
+            !is_refused || account["answered_by"].is_null() && account["talk_seconds"] == 0,
+            "nobody has answered, unlike in {account}: {told:?}"
+        );
+        let has_rung = calls
+            .iter()
+            .flat_map(|call| &call.steps)
+            .any(|(kind, _)| *kind == "ringing");
         let right = match (
             calls.iter().any(|call| call.is_answered),
             calls.iter().any(|call| call.is_waiting),
         ) {
             (true, _) => &["answered"][..],
             (false, true) => &["abandoned"],
+            (false, false) if has_rung => &["missed", "voicemail"],
             (false, false) => &["missed", "voicemail", "failed"],
         };
         ensure!(

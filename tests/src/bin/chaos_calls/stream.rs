@@ -22,6 +22,7 @@ pub(crate) struct Expected {
     /// The kinds of steps, each with its party.
     pub(crate) steps: BTreeSet<(&'static str, Party)>,
     pub(crate) is_answered: bool,
+    pub(crate) is_emergency: bool,
     /// Whether its caller waited in a queue or menu when it was last seen.
     pub(crate) is_waiting: bool,
     /// Everybody who could be heard in it.
@@ -29,6 +30,8 @@ pub(crate) struct Expected {
     /// How long each two parties have talked while a policy named one of them, or had named an earlier party.
     pub(crate) recorded: BTreeMap<[Party; 2], Duration>,
     talking: Option<([Party; 2], Instant)>,
+    /// The first two parties who talked to each other, and the last two.
+    pub(crate) talkers: Option<[[Party; 2]; 2]>,
     /// Whether another call looked the same at some time, so that these notes are incomplete.
     pub(crate) is_ambiguous: bool,
 }
@@ -39,8 +42,8 @@ pub(crate) struct Stream {
     calls: BTreeMap<String, Parties>,
     /// The calls that have entered a room, or may have before the subscription.
     in_rooms: BTreeSet<String>,
-    /// The outcome of each call that has ended.
-    pub(crate) ended: BTreeMap<String, String>,
+    /// The last event of each call that has ended.
+    pub(crate) ended: BTreeMap<String, Value>,
     pub(crate) expected: BTreeMap<String, Expected>,
     /// Whether anybody has paused a recording.
     pub(crate) has_pause: bool,
@@ -89,8 +92,7 @@ impl Stream {
     fn read(&mut self, office: &Office<'_>) {
         while let Ok((_, line)) = self.events.next(Duration::ZERO) {
             let event: Value = serde_json::from_str(&line).unwrap_or_default();
-            let [kind, id, outcome] =
-                ["kind", "call_id", "outcome"].map(|field| event[field].as_str().unwrap_or_default());
+            let [kind, id] = ["kind", "call_id"].map(|field| event[field].as_str().unwrap_or_default());
             let is_in_order = match kind {
                 "started" | "ongoing" => !self.calls.contains_key(id) && !self.ended.contains_key(id),
                 _ => self.calls.contains_key(id),
@@ -120,7 +122,7 @@ impl Stream {
                     if self.in_rooms.remove(id) {
                         self.in_rooms.extend(event["joined_into"].as_str().map(str::to_owned));
                     }
-                    self.ended.insert(id.to_owned(), outcome.to_owned());
+                    self.ended.insert(id.to_owned(), event.clone());
                 }
                 _ => drop(self.calls.insert(id.to_owned(), parties)),
             }
@@ -157,6 +159,7 @@ impl Expected {
                     .into_iter()
                     .chain(is_holding(line).then_some(("held", line.party))),
             );
+            self.is_emergency |= line.is_emergency;
             self.is_answered |= matches!(line.state, State::Talking(_) | State::Room(_) | State::Paged(_));
             let mates = model.find(|other| matches!(line.state, State::Room(_)) && other.state == line.state);
             self.voices
@@ -166,6 +169,7 @@ impl Expected {
             && matches!(one.state, State::Talking(_))
         {
             let pair = [one.party.min(other.party), one.party.max(other.party)];
+            self.talkers = Some([self.talkers.map_or(pair, |[first, _]| first), pair]);
             let is_named = |party: &Party| *party == Party::Outsider || Party::RECORDED.contains(&party.user());
             if pair.iter().any(is_named) || !self.recorded.is_empty() {
                 let talked = self.recorded.entry(pair).or_default();

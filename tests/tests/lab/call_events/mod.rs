@@ -1,6 +1,8 @@
 //! The events of calls, their stories and their outcomes.
 
+pub(crate) mod accounts;
 pub(crate) mod client;
+pub(crate) mod resume;
 
 use std::time::{Duration, Instant};
 

@@ -21,7 +21,7 @@ pub(crate) fn cases() -> Vec<Case> {
 }
 
 /// A function that posts JSON to the third server as an operator.
-fn poster(t: &Roles<'_>) -> Result<impl Fn(&str, Value) -> Result<Value>> {
+pub(crate) fn poster(t: &Roles<'_>) -> Result<impl Fn(&str, Value) -> Result<Value>> {
     let name = t.name("crm");
     let token = t.third.node()?.run(&[
         "token",

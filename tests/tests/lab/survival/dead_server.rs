@@ -61,6 +61,12 @@ fn calls_that_passed_through_go_on_without_ringing(lab: &mut Lab) -> Result<()> 
 }
 
 fn has_one_reconnected_record(lab: &Lab, call: &Conversation) -> Result<()> {
+    let [ann, bob] = call.users.each_ref().map(|user| &user.id);
+    let told = format!(
+        "SELECT count(*) > 0 FROM call_events WHERE event = 'reconnected' AND call_id IN \
+         (SELECT call_id FROM call_events WHERE user IN ('{ann}', '{bob}'))"
+    );
+    expect(&Roles::new(lab, 0, 1), &told, json!([[1]]))?;
     has_one_record(lab, call, true)
 }
 
