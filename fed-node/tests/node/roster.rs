@@ -227,7 +227,7 @@ fn on_a_terminal_a_bar_shows_how_far_the_import_is() {
 }
 
 #[test]
-fn a_file_of_passwords_that_everybody_may_read_is_refused_and_one_without_them_taken() {
+fn a_file_of_passwords_that_everybody_may_read_is_imported_with_a_warning() {
     let federation = Federation::start(1);
     let node = &federation.nodes[0];
     let file = node.dir.join("users.csv");
@@ -236,14 +236,22 @@ fn a_file_of_passwords_that_everybody_may_read_is_refused_and_one_without_them_t
         std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o644)).unwrap();
         node.asks(&["user", "import", file.to_str().unwrap()])
     };
-    let refused = import(&csv(2));
-    assert_eq!(refused.code, 2, "{refused:?}");
+    let said = import(&csv(2)).ok();
     assert!(
-        refused.err.contains("chmod o-rwx") && refused.err.contains("nothing was changed"),
-        "{refused:?}"
+        said.err.contains("warning") && said.err.contains("chmod o-rwx"),
+        "{said:?}"
     );
-    assert!(node.json(&["user", "list"]).as_array().unwrap().is_empty());
-    import("user,name,numbers\nalice,Alice,1001\n").ok();
+    assert_eq!(node.json(&["user", "list"]).as_array().unwrap().len(), 2);
+    assert!(
+        !import("user,name,numbers\nalice,Alice,7001\n")
+            .ok()
+            .err
+            .contains("chmod")
+    );
+
+    std::fs::write(&file, "id,pin\nalice,918273\n").unwrap();
+    let said = node.asks(&["voicemail", "import", file.to_str().unwrap()]).ok();
+    assert!(said.err.contains("chmod o-rwx"), "{said:?}");
 }
 
 #[test]

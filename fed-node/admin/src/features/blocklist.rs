@@ -3,6 +3,7 @@
 use fed_core::features::blocklist::Blocklist;
 use fed_core::kinds::{Body, Kind};
 use fed_core::services::Pattern;
+use fed_node_base::records::fields::flag;
 use fed_node_base::records::numbers::compact;
 use fed_node_base::records::shape::CALLERS;
 use fed_node_base::text::fold;
@@ -10,7 +11,7 @@ use fed_node_base::text::fold;
 use super::Feature;
 use crate::import::list::{Form, Known, Line};
 use crate::notes::Notes;
-use crate::sheet::is_scientific;
+use crate::sheet::{is_scientific, key};
 
 pub(super) const FEATURE: Feature = Feature::listed(Form {
     kind: Blocklist::NAME,
@@ -26,6 +27,30 @@ pub(super) const FEATURE: Feature = Feature::listed(Form {
 const WHOLE: usize = 9;
 /// The same for a number without its area code.
 const LOCAL: usize = 7;
+
+/// Words that say of a caller the opposite of being blocked, in any column.
+const ALLOWS: &str = "allow allowed allowlist permit permitted accept accepted whitelist whitelisted unblock unblocked \
+    trusted";
+const BLOCKS: &str = "block blocked blocklist blacklist blacklisted deny denied reject rejected refuse drop hangup busy \
+    bar barred ban banned add voicemail";
+
+/// Whether a cell says that the caller in its row is not to be blocked. `column` is empty without a header.
+pub(crate) fn allows(column: &str, cell: &str) -> Result<bool, String> {
+    let is_in = |all: &str, word: &str| all.split_whitespace().any(|known| known == word);
+    let words = cell.split_whitespace().filter(|word| digits(word) == 0);
+    let word = String::from_iter(words.flat_map(str::chars).filter(|c| c.is_alphabetic())).to_lowercase();
+    match key(column).as_str() {
+        _ if is_in(ALLOWS, &word) => Ok(true),
+        name if is_in(ALLOWS, name) => Ok(flag(cell) == Some(true)),
+        name if is_in(BLOCKS, name) && name != "voicemail" => Ok(flag(cell) == Some(false)),
+        "type" | "list" | "mode" | "status" | "state" => Ok(is_in("white pass inactive disabled off expired", &word)),
+        "action" | "policy" | "treatment" if !cell.trim().is_empty() && !is_in(BLOCKS, &word) => Err(format!(
+            "the {column} {:?} is unknown: write block or allow",
+            format!("{cell:.60}")
+        )),
+        _ => Ok(false),
+    }
+}
 
 fn digits(text: &str) -> usize {
     text.chars().filter(char::is_ascii_digit).count()
@@ -56,6 +81,7 @@ fn read(line: &mut Line<'_>, known: &Known<'_>, _: &mut Notes) -> Result<Option<
              line with #",
         ),
     }?;
+    line.is_exception = line.any(allows)?;
     let name = known.name.unwrap_or("imported");
     let name = if name.is_ascii() { name.to_owned() } else { fold(name) };
     let name = String::from_iter(
@@ -153,6 +179,37 @@ mod tests {
             read("0900*\n_190XXXX\n118").unwrap(),
             ["list {caller:[0900.,_190XXXX,118]}"]
         );
+    }
+
+    #[test]
+    fn a_line_that_allows_its_caller_or_is_switched_off_blocks_nobody() {
+        for text in [
+            "number,action\n01632960001,block\n01632960002,allow",
+            "Type;Phone;Note\nBlacklist;01632960001;x\nWhite list;01632960002;y",
+            "number,blocked\n01632960001,yes\n01632960002,no",
+            "number,allowed\n01632960001,0\n01632960002,1",
+            "number,enabled\n01632960001,TRUE\n01632960002,FALSE",
+            "number,status\n01632960001,active\n01632960002,inactive",
+            "01632960001,deny\n01632960002,permit",
+            "01632960001 reject\n01632960002 allow",
+        ] {
+            let found = read(text).unwrap();
+            assert_eq!(found[0], "list {caller:[01632960001]}", "{text}");
+            assert!(
+                found
+                    .iter()
+                    .any(|note| note.ends_with("lines: 2") || note.ends_with("lines: 3")),
+                "{found:?}"
+            );
+        }
+        for text in [
+            "0900*,block\n09001234567,allow",
+            "0900*,block\n09001*,allow",
+            "0900*,block\n0163296001,ring",
+        ] {
+            let found = read(&format!("number,action\n{text}")).unwrap();
+            assert!(found.iter().any(|found| found.starts_with("line 3: ")), "{found:?}");
+        }
     }
 
     #[test]

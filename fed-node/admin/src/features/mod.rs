@@ -1,7 +1,7 @@
 //! What each feature adds to administration: its checks for `doctor`, and how people keep lists of its records.
 
 mod ban;
-mod blocklist;
+pub(crate) mod blocklist;
 pub mod feature_codes;
 pub mod home;
 mod inbound;

@@ -1,10 +1,12 @@
 //! Lists as people keep them: with or without a header, comments and further columns, and without ids.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use fed_core::kinds::Body;
+use fed_core::services::Pattern;
 use fed_node_base::Outcome;
-use fed_node_base::records::shape::{CALLERS, Shape};
+use fed_node_base::records::fields::flag;
+use fed_node_base::records::shape::{CALLERS, Shape, texts};
 
 use super::directory::Directory;
 use super::table::{self, Row, Rows};
@@ -57,6 +59,8 @@ pub(crate) struct Line<'a> {
     list: &'a List,
     cells: &'a [String],
     taken: BTreeSet<usize>,
+    /// Set by the form if the line's callers must stay out of the list.
+    pub(crate) is_exception: bool,
 }
 
 impl<'a> Line<'a> {
@@ -73,6 +77,13 @@ impl<'a> Line<'a> {
     /// Whether [`Self::take`] would have to choose among several cells.
     pub(crate) fn has_several(&self, fits: impl Fn(&str) -> bool) -> bool {
         self.list.header.is_empty() && self.cells.iter().filter(|cell| fits(cell)).count() > 1
+    }
+
+    /// Whether `holds` for the name of any column, which is empty without a header, and its cell.
+    pub(crate) fn any(&self, holds: impl Fn(&str, &str) -> Result<bool, String>) -> Result<bool, String> {
+        let names = self.list.header.iter().map(String::as_str).chain(std::iter::repeat(""));
+        let mut cells = names.zip(self.cells);
+        cells.try_fold(false, |found, (name, cell)| Ok(found || holds(name, cell)?))
     }
 
     /// The first cell that gives a value, in any column.
@@ -143,12 +154,32 @@ impl List {
 
     pub(crate) fn translate(mut self, form: &Form, known: &Known<'_>) -> Rows {
         let (mut read, mut notes) = (Rows::default(), std::mem::take(&mut self.notes));
-        for (line, cells) in &self.lines {
-            match self.record(form, cells, known, &mut notes) {
-                Ok(record) => read.rows.extend(record.map(|(id, body)| Row { line: *line, id, body })),
-                Err(why) => read.problems.push(Problem::invalid(*line, "", why)),
+        let mut exceptions = Vec::new();
+        for (number, cells) in &self.lines {
+            let mut line = Line {
+                list: &self,
+                cells,
+                taken: BTreeSet::new(),
+                is_exception: false,
+            };
+            if line.any(|name, cell| Ok(is_switched_off(name, cell))) == Ok(true) {
+                notes.add("not imported, disabled lines", &number.to_string());
+                continue;
+            }
+            match self.record(form, &mut line, known, &mut notes) {
+                Ok(Some((_, body))) if line.is_exception => {
+                    notes.add("not blocked, the callers of the lines", &number.to_string());
+                    exceptions.push((*number, body));
+                }
+                Ok(record) => read.rows.extend(record.map(|(id, body)| Row {
+                    line: *number,
+                    id,
+                    body,
+                })),
+                Err(why) => read.problems.push(Problem::invalid(*number, "", why)),
             }
         }
+        read.problems.extend(overruled(&exceptions, &read.rows));
         read.notes = notes.lines();
         read.merged(Shape::of(form.kind))
     }
@@ -157,19 +188,14 @@ impl List {
     fn record(
         &self,
         form: &Form,
-        cells: &[String],
+        line: &mut Line<'_>,
         known: &Known<'_>,
         notes: &mut Notes,
     ) -> Result<Option<(String, Body)>, String> {
-        let mut line = Line {
-            list: self,
-            cells,
-            taken: BTreeSet::new(),
-        };
-        let Some((id, mut body)) = (form.read)(&mut line, known, notes)? else {
+        let Some((id, mut body)) = (form.read)(line, known, notes)? else {
             return Ok(None);
         };
-        for (at, (name, cell)) in self.header.iter().zip(cells).enumerate() {
+        for (at, (name, cell)) in self.header.iter().zip(line.cells).enumerate() {
             match Shape::of(form.kind)
                 .field_spelt(name)
                 .filter(|field| !body.contains_key(field.name) && !field.is_secret())
@@ -183,6 +209,37 @@ impl List {
         }
         Ok(Some((id, body)))
     }
+}
+
+/// Whether a cell says that its row is not in force.
+pub(super) fn is_switched_off(column: &str, cell: &str) -> bool {
+    match key(column).as_str() {
+        "enabled" | "enable" | "active" => flag(cell) == Some(false),
+        "disabled" | "inactive" => flag(cell) == Some(true),
+        _ => false,
+    }
+}
+
+/// A problem for each exception whose caller another line blocks, because a blocklist cannot hold exceptions.
+fn overruled(exceptions: &[(u64, Body)], rows: &[Row]) -> Vec<Problem> {
+    let bare = |caller: String| caller.trim_start_matches(['_', '+']).to_owned();
+    let rows = rows.iter().filter(|_| !exceptions.is_empty());
+    let blocked = HashSet::<String>::from_iter(rows.flat_map(|row| texts(&row.body, CALLERS)).map(bare));
+    let patterns = blocked
+        .iter()
+        .filter(|caller| caller.contains(|c: char| !c.is_ascii_digit()));
+    let patterns = Vec::from_iter(patterns.flat_map(|text| Pattern::parse(text)));
+    let is_blocked = |caller: String| {
+        // One of the numbers of an allowed pattern.
+        let number = caller.replace(['X', 'Z', 'N', '.', '!'], "5");
+        blocked.contains(&caller) || patterns.iter().any(|pattern| pattern.matches(&number))
+    };
+    let why = "another line blocks this caller, and a blocklist has no exceptions: narrow or remove that line";
+    exceptions
+        .iter()
+        .filter(|(_, body)| texts(body, CALLERS).into_iter().map(bare).any(is_blocked))
+        .map(|(line, _)| Problem::invalid(*line, "", why))
+        .collect()
 }
 
 fn positions(form: &Form, header: &[String]) -> Vec<Option<usize>> {
@@ -243,6 +300,7 @@ pub(crate) mod testing {
         fn a_damaged_list_is_read_or_refused() {
             let corpus = [
                 "# x\n0163296001;a\n+44 1632 960002 b\n",
+                "number,action,enabled\n0900*,block,1\n09001*,allow,yes\n",
                 "MAC,Vendor,Ext\n00:00:5E:00:53:10,Snom,1001\n",
                 "did,to\n2025550111,\"ext-local,vmu1002,1\"\n",
             ];

@@ -5,10 +5,10 @@ use std::path::Path;
 
 use fed_core::features::phone::Phone;
 use fed_core::kinds::{Kind, REDACTED, Schema};
+use fed_node_base::Outcome;
 use fed_node_base::config::refuse_open_file;
 use fed_node_base::records::fields::spell;
 use fed_node_base::records::shape::{CALLERS, Shape, text, texts};
-use fed_node_base::{Failure, Outcome};
 
 use super::directory::{Directory, numbers_in};
 use super::list::List;
@@ -44,7 +44,7 @@ pub async fn plan(client: &Client, schema: &'static Schema, file: File<'_>, keep
         .iter()
         .any(|row| secrets().any(|field| !["", REDACTED].contains(&text(&row.body, field.name))));
     if has_secret && !input::is_stdin(path) {
-        refuse_open_file(path).map_err(Failure::usage)?;
+        notes.extend(refuse_open_file(path).err().map(|why| format!("warning: {why}")));
     }
     // Not a part of a record, if one of its rows is wrong.
     let wrong: HashSet<String> = problems.iter().map(|problem| problem.id.clone()).collect();

@@ -12,8 +12,10 @@ use fed_node_base::records::numbers::could_be_one_number;
 use fed_node_base::records::shape::{CALLERS, Shape};
 use serde_json::Value;
 
+use super::list::is_switched_off;
 use crate::client::records::Fetched;
 use crate::engine::Problem;
+use crate::features::blocklist;
 use crate::sheet::input::Content;
 use crate::sheet::{self, Cells, Sheet, Unreadable};
 
@@ -90,7 +92,8 @@ pub(crate) fn read(schema: &Schema, content: &Content) -> Result<Rows, Unreadabl
         .collect();
     let mut read = Rows::default();
     for cells in &sheet.rows {
-        match row(schema, &present, cells, sheet.json) {
+        let row = row(schema, &present, cells, sheet.json);
+        match row.and_then(|row| refuse_exception(schema, &sheet.header, cells).map(|()| row)) {
             Ok(row) => read.rows.push(row),
             Err(why) => read.problems.push(Problem::invalid(
                 cells.line,
@@ -128,6 +131,20 @@ impl Rows {
         }
         self
     }
+}
+
+/// A further column of a blocklist must not be ignored if it reverses the meaning of its row.
+fn refuse_exception(schema: &Schema, header: &[String], cells: &Cells) -> Result<(), String> {
+    let further = header.iter().enumerate().filter(|(_, name)| {
+        schema.field(CALLERS).is_some() && sheet::key(name) != "id" && schema.field(name).is_none()
+    });
+    for (at, name) in further {
+        let cell = cells.get(at, name).unwrap_or_default();
+        if blocklist::allows(name, cell)? || is_switched_off(name, cell) {
+            return Err(format!("by its column {name:.60}, this row blocks nobody: remove it"));
+        }
+    }
+    Ok(())
 }
 
 fn row(schema: &Schema, columns: &[(&str, usize)], cells: &Cells, json: bool) -> Result<Row, String> {
@@ -238,14 +255,16 @@ mod tests {
             |field: &Field| field.ty == FieldType::List && matches!(field.input, Input::Plain | Input::Dialled);
         for (schema, field) in fields().filter(|(_, field)| may_hold_numbers(field)) {
             let (name, is_public) = (field.name, ["did", "caller"].contains(&field.name));
-            let everywhere = "+1 202 555 0178|030 1234567|202 555 0178|+49 900.|020\u{a0}7946\u{a0}0112".split('|');
+            let everywhere = "+1 202 555 0178|030 1234567|202 555 0178|+49 900.|020\u{a0}7946\u{a0}0112|\
+                555 0178|0171 2345|2345 2789|612 645 678"
+                .split('|');
             let public = "49 30 1234567|612 345 678|202 555-0178|0900 123.".split('|');
             for cell in everywhere.chain(public.filter(|_| is_public)) {
                 let why = read_cell(schema, name, cell).expect_err(cell);
                 assert!(why.contains(&format!("{cell:?}")), "{} {name}: {why}", schema.name);
             }
             let lists = "110 112|000 112 911|0110 0112 110 112|1001 1002|100 101 102|+12025550178 +12025550179|\
-                0301234567 0301234568|+1. +44.|0900. 0137. 118.";
+                0301234567 0301234568|+1. +44.|0900. 0137. 118.|15 17 18 112";
             for cell in lists.split('|') {
                 assert_eq!(
                     read_cell(schema, name, cell),
@@ -255,6 +274,13 @@ mod tests {
                 );
             }
         }
+    }
+
+    #[test]
+    fn a_row_of_a_blocklist_that_allows_its_caller_is_refused() {
+        let blocklist = Schema::of::<fed_core::features::blocklist::UserBlocklist>();
+        assert!(read(blocklist, b"id,caller,action\nann,01632960001,block\n").is_ok());
+        assert!(read(blocklist, b"id,caller,action\nann,01632960001,allow\n").is_err());
     }
 
     #[test]

@@ -39,6 +39,46 @@ fn is_north_american(run: &[&str]) -> bool {
     is_code(area) && is_code(exchange) && line.len() == 4 && area[..2] != exchange[..2] && area[1..] != exchange[1..]
 }
 
+/// Whether some of the words could be the groups of one number, in any country. They cannot if each is a whole
+/// number or resembles another, as the extensions of one office do, or if the others have too few digits.
+pub fn is_ambiguous(text: &str) -> bool {
+    let digits = |word: &str| word.trim_start_matches('+').replace('-', "");
+    let words = Vec::from_iter(text.split_whitespace());
+    let is_whole = |word: &str| digits(word).len() >= if word.starts_with(['0', '+']) { 9 } else { 10 };
+    let is_prefixed = |pair: &[&str]| {
+        let longest = if pair[0].starts_with(['0', '+']) { 5 } else { 2 };
+        is_digits(&digits(pair[0])) && pair[0].len() <= longest && is_digits(pair[1]) && is_whole(pair[1])
+    };
+    let could_be_one = |run: &[&str]| {
+        // More than a user has. Comparing all would take long.
+        let near = |at: usize| &run[at.saturating_sub(100)..run.len().min(at + 100)];
+        let is_alone = |at: &usize| !near(*at).iter().any(|other| are_alike(run[*at], other));
+        let alone = Vec::from_iter((0..run.len()).filter(is_alone).map(|at| digits(run[at])));
+        let is_padded = |word: &String| word.starts_with('0') && (2..7).contains(&word.len());
+        let is_long = alone.concat().len() >= 7 || alone.concat().len() >= 6 && alone.iter().any(is_padded);
+        alone.len() > 1 && alone.iter().any(|word| word.len() < 7) && (is_long || alone[1..].iter().any(is_padded))
+    };
+    is_grouped(text)
+        || words
+            .windows(2)
+            .any(|pair| !pair[1].starts_with('0') && is_prefixed(pair))
+        || words
+            .split(|word| !is_digits(&digits(word)) || is_whole(word))
+            .flat_map(|run| run.chunk_by(|_, next| !next.starts_with('+')))
+            .any(could_be_one)
+}
+
+/// Neighbours such as `1001` and `1012`, or one extension in two ranges, such as `101` and `2001`.
+fn are_alike(a: &str, b: &str) -> bool {
+    if a == b || a.len().min(b.len()) < 3 || !is_digits(a) || !is_digits(b) {
+        return false;
+    }
+    let stem = (a.len() - 2).max(2);
+    let [end_a, end_b] = [a, b].map(|word| word[1..].trim_start_matches('0'));
+    let is_padded = a.starts_with('0') || b.starts_with('0');
+    a.len() == b.len() && a[..stem] == b[..stem] || !is_padded && !end_a.is_empty() && end_a == end_b
+}
+
 /// Whether the words of a list cell may be the groups of one number or pattern.
 pub fn could_be_one_number(field: &Field, cell: &str) -> bool {
     let words = Vec::from_iter(cell.split_whitespace());
@@ -48,6 +88,7 @@ pub fn could_be_one_number(field: &Field, cell: &str) -> bool {
     let is_emergency = |word: &&str| {
         let number = word.get(usize::from(word.len() == 4)..).unwrap_or_default();
         number.len() == 3 && (number.starts_with("11") || ["000", "911", "999"].contains(&number))
+            || ["15", "17", "18"].contains(word)
     };
     let [first, .., last] = words[..] else { return false };
     if !is_list || words.iter().all(is_emergency) {
@@ -64,7 +105,7 @@ pub fn could_be_one_number(field: &Field, cell: &str) -> bool {
             .any(|word| word.len() != first.len() || word.get(..1) != first.get(..1));
     // A pattern such as `+1.` is complete, and no country code.
     let groups = words.iter().map(|word| if is_group(word) { *word } else { "pattern" });
-    is_public || is_grouped(&Vec::from_iter(groups).join(" "))
+    is_public || is_ambiguous(&Vec::from_iter(groups).join(" "))
 }
 
 /// A public number without the blanks and punctuation with which people write it: `(202) 555-0178`, `+49 (0)30 123456`.
@@ -96,7 +137,39 @@ pub fn compact(text: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::is_grouped;
+    use rand::prelude::*;
+
+    use super::{is_ambiguous, is_grouped};
+
+    #[test]
+    fn hardly_any_number_in_groups_passes_for_a_list_and_neighbours_always_do() {
+        let random = &mut StdRng::seed_from_u64(20);
+        for layout in [
+            "NXX XXXX",
+            "0NXX XXXX",
+            "NXXX XXXX",
+            "NX XX XX XX",
+            "NXX XXX XXX",
+            "0NXXX XXXXXX",
+            "NXXXX XXXXX",
+        ] {
+            let mut typed = || {
+                String::from_iter(layout.chars().map(|c| match c {
+                    'N' => random.random_range('2'..='9'),
+                    'X' => random.random_range('0'..='9'),
+                    c => c,
+                }))
+            };
+            let missed = (0..1_000).filter(|_| !is_ambiguous(&typed())).count();
+            assert!(missed <= 70, "{layout}: {missed}");
+        }
+        for first in (100..20_000).step_by(70) {
+            assert!(
+                !is_ambiguous(&format!("{first} {} {}", first + 1, first + 7)),
+                "{first}"
+            );
+        }
+    }
 
     #[test]
     fn only_what_looks_like_one_public_number_is_grouped() {

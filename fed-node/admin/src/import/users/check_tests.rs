@@ -243,3 +243,18 @@ fn a_number_written_with_blanks_is_not_taken_for_several() {
         assert!(of(numbers).is_ok(), "{numbers}");
     }
 }
+
+#[test]
+fn unrelated_short_numbers_need_a_separator() {
+    let of = |numbers: &str| checked(&format!("user,numbers\nalice,{numbers}\n"), "federated");
+    let grouped = "555 0178,0171 2345,555 1234,2345 6789,12 34 56 78,612 345 678,98765 43210,1 555 0178,55 0178,1 001,\
+        171 5551234,44 2079460112,0171 2345678901,1001 1002 555 1234,555 1278 555 1279,555\u{a0}0178,800 200 1234";
+    for numbers in grouped.split(',') {
+        assert!(of(numbers).is_err(), "{numbers}");
+    }
+    let lists =
+        "1001 1002,101 201 1001,0312 0313,101 250,1001 1002 600,1001 2025550100,2345678 8765432,555 & 0178,0 100";
+    for numbers in lists.split(',') {
+        assert!(of(numbers).is_ok(), "{numbers}");
+    }
+}

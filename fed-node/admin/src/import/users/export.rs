@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use fed_core::kinds::{Profile, Schema};
 use fed_core::records::setting;
-use fed_node_base::records::numbers::is_grouped;
+use fed_node_base::records::numbers::is_ambiguous;
 use fed_node_base::{Failure, Outcome};
 use fed_proto::client as pb;
 
@@ -108,7 +108,7 @@ pub(super) fn rows(users: &[pb::User], devices: &[pb::Device], nodes: &[pb::Node
 pub(super) fn write(rows: &[Row]) -> Result<String, csv::Error> {
     let cell = |(column, value): (&str, &str)| match column {
         "password" => None,
-        "numbers" if is_grouped(value) => Some(value.replace(' ', " & ")),
+        "numbers" if is_ambiguous(value) => Some(value.replace(' ', " & ")),
         _ => Some(value.to_owned()),
     };
     let header: Vec<&str> = COLUMNS.into_iter().filter(|column| *column != "password").collect();

@@ -212,11 +212,11 @@ fn load(path: &Path, options: &Options<'_>) -> Outcome<Source> {
         && !stdin
         && let Err(why) = refuse_open_file(path)
     {
-        // A running Asterisk may depend on the mode of its own file.
-        if source.config.is_none() {
-            return Err(Failure::usage(format!("{why}; nothing was changed")));
-        }
-        source.notes.say(&format!("warning: {name} is accessible to all users"));
+        source.notes.say(&match source.config {
+            // A running Asterisk may depend on the mode of its own file.
+            Some(_) => format!("warning: {name} is accessible to all users"),
+            None => format!("warning: {why}"),
+        });
     }
     let beside = source.config.as_ref().map(|_| origin.folder);
     let mut folders = beside.into_iter().chain(asterisk).filter(|_| source.foreign);

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use fed_core::kinds::Input;
 use fed_node_base::records::fields::{flag, item};
-use fed_node_base::records::numbers::is_grouped;
+use fed_node_base::records::numbers::{is_ambiguous, is_grouped};
 use fed_node_base::records::shape::{DEVICE, Shape, USER};
 
 use super::super::check::LineError;
@@ -14,13 +14,27 @@ use super::{Entry, Format, Notes, Source, chan_sip, options};
 use crate::sheet::input::Content;
 use crate::sheet::{Cells, Sheet, UNCLOSED, Unreadable, is_error, is_rewritten, is_scientific, secret, unescape};
 
+/// Other names that people give our columns.
+const TYPED: [(&str, &str); 6] = [
+    ("user", "users username userid login"),
+    ("name", "names fullname displayname"),
+    ("numbers", "number extension extensions ext ext. exten"),
+    ("password", "passwords sippassword secret"),
+    ("device", "devices"),
+    ("codecs", "codec"),
+];
+
 pub(super) fn read(source: &mut Source, content: &Content, format: Option<Format>) -> Result<(), Unreadable> {
     let marks = MAPPINGS
         .iter()
         .flat_map(|mapping| mapping.marks.split(' ').chain([mapping.key]));
-    let mut sheet = Sheet::read(content, &marks.chain(COLUMNS).collect::<Vec<_>>())?;
+    let typed = TYPED.iter().flat_map(|(_, names)| names.split(' '));
+    let mut sheet = Sheet::read(content, &marks.chain(COLUMNS).chain(typed).collect::<Vec<_>>())?;
     if sheet.json && sheet.header.is_empty() {
         return Ok(());
+    }
+    if mapping_of(&sheet, format).is_none() {
+        rename_typed(&mut sheet, format);
     }
     let mapping = detect(&sheet, format)?;
     let table = Table::new(&sheet, mapping);
@@ -48,21 +62,41 @@ pub(super) fn read(source: &mut Source, content: &Content, format: Option<Format
     Ok(())
 }
 
+/// Gives the columns of a table that no system has exported our names. Without users, it is a list of extensions.
+fn rename_typed(sheet: &mut Sheet, format: Option<Format>) {
+    for (own, others) in TYPED {
+        if let Some(at) = [own]
+            .into_iter()
+            .chain(others.split(' '))
+            .find_map(|name| sheet.column(name))
+        {
+            own.clone_into(&mut sheet.header[at]);
+        }
+    }
+    if let (None, None, Some(at)) = (format, sheet.column("user"), sheet.column("numbers")) {
+        "extension".clone_into(&mut sheet.header[at]);
+    }
+}
+
 /// The mapping to use; `None` for our own columns.
-fn detect(sheet: &Sheet, format: Option<Format>) -> Result<Option<&'static Mapping>, Unreadable> {
+fn mapping_of(sheet: &Sheet, format: Option<Format>) -> Option<&'static Mapping> {
     let has = |column: &str| sheet.column(column).is_some();
     // FreePBX has a `user` column too.
     let own = has("user") && !has("tech") && !has("secret");
     let fits = |mapping: &&Mapping| has(mapping.key) && mapping.marks.split(' ').any(has);
     // Of the layouts of one format, the last is the current one.
     let named = || MAPPINGS.iter().filter(|mapping| Some(mapping.format) == format);
-    let mapping = match format {
+    match format {
         Some(_) => named().find(fits).or_else(|| named().next_back()),
         None => MAPPINGS.iter().find(fits).filter(|_| !own),
-    };
-    match mapping {
+    }
+}
+
+/// [`mapping_of`] a sheet whose header has what that needs.
+fn detect(sheet: &Sheet, format: Option<Format>) -> Result<Option<&'static Mapping>, Unreadable> {
+    match mapping_of(sheet, format) {
         None => sheet.check_header(&COLUMNS).map(|()| None),
-        Some(mapping) if has(mapping.key) => Ok(Some(mapping)),
+        Some(mapping) if sheet.column(mapping.key).is_some() => Ok(Some(mapping)),
         Some(Mapping { title, key, .. }) => Err(Unreadable::new(
             sheet.header_line.max(1),
             format!("the header of {title} needs a column {key:?}"),
@@ -122,10 +156,11 @@ impl Table {
         users: &mut HashSet<String>,
     ) -> Result<(), String> {
         cells.defect.clone().map_or(Ok(()), Err)?;
+        let has_digest = !self.cell(cells, "md5_ha1")?.is_empty();
         for (column, rule) in &self.rules {
             let value = match (*column, rule) {
                 ("password", Rule::Column(name)) => self.password(cells, name)?,
-                _ => self.clean(column, &self.value(cells, rule)?, &mut source.notes)?,
+                _ => self.clean(column, &self.value(cells, rule)?, has_digest, &mut source.notes)?,
             };
             row.set(column, value);
         }
@@ -241,7 +276,7 @@ impl Table {
     }
 
     /// Removes escapes and normalizes keywords; refuses what is probably not what was typed.
-    fn clean(&self, column: &str, text: &str, notes: &mut Notes) -> Result<String, String> {
+    fn clean(&self, column: &str, text: &str, has_digest: bool, notes: &mut Notes) -> Result<String, String> {
         if ["technology", "transport", "ring", "codecs"].contains(&column) {
             let field = [USER, DEVICE]
                 .into_iter()
@@ -276,7 +311,9 @@ impl Table {
             return Ok(item(field, text));
         }
         if column == "numbers" && text.contains(char::is_whitespace) {
-            if !self.verbatim && text.split(" & ").any(is_grouped) {
+            // A row with a digest is from an export, and released ones mark only what looks like a public number.
+            let is_refused = if has_digest { is_grouped } else { is_ambiguous };
+            if !self.verbatim && text.split(" & ").any(is_refused) {
                 return Err(format!(
                     "numbers {text:?} could be one number or several: write each without spaces, with \" & \" between them"
                 ));

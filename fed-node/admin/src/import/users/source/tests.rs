@@ -144,6 +144,26 @@ fn every_format_is_detected_and_mapped() {
 }
 
 #[test]
+fn a_typed_table_may_name_its_columns_as_people_do() {
+    for (text, user) in [
+        ("user,name,number,password\nann,Ann,1001,canary", "ann"),
+        ("Users;Display Name;Extension;Passwords\nann;Ann;1001;canary", "ann"),
+        ("Staff\nUsername,Full name,Ext.,Password\nann,Ann,1001,canary", "ann"),
+        ("Name,Number,Password\nAnn,1001,canary", "1001"),
+        ("Ext,Name,SIP password\n1001,Ann,canary", "1001"),
+    ] {
+        let mut source = read(text.as_bytes());
+        let row = source.entries[0].row.clone();
+        assert_eq!(errors(&mut source), "", "{text}");
+        assert_eq!(
+            [&row.user, &row.name, &row.numbers, &row.password],
+            [user, "Ann", "1001", "canary"],
+            "{text}"
+        );
+    }
+}
+
+#[test]
 fn a_contact_acl_of_chan_sip_is_kept() {
     let source = read(b"[general]\ncontactacl=lan\n[a]\ntype=friend\nhost=dynamic\nsecret=canary\n");
     assert_eq!(source.profiles[0].options["contact_acl"], "lan");
@@ -222,6 +242,9 @@ fn unusual_values_survive_released_and_current_exports() {
     );
     assert_eq!(users(&write(&rows(&first, &[], &[])).unwrap()), first);
     assert_eq!(users(&serde_json::to_string(&rows(&first, &[], &[])).unwrap()), first);
+    let unrelated = users(&format!("user,numbers,device,md5_ha1\na,1001 2005,a,{:032}\n", 1));
+    assert_eq!(unrelated[0].numbers, ["1001", "2005"]);
+    assert_eq!(users(&write(&rows(&unrelated, &[], &[])).unwrap()), unrelated);
 }
 
 #[test]
