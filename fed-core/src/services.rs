@@ -2,6 +2,7 @@
 
 pub use crate::call::hosting::{CAPABILITY, HOST_RETURNS, hosts, inability, return_to_host};
 pub use crate::call::loops::find_loop;
+pub use crate::call::national::NATIONAL_PREFIX;
 pub use crate::call::pattern::{Pattern, Patterns};
 pub use crate::call::service::{Service, ServiceCall};
 pub use crate::call::stages::plan;

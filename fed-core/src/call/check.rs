@@ -237,6 +237,7 @@ fn check_setting(key: &str, value: &str) -> Result<(), &'static str> {
             texts.clone().try_for_each(|text| Pattern::parse(text).map(drop))?;
             Patterns::of(texts).check_size()
         }
+        super::national::NATIONAL_PREFIX => super::national::check(value),
         _ => crate::features::reconnect::check_setting(key, value),
     }
 }

@@ -10,6 +10,7 @@ mod flow;
 pub(crate) mod hosting;
 pub(crate) mod hours;
 pub(crate) mod loops;
+pub(crate) mod national;
 pub(crate) mod pattern;
 mod plan;
 pub(crate) mod planner;

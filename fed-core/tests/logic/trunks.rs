@@ -76,6 +76,31 @@ pub(crate) fn explain(map: &Federation, actor: Option<&str>, origin: Origin, dia
 }
 
 #[test]
+fn a_blocklist_matches_a_caller_in_any_form_and_no_other_caller() {
+    let map = &mut office();
+    let list = json!({"caller": ["+4930123456", "0049405550100", "+1.", "00."]});
+    put(map, "blocklist", "spam", list).unwrap();
+    let is_blocked = |map: &Federation, number: &str| {
+        let caller = Caller {
+            number: Some(number.to_owned()),
+            ..Caller::default()
+        };
+        let plan = plan(&map.view(), &Call::new(NodeId(1), &caller, "1001")).unwrap();
+        plan.explanation.concat().contains("blocks")
+    };
+    assert!(!is_blocked(map, "030123456"));
+    map.done(Command::PutSetting {
+        key: "national_prefix".to_owned(),
+        value: "+49=0".into(),
+        expect: Expect::Any,
+    });
+    for blocked in ["030123456", "0405550100", "49405550100", "+33155550100"] {
+        assert!(is_blocked(map, blocked), "{blocked}");
+    }
+    assert!(!is_blocked(map, "01715550100") && !is_blocked(map, "+491715550100"));
+}
+
+#[test]
 fn the_most_specific_pattern_wins_and_wildcards_match_only_digits() {
     let map = &mut office();
     for (id, pattern) in [

@@ -12,6 +12,7 @@ use super::codes::Code;
 use super::codes::edit;
 use super::{AtEdges, Declaration, Permission};
 use crate::call::actor::user_of;
+use crate::call::national::{Form, other_forms};
 use crate::call::pattern::Pattern;
 use crate::call::service::Service;
 use crate::call::{Call, Decided, Destination, Origin, Planner};
@@ -139,19 +140,27 @@ fn bare(number: &str) -> &str {
     number.trim_start_matches(['_', '+'])
 }
 
-fn listed<'l>(patterns: &'l [String], number: &str) -> Option<&'l str> {
-    let matches = |text: &&String| Pattern::parse(bare(text)).is_ok_and(|pattern| pattern.matches(bare(number)));
-    patterns.iter().find(matches).map(String::as_str)
+/// The caller's number as phones show it and as the provider sent it, and its other forms.
+fn forms(view: &MapView<'_>, call: &Call<'_>) -> Result<Vec<Form>, StoreError> {
+    let shown = call.caller.number.as_deref().unwrap_or_default();
+    let mut forms = Vec::from_iter([shown].into_iter().chain(call.received).map(Form::given));
+    // A rewritten number may begin with the digit for an outside line.
+    forms.extend(other_forms(view, call.received.unwrap_or(shown))?);
+    Ok(forms)
 }
 
-/// The forms of the caller's number.
-fn numbers<'c>(call: &Call<'c>) -> impl Iterator<Item = &'c str> {
-    std::iter::once(call.caller.number.as_deref().unwrap_or_default()).chain(call.received)
+fn listed<'l>(patterns: &'l [String], form: &Form) -> Option<&'l str> {
+    let matches = |text: &&String| Pattern::parse(bare(text)).is_ok_and(|pattern| pattern.matches(bare(&form.number)));
+    patterns
+        .iter()
+        .filter(|text| form.suits(text))
+        .find(matches)
+        .map(String::as_str)
 }
 
 /// What in a list blocks the caller.
-fn entry<'l>(patterns: &'l [String], withheld: bool, call: &Call<'_>) -> Option<&'l str> {
-    let listed = numbers(call).find_map(|number| listed(patterns, number));
+fn entry<'l>(patterns: &'l [String], withheld: bool, forms: &[Form], call: &Call<'_>) -> Option<&'l str> {
+    let listed = forms.iter().find_map(|form| listed(patterns, form));
     listed.or((withheld && call.withheld).then_some("withheld numbers"))
 }
 
@@ -160,7 +169,7 @@ pub(crate) fn blocks_any(view: &MapView<'_>, user: &UserId, numbers: &[Number]) 
     let list: UserBlocklist = view.record_or_default(user.as_str())?;
     Ok(numbers
         .iter()
-        .any(|number| listed(&list.caller, number.as_str()).is_some()))
+        .any(|number| listed(&list.caller, &Form::given(number.as_str())).is_some()))
 }
 
 /// The steps for a caller whom the federation blocks; `None` for any other.
@@ -176,10 +185,12 @@ pub(crate) fn screen(planner: &mut Planner<'_>) -> Result<Option<Decided>, Store
     if user_of(planner.view, call.caller.device.as_ref())?.is_some() {
         return Ok(None);
     }
+    let forms = forms(planner.view, call)?;
     for (id, list) in planner.view.records::<Blocklist>()? {
-        let entry = match entry(&list.value.caller, list.value.withheld, call) {
-            None => numbers(call)
-                .find_map(|number| BlocklistPart::find(planner.view, &id, number).transpose())
+        let entry = match entry(&list.value.caller, list.value.withheld, &forms, call) {
+            None => forms
+                .iter()
+                .find_map(|form| BlocklistPart::find(planner.view, &id, form).transpose())
                 .transpose()?,
             entry => entry.map(str::to_owned),
         };
@@ -197,7 +208,11 @@ pub(crate) fn screen(planner: &mut Planner<'_>) -> Result<Option<Decided>, Store
 /// Whether the user blocks this caller.
 pub(crate) fn blocks(planner: &mut Planner<'_>, user: &UserId) -> Result<bool, StoreError> {
     let list: UserBlocklist = planner.view.record_or_default(user.as_str())?;
-    let entry = entry(&list.caller, list.withheld, planner.call);
+    let forms = match list.caller.is_empty() {
+        true => Vec::new(),
+        false => forms(planner.view, planner.call)?,
+    };
+    let entry = entry(&list.caller, list.withheld, &forms, planner.call);
     Ok(entry
         .inspect(|entry| planner.explain(format!("user {user} blocks {entry}")))
         .is_some())
@@ -205,6 +220,13 @@ pub(crate) fn blocks(planner: &mut Planner<'_>, user: &UserId) -> Result<bool, S
 
 /// The change that a user makes by feature code. The number `0` stands for withheld numbers.
 pub(crate) fn change(view: &MapView<'_>, user: &str, blocks: bool, number: &str) -> Result<RecordCommand, ChangeError> {
+    let mut forms = other_forms(view, number)?;
+    forms.push(Form::given(number));
+    let is_same = |other: &str| {
+        forms
+            .iter()
+            .any(|form| form.suits(other) && bare(other) == bare(&form.number))
+    };
     edit(view, user, |list: &mut UserBlocklist| {
         match number {
             "" => return Err(ChangeError::NeedsNumber),
@@ -212,7 +234,7 @@ pub(crate) fn change(view: &MapView<'_>, user: &str, blocks: bool, number: &str)
             _ => {
                 rules::external_number(number).map_err(ChangeError::Refused)?;
                 let before = list.caller.len();
-                list.caller.retain(|other| bare(other) != bare(number));
+                list.caller.retain(|other| !is_same(other));
                 if !blocks && list.caller.len() == before {
                     return Err(ChangeError::Refused("the number is not on the list".to_owned()));
                 }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::{MOST_NUMBERS, bare};
+use crate::call::national::Form;
 use crate::kinds::{Access, Field, FieldType, InvalidField, Kind, rules};
 use crate::kv::StoreError;
 use crate::map::MapView;
@@ -80,15 +81,15 @@ impl BlocklistPart {
     }
 
     /// The entry for this number in the parts of a list.
-    pub(super) fn find(view: &MapView<'_>, list: &str, number: &str) -> Result<Option<String>, StoreError> {
+    pub(super) fn find(view: &MapView<'_>, list: &str, form: &Form) -> Result<Option<String>, StoreError> {
         // As a pattern does.
-        let number = number.replace(['-', '.'], "");
+        let number = form.number.replace(['-', '.'], "");
         let Some(id) = Self::id_of(list, &number) else {
             return Ok(None);
         };
         let part = view.sealed_record::<Self>(&id)?;
         let mut callers = part.into_iter().flat_map(|part| part.value.caller);
-        Ok(callers.find(|caller| bare(caller) == bare(&number)))
+        Ok(callers.find(|caller| bare(caller) == bare(&number) && form.suits(caller)))
     }
 }
 

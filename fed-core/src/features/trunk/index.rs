@@ -3,6 +3,7 @@
 //! Each pattern is a [key](crate::kinds::Kind::keys) `LABEL PREFIX|REST`: its literal prefix, and the rest in a
 //! canonical form, so that two spellings of one pattern collide. The format is frozen.
 
+use crate::call::national::other_forms;
 use crate::features::class::emergency_numbers;
 use crate::features::outbound::trunks_of_sites;
 use crate::kv::StoreError;
@@ -159,8 +160,28 @@ impl Index {
             .collect())
     }
 
-    /// The most specific pattern that matches, and the id of its route.
+    /// The most specific pattern that matches, and the id of its route. A DID matches in any of its forms, and in the
+    /// given one unless another leaves fewer digits to wildcards.
     pub(crate) fn find(self, view: &MapView<'_>, number: &str) -> Result<Option<(Shape, String)>, StoreError> {
+        let find = |number: &str| -> Result<_, StoreError> {
+            let length = self.significant(number).len();
+            let found = self.find_as_written(view, number)?;
+            Ok(found.map(|found| (length - found.0.prefix_length(), found)))
+        };
+        let mut found = Vec::from_iter(find(number)?);
+        if self == Self::Inbound && !matches!(found[..], [(0, _)]) {
+            for form in other_forms(view, number)? {
+                // A pattern without a prefix would win by the shortest form.
+                let is_first = found.is_empty();
+                let other = find(&form.number)?.filter(|(_, (shape, _))| is_first || shape.prefix_length() > 0);
+                found.extend(other.filter(|(_, (shape, _))| form.suits(&shape.text())));
+            }
+        }
+        let best = found.into_iter().min_by_key(|(wildcards, _)| *wildcards);
+        Ok(best.map(|(_, found)| found))
+    }
+
+    fn find_as_written(self, view: &MapView<'_>, number: &str) -> Result<Option<(Shape, String)>, StoreError> {
         let number = self.significant(number);
         if number.len() > LONGEST_NUMBER || !number.chars().all(|c| c.is_ascii_digit() || "+*#".contains(c)) {
             return Ok(None);

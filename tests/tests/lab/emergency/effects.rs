@@ -23,6 +23,7 @@ pub(super) const EFFECTS: &[(&str, Effect)] = &[
     ("sip_peers", On(&["setting set sip_peers 192.0.2.0/24"])),
     ("locate", On(&["setting set locate ask"])),
     ("hop_limit", On(&["setting set hop_limit 1"])),
+    ("national_prefix", On(&["setting set national_prefix +1="])),
     ("reconnect", On(&["setting set reconnect off"])),
     ("reconnect_timeout", On(&["setting set reconnect_timeout 5"])),
     ("trunk_codecs", On(&["setting set trunk_codecs ulaw"])),
