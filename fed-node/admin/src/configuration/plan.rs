@@ -6,6 +6,7 @@ use std::time::SystemTime;
 use fed_core::features::phone::Phone;
 use fed_core::kinds::{Body, DeviceOptions, Iax2Secret, Kind, REDACTED, SetBy};
 use fed_core::records::setting;
+use fed_node_base::records::settings::INITIAL;
 use fed_node_base::records::shape::{DEVICE, Problem, SETTING, Shape, text};
 use serde_json::{Value, json};
 
@@ -40,6 +41,11 @@ pub(super) fn is_live_state(shape: &Shape) -> bool {
     shape.fields.iter().all(|field| field.set_by == SetBy::Use)
 }
 
+/// A file that lacks such a setting does not ask for the built-in default, with which no new federation runs.
+fn is_set_by_init(key: &str) -> bool {
+    key == setting::REALM || INITIAL.iter().any(|(initial, _)| *initial == key)
+}
+
 pub(super) fn plan(mut document: Document, state: &mut State, options: &Options, errors: &mut Errors) -> Plan {
     if let Some(realm) = document.get(SETTING).and_then(|settings| settings.get(setting::REALM)) {
         text(&realm.body, "value").clone_into(&mut state.context.realm);
@@ -63,15 +69,14 @@ pub(super) fn plan(mut document: Document, state: &mut State, options: &Options,
                 ),
             }
         }
-        // A file without settings leaves them alone: a new federation starts with some.
+        // A file without settings leaves them alone.
         let is_named = named_sections.contains(&shape.name);
         if is_live_state(shape) || (shape.name == SETTING && !is_named) {
             continue;
         }
         let stored = state.sections.get(shape.name).into_iter().flatten();
-        for (id, stored) in stored
-            .filter(|(id, _)| !entries.contains_key(*id) && (shape.name, id.as_str()) != (SETTING, setting::REALM))
-        {
+        let is_kept = |id: &str| shape.name == SETTING && is_set_by_init(id);
+        for (id, stored) in stored.filter(|(id, _)| !entries.contains_key(*id) && !is_kept(id)) {
             if options.prune {
                 let mut before = stored.clone();
                 redact(shape, &mut before.body);

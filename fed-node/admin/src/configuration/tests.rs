@@ -64,6 +64,17 @@ fn the_published_schema_is_current() {
 }
 
 #[test]
+fn pruning_keeps_the_settings_that_init_made() {
+    let stored = "setting: {qualify_frequency: 25, trunk_media: auto, hop_limit: 3, locate: ask}";
+    let plan = planned(stored, "setting: {locate: ask}", true).unwrap();
+    assert!(plan.contains("hop_limit"), "{plan}");
+    assert!(
+        !plan.contains("qualify_frequency") && !plan.contains("trunk_media"),
+        "{plan}"
+    );
+}
+
+#[test]
 fn numbers_and_words_keep_their_spelling() {
     let file = "x-common: &common {ring_timeout: 20, name: X}\nuser:\n  007: {<<: *common, name: no, numbers: [0049, +1555, 1e3]}";
     let expected =

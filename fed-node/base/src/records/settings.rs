@@ -10,12 +10,20 @@ use fed_core::map::MapView;
 use fed_core::records::setting;
 use fed_core::services::{
     DEFAULT_EMERGENCY_NUMBERS, DEFAULT_EMERGENCY_PROGRESS_TIMEOUT, DEFAULT_RECONNECT, DEFAULT_RECONNECT_TIMEOUT,
-    EMERGENCY_NUMBERS, EMERGENCY_PROGRESS_TIMEOUT, RECONNECT, RECONNECT_TIMEOUT,
+    EMERGENCY_NUMBERS, EMERGENCY_PROGRESS_TIMEOUT, NATIONAL_PREFIX, RECONNECT, RECONNECT_TIMEOUT,
 };
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
 use super::codecs;
 use crate::records::sql_settings::{MEMORY_MB, RETENTION_DAYS};
+
+/// Settings that a new federation starts with; an existing one keeps the built-in defaults.
+///
+/// OPTIONS every 25 s keeps a phone's NAT binding open: many routers drop an idle UDP binding after 30 s.
+pub const INITIAL: &[(&str, &str)] = &[
+    (setting::QUALIFY_FREQUENCY, "25"),
+    (setting::TRUNK_MEDIA, trunk_media::AUTO),
+];
 
 /// A setting that the federation itself reads.
 pub struct Known {
@@ -73,6 +81,13 @@ pub const KNOWN: &[Known] = &[
         default: DEFAULT_EMERGENCY_PROGRESS_TIMEOUT,
         help: "seconds, 2 to 30, after which an emergency call that a provider has accepted but that does not ring \
             tries the next trunk",
+        secret: false,
+    },
+    Known {
+        key: NATIONAL_PREFIX,
+        default: "",
+        help: "your country code and what replaces it in a national number, such as +49=0 or +1=; DIDs and blocklists \
+            then match in either form",
         secret: false,
     },
     Known {

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use data_encoding::HEXLOWER;
-use fed_ari::{port::MapPort, trunk_media};
+use fed_ari::port::MapPort;
 use fed_core::command::{Command, Expect, Refusal, Reply};
 use fed_core::records::setting;
 use fed_node_base::codes::Code;
-use fed_node_base::records::settings::is_bootstrapped;
+use fed_node_base::records::settings::{INITIAL, is_bootstrapped};
 
 use crate::security::Vault;
 use crate::service::records::write::together;
@@ -16,14 +16,6 @@ use crate::service::records::write::together;
 const PAUSE: Duration = Duration::from_millis(300);
 /// Interval of the check for the sealing key.
 const POLL: Duration = Duration::from_millis(20);
-
-/// Settings that a new federation starts with; an existing one keeps the built-in defaults.
-///
-/// OPTIONS every 25 s keeps a phone's NAT binding open: many routers drop an idle UDP binding after 30 s.
-const INITIAL: &[(&str, &str)] = &[
-    (setting::QUALIFY_FREQUENCY, "25"),
-    (setting::TRUNK_MEDIA, trunk_media::AUTO),
-];
 
 /// Writes the settings that are missing, and retries until the outcome is known. A realm that is already set stays.
 pub(super) async fn found(port: &dyn MapPort, vault: &Vault, realm: String) {
