@@ -227,3 +227,20 @@ async fn a_change_to_all_users_creates_no_aor() {
     assert!(!requests.iter().any(|request| request.path.contains("fed-pulse")));
     assert_eq!(places(&map, "u299"), [(1, contact("u299"))]);
 }
+
+#[tokio::test]
+async fn the_status_counts_the_objects_that_are_still_to_be_written() {
+    let names = Vec::from_iter((0..USERS).map(|n| format!("u{n:03}")));
+    let map = map_with(&Vec::from_iter(names.iter().map(String::as_str)));
+    let mut site = Site::new(&map, 1, SimVersion::V22).await;
+    site.sim.slow_down(Duration::from_millis(50));
+    site.start_looking_again(NEVER);
+    until("a part of the objects is reported", || {
+        let status = site.status();
+        (1..status.desired).contains(&status.verified) && status.desired >= 3 * USERS
+    })
+    .await;
+    site.sim.slow_down(Duration::ZERO);
+    site.up().await;
+    assert_eq!(site.status().verified, site.status().desired);
+}

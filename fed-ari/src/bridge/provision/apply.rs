@@ -146,9 +146,9 @@ impl Applier {
         self.known.lock().objects.keys().any(is_endpoint)
     }
 
-    /// How many objects are known to be as wanted.
-    pub(crate) fn verified(&self) -> usize {
-        self.known.lock().objects.len()
+    /// See [`Known::progress`].
+    pub(crate) fn progress(&self) -> (usize, usize) {
+        self.known.lock().progress()
     }
 
     /// The faults that last until the map changes, such as options that this Asterisk lacks.
@@ -220,6 +220,7 @@ impl Applier {
             }
             wanted.insert(key, object);
         }
+        self.known.lock().pending = wanted.keys().cloned().collect();
         Ok(Work { wanted, look, listed })
     }
 
@@ -343,6 +344,9 @@ impl Applier {
     }
 
     async fn execute(&self, plan: Plan, actual: &Actual, waits: Waits<'_>) -> Applied {
+        for key in &plan.postponed {
+            self.known.lock().pending.remove(key);
+        }
         let mut applied = Applied {
             postponed: plan.postponed,
             ..Applied::default()
@@ -403,6 +407,7 @@ impl Applier {
             .map(|action| async move {
                 let key = action.key();
                 let done = self.perform(action, actual.objects.get(&key)).await;
+                self.known.lock().pending.remove(&key);
                 (key, done)
             })
             .buffer_unordered(IN_BULK)

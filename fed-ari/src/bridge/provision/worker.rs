@@ -3,14 +3,15 @@
 use std::{collections::BTreeSet, pin::pin, sync::Arc, time::Duration};
 
 use fed_core::ids::{DeviceId, Revision};
+use parking_lot::Mutex;
 use tokio::{
     sync::{mpsc, watch},
     time::{Instant, sleep_until, timeout},
 };
 
-use super::apply::{Applied, Applier, ApplyError, Stage, Waits};
+use super::apply::{Applied, Applier, ApplyError, Known, Stage, Waits};
 use crate::{
-    bridge::{BridgeFault, BridgeStatus, registration::Registrations},
+    bridge::{BridgeFault, BridgeStatus, Phase, registration::Registrations},
     call::Router,
     client::ObjectType,
     port::MapSnapshot,
@@ -37,6 +38,7 @@ const CALM_WITHIN: Duration = Duration::from_secs(15);
 const MOST_PORTIONS: usize = 10;
 
 const HEAD_START: Duration = Duration::from_secs(10);
+const PROGRESS_EVERY: Duration = Duration::from_millis(500);
 
 /// What applies changes, and whom it tells.
 pub(crate) struct Applying {
@@ -274,14 +276,33 @@ pub(crate) fn report(
         for fault in &applied.faults {
             status.add_fault(fault.clone());
         }
-        let unsettled = status.faults.iter().filter(|fault| fault.object().is_some()).count();
         for fault in applier.standing_faults() {
             status.add_fault(fault);
         }
-        status.verified = applier.verified();
-        status.desired = status.verified + status.postponed.len() + unsettled;
+        count(status, applier.progress());
         status.counts = registrations.counts();
     });
+}
+
+/// Updates the numbers of objects, and returns whether they have changed.
+fn count(status: &mut BridgeStatus, (verified, pending): (usize, usize)) -> bool {
+    let failed = status
+        .faults
+        .iter()
+        .filter(|fault| fault.object().is_some() && fault.profile().is_none());
+    let desired = verified + pending + status.postponed.len() + failed.count();
+    let before = (status.verified, status.desired);
+    (status.verified, status.desired) = (verified, desired);
+    before != (verified, desired)
+}
+
+/// Keeps the numbers of objects current during a resync, whose first pass can take minutes.
+pub(crate) async fn report_progress(status: watch::Sender<BridgeStatus>, known: Arc<Mutex<Known>>) {
+    let mut changes = status.subscribe();
+    while changes.wait_for(|status| status.phase != Phase::Up).await.is_ok() {
+        tokio::time::sleep(PROGRESS_EVERY).await;
+        status.send_if_modified(|status| count(status, known.lock().progress()));
+    }
 }
 
 /// Has this applied.

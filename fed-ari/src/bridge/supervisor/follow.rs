@@ -24,7 +24,7 @@ use crate::{
             realtime::{self, Progress, Tracker, Writer},
             standby,
             verify::{verify_periodically, write_again},
-            worker::{Applying, head_start, report, retry_later, send},
+            worker::{Applying, head_start, report, report_progress, retry_later, send},
         },
         registration::{Registrations, resync, watermark::Watermark},
     },
@@ -144,6 +144,8 @@ impl Supervisor {
             &info.started,
             loaded.is_some(),
         );
+        let progress = report_progress(self.status.clone(), Arc::clone(&self.known));
+        let _progress = AbortOnDropHandle::new(tokio::spawn(progress));
         let snapshot = self.port.local();
         let watermark = self.watermark.at(snapshot.revision);
         let (applied, deferred) = match applier.apply_first(&snapshot, before, watermark).await {

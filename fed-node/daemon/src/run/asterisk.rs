@@ -112,12 +112,11 @@ impl AsteriskSide for Bridged {
                 "not connected to {} yet; is Asterisk running?",
                 self.client.config().base_url
             )),
-            Phase::Reconciling if trouble.is_empty() => {
-                trouble.push(format!(
-                    "resyncing with the map: {} of {} objects",
-                    status.verified, status.desired
-                ));
-            }
+            Phase::Reconciling if trouble.is_empty() => trouble.push(match (status.verified, status.desired) {
+                (done, all) if done < all => format!("resyncing with the map: {done} of {all} objects"),
+                // The objects are not counted yet, or only registrations are left.
+                _ => "resyncing with the map".to_owned(),
+            }),
             _ => {}
         }
         trouble.extend(

@@ -68,6 +68,8 @@ pub(crate) struct Known {
     /// When the Asterisk that it is about started.
     pub(super) started: String,
     pub(super) objects: HashMap<Key, u64>,
+    /// The objects that the last survey did not know to be as wanted, until each has been read or written.
+    pub(super) pending: HashSet<Key>,
     pub(super) deviations: BTreeMap<Key, Vec<Deviation>>,
     /// Aors that turned out to come from Asterisk's own files. Their registrations are left alone from then on.
     pub(super) read_only: HashSet<Key>,
@@ -94,9 +96,16 @@ impl Known {
         self.objects.get(&object.key()) == Some(&digest(object))
     }
 
+    /// How many objects are known to be as wanted, and how many are pending.
+    pub(crate) fn progress(&self) -> (usize, usize) {
+        let outdated = self.pending.iter().filter(|key| self.objects.contains_key(*key));
+        (self.objects.len() - outdated.count(), self.pending.len())
+    }
+
     /// Records that Asterisk holds the object, with this read-back.
     pub(super) fn remember(&mut self, object: &Object, fields: &Fields) {
         self.read_only.remove(&object.key());
+        self.pending.remove(&object.key());
         self.objects.insert(object.key(), digest(object));
         for option in left_out(object, fields) {
             self.deviate(object, Deviation::left_out(object, option));
