@@ -238,6 +238,20 @@ fn a_phone_is_locked_and_gets_a_time_server_only_if_its_records_say_so() {
 }
 
 #[test]
+fn a_lamp_on_a_fixed_key_of_a_gxp17xx_is_no_shared_line() {
+    let map = office("grandstream");
+    let lamps = Vec::from_iter((500..508).map(|number| number.to_string()));
+    let phone =
+        json!({"vendor": "grandstream", "device": "anna_b", "url_token": TOKEN, "model": "GXP1782", "lamp": lamps});
+    put(&map, "phone", MAC, &phone);
+    let file = render(&map, &vendor("grandstream"));
+    // The keys 7, 8 and 9.
+    for mode in ["<P23800>11<", "<P23804>11<", "<P23808>1<"] {
+        assert!(file.contains(mode), "{mode}: {file}");
+    }
+}
+
+#[test]
 fn lamp_keys_follow_the_model_and_show_display_names() {
     for (name, model, keys, expected) in [
         ("grandstream", "GXP2170", json!({}), "<P1365>11<"),
@@ -254,6 +268,14 @@ fn lamp_keys_follow_the_model_and_show_display_names() {
             json!({}),
             "<dssSide index=\"1\"><Fkey index=\"2\"><Title>Sales & Co",
         ),
+        (
+            "fanvil",
+            "X303P",
+            json!({}),
+            "<dssSide index=\"1\"><Fkey index=\"2\"><Title>Sales & Co",
+        ),
+        ("fanvil", "X7C-Pro", json!({}), "<Fkey index=\"2\"><Title>Sales & Co"),
+        ("fanvil", "X7", json!({}), "<RegisterPort>5060<"),
         ("fanvil", "V64", json!({}), "<Value>500@1/ba**500<"),
         (
             "snom",
