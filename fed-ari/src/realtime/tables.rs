@@ -28,10 +28,14 @@ pub(crate) struct Row {
 }
 
 impl Row {
-    /// The last value of a repeated attribute wins.
+    /// The last value of a repeated attribute wins, except that the variables of `set_var` are joined.
     pub(crate) fn new(table: &'static str, id: &str, fields: impl IntoIterator<Item = (String, String)>) -> Self {
-        let mut columns = BTreeMap::new();
-        for (name, value) in fields {
+        let (mut columns, mut variables) = (BTreeMap::new(), Vec::new());
+        for (name, mut value) in fields {
+            if name == "set_var" {
+                variables.push(value.clone());
+                value = one_assignment(variables.iter().map(String::as_str)).unwrap_or(value);
+            }
             let name = if name == "qualify_frequency" {
                 "fed_qualify".into()
             } else {
@@ -50,6 +54,23 @@ impl Row {
     pub(crate) fn variable(name: &str, value: &str) -> Self {
         Self::new("aor", &format!("~{name}"), [("mailboxes".into(), value.into())])
     }
+}
+
+/// A `set_var` with the effect of all these, because a row has one column for it. `None` if Asterisk would cut it short.
+pub(crate) fn one_assignment<'a>(variables: impl Iterator<Item = &'a str>) -> Option<String> {
+    let (names, values): (Vec<_>, Vec<_>) = variables.filter_map(|variable| variable.split_once('=')).unzip();
+    if let ([name], [value]) = (&names[..], &values[..]) {
+        return Some(format!("{name}={value}"));
+    }
+    // A profile's values have no quotes or backslashes.
+    let escaped = |value: &str| {
+        let escape = |c| ",()[]".contains(c).then_some('\\').into_iter().chain([c]);
+        String::from_iter(value.chars().flat_map(escape))
+    };
+    let values = Vec::from_iter(values.into_iter().map(escaped)).join(",");
+    // chan_pjsip removes one level of backslashes, into 512 bytes. ARRAY takes 100 variables.
+    ((2..=100).contains(&names.len()) && values.len() < 512)
+        .then(|| format!("ARRAY({})={}", names.join(","), values.replace('\\', r"\\")))
 }
 
 /// Makes `rows` the only rows of `owner`. Returns those that were written or deleted.

@@ -84,3 +84,22 @@ fn a_file_of_schema_1_opens() {
     fs::write(store.path(), include_bytes!("../../tests/fixtures/realtime-1.db")).expect("a copy");
     assert_eq!(write(&store, "ann", &[Row::variable("FED_DEVICES_1001", "ann")]), 0);
 }
+
+#[test]
+fn several_variables_share_one_column() {
+    let column = |variables: &[&str]| {
+        let fields = variables
+            .iter()
+            .map(|variable| ("set_var".to_owned(), (*variable).to_owned()));
+        Row::new("endpoint", "ann", fields)
+            .fields
+            .remove("set_var")
+            .expect("a column")
+    };
+    assert_eq!(column(&["A=1,2"]), "A=1,2");
+    assert_eq!(
+        column(&["A=1,(2", "CDR(b)=", "C=x=y"]),
+        r"ARRAY(A,CDR(b),C)=1\\,\\(2,,x=y"
+    );
+    assert_eq!(column(&[&format!("A={:510}", 1), "B=2"]), "B=2");
+}

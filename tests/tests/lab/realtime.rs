@@ -28,6 +28,7 @@ pub(crate) fn cases() -> Vec<Case> {
         ),
         on_each_host(full(&REALTIME), a_changed_password_and_a_removal_apply_at_once),
         on_each_host(full(&REALTIME), profiles_apply_and_rejected_options_are_reported).owning("p0 p1"),
+        on_each_host(full(&REALTIME), every_variable_of_a_profile_is_set).owning("v0 v1"),
         on_each_host(full(&REALTIME), message_counts_are_published_only_for_loaded_devices),
         on_each_host(gate(&REALTIME), only_asterisk_reads_the_file_and_logs_no_digest),
         on_each_host(full(&REALTIME), phones_register_and_call_without_fed_node),
@@ -160,12 +161,34 @@ fn profiles_apply_and_rejected_options_are_reported(lab: &mut Lab, at: usize) ->
     if lab.hosts[1].asterisk.version().number() == 16 {
         wait_for_output(&lab.hosts[1], "status", "does not accept tenantid")?;
     }
-    wait_for_output(host, "status", "only the last variable")?;
     eventually(DEADLINE, || {
         ensure!(phone.questions() > before + 2, "the phone is not qualified");
         Ok(())
     })?;
     command(host, &format!("user remove {id} --yes")).map(drop)
+}
+
+fn every_variable_of_a_profile_is_set(lab: &mut Lab, at: usize) -> Result<()> {
+    let (host, caller, callee) = (&lab.hosts[at], add(lab, at, 90)?, add(lab, at, 91)?);
+    let variables = ["FIRST=a,(b", "EMPTY=", "CDR(site)=[north", "__LAST=x=y"];
+    command(
+        host,
+        &format!("profile add v{at} --set set_var={}", variables.join(";")),
+    )?;
+    command(host, &format!("device set {} --profile v{at}", caller.id()))?;
+    lab.register(&callee, at)?;
+    let mut call = caller.call(host.sip(), &format!("3{}", callee.id()))?;
+    call.wait_answer(DEADLINE)?;
+    let channels = host.asterisk.cli("core show channels concise")?;
+    let is_callers = |name: &&str| name.starts_with(&format!("PJSIP/{}-", caller.id()));
+    let channel = channels.split(['!', '\n']).find(is_callers).context("no channel")?;
+    let shown = host.asterisk.cli(&format!("core show channel {channel}"))?;
+    call.hang_up()?;
+    for variable in ["FIRST=a,(b\n", "EMPTY=\n", "site=[north\n", "LAST=x=y\n"] {
+        ensure!(shown.contains(variable), "no {variable:?} in {shown}");
+    }
+    eventually(DEADLINE, || command(host, "drift"))?;
+    command(host, &format!("user remove {} --yes", caller.id())).map(drop)
 }
 
 fn leave_messages(caller: &Phone, host: &Host, owners: &[Phone]) -> Result<()> {

@@ -10,7 +10,7 @@ use crate::{
     classic::Drivers,
     client::{AriClient, AriError},
     plan::payload::{self, Probed},
-    realtime::Row,
+    realtime::{Row, tables::one_assignment},
     render::{Object, Scope, Target, render_scope},
 };
 
@@ -82,8 +82,10 @@ impl UserRows {
         for option in &probed.rejected {
             self.faults.push(Deviation::left_out(object, option).fault);
         }
-        if object.fields.iter().filter(|(name, _)| *name == "set_var").count() > 1 {
-            let why = "with realtime provisioning, only the last variable of set_var applies on this server";
+        let variables = object.fields.iter().filter(|(name, _)| *name == "set_var");
+        if variables.clone().count() > 1 && one_assignment(variables.map(|(_, value)| value.as_str())).is_none() {
+            let why = "with realtime provisioning, set_var takes 100 variables with 511 bytes of values; only the last \
+                variable applies on this server";
             self.faults.push(BridgeFault::of_profile(object, why.into()));
         }
         let fields = payload::to_create(object, probed).0;
