@@ -38,7 +38,15 @@ impl Volume {
         };
         let others = files.iter().filter(|(other, same)| *same == number && other != path);
         let names = std::iter::once(path).chain(others.map(|(other, _)| other));
+        self.harmed = Some(number);
         content.harm(harm, random).then(|| names.cloned().collect())
+    }
+
+    /// Whether the file that was harmed last still has a name, be it one that it got later.
+    pub(crate) fn has_harmed_file(&self) -> bool {
+        let mut found = false;
+        self.walk(ROOT, "", &mut |_, number| found |= Some(number) == self.harmed);
+        found
     }
 }
 
@@ -111,6 +119,23 @@ mod tests {
         assert_eq!(names, ["/log/1.sst", "/2"]);
         volume.power_cut(None);
         Some(volume.bytes(file, 0, length).unwrap().to_vec())
+    }
+
+    #[test]
+    fn a_harmed_file_is_there_until_its_last_name_is_gone() {
+        let (mut volume, [first, second]) = (Volume::default(), ["1.sst", "2.sst"].map(OsStr::new));
+        let file = volume.make(ROOT, first, false).unwrap();
+        volume.write(file, 0, &[0xFF; 100]).unwrap();
+        volume.sync(file).unwrap();
+        volume
+            .harm(&["/"], ".sst", Harm::FlippedBit, &mut Seeded::new(1))
+            .unwrap();
+        volume.link(file, ROOT, second).unwrap();
+        volume.unlink(ROOT, first, false).unwrap();
+        assert!(volume.has_harmed_file());
+        volume.unlink(ROOT, second, false).unwrap();
+        volume.make(ROOT, first, false).unwrap();
+        assert!(!volume.has_harmed_file());
     }
 
     #[test]

@@ -116,6 +116,11 @@ impl Disk {
         Ok(harmed)
     }
 
+    /// See [`Volume::has_harmed_file`].
+    pub(crate) fn has_harmed_file(&self) -> bool {
+        self.lock().has_harmed_file()
+    }
+
     fn attach(&mut self) -> Result<(), DiskError> {
         let mut config = Config::default();
         config.n_threads = Some(THREADS);

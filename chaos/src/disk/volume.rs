@@ -38,6 +38,8 @@ pub struct Volume {
     pub fault: Fault,
     /// What was wrong so far.
     tally: Tally,
+    /// The file that was harmed last.
+    pub(super) harmed: Option<u64>,
 }
 
 /// How often a disk did what is wrong with it.
@@ -62,6 +64,7 @@ impl Default for Volume {
             next: ROOT + 1,
             fault: Fault::default(),
             tally: Tally::default(),
+            harmed: None,
         }
     }
 }

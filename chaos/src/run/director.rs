@@ -23,7 +23,7 @@ use crate::watch::WatchReport;
 /// How old a node's word may be to count as now.
 const RECENT_NS: i64 = 400_000_000;
 /// What a node says when it has replaced its state by a snapshot of another's.
-const INSTALLED: &str = "a snapshot was installed";
+pub(super) const INSTALLED: &str = "a snapshot was installed";
 /// What a node says that gets the rest of a snapshot.
 const RESUMED: &str = "resuming an interrupted snapshot transfer";
 /// How often processes are looked at.

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use super::RunFailure;
-use super::director::Director;
+use super::director::{Director, INSTALLED};
 use super::done::{Done, names};
 use super::journal::Entry;
 use super::roles::Roles;
@@ -134,6 +134,7 @@ impl Director<'_> {
             }
         };
         let file = also.remove(0);
+        let installed = self.installed_snapshots(node);
         self.arena.start_node(node)?;
         self.arena.nodes[node].wanted = false;
         if let Some(clients) = &self.clients {
@@ -150,18 +151,27 @@ impl Director<'_> {
         // Other parts of it may have said something later.
         let said = log.lines().rfind(|line| line.contains(WAY_OUT)).or(log.lines().last());
         let said = said.unwrap_or_default().to_owned();
-        self.journal.write(Entry::Damaged {
-            at_ns,
-            node: node + 1,
-            file: file.clone(),
-            also,
-            noticed,
-            served,
-            said,
-        });
+        let disk = self.arena.nodes[node].disk.as_ref();
+        let has_file = disk.is_none_or(|disk| disk.has_harmed_file());
+        let replaced = !noticed && is_replaced(place, self.installed_snapshots(node) > installed, has_file);
+        if !replaced {
+            self.journal.write(Entry::Damaged {
+                at_ns,
+                node: node + 1,
+                file: file.clone(),
+                also,
+                noticed,
+                served,
+                said,
+            });
+        }
         self.take_out(node)?;
         self.arena.rejoin(node, self.runtime)?;
-        let saw = if noticed { "and noticed" } else { "and did not notice" };
+        let saw = match (noticed, replaced) {
+            (true, _) => "and noticed",
+            (_, true) => "and replaced the file by a snapshot",
+            _ => "and did not notice",
+        };
         let how = match harm_to(place, torn) {
             Harm::FlippedBit => "a bit flipped in",
             Harm::LostSector => "a sector was lost in the middle of",
@@ -173,6 +183,11 @@ impl Director<'_> {
         ));
         done.at_ns = Some(at_ns);
         Ok(done)
+    }
+
+    fn installed_snapshots(&mut self, node: usize) -> usize {
+        let log = std::fs::read(self.arena.nodes[node].process.process().log()).unwrap_or_default();
+        String::from_utf8_lossy(&log).matches(INSTALLED).count()
     }
 
     /// Damages the disk of a node that does not run; every name of the file, one at least.
@@ -196,6 +211,12 @@ impl Director<'_> {
         let harmed = disk.harm(&[folder.as_str()], ending, harm_to(place, torn), &mut random)?;
         harmed.ok_or_else(|| RunFailure::Plan(format!("n{} has no {place:?} to damage yet", node + 1)))
     }
+}
+
+/// Whether a snapshot from another node has left no damage to notice. The log is read at the start, before any arrives,
+/// and a file that is gone for another reason may have been copied.
+fn is_replaced(place: Damage, has_installed: bool, has_file: bool) -> bool {
+    !matches!(place, Damage::Log) && has_installed && !has_file
 }
 
 /// What a torn write leaves: the log is written on and on, the files of a state and of a snapshot once.
@@ -223,6 +244,15 @@ fn newest_snapshot(data_dir: &Path) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_damage_that_a_snapshot_has_removed_may_go_unnoticed() {
+        for place in [Damage::State, Damage::Snapshot] {
+            assert!(is_replaced(place, true, false));
+            assert!(!is_replaced(place, true, true) && !is_replaced(place, false, false));
+        }
+        assert!(!is_replaced(Damage::Log, true, false));
+    }
 
     #[test]
     fn the_newest_complete_snapshot_is_the_one_that_is_damaged() {
