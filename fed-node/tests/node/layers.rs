@@ -164,7 +164,10 @@ const WRITERS: &[(&str, &str)] = &[
         "the budget, through backup/space.rs",
     ),
     ("fed-node/daemon/src/run/edge/uplink.rs", "the list of members"),
-    ("fed-node/daemon/src/service/sql/cdr/store.rs", "the budget; named"),
+    (
+        "fed-node/daemon/src/service/sql/cdr/store.rs",
+        "the budget; handed over",
+    ),
     ("fed-node/daemon/src/service/sql/worker/mod.rs", "it writes to /proc"),
 ];
 

@@ -43,7 +43,7 @@ async fn accept(services: &Services, from: NodeId, name: &str, size: u64) -> Res
     let mut recording = Recording::parse(name).ok_or("invalid name")?;
     recording.node = from;
     // A handover of this node may have missed the file, so the sender must keep it.
-    let check_staying = || match services.state::<IsLeaving>().0.load(SeqCst) {
+    let check_staying = || match services.is_leaving() {
         true => Err("it is leaving".into()),
         false => Ok(()),
     };
@@ -63,9 +63,14 @@ async fn accept(services: &Services, from: NodeId, name: &str, size: u64) -> Res
 
 #[doc(hidden)]
 impl Services {
-    /// While this is set, the node accepts no recordings of others.
+    /// While this is set, the node accepts no recordings or call records of others.
     pub fn set_leaving(&self, is_leaving: bool) {
         self.state::<IsLeaving>().0.store(is_leaving, SeqCst);
+    }
+
+    /// What [`Services::set_leaving`] has set.
+    pub fn is_leaving(&self) -> bool {
+        self.state::<IsLeaving>().0.load(SeqCst)
     }
 
     /// Whether a call is being recorded here.

@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use crate::security::{self, Vault};
 use crate::service::diagnostics::node_info;
 use crate::service::sounds::Sounds;
+use crate::service::sql::hand_over_call_records;
 use crate::service::voicemail::Voicemail;
 use crate::service::{Leave, Removal, ServiceError, edge, error};
 
@@ -104,9 +105,9 @@ impl Leaver {
         self.take_out(who, node, how).await
     }
 
-    /// Removes this node, once other nodes have its audio.
+    /// Removes this node, once other nodes have its audio and its call records.
     async fn leave(&self, who: Actor, how: Removal) -> Result<u64, ServiceError> {
-        let stays = |what: &str, why, remedy: &str| {
+        let stays = |what: &str, why: &dyn std::fmt::Display, remedy: &str| {
             ServiceError::failed_precondition(format!(
                 "this node has not left, because it cannot hand over its {what}: {why}. Retry when another node \
                  {remedy}"
@@ -117,17 +118,25 @@ impl Leaver {
             self.services
                 .hand_over_recordings()
                 .await
-                .map_err(|why| stays("call recordings", why, remedy))
+                .map_err(|why| stays("call recordings", &why, remedy))
+        };
+        let move_call_records = async |is_last| {
+            let remedy = "of this release is up and has free space, or stop this one and move `cdr.db*` out of the data \
+                folder. The records that have moved are found at their new node";
+            let moved = hand_over_call_records(&self.services, is_last).await;
+            moved.map_err(|why| stays("call records", &why, remedy))
         };
         let handover = async {
             move_recordings().await?;
+            move_call_records(false).await?;
             self.sounds
                 .hand_over()
                 .await
-                .map_err(|why| stays("sounds", why, "is up and has free space"))?;
+                .map_err(|why| stays("sounds", &why, "is up and has free space"))?;
             // What takes long comes first, because messages and recordings keep arriving.
             let voicemail = self.voicemail.hand_over().await?;
-            move_recordings().await.map(|()| voicemail)
+            move_recordings().await?;
+            move_call_records(true).await.map(|()| voicemail)
         };
         let handover = handover.await;
         let handed_over = handover.inspect_err(|error| tracing::warn!("{}", error.message()))?;

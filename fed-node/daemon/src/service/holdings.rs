@@ -25,12 +25,8 @@ pub(super) async fn of_this_node(node: &NodeView) -> Result<[Vec<String>; 2], Se
                 .to_owned(),
         );
     }
-    let file = cdr::path(&node.data_dir);
-    if cdr::has_records(file.clone()).await {
-        warnings.push(format!(
-            "its call records stay only in {}, an SQLite file, and queries no longer find them",
-            file.display()
-        ));
+    if cdr::has_records(cdr::path(&node.data_dir)).await {
+        steps.push("its call records move to another node; if none accepts them, the node stays".to_owned());
     }
     Ok([steps, warnings])
 }

@@ -189,3 +189,42 @@ fn stored_accounts_open_whole_and_more_are_read_than_fit_into_one_reply() {
         ]])
     );
 }
+
+#[test]
+fn the_records_of_a_node_that_has_left_are_found_once() {
+    let mut federation = Federation::start(2);
+    let (staying, leaving) = (&federation.nodes[0], &federation.nodes[1]);
+    fill(leaving, 700);
+    let recent = "UPDATE cdr SET started = unixepoch() - id % 9";
+    let store = Connection::open(leaving.data_dir().join("cdr.db")).unwrap();
+    store.execute_batch(recent).unwrap();
+    let all = "SELECT count(*), count(DISTINCT trim(user_field)), sum(billsec), sum(started) FROM cdr";
+    let all = ["--map", all, "--reduce", "SELECT * FROM results WHERE \"count(*)\" > 0"];
+    let totals = |node| rows(node, &all)[0].as_array().unwrap()[1..].to_vec();
+    let before = totals(staying);
+    assert_eq!(before[0], 700);
+    crate::records::prints(leaving, "leave --dry-run", "its call records move");
+
+    let blocked = staying.data_dir().join("cdr.db");
+    std::fs::create_dir(&blocked).unwrap();
+    fails(leaving, "leave --yes", 3, "cannot hand over its call records");
+    std::fs::remove_dir(blocked).unwrap();
+    assert_eq!(totals(staying), before);
+
+    // The sender cannot finish a batch that the receiver has stored, as after a crash or a lost reply.
+    let interrupt = "CREATE TRIGGER interrupt BEFORE DELETE ON cdr WHEN old.id = 3 BEGIN SELECT raise(ABORT, 'x'); END";
+    store.execute_batch(interrupt).unwrap();
+    fails(leaving, "leave --yes", 3, "cannot hand over its call records");
+    federation.nodes[1].kill();
+    store.execute_batch("DROP TRIGGER interrupt").unwrap();
+    federation.nodes[1].run();
+    let (staying, leaving) = (&federation.nodes[0], &federation.nodes[1]);
+    until("the restarted node has finished the batch", || {
+        (staying.json_if_ok(&["sql", "SELECT count(*), count(DISTINCT node) FROM cdr"])?["rows"] == json!([[700, 2]]))
+            .then_some(())
+    });
+
+    run(leaving, "leave --yes").ok();
+    federation.nodes[1].ends();
+    assert_eq!(rows(&federation.nodes[0], &all)[0].as_array().unwrap()[1..], before);
+}

@@ -23,6 +23,7 @@ use tokio::task::JoinSet;
 
 pub(crate) use catalog::row;
 pub(crate) use catalog::{Column, LiveTable};
+pub(crate) use cdr::handover::hand_over as hand_over_call_records;
 pub(crate) use channel::{redacted, unescaped};
 pub(crate) use live::is_idle_without_ami;
 pub use live::list as list_over_ami;

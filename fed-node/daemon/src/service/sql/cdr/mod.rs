@@ -1,8 +1,10 @@
 //! Call records: received from Asterisk over AMI, and kept at this node until they expire.
 
 mod details;
+pub(crate) mod handover;
 pub(in crate::service) mod history;
 mod store;
+mod transfer;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -124,7 +126,7 @@ pub(crate) async fn has_records(file: PathBuf) -> bool {
 }
 
 /// Records calls and deletes expired records, until it is dropped.
-pub(super) async fn run(services: &Services) {
+pub(super) async fn run(services: &Arc<Services>) {
     let store = LazyStore {
         path: path(&services.data_dir),
         open: Arc::default(),
@@ -133,6 +135,7 @@ pub(super) async fn run(services: &Services) {
     let (received, arrived) = (Notify::new(), Notify::new());
     let (queue, backlog) = mpsc::channel(BACKLOG);
     tokio::join!(
+        handover::serve(services, &store),
         receive(services, queue, &received, &arrived),
         write(&store, backlog, &arrived),
         collect(services, &store, &received),
