@@ -52,6 +52,11 @@ pub async fn import(client: &Client, kind: Option<&str>, options: &ImportOptions
                 section: old.section,
                 r#type: old.kind,
             };
+            if let more @ 1.. = import.disable.len().saturating_sub(LISTED) {
+                let note =
+                    format!("{more} more sections must be disabled than are listed; `fed-node user import` lists all");
+                report.notes.push(note);
+            }
             report.disable = import.disable.into_iter().take(LISTED).map(section).collect();
             (import.plan, [import.added, import.changed, 0])
         }
@@ -84,7 +89,7 @@ pub async fn import(client: &Client, kind: Option<&str>, options: &ImportOptions
     changes.sort_by_key(|change| change.kind != "deleted");
     changes.truncate(LISTED);
     let is_expected = options.expect.as_ref().is_none_or(|expected| *expected == report.plan);
-    report.notes.clone_from(&plan.notes);
+    report.notes.extend_from_slice(&plan.notes);
     if plan.refusal.is_none() && !options.dry_run {
         if !is_expected {
             let why = "the file would now make other changes than in its dry run; nothing was changed";

@@ -203,7 +203,7 @@ fn one_that_was_let_in_and_never_came_is_shut_out_by_a_new_authority_as_leave_sa
 }
 
 #[test]
-fn a_node_hands_over_its_recordings_and_names_its_call_records() {
+fn a_node_hands_over_its_recordings() {
     let mut federation = Federation::start(2);
     let (first, second) = (&federation.nodes[0], &federation.nodes[1]);
     let started = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis();
@@ -211,21 +211,14 @@ fn a_node_hands_over_its_recordings_and_names_its_call_records() {
     let (folder, audio) = (second.data_dir().join("recordings"), crate::sounds::wav(40, 0));
     std::fs::create_dir(&folder).unwrap();
     std::fs::write(folder.join(format!("{id}~2-7.1~all~30~user~ann~1001~1002.wav")), &audio).unwrap();
-    let records = rusqlite::Connection::open(second.data_dir().join("cdr.db")).unwrap();
-    records
-        .execute("CREATE TABLE cdr AS SELECT '2-7.1' AS call_id", ())
-        .unwrap();
 
     let plan = second.asks(&["leave", "--dry-run"]).ok().out;
-    assert!(
-        plan.contains("1 call recording(s) move") && plan.contains("cdr.db"),
-        "{plan}"
-    );
+    assert!(plan.contains("1 call recording(s) move"), "{plan}");
     // The other node cannot create its folder.
     std::fs::write(first.data_dir().join("recordings"), "").unwrap();
     crate::records::fails(second, "leave --yes", 3, "cannot hand over its call recordings");
     std::fs::remove_file(first.data_dir().join("recordings")).unwrap();
-    assert!(second.asks(&["leave", "--yes"]).ok().err.contains("cdr.db"));
+    second.asks(&["leave", "--yes"]).ok();
     federation.nodes[1].ends();
 
     let (first, saved) = (&federation.nodes[0], federation.nodes[0].dir.join("call.wav"));
@@ -233,4 +226,24 @@ fn a_node_hands_over_its_recordings_and_names_its_call_records() {
     first.asks(&["recording", "save", &id, saved.to_str().unwrap()]).ok();
     assert!(std::fs::read(saved).unwrap() == audio);
     first.asks(&["recording", "erase", &id, "--yes"]).ok();
+}
+
+#[test]
+fn a_list_of_recordings_says_when_there_are_more() {
+    let federation = Federation::start(1);
+    let node = &federation.nodes[0];
+    let (now, here) = (
+        std::time::UNIX_EPOCH.elapsed().unwrap().as_millis(),
+        node.json(&["status"])["node"].take(),
+    );
+    let folder = node.data_dir().join("recordings");
+    std::fs::create_dir(&folder).unwrap();
+    for age in 0..101 {
+        let name = format!("{}-{here}~2-7.{age}~all~30~user~ann~{age}~1002.wav", now - age);
+        std::fs::write(folder.join(name), crate::sounds::wav(40, 0)).unwrap();
+    }
+    let said = node.asks(&["-o", "json", "recording", "list"]).ok();
+    assert_eq!(said.json().as_array().unwrap().len(), 100);
+    assert!(said.err.contains("only the latest 100"), "{}", said.err);
+    assert_eq!(node.asks(&["recording", "list", "77"]).ok().err, "");
 }

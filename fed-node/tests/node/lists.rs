@@ -173,12 +173,8 @@ fn a_blocklist_of_100_000_numbers_is_imported_applied_exported_and_removed() {
     import(node, "blocklist", "spam.txt", &list(1_000..1_600)).ok();
     assert_eq!([0, 1_000, 1_599, 99_999].map(is_blocked), [false, true, true, false]);
     let api = Curl::tls(node, node.client).role(node, "operator");
-    api.fails(
-        "PUT /v1/records/blocklist/spam",
-        r#"{"caller": ["1900."]}"#,
-        409,
-        "more callers",
-    );
+    let shorter = r#"{"writes": [{"put": {"kind": "blocklist", "id": "spam", "body": {"caller": ["1900."]}}}]}"#;
+    api.fails("POST /v1/batch", shorter, 409, "more callers");
     import(node, "blocklist", "spam.txt", &list(1_599..1_601).repeat(2)).ok();
     assert_eq!([1_000, 1_598, 1_600].map(is_blocked), [false, false, true]);
 
@@ -188,4 +184,76 @@ fn a_blocklist_of_100_000_numbers_is_imported_applied_exported_and_removed() {
     run(node, "blocklist add spam --caller 1900.").ok();
     assert_eq!([1_000, 1_599].map(is_blocked), [false; 2]);
     assert_eq!(records(node, "blocklist")["spam"]["caller"], json!(["1900."]));
+}
+
+#[test]
+fn the_record_routes_and_sql_show_a_long_blocklist_whole() {
+    let federation = office();
+    let node = &federation.nodes[0];
+    let api = Curl::tls(node, node.client).role(node, "operator");
+    let numbers = |count: u32| Vec::from_iter((0..count).map(|n| format!("+4416{n:08}")));
+    import(node, "blocklist", "spam.txt", &numbers(600).join("\n")).ok();
+    let is_everywhere = |count| {
+        let all = json!(numbers(count));
+        assert_eq!(api.ok("GET /v1/records/blocklist/spam", "")["body"]["caller"], all);
+        assert_eq!(
+            api.ok("GET /v1/records/blocklist", "")["records"][0]["body"]["caller"],
+            all
+        );
+        assert_eq!(records(node, "blocklist")["spam"]["caller"], all);
+        let rows = node.json(&["sql", "SELECT json_array_length(caller) FROM blocklists"]);
+        assert_eq!(rows["rows"], json!([[count]]));
+    };
+    is_everywhere(600);
+    // As the console writes.
+    let put = json!({"put": {"kind": "blocklist", "id": "spam", "body": {"caller": numbers(500)}}});
+    api.ok("POST /v1/batch", &json!({"writes": [put]}).to_string());
+    is_everywhere(500);
+    for count in [900, 401, 400, 450, 3] {
+        api.ok(
+            "PUT /v1/records/blocklist/spam",
+            &json!({"caller": numbers(count)}).to_string(),
+        );
+        is_everywhere(count);
+    }
+}
+
+#[test]
+fn national_and_international_forms_of_a_number_are_the_same() {
+    let federation = office();
+    let node = &federation.nodes[0];
+    let explain = |words: &str| {
+        let plan = run(node, &format!("route {words} --explain"));
+        plan.out + &plan.err
+    };
+    run(node, "setting set national_prefix +49=0").ok();
+    fails(node, "setting set national_prefix 49", 2, "+49=0");
+    run(node, "inbound-route add national --did 0305550100 --to alice").ok();
+    run(node, "inbound-route add block --did +4930555XXXX --to bob").ok();
+    run(node, "inbound-route add rest --did X. --to carol").ok();
+    for (did, route) in [
+        ("+49305550100", "national"),
+        ("0049305550100", "national"),
+        ("0305550111", "block"),
+        ("+33305550100", "rest"),
+    ] {
+        let plan = explain(did);
+        assert!(plan.contains(&format!("inbound-route {route},")), "{did}: {plan}");
+    }
+
+    // The last numbers are beyond the list's own record.
+    let many = String::from_iter((0..500).map(|n| format!("+4940555{n:04}\n")));
+    let list = format!("0900*\n00*\n+1*\n{many}0895550100\n");
+    import(node, "blocklist", "spam.txt", &list).ok();
+    run(node, "user-blocklist add alice --caller 0695550100").ok();
+    for (caller, is_blocked) in [
+        ("+499005550100", true),
+        ("+49895550100", true),
+        ("+49695550100", true),
+        ("+33155550100", true),
+        ("+491715550100", false),
+    ] {
+        let plan = explain(&format!("+49305550100 --from {caller}"));
+        assert_eq!(plan.contains("blocks"), is_blocked, "{caller}: {plan}");
+    }
 }

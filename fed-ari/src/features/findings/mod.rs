@@ -248,7 +248,10 @@ fn current(services: &Services, look_back_ms: u64) -> Vec<Finding> {
     let mut found = inspection.judge(observed, works_ms);
     // A trunk without a finding would seem to run at no node.
     found.sort_by_key(|finding| (finding.check != Check::TRUNKS.name, std::cmp::Reverse(finding.grade)));
-    found.truncate(MOST_FINDINGS);
+    if found.len() > MOST_FINDINGS {
+        let more = found.drain(MOST_FINDINGS - 1..).count();
+        found.push(Check::OTHER.skipped(format!("{more} more findings are not listed")));
+    }
     found
 }
 

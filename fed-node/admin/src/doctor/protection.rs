@@ -183,7 +183,7 @@ fn judge_jails(jails: &[Jail], users: &BTreeMap<IpAddr, (String, usize)>) -> Opt
         let exposed = users
             .iter()
             .filter(|(address, (_, count))| *count >= OFFICE && !covers(&jail.ignored, address));
-        let exposed = Vec::from_iter(exposed.take(20).map(|(address, _)| address.to_string())).join(" ");
+        let exposed = Vec::from_iter(exposed.map(|(address, _)| address.to_string())).join(" ");
         if !exposed.is_empty() {
             let seen = format!(
                 "the jail {} can ban other servers or whole offices: {exposed}",

@@ -18,6 +18,7 @@ use std::time::Duration;
 use fed_core::features::blocklist::Blocklist;
 use fed_core::kinds::{Kind, Schema};
 use fed_node_base::codes::Code;
+use fed_node_base::records::MOST_REFUSALS;
 use fed_node_base::records::diff;
 use fed_node_base::{Exit, Failure, Outcome};
 use fed_proto::client as pb;
@@ -137,7 +138,13 @@ impl Draft {
             return Ok(());
         }
         match batches::check(client, batches).await {
-            Ok(Some(refused)) => self.problems.extend(refused),
+            Ok(Some(refused)) => {
+                if refused.len() >= MOST_REFUSALS && !self.keep_going {
+                    let note = format!("the check stopped after {MOST_REFUSALS} refusals: there may be more");
+                    self.notes.push(note);
+                }
+                self.problems.extend(refused);
+            }
             Ok(None) => self.notes.push(format!("{UNCHECKED}: upgrade this node")),
             Err(failure) if self.may_stay_unchecked && failure.code == Code::RoleTooSmall => {
                 self.notes.push(format!("{UNCHECKED}: that needs the role operator"));

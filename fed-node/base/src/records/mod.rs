@@ -13,3 +13,6 @@ pub mod sql_settings;
 
 /// Most changes in one call.
 pub const MOST_CHANGES: usize = 4_096;
+
+/// The refusals after which a node stops checking a file.
+pub const MOST_REFUSALS: usize = 50;

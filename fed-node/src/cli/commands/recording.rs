@@ -13,6 +13,7 @@ use fed_proto::client::recordings_client::RecordingsClient;
 use serde_json::json;
 
 use super::sql::Rows;
+use crate::cli::change::say;
 use crate::cli::change::{Intent, tell};
 use crate::cli::output::{Rendered, print};
 use crate::cli::table;
@@ -65,10 +66,12 @@ pub(crate) async fn run(client: &Client, command: RecordingCommand, intent: Inte
             let sql = "SELECT id, datetime(started, 'unixepoch') AS started_utc, seconds, kind, subject, number, other_number, node \
                        FROM recordings WHERE ?1 IN ('', subject, number, other_number, call_id) OR id IN (\
                        SELECT value FROM json_each((SELECT (SELECT json_group_array(id) FROM recordings \
-                       WHERE instr(all_numbers, json_quote(?1))) FROM (SELECT '' AS all_numbers)))) ORDER BY id DESC LIMIT 100";
-            return Rows::query(client, sql, &[&of.unwrap_or_default()])
-                .await?
-                .print(intent.output);
+                       WHERE instr(all_numbers, json_quote(?1))) FROM (SELECT '' AS all_numbers)))) ORDER BY id DESC LIMIT 101";
+            let mut rows = Rows::query(client, sql, &[&of.unwrap_or_default()]).await?;
+            if rows.truncate(100) {
+                say(&["only the latest 100 are listed; the table `recordings` of `fed-node sql` has all".to_owned()]);
+            }
+            return rows.print(intent.output);
         }
         RecordingCommand::Save { id, file } if intent.dry_run => {
             return preview(client, intent, &id, format!("file {}", file.display()), "made").await;

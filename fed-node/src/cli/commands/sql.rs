@@ -145,6 +145,11 @@ impl Rows {
         .await
     }
 
+    /// Keeps the first rows, and returns whether there were more.
+    pub(crate) fn truncate(&mut self, most: usize) -> bool {
+        !self.rows.split_off(most.min(self.rows.len())).is_empty()
+    }
+
     pub(crate) fn table(&self) -> String {
         let head = self.reply.columns.iter().map(|name| printable(name)).collect();
         dynamic_table(head, self.rows.iter().map(|row| cells(row, printable)).collect())

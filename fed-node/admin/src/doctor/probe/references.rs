@@ -31,7 +31,9 @@ pub(super) async fn loose_ends(client: &Client, users: u64) -> Result<Vec<String
     let users = all_users(client).await.map_err(|failure| failure.to_string())?;
     let users: Vec<pb::User> = users.into_iter().filter_map(|record| record.user).collect();
     let mut nobody = BTreeSet::new();
-    for to in unknown(&users).into_iter().take(MOST_ASKED) {
+    let unknown = unknown(&users);
+    let unasked = unknown.len().saturating_sub(MOST_ASKED);
+    for to in unknown.into_iter().take(MOST_ASKED) {
         // A device, perhaps.
         if !leads_somewhere(client, to)
             .await
@@ -46,6 +48,13 @@ pub(super) async fn loose_ends(client: &Client, users: u64) -> Result<Vec<String
         .map_err(|failure| failure.to_string())?;
     let defined: Vec<&str> = classes.iter().map(|class| class.id.as_str()).collect();
     ends.extend(found(&users, &nobody, &nodes, &defined));
+    if unasked > 0 {
+        let rest = format!("{unasked} targets of forwards beyond the first {MOST_ASKED} were not checked");
+        if ends.is_empty() {
+            return Err(rest);
+        }
+        ends.insert(0, rest);
+    }
     Ok(ends)
 }
 

@@ -20,6 +20,7 @@ use serde_json::{Value, json};
 
 use super::forms::{consistency, readable};
 use super::index::Index;
+use crate::service::records::blocklists;
 use crate::service::records::lookup::page;
 use crate::service::records::read::{PAGE, Reader};
 use crate::service::{ApiService, Caller, ServiceError, ServiceResult};
@@ -169,14 +170,15 @@ impl Object {
         }
     }
 
-    fn record(shape: &Shape, id: String, record: Record<Body>) -> Self {
+    fn record(view: &MapView<'_>, shape: &Shape, id: String, record: Record<Body>) -> Read<Self> {
         let mut body = shape.complete(record.value);
+        blocklists::join(view, shape.name, &id, &mut body)?;
         shape.schema.iter().for_each(|schema| schema.redact(&mut body));
-        Self {
+        Ok(Self {
             id,
             body,
             revision: record.modified,
-        }
+        })
     }
 }
 
@@ -184,7 +186,8 @@ pub(super) fn object(view: &MapView<'_>, shape: &Shape, id: &str) -> Read<Option
     Ok(match (shape.schema, shape.name, id.parse(), id.parse()) {
         (Some(schema), ..) => view
             .record_body(schema, id)?
-            .map(|record| Object::record(shape, id.to_owned(), record)),
+            .map(|record| Object::record(view, shape, id.to_owned(), record))
+            .transpose()?,
         (None, USER, Ok(id), _) => view.user(&id)?.map(Object::user),
         (None, DEVICE, _, Ok(id)) => view.device(&id)?.map(Object::device),
         _ => None,
@@ -195,7 +198,9 @@ fn objects(view: &MapView<'_>, shape: &Shape, after: &str) -> Read<Vec<Object>> 
     Ok(match (shape.schema, shape.name) {
         (Some(schema), _) => {
             let records = view.record_bodies(schema, after, PAGE)?.into_iter();
-            records.map(|(id, record)| Object::record(shape, id, record)).collect()
+            records
+                .map(|(id, record)| Object::record(view, shape, id, record))
+                .collect::<Read<_>>()?
         }
         (None, USER) => view
             .users(after.parse().ok().as_ref(), PAGE)?
@@ -251,14 +256,10 @@ fn changed(
         match watch.next().now_or_never().flatten() {
             Some(WatchItem::Events { revision, events }) if revision <= until => {
                 reached = revision;
-                changed.extend(events.into_iter().filter_map(|change| {
-                    match change {
-                        Change::UserPut { id } | Change::UserDeleted { id } if kind == USER => Some(id.into()),
-                        Change::DevicePut { id } | Change::DeviceDeleted { id } if kind == DEVICE => Some(id.into()),
-                        _ => RecordChange::of(&change)
-                            .filter(|change| change.record.kind == kind)
-                            .map(|change| change.record.id),
-                    }
+                changed.extend(events.into_iter().filter_map(|change| match change {
+                    Change::UserPut { id } | Change::UserDeleted { id } if kind == USER => Some(id.into()),
+                    Change::DevicePut { id } | Change::DeviceDeleted { id } if kind == DEVICE => Some(id.into()),
+                    _ => RecordChange::of(&change).and_then(|change| blocklists::shown_as(kind, change.record)),
                 }));
             }
             Some(WatchItem::Compacted { .. }) => break,

@@ -52,7 +52,12 @@ pub(super) fn charge(caller: &Caller, count: usize) -> Result<(), ServiceError> 
 impl ApiService {
     /// Changes the map in the caller's name.
     pub(crate) async fn propose(&self, caller: &Caller, command: Command) -> Result<pb::WriteReply, ServiceError> {
-        let sealed = self.sealed(caller, vec![command], Mode::Atomic).await?;
+        self.propose_all(caller, vec![command]).await
+    }
+
+    /// [`Self::propose`] for commands that are all or nothing.
+    pub(super) async fn propose_all(&self, caller: &Caller, all: Vec<Command>) -> Result<pb::WriteReply, ServiceError> {
+        let sealed = self.sealed(caller, all, Mode::Atomic).await?;
         let mut commands = sealed.into_iter().collect::<Result<Vec<_>, _>>()?;
         let command = if commands.len() == 1 {
             commands.remove(0)

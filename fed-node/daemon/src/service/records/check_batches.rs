@@ -6,7 +6,7 @@ use fed_core::command::Reply;
 use fed_core::kv::Overlay;
 use fed_core::machine::Machine;
 use fed_core::map::FederationMap;
-use fed_node_base::records::MOST_CHANGES;
+use fed_node_base::records::{MOST_CHANGES, MOST_REFUSALS};
 use fed_proto::client as pb;
 use fed_raft::Snapshot;
 use futures::{Stream, TryStreamExt};
@@ -21,7 +21,6 @@ use crate::service::{ApiService, Caller, ServiceError, ServiceResult};
 
 const MOST_WRITES: usize = 1_000_000;
 const MOST_BYTES: usize = 256 << 20;
-const MOST_REFUSALS: usize = 50;
 /// Other checks wait while the requests arrive.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(120);
 

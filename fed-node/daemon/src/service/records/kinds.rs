@@ -1,7 +1,8 @@
-//! Service methods for the records of [`fed_core::kinds`]. Nothing here names a particular kind.
+//! Service methods for the records of [`fed_core::kinds`]. Only [`blocklists`] are a special case.
 
 use fed_core::command::Command;
-use fed_core::kinds::{self, Body, Owner, RecordCommand, Schema};
+use fed_core::features::blocklist::Blocklist;
+use fed_core::kinds::{self, Body, Kind, Owner, RecordCommand, Schema};
 use fed_core::kv::StoreError;
 use fed_core::machine::Machine;
 use fed_core::map::{FederationMap, MapView};
@@ -11,6 +12,7 @@ use fed_proto::client as pb;
 use fed_raft::ProposeError;
 use pb::record_write::What;
 
+use super::blocklists;
 use super::changes::{self, Mode};
 use super::lookup::{found, page};
 use super::read::Reader;
@@ -18,6 +20,9 @@ use super::write;
 use crate::service::auth::rules;
 use crate::service::error::{damaged, not_proposed, refused};
 use crate::service::{ApiService, Caller, ServiceError, ServiceResult};
+
+/// A page of blocklists ends before it has more bytes. gRPC clients accept 4 MiB by default.
+const PAGE_BYTES: usize = 3 << 20;
 
 impl ApiService {
     pub(crate) async fn list_kinds(
@@ -63,8 +68,18 @@ impl ApiService {
             let schema = self.readable(caller, &request.kind, request.with_secrets)?;
             let limit = page(request.limit);
             let reply = self.read_many(request.consistency, request.with_secrets, |reader| {
-                let records = reader.records(schema, &request.after, limit)?;
-                let next = records.get(limit - 1).map(|last| last.id.clone()).unwrap_or_default();
+                let (mut records, mut bytes, mut is_full) = (Vec::<pb::Record>::new(), 0, false);
+                for (id, stored) in reader.view.record_bodies(schema, &request.after, limit)? {
+                    let record = record_out(reader, schema, id, stored)?;
+                    bytes += record.body.len();
+                    is_full = schema.name == Blocklist::NAME && bytes > PAGE_BYTES && !records.is_empty();
+                    if is_full {
+                        break;
+                    }
+                    records.push(record);
+                }
+                let last = records.last().filter(|_| is_full || records.len() == limit);
+                let next = last.map(|last| last.id.clone()).unwrap_or_default();
                 Ok(pb::ListRecordsReply {
                     records,
                     next,
@@ -79,9 +94,13 @@ impl ApiService {
     pub(crate) async fn put_record(
         &self,
         caller: &Caller,
-        request: pb::PutRecordRequest,
+        mut request: pb::PutRecordRequest,
     ) -> ServiceResult<pb::WriteReply> {
-        let run = async { self.propose(caller, command(caller, Some(What::Put(request)))?).await };
+        let run = async {
+            let parts = self.split_blocklist(&mut request, false).await?;
+            let own = command(caller, Some(What::Put(request)))?;
+            self.propose_all(caller, [own].into_iter().chain(parts).collect()).await
+        };
         self.call(caller, "PutRecord", run).await
     }
 
@@ -104,16 +123,20 @@ impl ApiService {
     ) -> ServiceResult<pb::WriteManyReply> {
         let run = async {
             changes::charge(caller, request.writes.len())?;
-            let commands = request
-                .writes
-                .into_iter()
-                .map(|write| command(caller, write.what))
-                .collect::<Result<Vec<_>, _>>()?;
+            let (count, mut commands, mut parts) = (request.writes.len(), Vec::new(), Vec::new());
+            for mut write in request.writes {
+                if let Some(What::Put(put)) = &mut write.what {
+                    parts.extend(self.split_blocklist(put, true).await?);
+                }
+                commands.push(command(caller, write.what)?);
+            }
+            commands.extend(parts);
             if request.dry_run {
                 return self.write_commands(caller, commands, Mode::DryRun).await;
             }
             let uploaded = self.uploaded_messages(&commands);
-            let reply = self.write_commands(caller, commands, Mode::Atomic).await?;
+            let mut reply = self.write_commands(caller, commands, Mode::Atomic).await?;
+            reply.results.truncate(count);
             for (id, message) in &uploaded {
                 self.deliver_uploaded(id, message).await?;
             }
@@ -195,6 +218,7 @@ fn record_out(
 ) -> Result<pb::Record, StoreError> {
     let mut body = schema.defaults.clone();
     body.extend(stored.value);
+    blocklists::join(&reader.view, schema.name, &id, &mut body)?;
     if reader.with_credentials {
         reader.view.open_secrets(schema, &id, &mut body)?;
     } else {

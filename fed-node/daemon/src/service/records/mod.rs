@@ -4,7 +4,7 @@ pub(crate) mod audit_trail;
 mod auth_name;
 pub(crate) mod batch;
 pub(crate) mod bind;
-mod blocklists;
+pub(crate) mod blocklists;
 pub(crate) mod changes;
 mod check_batches;
 pub(crate) mod dry_run;

@@ -169,7 +169,8 @@ impl Replicated {
                     None => view.record_bodies(schema, after, PAGE)?,
                     Some(id) => Vec::from_iter(view.record_body(schema, id)?.map(|body| (id.to_owned(), body))),
                 };
-                for (id, body) in records {
+                for (id, mut body) in records {
+                    crate::service::records::blocklists::join(view, schema.name, &id, &mut body.value)?;
                     rows.push(record(schema, &id, &body));
                     ids.push(id);
                 }

@@ -13,6 +13,8 @@ import { weekEditor } from "./week-editor.js";
 
 const MENU_KEYS = [..."1234567890*#"];
 const STRONG_LENGTH = 12;
+/** For the callers of a blocklist, which can have 120,000. */
+const MOST_INPUTS = 400;
 
 /** 100 random bits, without characters that look alike. */
 function randomPassword() {
@@ -125,6 +127,10 @@ const TYPES = {
   /** One input per item, and always an empty one for the next. */
   list(field, value, attributes) {
     if (field.input?.name === "hours") return weekEditor(value, { ...attributes, "aria-label": fieldLabel(field) });
+    if (field.name === "caller" && Array.isArray(value) && value.length > MOST_INPUTS) {
+      const summary = `${value.length.toLocaleString()} entries. To change them, import a file.`;
+      return { element: h("input", textAttributes(summary, { ...attributes, readonly: true })), read: () => value };
+    }
     const element = h("div", { class: `items ${field.input?.name}` });
     /** @type {Control[]} */
     const items = [];

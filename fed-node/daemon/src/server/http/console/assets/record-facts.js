@@ -15,6 +15,7 @@ const PREFIXES = new Map([
   ["forward", ""],
 ]);
 const MOST_IN_A_CELL = 6;
+const MOST_IN_A_FACT = 1000;
 
 /** @type {(field: Field, text: string) => Child} */
 function item({ input }, text) {
@@ -44,7 +45,7 @@ export function recordFacts(kind, { body }) {
   const shown = kind.fields.filter(
     (field) => field.need !== "advanced" || display(body[field.name]) !== display(field.default),
   );
-  return facts(shown.map((field) => [fieldLabel(field), valueOf(field, body[field.name], Infinity)]));
+  return facts(shown.map((field) => [fieldLabel(field), valueOf(field, body[field.name], MOST_IN_A_FACT)]));
 }
 
 /** @type {(kind: string, id: string) => Promise<HTMLElement[]>} Why a record cannot work. */
