@@ -170,7 +170,7 @@ fn profiles_apply_and_rejected_options_are_reported(lab: &mut Lab, at: usize) ->
 
 fn every_variable_of_a_profile_is_set(lab: &mut Lab, at: usize) -> Result<()> {
     let (host, caller, callee) = (&lab.hosts[at], add(lab, at, 90)?, add(lab, at, 91)?);
-    let variables = ["FIRST=a,(b", "EMPTY=", "CDR(site)=[north", "__LAST=x=y"];
+    let variables = ["FIRST=a,(b", "EMPTY=", "CHANNEL(language)=de", "__LAST=[x=y"];
     command(
         host,
         &format!("profile add v{at} --set set_var={}", variables.join(";")),
@@ -184,7 +184,7 @@ fn every_variable_of_a_profile_is_set(lab: &mut Lab, at: usize) -> Result<()> {
     let channel = channels.split(['!', '\n']).find(is_callers).context("no channel")?;
     let shown = host.asterisk.cli(&format!("core show channel {channel}"))?;
     call.hang_up()?;
-    for variable in ["FIRST=a,(b\n", "EMPTY=\n", "site=[north\n", "LAST=x=y\n"] {
+    for variable in ["FIRST=a,(b\n", "EMPTY=\n", "Language: de\n", "LAST=[x=y\n"] {
         ensure!(shown.contains(variable), "no {variable:?} in {shown}");
     }
     eventually(DEADLINE, || command(host, "drift"))?;
