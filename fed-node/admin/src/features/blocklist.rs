@@ -34,21 +34,26 @@ const ALLOWS: &str = "allow allowed allowlist permit permitted accept accepted w
 const BLOCKS: &str = "block blocked blocklist blacklist blacklisted deny denied reject rejected refuse drop hangup busy \
     bar barred ban banned add voicemail";
 
-/// Whether a cell says that the caller in its row is not to be blocked. `column` is empty without a header.
-pub(crate) fn allows(column: &str, cell: &str) -> Result<bool, String> {
+/// Whether a cell says that the caller in its row is not to be blocked; `None` if it is silent on that.
+pub(crate) fn allows(column: &str, cell: &str) -> Result<Option<bool>, String> {
     let is_in = |all: &str, word: &str| all.split_whitespace().any(|known| known == word);
     let words = cell.split_whitespace().filter(|word| digits(word) == 0);
     let word = String::from_iter(words.flat_map(str::chars).filter(|c| c.is_alphabetic())).to_lowercase();
     match key(column).as_str() {
-        _ if is_in(ALLOWS, &word) => Ok(true),
-        name if is_in(ALLOWS, name) => Ok(flag(cell) == Some(true)),
-        name if is_in(BLOCKS, name) && name != "voicemail" => Ok(flag(cell) == Some(false)),
-        "type" | "list" | "mode" | "status" | "state" => Ok(is_in("white pass inactive disabled off expired", &word)),
-        "action" | "policy" | "treatment" if !cell.trim().is_empty() && !is_in(BLOCKS, &word) => Err(format!(
-            "the {column} {:?} is unknown: write block or allow",
-            format!("{cell:.60}")
-        )),
-        _ => Ok(false),
+        _ if is_in(ALLOWS, &word) => Ok(Some(true)),
+        name if is_in(ALLOWS, name) => Ok(flag(cell)),
+        name if is_in(BLOCKS, name) && name != "voicemail" => Ok(flag(cell).map(|blocks| !blocks)),
+        "type" | "list" | "mode" | "status" | "state" => {
+            Ok(is_in("white pass inactive disabled off expired", &word).then_some(true))
+        }
+        "action" | "policy" | "treatment" if !cell.trim().is_empty() => match is_in(BLOCKS, &word) {
+            true => Ok(Some(false)),
+            false => Err(format!(
+                "the {column} {:?} is unknown: write block or allow",
+                format!("{cell:.60}")
+            )),
+        },
+        _ => Ok(None),
     }
 }
 
@@ -195,6 +200,7 @@ mod tests {
         ] {
             let found = read(text).unwrap();
             assert_eq!(found[0], "list {caller:[01632960001]}", "{text}");
+            assert!(!found.concat().contains("columns: action"), "{found:?}");
             assert!(
                 found
                     .iter()

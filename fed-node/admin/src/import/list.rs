@@ -79,11 +79,17 @@ impl<'a> Line<'a> {
         self.list.header.is_empty() && self.cells.iter().filter(|cell| fits(cell)).count() > 1
     }
 
-    /// Whether `holds` for the name of any column, which is empty without a header, and its cell.
-    pub(crate) fn any(&self, holds: impl Fn(&str, &str) -> Result<bool, String>) -> Result<bool, String> {
-        let names = self.list.header.iter().map(String::as_str).chain(std::iter::repeat(""));
-        let mut cells = names.zip(self.cells);
-        cells.try_fold(false, |found, (name, cell)| Ok(found || holds(name, cell)?))
+    /// Whether `says` is true of any cell and the name of its column, which is empty without a header. Takes the cells
+    /// for which it has an answer.
+    pub(crate) fn any(&mut self, says: impl Fn(&str, &str) -> Result<Option<bool>, String>) -> Result<bool, String> {
+        let mut found = false;
+        for (at, cell) in self.cells.iter().enumerate() {
+            if let Some(holds) = says(self.list.header.get(at).map_or("", String::as_str), cell)? {
+                self.taken.extend((!self.list.header.is_empty()).then_some(at));
+                found |= holds;
+            }
+        }
+        Ok(found)
     }
 
     /// The first cell that gives a value, in any column.
@@ -168,7 +174,7 @@ impl List {
             }
             match self.record(form, &mut line, known, &mut notes) {
                 Ok(Some((_, body))) if line.is_exception => {
-                    notes.add("not blocked, the callers of the lines", &number.to_string());
+                    notes.add("allowed and not blocked, lines", &number.to_string());
                     exceptions.push((*number, body));
                 }
                 Ok(record) => read.rows.extend(record.map(|(id, body)| Row {
@@ -211,12 +217,12 @@ impl List {
     }
 }
 
-/// Whether a cell says that its row is not in force.
-pub(super) fn is_switched_off(column: &str, cell: &str) -> bool {
+/// Whether a cell says that its row is not in force; `None` if it is silent on that.
+pub(super) fn is_switched_off(column: &str, cell: &str) -> Option<bool> {
     match key(column).as_str() {
-        "enabled" | "enable" | "active" => flag(cell) == Some(false),
-        "disabled" | "inactive" => flag(cell) == Some(true),
-        _ => false,
+        "enabled" | "enable" | "active" => flag(cell).map(|is_on| !is_on),
+        "disabled" | "inactive" => flag(cell),
+        _ => None,
     }
 }
 

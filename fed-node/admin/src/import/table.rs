@@ -140,7 +140,7 @@ fn refuse_exception(schema: &Schema, header: &[String], cells: &Cells) -> Result
     });
     for (at, name) in further {
         let cell = cells.get(at, name).unwrap_or_default();
-        if blocklist::allows(name, cell)? || is_switched_off(name, cell) {
+        if blocklist::allows(name, cell)?.or(is_switched_off(name, cell)) == Some(true) {
             return Err(format!("by its column {name:.60}, this row blocks nobody: remove it"));
         }
     }
