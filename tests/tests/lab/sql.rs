@@ -19,6 +19,9 @@ pub(crate) fn cases() -> Vec<Case> {
         full(&OFFICE).once(runaway_queries_cause_no_election_and_block_no_call),
         full(&OFFICE).once(calls_are_recorded_while_provisioning_is_down),
         full(&OFFICE).once(a_call_that_ends_while_fed_node_is_down_gets_one_record),
+        full(&OFFICE)
+            .once(a_call_that_ends_just_before_its_server_leaves_keeps_its_records)
+            .consuming(),
         full(&OFFICE).once(records_survive_restarts_and_a_dead_asterisk_is_named),
     ]
 }
@@ -210,6 +213,25 @@ fn a_call_that_ends_while_fed_node_is_down_gets_one_record(lab: &mut Lab) -> Res
         shows(host, "database show fed-cdr", "0 results")?;
     }
     expect(&t, &calls, json!([row, row]))
+}
+
+/// Asterisk still has its copy of the record when the handover begins.
+fn a_call_that_ends_just_before_its_server_leaves_keeps_its_records(lab: &mut Lab) -> Result<()> {
+    let t = Roles::new(lab, 0, 1);
+    wait_for_ami(&t)?;
+    let (ann, bob) = (t.user("ann", t.near, "")?, t.user("bob", t.far, "")?);
+    ann.connect(&bob.number)?.hang_up()?;
+    let calls = format!(
+        "SELECT callee_device, call_outcome, records FROM cdr_calls
+         WHERE started > unixepoch() - 600 AND caller_device = '{}'",
+        ann.id
+    );
+    let expected = json!([[bob.id, "answered", 2]]);
+    expect(&t, &calls, expected.clone())?;
+    t.near.node()?.run(&["leave", "--yes"])?;
+    let left = format!("SELECT count(*) FROM nodes WHERE name = '{}'", t.near.name);
+    expect(&t, &left, json!([[0]]))?;
+    expect(&t, &calls, expected)
 }
 
 fn records_survive_restarts_and_a_dead_asterisk_is_named(lab: &mut Lab) -> Result<()> {
