@@ -56,7 +56,7 @@ impl Row {
     }
 }
 
-/// A `set_var` with the effect of all these, because a row has one column for it. `None` if Asterisk would cut it short.
+/// A `set_var` with the effect of all these, because a row has one column for it. `None` if it is too long.
 pub(crate) fn one_assignment<'a>(variables: impl Iterator<Item = &'a str>) -> Option<String> {
     let (names, values): (Vec<_>, Vec<_>) = variables.filter_map(|variable| variable.split_once('=')).unzip();
     if let ([name], [value]) = (&names[..], &values[..]) {

@@ -124,7 +124,10 @@ mod tests {
         use super::*;
 
         proptest! {
-            #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(22), ..ProptestConfig::default() })]
+            #![proptest_config(ProptestConfig {
+                rng_seed: proptest::test_runner::RngSeed::Fixed(22),
+                ..ProptestConfig::default()
+            })]
 
             #[test]
             fn each_form_leads_to_all_others(rule in "\\+[2-9][0-9]{0,2}=0", rest in "[1-9][0-9]{6,9}") {

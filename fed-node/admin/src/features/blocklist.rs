@@ -31,8 +31,8 @@ const LOCAL: usize = 7;
 /// Words that say of a caller the opposite of being blocked, in any column.
 const ALLOWS: &str = "allow allowed allowlist permit permitted accept accepted whitelist whitelisted unblock unblocked \
     trusted";
-const BLOCKS: &str = "block blocked blocklist blacklist blacklisted deny denied reject rejected refuse drop hangup busy \
-    bar barred ban banned add voicemail";
+const BLOCKS: &str = "block blocked blocklist blacklist blacklisted deny denied reject rejected refuse drop hangup \
+    busy bar barred ban banned add voicemail";
 
 /// Whether a cell says that the caller in its row is not to be blocked; `None` if it is silent on that.
 pub(crate) fn allows(column: &str, cell: &str) -> Result<Option<bool>, String> {

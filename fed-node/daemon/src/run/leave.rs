@@ -121,8 +121,8 @@ impl Leaver {
                 .map_err(|why| stays("call recordings", &why, remedy))
         };
         let move_call_records = async |is_last| {
-            let remedy = "of this release is up and has free space, or stop this one and move `cdr.db*` out of the data \
-                folder. The records that have moved are found at their new node";
+            let remedy = "of this release is up and has free space, or stop this one and move `cdr.db*` out of the \
+                data folder. The records that have moved are found at their new node";
             let moved = hand_over_call_records(&self.services, is_last).await;
             moved.map_err(|why| stays("call records", &why, remedy))
         };

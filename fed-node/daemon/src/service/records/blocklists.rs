@@ -96,8 +96,8 @@ impl DeletedParts {
 
     /// The deletions that accompany that of a blocklist.
     ///
-    /// Refuses a shorter record for a list with parts. Its client may have seen only that record, and may mean either to
-    /// replace the list or to remove one caller.
+    /// Refuses a shorter record for a list with parts. Its client may have seen only that record, and may mean either
+    /// to replace the list or to remove one caller.
     pub(super) fn implied_by(&self, command: &Command, view: &MapView<'_>) -> Result<Vec<Command>, ServiceError> {
         let Some(list) = RecordCommand::of(command).filter(|list| list.record.kind == Blocklist::NAME) else {
             return Ok(Vec::new());
@@ -114,7 +114,7 @@ impl DeletedParts {
         let stored = view.record::<Blocklist>(id).map_err(|error| damaged(&error))?;
         if !deletions.is_empty() && stored.is_some_and(|stored| new.caller.len() < stored.value.caller.len()) {
             return Err(ServiceError::failed_precondition(format!(
-                "blocklist {id} has more callers than one record holds: import the changed list, or replace it with PutRecord"
+                "blocklist {id} has more callers than one record holds: import the changed list, or use PutRecord"
             )));
         }
         Ok(Vec::new())

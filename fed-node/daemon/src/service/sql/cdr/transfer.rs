@@ -91,8 +91,8 @@ impl Transfer {
         Ok(marks)
     }
 
-    /// Notes the oldest rows up to `marks` as a batch for a node, and returns whether there were any. A batch covers the
-    /// same time in each table, which keeps the rows of a call together.
+    /// Notes the oldest rows up to `marks` as a batch for a node, and returns whether there were any. A batch covers
+    /// the same time in each table, which keeps the rows of a call together.
     pub(super) fn begin(&mut self, marks: &Marks, to: NodeId) -> StoreResult<bool> {
         let db = self.0.transaction_with_behavior(TransactionBehavior::Immediate)?;
         let mut oldest = Vec::<(Option<i64>, usize, i64, u32)>::new();
