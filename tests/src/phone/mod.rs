@@ -230,6 +230,11 @@ impl Phone {
         *self.inner.private_address.lock() = Some([192, 168, 1, 20].into());
     }
 
+    /// Drops datagrams from any address and port to which it has sent no request since, as a NAT does.
+    pub fn drop_unsolicited(&self) {
+        *self.inner.wire.contacted.lock() = Some(std::collections::HashSet::new());
+    }
+
     /// Adds an H.264 stream to every later offer and answer. The test sends and receives it on the returned socket.
     ///
     /// # Errors

@@ -106,13 +106,25 @@ impl Subscription {
     /// # Errors
     /// If none arrives in time, or it does not continue the dialog.
     pub fn wait_deactivated(&self, timeout: Duration) -> Result<()> {
+        self.wait_state(&["terminated;reason=deactivated"], timeout)
+    }
+
+    /// The same for a NOTIFY after which a phone may subscribe again at once.
+    ///
+    /// # Errors
+    /// If none arrives in time, or it does not continue the dialog.
+    pub fn wait_terminated(&self, timeout: Duration) -> Result<()> {
+        self.wait_state(&["terminated", "terminated;reason=timeout"], timeout)
+    }
+
+    fn wait_state(&self, states: &[&str], timeout: Duration) -> Result<()> {
         let (deadline, mut earlier) = (Instant::now() + timeout, None);
         loop {
             if let Some((_, notify)) = &*self.current.lock() {
                 let header = |name| notify.header(name).unwrap_or_default();
                 let tags = ["From", "To"].map(|name| header(name).split_once(";tag=").map(|(_, tag)| tag.to_owned()));
                 let cseq: u32 = header("CSeq").trim_end_matches(" NOTIFY").parse()?;
-                if header("Subscription-State") == "terminated;reason=deactivated" {
+                if states.contains(&header("Subscription-State")) {
                     let continues = earlier.is_some_and(|(own, last)| own == tags && last < cseq);
                     ensure!(continues, "{notify:?}");
                     return Ok(());

@@ -2,7 +2,7 @@
 //!
 //! Every message is stamped with the monotonic clock as it leaves the socket, before anything reads it.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::io::{Read as _, Write as _};
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::sync::Arc;
@@ -56,6 +56,8 @@ pub(crate) struct Wire {
     deliver: Mutex<Option<Deliver>>,
     listener: Option<TcpListener>,
     stop: Arc<AtomicBool>,
+    /// If set, the only addresses whose datagrams arrive. Sending a request adds one.
+    pub(super) contacted: Arc<Mutex<Option<HashSet<SocketAddr>>>>,
 }
 
 impl std::fmt::Debug for Wire {
@@ -94,6 +96,7 @@ impl Wire {
             deliver: Mutex::default(),
             listener,
             stop: Arc::default(),
+            contacted: Arc::default(),
         })
     }
 
@@ -113,12 +116,14 @@ impl Wire {
         *self.deliver.lock() = Some(deliver.clone());
         if let Some(udp) = &self.udp {
             let (socket, deliver, stop) = (udp.try_clone()?, deliver.clone(), self.stop.clone());
+            let contacted = self.contacted.clone();
             thread::spawn(move || {
                 let mut buffer = vec![0u8; 65_536];
                 while !stop.load(Ordering::Relaxed) {
                     if let Ok((length, from)) = socket.recv_from(&mut buffer) {
                         let at = Instant::now();
-                        if let Some(message) = Message::parse(&buffer[..length]) {
+                        let passes = contacted.lock().as_ref().is_none_or(|all| all.contains(&from));
+                        if let Some(message) = Message::parse(&buffer[..length]).filter(|_| passes) {
                             deliver(message, Origin::Udp(from), at);
                         }
                     }
@@ -143,6 +148,9 @@ impl Wire {
     pub(crate) fn send(&self, message: &Message, to: SocketAddr) -> Result<()> {
         match &self.udp {
             Some(udp) => {
+                if let Some(contacted) = &mut *self.contacted.lock() {
+                    contacted.insert(to);
+                }
                 udp.send_to(&message.to_bytes(), to)
                     .with_context(|| format!("sending to {to}"))?;
             }

@@ -28,7 +28,7 @@ pub(super) const FEATURE: Feature = Feature::new(&[]).with_task(|services, _| {
                     .map_err(|error| error.to_string())
             }
         });
-    Box::pin(async move { link::repeat("the lamps of moved phones", || subscriptions::follow(&services)).await })
+    Box::pin(async move { link::repeat("the subscriptions of phones", || subscriptions::follow(&services)).await })
 });
 
 async fn tell(services: &Services, from: NodeId, device: DeviceId, event: &str) -> Result<(), Fault> {

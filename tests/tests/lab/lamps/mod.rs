@@ -2,6 +2,7 @@
 
 pub(crate) mod interest;
 mod reloads;
+mod renewal;
 
 use std::fs;
 
@@ -18,6 +19,13 @@ pub(crate) fn cases() -> Vec<Case> {
     vec![
         at_edge().far(a_lamp_follows_a_user_at_another_server),
         gate(&OFFICE).both(a_lamp_follows_a_user_at_another_server),
+        gate(&OFFICE).both(renewal::the_subscriptions_of_a_phone_that_moves_are_ended_over_udp_nat_and_tcp),
+        full(&OFFICE)
+            .once(renewal::the_subscriptions_that_a_restart_of_asterisk_has_lost_are_ended)
+            .consuming(),
+        full(&OFFICE)
+            .once(renewal::a_realtime_server_keeps_its_subscriptions_across_a_restart)
+            .consuming(),
         full(&OFFICE).both(own_hints_and_queues_see_calls_at_other_servers),
         full(&OFFICE).both(a_phone_is_busy_everywhere_at_its_device_state_busy_at),
         full(&OFFICE).once(a_mailbox_of_app_voicemail_lights_phones_everywhere),
