@@ -10,7 +10,7 @@ use super::{
     link, readers,
 };
 use crate::{
-    ami::{Action, Ami},
+    ami::{Action, Ami, Packet},
     names::ALL_DEVICE_STATES,
 };
 
@@ -20,11 +20,17 @@ const SENTINEL_CONTEXT: &str = "fed-readers";
 /// The arguments of `ChanIsAvail` in Asterisk's sample dialplan, which most servers have and few use.
 const SAMPLE: &str = "${ARG1},s";
 
+/// The contexts of Asterisk's sample `extensions.lua`, which many servers load and few use.
+const SAMPLE_LUA: [&str; 4] = ["default", "demo", "local", "public"];
+
+/// Applications that hand the call to a program, which may read any device.
+const SCRIPTS: [&str; 4] = ["AGI", "DeadAGI", "EAGI", "Stasis"];
+
 /// What the dialplan reads, as of its last reload.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Dialplan {
     names: BTreeSet<Name>,
-    /// Whether a step computes the name of the device.
+    /// Whether a step computes the name of the device, or there are readers that cannot be searched.
     reads_any: bool,
     is_listed: bool,
 }
@@ -39,6 +45,15 @@ impl Dialplan {
             self.reads_any |= device.starts_with('$') || is_endpoint && device.contains('$');
             self.names.extend(Name::parse(device));
         }
+        // As in `ExecIf(...?AGI(...))`.
+        let is_nested = |name: &str| {
+            ["?", ":"]
+                .iter()
+                .any(|before| upper.contains(&format!("{before}{}(", name.to_ascii_uppercase())))
+        };
+        self.reads_any |= SCRIPTS
+            .iter()
+            .any(|name| application.eq_ignore_ascii_case(name) || is_nested(name));
         if application.eq_ignore_ascii_case("ChanIsAvail") {
             let devices = upper.split(',').next().unwrap_or_default().split('&');
             let is_computed =
@@ -46,6 +61,19 @@ impl Dialplan {
             self.reads_any |= arguments != SAMPLE && devices.into_iter().any(is_computed);
             self.names.extend(arguments.split([',', '&']).filter_map(Name::parse));
         }
+    }
+
+    /// Takes the switches with their contexts, and the output of `core show config mappings`.
+    fn add_sources<'a>(&mut self, switches: impl Iterator<Item = (&'a str, &'a str)>, mappings: &str) {
+        let mut lua = BTreeSet::new();
+        for (context, switch) in switches {
+            let name = switch.split('/').next().unwrap_or_default();
+            lua.extend(name.eq_ignore_ascii_case("Lua").then_some(context));
+            self.reads_any |= name.eq_ignore_ascii_case("Realtime");
+        }
+        self.reads_any |= !lua.is_empty() && lua != SAMPLE_LUA.into();
+        // Asterisk lists a realtime queue only once a call has loaded it.
+        self.reads_any |= mappings.contains("> queue_members (");
     }
 
     /// Watches the devices that the dialplan names, and returns whether it needs the states of all.
@@ -56,9 +84,14 @@ impl Dialplan {
             let own = link::connect(services.ari.as_ref().ok_or("no ARI")?).await?;
             let steps = own.ok_or("no AMI")?.list(Action::new("ShowDialPlan")).await?;
             *self = Self::default();
-            for step in steps.iter().filter(|step| !step.get("Context").starts_with("fed-")) {
-                self.add_step(step.get("Application"), step.get("AppData"));
-            }
+            // Asterisk adds a context for each application of ARI, also for this node's.
+            let is_own =
+                |step: &&Packet| !step.get("Context").starts_with("fed-") && step.get("Registrar") != "res_stasis";
+            let own_steps = || steps.iter().filter(is_own);
+            own_steps().for_each(|step| self.add_step(step.get("Application"), step.get("AppData")));
+            let mappings = unless_refused(ami.command("core show config mappings").await)?;
+            let switches = own_steps().map(|step| (step.get("Context"), step.get("Switch")));
+            self.add_sources(switches, &mappings.unwrap_or_default());
             self.is_listed = true;
             readers::set_watched(services, Reader::Dialplan, &self.names);
         }
@@ -90,11 +123,29 @@ mod tests {
             ("ChanIsAvail", "${ARG1},s", "", false),
             ("ChanIsAvail", "DAHDI/${N}", "", false),
             ("Dial", "PJSIP/ann", "", false),
+            ("agi", "route.py", "", true),
+            ("ExecIf", "$[${A}]?Stasis(own)", "", true),
         ] {
             let mut found = Dialplan::default();
             found.add_step(application, arguments);
             let listed = String::from_iter(found.names.iter().map(|name| format!("{name} ")));
             assert_eq!((listed.as_str(), found.reads_any), (names, reads_any), "{arguments}");
+        }
+    }
+
+    #[test]
+    fn lua_and_realtime_need_all_devices_but_the_sample_script_does_not() {
+        let sample = SAMPLE_LUA.map(|context| (context, "Lua/"));
+        for (switches, mappings, reads_any) in [
+            (&sample[..], "===> ps_aors (db=a, table=b)", false),
+            (&[("a", "DUNDi/e164")], "", false),
+            (&[("default", "Lua/")], "", true),
+            (&[("a", "Realtime/@extensions")], "", true),
+            (&[], "===> queue_members (db=a, table=b)", true),
+        ] {
+            let mut found = Dialplan::default();
+            found.add_sources(switches.iter().copied(), mappings);
+            assert_eq!(found.reads_any, reads_any, "{switches:?} {mappings}");
         }
     }
 

@@ -2,11 +2,11 @@
 
 use anyhow::{Result, ensure};
 use fed_tests::eventually;
-use fed_tests::lab::Host;
+use fed_tests::lab::{Host, Lab};
 use fed_tests::sampler::metric;
 
 use crate::lamps::{IDLE, IN_USE};
-use crate::runner::{Case, full};
+use crate::runner::{Case, full, gate};
 use crate::support::office::{refused, shows};
 use crate::support::{DEADLINE, Roles, append_config};
 use crate::topologies::OFFICE;
@@ -18,6 +18,10 @@ pub(crate) fn cases() -> Vec<Case> {
         full(&OFFICE).both(a_limit_that_is_set_during_a_call_holds_at_every_server),
         full(&OFFICE).both(a_dialplan_can_ask_for_the_state_of_every_device),
         full(&OFFICE).both(a_dialplan_that_reads_a_device_state_gets_it_without_asking),
+        full(&OFFICE)
+            .once(a_server_whose_scripts_may_read_device_states_gets_them_all)
+            .consuming(),
+        gate(&OFFICE).both(a_plain_dial_finds_an_unregistered_device_unavailable),
     ]
 }
 
@@ -123,4 +127,47 @@ fn a_dialplan_that_reads_a_device_state_gets_it_without_asking(t: &Roles<'_>) ->
         state_is(t.near, &cid.id, of_cid)?;
     }
     call.hang_up()
+}
+
+fn a_server_whose_scripts_may_read_device_states_gets_them_all(lab: &mut Lab) -> Result<()> {
+    let t = Roles::new(lab, 0, 1);
+    let (bob, cid) = (t.user("bob", t.third, "")?, t.user("cid", t.third, "")?);
+    let mut call = bob.connect(&cid.number)?;
+    state_is(t.near, &bob.id, "NOT_INUSE")?;
+    append_config(
+        lab,
+        t.near,
+        "extensions.conf",
+        "[scripted]\nexten => s,1,AGI(route.py)\n",
+    )?;
+    t.near.asterisk.cli("dialplan reload")?;
+    state_is(t.near, &bob.id, "INUSE")?;
+
+    state_is(t.far, &bob.id, "NOT_INUSE")?;
+    let file = t.far.asterisk.etc().join("extconfig.conf");
+    std::fs::write(file, "[settings]\nqueue_members => sqlite3,queues\n")?;
+    t.far.asterisk.cli("module reload extconfig")?;
+    t.far.asterisk.cli("dialplan reload")?;
+    state_is(t.far, &bob.id, "INUSE")?;
+    call.hang_up()
+}
+
+fn a_plain_dial_finds_an_unregistered_device_unavailable(t: &Roles<'_>) -> Result<()> {
+    let (bob, own) = (t.offline_user("bob", "")?, t.name("own"));
+    let steps = format!(
+        "[{own}]\nexten => s,1,Dial(PJSIP/{})\n same => n,Set(GLOBAL({own})=${{DIALSTATUS}})\n",
+        bob.id
+    );
+    append_config(t.lab, t.near, "extensions.conf", &steps)?;
+    t.near.asterisk.cli("dialplan reload")?;
+    shows(
+        t.near,
+        &format!("pjsip show endpoint {}", bob.id),
+        &format!("{}-fed", bob.id),
+    )?;
+    t.near
+        .asterisk
+        .cli(&format!("channel originate Local/s@{own} application Wait 1"))?;
+    shows(t.near, "dialplan show globals", &format!("{own}=CHANUNAVAIL"))?;
+    t.near.wait_short_path(DEADLINE)
 }

@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use fed_core::ids::NodeId;
+use fed_core::route::Cause;
 use fed_node_base::address::remedy;
 use parking_lot::Mutex;
 use tokio::net::{TcpListener, UdpSocket, lookup_host};
@@ -266,13 +267,16 @@ impl<L: Locator, S: Stamper> Core<L, S> {
         }
     }
 
-    /// The reply to a `Dial(PJSIP/device)` of this host's Asterisk; `None` for other requests and for refusals.
+    /// The reply to a `Dial(PJSIP/device)` of this host's Asterisk; `None` for other requests and for most refusals.
     fn forward(&self, request: &Request, located: &Located, source: SocketAddr) -> Option<Reply> {
-        let (Method::Invite, Some(dial), Place::At(targets)) = (request.method, &request.own_dial, &located.place)
-        else {
-            return None;
+        let is_own_invite = |_: &_| request.method == Method::Invite && is_own(source.ip().to_canonical());
+        let dial = request.own_dial.as_ref().filter(is_own_invite)?;
+        let target = match &located.place {
+            Place::At(targets) => targets.first()?,
+            // `Dial` then reports CHANUNAVAIL, as for an aor without contacts. It takes 480 for a phone that has rung.
+            Place::Nowhere(Cause::Offline) => return Some(Reply::refusal(Status::NotFound, "not registered")),
+            Place::Nowhere(_) => return None,
         };
-        let target = targets.first().filter(|_| is_own(source.ip().to_canonical()))?;
         if request.asked.as_deref() == Some(target.device.as_str()) && self.stamper.rings_already(&target.device) {
             return Some(Reply::refusal(
                 Status::TemporarilyUnavailable,
