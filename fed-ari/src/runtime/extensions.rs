@@ -25,7 +25,6 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 use super::{Fault, Follower, Services, config_file::unless_refused};
 use crate::{
     ami::{Action, Ami, AmiError},
-    limits::AMI_VALUE,
     port::MapEvent,
 };
 
@@ -40,6 +39,9 @@ pub(crate) const CHECK_EVERY: Duration = Duration::from_secs(2);
 
 /// Asterisk searches a context linearly, which takes about 1 ms for this many.
 const MOST: usize = 25_000;
+
+/// The size, as one regular expression, of the outbound patterns that get exact extensions: about 2,000 of them.
+const OUTBOUND_BYTES: usize = 50_000;
 
 /// How long provisioning waits for the extensions of the same change.
 const LONGEST_WAIT: Duration = Duration::from_secs(2);
@@ -91,8 +93,10 @@ impl Holder {
             for (_, set) in view.records::<FeatureCodes>()? {
                 names.extend(set.value.prefixes().map(|code| format!("_{code}.")));
             }
-            let outbound = outbound_patterns(view, AMI_VALUE)?;
-            names.extend(outbound.iter().flat_map(|pattern| with_dots(pattern)));
+            let outbound = outbound_patterns(view, OUTBOUND_BYTES)?;
+            names.extend(BTreeSet::from_iter(
+                outbound.iter().flat_map(|pattern| with_dots(pattern)),
+            ));
         }
         Ok(names)
     }
@@ -123,7 +127,7 @@ impl Wanted {
     async fn read(services: &Services) -> Result<(Self, Revision), StoreError> {
         let (snapshot, mut wanted, mut after) = (services.port.local(), Self::default(), None);
         wanted.update(&snapshot.view(), Holder::Records)?;
-        while wanted.counts.len() <= MOST {
+        while !wanted.is_too_many() {
             let page = snapshot.view().users(after.as_ref(), PAGE)?;
             let Some(last) = page.last() else { break };
             after = Some(last.value.id.clone());
@@ -136,6 +140,13 @@ impl Wanted {
             tokio::task::yield_now().await;
         }
         Ok((wanted, snapshot.revision))
+    }
+
+    /// Patterns have a bound of their own.
+    fn is_too_many(&self) -> bool {
+        // They begin with `_`, which precedes this character.
+        let patterns = || self.counts.range("_".to_owned().."`".to_owned()).count();
+        self.counts.len() > MOST && self.counts.len() - patterns() > MOST
     }
 
     /// Rereads one holder. Returns the extensions that may have appeared or disappeared.
@@ -204,7 +215,7 @@ enum Ended {
 async fn follow(services: &Services, ami: &Ami) -> Result<Ended, Fault> {
     let (mut wanted, revision) = Wanted::read(services).await?;
     let mut watch = services.port.watch(revision);
-    if wanted.counts.len() > MOST {
+    if wanted.is_too_many() {
         return Ok(Ended::TooMany);
     }
     let listed = unless_refused(ami.list(Action::new("ShowDialPlan").with("Context", CONTEXT)).await)?;
@@ -245,7 +256,7 @@ async fn follow(services: &Services, ami: &Ami) -> Result<Ended, Fault> {
                 for holder in changes.iter().filter_map(Holder::of) {
                     stale.extend(wanted.update(&snapshot.view(), holder)?);
                 }
-                if wanted.counts.len() > MOST {
+                if wanted.is_too_many() {
                     return Ok(Ended::TooMany);
                 }
                 revision = next;

@@ -128,6 +128,19 @@ fn the_most_specific_pattern_wins_and_wildcards_match_only_digits() {
 }
 
 #[test]
+fn patterns_that_do_not_fit_keep_as_many_leading_digits_as_do() {
+    let map = &mut office();
+    let areas = Vec::from_iter((0..200).map(|area| format!("0{}XXXX", 3000 + area)));
+    route(map, "areas", json!(areas)).unwrap();
+    route(map, "short", json!(["0N"])).unwrap();
+    let regex = outbound_regex(&map.view(), 900).unwrap();
+    assert!(
+        regex.starts_with("0[2-9]|0300.*|0301.*|") && regex.ends_with("|0319.*"),
+        "{regex}"
+    );
+}
+
+#[test]
 fn only_a_pattern_of_fixed_length_rewrites_an_emergency_number() {
     let map = &mut office();
     for (id, pattern, strip, prepend) in [

@@ -1,5 +1,7 @@
 //! Calls from providers.
 
+mod shared;
+
 use fed_core::{
     call::{Destination, Origin},
     map::MapView,
@@ -16,8 +18,12 @@ use crate::{
     runtime::{Services, local_time},
 };
 
-pub(super) const FEATURE: Feature = Feature::new(&[entry!("fed-in/s", receive), entry!("fed-in/unreached", unreached)])
-    .with_dialplan(&[include_str!("inbound.conf")]);
+pub(super) const FEATURE: Feature = Feature::new(&[
+    entry!("fed-in/s", receive),
+    entry!("fed-in/shared", shared::identify),
+    entry!("fed-in/unreached", unreached),
+])
+.with_dialplan(&[include_str!("inbound.conf")]);
 
 async fn receive(cx: &mut Context<'_>) -> Result<Step> {
     let [trunk, did, to, caller, presentation] = cx
@@ -26,7 +32,7 @@ async fn receive(cx: &mut Context<'_>) -> Result<Step> {
     let Some(line) = Line::find(&*cx.services.port, &trunk)? else {
         return Ok(Step::End(Ending::UNKNOWN));
     };
-    // Asterisk takes a call for that of the first trunk with its source address. The contact names the account.
+    // For a call that `shared` has not seen, such as a relayed one. The contact names the account.
     let is_called = |other: &Line| {
         other.trunk.username.as_ref() == Some(&did) && other.provider.sources() == line.provider.sources()
     };

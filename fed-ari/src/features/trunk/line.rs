@@ -1,5 +1,7 @@
 //! A trunk together with its provider, and what Asterisk needs for it.
 
+use std::net::IpAddr;
+
 use fed_core::{
     ids::NodeId,
     kinds::{Provider, Schema, Trunk},
@@ -7,6 +9,7 @@ use fed_core::{
     map::MapView,
     trunks::Servers,
 };
+use ipnet::IpNet;
 
 use crate::{port::MapPort, render::NO_MESSAGES, runtime::declared::Options};
 
@@ -26,6 +29,8 @@ pub(crate) struct Line {
     /// Whether this node is the owner.
     pub(crate) registers: bool,
     runs_here: bool,
+    /// Whether another trunk here takes calls from one of its sources. See [`Line::mark_shared`].
+    shares_source: bool,
 }
 
 fn options(pairs: &[(&'static str, &str)]) -> Options {
@@ -62,6 +67,7 @@ impl Line {
             owner,
             registers: owner == Some(here),
             runs_here: servers.runs_here(&trunk.value),
+            shares_source: false,
             trunk: trunk.value,
         }))
     }
@@ -89,22 +95,48 @@ impl Line {
         Ok(lines)
     }
 
+    /// Marks the trunks whose calls Asterisk may take for those of another.
+    pub(super) fn mark_shared(lines: &mut [Self]) {
+        for index in 0..lines.len() {
+            let shares = |other: &Self| other.id != lines[index].id && other.also_takes(&lines[index], None);
+            lines[index].shares_source = lines.iter().any(shares);
+        }
+    }
+
+    /// Whether this SIP trunk takes calls that `other` takes: those from `address`, or without one from any source.
+    pub(crate) fn also_takes(&self, other: &Self, address: Option<IpAddr>) -> bool {
+        let network = |source: &str| (source.parse().ok()).or_else(|| source.parse::<IpAddr>().ok().map(IpNet::from));
+        let overlap = |own: &String, theirs: &String| match (network(own), network(theirs), address) {
+            (Some(own), _, Some(address)) => own.contains(&address),
+            (Some(own), Some(theirs), None) => own.contains(&theirs) || theirs.contains(&own),
+            _ => own.eq_ignore_ascii_case(theirs),
+        };
+        let is_shared = |own| other.provider.sources().iter().any(|theirs| overlap(own, theirs));
+        !self.provider.is_iax2() && !other.provider.is_iax2() && self.provider.sources().iter().any(is_shared)
+    }
+
     /// The trunk without the administrator's PJSIP options, for an Asterisk that rejects one. `None` if it has none.
     pub(crate) fn without_options(&self) -> Option<Self> {
         let mut plain = self.clone();
         (!std::mem::take(&mut plain.trunk.options).is_empty()).then_some(plain)
     }
 
-    /// What `fed-inbound` needs to know, under the option that sets a channel variable.
+    /// What `fed-inbound` needs to know.
+    pub(crate) fn inbound_variables(&self) -> [(&'static str, &str); 3] {
+        [
+            ("FED_TRUNK", &self.id),
+            ("FED_DID_HEADER", self.trunk.did_header.as_deref().unwrap_or_default()),
+            ("FED_HOOK", self.trunk.inbound_hook.as_deref().unwrap_or_default()),
+        ]
+    }
+
+    /// The same under the option that sets a channel variable.
     fn variables(&self, option: &'static str) -> Options {
-        let all = [
-            ("FED_TRUNK", Some(&self.id)),
-            ("FED_DID_HEADER", self.trunk.did_header.as_ref()),
-            ("FED_HOOK", self.trunk.inbound_hook.as_ref()),
-        ];
+        let shares = self.shares_source.then_some(("FED_SHARES", "1"));
+        let all = self.inbound_variables().into_iter().chain(shares);
         Vec::from_iter(
-            all.into_iter()
-                .filter_map(|(name, value)| Some((option, format!("{name}={}", value?)))),
+            all.filter(|(_, value)| !value.is_empty())
+                .map(|(name, value)| (option, format!("{name}={value}"))),
         )
     }
 

@@ -76,9 +76,9 @@ async fn keep(services: &Services, router: &Router) -> Result<(), Fault> {
     let (mut objects, mut file) = (Reconciler::open(ari, sip::OWNER).await?, IaxFile::default());
     let (realtime, mut is_first) = (ari.is_realtime().await?, true);
     while services.is_claimed() {
-        let lines = Line::all_here(&*services.port)?
-            .into_iter()
-            .filter(|line| !line.trunk.disabled);
+        let mut lines = Line::all_here(&*services.port)?;
+        Line::mark_shared(&mut lines);
+        let lines = lines.into_iter().filter(|line| !line.trunk.disabled);
         let (iax, sip): (Vec<_>, Vec<_>) = lines.partition(|line| line.provider.is_iax2());
         if services.state::<State>().is_iax_stale.swap(false, Ordering::Relaxed) {
             file = IaxFile::default();

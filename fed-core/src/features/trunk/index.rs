@@ -11,6 +11,7 @@ use crate::map::MapView;
 use crate::services::{Pattern, Patterns};
 
 const DIGITS: &str = "0123456789";
+const KEYS: &str = "0123456789+*#";
 const LONGEST_NUMBER: usize = 32;
 
 /// A pattern in canonical form.
@@ -203,12 +204,12 @@ impl Index {
 }
 
 /// A POSIX expression for the numbers with an outbound route; empty without routes. If the exact one exceeds `limit`
-/// bytes, it tests only the first character.
+/// bytes, it tests only as many leading characters as fit.
 ///
 /// # Errors
 /// [`StoreError`] when the store fails.
 pub fn outbound_regex(view: &MapView<'_>, limit: usize) -> Result<String, StoreError> {
-    Ok(match exact_patterns(view, limit)? {
+    Ok(match fitting_patterns(view, limit)? {
         Some(patterns) if patterns.is_empty() => String::new(),
         Some(patterns) => Patterns::of(patterns).regex(),
         None => format!("[{}].*", first_keys(view)?),
@@ -220,14 +221,45 @@ pub fn outbound_regex(view: &MapView<'_>, limit: usize) -> Result<String, StoreE
 /// # Errors
 /// [`StoreError`] when the store fails.
 pub fn outbound_patterns(view: &MapView<'_>, limit: usize) -> Result<Vec<String>, StoreError> {
-    exact_patterns(view, limit)?.map_or_else(|| Ok(vec![format!("[{}]!", first_keys(view)?)]), Ok)
+    fitting_patterns(view, limit)?.map_or_else(|| Ok(vec![format!("[{}]!", first_keys(view)?)]), Ok)
 }
 
-fn exact_patterns(view: &MapView<'_>, limit: usize) -> Result<Option<Vec<String>>, StoreError> {
-    let some = Index::Outbound.scan(view, "", limit)?;
-    let mut patterns: Vec<String> = some.iter().map(|(shape, _)| shape.text()).collect();
-    patterns.extend(routed_by_sites(view)?.iter().map(Shape::text));
-    Ok((patterns.is_empty() || Patterns::of(&patterns).regex().len() < limit).then_some(patterns))
+/// The patterns, cut after the longest literal prefix with which they fit. `None` if two characters are too many.
+///
+/// The work is bounded by `limit`, however many patterns there are.
+fn fitting_patterns(view: &MapView<'_>, limit: usize) -> Result<Option<Vec<String>>, StoreError> {
+    let texts = |start: &str| {
+        let found = Index::Outbound.scan(view, start, limit)?;
+        Ok::<_, StoreError>(Vec::from_iter(found.iter().map(|(shape, _)| shape.text())))
+    };
+    let fits = |patterns: &[String]| patterns.is_empty() || Patterns::of(patterns).regex().len() < limit;
+    let mut whole = Vec::from_iter(routed_by_sites(view)?.iter().map(Shape::text));
+    let exact = [texts("")?, whole.clone()].concat();
+    if fits(&exact) {
+        return Ok(Some(exact));
+    }
+    let (mut prefixes, mut best) = (vec![String::new()], None);
+    for length in 1..=LONGEST_NUMBER {
+        for prefix in std::mem::take(&mut prefixes) {
+            whole.extend(texts(&format!("{prefix}|"))?);
+            for longer in KEYS.chars().map(|key| format!("{prefix}{key}")) {
+                if !Index::Outbound.scan(view, &longer, 1)?.is_empty() {
+                    prefixes.push(longer);
+                }
+            }
+        }
+        let cut = Vec::from_iter(
+            whole
+                .iter()
+                .cloned()
+                .chain(prefixes.iter().map(|prefix| format!("{prefix}!"))),
+        );
+        if !fits(&cut) {
+            break;
+        }
+        best = (length > 1).then_some(cut);
+    }
+    Ok(best)
 }
 
 /// The emergency numbers, if a site has a trunk for them.
@@ -248,7 +280,7 @@ fn first_keys(view: &MapView<'_>) -> Result<String, StoreError> {
             .map(|(shape, _)| shape),
     );
     let mut first = String::new();
-    for key in "0123456789+*#".chars() {
+    for key in KEYS.chars() {
         if shapes
             .iter()
             .any(|shape| shape.sets.first().is_some_and(|set| set.contains(key)))

@@ -127,6 +127,13 @@ impl Trunk {
     pub fn inbound_number(&self, received: &str) -> String {
         rewrite::apply(&self.rewrite_inbound, received)
     }
+
+    /// A caller ID as the provider gets it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn presented_number(&self, caller_id: &str) -> String {
+        rewrite::apply(&self.rewrite_caller_id, caller_id)
+    }
 }
 
 fn token(text: &str) -> Result<(), String> {
