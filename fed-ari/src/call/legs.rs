@@ -112,7 +112,7 @@ pub(super) fn leg_variables(
 
     let is_bare = !caller.has_headers && !is_shared && label.is_empty();
     let mark = if is_bare { PLAIN_MARK } else { NATIVE_MARK };
-    // On a native leg the callee's server plays its own hold music.
+    // On a native leg the callee's server may play its own hold music.
     let chooses_music = is_foreign_music(&caller.music) || profile.as_ref().is_some_and(passes_hold);
     let is_relayed = marks.is_empty()
         && !chooses_music

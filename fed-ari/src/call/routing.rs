@@ -231,6 +231,10 @@ pub(super) async fn answer(
         let restored = [("TIMEOUT(absolute)", "0"), ("AGIEXITONHANGUP", "no")];
         set.extend(restored.map(|(name, value)| (name.to_owned(), value.to_owned())));
     }
+    // The caller's server plays the hold music, as on a hooked leg, unless this one may have it change its bridge.
+    if is_first && caller.audio.is_native && router.services.get().is_some_and(|services| !services.drops_audio()) {
+        set.push(("PJSIP_MOH_PASSTHROUGH()".to_owned(), "yes".to_owned()));
+    }
     // A Local channel takes the place of the phone.
     if request == Request::Redial && is_from_trunk {
         let answer = caller.audio.answer_option(router, channel.name());

@@ -10,6 +10,7 @@ use super::audio::{MUSIC, STEP, install_music, receives_a_second};
 use crate::runner::{Case, full, gate};
 use crate::support::carrier::contains;
 use crate::support::office::shows;
+use crate::support::parties::hear_each_other;
 use crate::support::{DEADLINE, Roles, in_roles, no_channels};
 use crate::survival::conversation::{CALLEE, Conversation};
 use crate::survival::direct_media::variables;
@@ -21,6 +22,9 @@ pub(crate) fn cases() -> Vec<Case> {
         full(&OFFICE).once(keys_cross_a_native_call),
         full(&OFFICE)
             .once(hold_music_outlasts_a_call_that_waits_at_the_held_phone)
+            .owning("musiconhold.conf"),
+        full(&OFFICE)
+            .once(a_music_class_that_is_set_during_a_native_call_plays)
             .owning("musiconhold.conf"),
         full(&OFFICE)
             .once(trunk_media_chooses_the_bridge_and_the_hops)
@@ -110,6 +114,32 @@ fn hold_music_outlasts_a_call_that_waits_at_the_held_phone(lab: &mut Lab) -> Res
         call.hang_up()?;
         no_channels(&[t.near, t.far])
     })
+}
+
+/// The callee is at the build without Debian's patch, as every callee of a native leg is by default.
+fn a_music_class_that_is_set_during_a_native_call_plays(lab: &mut Lab) -> Result<()> {
+    let t = Roles::new(lab, 0, 1);
+    install_music(t.near)?;
+    let file = t.near.asterisk.etc().join("musiconhold.conf");
+    std::fs::write(&file, std::fs::read_to_string(&file)?.replace("[default]", "[own]"))?;
+    t.near.asterisk.cli("moh reload")?;
+    shows(t.near, "moh show classes", "own")?;
+    let (ann, bob) = (t.user("ann", t.near, "")?, t.user("bob", t.far, "")?);
+    let (mut call, answered) = (ann.connect(&bob.number)?, bob.incoming()?);
+    hear_each_other((&ann.phone, call.rtp()), (&bob.phone, answered.rtp()))?;
+    [t.near, t.far].into_iter().try_for_each(is_native)?;
+    let channels = t.near.asterisk.cli("core show channels concise")?;
+    let mut names = channels.lines().filter_map(|line| line.split('!').next());
+    let channel = names.find(|name| name.contains(&ann.id)).context("no channel")?;
+    t.near
+        .asterisk
+        .cli(&format!("dialplan set chanvar {channel} CHANNEL(musicclass) own"))?;
+    answered.hold(true)?;
+    call.rtp().wait_prompt(MUSIC, DEADLINE)?;
+    answered.hold(false)?;
+    hear_each_other((&ann.phone, call.rtp()), (&bob.phone, answered.rtp()))?;
+    call.hang_up()?;
+    no_channels(&[t.near, t.far])
 }
 
 fn trunk_media_chooses_the_bridge_and_the_hops(lab: &mut Lab) -> Result<()> {
