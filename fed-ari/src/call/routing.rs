@@ -322,7 +322,12 @@ pub(super) async fn decide(
             {
                 services.note(&source.channel, Note::Step(Kind::Group, id));
             }
-            let further = if dials(&told.set) { further } else { Vec::new() };
+            let mut further = if dials(&told.set) { further } else { Vec::new() };
+            // In a part of a large stage, a leg is one channel further away.
+            if told.set.iter().any(|(name, _)| name.starts_with("_FED_MEMBER_")) {
+                let is_for_leg = |name: &str| name.starts_with("_FED_MEMBER_") || name.starts_with("_FED_PASS_HOLD_");
+                (further.iter_mut().filter(|(name, _)| is_for_leg(name))).for_each(|(name, _)| name.insert(0, '_'));
+            }
             return Ok([router.ticket_variables(ask), further, told.set].concat());
         };
         decision = router.ask_from(&next, source).await;

@@ -15,6 +15,9 @@ use crate::{
 /// Stands between the answers to one combined question; no contact that is dialled holds it.
 const SEPARATOR: char = '|';
 
+/// The bytes of one part of a large stage. The rest of a variable is left for the forwards that replace its legs.
+const PART: usize = VARIABLE - 500;
+
 /// Variables to set, in order.
 pub type Variables = Vec<(String, String)>;
 
@@ -129,7 +132,7 @@ fn dialling(stages: &[Stage], contacts: &HashMap<&DeviceId, String>, cause: u8) 
         let (dial, who) = match &stage.does {
             Does::Enter(call) => (service_text(call), "-".to_owned()),
             Does::Ring(all) => (
-                dial_string(&legs(stage, contacts)),
+                dial_string(&legs(stage, contacts), &mut set),
                 Vec::from_iter(all.iter().map(Leg::whom)).join("&"),
             ),
         };
@@ -197,18 +200,29 @@ fn legs<'a>(stage: &'a Stage, contacts: &'a HashMap<&DeviceId, String>) -> Vec<&
         .collect()
 }
 
-/// As many whole legs as the dialplan can expand. Asterisk would cut the last one short and dial what is left of it.
-fn dial_string(legs: &[&str]) -> String {
-    let all = legs.join("&");
-    let (fitting, rest) = split_list(&all, VARIABLE);
-    if !rest.is_empty() {
-        let dropped = rest.split('&').count();
-        tracing::warn!(
-            dropped,
-            "dial string exceeds Asterisk's {VARIABLE} bytes; the last legs do not ring"
-        );
+/// The legs of a stage. Those that the dialplan could not expand ring in parts, each behind a Local channel whose
+/// variable is added to `set`.
+fn dial_string(legs: &[&str], set: &mut Variables) -> String {
+    // Legs to other servers go into the parts first: they need the fewest variables of the calling channel.
+    let mut legs = legs.to_vec();
+    let mut all = legs.join("&");
+    if all.len() > VARIABLE {
+        legs.sort_by_key(|leg| !leg.starts_with("Local/"));
+        all = legs.join("&");
     }
-    fitting.to_owned()
+    let (mut direct, mut parts) = (all.as_str(), String::new());
+    while direct.len() + parts.len() > VARIABLE {
+        let start = direct.len().saturating_sub(PART);
+        let Some((at, _)) = direct.match_indices('&').find(|(at, _)| *at >= start) else {
+            break;
+        };
+        // No device id begins with `fed-`.
+        let name = format!("fed-{}", set.len());
+        set.push((format!("_FED_MEMBER_{name}"), direct[at + 1..].to_owned()));
+        parts += &format!("&Local/{name}@fed-member");
+        direct = &direct[..at];
+    }
+    split_list(&format!("{direct}{parts}"), VARIABLE).0.to_owned()
 }
 
 /// The context that dials the first external number, and the number that diverts the call there.
@@ -453,7 +467,7 @@ mod tests {
     #[test]
     fn many_legs_are_sent_whole_in_commands_that_fit() {
         let leg = "x".repeat(99);
-        let dial = dial_string(&[leg.as_str(); 50]);
+        let dial = dial_string(&[leg.as_str(); 40], &mut Vec::new());
         assert_eq!(dial, [leg.as_str(); 40].join("&"));
         let (names, pieces): (Vec<_>, Vec<_>) = at_once(vec![("A".into(), dial.clone())]).into_iter().unzip();
         assert_eq!(names, ["A", "PUSH(A,&)", "PUSH(A,&)", "PUSH(A,&)"]);
@@ -466,6 +480,28 @@ mod tests {
                 .chain(&pieces)
                 .all(|value| value.len() < 2_000)
         );
+    }
+
+    #[test]
+    fn each_leg_of_a_large_stage_rings_once() {
+        for count in [41, 77, 2_000] {
+            let (all, mut parts) = (Vec::from_iter((0..count).map(|leg| format!("{leg:099}"))), Vec::new());
+            let dial = dial_string(&Vec::from_iter(all.iter().map(String::as_str)), &mut parts);
+            let expand = |leg| match str::strip_prefix(leg, "Local/").and_then(|leg| leg.strip_suffix("@fed-member")) {
+                Some(part) => get(&parts, &format!("_FED_MEMBER_{part}")).expect("a part"),
+                None => leg,
+            };
+            let mut rung = Vec::from_iter(dial.split('&').flat_map(|leg| expand(leg).split('&')));
+            rung.sort_unstable();
+            assert_eq!(rung, all);
+            assert!(
+                parts
+                    .iter()
+                    .map(|(_, legs)| legs)
+                    .chain([&dial])
+                    .all(|legs| legs.len() <= VARIABLE)
+            );
+        }
     }
 
     #[test]

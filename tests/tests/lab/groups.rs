@@ -2,10 +2,12 @@
 
 use anyhow::{Context, Result, ensure};
 use fed_tests::eventually;
+use fed_tests::lab::{Host, Lab};
 use fed_tests::phone::Behaviour;
 
 use crate::runner::{Case, at_edge, full, gate};
 use crate::support::office::{add, explains, ringing_user, takes};
+use crate::support::parties::hear_each_other;
 use crate::support::{DEADLINE, Roles, User};
 use crate::topologies::OFFICE;
 
@@ -13,6 +15,8 @@ pub(crate) fn cases() -> Vec<Case> {
     vec![
         at_edge().both(members_ring_together_in_order_or_in_turn),
         gate(&OFFICE).both(members_ring_together_in_order_or_in_turn),
+        full(&OFFICE).both(every_member_of_a_large_group_rings),
+        full(&OFFICE).once(every_member_of_a_large_group_at_the_callers_server_rings),
         full(&OFFICE).both(a_phone_that_forwards_to_its_own_group_rings_nobody_twice),
     ]
 }
@@ -73,4 +77,42 @@ fn a_phone_that_forwards_to_its_own_group_rings_nobody_twice(t: &Roles<'_>) -> R
     call.wait_answer(DEADLINE)?;
     ensure!(cat.phone.invites() == 1, "cat got {} calls", cat.phone.invites());
     call.hang_up()
+}
+
+fn every_member_of_a_large_group_rings(t: &Roles<'_>) -> Result<()> {
+    all_ring(t, &[[t.far; 48].as_slice(), &[t.near; 2]].concat(), 47)
+}
+
+fn every_member_of_a_large_group_at_the_callers_server_rings(lab: &mut Lab) -> Result<()> {
+    let t = &Roles::new(lab, 1, 0);
+    all_ring(t, &[t.near; 80], 79)
+}
+
+/// Calls a group with a member at each of `hosts`, of whom the one at the index `answering` answers.
+fn all_ring(t: &Roles<'_>, hosts: &[&Host], answering: usize) -> Result<()> {
+    let (ann, mut members, mut flags) = (t.user("ann", t.near, "")?, Vec::new(), String::new());
+    for host in hosts {
+        let mut member = t.offline_user("member-with-a-name-that-is-so-long", "")?;
+        member.phone.behave(Behaviour::Ring);
+        member.server = host.sip();
+        eventually(DEADLINE, || member.phone.register(host.sip()))?;
+        flags += &format!(" --member {}", member.id);
+        members.push(member);
+    }
+    let (_, number) = add(t, "group", &flags)?;
+    let mut call = ann.call(&number)?;
+    let ringing = members
+        .iter()
+        .map(|member| member.incoming().context(member.id.clone()));
+    let mut ringing = ringing.collect::<Result<Vec<_>>>()?;
+    let (member, answered) = (&members[answering], ringing.remove(answering));
+    answered.answer()?;
+    call.wait_answer(DEADLINE)?;
+    hear_each_other((&ann.phone, call.rtp()), (&member.phone, answered.rtp()))?;
+    for other in ringing {
+        let cancel = other.wait_cancel(DEADLINE)?;
+        ensure!(format!("{cancel:?}").contains("cause=200"), "a missed call: {cancel:?}");
+    }
+    call.hang_up()?;
+    answered.wait_hang_up(DEADLINE).map(drop)
 }
