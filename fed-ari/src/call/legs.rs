@@ -3,9 +3,9 @@
 use std::io;
 
 use fed_core::{
-    call::Origin,
-    ids::DeviceId,
-    kinds::{Music, Profile, Schema},
+    call::{Destination, Origin},
+    ids::{DeviceId, UserId},
+    kinds::{self, Music, Profile, Schema},
     kv::StoreError,
     map::MapView,
 };
@@ -53,14 +53,22 @@ pub(super) struct Caller {
     pub(super) music: String,
     /// The value of [`LABEL`] that an earlier stage has left.
     pub(super) label: String,
+    /// The extension, if a record has chosen it and it is no number.
+    pub(super) destination: Option<String>,
     pub(super) audio: Audio,
     /// The stanzas may be older than `fed-phone`.
     pub(super) has_dialplan: bool,
 }
 
-/// Gives each local phone a `Dial` of its own if several users ring together, because a 302 restarts the `Dial`.
+/// Gives each local phone a `Dial` of its own if several users or a mobile ring with it, because a 302 restarts the
+/// `Dial`.
 pub(super) fn isolate_members(view: &MapView<'_>, decision: &Dialling, contacts: &mut Contacts) -> Variables {
-    if decision.stages().iter().all(|stage| stage.legs().len() < 2) || !rings_several_users(view, decision) {
+    let stages = decision.stages();
+    let rings_mobile = stages
+        .iter()
+        .flat_map(Stage::legs)
+        .any(|leg| mobile_delay(leg).is_some());
+    if stages.iter().all(|stage| stage.legs().len() < 2) || !(rings_mobile || rings_several_users(view, decision)) {
         return Vec::new();
     }
     let isolate = |(device, dial): (&DeviceId, &mut String)| {
@@ -159,7 +167,11 @@ pub(super) fn leg_variables(
         Some(ring_s) => format!("ib(fed-mobile-timer^leg^1({ring_s}))U(fed-mobile-timer)"),
         None => format!("{handler}{}", caller.audio.answer_option(router, &source.channel)),
     };
-    set.push(("FED_OPTIONS".to_owned(), options));
+    let display = caller
+        .destination
+        .as_ref()
+        .and_then(|to| display_option(&view, to, decision));
+    set.push(("FED_OPTIONS".to_owned(), options + &display.unwrap_or_default()));
     [set, marks].concat()
 }
 
@@ -168,20 +180,11 @@ pub(super) async fn extend_for_mobile(channel: &mut dyn Channel, decision: &mut 
     let Dialling::Dial { stages, .. } = decision else {
         return Ok(None);
     };
-    let delay = |leg: &Leg| match leg {
-        Leg::Outside { dial, .. } => dial
-            .strip_suffix("@fed-mobile/n")?
-            .rsplit_once('~')?
-            .1
-            .parse::<u16>()
-            .ok(),
-        _ => None,
-    };
     let rings_mobile = |stage: &&mut Stage| {
         stage
             .legs()
             .iter()
-            .filter_map(delay)
+            .filter_map(mobile_delay)
             .max()
             .is_some_and(|delay| delay < stage.timeout_s)
     };
@@ -193,6 +196,48 @@ pub(super) async fn extend_for_mobile(channel: &mut dyn Channel, decision: &mut 
         }
         _ => Ok(None),
     }
+}
+
+/// The seconds after which a leg calls a mobile, if it does.
+fn mobile_delay(leg: &Leg) -> Option<u16> {
+    let Leg::Outside { dial, .. } = leg else { return None };
+    dial.strip_suffix("@fed-mobile/n")?.rsplit_once('~')?.1.parse().ok()
+}
+
+pub(super) fn is_dialable(text: &str) -> bool {
+    !text.is_empty() && text.chars().all(|c| c.is_ascii_digit() || "+*#".contains(c))
+}
+
+/// The number that stands for a destination such as `queue:sales` on the caller's display.
+pub(super) fn shown_number(view: &MapView<'_>, destination: &str) -> Option<String> {
+    match Destination::parse(destination) {
+        Destination::Internal(number) | Destination::Forward(number) if is_dialable(&number) => Some(number),
+        Destination::Record(record) => {
+            let schema = kinds::named(record.kind)?;
+            let body = view.record_body(schema, &record.id).ok()??;
+            schema.numbers(&body.value).into_iter().next()
+        }
+        Destination::Internal(user) | Destination::Mailbox(user) => {
+            let user = view.user(&UserId::new(user).ok()?).ok()??;
+            user.value.numbers.first().map(ToString::to_string)
+        }
+        _ => None,
+    }
+}
+
+/// The option of `Dial` that keeps the name of a destination off the caller's display. `Dial` shows the extension for
+/// a leg without a caller ID of its own.
+fn display_option(view: &MapView<'_>, destination: &str, decision: &Dialling) -> Option<String> {
+    let of_leg = |leg: &Leg| match leg {
+        Leg::Registered(device) | Leg::There { device, .. } => {
+            let user = view.user_at_id(device).ok()??;
+            shown_number(view, user.as_str()).or(Some(user.into()))
+        }
+        Leg::Outside { by: Some(by), .. } => Some(by.to_string()),
+        Leg::Outside { number, .. } => mobile_delay(leg).is_none().then(|| number.to_string()),
+    };
+    let shown = shown_number(view, destination).or_else(|| decision.stages().first()?.legs().iter().find_map(of_leg));
+    Some(format!("o(<{}>)", shown?))
 }
 
 fn profile_of(view: &MapView<'_>, device: &DeviceId) -> Option<Profile> {
@@ -350,5 +395,24 @@ mod tests {
             ("%C3%84%2C%20%24%7Bx%7D%3A%20", PRE_DIAL)
         );
         assert_eq!(office.route(script, "1002").await.get(LABEL), "");
+    }
+
+    #[tokio::test]
+    async fn the_caller_is_shown_a_number_for_the_name_of_a_destination() {
+        let office = Office::new();
+        office.put("queue", "q", r#"{"number":["600"],"member":["cat"],"overflow":"1002"}"#);
+        office.put("group", "g", r#"{"member":["bob"]}"#);
+        for (origin, to, option) in [
+            (Origin::Overflow, "queue:q", Some("<600>)")),
+            (Origin::Inbound, "group:g", Some("<1002>)")),
+            (Origin::Inbound, "bob", Some("<1002>)")),
+            (Origin::Queue, "bob", Some("<1002>)")),
+            (Origin::Inbound, "1002", None),
+        ] {
+            let routed = office
+                .route(Script::of("ann").with("FED_ORIGIN", Source::name_of(origin)), to)
+                .await;
+            assert_eq!(routed.get("FED_OPTIONS").split("o(").nth(1), option, "{to}");
+        }
     }
 }

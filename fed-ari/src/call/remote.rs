@@ -12,7 +12,12 @@ use fed_core::{
     services::CAPABILITY,
 };
 
-use super::{Context, Ending, Result, Router, Step, Then, decide::CAPABILITY_SLACK_S, router::unix_s};
+use super::{
+    Context, Ending, Result, Router, Step, Then,
+    decide::CAPABILITY_SLACK_S,
+    legs::{is_dialable, shown_number},
+    router::unix_s,
+};
 use crate::{render::trunk, trunk_encryption::destination};
 
 /// Precedes the capability. `fed-trunk` recognizes a service call by it.
@@ -125,9 +130,11 @@ pub(super) async fn dial(
     cx.set("_FED_PARENT", &parent).await?;
     cx.set("FED_REMOTE_TRUNK", &trunk(node)).await?;
     // Without option `o`, the leg would show as the extension `s` after a transfer or an update of the display.
-    let is_number = |text: &&String| !text.is_empty() && text.chars().all(|c| c.is_ascii_digit() || "+*#".contains(c));
-    let [dialled] = cx.read(["FED_NAME"]).await?;
-    let number = [&cx.argument, &dialled].into_iter().find(is_number);
+    let [dialled, first_dialled] = cx.read(["FED_NAME", "CALLERID(dnid)"]).await?;
+    let named = shown_number(&cx.map().view(), &dialled).unwrap_or_default();
+    let number = [&cx.argument, &named, &first_dialled]
+        .into_iter()
+        .find(|text| is_dialable(text));
     let shown = number.map(|number| format!("o({number})")).unwrap_or_default();
     let goes_on = if then.follows_answer { "g" } else { "" };
     Ok(Step::Execute(

@@ -15,7 +15,7 @@ use super::{
     contacts,
     dialling::{Dialling, member_leg},
     in_vain,
-    legs::{Caller, LABEL, PRE_DIAL, extend_for_mobile, isolate_members, leg_variables},
+    legs::{Caller, LABEL, PRE_DIAL, extend_for_mobile, is_dialable, isolate_members, leg_variables},
     media::Audio,
     router::NORMAL_UNSPECIFIED,
     variables::{dials, questions, refusal, render},
@@ -193,6 +193,8 @@ pub(super) async fn answer(
         stays_shared: source.is_shared && (is_from_trunk || source.origin == Origin::Forwarded),
         music,
         label,
+        destination: (source.origin != Origin::Dialled && !is_from_trunk && !is_dialable(&dialled))
+            .then(|| dialled.clone()),
         audio: Audio {
             formats,
             is_monitored: !monitor.is_empty(),

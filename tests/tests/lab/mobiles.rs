@@ -17,6 +17,7 @@ pub(crate) fn cases() -> Vec<Case> {
     vec![
         at_edge().near(a_mobile_takes_the_call_only_with_its_key),
         gate(&OFFICE).both(a_mobile_takes_the_call_only_with_its_key),
+        full(&OFFICE).both(a_desk_phones_forward_leaves_the_call_to_the_mobile_alone),
         full(&OFFICE).both(a_mobile_that_answers_late_may_accept_after_the_ring_timeout),
         full(&OFFICE).both(a_call_on_the_mobile_is_its_users_for_lamps_queues_and_pull),
     ]
@@ -167,4 +168,31 @@ fn a_call_on_the_mobile_is_its_users_for_lamps_queues_and_pull(t: &Roles<'_>) ->
     pulled.hang_up()?;
     call.wait_hang_up(DEADLINE)?;
     lamp.wait_for(IDLE, DEADLINE).map(drop)
+}
+
+fn a_desk_phones_forward_leaves_the_call_to_the_mobile_alone(t: &Roles<'_>) -> Result<()> {
+    let ((ann, mut bob, line), cat) = (with_mobile(t)?, ringing_user(t, "cat", t.far)?);
+    for (round, (host, is_accepted)) in (1..).zip([(t.third, true), (t.near, true), (t.near, false)]) {
+        t.register(&mut bob, host)?;
+        let mut call = ann.call(&bob.number)?;
+        let (desk, mobile) = (bob.incoming()?, line.phone.incoming(DEADLINE)?);
+        mobile.rtp().wait_prompt(OPTIONS, DEADLINE)?;
+        let diversion = format!("<sip:{}@{}>;reason=no-answer", bob.number, host.ip);
+        desk.forward(&format!("sip:{}@{}", cat.number, host.ip), &diversion)?;
+        let target = cat.incoming()?;
+        let (winner, phone, loser) = if is_accepted {
+            mobile.rtp().press("1")?;
+            (&mobile, &line.phone, &target)
+        } else {
+            target.answer()?;
+            (&target, &cat.phone, &mobile)
+        };
+        call.wait_answer(DEADLINE)?;
+        hear_each_other((&ann.phone, call.rtp()), (phone, winner.rtp()))?;
+        loser.wait_end(DEADLINE)?;
+        ensure!(line.phone.invites() == round, "the mobile was called again");
+        call.hang_up()?;
+        winner.wait_hang_up(DEADLINE)?;
+    }
+    Ok(())
 }
