@@ -1,8 +1,9 @@
 //! Gives a member one call at a time and one wrap-up, across all queues and their owners.
 //!
 //! An owner claims the member at the arbiter before it rings. The arbiter follows that call in presence, and releases the
-//! claim when the call and its wrap-up are over, so an owner that dies leaves no claim behind. Presence may never
-//! show a call that ends early, so the owner reports that.
+//! claim when the call and its wrap-up are over, so an owner that dies leaves no claim behind. Presence does not
+//! show a call that ends early, or that a phone forwards. So until a phone of the member answers, the owner renews the
+//! claim, and reports the end of the call.
 
 use crate::runtime::peers::{PeerRequest, Senders};
 use std::{
@@ -16,28 +17,32 @@ use fed_core::{
     ids::{DeviceId, UserId},
     kinds::Queue,
     map::MapView,
-    presence::CallState,
+    presence::{Call, CallState},
     services::{Service, change, logged_in},
 };
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::{
-    sync::mpsc::UnboundedReceiver,
     task::AbortHandle,
-    time::{Instant, sleep, timeout},
+    time::{Instant, sleep},
 };
 
-use super::{QUEUED, queue_or_default};
+use super::{QUEUED, order, queue_or_default};
 use crate::{
-    ami::Packet,
     call::{Context, Result, Step},
+    live::State,
     runtime::Services,
 };
 
 const SERVICE: PeerRequest<Offer, bool> = PeerRequest::new("queue-claim", Senders::Members);
 const WITHDRAW: PeerRequest<UserId, ()> = PeerRequest::new("queue-withdraw", Senders::Members);
-/// How long a claim waits for the phone to ring.
-const UNTIL_RINGING: Duration = Duration::from_secs(2);
+/// The member, and whether the call has been answered elsewhere than on the member's phones.
+const RENEW: PeerRequest<(UserId, bool), ()> = PeerRequest::new("queue-renew", Senders::Members);
+/// How long a claim lasts without a renewal or a call in presence.
+const LEASE: Duration = Duration::from_secs(2);
+const RENEW_EVERY: Duration = Duration::from_millis(700);
+/// How much later than the answer presence may show it.
+const PRESENCE_LAG: Duration = Duration::from_secs(1);
 /// The queue's timer starts a little before the claim.
 const SHORT_OF_TIMEOUT: Duration = Duration::from_millis(750);
 const POLL: Duration = Duration::from_millis(100);
@@ -47,22 +52,52 @@ const LAG: Duration = Duration::from_millis(300);
 const LONGEST_WRAP_UP_S: u64 = 3_600;
 
 #[derive(Default)]
-struct Claims(Mutex<HashMap<UserId, (Stage, AbortHandle)>>);
+struct Claims(Mutex<HashMap<UserId, (Claim, AbortHandle)>>);
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Stage {
-    Offered,
-    /// The next offer replaces it. It stays until then, in case the report was about an earlier one.
-    Withdrawn,
-    Rung,
+struct Claim {
+    expires: Instant,
+    has_rung: bool,
+    /// The next offer replaces one that has not rung. It stays until then, in case the report was about an earlier one.
+    is_withdrawn: bool,
+    is_answered_elsewhere: bool,
 }
 
 impl Claims {
-    fn advance(&self, user: &UserId, to: Stage) {
-        if let Some((stage, _)) = self.0.lock().get_mut(user).filter(|(stage, _)| *stage != Stage::Rung) {
-            *stage = to;
-        }
+    fn update<T>(&self, user: &UserId, change: impl FnOnce(&mut Claim) -> T) -> Option<T> {
+        self.0.lock().get_mut(user).map(|(claim, _)| change(claim))
     }
+
+    fn withdraw(&self, user: &UserId) {
+        self.update(user, |claim| claim.is_withdrawn = true);
+    }
+
+    fn renew(&self, user: &UserId, is_answered_elsewhere: bool) {
+        self.update(user, |claim| {
+            *claim = Claim {
+                expires: Instant::now() + LEASE,
+                has_rung: true,
+                is_withdrawn: false,
+                is_answered_elsewhere,
+            };
+        });
+    }
+}
+
+impl Claim {
+    /// Takes the member's calls in presence, and returns whether the claimed call continues.
+    fn continues(&mut self, calls: &[Call]) -> bool {
+        self.has_rung |= !calls.is_empty();
+        if is_talking(calls) && !self.is_answered_elsewhere || self.has_rung && self.is_withdrawn {
+            self.expires = Instant::now();
+        }
+        !calls.is_empty() || Instant::now() < self.expires
+    }
+}
+
+fn is_talking(calls: &[Call]) -> bool {
+    calls
+        .iter()
+        .any(|call| matches!(call.state, CallState::Up | CallState::Held))
 }
 
 /// The calls that each member has missed since the last answer.
@@ -85,7 +120,12 @@ pub(super) fn serve(services: &Arc<Services>) {
     });
     let claims = services.state::<Claims>();
     services.peers.handle(WITHDRAW, move |_, user| {
-        claims.advance(&user, Stage::Withdrawn);
+        claims.withdraw(&user);
+        ready(Ok(()))
+    });
+    let claims = services.state::<Claims>();
+    services.peers.handle(RENEW, move |_, (user, is_answered_elsewhere)| {
+        claims.renew(&user, is_answered_elsewhere);
         ready(Ok(()))
     });
 }
@@ -93,32 +133,53 @@ pub(super) fn serve(services: &Arc<Services>) {
 pub(super) async fn offer(cx: &mut Context<'_>) -> Result<Step> {
     let [wrap_up, queued] = cx.read(["FED_WRAP_UP", QUEUED]).await?;
     let id = queued.split('~').next().unwrap_or_default();
-    let pausing = (queue_or_default(cx, id)?.auto_pause > 0).then(|| id.to_owned());
+    let queue = queue_or_default(cx, id)?;
+    // With the strategy `all`, Asterisk lets only the first caller try. Without AMI, no caller is held back.
+    if queue.strategy != "all" && !order::is_next(cx.services, id, cx.channel_name()).await.unwrap_or(true) {
+        return Ok(Step::Goto("busy".to_owned()));
+    }
+    let pausing = (queue.auto_pause > 0).then(|| id.to_owned());
     let request = Offer(
         cx.user.clone().ok_or("no member")?,
         wrap_up.parse().unwrap_or(0),
         pausing,
     );
     let alone = || claim(cx.services, request.clone());
-    let hangups = cx.services.ami().map(|ami| ami.events(&["Hangup"]));
     if !cx.services.arbitrate(SERVICE, &request, alone).await {
         return Ok(Step::Goto("busy".to_owned()));
     }
-    if let Some(hangups) = hangups {
-        let (services, channel) = (Arc::clone(cx.services), cx.channel_name().to_owned());
-        tokio::spawn(timeout(UNTIL_RINGING, withdraw(services, hangups, channel, request.0)));
+    if cx.services.knows_calls() {
+        tokio::spawn(report(Arc::clone(cx.services), cx.channel_name().to_owned(), request.0));
     }
     Ok(Step::Goto("ring".to_owned()))
 }
 
-/// Reports the end of the channel that calls a member.
-async fn withdraw(services: Arc<Services>, mut hangups: UnboundedReceiver<Packet>, channel: String, user: UserId) {
-    while let Some(hangup) = hangups.recv().await {
-        if hangup.get("Channel") == channel {
-            let alone = || services.state::<Claims>().advance(&user, Stage::Withdrawn);
-            return services.arbitrate(WITHDRAW, &user, alone).await;
+/// Renews the claim for the channel that calls a member, and reports its end. Once the member's own phone has answered,
+/// presence decides instead: the channel outlasts a transfer.
+async fn report(services: Arc<Services>, channel: String, user: UserId) {
+    let claims = services.state::<Claims>();
+    let renew = async |is_answered| {
+        let alone = || claims.renew(&user, is_answered);
+        services.arbitrate(RENEW, &(user.clone(), is_answered), alone).await;
+    };
+    let (mut renewed, mut answered) = (Instant::now(), None);
+    services.catch_up_with(&channel).await;
+    while let Some(state) = services.calls(|model| model.channel(&channel).map(|channel| channel.state)) {
+        let since_answer = (state == State::Up).then(|| answered.get_or_insert_with(Instant::now).elapsed());
+        let is_elsewhere = since_answer.is_some_and(|since| since >= PRESENCE_LAG);
+        if since_answer.is_some() && !is_elsewhere && is_talking(&services.calls_of_user(&user)) {
+            return;
         }
+        if renewed.elapsed() >= RENEW_EVERY {
+            renewed = Instant::now();
+            renew(is_elsewhere).await;
+        }
+        sleep(POLL / 2).await;
     }
+    if answered.is_some() {
+        renew(true).await;
+    }
+    services.arbitrate(WITHDRAW, &user, || claims.withdraw(&user)).await;
 }
 
 /// An owner offers a call as soon as it sees the member free. A refusal would skip the member for a whole ring timeout.
@@ -142,12 +203,18 @@ fn claim(services: &Arc<Services>, offer: Offer) -> bool {
     }
     let mut claims = claims.0.lock();
     match claims.get(&user) {
-        Some((Stage::Withdrawn, task)) => task.abort(),
+        Some((claim, task)) if claim.is_withdrawn && !claim.has_rung => task.abort(),
         Some(_) => return false,
         None => {}
     }
     let task = tokio::spawn(hold(Arc::downgrade(services), devices, offer));
-    claims.insert(user, (Stage::Offered, task.abort_handle()));
+    let claim = Claim {
+        expires: Instant::now() + LEASE,
+        has_rung: false,
+        is_withdrawn: false,
+        is_answered_elsewhere: false,
+    };
+    claims.insert(user, (claim, task.abort_handle()));
     true
 }
 
@@ -231,16 +298,14 @@ fn is_last_member(view: &MapView<'_>, user: &UserId) -> Result<bool> {
 
 /// Waits until the call that was offered has ended. `None` if the node stops.
 async fn is_answered(services: &Weak<Services>, user: &UserId, devices: &[DeviceId]) -> Option<bool> {
-    let (mut waits_until, mut is_answered) = (Instant::now() + UNTIL_RINGING, false);
+    let mut is_answered = false;
     loop {
         let calls = services.upgrade()?.presence.table.lock().calls(devices);
-        if !calls.is_empty() {
-            services.upgrade()?.state::<Claims>().advance(user, Stage::Rung);
-            waits_until = Instant::now();
-            is_answered |= calls
-                .iter()
-                .any(|call| matches!(call.state, CallState::Up | CallState::Held));
-        } else if Instant::now() >= waits_until {
+        let continues = services.upgrade()?.state::<Claims>().update(user, |claim| {
+            is_answered |= claim.is_answered_elsewhere || is_talking(&calls);
+            claim.continues(&calls)
+        })?;
+        if !continues {
             return Some(is_answered);
         }
         sleep(POLL).await;
@@ -260,17 +325,37 @@ mod tests {
         let (claims, offer) = (office.services.state::<Claims>(), Offer(bob.clone(), 0, None));
         let is_granted = || claim(&office.services, offer.clone());
         assert!(is_granted() && !is_granted());
-        claims.advance(&bob, Stage::Withdrawn);
+        claims.withdraw(&bob);
         assert!(is_granted() && !is_granted());
-        claims.advance(&bob, Stage::Rung);
-        claims.advance(&bob, Stage::Withdrawn);
+        claims.renew(&bob, false);
+        claims.withdraw(&bob);
         assert!(!is_granted());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_call_that_presence_does_not_show_keeps_its_claim_until_its_wrap_up_or_its_owner_ends() {
+        let (office, bob) = (Office::new(), UserId::new("bob").expect("an id"));
+        let (claims, offer) = (office.services.state::<Claims>(), Offer(bob.clone(), 9, None));
+        let is_granted_after = async |wait| {
+            sleep(wait).await;
+            claim(&office.services, offer.clone())
+        };
+        assert!(is_granted_after(POLL).await);
+        for is_answered in [false, false, false, true, true] {
+            assert!(!is_granted_after(RENEW_EVERY).await);
+            claims.renew(&bob, is_answered);
+        }
+        claims.withdraw(&bob);
+        assert!(!is_granted_after(Duration::from_secs(8)).await);
+        assert!(is_granted_after(Duration::from_secs(1) + LAG).await);
+        claims.renew(&bob, false);
+        assert!(is_granted_after(LEASE + LAG).await);
     }
 
     #[tokio::test(start_paused = true)]
     async fn an_offer_just_before_the_release_of_a_claim_is_granted() {
         let (office, offer) = (Office::new(), Offer(UserId::new("bob").expect("an id"), 0, None));
-        let release = Instant::now() + UNTIL_RINGING;
+        let release = Instant::now() + LEASE;
         assert!(claim_once_free(&office.services, offer.clone()).await);
         assert!(!claim_once_free(&office.services, offer.clone()).await);
         tokio::time::sleep_until(release - POLL).await;

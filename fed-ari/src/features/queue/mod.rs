@@ -3,6 +3,7 @@
 mod agents;
 mod file;
 mod log;
+mod order;
 
 use std::collections::BTreeSet;
 
