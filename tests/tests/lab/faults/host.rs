@@ -119,9 +119,11 @@ pub(crate) fn stays_dead(lab: &mut Lab, dead: usize) -> Result<()> {
             homeless.id(),
             took.as_secs_f64() * 1e3
         );
-        for dialled in [&number, homeless.id(), &format!("7{}", homeless.id())] {
+        for dialled in [&number, homeless.id()] {
             refused(lab, &phones[from], from, dialled, 480)?;
         }
+        // As from a plain Asterisk, whose `Dial` finds no contact.
+        refused(lab, &phones[from], from, &format!("7{}", homeless.id()), 404)?;
     }
 
     let ok = homeless.register(lab.hosts[second].sip())?.ok;
