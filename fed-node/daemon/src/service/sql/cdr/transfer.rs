@@ -207,9 +207,16 @@ fn insert(db: &Connection, batch: &Batch) -> StoreResult<()> {
         if !known.contains(table) {
             return Err(format!("its version has no table {table:.60}").into());
         }
-        let marks = vec!["?"; columns.len()].join(", ");
+        // This node will not see the end of a call that is in progress at the sender.
+        let marks = Vec::from_iter(
+            columns
+                .iter()
+                .map(|name| if name == "is_open" { "? AND 0" } else { "?" }),
+        )
+        .join(", ");
+        // A wait in a queue is sent again once its call has ended.
         let mut insert = db.prepare(&format!(
-            "INSERT INTO {} ({}) VALUES ({marks})",
+            "INSERT OR REPLACE INTO {} ({}) VALUES ({marks})",
             identifier(table),
             list(columns)
         ))?;
@@ -311,6 +318,30 @@ mod tests {
             assert_eq!(names(&to.0, CONTENT, []).unwrap(), before, "seed {seed}");
             assert_eq!(from.marks().unwrap(), []);
         }
+    }
+
+    #[test]
+    fn a_call_that_is_in_progress_at_the_sender_neither_stays_so_nor_blocks_the_next_batch() {
+        let folder = tempfile::tempdir().unwrap();
+        let (mut from, mut to) = (store(&folder, "a.db", 0), store(&folder, "b.db", 0));
+        for talk in ["NULL", "60"] {
+            let rows = format!(
+                "INSERT INTO queue_calls (started, call_id, channel_id, queue, outcome, talk) \
+                 VALUES (1, 'c', '1.1', 'q', 'answered', {talk});
+                 INSERT INTO cdr_accounts (started, call_id, is_open, is_whole, part) VALUES (1, 'c', 1, 0, '{{}}')"
+            );
+            from.0.execute_batch(&rows).unwrap();
+            let marks = from.marks().unwrap();
+            from.begin(&marks, NodeId(2)).unwrap();
+            assert_eq!(
+                to.receive(&from.noted().unwrap().unwrap().1, || Ok(())).unwrap(),
+                Ok(())
+            );
+            from.end(true).unwrap();
+        }
+        let stored =
+            "SELECT concat_ws(' ', group_concat(talk), (SELECT max(is_open) FROM cdr_accounts)) FROM queue_calls";
+        assert_eq!(names(&to.0, stored, []).unwrap(), ["60 0"]);
     }
 
     #[test]

@@ -135,7 +135,7 @@ async function switches(id) {
     ? { rows: [await findObject("schedule", id)], total: 1 }
     : await search("schedule", { limit: MOST_SWITCHES, sort: "switch", descending: true });
   const cells = rows
-    .filter((row) => row !== undefined)
+    .flatMap((row) => row ?? [])
     .map(async ({ id, body }) => [
       named("schedule", id),
       (await loadFlow("schedule", id)).is_open ? badge("Open", "good") : badge("Closed", "warn"),
