@@ -29,7 +29,7 @@ pub(super) const FEATURE: Feature = Feature::new(&[CALLS, DIALER])
         route(Verb::Post, "/v1/calls", "PlaceCall"),
         route(Verb::Post, "/v1/hangup", "Hangup"),
     ])
-    .serving_peers(|services| serve(services));
+    .serving_peers(serve);
 
 api! {
     CALLS = calls_server::{Calls, CallsServer} {}

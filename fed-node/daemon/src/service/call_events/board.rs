@@ -146,7 +146,8 @@ impl Board {
         }
         let (id, held) = (fact.call.clone(), self.early.get(&fact.call));
         let is_behind = held.is_some_and(|(_, facts)| facts.iter().any(|(of, ..)| *of == node));
-        if !is_behind && !(self.has_overtaken(node, &fact) && self.early.len() < MOST_ITEMS) {
+        let is_early = is_behind || self.has_overtaken(node, &fact) && self.early.len() < MOST_ITEMS;
+        if !is_early {
             self.publish((node, number, fact));
             return self.release(&id);
         }
