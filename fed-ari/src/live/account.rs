@@ -343,7 +343,8 @@ impl Account {
         let left = legs.last().and_then(|last| last.left_ms);
         let own = legs.iter().filter(|leg| !leg.channel.is_empty());
         let stayer = own.max_by_key(|leg| leg.left_ms).copied();
-        legs.extend(stayer.filter(|stayer| left.is_some() && stayer.left_ms > left));
+        let has_stayed = |leg: &&Leg| left.is_some_and(|left| leg.left_ms > Some(left.saturating_add(AT_ONCE_MS)));
+        legs.extend(stayer.filter(|_| !has_transferred).filter(has_stayed));
         legs
     }
 

@@ -165,3 +165,20 @@ fn a_record_dates_an_answer_that_the_node_has_missed() {
     });
     assert_eq!(speakers(&account), [("bob", Some(2_000))]);
 }
+
+#[test]
+fn the_colleague_to_whom_a_caller_hands_the_callee_spoke_last_whoever_hangs_up() {
+    let start = [
+        "1 1 started ann",
+        "2 2 answered line",
+        "1 3 transferred ann",
+        "3 4 answered bob",
+    ];
+    for end in [
+        ["3 6 hung_up bob 16", "2 9 released line 16"],
+        ["2 6 hung_up line 16", "3 7 released bob 16"],
+    ] {
+        let account = account(start.into_iter().chain(end));
+        assert_eq!(speakers(&account), [("", Some(2_000)), ("bob", Some(4_000))]);
+    }
+}
