@@ -135,6 +135,7 @@ impl Model {
             let Some(channel) = self.insert(name, snapshot, &id, identify) else {
                 continue;
             };
+            channel.was_found_up = listed.is_up();
             (channel.is_holding, channel.is_waiting) = (is_holding, listed.queue.is_some());
             channel
                 .party

@@ -217,11 +217,10 @@ impl Model {
                 continue;
             };
             channel.is_newcomer = channel.is_caller || channel.state == State::Up;
-            if let Some(wait) = channel.wait.clone() {
-                self.tell(&name, Kind::Queued, &wait.queue, None);
-                if wait.outcome.is_some() {
-                    self.tell(&name, Kind::Dequeued, "answered", None);
-                }
+            match channel.wait.clone() {
+                Some(wait) if wait.outcome.is_some() => self.restate_wait(&name, &wait.queue, true),
+                Some(wait) => self.tell(&name, Kind::Queued, &wait.queue, None),
+                None => {}
             }
         }
     }
@@ -352,7 +351,7 @@ impl Model {
     /// States a fact about a channel's call.
     pub(super) fn tell(&mut self, name: &str, kind: Kind, detail: &str, outcome: Option<Outcome>) {
         let Some(channel) = self.channels.get(name) else { return };
-        let answered_ms = channel.answered_ms.filter(|_| is_departure(kind));
+        let answered_ms = (channel.answered_ms).filter(|_| is_departure(kind) && !channel.was_found_up);
         self.record(Fact {
             party: channel.party.clone().map(|party| (name.to_owned(), party)),
             seconds: answered_ms.map(|answered| self.now_ms.saturating_sub(answered) / 1_000),

@@ -64,6 +64,8 @@ pub(crate) struct Channel {
     /// Its party has come from a joined call, and has not talked in this one.
     pub(super) is_newcomer: bool,
     pub(super) is_reconnecting: bool,
+    /// It was answered before this node knew it, at an unknown time.
+    pub(super) was_found_up: bool,
     /// Whether a fact has said that this caller was answered.
     pub(super) is_served: bool,
     pub(super) dials_mobile: bool,

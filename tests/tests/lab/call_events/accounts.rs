@@ -220,6 +220,8 @@ fn a_customer_who_is_handed_to_a_queue_is_its_caller(t: &Roles<'_>) -> Result<()
         let ringing = agent.incoming()?;
         watch.until("joined")?;
         ringing.answer()?;
+        let answered = watch.until("answered")?.pop().unwrap_or_default();
+        ensure!(answered["queued"] == false, "{answered:#}");
         hear_each_other((&line.phone, call.rtp()), (&agent.phone, ringing.rtp()))?;
         speak(&call)?;
         call.hang_up()?;

@@ -299,3 +299,15 @@ fn a_node_that_cannot_resume_does_not_hide_the_missed_calls_of_the_others() {
     });
     assert_eq!(lines(&events), ["1-a started ann [ann]", "1-a answered cat [ann,cat]"]);
 }
+
+#[test]
+fn a_members_answer_ends_the_wait_in_its_own_event_and_the_callers_does_not() {
+    let facts = [
+        "1 1-a started ann",
+        "2 1-a queued - q",
+        "1 1-a answered ann",
+        "3 1-a answered bob",
+    ];
+    let events = feed(&mut board(), &facts);
+    assert!(events.iter().map(|of| of.event.queued).eq([false, true, true, false]));
+}

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use fed_ari::services::{Account, Fact, FactKind as Kind};
+use fed_ari::services::{Account, Fact, FactKind as Kind, Leg};
 use fed_core::ids::NodeId;
 use fed_proto::client as pb;
 
@@ -93,7 +93,7 @@ impl Call {
             Kind::Queued => {
                 self.is_queued = true;
                 self.tag(Tag::Queue(detail));
-                return Some(("queued", party, none));
+                return (!fact.is_restated).then_some(("queued", party, none));
             }
             Kind::Dequeued | Kind::Abandoned => {
                 let has_left = std::mem::take(&mut self.is_queued) && !["", "answered"].contains(&detail.as_str());
@@ -107,6 +107,9 @@ impl Call {
         };
         let mut party = party.filter(|_| self.parties.len() < MOST_ITEMS)?;
         state.clone_into(&mut party.state);
+        // The queue's owner says so too, but later.
+        let is_caller = |leg: &Leg| (&leg.node, &leg.channel) == (&party.node, &party.channel);
+        self.is_queued &= kind != "answered" || self.account.caller().is_some_and(is_caller);
         let is_same = |other: &pb::CallParty| (&other.node, &other.channel) == (&party.node, &party.channel);
         match (self.parties.iter().position(is_same), state.is_empty()) {
             (Some(at), true) => drop(self.parties.remove(at)),
