@@ -97,6 +97,10 @@ pub(super) fn apply(
         endpoint
             .fields
             .extend([("@fed_context", own), ("@fed_emergency", regex)]);
+        // chan_pjsip takes this server's pickup code before the dialplan could send it home.
+        endpoint
+            .fields
+            .push(("set_var", "FEATURE(pickupexten)=fed-none".into()));
         set(endpoint, "context", GUEST_CONTEXT);
         set(endpoint, "subscribe_context", HINTS_CONTEXT);
     }

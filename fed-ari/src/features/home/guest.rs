@@ -20,6 +20,7 @@ use crate::{
     ami::text::endpoint,
     call::{Context, Ending, Result, Source, Step, Then},
     client::ObjectType,
+    live::Note,
     names::GUEST_CONTEXT,
     render::local_emergency,
 };
@@ -196,6 +197,14 @@ pub(super) async fn arrive(cx: &mut Context<'_>) -> Result<Step> {
                 cx.set("CALLERID(pres)", privacy).await?;
             }
             cx.set(Source::GUEST, device.as_str()).await?;
+            // As for a phone at home, the pickup code precedes the dialplan.
+            if cx.read(["FEATURE(pickupexten)"]).await? == [number.as_str()] {
+                cx.note(Note::EntersDialplan(
+                    format!("{number} is the pickup code"),
+                    Some(device),
+                ));
+                return Ok(Step::Execute("Pickup()".to_owned(), Then::end(Ending::BARRED)));
+            }
             let (edition, place) = (
                 cx.services.state::<Latest>().0.borrow().freepbx,
                 format!("{own},{number}"),

@@ -174,6 +174,7 @@ impl Pbx {
                 "[{number}]\ntype=endpoint\n{own}\naors={number}\nauth={number}-auth\nallow=ulaw,alaw\n\
                  callerid=Site {site} {number} <{number}>\nmailboxes={number}@default\nmedia_encryption={encryption}\n\
                  mwi_subscribe_replaces_unsolicited=yes\ndirect_media=no\nrtp_symmetric=yes\nrewrite_contact=yes\n\
+                 call_group=1\npickup_group=1\n\
                  [{number}-auth]\ntype=auth\nusername={number}\npassword={password}\n\
                  [{number}]\ntype=aor\nmax_contacts=1\nremove_existing={replaces}\nmailboxes={number}@default\n\
                  qualify_frequency={}",

@@ -55,6 +55,7 @@ pub(crate) fn cases() -> Vec<Case> {
             .once(visitors::a_visitor_holds_and_transfers_and_is_free_again)
             .owning("musiconhold"),
         full(&HOMES).once(visitors::a_visitor_parks_a_call_at_home_and_is_free_again),
+        gate(&HOMES).once(visitors::a_visitors_pickup_code_takes_a_call_of_its_group_at_home),
         gate(&HOMES).once(visitors::a_visitor_uses_srtp_or_is_behind_nat),
         full(&HOMES)
             .once(visitors::a_visitor_crosses_encrypted_trunks)

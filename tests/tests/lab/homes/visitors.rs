@@ -7,7 +7,7 @@ use fed_tests::phone::{Behaviour, Leg};
 
 use super::site::{Site, has_stand_in, reaches, run, visit};
 use crate::calls::audio::{MUSIC, install_music};
-use crate::support::carrier::contains;
+use crate::support::carrier::{contains, refused};
 use crate::support::office::shows;
 use crate::support::parties::{hear_each_other, speak};
 use crate::support::{DEADLINE, no_channels};
@@ -94,6 +94,33 @@ pub(super) fn a_visitor_parks_a_call_at_home_and_is_free_again(lab: &mut Lab) ->
             fetched.wait_hang_up(DEADLINE)?;
             no_channels(&Vec::from_iter(&lab.hosts))?;
         }
+    }
+    Ok(())
+}
+
+pub(super) fn a_visitors_pickup_code_takes_a_call_of_its_group_at_home(lab: &mut Lab) -> Result<()> {
+    let mut sites = Site::both(lab)?;
+    for home in 0..2 {
+        visit(lab, &mut sites[home].first, 1 - home)?;
+        let (site, visited) = (&sites[home], &sites[1 - home]);
+        let (visitor, colleague, customer) = (&site.first, &site.second, &site.carrier);
+        let lamp = colleague.subscribe("dialog", &visitor.id)?;
+        // The visited site has a group with the same number.
+        visited.second.phone.behave(Behaviour::Ring);
+        let (mut call, _ringing) = (colleague.call(&visited.second.id)?, visited.second.incoming()?);
+        refused(visitor.call("*8")?, 403)?;
+        call.cancel()?;
+        no_channels(&Vec::from_iter(&lab.hosts))?;
+
+        colleague.phone.behave(Behaviour::Ring);
+        let (mut call, _ringing) = (site.through_menu(&colleague.id)?, colleague.incoming()?);
+        let mut taken = visitor.connect("*8").context("the pickup")?;
+        hear_each_other((&customer.phone, call.rtp()), (&visitor.phone, taken.rtp()))?;
+        lamp.wait_for("confirmed", DEADLINE)?;
+        call.hang_up()?;
+        taken.wait_hang_up(DEADLINE)?;
+        lamp.wait_for("terminated", DEADLINE)?;
+        no_channels(&Vec::from_iter(&lab.hosts))?;
     }
     Ok(())
 }
