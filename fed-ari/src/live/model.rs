@@ -25,6 +25,8 @@ const MOST_CHANNELS: usize = 50_000;
 /// A handler's note can overtake the events of its channel, and waits for them.
 const MOST_EARLY_NOTES: usize = 1_024;
 const EARLY_NOTE_MS: u64 = 5_000;
+/// A channel can end while its handler still runs.
+const MOST_ENDED: usize = 1_024;
 const LONGEST_DETAIL: usize = 1_000;
 
 /// Q.850 causes.
@@ -60,6 +62,8 @@ pub(crate) struct Model {
     /// The channels that differed in the last audit, and have had no event since.
     pub(super) suspects: BTreeSet<String>,
     pub(super) early_notes: VecDeque<(u64, String, Note)>,
+    /// The names of the channels that have ended last.
+    ended: VecDeque<String>,
     pub(super) changes: Vec<Change>,
 }
 
@@ -90,9 +94,12 @@ impl Model {
         self.channels.get(name)
     }
 
-    /// False for an unknown channel, and for a leg whose call id has not arrived.
-    pub(crate) fn has_call_of(&self, name: &str) -> bool {
-        self.channels.get(name).is_some_and(|channel| !channel.awaits_id)
+    /// Whether a channel is in its call or has just ended. False for a leg whose call id has not arrived.
+    pub(crate) fn has_seen(&self, name: &str) -> bool {
+        match self.channels.get(name) {
+            Some(channel) => !channel.awaits_id,
+            None => self.ended.iter().any(|ended| ended == name),
+        }
     }
 
     pub(crate) fn channels(&self) -> impl Iterator<Item = (&String, &Channel)> {
@@ -435,6 +442,8 @@ impl Model {
         let Some(channel) = self.channels.remove(name) else {
             return;
         };
+        self.ended.truncate(MOST_ENDED - 1);
+        self.ended.push_front(name.to_owned());
         self.legs.remove(name, channel.leg.as_ref());
         let is_routed = self.calls.get(&channel.call).is_some_and(|call| call.is_routed);
         self.remove_from_call(name, &channel);

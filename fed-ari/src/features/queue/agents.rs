@@ -333,6 +333,17 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn an_offer_that_has_ended_before_its_claim_is_withdrawn_at_once() {
+        let (office, bob) = (Office::new(), UserId::new("bob").expect("an id"));
+        let (channel, offer) = ("Local/bob@fed-agent-01;2", Offer(bob.clone(), 0, None));
+        office.event("Newchannel", channel, "Ring", "");
+        office.event("Hangup", channel, "Ring", "Cause: 26|");
+        assert!(claim(&office.services, offer.clone()));
+        tokio::spawn(report(Arc::clone(&office.services), channel.to_owned(), bob));
+        assert!(claim_once_free(&office.services, offer).await);
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_call_that_presence_does_not_show_keeps_its_claim_until_its_wrap_up_or_its_owner_ends() {
         let (office, bob) = (Office::new(), UserId::new("bob").expect("an id"));
         let (claims, offer) = (office.services.state::<Claims>(), Offer(bob.clone(), 9, None));

@@ -100,13 +100,13 @@ impl Services {
         self.calls.source.borrow().is_some()
     }
 
-    /// Waits until the model has put a new channel into its call, and so has all earlier events too. The channel's AGI
-    /// request can overtake them.
+    /// Waits until the model has put a new channel into its call or ended it, and so has all earlier events too. The
+    /// channel's AGI request can overtake them.
     pub(crate) async fn catch_up_with(&self, channel: &str) {
         let caught_up = async {
             loop {
                 let updated = self.calls.updated.notified();
-                if self.calls(|model| model.has_call_of(channel)) {
+                if self.calls(|model| model.has_seen(channel)) {
                     return;
                 }
                 updated.await;
