@@ -15,6 +15,7 @@ use fed_tests::sampler::metric;
 use serde_json::Value;
 
 use crate::runner::{Case, Slot, stress};
+use crate::support::carrier::contains;
 use crate::topologies::PAIR;
 
 /// No promise of the product: how long a busy machine may take.
@@ -83,6 +84,10 @@ fn floods(lab: &mut Lab) -> Result<()> {
     let ann = lab.registered("ann", Transport::Udp, 0)?;
     let bob = lab.registered("bob", Transport::Udp, 1)?;
     calls(lab, &ann, 0, "1002", &bob)?;
+    // The last write of a new federation's leader.
+    eventually(PATIENCE, || {
+        contains(&lab.hosts[0].node()?.run(&["audit", "list"])?, "authorities")
+    })?;
     let before = state(lab)?;
     ensure!(
         before.status.iter().all(|node| node[4] == 2),

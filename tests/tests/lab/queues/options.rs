@@ -66,6 +66,8 @@ fn callers_are_greeted_hear_their_position_and_each_leave_one_row(t: &Roles<'_>)
     );
     contains(&t.run(&format!("route {number} --explain"))?, "the key # leads to")?;
 
+    // The prompts can take less than the second that its row is to show.
+    speak(&second)?;
     second.rtp().press("1#")?;
     shows_name(&takes(&desk, &second, &bob)?, "Bob")?;
     second.hang_up()?;
