@@ -194,13 +194,13 @@ impl Board {
 
     /// Sends those events of a fact that the reader has not had.
     fn publish(&mut self, (node, number, fact): Numbered) {
-        let (id, is_end) = (self.present_id(&fact.call), fact.kind == Kind::Ended);
+        let (id, is_end, at_ms) = (self.present_id(&fact.call), fact.kind == Kind::Ended, fact.at_ms);
         let mut events = self.apply(node, fact);
         if is_end && let Some(call) = self.calls.get_mut(&id) {
             // A node that does not answer cannot keep a call alive by itself.
             let is_away = |(at, _): &(NodeId, _)| self.nodes.get(at).is_none_or(|at| at.gap.is_some());
             let is_lost = call.parts.iter().all(is_away) && !std::mem::take(&mut call.parts).is_empty();
-            events.extend(self.end(&id, node, if is_lost { "gap" } else { "" }));
+            events.extend(self.end(&id, node, if is_lost { "gap" } else { "" }, at_ms));
         }
         let pending = self.position.0.get_mut(&node).map(|place| &mut place.pending);
         let (sent, count) = (pending.and_then(|all| all.remove(&number)), events.len());
@@ -308,15 +308,15 @@ impl Board {
 
     /// Returns whether the call is over.
     fn end_if_over(&mut self, id: &str, node: NodeId, detail: &str) -> bool {
-        self.end(id, node, detail)
+        self.end(id, node, detail, self.now_ms)
             .into_iter()
             .for_each(|event| self.send(event));
         !self.calls.contains_key(id)
     }
 
-    fn end(&mut self, id: &str, node: NodeId, detail: &str) -> Option<Tagged> {
+    fn end(&mut self, id: &str, node: NodeId, detail: &str, at_ms: u64) -> Option<Tagged> {
         self.calls.get(id).filter(|call| call.parts.is_empty())?;
-        let event = self.event(("ended", None, detail.to_owned()), id, node, self.now_ms);
+        let event = self.event(("ended", None, detail.to_owned()), id, node, at_ms);
         self.forget(id);
         event
     }

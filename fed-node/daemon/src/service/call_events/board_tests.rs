@@ -9,7 +9,7 @@ use serde_json::json;
 use super::board::Board;
 use super::call::{Tag, Tagged};
 use super::position::{Place, Position};
-use super::replay::Replay;
+use super::replay::{Replay, clock_at};
 
 /// Reads `call kind [user or -] [detail]`.
 pub(super) fn fact(text: &str) -> Fact {
@@ -310,4 +310,24 @@ fn a_members_answer_ends_the_wait_in_its_own_event_and_the_callers_does_not() {
     ];
     let events = feed(&mut board(), &facts);
     assert!(events.iter().map(|of| of.event.queued).eq([false, true, true, false]));
+}
+
+#[test]
+fn a_missed_end_has_the_time_at_which_it_happened() {
+    let events = board().at(60_000, |board| {
+        for (number, text) in (0..).zip(["1-a started ann", "1-a hung_up ann", "1-a ended"]) {
+            board.receive((NodeId(1), number, fact(text)));
+        }
+    });
+    let last = &events.last().unwrap().event;
+    assert_eq!((last.kind.as_str(), last.at_unix_ms), ("ended", 1));
+}
+
+#[test]
+fn clocks_that_agree_are_read_alike_however_late_a_node_replies() {
+    for (read, exchange) in [(1_001, (1_000, 1_002)), (1_040, (1_000, 1_050))] {
+        assert_eq!(clock_at(read, exchange, 1_050), 1_050);
+    }
+    assert_eq!(clock_at(9_002, (1_000, 1_002), 1_050), 9_050);
+    assert_eq!(clock_at(500, (1_000, 1_002), 1_050), 550);
 }

@@ -20,7 +20,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::board::Board;
 use super::call::{Tag, Tagged};
 use super::position::{Place, Position};
-use super::replay::Replay;
+use super::replay::{Replay, clock_at};
 use crate::service::diagnostics::node_info::unix_ms;
 
 /// Events that wait for a subscriber. One that falls further behind gets a gap.
@@ -188,12 +188,17 @@ async fn catch_up(services: &Services, shared: &Shared, after: Resumed) -> BTree
     (position.0).retain(|node, _| names.contains_key(node) || !std::mem::replace(&mut has_former, true));
     let read = async |node: &NodeId| {
         let cursor = position.0.get(node).map(Place::first);
-        (*node, services.call_past_of(*node, cursor).await)
+        let (asked_ms, reply) = (unix_ms(), services.call_past_of(*node, cursor).await);
+        (*node, reply, (asked_ms, unix_ms()))
     };
     let (mut pasts, mut failures) = (BTreeMap::new(), Vec::new());
-    for (node, reply) in join_all(names.keys().map(read)).await {
+    let (replies, now_ms) = (join_all(names.keys().map(read)).await, unix_ms());
+    for (node, reply, exchange) in replies {
         match reply {
-            Ok(past) => drop(pasts.insert(node, past)),
+            Ok(mut past) => {
+                past.now_ms = clock_at(past.now_ms, exchange, now_ms);
+                pasts.insert(node, past);
+            }
             Err(error) => failures.push((node, reason_and_pause(&error).0)),
         }
     }

@@ -18,8 +18,15 @@ pub(super) struct Replay {
     pub(super) lost: Vec<NodeId>,
 }
 
+/// The time of a node's clock at `now_ms` of this node's. It read `node_ms` between a request and its reply.
+///
+/// A clock that may agree with this one is taken to agree, so that a slow reply does not reorder the facts.
+pub(super) fn clock_at(node_ms: u64, (asked_ms, replied_ms): (u64, u64), now_ms: u64) -> u64 {
+    node_ms.saturating_add(now_ms.saturating_sub(node_ms.max(asked_ms).min(replied_ms)))
+}
+
 impl Replay {
-    /// `pasts` are those of the nodes that have answered.
+    /// `pasts` are those of the nodes that have answered, with their clocks at one moment.
     pub(super) fn begin(board: &mut Board, position: Position, pasts: BTreeMap<NodeId, Past>) -> Self {
         let mut replay = Self::default();
         let (mut known, mut missed) = (Vec::new(), Vec::new());
