@@ -226,8 +226,12 @@ pub(super) fn shown_number(view: &MapView<'_>, destination: &str) -> Option<Stri
 }
 
 /// The option of `Dial` that keeps the name of a destination off the caller's display. `Dial` shows the extension for
-/// a leg without a caller ID of its own.
+/// a leg without a caller ID of its own. A local phone has one, which the option would replace.
 fn display_option(view: &MapView<'_>, destination: &str, decision: &Dialling) -> Option<String> {
+    let mut legs = decision.stages().iter().flat_map(Stage::legs);
+    if legs.any(|leg| matches!(leg, Leg::Registered(_))) {
+        return None;
+    }
     let of_leg = |leg: &Leg| match leg {
         Leg::Registered(device) | Leg::There { device, .. } => {
             let user = view.user_at_id(device).ok()??;
@@ -407,6 +411,7 @@ mod tests {
             (Origin::Inbound, "group:g", Some("<1002>)")),
             (Origin::Inbound, "bob", Some("<1002>)")),
             (Origin::Queue, "bob", Some("<1002>)")),
+            (Origin::Queue, "cat", None),
             (Origin::Inbound, "1002", None),
         ] {
             let routed = office
