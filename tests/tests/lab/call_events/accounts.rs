@@ -5,7 +5,7 @@ use std::fs;
 use anyhow::{Context, Result, ensure};
 use fed_tests::eventually;
 use fed_tests::lab::Lab;
-use fed_tests::phone::{Behaviour, Call, Leg};
+use fed_tests::phone::{Behaviour, Call, Leg, LegState};
 use serde_json::{Value, json};
 
 use super::{Watch, tells};
@@ -197,7 +197,13 @@ fn hand_over(reception: &User, number: &str, when: impl FnOnce(&mut Call) -> Res
     answered.hold(true)?;
     let mut consultation = reception.call(number)?;
     when(&mut consultation)?;
-    Leg::Received(answered.into()).transfer(&Leg::Placed(consultation.into()).replacing_uri()?)
+    let mut consultation = Leg::Placed(consultation.into());
+    Leg::Received(answered.into()).transfer(&consultation.replacing_uri()?)?;
+    // The server ends the replaced dialog (RFC 5589, section 7.3).
+    eventually(DEADLINE, || {
+        ensure!(consultation.poll()? == LegState::Ended, "the consultation is left");
+        Ok(())
+    })
 }
 
 fn a_customer_who_is_handed_to_a_queue_is_its_caller(t: &Roles<'_>) -> Result<()> {
