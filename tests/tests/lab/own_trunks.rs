@@ -252,11 +252,12 @@ fn a_trunk_by_user_name_works_between_named_nodes(lab: &mut Lab) -> Result<()> {
     for host in &lab.hosts {
         doctor_passes(host)?;
     }
-    // `doctor` also probes its own Asterisk, which does not know it.
     for (host, other) in both_ways(lab) {
-        let strangers = host.asterisk.log_lines(&format!("failed for '{}:", other.ip))?;
+        let rejected = |ip| host.asterisk.log_lines(&format!("<sip:fed-node@{ip}>' failed for"));
+        // `doctor` also probes its own Asterisk, which does not know it.
+        ensure!(rejected(host.ip)? > 0, "{} logs no rejected probe", host.name);
         ensure!(
-            strangers == 0,
+            rejected(other.ip)? == 0,
             "{} takes the probes of {} for a stranger's",
             host.name,
             other.name
