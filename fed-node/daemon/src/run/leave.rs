@@ -11,7 +11,7 @@ use fed_core::ids::NodeId;
 use fed_core::map::{FederationMap, MapView};
 use fed_node_base::codes::Code;
 use fed_raft::{Cluster, Consistency, MembersChange, MembersError, MembersOrder, Snapshot};
-use tokio::sync::{Mutex, watch};
+use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::security::{self, Vault};
@@ -37,8 +37,8 @@ pub(super) struct Leaver {
     pub(super) services: Arc<Services>,
     /// Held by the one attempt of this node to leave.
     pub(super) turn: Arc<Mutex<()>>,
-    /// True while this node is leaving, so that it does not write itself back into the map; false again when it was not let go.
-    pub(super) leaving: watch::Sender<bool>,
+    /// Held from before the deletion of this node's record, so that [`super::record::keep`] does not write it again.
+    pub(super) writing_record: Arc<Mutex<()>>,
     /// Cancelled last: this node has left and stops.
     pub(super) left: CancellationToken,
 }
@@ -145,17 +145,13 @@ impl Leaver {
             let kept = self.cluster.check_removal(self.cluster.id(), ANSWERING_WITHIN).await;
             kept.map_err(|error| error::not_changed(&error))?;
         }
-        self.leaving.send_replace(true);
-        let outcome = self.take_out(who, self.cluster.id(), how).await;
-        match outcome {
-            Ok(_) => {
-                handed_over.permanently();
-                self.left.cancel();
-            }
-            // Not let go: its record comes back, and with it what is registered at its Asterisk.
-            Err(_) => drop(self.leaving.send_replace(false)),
-        }
-        outcome
+        // After a failure the lock is released, and the record comes back with the registrations at this Asterisk.
+        let writing_record = self.writing_record.lock().await;
+        let revision = self.take_out(who, self.cluster.id(), how).await?;
+        std::mem::forget(writing_record);
+        handed_over.permanently();
+        self.left.cancel();
+        Ok(revision)
     }
 
     /// An edge may be running. Its token stays, and serves only to tell it that it was removed.

@@ -131,7 +131,7 @@ impl Running {
         let redirect_address = redirect.addresses().first().copied();
 
         let (stop, left) = (CancellationToken::new(), CancellationToken::new());
-        let (leaving, is_leaving) = watch::channel(false);
+        let writing_record = Arc::new(Mutex::new(()));
         let mut tasks = JoinSet::new();
         tasks.spawn(security::keep(cluster.clone(), vault.clone()));
         tasks.spawn(security::write_refusals(cluster.clone(), refused));
@@ -219,7 +219,7 @@ impl Running {
                 sounds: sounds.clone(),
                 services: services.clone(),
                 turn: Arc::default(),
-                leaving,
+                writing_record: writing_record.clone(),
                 left: left.clone(),
             }),
             backups: source.clone(),
@@ -286,7 +286,7 @@ impl Running {
         tasks.spawn(async move {
             // So that the audit log has who came.
             security::names_known(&member).await;
-            record::keep_while_staying(&*port, &wanted, &telling, is_leaving).await;
+            record::keep(&*port, wanted, telling, &writing_record).await;
         });
         if !config.backup.every.is_zero() {
             let schedule = Schedule {

@@ -9,7 +9,7 @@ use fed_core::kv::StoreError;
 use fed_core::records::{Node, NodeState};
 use fed_node_base::codes::Code;
 use fed_raft::Member;
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 
 /// What only the Asterisk can tell; `None` before it has told.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -35,26 +35,10 @@ enum Written {
     NameTaken,
 }
 
-/// Keeps the record, except while the node is leaving; a node that was not let go has its record back at once.
-pub(super) async fn keep_while_staying(
-    port: &dyn MapPort,
-    wanted: &Node,
-    told: &watch::Receiver<Told>,
-    mut leaving: watch::Receiver<bool>,
-) {
-    loop {
-        tokio::select! {
-            () = keep(port, wanted.clone(), told.clone()) => return,
-            left = leaving.wait_for(|leaving| *leaving) => if left.is_err() { return },
-        }
-        if leaving.wait_for(|leaving| !leaving).await.is_err() {
-            return;
-        }
-    }
-}
-
 /// Keeps the record as it should be until dropped: after a start, a change of configuration, an upgrade of Asterisk.
-pub(super) async fn keep(port: &dyn MapPort, wanted: Node, mut told: watch::Receiver<Told>) {
+///
+/// Each write holds `writing`. A node that leaves takes that lock first, so that no write follows the deletion.
+pub(super) async fn keep(port: &dyn MapPort, wanted: Node, mut told: watch::Receiver<Told>, writing: &Mutex<()>) {
     let here = wanted.id;
     let is_own =
         move |change: &Change| matches!(change, Change::NodePut { id } | Change::NodeDeleted { id } if *id == here);
@@ -63,7 +47,11 @@ pub(super) async fn keep(port: &dyn MapPort, wanted: Node, mut told: watch::Rece
     let mut complained = false;
     loop {
         let asterisk = told.borrow_and_update().clone();
-        match put(port, &wanted, asterisk).await {
+        let written = {
+            let _writing = writing.lock().await;
+            put(port, &wanted, asterisk).await
+        };
+        match written {
             Ok(Written::Yes) => complained = false,
             Ok(Written::NotYet) => {
                 tokio::time::sleep(PAUSE).await;
@@ -143,5 +131,33 @@ async fn put(port: &dyn MapPort, wanted: &Node, told: Told) -> Result<Written, S
             tracing::debug!(%error, "failed to write this node's record");
             Ok(Written::NotYet)
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fed_ari::port::memory::MemoryMap;
+    use fed_core::ids::NodeId;
+    use fed_node_base::identity::edge;
+    use futures::poll;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_leaving_node_writes_its_record_again_only_if_it_stays() {
+        let (map, id, writing) = (MemoryMap::new(), NodeId(9), Mutex::new(()));
+        let (port, wanted) = (map.port(id), edge::record(id, "n2".into(), "192.0.2.2:5060".into()));
+        let exists = || map.snapshot().view().node(id).unwrap().is_some();
+        let (_tell, told) = watch::channel(Told::default());
+        let mut keeper = std::pin::pin!(keep(&port, wanted, told, &writing));
+        assert!(poll!(&mut keeper).is_pending() && exists());
+
+        let leaving = writing.lock().await;
+        map.apply(Command::DeleteNode { id });
+        assert!(poll!(&mut keeper).is_pending());
+        assert!(!exists(), "the record came back");
+
+        drop(leaving);
+        assert!(poll!(&mut keeper).is_pending() && exists());
     }
 }

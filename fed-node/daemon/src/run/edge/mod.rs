@@ -24,7 +24,7 @@ use fed_raft::security::NodeName;
 use futures::FutureExt;
 use tokio::net::TcpListener;
 use tokio::signal::unix::Signal;
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -183,7 +183,7 @@ async fn start(
     tasks.spawn(agi.run(router));
     let mut wanted = edge::record(name.node, config.node.name.clone(), config.sip_advertised().to_string());
     (wanted.weight, wanted.zone) = (config.node.weight, config.node.zone.clone());
-    tasks.spawn(async move { record::keep(&*port, wanted, telling).await });
+    tasks.spawn(async move { record::keep(&*port, wanted, telling, &Mutex::new(())).await });
     answers.get_or_init(|| Answers {
         name: config.node.name.clone(),
         asterisk,
