@@ -148,6 +148,7 @@ impl Leaver {
         // After a failure the lock is released, and the record comes back with the registrations at this Asterisk.
         let writing_record = self.writing_record.lock().await;
         let revision = self.take_out(who, self.cluster.id(), how).await?;
+        // The node has left, so the lock stays held until the process ends.
         std::mem::forget(writing_record);
         handed_over.permanently();
         self.left.cancel();

@@ -147,7 +147,13 @@ mod tests {
     async fn a_leaving_node_writes_its_record_again_only_if_it_stays() {
         let (map, id, writing) = (MemoryMap::new(), NodeId(9), Mutex::new(()));
         let (port, wanted) = (map.port(id), edge::record(id, "n2".into(), "192.0.2.2:5060".into()));
-        let exists = || map.snapshot().view().node(id).unwrap().is_some();
+        let exists = || {
+            map.snapshot()
+                .view()
+                .node(id)
+                .expect("a map in memory is readable")
+                .is_some()
+        };
         let (_tell, told) = watch::channel(Told::default());
         let mut keeper = std::pin::pin!(keep(&port, wanted, told, &writing));
         assert!(poll!(&mut keeper).is_pending() && exists());
