@@ -3,7 +3,7 @@
 //!
 //! Playing a file in another format replaces a channel's translator.
 
-use std::time::Duration;
+use std::{fs::Permissions, io, os::unix::fs::PermissionsExt, path::Path, time::Duration};
 
 use tokio::time::sleep;
 
@@ -98,10 +98,35 @@ async fn silence(services: &Services) -> String {
         .as_ref()
         .map(|folder| folder.with_file_name("silence"))
     {
-        let file = path.with_extension("gsm");
-        if file.is_file() || tokio::fs::write(&file, SILENCE).await.is_ok() {
-            return path.display().to_string();
+        match provide(&path.with_extension("gsm")).await {
+            Ok(()) => return path.display().to_string(),
+            Err(error) => tracing::debug!(%error, "failed to write the silence file; playing Asterisk's own"),
         }
     }
     "silence/1".to_owned()
+}
+
+/// Asterisk reads the file through the folder's group, which the service's umask leaves without access.
+async fn provide(file: &Path) -> io::Result<()> {
+    if !file.is_file() {
+        tokio::fs::write(file, SILENCE).await?;
+    }
+    tokio::fs::set_permissions(file, Permissions::from_mode(0o640)).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn asterisks_group_can_read_the_silence_even_if_an_earlier_release_wrote_it() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let file = folder.path().join("silence.gsm");
+        for _ in ["new", "private"] {
+            provide(&file).await.expect("written");
+            assert_eq!(file.metadata().expect("a file").permissions().mode() & 0o777, 0o640);
+            assert_eq!(std::fs::read(&file).expect("readable"), SILENCE);
+            std::fs::set_permissions(&file, Permissions::from_mode(0o600)).expect("changed");
+        }
+    }
 }
