@@ -59,6 +59,11 @@ async fn relay(cx: &mut Context<'_>) -> Result<Step> {
     call(cx, Vec::new(), &free, "").await
 }
 
+/// Whether a channel plays the beep to a paged phone before it is bridged.
+pub(super) fn beeps(channel: &str) -> bool {
+    channel.starts_with("Local/") && channel.contains("@fed-paged-")
+}
+
 async fn free_phones(cx: &mut Context<'_>) -> Result<Vec<DeviceId>> {
     let [_, kind, id] = cx.arguments();
     let mut all = phones(&cx.map().view(), [&kind, &id], cx.user.as_ref())?;

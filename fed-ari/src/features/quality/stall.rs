@@ -10,6 +10,7 @@ use tokio::time::sleep;
 use crate::{
     ami::Ami,
     call::Result,
+    features::page,
     live::{Change, Model},
     runtime::Services,
 };
@@ -26,7 +27,8 @@ const SILENCE: &[u8; 33] = b"\xd8\x20\xa2\xe1\x5a\x50\x00\x49\x24\x92\x49\x24\x5
 
 pub(super) async fn follow(services: &Services) -> Result {
     let is_new_source = |change: &_| match change {
-        Change::Bridged(path) => !path.is_first,
+        // `is_first` is judged by time, which a beep is too short for.
+        Change::Bridged(path) => !path.is_first || path.channels.iter().any(|name| page::beeps(name)),
         // After a transfer, the Local channel's music and prompts take the way of the voice.
         Change::Ended(_, ended) => ended.last_peer.as_ref().is_some_and(|peer| peer.starts_with("Local/")),
         change => matches!(change, Change::MusicStopped(_)),

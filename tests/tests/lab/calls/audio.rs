@@ -16,6 +16,7 @@ pub(crate) fn cases() -> Vec<Case> {
     vec![
         at_edge().once(hold_and_resume_keep_every_voice_and_play_no_music_into_a_room),
         gate(&OFFICE).once(hold_and_resume_keep_every_voice_and_play_no_music_into_a_room),
+        gate(&OFFICE).once(a_transcoded_intercom_call_is_heard_after_the_shortest_beep),
         full(&OFFICE).once(a_direct_leg_keeps_every_voice).owning("locate"),
         full(&OFFICE).once(a_server_without_func_frame_trace_keeps_every_voice),
     ]
@@ -46,6 +47,31 @@ fn hold_and_resume_keep_every_voice_and_play_no_music_into_a_room(lab: &mut Lab)
         .collect();
     ensure!(failures.is_empty(), "{}", failures.join("\n    "));
     Ok(())
+}
+
+/// The beep passes the translator of the voice, which Debian's Asterisk 22 then stalls. Its length must not matter.
+fn a_transcoded_intercom_call_is_heard_after_the_shortest_beep(lab: &mut Lab) -> Result<()> {
+    use Codec::{Alaw, Ulaw};
+    let t = &Roles::new(lab, 0, 1);
+    let beep = t.near.asterisk.etc().with_file_name("prompts").join("beep.ulaw");
+    let original = fs::read(&beep)?;
+    fs::write(&beep, &original[..160])?;
+    let result = (|| {
+        let (ann, bob) = (t.user("ann", t.near, "")?, t.user("bob", t.near, "--codec alaw")?);
+        bob.phone.speak(&[Alaw]);
+        let mut call = ann.call(&format!("*80{}", bob.number))?;
+        // A file's frames have the sequence number 0.
+        call.rtp().step_back(call.rtp().sequence().wrapping_add(STEP));
+        call.wait_answer(DEADLINE)?;
+        let incoming = bob.incoming()?;
+        incoming.rtp().wait_converted(&ann.phone, (Ulaw, Alaw), DEADLINE)?;
+        call.rtp().wait_converted(&bob.phone, (Alaw, Ulaw), DEADLINE)?;
+        let unplayed = t.near.asterisk.log_lines("/silence (format")?;
+        ensure!(unplayed == 0, "Asterisk could not open the silence");
+        call.hang_up()
+    })();
+    fs::write(&beep, original)?;
+    result
 }
 
 /// With `locate` set to `direct`, the administrator's own `Dial` reaches another server without the trunk's endpoint.
