@@ -98,7 +98,7 @@ impl Machine for FederationMap {
     }
 
     fn newest_level(&self) -> u32 {
-        15
+        16
     }
 
     /// Up to level 4, the default of `locate` meant what is now `direct`, so that value has to be stored. A new

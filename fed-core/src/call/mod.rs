@@ -121,4 +121,9 @@ pub trait Live {
     fn local_time(&self, _zone: &str) -> Option<LocalTime> {
         None
     }
+
+    /// The node that holds a floating address, which the map learns only as its bindings follow.
+    fn holder(&self, _address: std::net::IpAddr) -> Option<NodeId> {
+        None
+    }
 }

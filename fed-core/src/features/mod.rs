@@ -9,6 +9,7 @@ pub(crate) mod codes;
 mod declaration;
 pub mod desk;
 mod echo;
+pub mod floating;
 pub(crate) mod group;
 pub mod home;
 pub(crate) mod inbound;
@@ -86,6 +87,7 @@ const ALL: &[Declaration] = &[
     texts::FEATURE,
     voicemail::MESSAGES,
     home::FEATURE,
+    floating::FEATURE,
     echo::FEATURE,
     Declaration::new(&[|| Schema::new::<crate::call::hosting::HostReturns>(AtEdges::All)]),
     #[cfg(test)]

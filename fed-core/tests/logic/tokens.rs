@@ -96,5 +96,5 @@ fn members_that_do_not_know_tokens_get_none() {
     assert_eq!(level(&Command::Batch(vec![put(token("t1"))])), 2);
     assert_eq!(level(&Command::Batch(Vec::new())), 1);
     assert_eq!(level(&Command::Each(Vec::new())), 4);
-    assert_eq!(FederationMap.newest_level(), 15, "with the answers of homes");
+    assert_eq!(FederationMap.newest_level(), 16, "with floating addresses");
 }

@@ -5,12 +5,13 @@ use crate::call::Action;
 use crate::call::actor::diverter;
 use crate::call::service::Service;
 use crate::features::class::{class_of, may_forward};
+use crate::features::floating::FloatingAddress;
 use crate::features::voicemail::{has_mailbox, with_mailbox};
 use crate::features::{blocklist, home, mobile};
-use crate::ids::{DeviceId, Number, UserId};
+use crate::ids::{DeviceId, NodeId, Number, UserId};
 use crate::kinds::UserOptions;
 use crate::kv::StoreError;
-use crate::records::{Forwards, RingStrategy, User};
+use crate::records::{Binding, Forwards, RingStrategy, User};
 use crate::route::{Cause, Place, StageCondition, Target, places_of};
 
 /// Seconds for which the alert of an emergency call, and the dispatcher's call back, ring.
@@ -249,6 +250,15 @@ impl Planner<'_> {
         })
     }
 
+    /// The node that holds the floating address of a binding, if it takes calls.
+    fn holder(&self, binding: &Binding) -> Result<Option<NodeId>, StoreError> {
+        let address = FloatingAddress::of_contact(binding.contact.as_str());
+        let Some(node) = address.and_then(|address| self.call.live?.holder(address)) else {
+            return Ok(None);
+        };
+        Ok((node == self.call.here || self.view.session_of(node)?.is_some()).then_some(node))
+    }
+
     /// Where a device can be rung, by place.
     fn targets(&mut self, device: &DeviceId) -> Result<Vec<Target>, StoreError> {
         let bindings = self.view.bindings_of(device)?;
@@ -257,8 +267,17 @@ impl Planner<'_> {
         }
         let mut live = Vec::with_capacity(bindings.len());
         let mut unconfirmed_here = false;
-        for binding in bindings {
-            if self.view.session(binding.value.session)?.is_some() {
+        for mut binding in bindings {
+            if let Some(holder) = self.holder(&binding.value)? {
+                if holder != binding.value.node {
+                    let node = self.node_name(holder)?;
+                    self.explain(format!(
+                        "device {device} is at {node}, which holds its floating address"
+                    ));
+                }
+                binding.value.node = holder;
+                live.push(binding);
+            } else if self.view.session(binding.value.session)?.is_some() {
                 live.push(binding);
             } else if binding.value.node == self.call.here {
                 unconfirmed_here = true;

@@ -9,6 +9,7 @@ use super::placement::{Candidate, Placement, Seen, place};
 use super::{Applied, Applier, Stop};
 use crate::command::{Object, Refusal, Reply};
 use crate::event::{Change, UnboundWhy};
+use crate::features::floating::FloatingAddress;
 use crate::ids::{ContactUri, DeviceId, NodeId, Revision};
 use crate::map::keys::{self, Counted};
 use crate::map::rows;
@@ -34,6 +35,8 @@ impl Applier<'_> {
         let candidates = self.candidates(&before, &binding)?;
         let seen = if basis.is_some() {
             Seen::Happening
+        } else if FloatingAddress::covers(&self.view(), &binding.contact)? {
+            Seen::Floating
         } else {
             Seen::Standing
         };

@@ -17,6 +17,8 @@ pub(super) enum Seen {
     Happening,
     /// It found the contact standing: perhaps it is older than a binding elsewhere.
     Standing,
+    /// As `Standing`, on a floating address: the same contact at another node is the same registration.
+    Floating,
 }
 
 /// What becomes of a new binding.
