@@ -11,6 +11,12 @@ pub use crate::{
         ban::Refusal,
         check::{CallCheck, CheckedCall, CheckedServer, Problem, check_trunks},
         findings::{Check, Finding, Grade, Inspection, Log},
+        floating::{
+            Candidature,
+            handover::yield_file,
+            lamps::NOTIFY_PORT,
+            rehearsal::{Moved, Rehearsal},
+        },
         home::HomeReport,
         phone::PHONE_RESYNC,
     },
@@ -25,6 +31,7 @@ pub use crate::{
             journal::Cursor,
         },
         disk::{DiskBudget, DiskUse, Space},
+        floating::interfaces,
         peers::{MAIL, PeerRequest, Senders},
     },
 };

@@ -9,7 +9,21 @@ pub fn present(text: &str) -> Option<&str> {
 
 /// The id of a call that began at `node`. The contexts `fed-leg` and `fed-trunk` compute the same text.
 pub fn call_id(node: NodeId, linked_id: &str) -> String {
-    format!("{node}-{linked_id}").replace(|c: char| !c.is_ascii_alphanumeric() && !"._-".contains(c), "")
+    let id = resumed_call(linked_id).map_or_else(|| format!("{node}-{linked_id}"), str::to_owned);
+    id.replace(|c: char| !c.is_ascii_alphanumeric() && !"._-".contains(c), "")
+}
+
+const RESUMED: &str = "fed-resumed-";
+
+/// A unique id for a channel that continues a call of a floating address's previous holder. It holds that call's id.
+pub(crate) fn resuming_id(call: &str) -> String {
+    format!("{RESUMED}{:.12}-{call}", crate::digest::random_hex())
+}
+
+/// The call that the channel with this unique id continues.
+#[doc(hidden)]
+pub fn resumed_call(unique_id: &str) -> Option<&str> {
+    Some(unique_id.strip_prefix(RESUMED)?.split_once('-')?.1)
 }
 
 /// An extension or channel name without the capability or ticket that follows a `~`.

@@ -113,6 +113,7 @@ pub(super) struct Handlers {
 impl Router {
     pub(crate) fn use_features(&self, services: &Arc<Services>, features: &'static [Feature]) {
         self.services.get_or_init(|| Arc::clone(services));
+        self.is_attached.send_replace(());
         self.handlers.features.get_or_init(|| features);
         if let Some(ari) = &services.ari {
             self.ari.get_or_init(|| ari.clone());

@@ -100,6 +100,7 @@ pub struct Router {
     pub(crate) ari: OnceLock<AriClient>,
     pub(super) classic: OnceLock<Arc<Classic>>,
     pub(crate) services: OnceLock<Arc<Services>>,
+    pub(crate) is_attached: tokio::sync::watch::Sender<()>,
 }
 
 impl Router {
@@ -143,6 +144,7 @@ impl Router {
             ari: OnceLock::new(),
             classic: OnceLock::new(),
             services: OnceLock::new(),
+            is_attached: Default::default(),
             registering: Recent::new(REGISTERING),
         }
     }
@@ -150,6 +152,18 @@ impl Router {
     /// The federation's calls and round-robin positions as this channel sees them; `""` for a dry run.
     pub fn live<'a>(&'a self, channel: &'a str) -> impl Live + 'a {
         ChannelView(self.services.get(), channel)
+    }
+
+    /// Waits for the services, which are attached after the bridge has started, or never.
+    pub(crate) async fn attached(&self) -> Arc<Services> {
+        let mut is_attached = self.is_attached.subscribe();
+        loop {
+            if let Some(services) = self.services.get() {
+                return Arc::clone(services);
+            }
+            // The sender outlives the receiver.
+            let _ = is_attached.changed().await;
+        }
     }
 
     /// See [`Services::extensions_written`].

@@ -340,6 +340,9 @@ pub(super) async fn decide(
 
 /// The dial strings of those devices that are registered at this Asterisk now.
 async fn registered(router: &Router, channel: &mut dyn Channel, devices: &[DeviceId]) -> io::Result<Contacts> {
+    if let Some(services) = router.services.get() {
+        services.inherit(devices).await;
+    }
     let (drivers, mut answer) = (router.drivers(), String::new());
     for question in questions(devices).into_iter().filter(|_| drivers.has_pjsip()) {
         answer.extend(channel.evaluate(&[question]).await?);

@@ -167,4 +167,8 @@ impl Live for ChannelView<'_> {
     fn local_time(&self, zone: &str) -> Option<LocalTime> {
         local_time(zone)
     }
+
+    fn holder(&self, address: IpAddr) -> Option<NodeId> {
+        self.0?.holders(address).first().copied()
+    }
 }

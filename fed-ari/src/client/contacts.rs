@@ -263,7 +263,7 @@ impl AriClient {
             .await
     }
 
-    async fn live_contacts_of(&self, aor: &str) -> Result<Vec<Contact>, AriError> {
+    pub(crate) async fn live_contacts_of(&self, aor: &str) -> Result<Vec<Contact>, AriError> {
         let mut uris = self.distinct_uris(aor).await?;
         let mut live = Vec::new();
         for _ in 0..READS {

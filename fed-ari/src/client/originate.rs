@@ -66,6 +66,26 @@ impl AriClient {
         self.fetch(call).await
     }
 
+    /// Dials a phone in a codec with this unique id, and continues at `context,s,1` if it answers in time.
+    pub(crate) async fn originate_resumed(
+        &self,
+        [dial, context, id, codec]: [&str; 4],
+        within: Duration,
+        variables: serde_json::Value,
+    ) -> Result<Channel, AriError> {
+        let seconds = within.as_secs().to_string();
+        let call = Call::new(Method::POST, "channels".to_owned(), "a resumed call")
+            .query("endpoint", dial)
+            .query("context", context)
+            .query("extension", "s")
+            .query("priority", "1")
+            .query("channelId", id)
+            .query("formats", codec)
+            .query("timeout", &seconds)
+            .body(serde_json::json!({ "variables": variables }));
+        self.fetch(call).await
+    }
+
     /// [`Self::originate_into`] as part of the call of the channel `originator`.
     pub(crate) async fn originate_for(
         &self,

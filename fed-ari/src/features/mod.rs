@@ -9,6 +9,7 @@ mod class;
 mod codes;
 mod desk;
 pub(crate) mod findings;
+pub(crate) mod floating;
 pub(crate) mod home;
 mod hosting;
 mod inbound;
@@ -48,6 +49,7 @@ pub(crate) static ALL: &[Feature] = &[
     codes::FEATURE,
     desk::FEATURE,
     findings::FEATURE,
+    floating::FEATURE,
     home::FEATURE,
     hosting::FEATURE,
     inbound::FEATURE,

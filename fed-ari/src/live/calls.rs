@@ -7,7 +7,7 @@ use fed_core::ids::NodeId;
 use super::{
     Change, Channel, End, Fact, Kind, Model, Outcome, Party, Path, State, channel::Attendance, event::Snapshot,
 };
-use crate::ami::text::call_id;
+use crate::ami::text::{call_id, resumed_call};
 
 /// Earlier ids of one call that are remembered.
 pub(super) const MOST_IDS: usize = 32;
@@ -52,7 +52,10 @@ impl Model {
     pub(super) fn id_for(&self, snapshot: &Snapshot, is_first: bool) -> String {
         let (id, now_s) = (call_id(self.here, &snapshot.linked), self.now_ms / 1_000);
         let is_recent = started_s(&id).is_none_or(|started| started.abs_diff(now_s) < PLAUSIBLE_S);
-        let is_own = !snapshot.id.is_empty() && snapshot.id == snapshot.linked && !self.aliases.contains_key(&id);
+        let is_own = !snapshot.id.is_empty()
+            && snapshot.id == snapshot.linked
+            && !self.aliases.contains_key(&id)
+            && resumed_call(&snapshot.id).is_none();
         match !is_first || is_own && is_recent {
             true => id,
             // The ids may be a caller's text. None of Asterisk's has this leading zero.

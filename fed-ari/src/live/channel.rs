@@ -47,7 +47,7 @@ pub(crate) struct Channel {
     pub(crate) created_ms: u64,
     pub(super) answered_ms: Option<u64>,
     pub(super) ended_ms: Option<u64>,
-    pub(super) is_incoming: bool,
+    pub(crate) is_incoming: bool,
     /// Whether another channel has dialled it.
     pub(super) is_dialled: bool,
     pub(super) was_bridged: bool,
@@ -64,6 +64,8 @@ pub(crate) struct Channel {
     /// Its party has come from a joined call, and has not talked in this one.
     pub(super) is_newcomer: bool,
     pub(super) is_reconnecting: bool,
+    /// It replaces its phone's leg to the previous holder of a floating address.
+    pub(crate) is_resumed: bool,
     /// It was answered before this node knew it, at an unknown time.
     pub(super) was_found_up: bool,
     /// Whether a fact has said that this caller was answered.

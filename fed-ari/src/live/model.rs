@@ -15,7 +15,10 @@ use super::{
     fact::printable,
     legs::{Leg, Legs},
 };
-use crate::{ami::text::endpoint, names::PREFIX};
+use crate::{
+    ami::text::{endpoint, resumed_call},
+    names::PREFIX,
+};
 
 /// The most calls that one phone has at a time.
 const PHONE_LINES: usize = 8;
@@ -344,7 +347,8 @@ impl Model {
             self.calls.get_mut(&channel.call)?.is_routed = true;
         }
         // An emergency call reaches a trunk without a handler.
-        if matches!(role, Role::Trunk(_)) && snapshot.state == State::Down {
+        let is_handled = matches!(role, Role::Trunk(_)) || resumed_call(&snapshot.id).is_some();
+        if is_handled && snapshot.state == State::Down {
             self.calls.get_mut(&channel.call)?.is_routed = true;
         }
         self.changes.push(Change::State(name.to_owned()));
@@ -354,12 +358,14 @@ impl Model {
     fn create(&mut self, name: &str, snapshot: &Snapshot, identify: Identify<'_>) {
         // An incoming channel always begins a call. Its linked id follows text that the caller chose.
         let is_incoming = snapshot.state == State::Calling && !name.starts_with("Local/");
-        let is_first = is_incoming || snapshot.id == snapshot.linked;
+        let is_resumed = snapshot.state == State::Down && resumed_call(&snapshot.id).is_some();
+        let is_first = is_incoming || snapshot.id == snapshot.linked && !is_resumed;
         let id = self.id_for(snapshot, is_first);
         let Some(channel) = self.insert(name, snapshot, &id, identify) else {
             return;
         };
         channel.is_dialled = !is_first;
+        (channel.is_resumed, channel.is_reconnecting) = (is_resumed, is_resumed);
         channel.is_caller = is_first && channel.party.is_some();
         channel.is_originated = channel.is_caller && !is_incoming;
         channel.awaits_id = is_incoming && channel.party.is_none();

@@ -15,6 +15,7 @@ mod dirty;
 pub(crate) mod disk;
 pub(crate) mod expiry;
 pub(crate) mod extensions;
+pub(crate) mod floating;
 mod follower;
 pub(crate) mod link;
 mod message_lamps;
@@ -118,6 +119,7 @@ pub struct Services {
     cdr_ami: watch::Sender<Option<Ami>>,
     bridge_status: OnceLock<watch::Receiver<BridgeStatus>>,
     calls: LiveCalls,
+    pub(crate) floating: floating::Floating,
     pub(crate) presence: Presence,
     pub(crate) turns: Turns,
     pub(crate) overload: Overload,
@@ -154,6 +156,7 @@ impl Services {
             clock: clock::RetentionClock::open(&data_dir),
             data_dir,
             disk: disk::DiskBudget::default(),
+            floating: floating::Floating::new(),
             turns: Turns::default(),
             overload: Overload::default(),
             restart: Restart::default(),
@@ -171,6 +174,7 @@ impl Services {
             self.bridge_status.get_or_init(|| status.clone());
         }
         calls::serve(&self);
+        floating::serve(&self);
         presence::serve(&self);
         poll::serve(&self);
         turns::serve(&self);
@@ -187,7 +191,7 @@ impl Services {
                 services.set_resumed();
             };
             tokio::select! {
-                _ = async { tokio::join!(presence::follow_map(services), link) } => {}
+                _ = async { tokio::join!(presence::follow_map(services), floating::follow(services), link) } => {}
                 () = services.clock.run() => {}
             }
         }

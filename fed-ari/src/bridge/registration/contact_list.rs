@@ -22,7 +22,8 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 const SAMPLES: usize = 3;
 
 /// The headers that are used, and their names in ARI and AstDB.
-const FIELDS: [(&str, &str); 4] = [
+const FIELDS: [(&str, &str); 5] = [
+    ("CallId", "call_id"),
     ("Uri", "uri"),
     ("ExpirationTime", "expiration_time"),
     ("Path", "path"),
@@ -37,7 +38,7 @@ pub(crate) struct Item {
 }
 
 impl Item {
-    fn new(id: &str, fields: [Option<&str>; 4]) -> Option<Self> {
+    fn new(id: &str, fields: [Option<&str>; 5]) -> Option<Self> {
         let aor = id.split_once(";@")?.0;
         let named = FIELDS.iter().zip(fields);
         let named = named.map(|((_, name), value)| Some(((*name).to_owned(), value?.to_owned())));
@@ -136,7 +137,7 @@ mod tests {
     pub(super) fn item(aor: &str, uri: &str, agent: &str, expires: u64) -> String {
         let id = contact_id(aor, uri);
         format!(
-            "Event: ContactList\r\nObjectName: {id}\r\nPath: \r\nUserAgent: {agent}\r\nUri: {uri}\r\nExpirationTime: {expires}\r\n\r\n"
+            "Event: ContactList\r\nObjectName: {id}\r\nCallId: c\r\nPath: \r\nUserAgent: {agent}\r\nUri: {uri}\r\nExpirationTime: {expires}\r\n\r\n"
         )
     }
 
@@ -179,7 +180,7 @@ mod fuzz {
 
     #[test]
     fn a_damaged_row_yields_no_other_uri() {
-        let row = r#"{"uri":"sip:ann@h","path":"","user_agent":"a\r\n\"b","expiration_time":"9"}"#;
+        let row = r#"{"uri":"sip:ann@h","call_id":"c","path":"","user_agent":"a\r\n\"b","expiration_time":"9"}"#;
         let id = contact_id("ann", "sip:ann@h");
         let read = |json: &str| Item::of_row(&id, json).expect("the id names the aor").contact;
         assert_eq!(read(row).and_then(|contact| contact.expires_unix_s), Some(9));

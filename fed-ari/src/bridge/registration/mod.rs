@@ -11,6 +11,7 @@ mod queue;
 pub(super) mod resync;
 mod sources;
 mod state;
+mod takeover;
 #[cfg(test)]
 mod tests;
 mod untracked;

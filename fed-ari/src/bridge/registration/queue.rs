@@ -107,6 +107,20 @@ impl Queue {
         }
     }
 
+    /// The devices with a contact on a floating address.
+    pub(super) fn floating_devices(&self) -> BTreeSet<DeviceId> {
+        self.devices_with(DeviceState::has_floating_contact)
+    }
+
+    pub(super) fn failed_takeovers(&self) -> BTreeSet<DeviceId> {
+        self.devices_with(|state| state.takeover_failed)
+    }
+
+    fn devices_with(&self, is_wanted: impl Fn(&DeviceState) -> bool) -> BTreeSet<DeviceId> {
+        let found = self.devices.iter().filter(|(_, state)| is_wanted(state));
+        found.map(|(device, _)| device.clone()).collect()
+    }
+
     pub(super) fn is_resyncing(&self) -> bool {
         self.resync || !self.remainder.is_empty()
     }

@@ -20,8 +20,8 @@ use super::{
     peers,
     queue::Queue,
     state::{
-        self, Action, Arrival, DeviceBindings, DeviceState, Effect, Event, Evidence, Failure, Input, Job, Now, Outcome,
-        When,
+        self, Action, Arrival, DeviceBindings, DeviceState, Effect, Event, Evidence, Failure, Input, Job, Listing, Now,
+        Outcome, When,
     },
     untracked::Untracked,
 };
@@ -33,7 +33,7 @@ use crate::{
     },
     call::Router,
     classic::Driver,
-    client::{AriClient, AriError, ContactOwner, ContactStatus, Ended, Turn, alias},
+    client::{AriClient, AriError, ContactOwner, ContactStatus, Ended, Fields, ObjectType, Turn, alias, contact_id},
     names::is_stand_in,
     port::{MapPort, Proposed, Registration, SEEN_AT},
     render::is_redirect_aor,
@@ -80,7 +80,7 @@ pub(super) struct NodeState {
 pub(crate) struct Registrations {
     pub(super) client: AriClient,
     pub(super) port: Arc<dyn MapPort>,
-    router: Arc<Router>,
+    pub(super) router: Arc<Router>,
     pub(crate) heard: Arc<Heard>,
     /// Never held while the queue is being locked.
     pub(super) node: Mutex<NodeState>,
@@ -280,7 +280,14 @@ impl Registrations {
         let session = Some(self.node.lock())
             .filter(|node| node.online)
             .and_then(|node| node.session);
-        DeviceBindings::read(&self.port.local(), device, self.port.here(), session)
+        let holdings = self.router.services.get().map(|services| services.floating.current());
+        DeviceBindings::read(
+            &self.port.local(),
+            device,
+            self.port.here(),
+            session,
+            holdings.unwrap_or_default(),
+        )
     }
 
     /// Applies an input. The device is blocked until the outcome of the returned job is applied in turn.
@@ -306,6 +313,16 @@ impl Registrations {
                 // The receiver ends only with the bridge.
                 Effect::RerouteCalls => drop(self.reroute.send(Trigger::Moved(device.clone()))),
             }
+        }
+        if let Some((services, state)) = self.router.services.get().zip(queue.devices.get(device))
+            && (map.holdings.has_addresses() || !services.floating.unplaced.borrow().is_empty())
+        {
+            let (floating, is_unplaced) = (&services.floating, state.unplaced(&map).is_some());
+            floating.note_inherited(self.port.here(), device, state.inherited());
+            floating.unplaced.send_if_modified(|all| match is_unplaced {
+                true => all.insert(device.clone()),
+                false => all.remove(device),
+            });
         }
         drop(queue);
         if is_granted {
@@ -411,6 +428,14 @@ impl Registrations {
                     && Box::pin(self.client.check_foreign(&*self.port, device)).await?;
                 Outcome::Read(fields.filter(|_| !is_foreign))
             }
+            Action::Survey => Outcome::Surveyed(Box::pin(self.survey(device)).await?),
+            Action::PlaceContact(Fields(fields)) => {
+                let placed = self
+                    .client
+                    .put_object(ObjectType::Contact, &contact_id(aor, uri), &fields)
+                    .await?;
+                Outcome::Read(Some(placed))
+            }
             Action::ExpireContact => Outcome::Written(source.expire(aor, uri).await?),
             Action::PurgeContact => Outcome::Ended(source.purge(aor, uri).await?),
             Action::DeleteContact(expected) => Outcome::Ended(match read().await? {
@@ -423,6 +448,27 @@ impl Registrations {
                 Outcome::Written(source.restore(aor, uri, &fields).await?)
             }
         })
+    }
+
+    async fn survey(&self, device: &DeviceId) -> Result<Option<(Listing, Fields)>, AriError> {
+        let started = Instant::now();
+        let Some(aor) = self.client.get_object(ObjectType::Aor, device.as_str()).await? else {
+            return Ok(None);
+        };
+        if self.client.check_foreign(&*self.port, device).await? {
+            return Ok(None);
+        }
+        let contacts = match aor.all("contact").all(str::is_empty) {
+            true => Vec::new(),
+            false => self.client.live_contacts_of(device.as_str()).await?,
+        };
+        let listing = Listing {
+            contacts,
+            started,
+            after: None,
+            is_check: false,
+        };
+        Ok(Some((listing, aor)))
     }
 
     /// Counts and logs the reply to a bind or an unbind.

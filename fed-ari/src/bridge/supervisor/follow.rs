@@ -206,6 +206,7 @@ impl Supervisor {
             fault = resync::run(&self.registrations, &self.watermark, &self.status) => fault,
             fault = self.watch_map(from, &followed, &scopes, loaded) => fault,
             never = resync_while_behind(&self.client, &self.registrations, 2 * self.config.rhythm.settle) => match never {},
+            never = self.registrations.follow_addresses() => match never {},
             never = self.apply_lock_outs(watermark) => match never {},
         };
         drop((applying, looking, writing, saving));

@@ -34,6 +34,7 @@ checks! {
     CERTIFICATES = "certificates for phones", "phones refuse a TLS connection with an expired certificate";
     REPLICATION = "replication", "a server with a stale replica sends calls to the wrong place";
     SPACE = "space for recordings", "recordings, call records and voicemail stop before the disk is full";
+    FLOATING = "floating addresses", "a phone that knows one address works only while exactly one server holds it";
     TRUNKS = "trunks", "outside calls need a trunk, also emergency calls";
     PEERS = "calls between servers", "calls go directly from one Asterisk to another";
     PHONES = "calls to phones", "a registered phone rings only if Asterisk's requests reach it";

@@ -163,6 +163,7 @@ async fn inspect(services: &Services) -> Inspection {
         let own = own.unwrap_or_else(|why| vec![asterisk::unasked(&why.to_string())]);
         findings = [own, peers].concat();
     }
+    findings.extend(super::floating::inspect::inspect(services).await);
     let inspectors = services.state::<State>().inspectors.lock().clone();
     let (disk, folder) = (services.disk.clone(), services.data_dir.clone());
     let has_asterisk = services.has_asterisk();

@@ -1,6 +1,6 @@
 //! Tells a phone at this server to fetch its configuration again, or ends its registration.
 
-mod subscriptions;
+pub(super) mod subscriptions;
 
 use std::sync::Arc;
 

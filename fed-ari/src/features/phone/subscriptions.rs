@@ -46,7 +46,7 @@ const RETRANSMIT: Duration = Duration::from_millis(500);
 const CSEQ_MARGIN: u32 = 1 << 24;
 
 #[derive(Deserialize)]
-struct Saved {
+pub(in crate::features) struct Saved {
     endpoint: String,
     /// The SUBSCRIBE that began the dialog.
     packet: String,
@@ -56,19 +56,22 @@ struct Saved {
     src_name: String,
     src_port: String,
     transport_key: String,
+    /// The address at which the SUBSCRIBE arrived.
+    #[serde(default)]
+    pub(in crate::features) local_name: String,
     /// Where Asterisk sends its requests.
     #[serde(default)]
     contact_uri: String,
 }
 
 impl Saved {
-    fn phone(&self) -> Option<SocketAddr> {
+    pub(in crate::features) fn phone(&self) -> Option<SocketAddr> {
         let address = SocketAddr::new(self.src_name.parse().ok()?, self.src_port.parse().ok()?);
         self.transport_key.starts_with("UDP").then_some(address)
     }
 
     /// With the reason `deactivated`, a subscriber subscribes again at once (RFC 6665).
-    fn final_notify(&self, here: SocketAddr) -> Option<String> {
+    pub(in crate::features) fn final_notify(&self, here: SocketAddr) -> Option<String> {
         let subscribe = Message::parse(self.packet.as_bytes())?;
         let target = subscribe.get("Contact").rsplit('<').next()?.split('>').next()?;
         let (parties, cseq) = (
@@ -245,7 +248,24 @@ fn keys_of(family: &str) -> String {
 
 /// Ends the subscriptions in the rows that meet an SQL condition, if their devices are selected.
 async fn end_all(ami: &Ami, rows: &str, asterisk: Option<SocketAddr>, selects: impl Fn(&DeviceId) -> bool) -> Result {
-    let (mut after, mut notices) = (String::new(), JoinSet::new());
+    let mut notices = JoinSet::new();
+    for (_, saved) in read(ami, rows).await? {
+        if DeviceId::new(&saved.endpoint).is_ok_and(|id| selects(&id)) {
+            notices.spawn(saved.end(asterisk));
+            sleep(BETWEEN_NOTICES).await;
+        }
+    }
+    notices.join_all().await;
+    Ok(())
+}
+
+/// Asterisk's subscriptions, each with the key of its row.
+pub(in crate::features) async fn saved(ami: &Ami) -> Result<Vec<(String, Saved)>> {
+    read(ami, &keys_of(SAVED)).await
+}
+
+async fn read(ami: &Ami, rows: &str) -> Result<Vec<(String, Saved)>> {
+    let (mut after, mut all) = (String::new(), Vec::new());
     loop {
         let range = format!("key > '{after}' and {rows} order by key limit {PAGE}");
         let query = format!("database query \"select key || ' ' || value as row from astdb own where {range}\"");
@@ -254,15 +274,10 @@ async fn end_all(ami: &Ami, rows: &str, asterisk: Option<SocketAddr>, selects: i
         let before = after.clone();
         for (key, saved) in page.filter(|(key, _)| key.starts_with('/') && !key.contains(['\'', '"'])) {
             key.clone_into(&mut after);
-            let saved = serde_json::from_str::<Saved>(saved).ok();
-            if let Some(saved) = saved.filter(|saved| DeviceId::new(&saved.endpoint).is_ok_and(|id| selects(&id))) {
-                notices.spawn(saved.end(asterisk));
-                sleep(BETWEEN_NOTICES).await;
-            }
+            all.extend(serde_json::from_str(saved).ok().map(|saved| (key.to_owned(), saved)));
         }
         if after == before {
-            notices.join_all().await;
-            return Ok(());
+            return Ok(all);
         }
     }
 }

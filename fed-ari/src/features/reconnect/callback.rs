@@ -5,10 +5,15 @@ use std::{
     time::Duration,
 };
 
-use fed_core::ids::{DeviceId, NodeId};
+use fed_core::{
+    features::floating::FloatingAddress,
+    ids::{DeviceId, NodeId},
+    records::{Binding, Record},
+};
 
 use crate::{
     call::{Context, Result, contacts},
+    live::Next,
     sip,
 };
 
@@ -18,8 +23,17 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(300);
 /// there. Empty if it cannot be reached.
 pub(super) async fn dial_string(cx: &mut Context<'_>, device: &DeviceId, failed: NodeId) -> Result<String> {
     let (snapshot, here) = (cx.map(), cx.services.port.here());
-    let live = snapshot.view().live_bindings_of(device)?;
-    let mut nodes = Vec::from_iter(live.iter().map(|binding| binding.value.node));
+    let (live, bindings) = (
+        snapshot.view().live_bindings_of(device)?,
+        snapshot.view().bindings_of(device)?,
+    );
+    let holder = |binding: &Record<Binding>| {
+        let address = FloatingAddress::of_contact(binding.value.contact.as_str())?;
+        cx.services.holders(address).first().copied()
+    };
+    let fixed = live.iter().filter(|binding| holder(binding).is_none());
+    let mut nodes = Vec::from_iter((fixed.map(|binding| binding.value.node)).chain(bindings.iter().filter_map(holder)));
+    cx.services.inherit(std::slice::from_ref(device)).await;
     nodes.sort_unstable();
     nodes.dedup();
     let (silent, mut legs) = (cx.router.still_silent(nodes.iter().copied()).await, Vec::new());
@@ -32,7 +46,6 @@ pub(super) async fn dial_string(cx: &mut Context<'_>, device: &DeviceId, failed:
             legs.push(cx.router.device_leg(node, device).await?);
         }
     }
-    let bindings = snapshot.view().bindings_of(device)?;
     let zone = |node| Result::Ok(snapshot.view().node(node)?.and_then(|node| node.value.zone));
     let is_same_site = zone(here)? == zone(failed)?;
     for last in bindings.iter().map(|binding| &binding.value) {
@@ -50,6 +63,13 @@ pub(super) async fn dial_string(cx: &mut Context<'_>, device: &DeviceId, failed:
         }
     }
     Ok(legs.join("&"))
+}
+
+/// Whether the party is a phone on a floating address.
+pub(super) fn floats(cx: &Context<'_>, party: &Next) -> Result<bool> {
+    let Next::Phone(device) = party else { return Ok(false) };
+    let bindings = cx.map().view().bindings_of(device)?;
+    Ok((bindings.iter()).any(|binding| FloatingAddress::of_contact(binding.value.contact.as_str()).is_some()))
 }
 
 /// At another site, such an address can be another phone's.

@@ -221,7 +221,7 @@ async fn relayed(services: &Services, ami: &Ami, node: NodeId, channels: Vec<Str
 }
 
 /// Whether the other server sends RTP on each leg. While direct media is set up, it can come from the far phone instead.
-async fn has_audio(services: &Services, ami: &Ami, channels: &[String]) -> Vec<bool> {
+pub(super) async fn has_audio(services: &Services, ami: &Ami, channels: &[String]) -> Vec<bool> {
     let check = async |leg: &String| {
         let count = || ami.variable(leg, "CHANNEL(rtcp,rxcount)");
         let before = count().await;
@@ -233,33 +233,52 @@ async fn has_audio(services: &Services, ami: &Ami, channels: &[String]) -> Vec<b
 }
 
 async fn release(services: &Services, ami: &Ami, node: NodeId, dead: &[String]) {
-    let one = async |leg: &String| -> Result {
-        let key = key_of(services, ami, leg).await?;
-        let repairs = services.state::<Repairs>();
-        let is_up = services.calls(|model| model.channel(leg).is_some_and(|leg| leg.state == State::Up));
-        let lost = services.calls(|model| Lost::behind(node, &key, model.report(leg)?.route()));
-        let is_service = ami.variable(leg, "FED_SERVICE_LEG").await? == "1";
-        let started = match lost.filter(|_| is_up) {
-            Some(lost) => start_repair(services, ami, (&key, lost), leg, dead).await,
-            None if is_up && !is_service => rejoin_room(services, ami, node, leg).await.map(|()| false),
-            None => Ok(false),
-        };
-        if !matches!(started, Ok(true)) {
-            repairs.end(&key);
-        }
-        tracing::info!(%node, leg, ?started, "released a leg to a failed server");
-        let cause = match (is_up, is_service) {
-            (false, _) => ABSENT,
-            // This makes a caller rejoin the queue or room at its next owner.
-            (true, true) => RELEASED,
-            (true, false) => NORMAL,
-        };
-        ami.send(Action::new("Hangup").with("Channel", leg).with("Cause", cause))
-            .await?;
-        Ok(())
-    };
-    for error in join_all(dead.iter().map(one)).await.into_iter().filter_map(Result::err) {
+    let released = join_all(
+        dead.iter()
+            .map(|leg| release_leg(services, ami, node, (leg, None), dead)),
+    )
+    .await;
+    for error in released.into_iter().filter_map(Result::err) {
         tracing::debug!(%node, %error, "a leg to a failed server has ended meanwhile");
+    }
+}
+
+/// Hangs up one of the `dead` legs to a node. Without `lost`, that node's last report says what lay behind it.
+pub(super) async fn release_leg(
+    services: &Services,
+    ami: &Ami,
+    node: NodeId,
+    (leg, lost): (&str, Option<Lost>),
+    dead: &[String],
+) -> Result {
+    let key = key_of(services, ami, leg).await?;
+    let repairs = services.state::<Repairs>();
+    // An heir may release the same leg.
+    let _turn = repairs.releasing(&key).await;
+    let is_up = services.calls(|model| model.channel(leg).is_some_and(|leg| leg.state == State::Up));
+    let lost = lost.or_else(|| services.calls(|model| Lost::behind(node, &key, model.report(leg)?.route())));
+    let is_service = ami.variable(leg, "FED_SERVICE_LEG").await? == "1";
+    let started = match lost.filter(|_| is_up) {
+        _ if repairs.get(&key).is_some() => Ok(true),
+        Some(lost) => start_repair(services, ami, (&key, lost), leg, dead).await,
+        None if is_up && !is_service => rejoin_room(services, ami, node, leg).await.map(|()| false),
+        None => Ok(false),
+    };
+    if !matches!(started, Ok(true)) {
+        repairs.end(&key);
+    }
+    tracing::info!(%node, leg, ?started, "released a leg to a failed server");
+    let cause = match (is_up, is_service) {
+        (false, _) => ABSENT,
+        // This makes a caller rejoin the queue or room at its next owner.
+        (true, true) => RELEASED,
+        (true, false) => NORMAL,
+    };
+    let hangup = Action::new("Hangup").with("Channel", leg).with("Cause", cause);
+    // The leg ends by itself when its party is redirected.
+    match ami.send(hangup).await {
+        Err(error) if !matches!(started, Ok(true)) => Err(error.into()),
+        _ => Ok(()),
     }
 }
 
@@ -295,7 +314,8 @@ async fn start_repair(
     let in_room = |model: &Model| {
         let call = model.conference(leg).and(model.channel(leg))?.call.clone();
         let has_rejoined = (model.channels_of(&call)).any(|other| {
-            !dead.contains(other) && model.conference(other).is_some() && node_of_channel(other).is_some()
+            let is_member = node_of_channel(other).is_some() || model.channel(other).is_some_and(|of| of.is_resumed);
+            !dead.contains(other) && model.conference(other).is_some() && is_member
         });
         Some((call, has_rejoined))
     };

@@ -6,7 +6,8 @@
 
 mod callback;
 mod failure;
-mod repairs;
+pub(super) mod heir;
+pub(super) mod repairs;
 
 use crate::runtime::peers::{PeerRequest, Senders};
 use std::{sync::Arc, time::Duration};
@@ -38,6 +39,7 @@ pub(super) const FEATURE: Feature = Feature::new(&[
 .with_dialplan(&[include_str!("reconnect.conf")])
 .with_task(|services, router| {
     failure::serve(&services);
+    heir::serve(&services);
     serve_claims(&services);
     Box::pin(async move { link::repeat("reconnection", || run(&services, &router)).await })
 });
@@ -46,21 +48,23 @@ const CLAIM_SERVICE: PeerRequest<Key, Reply> = PeerRequest::new("reconnect", Sen
 const CLAIM_TIMEOUT: Duration = Duration::from_millis(500);
 const QUORUM_TIMEOUT: Duration = Duration::from_millis(500);
 /// The channel variable that holds the key of the failed leg.
-const REPAIR: &str = "FED_REPAIR";
+pub(super) const REPAIR: &str = "FED_REPAIR";
 /// The one that holds the outside number, if the waiting party dialled it.
 const DIALLED: &str = "FED_OUTSIDE_NUMBER";
 const POLL_MS: &str = "200";
+/// How long the heir of a floating address has for its phone, before an announcement and before a call back.
+const FOR_HEIR: [Duration; 2] = [Duration::from_millis(1_500), Duration::from_secs(3)];
 /// The pause after a call back that did not ring, as at a phone without call waiting that still holds the dead call.
 const REDIAL_MS: &str = "2000";
 
-struct Policy {
-    is_on: bool,
+pub(super) struct Policy {
+    pub(super) is_on: bool,
     calls_outside: bool,
-    timeout: Duration,
+    pub(super) timeout: Duration,
 }
 
 impl Policy {
-    fn read(view: &MapView<'_>) -> std::result::Result<Self, StoreError> {
+    pub(super) fn read(view: &MapView<'_>) -> std::result::Result<Self, StoreError> {
         let read = |key, default: &str| {
             let value = view.setting(key)?.map(|set| set.value.as_str().to_owned());
             Ok::<_, StoreError>(value.unwrap_or_else(|| default.to_owned()))
@@ -111,6 +115,15 @@ async fn is_alone(ami: &Ami, channel: &str) -> bool {
         .is_ok_and(|peer| peer.is_empty())
 }
 
+/// Ends a repair whose party has hung up, or talks again.
+async fn forget_departed(repairs: &Repairs, ami: &Ami, key: &Key) {
+    if let Some(channel) = repairs.get(key).and_then(|repair| repair.channel)
+        && !is_alone(ami, &channel).await
+    {
+        repairs.end(key);
+    }
+}
+
 async fn has_quorum(services: &Services) -> bool {
     services.port.linearizable(QUORUM_TIMEOUT).await.is_ok()
 }
@@ -134,11 +147,7 @@ fn serve_claims(services: &Arc<Services>) {
         async move {
             let repairs = services.state::<Repairs>();
             let ami = services.ami().ok_or("AMI is not connected")?;
-            if let Some(channel) = repairs.get(&key).and_then(|repair| repair.channel)
-                && !is_alone(&ami, &channel).await
-            {
-                repairs.end(&key);
-            }
+            forget_departed(&repairs, &ami, &key).await;
             // Asked before the repairs, which a leg enters before it ends.
             let has_leg = |model: &Model| model.linked_nodes().any(|node| model.leg_with(node, &key).is_some());
             let may_have_leg =
@@ -220,8 +229,11 @@ async fn wait(cx: &mut Context<'_>) -> Result<Step> {
             return execute(cx, &format!("Dial({leg},,gib(fed-remote^leg^1({target})))")).await;
         }
         repairs.wait(&key, &channel);
+        let has_heir = repair.is_resumed || callback::floats(cx, &repair.lost.party)?;
+        let [is_quiet, is_early] = FOR_HEIR.map(|time| has_heir && repair.begun.elapsed() < time);
         let step = match (next, &repair.lost.party) {
             (Move::GiveUp, _) => break,
+            (Move::CallBack, _) if is_early || !repairs.start_call_back(&key, &repair.lost) => None,
             (Move::CallBack, Next::Outside) => match call_outside(cx).await? {
                 Some(step) => Some(step),
                 None => break,
@@ -240,7 +252,7 @@ async fn wait(cx: &mut Context<'_>) -> Result<Step> {
             }
             _ => None,
         };
-        if !std::mem::replace(&mut is_announced, true) {
+        if !is_quiet && !std::mem::replace(&mut is_announced, true) {
             cx.set("FED_ANNOUNCED", &key).await?;
             cx.announce("one-moment-please").await?;
         }

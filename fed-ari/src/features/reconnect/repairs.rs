@@ -1,11 +1,15 @@
 //! The parties that wait at this node, and the claims by which exactly one of two waiting parties dials the other.
 
-use std::{collections::HashMap, time::Duration};
+use std::{
+    collections::HashMap,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use fed_core::ids::NodeId;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
+use tokio::{sync::OwnedMutexGuard, time::Instant};
 
 use crate::live::{Key, Next};
 
@@ -15,6 +19,12 @@ const CLAIM: Duration = Duration::from_secs(3);
 const ARRIVAL: Duration = Duration::from_secs(4);
 /// Outlasts the longest wait of the other side, which may begin later.
 const KEPT: Duration = Duration::from_secs(600);
+
+/// How long an heir's announcement counts for a leg that has not been released.
+const ANNOUNCED: Duration = Duration::from_secs(10);
+
+/// A node, and the key under which a party waits there.
+type Place = (NodeId, Key);
 
 /// The reply to a claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,14 +41,14 @@ pub(super) enum Reply {
 
 /// The part of a call that lay behind a failed leg.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Lost {
+pub(crate) struct Lost {
     /// The other end of the failed leg.
-    pub(super) node: NodeId,
+    pub(crate) node: NodeId,
     /// The party if it was at that server, and otherwise the last leg towards it.
-    pub(super) party: Next,
+    pub(crate) party: Next,
     /// The nodes where the other party may wait and for which leg, nearest first. A call can pass a server several times,
     /// and a server that is only cut off has lost other legs than its peers have.
-    pub(super) places: Vec<(NodeId, Key)>,
+    pub(crate) places: Vec<(NodeId, Key)>,
 }
 
 impl Lost {
@@ -62,7 +72,13 @@ impl Lost {
 #[derive(Clone, Debug)]
 pub(super) struct Repair {
     pub(super) lost: Lost,
+    pub(super) begun: Instant,
     pub(super) deadline: Instant,
+    /// The heir of a floating address has called this party, or calls the other.
+    pub(super) is_resumed: bool,
+    /// The places that an heir has replaced.
+    ordinary: Option<Vec<Place>>,
+    has_called_back: bool,
     /// The channel that waits here, once its handler runs.
     pub(super) channel: Option<String>,
     /// The id of the call, if the lost party was in a room.
@@ -71,14 +87,27 @@ pub(super) struct Repair {
     claimed: Option<Instant>,
 }
 
-/// By the key of the failed leg. `None` stands for a leg that was ended.
+/// By the key of the failed leg.
 #[derive(Default)]
-pub(super) struct Repairs(Mutex<HashMap<Key, (Instant, Option<Repair>)>>);
+pub(crate) struct Repairs {
+    /// `None` stands for a leg that was ended.
+    all: Mutex<HashMap<Key, (Instant, Option<Repair>)>>,
+    /// Where the lost party will wait, as an heir has announced it. It is locked first.
+    heirs: Mutex<HashMap<Key, (Instant, Place)>>,
+    releasing: Mutex<HashMap<Key, Weak<tokio::sync::Mutex<()>>>>,
+}
 
 impl Repairs {
-    pub(super) fn begin(&self, key: &Key, lost: Lost, timeout: Duration) {
+    pub(super) fn begin(&self, key: &Key, mut lost: Lost, timeout: Duration) {
+        let mut heirs = self.heirs.lock();
+        let heir = heirs.remove(key).filter(|(at, _)| at.elapsed() < ANNOUNCED);
+        let ordinary = heir.map(|(_, place)| std::mem::replace(&mut lost.places, vec![place]));
         let repair = Repair {
             lost,
+            is_resumed: ordinary.is_some(),
+            ordinary,
+            has_called_back: false,
+            begun: Instant::now(),
             deadline: Instant::now() + timeout,
             channel: None,
             member: None,
@@ -86,6 +115,73 @@ impl Repairs {
             claimed: None,
         };
         self.insert(key, Some(repair));
+    }
+
+    /// For a phone that this node is about to resume. [`Self::prolong`] keeps it until the phone answers.
+    pub(crate) fn begin_resumed(&self, key: &Key, lost: Lost, timeout: Duration) {
+        self.begin(key, lost, timeout);
+        self.with(key, |repair| repair.is_resumed = true);
+    }
+
+    pub(crate) fn prolong(&self, key: &Key) {
+        if let Some((since, Some(repair))) = self.all.lock().get_mut(key) {
+            *since = Instant::now();
+            repair.deadline = repair.deadline.max(*since + ARRIVAL);
+        }
+    }
+
+    /// Leaves the party to an ordinary call back.
+    pub(crate) fn forget(&self, key: &Key) {
+        self.all.lock().remove(key);
+    }
+
+    /// Notes where the party behind a leg will wait. False if it is too late, because a call back has begun.
+    pub(super) fn expect_heir(&self, key: &Key, place: Place) -> bool {
+        let mut heirs = self.heirs.lock();
+        heirs.retain(|_, (at, _)| at.elapsed() < ANNOUNCED);
+        match self.all.lock().get_mut(key) {
+            None => drop(heirs.insert(key.clone(), (Instant::now(), place))),
+            Some((_, Some(repair))) if !repair.has_called_back => {
+                let before = std::mem::replace(&mut repair.lost.places, vec![place]);
+                repair.ordinary.get_or_insert(before);
+                repair.is_resumed = true;
+            }
+            Some(_) => return false,
+        }
+        true
+    }
+
+    /// Undoes [`Self::expect_heir`]. That the heir has no such party then says nothing about the phone's call.
+    pub(super) fn forget_heir(&self, key: &Key) {
+        self.heirs.lock().remove(key);
+        self.with(key, |repair| {
+            repair.ordinary.take().map(|places| repair.lost.places = places)
+        });
+    }
+
+    /// False if an heir has come since `lost` was read.
+    pub(super) fn start_call_back(&self, key: &Key, lost: &Lost) -> bool {
+        let start = |repair: &mut Repair| {
+            repair.has_called_back |= repair.lost == *lost;
+            repair.has_called_back
+        };
+        self.with(key, start).unwrap_or(false)
+    }
+
+    /// Waits until no other task releases this leg.
+    pub(super) async fn releasing(&self, key: &Key) -> OwnedMutexGuard<()> {
+        let turn = {
+            let mut all = self.releasing.lock();
+            all.retain(|_, turn| turn.strong_count() > 0);
+            let turn = all.get(key).and_then(Weak::upgrade).unwrap_or_default();
+            all.insert(key.clone(), Arc::downgrade(&turn));
+            turn
+        };
+        turn.lock_owned().await
+    }
+
+    pub(super) fn has_ended(&self, key: &Key) -> bool {
+        matches!(self.all.lock().get(key), Some((_, None)))
     }
 
     /// Notes that a Local channel waits in place of the room's member whose call this is.
@@ -96,24 +192,24 @@ impl Repairs {
     /// Ends the repair for a member who is in the room again, and returns the channel that waits.
     pub(super) fn rejoined(&self, call: &str) -> Option<String> {
         let is_replaced = |repair: &mut Repair| repair.member.as_deref() == Some(call);
-        let mut all = self.0.lock();
+        let mut all = self.all.lock();
         all.values_mut()
             .find_map(|(_, repair)| repair.take_if(is_replaced))?
             .channel
     }
 
-    pub(super) fn end(&self, key: &Key) {
+    pub(crate) fn end(&self, key: &Key) {
         self.insert(key, None);
     }
 
     fn insert(&self, key: &Key, repair: Option<Repair>) {
-        let mut all = self.0.lock();
+        let mut all = self.all.lock();
         all.retain(|_, (at, _)| at.elapsed() < KEPT);
         all.insert(key.clone(), (Instant::now(), repair));
     }
 
     fn with<T>(&self, key: &Key, change: impl FnOnce(&mut Repair) -> T) -> Option<T> {
-        self.0.lock().get_mut(key)?.1.as_mut().map(change)
+        self.all.lock().get_mut(key)?.1.as_mut().map(change)
     }
 
     pub(super) fn get(&self, key: &Key) -> Option<Repair> {
@@ -139,8 +235,9 @@ impl Repairs {
 
     /// Answers a claim by `from` for the party that waits for the leg `key`. Of two that claim at once, the lower wins.
     pub(super) fn grant(&self, here: NodeId, key: &Key, from: NodeId) -> Reply {
-        let mut all = self.0.lock();
+        let (heirs, mut all) = (self.heirs.lock(), self.all.lock());
         let repair = match all.get(key) {
+            None if heirs.get(key).is_some_and(|(at, _)| at.elapsed() < ANNOUNCED) => return Reply::Later,
             None => return Reply::Unknown,
             Some((_, None)) => return Reply::Over,
             Some((begun, Some(repair))) if repair.channel.is_none() && begun.elapsed() > ARRIVAL => return Reply::Over,
@@ -234,6 +331,28 @@ mod tests {
         repairs.begin(&key, lost(2, &[Next::Outside]).expect("a party"), KEPT);
         tokio::time::advance(2 * ARRIVAL).await;
         assert_eq!(repairs.grant(NodeId(1), &key, NodeId(2)), Reply::Over);
+    }
+
+    #[test]
+    fn an_heir_replaces_the_call_back_unless_that_has_begun() {
+        let (key, heir, phone) = ("k".to_owned(), (NodeId(3), "r".to_owned()), lost(2, &[Next::Outside]));
+        let phone = phone.expect("a party");
+        for order in ["hbc", "bhc", "bch"] {
+            let (repairs, mut acts) = (Repairs::default(), 0);
+            for step in order.chars() {
+                match step {
+                    'b' => repairs.begin(&key, phone.clone(), KEPT),
+                    'h' => acts += u8::from(repairs.expect_heir(&key, heir.clone())),
+                    _ => acts += u8::from(repairs.start_call_back(&key, &phone)),
+                }
+            }
+            assert_eq!(acts, 1, "{order}");
+            repairs.wait(&key, "PJSIP/a-01");
+            let is_granted = repairs.grant(NodeId(1), &key, heir.0) == Reply::Granted;
+            assert_eq!(is_granted, order != "bch", "{order}");
+            repairs.forget_heir(&key);
+            assert_eq!(repairs.get(&key).map(|repair| repair.lost), Some(phone.clone()));
+        }
     }
 
     #[test]

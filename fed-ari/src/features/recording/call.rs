@@ -43,6 +43,9 @@ pub(super) struct Found {
     pub(super) is_partial: bool,
     /// One of the recordings is paused.
     pub(super) is_paused: bool,
+    /// One was paused before the call was [resumed](super::resumed).
+    #[serde(default)]
+    pub(super) has_earlier_pause: bool,
     /// Only for [`Act::Classify`].
     #[serde(default)]
     pub(super) is_emergency: bool,
@@ -59,6 +62,7 @@ impl Found {
             is_open: self.is_open || more.is_open,
             is_partial: self.is_partial || more.is_partial,
             is_paused: self.is_paused || more.is_paused,
+            has_earlier_pause: self.has_earlier_pause || more.has_earlier_pause,
             is_emergency: self.is_emergency || more.is_emergency,
             ..self
         }

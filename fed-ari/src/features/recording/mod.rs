@@ -6,6 +6,7 @@ mod handover;
 mod keys;
 mod name;
 mod recorder;
+pub(super) mod resumed;
 mod start;
 mod store;
 

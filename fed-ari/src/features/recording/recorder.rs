@@ -16,6 +16,7 @@ use tokio::{
 use super::{
     call::{Act, Found},
     name::{Recording, number, plain},
+    resumed::keeps_pause,
     store::{self, SPOOL},
 };
 use crate::{
@@ -244,6 +245,7 @@ impl Recorder {
             further_numbers: Vec::new(),
         };
         let (id, mut one) = (recording.id(), Active::new(recording, channel));
+        one.is_paused = keeps_pause(services, ami, channel, false).await;
         one.next_segment(ami).await?;
         active.push(one);
         Ok(Some(id))
@@ -261,6 +263,9 @@ impl Recorder {
 
     /// Acts on the channel's recording, and adds it to `found` if it continues.
     pub(super) async fn act(&self, services: &Services, ami: &Ami, channel: &str, act: &Act, found: &mut Found) {
+        if keeps_pause(services, ami, channel, *act == Act::Resume).await {
+            (found.is_paused, found.has_earlier_pause) = (true, true);
+        }
         let mut active = self.active.lock().await;
         let Some(one) = active
             .iter_mut()
@@ -300,6 +305,13 @@ impl Recorder {
         let active = self.active.lock().await;
         let running = active.iter().flatten().filter(|one| one.ended.is_none());
         running.map(|one| one.channel.clone()).collect()
+    }
+
+    /// Those of these channels that have a recording, each with whether it is paused.
+    pub(super) async fn pauses_on(&self, channels: &[String]) -> Vec<(String, bool)> {
+        let active = self.active.lock().await;
+        let own = active.iter().flatten().filter(|one| channels.contains(&one.channel));
+        own.map(|one| (one.channel.clone(), one.is_paused)).collect()
     }
 
     pub(super) async fn records_any(&self, channels: &[String]) -> bool {

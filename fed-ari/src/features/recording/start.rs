@@ -13,6 +13,7 @@ use tokio::time::sleep;
 use super::{
     call::{Act, Found, walk},
     recorder::Recorder,
+    resumed,
 };
 use crate::{
     ami::Ami,
@@ -35,7 +36,11 @@ pub(super) async fn by_policy(services: &Services, ami: &Ami, channel: &str) -> 
     let Some((kind, id)) = subject(services, ami, channel).await else {
         return Ok(());
     };
-    let Some(policy) = RecordingPolicy::recording(&services.port.local().view(), kind, &id)? else {
+    let mut policy = RecordingPolicy::recording(&services.port.local().view(), kind, &id)?;
+    if policy.is_none() && resumed::before(services, ami, channel).await.contains(resumed::OWN) {
+        policy = RecordingPolicy::on_request(&services.port.local().view(), &id)?;
+    }
+    let Some(policy) = policy else {
         return hear_keys(services, ami, channel).await;
     };
     if !ami.variable(channel, BROADCAST).await.is_ok_and(|set| set.is_empty()) {
@@ -126,10 +131,10 @@ pub(super) async fn review(services: &Services, ami: &Ami, channel: &str) -> Res
 /// Ends all recordings of a channel's call but the oldest, which is paused if any was. Returns what it found.
 async fn keep_oldest(services: &Services, channel: &str) -> Found {
     let found = walk(services, channel, &Act::List).await;
+    if found.is_paused && (found.ids.len() > 1 || found.has_earlier_pause) {
+        walk(services, channel, &Act::Pause).await;
+    }
     if let Some(oldest) = found.ids.first().filter(|_| found.ids.len() > 1) {
-        if found.is_paused {
-            walk(services, channel, &Act::Pause).await;
-        }
         walk(services, channel, &Act::KeepOnly(oldest.clone())).await;
     }
     found

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use fed_core::{
+    features::floating::FloatingAddress,
     ids::NodeId,
     kinds::{Provider, Schema, Trunk},
     kv::StoreError,
@@ -55,15 +56,25 @@ fn bracketed(host: &str) -> String {
     }
 }
 
+/// Whether calls to the provider leave from a floating address.
+fn floats(provider: &Provider) -> bool {
+    (provider.transport.as_deref()).is_some_and(|name| FloatingAddress::of_transport(name).is_some())
+}
+
 impl Line {
     fn read(view: &MapView<'_>, servers: &Servers, here: NodeId, id: &str) -> Result<Option<Self>, StoreError> {
         let Some(trunk) = view.record::<Trunk>(id)? else {
             return Ok(None);
         };
         let owner = servers.owner(id, &trunk);
-        Ok(view.record::<Provider>(&trunk.value.provider)?.map(|provider| Self {
+        let mut provider = view
+            .record::<Provider>(&trunk.value.provider)?
+            .map(|record| record.value);
+        // Only the holder can send probes, and its heir must not wait for the next one.
+        (provider.iter_mut().filter(|provider| floats(provider))).for_each(|provider| provider.qualify = 0);
+        Ok(provider.map(|provider| Self {
             id: id.to_owned(),
-            provider: provider.value,
+            provider,
             owner,
             registers: owner == Some(here),
             runs_here: servers.runs_here(&trunk.value),
@@ -254,8 +265,16 @@ impl Line {
             ("send_diversion", "no"),
             ("send_connected_line", "no"),
         ]);
+        // An endpoint's transport would bind its RTP too, but the SDP names the server's own address.
+        let any = if self.provider.transport.as_ref().is_some_and(|name| name.contains('.')) {
+            "0.0.0.0"
+        } else {
+            "::"
+        };
+        let media = [("media_address", any), ("bind_rtp_to_media_address", "yes")];
+        let media = options(if floats(&self.provider) { &media } else { &[] });
         overridden(
-            [own, self.variables("set_var")].concat(),
+            [own, media, self.variables("set_var")].concat(),
             self.trunk.profile().endpoint_options(),
         )
     }
@@ -269,13 +288,15 @@ impl Line {
 
     pub(crate) fn registration(&self) -> Options {
         let (name, (uri, proxy)) = (self.name(), self.uris());
+        // The owner of the registration need not hold a floating address, and so uses its own.
+        let transport = self.provider.transport.as_deref().filter(|_| !floats(&self.provider));
         options(&[
             ("server_uri", &uri),
             ("client_uri", &format!("sip:{}@{}", self.username(), self.domain())),
             ("contact_user", self.username()),
             ("outbound_auth", &name),
             ("outbound_proxy", &proxy),
-            ("transport", self.provider.transport.as_deref().unwrap_or_default()),
+            ("transport", transport.unwrap_or_default()),
             ("expiration", &self.trunk.expiry.to_string()),
             ("line", "yes"),
             ("endpoint", &name),

@@ -1,12 +1,17 @@
 //! What the map holds about one device.
 
+use std::sync::Arc;
+
 use fed_core::{
     ids::{ContactUri, DeviceId, NodeId, Revision, SessionId},
     kv::StoreError,
     records::{Binding, Record},
 };
 
-use crate::port::MapSnapshot;
+use crate::{
+    port::MapSnapshot,
+    runtime::floating::{Hold, Holdings},
+};
 
 /// A live binding of the same device at another node.
 pub(crate) type Rival = (NodeId, ContactUri);
@@ -24,11 +29,18 @@ pub(crate) struct DeviceBindings {
     pub(super) local: Vec<Record<Binding>>,
     /// Bindings at other nodes, and whether each is live.
     remote: Vec<(Record<Binding>, bool)>,
+    pub(crate) holdings: Arc<Holdings>,
 }
 
 impl DeviceBindings {
     /// An unreadable replica counts as having no session, which defers every decision.
-    pub(crate) fn read(snapshot: &MapSnapshot, id: &DeviceId, node: NodeId, session: Option<SessionId>) -> Self {
+    pub(crate) fn read(
+        snapshot: &MapSnapshot,
+        id: &DeviceId,
+        node: NodeId,
+        session: Option<SessionId>,
+        holdings: Arc<Holdings>,
+    ) -> Self {
         let mut map = Self {
             id: id.clone(),
             node,
@@ -37,6 +49,7 @@ impl DeviceBindings {
             max_contacts: None,
             local: Vec::new(),
             remote: Vec::new(),
+            holdings,
         };
         if let Err(error) = map.load(snapshot) {
             tracing::warn!(device = %id, %error, "failed to read bindings");
@@ -73,6 +86,36 @@ impl DeviceBindings {
     /// The live bindings at other nodes.
     pub(super) fn rivals(&self) -> impl Iterator<Item = &Record<Binding>> {
         self.remote.iter().filter(|(_, live)| *live).map(|(binding, _)| binding)
+    }
+
+    pub(super) fn hold(&self, uri: &ContactUri) -> Hold<'_> {
+        self.holdings.of(uri)
+    }
+
+    /// Another node's binding of the contact in any session.
+    pub(super) fn elsewhere(&self, uri: &ContactUri) -> Option<&Record<Binding>> {
+        self.remote.iter().map(|(b, _)| b).find(|b| b.value.contact == *uri)
+    }
+
+    /// The bindings at other nodes, live or not, on the addresses that this node holds.
+    pub(super) fn heritable(&self) -> impl Iterator<Item = &Record<Binding>> {
+        let all = self.remote.iter().map(|(binding, _)| binding);
+        all.filter(|binding| matches!(self.hold(&binding.value.contact), Hold::Held(_)))
+    }
+
+    /// False while its node may hold the address too. Two holders would otherwise take it from each other forever.
+    pub(super) fn may_take(&self, source: &Record<Binding>) -> bool {
+        let Hold::Held(tenure) = self.hold(&source.value.contact) else {
+            return false;
+        };
+        source.created <= tenure.since
+            || tenure.released.contains(&source.value.node)
+            || self.rivals().all(|rival| rival.value.contact != source.value.contact)
+    }
+
+    /// Whether the contact can take the place of its binding at another node. This node keeps `kept` others.
+    pub(super) fn can_replace(&self, uri: &ContactUri, kept: usize) -> bool {
+        Some(self.rivals().filter(|b| b.value.contact != *uri).count() + kept) < self.max_contacts
     }
 
     /// Whether a live binding at another node was created after `basis`.

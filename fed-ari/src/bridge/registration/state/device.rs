@@ -2,7 +2,10 @@
 
 use std::time::{Duration, Instant, SystemTime};
 
-use fed_core::ids::{ContactUri, Revision};
+use fed_core::{
+    features::floating::FloatingAddress,
+    ids::{ContactUri, Revision},
+};
 
 use super::{
     bindings::DeviceBindings,
@@ -10,7 +13,10 @@ use super::{
     order::{Answers, Evidence, micros},
     removal::Removal,
 };
-use crate::client::{ContactStatus, Fields};
+use crate::{
+    client::{ContactStatus, Fields},
+    runtime::floating::Inheritance,
+};
 
 /// How long the events of a contact that is gone may be late.
 const EVENTS_ARRIVE_WITHIN: Duration = Duration::from_mins(1);
@@ -70,6 +76,7 @@ pub(super) struct Stored {
     pub(super) registered: Option<Instant>,
     /// When the contact did not exist yet.
     pub(super) absent: Option<Instant>,
+    pub(super) inherited: Option<Inheritance>,
 }
 
 /// User agent and path.
@@ -97,6 +104,10 @@ pub(super) struct ContactState {
     /// The conflicts that its last REGISTER has won.
     pub(super) wins: u8,
     pub(super) removal: Option<Box<Removal>>,
+    /// Whether the map has had it at this node since it was last absent.
+    pub(super) was_bound: bool,
+    /// The creation of the other node's binding from which it was inherited. Each is inherited once.
+    pub(super) taken: Option<Revision>,
 }
 
 impl ContactState {
@@ -107,6 +118,13 @@ impl ContactState {
         };
         let refreshed = self.hint.filter(|hint| hint.meaning == Meaning::Refresh);
         let refreshed = refreshed.map(|hint| hint.arrival.at);
+        if let Some(inherited) = stored.inherited {
+            return Evidence {
+                age_us: Some(micros(refreshed.unwrap_or(stored.since), at)),
+                origin: refreshed.is_none().then_some(inherited.origin),
+                ..Evidence::default()
+            };
+        }
         let extension = stored
             .registered
             .zip(refreshed)
@@ -120,6 +138,7 @@ impl ContactState {
             age_us: refreshed.or(stored.registered).map(|registered| micros(registered, at)),
             max_age_us: stored.absent.map(|absent| micros(absent, at)),
             remaining_us,
+            origin: None,
         }
     }
 }
@@ -130,6 +149,7 @@ pub(super) type Inquiry = (Revision, Answers);
 /// ```text
 /// registration:  Read -> Bind
 /// conflict:      Sync -> Ask -> Read -> Bind, or Expire -> Purge or Delete
+/// takeover:      Survey -> Place -> Bind, or Retire -> Unbind
 /// ```
 #[derive(Debug)]
 pub(super) enum Stage {
@@ -145,6 +165,11 @@ pub(super) enum Stage {
     Delete(Arrival, Fields),
     /// Write back a contact whose REGISTER the deletion has discarded.
     Restore(Arrival, Fields),
+    Survey,
+    /// With the creation of the other node's binding.
+    Place(Revision, Fields),
+    /// Take the other node's binding of a contact that has ended here.
+    Retire,
 }
 
 #[derive(Debug, Default)]
@@ -160,6 +185,8 @@ pub(crate) struct DeviceState {
     pub(super) committed: Revision,
     /// A proposal has failed since the last check, and may still be committed.
     pub(super) in_doubt: bool,
+    /// A request of a takeover has failed, and has not been asked for again.
+    pub(crate) takeover_failed: bool,
 }
 
 impl DeviceState {
@@ -181,6 +208,11 @@ impl DeviceState {
         !self.contacts.is_empty()
     }
 
+    pub(crate) fn has_floating_contact(&self) -> bool {
+        let is_floating = |contact: &ContactState| FloatingAddress::of_contact(contact.uri.as_str()).is_some();
+        self.contacts.iter().any(is_floating)
+    }
+
     pub(super) fn find(&self, uri: &ContactUri) -> Option<&ContactState> {
         self.contacts.iter().find(|contact| contact.uri == *uri)
     }
@@ -196,7 +228,7 @@ impl DeviceState {
     pub(crate) fn disconnected(&mut self) {
         for contact in &mut self.contacts {
             (contact.last_event, contact.hint, contact.stored) = (None, None, None);
-            (contact.is_restored, contact.removal) = (false, None);
+            (contact.is_restored, contact.removal, contact.taken) = (false, None, None);
         }
     }
 
@@ -204,6 +236,7 @@ impl DeviceState {
     pub(crate) fn expire(&mut self, now: Instant) {
         if !self.is_busy() {
             self.contacts.retain(|contact| match contact.state {
+                _ if contact.taken.is_some() => true,
                 State::Absent if !contact.needs_read => now < contact.updated + EVENTS_ARRIVE_WITHIN,
                 _ => now < contact.updated + MAX_EXPIRY,
             });
@@ -242,6 +275,8 @@ impl Step<'_> {
                 held: None,
                 wins: 0,
                 removal: None,
+                was_bound: false,
+                taken: None,
             });
         }
         &mut contacts[index]

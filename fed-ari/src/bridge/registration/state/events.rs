@@ -46,6 +46,12 @@ pub(super) fn contact_changed(step: &mut Step<'_>, uri: &ContactUri, event: Even
 
 /// Compares the contacts with the local replica, which can be ahead of the map's reports.
 pub(super) fn follow_map(step: &mut Step<'_>) {
+    for contact in &mut step.device.contacts {
+        contact.was_bound |= step.map.binding(&contact.uri).is_some();
+        contact
+            .taken
+            .take_if(|_| step.map.heritable().all(|source| source.value.contact != contact.uri));
+    }
     if step.map.session.is_none() {
         return;
     }

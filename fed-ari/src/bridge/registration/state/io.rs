@@ -29,6 +29,8 @@ pub(crate) enum Input {
     /// The map replaced this node's binding of the contact.
     Superseded(ContactUri),
     Listed(Listing),
+    /// A floating address has changed hands, or another node has bound a contact on one.
+    Holdings,
     /// Another part of the node has to write the device's contacts.
     Reserve,
     /// It has finished, and has created these contacts again.
@@ -114,6 +116,10 @@ pub(crate) enum Action {
     /// Delete a contact that cannot be expired, provided it still has these fields.
     DeleteContact(Fields),
     RestoreContact(Fields),
+    /// Read the aor and its contacts.
+    Survey,
+    /// Write an inherited contact.
+    PlaceContact(Fields),
 }
 
 impl Action {
@@ -128,6 +134,8 @@ pub(crate) enum Outcome {
     Synced,
     Answers(Answers),
     Read(Option<Fields>),
+    /// The contacts and the aor; `None` if Asterisk has no such aor, or it is another phone's.
+    Surveyed(Option<(Listing, Fields)>),
     /// Whether Asterisk accepted the write.
     Written(bool),
     Ended(Ended),

@@ -7,6 +7,7 @@
 mod bindings;
 mod device;
 mod events;
+mod inherit;
 mod io;
 mod order;
 mod outcomes;
@@ -37,6 +38,7 @@ pub(super) fn step(device: &mut DeviceState, input: Input, map: &DeviceBindings,
         Input::Event(uri, event) => events::contact_changed(&mut step, &uri, event),
         Input::Superseded(uri) => events::superseded(&mut step, &uri),
         Input::Listed(listing) => reads::listed(&mut step, &listing),
+        Input::Holdings => step.device.takeover_failed = false,
         Input::Reserve => step.device.reservations += 1,
         Input::Release(restored) => events::released(&mut step, &restored),
         Input::Done(outcome) => progress = outcomes::finish(&mut step, outcome),

@@ -9,6 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use fed_core::ids::Revision;
 use serde::{Deserialize, Serialize};
 
 use super::bindings::Rival;
@@ -31,6 +32,8 @@ pub(crate) struct Evidence {
     pub(crate) max_age_us: Option<i64>,
     /// Until the contact expires. Only PJSIP has it, and an earlier release does not report it.
     pub(crate) remaining_us: Option<i64>,
+    /// If it is inherited: the revision of its first binding. Its age is then that of its placement.
+    pub(crate) origin: Option<Revision>,
 }
 
 /// A rival's evidence, from a moment within the round trip after `asked`.
@@ -94,6 +97,7 @@ mod tests {
         let evidence = |(age_ms, remaining_ms): (Option<i64>, Option<i64>)| Evidence {
             age_us: age_ms.map(|ms| ms * 1_000),
             max_age_us: None,
+            origin: None,
             remaining_us: remaining_ms.map(|ms| ms * 1_000),
         };
         let dated = |age, remaining| (Some(age), Some(remaining));

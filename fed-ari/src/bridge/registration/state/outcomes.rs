@@ -39,7 +39,22 @@ fn progress(step: &mut Step<'_>, uri: &ContactUri, stage: Stage, outcome: Outcom
             (contact.hint, contact.needs_read) = (contact.hint.or(hint), true);
             step.pause(retry)
         }
-        (stage @ (Stage::Bind(_) | Stage::Unbind), outcome) => proposed(step, uri, &stage, outcome),
+        (Stage::Survey, Outcome::Surveyed(Some((listing, aor)))) => {
+            reads::listed(step, &listing);
+            Some(Progress::Surveyed(aor))
+        }
+        (Stage::Place(source, _), Outcome::Read(Some(fields))) => {
+            let found = Contact::from_fields(step.map.id.as_str(), uri.as_str(), &fields);
+            reads::apply(step, uri, Some(&found), None, Claim::Standing);
+            step.contact(uri).taken = Some(source);
+            None
+        }
+        (Stage::Survey | Stage::Place(..), _) => {
+            step.device.takeover_failed = true;
+            step.contact(uri).is_restored = false;
+            None
+        }
+        (stage @ (Stage::Bind(_) | Stage::Unbind | Stage::Retire), outcome) => proposed(step, uri, &stage, outcome),
         // Without a quorum the local replica decides, if it has this node's own proposals.
         (Stage::Sync, Outcome::Failed(_)) if step.replica_lags() => step.pause(When::Now),
         (Stage::Sync, _) => Some(Progress::Synced),
@@ -107,6 +122,7 @@ fn proposed(step: &mut Step<'_>, uri: &ContactUri, stage: &Stage, outcome: Outco
     step.device.committed = proposed.revision;
     match (stage, proposed.reply) {
         (Stage::Unbind, _) => step.contact(uri).state = State::Absent,
+        (Stage::Retire, Reply::Bound { .. }) => step.contact(uri).state = State::Gone,
         (_, Reply::Bound { superseded, .. }) => {
             let contact = step.contact(uri);
             (contact.state, contact.details) = (State::Bound(proposed.revision), None);

@@ -10,11 +10,12 @@ use fed_core::{
 
 use super::{
     device::{Claim, ContactState, Inquiry, Stage, State, Step},
+    inherit,
     io::{Action, Arrival, Effect, Job, SOON, When},
     order::{Answer, order},
     removal::{Removal, Verdict},
 };
-use crate::client::Fields;
+use crate::{client::Fields, runtime::floating::Hold};
 
 /// How long a contact that may be stale waits for the node with the newer binding to return.
 const RIVAL_RETURNS_WITHIN: Duration = Duration::from_mins(5);
@@ -27,6 +28,8 @@ pub(super) enum Progress {
     Synced,
     Asked(Inquiry),
     Read(Option<Inquiry>, Option<Fields>),
+    /// With the aor.
+    Surveyed(Fields),
     /// A deletion continues in any case.
     Next(Stage),
 }
@@ -47,7 +50,10 @@ pub(super) fn start_next(step: &mut Step<'_>, progress: Option<(ContactUri, Prog
         let since = registered
             .filter(|_| contact.state == State::Unbound(Claim::Fresh))
             .unwrap_or(contact.updated);
-        let is_urgent = matches!(stage, Stage::Read(Some(_), None) | Stage::Restore(..));
+        let is_urgent = matches!(
+            stage,
+            Stage::Read(Some(_), None) | Stage::Restore(..) | Stage::Place(..)
+        );
         step.device.running = Some(Box::new((uri.clone(), stage)));
         step.effects.push(Effect::Run(Job {
             uri,
@@ -61,16 +67,21 @@ pub(super) fn start_next(step: &mut Step<'_>, progress: Option<(ContactUri, Prog
     }
 }
 
-/// Reads come first, then restores, binds from the newest contact to the oldest, and unbinds.
+/// A takeover comes first, then reads, restores, binds from the newest contact to the oldest, and unbinds.
 fn choose(step: &mut Step<'_>, mut progress: Option<(ContactUri, Progress)>) -> Option<(ContactUri, Stage)> {
+    if let Some(next) = inherit::next(step, &mut progress) {
+        return Some(next);
+    }
     let (map, now) = (step.map, step.now.instant);
+    let ended = inherit::ended(step, |uri| map.can_replace(uri, neighbours(step, uri).count()));
     let contacts = &step.device.contacts;
     let is_settled = |c: &ContactState| !c.needs_read && matches!(c.state, State::Absent | State::Bound(_));
     let verdict = |c: &ContactState| c.removal.as_ref().map_or(Verdict::NothingLost, |r| r.verdict(now));
     if step.device.is_paused
-        || contacts
-            .iter()
-            .all(|c| is_settled(c) && matches!(verdict(c), Verdict::NothingLost))
+        || ended.is_none()
+            && contacts
+                .iter()
+                .all(|c| is_settled(c) && matches!(verdict(c), Verdict::NothingLost))
     {
         return None;
     } else if map.session.is_none() {
@@ -117,7 +128,12 @@ fn choose(step: &mut Step<'_>, mut progress: Option<(ContactUri, Progress)>) -> 
             return Some((uri, stage));
         }
     }
-    gone.filter(|_| !step.device.is_paused)
+    match ended.filter(|_| gone.is_none() && !step.device.is_paused) {
+        Some(_) if step.device.in_doubt => step.pause(When::Now),
+        Some(uri) if step.replica_lags() => Some((uri.clone(), Stage::Sync)),
+        Some(uri) => Some((uri.clone(), Stage::Retire)),
+        None => gone.filter(|_| !step.device.is_paused),
+    }
 }
 
 /// The bindings at this node, other than of `uri`, whose contacts are still there.
@@ -142,7 +158,14 @@ fn for_unbound(step: &mut Step<'_>, uri: &ContactUri, claim: Claim, progress: Op
     };
     let is_newest =
         |after: &Revision| !map.has_rival_since(*after) && neighbours(step, uri).all(|b| b.created <= *after);
-    if claim == Claim::Fresh && after.is_some_and(|after| is_newest(&after)) {
+    let (hold, is_obsolete) = (map.hold(uri), inherit::is_obsolete(map, contact));
+    let source = map
+        .elsewhere(uri)
+        .filter(|_| matches!(hold, Hold::Held(_)) && map.can_replace(uri, kept));
+    if matches!(hold, Hold::Unknown) || matches!(hold, Hold::Away) && map.binding(uri).is_some() {
+        // The next holder inherits the binding, which this node does not confirm.
+        return None;
+    } else if claim == Claim::Fresh && !is_obsolete && after.is_some_and(|after| is_newest(&after)) {
         return Some(Stage::Bind(after));
     } else if step.device.in_doubt {
         return step.pause(When::Now);
@@ -151,9 +174,11 @@ fn for_unbound(step: &mut Step<'_>, uri: &ContactUri, claim: Claim, progress: Op
         return None;
     } else if step.replica_lags() {
         return Some(Stage::Sync);
+    } else if let Some(source) = source {
+        return map.may_take(source).then_some(Stage::Bind(None));
     } else if map.live_binding(uri).is_some() || map.binding(uri).is_some() && map.has_room(uri, kept) {
         return Some(Stage::Bind(None));
-    } else if map.has_room(uri, kept) {
+    } else if map.has_room(uri, kept) && !is_obsolete {
         // The map protects only live bindings, and after a power cut nodes return in any order.
         let undated = stored
             .filter(|stored| stored.registered.is_none())
@@ -175,12 +200,13 @@ fn for_unbound(step: &mut Step<'_>, uri: &ContactUri, claim: Claim, progress: Op
             });
         }
     }
+    let has_lost = is_obsolete || stored.is_some_and(|stored| stored.inherited.is_some());
     let ((_, answers), fields) = match progress {
         Some(Progress::Read(Some(inquiry), Some(fields))) if !map.has_rival_since(inquiry.0) => (inquiry, fields),
         Some(Progress::Asked(inquiry)) if !map.has_rival_since(inquiry.0) => {
             return Some(Stage::Read(None, Some(inquiry)));
         }
-        Some(Progress::Synced) if map.rivals().count() > 0 => return Some(Stage::Ask(map.revision)),
+        Some(Progress::Synced) if map.rivals().count() > 0 && !has_lost => return Some(Stage::Ask(map.revision)),
         Some(Progress::Synced) => return Some(Stage::Read(None, Some((map.revision, Default::default())))),
         _ => return Some(Stage::Sync),
     };
@@ -193,6 +219,11 @@ fn for_unbound(step: &mut Step<'_>, uri: &ContactUri, claim: Claim, progress: Op
         };
         let answer = answers.get(&(*node, theirs.clone())).copied();
         let answer = answer.or_else(|| (*node == map.node).then(here));
+        if let Some(answer) = &answer
+            && let Some(ordering) = inherit::order(contact, contact.evidence(answer.asked, step.now), answer)
+        {
+            return if *node == map.node { Ordering::Greater } else { ordering };
+        }
         let is_same_agent = contact.details.as_ref().is_some_and(|details| details.0 == *user_agent);
         let by_evidence = answer.map_or(Ordering::Equal, |answer| {
             let ours = contact.evidence(answer.asked, step.now);
@@ -204,6 +235,7 @@ fn for_unbound(step: &mut Step<'_>, uri: &ContactUri, claim: Claim, progress: Op
     };
     // A URI has one place. Otherwise it is enough to be later than one of those that fill the limit.
     let ordering = match map.rivals().find(|rival| rival.value.contact == *uri) {
+        _ if has_lost => Ordering::Less,
         Some(same) => against(same),
         None => map
             .rivals()
@@ -255,14 +287,14 @@ fn start(step: &mut Step<'_>, uri: &ContactUri, stage: &mut Stage) -> Option<Act
             (*hint, contact.needs_read) = (contact.hint.take(), false);
             Action::ReadContact
         }
-        Stage::Bind(basis) => {
+        Stage::Bind(_) | Stage::Retire => {
             let (user_agent, path) = contact.details.as_deref().cloned().unwrap_or_default();
             Action::Propose(Box::new(Command::Bind {
                 device,
                 contact: uri.clone(),
                 node,
                 session: map.session?,
-                basis: *basis,
+                basis: if let Stage::Bind(basis) = stage { *basis } else { None },
                 user_agent,
                 path,
             }))
@@ -272,6 +304,8 @@ fn start(step: &mut Step<'_>, uri: &ContactUri, stage: &mut Stage) -> Option<Act
             contact: uri.clone(),
             node,
         })),
+        Stage::Survey => Action::Survey,
+        Stage::Place(_, fields) => Action::PlaceContact(fields.clone()),
         Stage::Sync => Action::SyncReplica,
         Stage::Ask(_) => Action::AskPeers(map.rivals().map(|b| (b.value.node, b.value.contact.clone())).collect()),
         Stage::Expire(_) => Action::ExpireContact,

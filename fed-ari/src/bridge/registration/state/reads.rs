@@ -6,6 +6,7 @@ use fed_core::ids::ContactUri;
 
 use super::{
     device::{Claim, Hint, Meaning, State, Step, Stored},
+    inherit::inheritance,
     io::{Effect, Listing, SOON, When},
 };
 use crate::{classic::Driver, client::Contact};
@@ -77,7 +78,9 @@ pub(super) fn apply(step: &mut Step<'_>, uri: &ContactUri, found: Option<&Contac
     let is_renewed = before.is_some_and(|before| before.expiry != expiry);
     // A contact that a poll has found is reported later, when its tracking starts.
     let slack = |before: Stored| before.absent.map_or(SAME_EXPIRY, |_| Duration::ZERO);
+    let inherited = inheritance(found);
     let register = hint.filter(|hint| match hint.meaning {
+        _ if inherited.is_some() => false,
         _ if is_renewed || expiry.is_none() => true,
         Meaning::Creation => before.is_none_or(|before| hint.arrival.at <= before.since + slack(before)),
         meaning => meaning == Meaning::Refresh,
@@ -87,6 +90,7 @@ pub(super) fn apply(step: &mut Step<'_>, uri: &ContactUri, found: Option<&Contac
         since: now,
         registered: None,
         absent: None,
+        inherited,
     }));
     if let Some(Hint { arrival, .. }) = register {
         stored.registered = stored.registered.max(Some(arrival.at));
@@ -130,6 +134,7 @@ pub(super) fn absent(step: &mut Step<'_>, uri: &ContactUri) {
     contact.state = if may_be_bound { State::Gone } else { State::Absent };
     (contact.stored, contact.after, contact.details, contact.held) = (None, None, None, None);
     (contact.updated, contact.wins, contact.is_restored) = (now, 0, false);
+    contact.was_bound = false;
     if matches!(before, State::Unbound(_)) {
         step.effects.push(Effect::RerouteCalls);
     }

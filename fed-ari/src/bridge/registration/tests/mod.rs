@@ -5,6 +5,7 @@ mod properties;
 mod registrar;
 mod scenarios;
 mod script;
+mod takeovers;
 
 use std::time::{Duration, Instant, SystemTime};
 

@@ -1,11 +1,17 @@
 //! Three nodes and one device. Every event, request, response and replica update is a move that a test can delay.
 
-use std::time::{Duration, Instant, SystemTime};
+use std::{
+    net::{IpAddr, Ipv4Addr},
+    sync::Arc,
+    time::{Duration, Instant, SystemTime},
+};
 
 use fed_core::{
     command::{Command, Expect, Reply},
     event::{Change, UnboundWhy},
+    features::floating::FloatingAddress,
     ids::{ContactUri, DeviceId, NodeId, SessionId, UserId},
+    kinds::RecordCommand,
     records::{self, Device, DigestCredentials, NodeState, User},
 };
 use futures::FutureExt;
@@ -21,11 +27,14 @@ use crate::{
     },
     client::{ContactStatus, Ended, Fields},
     port::{MapEvent, MapPort, MapSnapshot, MapWatch, memory::MemoryMap},
+    runtime::floating::{Holdings, Tenure},
 };
 
 pub(super) const NODES: usize = 3;
 
-/// Something that happens at one node. Contacts are named by a letter.
+const FLOATING: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
+
+/// Something that happens at one node. Contacts are named by a letter, and a capital is on the floating address.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Move {
     /// The registrar accepts a contact and removes the one it replaces.
@@ -66,6 +75,10 @@ pub(super) enum Move {
     /// The node loses the others, which end its session.
     Isolate,
     Heal,
+    /// The host gets or loses the floating address.
+    Hold(bool),
+    /// The claims of the nodes that it reaches arrive, and the others expire.
+    Claims,
     Wait(u64),
 }
 
@@ -98,6 +111,8 @@ pub(super) struct Node {
     response: Option<Outcome>,
     update: Option<AorUpdate>,
     listing: Option<Listing>,
+    pub(super) has_address: bool,
+    tenure: Option<Tenure>,
 }
 
 impl Node {
@@ -106,7 +121,8 @@ impl Node {
     }
 
     fn bindings(&self) -> DeviceBindings {
-        DeviceBindings::read(&self.replica, &alice(), self.id, self.session)
+        let holdings = Holdings(Some([(FLOATING, self.tenure.clone())].into()));
+        DeviceBindings::read(&self.replica, &alice(), self.id, self.session, Arc::new(holdings))
     }
 }
 
@@ -126,7 +142,9 @@ fn alice() -> DeviceId {
 }
 
 fn uri(letter: char) -> ContactUri {
-    ContactUri::new(format!("sip:{letter}@h")).expect("a contact")
+    let transport = format!(";x-ast-txp={}", FloatingAddress::transport(FLOATING, "udp"));
+    let parameter = if letter.is_ascii_uppercase() { &transport } else { "" };
+    ContactUri::new(format!("sip:{letter}@h{parameter}")).expect("a contact")
 }
 
 fn letter(uri: &ContactUri) -> char {
@@ -145,6 +163,10 @@ impl World {
         device.max_contacts = max_contacts;
         map.apply(Command::PutUser { user, expect });
         map.apply(Command::PutDevice { device, expect });
+        let mut floating = FloatingAddress::default();
+        floating.candidate = Vec::from(["n1", "n2", "n3"].map(String::from));
+        let put = RecordCommand::put(&FloatingAddress::id(FLOATING), &floating, expect);
+        map.apply(put.expect("a record").into());
         let nodes = [1, 2, 3].map(NodeId).map(|id| {
             let node = records::Node {
                 id,
@@ -174,6 +196,8 @@ impl World {
                 response: None,
                 update: None,
                 listing: None,
+                has_address: false,
+                tenure: None,
             }
         });
         Self {
@@ -269,8 +293,22 @@ impl World {
                 (node.replica, node.queue.resync) = (self.map.snapshot(), true);
                 node.changes = self.map.port(node.id).watch(node.replica.revision);
                 node.asterisk.events.clear();
+                node.tenure = None;
+                self.read_addresses(n);
+            }
+            Move::Hold(has_address) if node.has_address != has_address => {
+                node.has_address = has_address;
+                self.read_addresses(n);
             }
             _ if node.process == Process::Stopped => return None,
+            Move::Claims => {
+                let reaches = |other: &&Node| [other, &&self.nodes[n]].iter().all(|of| of.process == Process::Running);
+                let released = self.nodes.iter().filter(reaches).filter(|other| !other.has_address);
+                let released = released.map(|other| other.id).collect();
+                let tenure = self.nodes[n].tenure.as_mut().filter(|own| own.released != released)?;
+                tenure.released = released;
+                self.feed(n, Input::Holdings);
+            }
             Move::Event => {
                 let (uri, status, at) = node.asterisk.events.pop_front()?;
                 let millis = at
@@ -339,6 +377,20 @@ impl World {
         Some(())
     }
 
+    fn read_addresses(&mut self, n: usize) {
+        let began = self.now(n).instant;
+        let node = &mut self.nodes[n];
+        node.tenure = node.has_address.then(|| Tenure {
+            began,
+            since: node.replica.revision,
+            released: Default::default(),
+            inherited: Arc::default(),
+        });
+        if node.process != Process::Stopped {
+            self.feed(n, Input::Holdings);
+        }
+    }
+
     fn end_session(&mut self, n: usize) {
         let node = &mut self.nodes[n];
         (node.listing, node.queue.resync) = (None, true);
@@ -351,7 +403,7 @@ impl World {
     pub(super) fn settle(&mut self) {
         for _ in 0..2_000 {
             let before = self.trace.len();
-            for step in [Move::Event, Move::Replicate, Move::Work, Move::Check] {
+            for step in [Move::Event, Move::Replicate, Move::Work, Move::Check, Move::Claims] {
                 for n in 0..NODES {
                     self.play(n, step);
                 }
@@ -390,6 +442,8 @@ impl World {
                         Action::ExpireContact => "expire",
                         Action::PurgeContact | Action::DeleteContact(_) => "delete",
                         Action::RestoreContact(_) => "restore",
+                        Action::Survey => "survey",
+                        Action::PlaceContact(_) => "place",
                     };
                     self.trace.push(format!("{n} {name} {}", letter(&job.uri)));
                     node.job = Some(job);
@@ -448,6 +502,19 @@ impl World {
                 Outcome::Synced
             }
             Action::ReadContact => Outcome::Read(asterisk.read(&uri)),
+            Action::Survey => {
+                let listing = Listing {
+                    contacts: asterisk.list(now),
+                    started: now.instant,
+                    after: None,
+                    is_check: false,
+                };
+                Outcome::Surveyed(Some((listing, Fields::default())))
+            }
+            Action::PlaceContact(fields) => {
+                asterisk.write(&uri, fields.clone(), now);
+                Outcome::Read(Some(fields))
+            }
             Action::ExpireContact => Outcome::Written(asterisk.expire(&uri, now)),
             Action::PurgeContact => {
                 asterisk.purge(now);
@@ -509,6 +576,9 @@ impl World {
                     _ => {}
                 }
             }
+        }
+        if self.nodes[n].tenure.is_some() {
+            self.feed(n, Input::Holdings);
         }
         Some(())
     }

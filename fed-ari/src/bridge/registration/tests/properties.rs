@@ -195,6 +195,39 @@ fn a_register_that_is_seconds_later_wins_after_restarts_partitions_and_updates()
 }
 
 #[test]
+fn a_phone_follows_its_floating_address_through_deaths_drains_and_splits() {
+    use Move::{Claims, Heal, Hold, Isolate, Reconnect, Start, Stop};
+    for_all_seeds(1, |run| {
+        let mut holder = 0;
+        run.world.play(0, Hold(true));
+        run.register(0, 'A');
+        run.world.settle();
+        for _ in 0..=run.below(5) {
+            let heir = (holder + 1 + run.below(NODES - 1)) % NODES;
+            let fault = [Stop, Isolate, Reconnect, Claims][run.below(4)];
+            run.world.play(holder, fault);
+            let mut moves = [(holder, Hold(false)), (heir, Hold(true))];
+            moves.rotate_left(run.below(2));
+            for (n, step) in moves {
+                run.world.play(n, step);
+                run.interleave(&[Claims, Heal, Start]);
+            }
+            (holder, run.phones[0].0) = (heir, heir);
+            if run.below(3) == 0 {
+                run.world.play(heir, Move::Wait(4_000));
+                while run.world.play(heir, Move::Work).is_some() {}
+                let contact = ['A', 'B'][run.below(2)];
+                run.register(heir, contact);
+            }
+            if !run.phones_are_found() {
+                return false;
+            }
+        }
+        true
+    });
+}
+
+#[test]
 fn after_any_faults_a_check_restores_agreement_and_the_next_register_wins() {
     for_all_seeds(1, |run| {
         for _ in 0..=run.below(6) {
