@@ -56,6 +56,9 @@ fn main() -> Result<(), Box<dyn Error>> {
         "Finding",
         "CheckSourceRequest",
         "CheckSourceReply",
+        "RehearseTakeoverRequest",
+        "Takeover",
+        "TakeoverPart",
     ];
     let builder = extensible.iter().fold(tonic_prost_build::configure(), |builder, name| {
         builder.type_attribute(format!(".federated.client.v1.{name}"), "#[non_exhaustive]")

@@ -35,7 +35,7 @@ macro_rules! table {
 
 table! {
     at_node: adopt, call, check_calls, check_phone, voicemail, phone, sound, room, recording, migration, web, sql, health;
-    others: addresses, asterisk_config, backup, capacity, configuration, doctor, init, job, roster, setup, version;
+    others: addresses, asterisk_config, backup, capacity, configuration, doctor, floating, init, job, roster, setup, version;
 }
 
 /// Every command. A record kind that is not `needed` gets only its name, which [`execute`] may look up.

@@ -319,7 +319,8 @@ fn an_upload_to_the_console_reads_no_files_and_keeps_its_role(node: &Node) {
 
 #[test]
 fn an_export_of_every_kind_fills_another_federation() {
-    let federations = [Federation::start(1), Federation::start(1)];
+    // A floating address needs two candidates.
+    let federations = [Federation::start(2), Federation::start(2)];
     let [first, second] = federations.each_ref().map(|federation| &federation.nodes[0]);
     let mut file = json!({
         "setting": {"hop_limit": "5"},
@@ -330,7 +331,7 @@ fn an_export_of_every_kind_fills_another_federation() {
     for schema in kinds() {
         let id = match schema.name {
             "phone" => "001565aabbcc",
-            "ban" => "192.0.2.1",
+            "ban" | "floating-address" => "192.0.2.1",
             _ => "example",
         };
         file[schema.name][id] = serde_json::from_str(schema.example).unwrap();

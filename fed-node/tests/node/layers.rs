@@ -144,6 +144,7 @@ const WRITERS: &[(&str, &str)] = &[
     ("fed-ari/src/bridge/registration/watermark.rs", "one line"),
     ("fed-ari/src/call/used.rs", "the lifetime of capabilities"),
     ("fed-ari/src/features/check/local.rs", "one frame"),
+    ("fed-ari/src/features/floating/handover.rs", "one line for each address"),
     ("fed-ari/src/features/home/directory.rs", "the size of the map"),
     ("fed-ari/src/features/quality/stall.rs", "one frame"),
     ("fed-ari/src/features/recording/store.rs", "the budget; handed over"),

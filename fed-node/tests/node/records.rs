@@ -46,7 +46,8 @@ fn digest(name: &str, password: &str) -> String {
 
 #[test]
 fn every_kind_has_api_roles_audit_watch_export_and_backup() {
-    let federation = Federation::start(1);
+    // A floating address needs two candidates.
+    let federation = Federation::start(2);
     let node = &federation.nodes[0];
     run(
         node,
@@ -64,7 +65,7 @@ fn every_kind_has_api_roles_audit_watch_export_and_backup() {
     for schema in kinds::all().iter().filter(|schema| !schema.name.starts_with("home-")) {
         let id = match schema.name {
             "phone" => "001565aabbcc",
-            "ban" => "192.0.2.1",
+            "ban" | "floating-address" => "192.0.2.1",
             _ => "example",
         };
         let (kind, id) = (schema.name.to_owned(), id.to_owned());
@@ -454,4 +455,31 @@ fn bad_input_for_services_names_the_record() {
     assert_eq!(state(), before);
     prints(node, "route 600", "1. wait in the queue (help)");
     prints(node, "route *12 --from ann --explain", "*12 is the feature code pull");
+}
+
+#[test]
+fn a_floating_address_that_cannot_work_is_refused() {
+    let federation = Federation::start(2);
+    let node = &federation.nodes[0];
+    let add = |rest: &str| format!("floating-address add {rest}");
+    for (rest, why) in [
+        ("224.0.0.1 --port 5080 --candidate n1 n2", "unicast IP address"),
+        ("192.0.2.1 --port 5080 --candidate n1 n9", "node n9 does not exist"),
+        ("192.0.2.1 --candidate n1 n2", "has its own SIP on port 5060"),
+        ("2001:db8::1 --port 5080 --candidate n1 n2", "of the same family"),
+    ] {
+        fails(node, &add(rest), 2, why);
+    }
+    run(node, &add("192.0.2.1 --port 5080 --candidate n1 --candidate n2")).ok();
+    fails(
+        node,
+        &add("198.51.100.1 --port 5080 --candidate n1 n2"),
+        2,
+        "router id 1",
+    );
+    let said = run(node, "floating-address rehearse 192.0.2.1");
+    assert!(
+        said.code != 0 && said.err.contains("no reachable node holds"),
+        "{said:?}"
+    );
 }

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use fed_ari::classic::Drivers;
 use fed_ari::client::AsteriskVersion;
 use fed_ari::stanzas::{
-    ConfigFile, END, FILES, REALTIME_FILES, REALTIME_MODULES, SERVICE_FILES, Stanza, StanzaError, StanzaOptions,
-    WIZARD_FILE, add_driver_stanzas, add_realtime_stanzas, add_service_stanzas, edge, events, install, remove, standby,
-    stanzas_for_version,
+    ConfigFile, ConfigObject, END, FILES, REALTIME_FILES, REALTIME_MODULES, SERVICE_FILES, Stanza, StanzaError,
+    StanzaOptions, WIZARD_FILE, add_driver_stanzas, add_realtime_stanzas, add_service_stanzas, edge, events, install,
+    installed, remove, standby, stanzas_for_version,
 };
 use fed_ari::trunk_encryption::{FOLDER, TRANSPORT_FILE};
 
@@ -16,7 +16,7 @@ use super::access::{Access, Reader};
 use super::additions::{self, Addition};
 use super::realtime::Provisioning;
 use super::staged::{self, Staged};
-use super::{freepbx, modules, text};
+use super::{floating, freepbx, modules, text, transport};
 use crate::codes::{Code, Coded};
 
 /// Why the stanzas cannot be installed.
@@ -191,14 +191,9 @@ pub(super) fn plan_for_version(
         let (path, before) = targets.remove(stanza.file).unwrap_or_default();
         let mut text = before.clone().unwrap_or_default();
         if stanza.file == "pjsip.conf" {
-            // Endpoints that name no transport use the first TLS transport, so the trunks' must come last.
-            let below = with_included(folder, stanza.file, text.split_once(END).map_or("", |(_, below)| below))?;
-            if below.objects().any(|object| object.option("protocol") == Some("tls")) {
-                text = remove(&text)?;
-            }
-            stanza
-                .text
-                .push_str(&format!("#tryinclude {FOLDER}/{TRANSPORT_FILE}\n"));
+            let floats = folder.join(floating::TRANSPORTS_FILE).exists();
+            text = with_block_last(folder, text, floats)?;
+            stanza.text += &transport_includes(floats);
         }
         if let Some(directory) = directory.filter(|_| stanza.file == "extensions.conf") {
             stanza
@@ -241,9 +236,80 @@ pub(super) fn plan_for_version(
     Ok(Plan { files, read: parsed })
 }
 
+/// Endpoints that name no transport use the first of its protocol, so ours must come last. Removes our block if it has to
+/// be appended again for that.
+fn with_block_last(folder: &Path, pjsip: String, floats: bool) -> Result<String, InstallError> {
+    let below = with_included(
+        folder,
+        "pjsip.conf",
+        pjsip.split_once(END).map_or("", |(_, below)| below),
+    )?;
+    let must_precede =
+        |of: ConfigObject<'_>| of.option("protocol") == Some("tls") || floats && transport::is_transport(of);
+    match below.objects().any(must_precede) {
+        true => Ok(remove(&pjsip)?),
+        false => Ok(pjsip),
+    }
+}
+
+fn transport_includes(floats: bool) -> String {
+    let floating = floats.then(|| format!("#tryinclude {}\n", floating::TRANSPORTS_FILE));
+    floating.unwrap_or_default() + &format!("#tryinclude {FOLDER}/{TRANSPORT_FILE}\n")
+}
+
+/// Plans the file with the transports on floating addresses, and its line in our block of `pjsip.conf`.
+///
+/// # Errors
+/// If that block is missing, or a file cannot be read.
+pub fn plan_floating(folder: &Path, transports: &str) -> Result<Plan, InstallError> {
+    let generated = read_checked(&folder.join("pjsip.conf"))?.unwrap_or_default();
+    let custom = freepbx::custom_file("pjsip.conf", &generated).filter(|_| freepbx::manages(folder));
+    let path = folder.join(custom.as_deref().unwrap_or("pjsip.conf"));
+    let before = read_checked(&path)?.unwrap_or_default();
+    let block = installed(&before)?.filter(|block| block.contains(&transport_includes(false)));
+    let block =
+        block.ok_or_else(|| unusable(&path, "it lacks this release's stanzas: run `fed-node asterisk-config`"))?;
+    let block = match block.contains(&transport_includes(true)) {
+        true => block.to_owned(),
+        false => block.replace(&transport_includes(false), &transport_includes(true)),
+    };
+    let after = install(&with_block_last(folder, before.clone(), true)?, &block)?;
+    let change = |file, path, before, after, access| Change {
+        stanza: Stanza {
+            file,
+            text: String::new(),
+            reload: None,
+        },
+        path,
+        before,
+        after,
+        access,
+    };
+    // It may hold the password of a TLS key.
+    let (own, access) = (folder.join(floating::TRANSPORTS_FILE), Access::of(&path));
+    let files = vec![
+        change(
+            floating::TRANSPORTS_FILE,
+            own.clone(),
+            read_checked(&own)?,
+            transports.to_owned(),
+            access,
+        ),
+        change("pjsip.conf", path, Some(before), after, None),
+    ];
+    let read = BTreeMap::new();
+    Ok(Plan { files, read })
+}
+
 /// Plans the removal of our blocks from every `.conf` file of the folder, and of the additions that are not in use.
 pub fn plan_removal(folder: &Path) -> Result<Plan, InstallError> {
     require_folder(folder)?;
+    let floating = folder.join(floating::TRANSPORTS_FILE);
+    if read_checked(&floating)?.is_some_and(|text| text.contains("type=transport")) {
+        let why = "the phones of its floating addresses would lose this server: take it out of their candidates and run \
+                   `fed-node floating-address install`, or stop keepalived and delete this file";
+        return Err(unusable(&floating, why));
+    }
     let (mut files, mut seen) = (Vec::new(), HashSet::new());
     let keeps_additions = additions::are_in_use(folder);
     for path in included_paths(folder, "*.conf")? {

@@ -94,7 +94,7 @@ pub fn chan_sip(folder: &Path) -> (u16, bool) {
     )
 }
 
-fn bound(text: &str, default_port: u16) -> Option<SocketAddr> {
+pub(super) fn bound(text: &str, default_port: u16) -> Option<SocketAddr> {
     text.parse().ok().or_else(|| {
         Some(SocketAddr::new(
             text.trim_matches(['[', ']']).parse().ok()?,
@@ -103,7 +103,7 @@ fn bound(text: &str, default_port: u16) -> Option<SocketAddr> {
     })
 }
 
-fn is_transport(object: ConfigObject<'_>) -> bool {
+pub(super) fn is_transport(object: ConfigObject<'_>) -> bool {
     object
         .option("type")
         .is_some_and(|kind| kind.eq_ignore_ascii_case("transport"))

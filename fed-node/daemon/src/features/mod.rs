@@ -7,6 +7,7 @@ mod base;
 mod call_events;
 mod calls;
 mod checks;
+mod floating;
 mod homes;
 mod phones;
 mod queues;
@@ -31,6 +32,7 @@ pub(crate) const ALL: &[Feature] = &[
     calls::FEATURE,
     call_events::FEATURE,
     checks::FEATURE,
+    floating::FEATURE,
     homes::FEATURE,
     phones::FEATURE,
     queues::FEATURE,

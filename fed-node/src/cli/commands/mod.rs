@@ -19,6 +19,7 @@ mod drift;
 mod edit;
 mod events;
 mod explain;
+pub(super) mod floating;
 pub(super) mod health;
 mod import;
 pub(crate) mod init;

@@ -51,6 +51,9 @@ pub(super) struct StatusView {
     /// Automatically.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     banned: Vec<std::net::IpAddr>,
+    /// Who holds each floating address that has one holder.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    floating_addresses: BTreeSet<String>,
     /// Only the problems.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     findings: Vec<findings::Finding>,
@@ -100,9 +103,13 @@ pub(super) async fn status(client: &Client, output: Output) -> Outcome {
     let found = findings::of_heard(client, &reply, false).await;
     let mut view = StatusView::from(reply);
     match found {
-        Ok(found) => view
-            .findings
-            .extend(found.into_iter().filter(findings::Finding::is_problem)),
+        Ok(found) => {
+            let (problems, passes): (Vec<_>, _) = found.into_iter().partition(findings::Finding::is_problem);
+            let held = passes
+                .into_iter()
+                .filter(|of| of.check == fed_ari::services::Check::FLOATING.name);
+            (view.findings, view.floating_addresses) = (problems, held.map(|of| of.seen).collect());
+        }
         Err(why) => fed_node_base::talk!("warning: the servers' findings are unknown: {why}"),
     }
     if view.members.iter().any(|member| member.heard && member.id != view.node)
@@ -178,6 +185,7 @@ impl From<pb::StatusReply> for StatusView {
             trunks: Vec::new(),
             voicemail: None,
             banned: Vec::new(),
+            floating_addresses: BTreeSet::new(),
             findings: Vec::new(),
         }
     }

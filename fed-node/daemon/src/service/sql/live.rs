@@ -174,7 +174,8 @@ async fn channels(services: Arc<Services>) -> Result<Vec<Row>, String> {
     let rows = all.into_iter().map(|(id, (status, call_id))| {
         let (name, seconds) = (status.get("Channel"), integer(&status, "Seconds"));
         let device = channel::device(&snapshot.view(), name);
-        let is_origin = call_id == channel::call_id(services.port.here(), &id);
+        let is_origin =
+            call_id == channel::call_id(services.port.here(), &id) && fed_ari::ami::text::resumed_call(&id).is_none();
         let kind = match device {
             Some(_) => "device",
             None if channel::is_between_nodes(name) => "node",

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use fed_core::features::floating::FloatingAddress;
 use fed_core::kinds::{Assignment, Domain, Kind, Schema};
 use fed_node_admin::client::{Client, records};
 use fed_node_base::{Exit, Failure, Outcome, talk, time};
@@ -119,7 +120,10 @@ pub(crate) async fn drain(client: &Client, command: DrainCommand, intent: Intent
         Some(wait) => Some(Progress::start(client, Goal::Leave, &node, BTreeSet::new(), wait.deadline).await?),
         None => None,
     };
-    if draining && records::list(client, Schema::of::<Domain>(), false).await?.is_empty() {
+    let lacks = async |schema| Outcome::Ok(records::list(client, schema, false).await?.is_empty());
+    // An earlier release does not know floating addresses.
+    if draining && lacks(Schema::of::<Domain>()).await? && lacks(Schema::of::<FloatingAddress>()).await.unwrap_or(true)
+    {
         talk!("no domain is set (`fed-node domain add`), so you must point the phones at other servers yourself");
     }
     let revision = PlacementClient::new(client.channel())

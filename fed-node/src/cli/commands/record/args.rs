@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 
 use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command, value_parser};
-use fed_core::features::{ban::Ban, phone::Phone};
+use fed_core::features::{ban::Ban, floating::FloatingAddress, phone::Phone};
 use fed_core::kinds::{self, Body, Field, FieldType, Input, Kind, Schema};
 use fed_node_admin::client::records;
 use fed_node_base::config::read_secret_file;
@@ -61,7 +61,7 @@ pub(crate) fn command(schema: &'static Schema) -> Command {
     let (id_name, id_help) = match schema.owner {
         Some(owner) => (owner.name().to_uppercase(), format!("Id of the {}", owner.name())),
         None if kind == Phone::NAME => ("MAC".to_owned(), "MAC address of the phone".to_owned()),
-        None if kind == Ban::NAME => ("ADDRESS".to_owned(), "IP address".to_owned()),
+        None if [Ban::NAME, FloatingAddress::NAME].contains(&kind) => ("ADDRESS".to_owned(), "IP address".to_owned()),
         None => ("NAME".to_owned(), format!("Name of the {kind}")),
     };
     let id = Arg::new("id").value_name(id_name.clone()).help(id_help).required(true);
@@ -137,6 +137,7 @@ fn example_arguments(schema: &'static Schema, verb: &str) -> String {
     let id = match schema.name {
         Phone::NAME => "00:15:65:aa:bb:cc",
         Ban::NAME => "203.0.113.7",
+        FloatingAddress::NAME => "192.0.2.10",
         _ if schema.owner.is_some() => "alice",
         _ => "office",
     };
@@ -193,6 +194,8 @@ fn flag(field: &Field) -> Arg {
             .default_missing_value("true"),
         FieldType::List => arg("; repeat for several. Replaces the list; empty clears")
             .action(ArgAction::Append)
+            // A floating address always has several.
+            .num_args(1..=if field.name == "candidate" { usize::MAX } else { 1 })
             .alias(long.strip_suffix('s').map_or_else(|| format!("{long}s"), str::to_owned)),
         FieldType::Map => arg("; repeat for several")
             .long("set")

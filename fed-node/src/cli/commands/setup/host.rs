@@ -12,7 +12,7 @@ use fed_node_base::{Failure, Outcome};
 pub(super) const ACCOUNT: &str = "fed-node";
 
 /// Runs a program, and returns its output.
-pub(super) fn run(program: impl AsRef<OsStr>, words: &[&str]) -> Outcome<String> {
+pub(in super::super) fn run(program: impl AsRef<OsStr>, words: &[&str]) -> Outcome<String> {
     run_with_input(program, words, "")
 }
 
@@ -61,7 +61,7 @@ fn failure(line: &str, stderr: &str) -> Failure {
 }
 
 /// `None` unless systemd is the service manager.
-pub(super) fn systemd_version() -> Option<u32> {
+pub(in super::super) fn systemd_version() -> Option<u32> {
     let printed = run("systemctl", &["--version"])
         .ok()
         .filter(|_| Path::new("/run/systemd/system").is_dir())?;

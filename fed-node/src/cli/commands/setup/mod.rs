@@ -3,9 +3,9 @@
 
 mod asterisk;
 mod files;
-mod host;
+pub(super) mod host;
 mod plan;
-mod steps;
+pub(super) mod steps;
 
 use std::io::IsTerminal;
 use std::time::Duration;

@@ -110,7 +110,7 @@ fn create_parents(path: &Path) -> io::Result<()> {
 }
 
 /// Replaces a file, or the target of a link, atomically.
-fn write(path: &Path, bytes: &[u8], mode: u32, group: Option<u32>) -> Outcome {
+pub(in super::super) fn write(path: &Path, bytes: &[u8], mode: u32, group: Option<u32>) -> Outcome {
     let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
     let new = path.with_added_extension("new");
     let write = || {

@@ -32,6 +32,11 @@ impl StatusView {
         if let Some(problem) = self.voicemail.as_ref().and_then(|copies| copies.problem()) {
             lines.push(format!("voicemail: {problem}; run `fed-node doctor`"));
         }
+        lines.extend(
+            self.floating_addresses
+                .iter()
+                .map(|held| format!("floating address {held}")),
+        );
         lines.extend(fed_node_admin::client::bans::describe(&self.banned));
         lines.extend(self.findings.iter().map(|finding| finding.line()));
         lines.extend((!self.findings.is_empty()).then(|| "`fed-node doctor` gives the remedies".to_owned()));

@@ -308,7 +308,7 @@ fn record(here: NodeId, view: &MapView<'_>, event: &Packet) -> Option<Entry> {
         own_id: channel::call_id(here, unique_id),
         linked_id: channel::call_id(here, text("FedLinkedId")?),
         started: seconds("FedStart")?,
-        is_repeat: channel::is_inner(caller),
+        is_repeat: channel::is_inner(caller) || fed_ari::ami::text::resumed_call(unique_id).is_some(),
         details: row![
             Some(seconds("FedAnswer")?).filter(|answered| *answered > 0),
             seconds("FedEnd")?,

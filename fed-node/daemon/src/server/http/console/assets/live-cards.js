@@ -1,4 +1,4 @@
-// The live state of trunks, queues, rooms and night switches: of all, or of one on its own page.
+// The live state of trunks, queues, rooms, night switches and floating addresses: of all, or of one on its own page.
 
 import { call, holds, rowsOf, runSql, search, write } from "./api.js";
 import {
@@ -153,12 +153,30 @@ async function switches(id) {
   ];
 }
 
+/** @type {View} */
+const holders = (id) =>
+  sqlTable(
+    `SELECT a.id, group_concat(CASE WHEN h.holds THEN h.node END, ' and ') AS holder, coalesce(sum(h.holds), 0) AS count,
+        max(h.holds AND h.ready) AS ready
+      FROM floating_addresses a LEFT JOIN floating_holders h ON replace(h.address, ':', '-') = a.id
+      WHERE :id IN ('', a.id) GROUP BY a.id ORDER BY a.id`,
+    id,
+    ["Address", "Held by", "Takeover"],
+    (row) => [
+      named("floating-address", row.id),
+      badge(row.holder || "No server", Number(row.count) === 1 ? "good" : "bad"),
+      Number(row.ready) ? badge("Ready", "good") : badge("No other candidate is ready", "warn"),
+    ],
+    "There are no floating addresses.",
+  );
+
 /** @type {Record<string, Record<string, View>>} By kind and title. */
 const VIEWS = {
   trunk: { "Trunk state": trunks },
   schedule: { "Night switch": switches },
   queue: { Agents: agents, "Waiting callers": callers },
   room: { "Conference participants": rooms },
+  "floating-address": { Holder: holders },
 };
 
 /**

@@ -78,6 +78,7 @@ const TASKS = [
       { path: "files", title: "Import and export" },
       list("home", "Homes"),
       list("domain", "DNS domains"),
+      list("floating-address", "Floating addresses"),
       list("assignment", "Assigned servers"),
       list("smtp", "Mail servers"),
       { path: "events", title: "Events" },
