@@ -49,7 +49,7 @@ test-fast: test-programs ## everything that needs no Asterisk
 test-full: ## all that `test` leaves out: the other cases in the order of SEED=, package, upgrades, API, simulation, stress
 	@scripts/with-downloads lab $(MAKE) --no-print-directory test-programs
 	@CI=true scripts/steps upgrade-test 'test-lab TIER=full SEED=$(or $(SEED),$(shell date +%Y%m%d))' test-stress test-package \
-	  chaos-ci 'chaos-calls SEED=1 SEQUENCES=12' 'chaos-calls SEED=1 SEQUENCES=6 FLAGS=--adopted' \
+	  chaos-ci 'chaos-calls SEED=1 SEQUENCES=12' 'chaos-calls SEED=1 SEQUENCES=6 FLAGS=--adopted' chaos-floating \
 	  test-outside test-benchmarks traces chaos-unchecked \
 	  --meanwhile 'sim-seeds SEED=1 SEEDS=10' semver
 
@@ -93,7 +93,7 @@ doc: prerequisites ## the crates' documentation
 traces: prerequisites ## OpenTelemetry (feature otel): one trace from Asterisk's event to every node that applies it
 	$(ENV); cargo test --workspace --features fed-node/otel --locked --test node -- traces::
 
-demo: ## three real Asterisks, calls, a move, a lamp, a queue, voicemail, a dead host, a menu (WAIT=0 ends it at once)
+demo: ## three real Asterisks, calls, a move, a lamp, a queue, voicemail, a dead host, a menu, a takeover (WAIT=0 ends it at once)
 	@scripts/with-downloads demo bash -c '$(ENV); $(BUILD) --bin fed-node --bin demo'
 	$(ENV); WAIT=$${WAIT:-1} "$$CARGO_TARGET_DIR/debug/demo"
 
@@ -128,7 +128,7 @@ bench-provisioning: lab-prerequisites bench-programs ## import, restart and REGI
 	$(ENV); "$$CARGO_TARGET_DIR/release/bench_provisioning"
 
 .PHONY: bench-survival
-bench-survival: ## from a server's death until calls and phones work again; a rolling restart at 10,000 users
+bench-survival: ## from a server's death until calls and phones work again, also on a floating address; a rolling restart at 10,000 users
 	@$(MAKE) --no-print-directory bench-lab CASE=bench::
 
 .PHONY: bench-sql
@@ -200,6 +200,11 @@ chaos-calls: lab-prerequisites ## offices on real Asterisks against a model of w
 	$(ENV); $(BUILD) --bin fed-node --bin chaos_calls
 	$(ENV); "$$CARGO_TARGET_DIR/debug/chaos_calls" $(if $(SEED),--seed $(SEED)) $(if $(SEQUENCES),--sequences $(SEQUENCES)) \
 	  $(if $(OUT),--out $(OUT)) $(FLAGS) $(or $(PLANS),chaos/plans/calls/*.toml)
+
+.PHONY: chaos-floating
+chaos-floating: ## the same with floating addresses and failing servers (SEED=1, SEQUENCES=3)
+	@$(MAKE) --no-print-directory chaos-calls SEQUENCES=$(or $(SEQUENCES),3) FLAGS='--floating --faults 2 $(FLAGS)' \
+	  PLANS='chaos/plans/calls/floating-*.toml'
 
 # The simulation is a build of its own: nothing real under the nodes, and tokio's order of things decided by the seed.
 SIM_ENV := $(ENV); export CARGO_TARGET_DIR="$$CARGO_TARGET_DIR/simulation" RUSTFLAGS="--cfg tokio_unstable" \

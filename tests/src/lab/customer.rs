@@ -83,14 +83,15 @@ pub(super) fn write(etc: &Path, place: &Place<'_>) -> Result<()> {
 
 fn pjsip(place: &Place<'_>) -> Result<String> {
     let me = place.number;
-    let mut text = String::from(
+    let port = place.setup.sip_port;
+    let mut text = format!(
         "[global]\ntype=global\nuser_agent=customer\n\n\
-         [transport-udp]\ntype=transport\nprotocol=udp\nbind=0.0.0.0:5060\n\n\
-         [transport-tcp]\ntype=transport\nprotocol=tcp\nbind=0.0.0.0:5060\n\n",
+         [transport-udp]\ntype=transport\nprotocol=udp\nbind=0.0.0.0:{port}\n\n\
+         [transport-tcp]\ntype=transport\nprotocol=tcp\nbind=0.0.0.0:{port}\n\n",
     );
     writeln!(
         text,
-        "[transport-udp6]\ntype=transport\nprotocol=udp\nbind=[{}]:5060\n\n\
+        "[transport-udp6]\ntype=transport\nprotocol=udp\nbind=[{}]:{port}\n\n\
          [transport-static]\ntype=transport\nprotocol=udp\nbind={}:{STATIC_PORT}\n",
         ipv6(me),
         static_ip(me)

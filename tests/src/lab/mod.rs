@@ -12,6 +12,7 @@ mod customer;
 mod daemon;
 mod drivers;
 mod federation;
+mod floating;
 mod http;
 mod locate;
 mod namespace;
@@ -76,6 +77,7 @@ pub struct Host {
     /// Its Asterisk.
     pub asterisk: Asterisk,
     node: Option<FedNode>,
+    keepalived: floating::Keepalived,
     /// How it was set up.
     pub setup: Setup,
     /// Where its fed-node speaks to the others in clear text, if it does.
@@ -87,7 +89,7 @@ pub struct Host {
 impl Host {
     /// Where its Asterisk listens for SIP.
     pub fn sip(&self) -> SocketAddr {
-        SocketAddr::new(self.ip, 5060)
+        SocketAddr::new(self.ip, self.setup.sip_port)
     }
 }
 
@@ -218,10 +220,11 @@ impl Lab {
             setup: wanted,
         };
         let asterisk = Asterisk::prepare(&place)?;
+        let port = wanted.sip_port;
         let advertised = match wanted.reached {
-            Reached::V4 => format!("{ip}:5060"),
-            Reached::V6 => format!("[{v6}]:5060"),
-            Reached::Name => format!("{}:5060", customer::host_name(number)),
+            Reached::V4 => format!("{ip}:{port}"),
+            Reached::V6 => format!("[{v6}]:{port}"),
+            Reached::Name => format!("{}:{port}", customer::host_name(number)),
         };
         let clear = wanted
             .clear
@@ -235,6 +238,7 @@ impl Lab {
             namespace,
             asterisk,
             node: None,
+            keepalived: Default::default(),
             setup: wanted,
             folder,
         })

@@ -21,6 +21,8 @@ pub struct Setup {
     pub version: Version,
     /// The address that its node advertises for SIP.
     pub reached: Reached,
+    /// The port of its own SIP transports.
+    pub sip_port: u16,
     /// Whether Asterisk has phones and trunks outside the federation.
     pub own_phones: bool,
     /// Whether Asterisk writes CDRs.
@@ -47,6 +49,7 @@ impl Setup {
         Self {
             version,
             reached: Reached::V4,
+            sip_port: 5060,
             own_phones: true,
             call_records: false,
             labelled_prompts: false,

@@ -8,7 +8,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
-use super::{Arrived, Identity, Incoming, Inner, Message, Origin, RESEND, Rtp, Transport, digest, sdp, token};
+use super::{
+    Arrived, Behaviour, Identity, Incoming, Inner, Message, Origin, RESEND, Rtp, Transport, digest, sdp, token,
+};
 
 /// How long a phone waits for an answer to one request before the test fails. Datagrams are sent again every 500 ms.
 const ANSWER: Duration = Duration::from_secs(5);
@@ -22,6 +24,8 @@ pub(super) struct Dialog {
     pub(super) asserted: Option<Identity>,
     /// Whether the server has sent BYE or CANCEL.
     pub(super) is_ended: bool,
+    /// This phone's tag and the server's, once the call is answered.
+    pub(super) tags: Option<[String; 2]>,
 }
 
 impl Inner {
@@ -90,6 +94,7 @@ impl Inner {
             media,
             asserted: None,
             is_ended: false,
+            tags: None,
         };
         self.dialogs.lock().insert(call_id.to_owned(), dialog);
         receiver
@@ -97,6 +102,8 @@ impl Inner {
 
     pub(crate) fn forget(&self, call_id: &str) {
         self.dialogs.lock().remove(call_id);
+        let unused = self.replacements.lock().remove(call_id);
+        drop(unused);
     }
 
     /// Sends one request and waits for its final answer; also says when it was sent.
@@ -136,6 +143,23 @@ impl Inner {
             if let (Some("BYE"), Some(media)) = (message.method(), &dialog.media) {
                 media.end();
             }
+            let order = match (message.method(), message.status(), message.cseq()) {
+                (Some("ACK"), ..) => Some(["To", "From"]),
+                (_, Some(200), Some((_, "INVITE"))) => Some(["From", "To"]),
+                _ => None,
+            };
+            let tag = |name| {
+                Some(
+                    message
+                        .header(name)?
+                        .split_once(";tag=")?
+                        .1
+                        .split(';')
+                        .next()?
+                        .to_owned(),
+                )
+            };
+            dialog.tags = (dialog.tags.take()).or(order.and_then(|[own, other]| Some([tag(own)?, tag(other)?])));
             dialog.asserted = Identity::asserted(&message).or(dialog.asserted.take());
             dialog.clone()
         });
@@ -174,7 +198,33 @@ impl Inner {
         }
     }
 
+    /// RFC 3891, section 3.
+    fn replace(self: &Arc<Self>, replaces: &str, invite: Message, origin: Origin, at: Instant) {
+        let old = replaces.split(';').next().unwrap_or_default();
+        let dialog = self.dialogs.lock().get(old).cloned().filter(|dialog| {
+            let expected = (dialog.tags.as_ref()).map(|[own, other]| format!("{old};to-tag={own};from-tag={other}"));
+            !dialog.is_ended && expected.as_deref() == Some(replaces)
+        });
+        let Some(dialog) = dialog else {
+            let _ = self
+                .wire
+                .reply(&invite.response(481, "Call Does Not Exist", &token()), &origin);
+            return;
+        };
+        if let Ok(call) = Incoming::arrive(self.clone(), invite, origin, at, Behaviour::Stall)
+            && call.answer().is_ok()
+        {
+            dialog.media.inspect(|media| media.end());
+            self.replacements.lock().insert(old.to_owned(), call);
+        }
+    }
+
     fn ring(self: &Arc<Self>, invite: Message, origin: Origin, at: Instant) {
+        if let Some(replaces) = invite.header("Replaces").map(str::to_owned)
+            && self.supports_replaces.load(Ordering::Relaxed)
+        {
+            return self.replace(&replaces, invite, origin, at);
+        }
         self.invites.fetch_add(1, Ordering::SeqCst);
         let behaviour = *self.behaviour.lock();
         if let Ok(call) = Incoming::arrive(self.clone(), invite, origin, at, behaviour) {

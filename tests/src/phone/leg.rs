@@ -1,8 +1,10 @@
 //! One line of a phone, whichever side placed the call, as its user sees it.
 
-use anyhow::{Result, bail, ensure};
+use std::time::Duration;
 
-use super::{Call, Incoming, Message, Rtp};
+use anyhow::{Context, Result, bail, ensure};
+
+use super::{Call, Incoming, Inner, Message, Rtp};
 
 /// What a display shows of the other party.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,6 +59,36 @@ impl Leg {
             Self::Placed(call) => call.poll(),
             Self::Received(call) => call.poll(),
         }
+    }
+
+    fn dialog(&self) -> (&Inner, &str) {
+        match self {
+            Self::Placed(call) => (&call.phone, call.invite.call_id()),
+            Self::Received(call) => (&call.phone, call.invite.call_id()),
+        }
+    }
+
+    /// Waits until an INVITE with `Replaces` has taken the place of this leg's dialog, which the phone then hangs up.
+    ///
+    /// # Errors
+    /// If none arrives in time.
+    pub fn wait_replaced(&mut self, timeout: Duration) -> Result<()> {
+        let (phone, call_id) = self.dialog();
+        let taken = || {
+            phone
+                .replacements
+                .lock()
+                .remove(call_id)
+                .context("the call was not replaced")
+        };
+        *self = Self::Received(Box::new(crate::eventually(timeout, taken)?));
+        Ok(())
+    }
+
+    /// Ends the call at the phone alone, as if its BYE were lost.
+    pub fn forget(&mut self) {
+        let (phone, call_id) = self.dialog();
+        phone.forget(call_id);
     }
 
     /// The latest asserted identity, or else that of the INVITE.

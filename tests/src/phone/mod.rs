@@ -99,6 +99,9 @@ pub(crate) struct Inner {
     is_muted: AtomicBool,
     has_keypad: AtomicBool,
     ignores_options: AtomicBool,
+    supports_replaces: AtomicBool,
+    /// By the Call-ID of the dialog that each has replaced, until its leg takes it.
+    replacements: Mutex<HashMap<String, Incoming>>,
     /// MESSAGE and NOTIFY requests outside a dialog that no test has taken yet.
     requests: Mutex<Vec<Message>>,
     video_port: Mutex<Option<u16>>,
@@ -137,6 +140,8 @@ impl Phone {
             is_muted: AtomicBool::new(false),
             has_keypad: AtomicBool::new(false),
             ignores_options: AtomicBool::new(false),
+            supports_replaces: AtomicBool::new(false),
+            replacements: Mutex::default(),
             requests: Mutex::default(),
             video_port: Mutex::default(),
             fax_port: Mutex::default(),
@@ -208,6 +213,11 @@ impl Phone {
     /// Stops responding to OPTIONS, as some providers do.
     pub fn ignore_options(&self) {
         self.inner.ignores_options.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether an INVITE with `Replaces` switches a call silently, for [`Leg::wait_replaced`]. Until then it rings.
+    pub fn support_replaces(&self, is_supported: bool) {
+        self.inner.supports_replaces.store(is_supported, Ordering::Relaxed);
     }
 
     /// Negotiates telephone events in every later call, for [`Rtp::press`].

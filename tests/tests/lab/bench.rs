@@ -5,11 +5,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use fed_tests::eventually;
-use fed_tests::lab::{Baresip, Lab};
-use fed_tests::phone::Leg;
+use fed_tests::lab::{Baresip, Lab, password_of};
+use fed_tests::phone::{Leg, Transport};
 
+use crate::floating::site::{self, FLOATING, IP, THREE};
 use crate::runner::{Case, bench};
+use crate::support::carrier::talk;
 use crate::support::office::{add, ringing_user};
+use crate::support::sql::rows as rows_of;
 use crate::support::{DEADLINE, Roles, kill_server, restore};
 use crate::survival::conversation::{CALLEE, CALLER, Conversation};
 use crate::survival::restart::{PROVISIONING, a_rolling_restart_fails_no_call};
@@ -19,6 +22,8 @@ pub(crate) fn cases() -> Vec<Case> {
     vec![
         bench(&OFFICE).once(calls_recover).consuming(),
         bench(&OFFICE).once(phones_return).consuming(),
+        bench(&THREE).once(an_heir_takes_over).consuming(),
+        bench(&THREE).once(an_heir_takes_a_thousand_phones_over).consuming(),
         bench(&OFFICE)
             .once(a_rolling_restart_beside_ten_thousand_users_fails_no_call)
             .consuming(),
@@ -75,6 +80,110 @@ fn calls_recover(lab: &mut Lab) -> Result<()> {
     print("a phone stops ringing for a lost caller", stopped, 5);
     print("a lost phone rings", rang, 5);
     print("a call that passed through has audio both ways", heard, 5);
+    Ok(())
+}
+
+/// Waits until each party has a new packet of the other's voice.
+fn first_packets(call: &Conversation) -> Result<()> {
+    let heard = || [CALLER, CALLEE].map(|side| call.legs[side].rtp().heard_from(call.users[1 - side].phone.voice()));
+    let before = heard();
+    eventually(DEADLINE, || {
+        ensure!(heard().iter().zip(before).all(|(now, before)| *now > before), "silence");
+        Ok(())
+    })
+}
+
+fn an_heir_takes_over(lab: &mut Lab) -> Result<()> {
+    for (failure, is_host) in [("the host dies", true), ("only Asterisk dies", false)] {
+        let (mut rang, mut heard) = (Vec::new(), Vec::new());
+        for round in 0..=ROUNDS {
+            let holder = round % 2;
+            restore(lab)?;
+            lab.move_address(IP, holder)?;
+            let (far, idle) = (site::fixed_phone(lab, "far", 2)?, site::desk_phone(lab, "idle")?);
+            let mut calls = [
+                site::call(&site::desk_phone(lab, "ann")?, &site::desk_phone(lab, "bob")?)?,
+                site::call(&site::fixed_phone(lab, "far", 2)?, &site::desk_phone(lab, "cat")?)?,
+            ];
+            // At another point of keepalived's intervals each time.
+            sleep(Duration::from_millis(1_000 + 170 * round as u64));
+
+            let killed = Instant::now();
+            match is_host {
+                true => kill_server(lab, holder)?,
+                false => lab.hosts[holder].asterisk.kill()?,
+            }
+            std::thread::scope(|scope| {
+                let resumed = calls.each_mut().map(|call| {
+                    scope.spawn(move || {
+                        site::replaced(call)
+                            .and_then(|()| first_packets(call))
+                            .map(|()| killed.elapsed())
+                    })
+                });
+                eventually(DEADLINE, || {
+                    lab.hosts[1 - holder].holds(IP)?.then_some(()).context("no heir")
+                })?;
+                let (mut placed, answered) = (far.connect(&idle.number)?, idle.incoming()?);
+                rang.push(answered.at - killed);
+                placed.hang_up()?;
+                answered.wait_hang_up(DEADLINE)?;
+                for call in resumed {
+                    heard.push(call.join().ok().context("panicked")??);
+                }
+                anyhow::Ok(())
+            })?;
+            calls.iter().try_for_each(Conversation::talk)?;
+            calls.iter_mut().try_for_each(|call| call.hang_up(CALLER))?;
+        }
+        print(&format!("{failure}: a phone on its floating address rings"), rang, 2);
+        print(&format!("{failure}: a resumed call has audio both ways"), heard, 2);
+    }
+    Ok(())
+}
+
+fn an_heir_takes_a_thousand_phones_over(lab: &mut Lab) -> Result<()> {
+    let (file, ids) = (
+        lab.folder().join("users.csv"),
+        Vec::from_iter((0..1_000).map(|n| format!("u{n}"))),
+    );
+    let rows = String::from_iter(ids.iter().map(|id| format!("{id},{id},{}\n", password_of(id))));
+    fed_tests::write_private(&file, &format!("user,device,password\n{rows}"))?;
+    lab.hosts[0].node()?.run(&["user", "import", &file.to_string_lossy()])?;
+    eventually(PROVISIONING, || lab.expect_no_drift(3))?;
+    let (far, lines) = (
+        site::fixed_phone(lab, "far", 2)?,
+        lab.phone_of("lines", Transport::Udp)?,
+    );
+    ids.iter()
+        .try_for_each(|id| lines.register_line(FLOATING, id).map(drop))?;
+    let all_at = |lab: &Lab, holder: usize| {
+        let count = format!(
+            "SELECT count(*) FROM bindings WHERE node = '{}'",
+            lab.hosts[holder].name
+        );
+        eventually(DEADLINE, || {
+            sleep(Duration::from_millis(100));
+            let found = rows_of(&Roles::new(lab, 0, 1), &count)?;
+            ensure!(found[0][0] == ids.len(), "{found} phones are there");
+            Ok(())
+        })
+    };
+    let mut times = Vec::new();
+    for holder in [0, 1, 0] {
+        restore(lab)?;
+        lab.move_address(IP, holder)?;
+        all_at(lab, holder)?;
+        eventually(PROVISIONING, || lab.expect_no_drift(3))?;
+        let killed = Instant::now();
+        kill_server(lab, holder)?;
+        all_at(lab, 1 - holder)?;
+        times.push(killed.elapsed());
+        for id in ids.iter().step_by(333) {
+            talk(far.call(id)?, &far.phone, &lines)?;
+        }
+    }
+    print("1,000 phones are bound at the heir", times, 5);
     Ok(())
 }
 

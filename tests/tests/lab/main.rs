@@ -20,6 +20,7 @@ mod edge;
 mod emergency;
 mod encryption;
 mod faults;
+mod floating;
 mod fraud;
 mod groups;
 mod homes;
@@ -143,6 +144,7 @@ fn cases() -> Vec<Case> {
         sites::cases,
         sounds::cases,
         sql::cases,
+        floating::cases,
         survival::dead_server::cases,
         survival::direct_media::cases,
         survival::living_server::cases,

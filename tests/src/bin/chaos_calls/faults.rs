@@ -11,7 +11,7 @@ use parking_lot::{Condvar, Mutex, RwLock};
 
 use crate::action::{Fault, Party, SERVERS};
 use crate::check::{Failure, Promise, within};
-use crate::office::SETUP;
+use crate::office::{SETUP, floating};
 use crate::play::Run;
 
 /// How long a repair may take: failure detection, and then what any step may take.
@@ -64,11 +64,13 @@ impl Meeting {
 }
 
 /// Returns when the other nodes have ended the server's session, if they do.
-fn inject(lab: &mut Lab, server: usize, fault: Fault) -> Result<()> {
+fn inject(lab: &mut Lab, server: usize, fault: Fault, is_floating: bool) -> Result<()> {
     // A call in its first half second is not reconnected.
     sleep(Duration::from_millis(500));
     let others = [1, 2].map(|offset| (server + offset) % SERVERS);
-    let names = others.map(|other| lab.hosts[other].name.clone());
+    let mut names = others.map(|other| lab.hosts[other].name.clone()).to_vec();
+    // If the phones reached two holders, ARP would decide between them.
+    names.extend(is_floating.then(|| "phones".to_owned()));
     let host = &mut lab.hosts[server];
     match fault {
         Fault::NodeRestarts => return host.stop_node_for_restart(),
@@ -76,11 +78,7 @@ fn inject(lab: &mut Lab, server: usize, fault: Fault) -> Result<()> {
         Fault::NodeIsCutOff => host.isolate_node()?,
         Fault::ServerIsCutOff => names.iter().try_for_each(|other| lab.network.cut(&host.name, other))?,
         Fault::AsteriskCrashes => return host.asterisk.kill(),
-        Fault::HostDies => {
-            lab.network.plug(&host.name, false)?;
-            host.node_mut()?.kill()?;
-            return host.asterisk.kill();
-        }
+        Fault::HostDies => return lab.kill_host(server),
     }
     (others.iter()).try_for_each(|other| lab.hosts[*other].wait_peer_down(&lab.hosts[server], SETUP))?;
     if fault == Fault::ServerIsCutOff {
@@ -89,7 +87,7 @@ fn inject(lab: &mut Lab, server: usize, fault: Fault) -> Result<()> {
     Ok(())
 }
 
-fn recover(lab: &mut Lab, server: usize) -> Result<()> {
+fn recover(lab: &mut Lab, server: usize, is_floating: bool) -> Result<()> {
     lab.network.heal()?;
     let host = &mut lab.hosts[server];
     lab.network.plug(&host.name, true)?;
@@ -100,23 +98,34 @@ fn recover(lab: &mut Lab, server: usize) -> Result<()> {
     if !host.node_mut()?.is_running() {
         host.restart_node()?;
     }
+    host.start_keepalived()?;
     lab.wait_healthy(2 * SETUP)?;
     lab.hosts[server].wait_short_path(SETUP)?;
-    crate::office::wait_hosting(lab)
+    crate::office::wait_hosting(lab)?;
+    let mut servers = (0..SERVERS).filter(|_| is_floating);
+    servers.try_for_each(|server| lab.move_address(floating(server).ip(), server))
 }
 
 impl Run<'_> {
     /// `lost` are the lines of the failed server, and the model is that after the fault.
     pub(crate) fn suffer(&mut self, server: usize, fault: Fault, lost: &[usize]) -> Result<Result<(), Failure>> {
-        self.meeting.meet(self.office.lab, |lab| inject(lab, server, fault))?;
+        let is_floating = self.model.is_floating;
+        let moves = is_floating && (fault.loses_calls() || fault == Fault::ServerIsCutOff);
+        self.meeting
+            .meet(self.office.lab, |lab| inject(lab, server, fault, is_floating))?;
         let mut survived = match fault {
+            _ if moves => self.follow_address(lost),
             Fault::ServerIsCutOff => Ok(()),
             _ if fault.loses_calls() => self.come_back(lost),
             _ => self.settle_calls(Duration::ZERO),
         };
-        self.meeting.meet(self.office.lab, |lab| recover(lab, server))?;
+        self.meeting
+            .meet(self.office.lab, |lab| recover(lab, server, is_floating))?;
         self.lamps.renew(self.office)?;
-        if fault == Fault::ServerIsCutOff {
+        if moves {
+            // The address has been moved back.
+            survived = survived.and_then(|()| self.follow_address(lost));
+        } else if fault == Fault::ServerIsCutOff {
             // The majority's call backs, which are cancelled when the parties are joined again.
             survived = within(REPAIR, Duration::ZERO, || self.check_conversations());
             self.desks
@@ -125,6 +134,19 @@ impl Run<'_> {
                 .for_each(Phone::forget_incoming);
         }
         Ok(survived)
+    }
+
+    /// The phones of the address that has moved replace the legs of their conversations, and give up their other calls.
+    fn follow_address(&mut self, lines: &[usize]) -> Result<(), Failure> {
+        for id in lines {
+            match self.legs.get_mut(id) {
+                Some((party, leg)) if self.model.lines.contains_key(id) => (leg.wait_replaced(REPAIR))
+                    .map_err(|_| Failure::new(Promise::Calls, format!("the call of {party} is not resumed")))?,
+                Some(_) => self.remove(*id),
+                None => {}
+            }
+        }
+        self.settle_calls(REPAIR)
     }
 
     /// The users of the failed server give up their dead calls, register elsewhere, and answer when called back.

@@ -38,7 +38,7 @@ use parking_lot::RwLock;
 
 use crate::check::{Failure, Lamps, Promise};
 use crate::faults::Meeting;
-use crate::office::Office;
+use crate::office::{Office, floating};
 use crate::plan::{Plan, Scope};
 
 /// Plays offices on three federated Asterisks (22, 16, 22), and checks what each phone experiences.
@@ -71,6 +71,9 @@ struct Arguments {
     /// Make two users extensions of hand-configured homes; plays without sites, paging, mobiles and recording
     #[arg(long, conflicts_with_all = ["control", "faults"])]
     adopted: bool,
+    /// Give each server a floating address under keepalived, which is all that its phones know; plays without TCP
+    #[arg(long, conflicts_with_all = ["control", "adopted"])]
+    floating: bool,
     /// Seconds for shrinking each failure
     #[arg(long, default_value_t = 180)]
     shrink: u64,
@@ -111,11 +114,14 @@ fn run(arguments: &Arguments) -> Result<Verdict> {
     let mut plans =
         (files.map(|file| read(file).with_context(|| file.display().to_string()))).collect::<Result<Vec<_>>>()?;
     available()?;
-    let lab = match arguments.control.as_deref() {
+    let mut lab = match arguments.control.as_deref() {
         Some("16") => Lab::start(&[Version::V16])?,
         Some(_) => Lab::start(&[Version::V22])?,
         None => Lab::start_federated(&[Version::V22, Version::V16, Version::V22].map(Setup::labelled))?,
     };
+    if arguments.floating {
+        lab.float(&[(floating(0), &[0, 1]), (floating(1), &[1, 2]), (floating(2), &[2, 0])])?;
+    }
     let is_native = arguments.control.is_none() && !arguments.adopted;
     let scope = Scope {
         steps: arguments.steps.into(),
@@ -124,6 +130,7 @@ fn run(arguments: &Arguments) -> Result<Verdict> {
         has_sites: is_native && office::has_sites(&lab)?,
         has_features: is_native && office::has_features(&lab)?,
         has_homes: arguments.adopted,
+        is_floating: arguments.floating,
         mixes_codecs: arguments.mixed_codecs,
         faults: arguments.faults.into(),
     };

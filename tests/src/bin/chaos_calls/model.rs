@@ -94,6 +94,8 @@ pub(crate) struct Model {
     is_desk_free: bool,
     pub(crate) is_blocking: bool,
     pub(crate) has_mobile: bool,
+    /// Whether the phones follow their server's floating address.
+    pub(crate) is_floating: bool,
     clock: usize,
 }
 

@@ -20,6 +20,11 @@ pub(crate) const RING_SECONDS: u32 = 300;
 pub(crate) const DID_PREFIX: &str = "1666";
 pub(crate) const SETUP: Duration = Duration::from_secs(30);
 
+/// The address that a server holds, and that the next one takes over.
+pub(crate) fn floating(server: usize) -> SocketAddr {
+    SocketAddr::from(([10, 77, 0, 50 + server as u8], 5080))
+}
+
 pub(crate) struct Office<'a> {
     /// Written only to inject a fault, while every office waits.
     pub(crate) lab: &'a RwLock<Lab>,

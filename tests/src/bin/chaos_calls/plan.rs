@@ -44,6 +44,9 @@ pub(crate) struct Setup {
 #[serde(deny_unknown_fields)]
 pub(crate) struct Plan {
     pub(crate) about: String,
+    /// Whether the phones know only the floating address of their server.
+    #[serde(default)]
+    pub(crate) floating: bool,
     pub(crate) steps: Vec<Action>,
     /// A phone that is not listed is at server 1, without quirks.
     #[serde(default)]
@@ -60,6 +63,7 @@ pub(crate) struct Scope {
     pub(crate) has_sites: bool,
     pub(crate) has_features: bool,
     pub(crate) has_homes: bool,
+    pub(crate) is_floating: bool,
     pub(crate) mixes_codecs: bool,
     /// In each sequence.
     pub(crate) faults: usize,
@@ -127,7 +131,7 @@ impl Plan {
             let [is_tcp, is_hidden] = [25; 2].map(|percent| random.chance(percent));
             let quirks = [
                 (Quirk::Alaw, is_alaw != is_other_law),
-                (Quirk::Tcp, is_tcp && is_phone),
+                (Quirk::Tcp, is_tcp && is_phone && !scope.is_floating),
                 (Quirk::Nat, is_hidden && is_phone),
                 (Quirk::EarlyMedia, (is_tcp || is_hidden) && !is_phone),
                 (Quirk::KeysByInfo, random.chance(30)),
@@ -143,7 +147,12 @@ impl Plan {
             phones.insert(party, setup);
         }
         let (about, steps) = (format!("seed {seed}"), Vec::new());
-        let mut plan = Self { about, steps, phones };
+        let mut plan = Self {
+            about,
+            floating: scope.is_floating,
+            steps,
+            phones,
+        };
         let (mut all, mut model, steps) = (Action::all(), plan.start(), &mut plan.steps);
         all.retain(|action| scope.allows(*action) && !action.is_fault());
         let mut shared = Seeded::new(seed / SEEDS_PER_FAULT);
@@ -170,7 +179,9 @@ impl Plan {
 
     /// The office before the first step.
     pub(crate) fn start(&self) -> Model {
-        Model::new((self.phones.iter()).map(|(party, setup)| (*party, setup.server.saturating_sub(1))))
+        let mut model = Model::new((self.phones.iter()).map(|(party, setup)| (*party, setup.server.saturating_sub(1))));
+        model.is_floating = self.floating;
+        model
     }
 
     pub(crate) fn faults(&self) -> Vec<Action> {
@@ -192,13 +203,14 @@ impl Plan {
             String::from_iter(self.phones.iter().map(phone)),
         );
         format!(
-            "# {comment}\nabout = {}\nsteps = [\n{steps}]\n\n[phones]\n{phones}",
-            json!(self.about)
+            "# {comment}\nabout = {}\n{}steps = [\n{steps}]\n\n[phones]\n{phones}",
+            json!(self.about),
+            if self.floating { "floating = true\n" } else { "" }
         )
     }
 
     pub(crate) fn fits(&self, scope: Scope) -> bool {
-        self.steps.iter().all(|action| scope.allows(*action))
+        self.floating <= scope.is_floating && self.steps.iter().all(|action| scope.allows(*action))
     }
 
     /// Rejects what could not be played.
@@ -207,6 +219,8 @@ impl Plan {
             let most = if *party == Party::Outsider { GATEWAYS } else { SERVERS };
             if !(1..=most).contains(&setup.server) {
                 return Err(format!("the server of {party} must be 1 to {most}"));
+            } else if self.floating && setup.quirks.contains(&Quirk::Tcp) {
+                return Err(format!("the connection of {party} would not follow a floating address"));
             }
         }
         let possible = possible(self.start(), self.steps.iter().copied());
@@ -301,6 +315,7 @@ mod tests {
         has_sites: true,
         has_features: true,
         has_homes: false,
+        is_floating: false,
         mixes_codecs: true,
         faults: 2,
     };

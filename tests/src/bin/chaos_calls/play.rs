@@ -6,13 +6,14 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail};
 use fed_tests::eventually;
+use fed_tests::lab::Host;
 use fed_tests::phone::{Behaviour, Codec, Leg, LegState, Phone, Tone, Transport};
 
 use crate::action::{Party, Target};
 use crate::check::{Failure, Lamps, Promise};
 use crate::faults::Meeting;
 use crate::model::{Gesture, LineId, Model};
-use crate::office::{DID_PREFIX, Office, SETUP};
+use crate::office::{DID_PREFIX, Office, SETUP, floating};
 use crate::plan::{Plan, Quirk};
 use crate::records::Placed;
 use crate::stream::Stream;
@@ -123,6 +124,7 @@ impl<'a> Run<'a> {
                 Behaviour::Ring
             });
             phone.enable_keypad();
+            phone.support_replaces(plan.floating);
             phone.send_tone(Tone(party as usize));
             phone.speak(&[if has(Quirk::Alaw) { Codec::Alaw } else { Codec::Ulaw }]);
             if has(Quirk::Nat) && party != Party::Outsider {
@@ -148,6 +150,12 @@ impl<'a> Run<'a> {
         let desk = &self.desks[&party];
         match self.office.is_control() {
             true => eventually(SETUP, || desk.phone.register(self.office.sip(0))).map(drop),
+            false if self.model.is_floating => {
+                eventually(SETUP, || desk.phone.register(floating(desk.server)))?;
+                let lab = self.office.lab();
+                let located = |asker: &Host| asker.expect_located(desk.phone.id(), &lab.hosts[desk.server]);
+                (lab.hosts.iter()).try_for_each(|asker| eventually(SETUP, || located(asker)).map(drop))
+            }
             false => self.office.lab().register(&desk.phone, desk.server).map(drop),
         }
     }
@@ -158,7 +166,10 @@ impl<'a> Run<'a> {
 
     fn perform(&mut self, party: Party, gesture: Gesture) -> Result<()> {
         let (office, desk) = (self.office, self.desks.get_mut(&party).context("no such phone")?);
-        let server = office.sip(desk.server);
+        let server = match self.model.is_floating && party != Party::Outsider {
+            true => floating(desk.server),
+            false => office.sip(desk.server),
+        };
         let keys = if desk.dials_short {
             Office::short_number
         } else {

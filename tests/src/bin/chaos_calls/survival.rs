@@ -24,6 +24,7 @@ impl Model {
         match (fault, line.state) {
             (Fault::NodeRestarts, state) => state != State::Menu,
             (Fault::NodeCrashes | Fault::NodeIsCutOff, state) => !matches!(state, State::Menu | State::Queued(..)),
+            (_, State::Talking(other)) if self.is_floating => is_simple(id) && is_simple(other),
             (_, State::Talking(other)) => is_lost(id) && is_lost(other) || is_simple(id) && is_simple(other),
             // If the trunk's server dies too, nobody can cancel the call at the provider.
             (_, State::Ringing(caller)) => is_lost(caller) && line.party != Party::Outsider,
@@ -35,7 +36,7 @@ impl Model {
     }
 
     /// Conversations go on: a phone whose server died registers at the next one, is called back and answers. Its other
-    /// calls are gone.
+    /// calls are gone. With a floating address, it stays as it is and nothing rings.
     pub(crate) fn suffer(&mut self, server: usize, fault: Fault) -> Option<()> {
         self.uncertain(server, fault).is_empty().then_some(())?;
         if fault.loses_calls() || fault == Fault::ServerIsCutOff {
@@ -45,6 +46,14 @@ impl Model {
             return Some(());
         }
         let (lost, next) = (self.find(|line| line.server == server), (server + 1) % SERVERS);
+        if self.is_floating {
+            for id in lost {
+                if !matches!(self.lines.get(&id).map(|line| line.state), Some(State::Talking(_))) {
+                    self.end(id);
+                }
+            }
+            return Some(());
+        }
         for id in &lost {
             match self.lines.get(id).map(|line| line.state) {
                 Some(State::Talking(other)) if !lost.contains(&other) => self.lines.get_mut(id)?.server = next,

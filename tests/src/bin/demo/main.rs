@@ -7,6 +7,7 @@ mod console;
 mod menu;
 mod services;
 mod simulated;
+mod takeover;
 
 use std::io::BufRead as _;
 use std::time::{Duration, Instant};
@@ -117,9 +118,7 @@ fn show(lab: &mut Lab) -> Result<()> {
         lost.rtp().wait_voice(&bob, SOON)?;
     }
     let died = Instant::now();
-    lab.network.plug("h3", false)?;
-    lab.hosts[2].node_mut()?.kill()?;
-    lab.hosts[2].asterisk.kill()?;
+    lab.kill_host(2)?;
     let again = elsewhere.register(lab.hosts[1].sip())?;
     for host in &lab.hosts[..2] {
         eventually(SOON, || host.expect_located("alice", &lab.hosts[1]))?;
@@ -160,7 +159,8 @@ fn show(lab: &mut Lab) -> Result<()> {
     eventually(SOON, || lab.hosts[0].expect_located("carol", &lab.hosts[2]))?;
     call(lab, &elsewhere, 1, "1003", &carol)?;
 
-    menu::show(lab, &carol)
+    menu::show(lab, &carol)?;
+    takeover::show(lab)
 }
 
 fn call(lab: &Lab, caller: &Phone, from: usize, dialled: &str, callee: &Phone) -> Result<()> {

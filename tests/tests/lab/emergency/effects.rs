@@ -85,6 +85,7 @@ pub(super) const EFFECTS: &[(&str, Effect)] = &[
     ("ban", On(&["ban add {phones}", "ban add {dispatcher}"])),
     ("iax2-secret", None("it is the password of a device")),
     ("domain", None("it only chooses the server at which a phone registers")),
+    ("floating-address", None("it only chooses the server that a phone's requests reach")),
     ("provisioning", None("the unit tests of the vendors' files check what a phone dials")),
     ("phone", None("the unit tests of the vendors' files check what a phone dials")),
     ("blocklist-part", None("it only continues a blocklist")),

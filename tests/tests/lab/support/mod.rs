@@ -36,7 +36,7 @@ pub(crate) fn in_roles(lab: &Lab, near: usize, far: usize, case: impl Fn(&Roles<
     case(&Roles::new(lab, near, far)).with_context(|| format!("near {}, far {}", version(near), version(far)))
 }
 
-/// The three servers, as one run of a case uses them.
+/// The three servers, as one run of a case uses them. In a pair, the third is the first.
 pub(crate) struct Roles<'a> {
     pub(crate) lab: &'a Lab,
     pub(crate) near: &'a Host,
@@ -46,7 +46,7 @@ pub(crate) struct Roles<'a> {
 
 impl<'a> Roles<'a> {
     pub(crate) fn new(lab: &'a Lab, near: usize, far: usize) -> Self {
-        let [near, far, third] = [near, far, 3 - near - far].map(|host| &lab.hosts[host]);
+        let [near, far, third] = [near, far, 3 - near - far].map(|host| &lab.hosts[host % lab.hosts.len()]);
         Self { lab, near, far, third }
     }
 
@@ -178,10 +178,7 @@ pub(crate) fn no_channels(hosts: &[&Host]) -> Result<()> {
 
 /// Unplugs a server, then kills its fed-node and its Asterisk.
 pub(crate) fn kill_server(lab: &mut Lab, host: usize) -> Result<()> {
-    let host = &mut lab.hosts[host];
-    lab.network.plug(&host.name, false)?;
-    host.node_mut()?.kill()?;
-    host.asterisk.kill()
+    lab.kill_host(host)
 }
 
 /// Cuts a server off from the others. Phones still reach it.
@@ -204,6 +201,7 @@ pub(crate) fn restore(lab: &mut Lab) -> Result<()> {
         {
             node.start()?;
         }
+        host.start_keepalived()?;
     }
     match lab.hosts.iter().all(|host| host.node().is_ok()) {
         true => lab.wait_healthy(2 * DEADLINE),
