@@ -6,17 +6,17 @@ use std::path::{Path, PathBuf};
 use fed_ari::classic::Drivers;
 use fed_ari::client::AsteriskVersion;
 use fed_ari::stanzas::{
-    ConfigFile, ConfigObject, END, FILES, REALTIME_FILES, REALTIME_MODULES, SERVICE_FILES, Stanza, StanzaError,
-    StanzaOptions, WIZARD_FILE, add_driver_stanzas, add_realtime_stanzas, add_service_stanzas, edge, events, install,
-    installed, remove, standby, stanzas_for_version,
+    ConfigFile, END, FILES, REALTIME_FILES, REALTIME_MODULES, SERVICE_FILES, Stanza, StanzaError, StanzaOptions,
+    WIZARD_FILE, add_driver_stanzas, add_realtime_stanzas, add_service_stanzas, edge, events, install, remove, standby,
+    stanzas_for_version,
 };
-use fed_ari::trunk_encryption::{FOLDER, TRANSPORT_FILE};
 
 use super::access::{Access, Reader};
 use super::additions::{self, Addition};
 use super::realtime::Provisioning;
 use super::staged::{self, Staged};
-use super::{floating, freepbx, modules, text, transport};
+use super::transport_files::{transport_includes, with_block_last};
+use super::{floating, freepbx, modules, text};
 use crate::codes::{Code, Coded};
 
 /// Why the stanzas cannot be installed.
@@ -236,71 +236,6 @@ pub(super) fn plan_for_version(
     Ok(Plan { files, read: parsed })
 }
 
-/// Endpoints that name no transport use the first of its protocol, so ours must come last. Removes our block if it has to
-/// be appended again for that.
-fn with_block_last(folder: &Path, pjsip: String, floats: bool) -> Result<String, InstallError> {
-    let below = with_included(
-        folder,
-        "pjsip.conf",
-        pjsip.split_once(END).map_or("", |(_, below)| below),
-    )?;
-    let must_precede =
-        |of: ConfigObject<'_>| of.option("protocol") == Some("tls") || floats && transport::is_transport(of);
-    match below.objects().any(must_precede) {
-        true => Ok(remove(&pjsip)?),
-        false => Ok(pjsip),
-    }
-}
-
-fn transport_includes(floats: bool) -> String {
-    let floating = floats.then(|| format!("#tryinclude {}\n", floating::TRANSPORTS_FILE));
-    floating.unwrap_or_default() + &format!("#tryinclude {FOLDER}/{TRANSPORT_FILE}\n")
-}
-
-/// Plans the file with the transports on floating addresses, and its line in our block of `pjsip.conf`.
-///
-/// # Errors
-/// If that block is missing, or a file cannot be read.
-pub fn plan_floating(folder: &Path, transports: &str) -> Result<Plan, InstallError> {
-    let generated = read_checked(&folder.join("pjsip.conf"))?.unwrap_or_default();
-    let custom = freepbx::custom_file("pjsip.conf", &generated).filter(|_| freepbx::manages(folder));
-    let path = folder.join(custom.as_deref().unwrap_or("pjsip.conf"));
-    let before = read_checked(&path)?.unwrap_or_default();
-    let block = installed(&before)?.filter(|block| block.contains(&transport_includes(false)));
-    let block =
-        block.ok_or_else(|| unusable(&path, "it lacks this release's stanzas: run `fed-node asterisk-config`"))?;
-    let block = match block.contains(&transport_includes(true)) {
-        true => block.to_owned(),
-        false => block.replace(&transport_includes(false), &transport_includes(true)),
-    };
-    let after = install(&with_block_last(folder, before.clone(), true)?, &block)?;
-    let change = |file, path, before, after, access| Change {
-        stanza: Stanza {
-            file,
-            text: String::new(),
-            reload: None,
-        },
-        path,
-        before,
-        after,
-        access,
-    };
-    // It may hold the password of a TLS key.
-    let (own, access) = (folder.join(floating::TRANSPORTS_FILE), Access::of(&path));
-    let files = vec![
-        change(
-            floating::TRANSPORTS_FILE,
-            own.clone(),
-            read_checked(&own)?,
-            transports.to_owned(),
-            access,
-        ),
-        change("pjsip.conf", path, Some(before), after, None),
-    ];
-    let read = BTreeMap::new();
-    Ok(Plan { files, read })
-}
-
 /// Plans the removal of our blocks from every `.conf` file of the folder, and of the additions that are not in use.
 pub fn plan_removal(folder: &Path) -> Result<Plan, InstallError> {
     require_folder(folder)?;
@@ -317,10 +252,7 @@ pub fn plan_removal(folder: &Path) -> Result<Plan, InstallError> {
             files.extend(without(path, "", keeps_additions)?);
         }
     }
-    Ok(Plan {
-        files,
-        read: BTreeMap::new(),
-    })
+    Ok(Plan::of(files))
 }
 
 /// Adds lines to a file outside our block. Keeps a backup.
@@ -334,16 +266,13 @@ pub fn append(folder: &Path, reader: &Reader, addition: Addition) -> Result<(), 
         text: String::new(),
         reload: None,
     };
-    let plan = Plan {
-        files: vec![Change {
-            access: reader.access(&path),
-            path,
-            stanza,
-            before,
-            after,
-        }],
-        read: BTreeMap::new(),
-    };
+    let plan = Plan::of(vec![Change {
+        access: reader.access(&path),
+        path,
+        stanza,
+        before,
+        after,
+    }]);
     plan.stage()?.commit().map(drop)
 }
 
@@ -391,7 +320,7 @@ fn require_folder(folder: &Path) -> Result<(), InstallError> {
 }
 
 /// As [`read`]. Refuses broken markers, with which our sections would count as the administrator's.
-fn read_checked(path: &Path) -> Result<Option<String>, InstallError> {
+pub(super) fn read_checked(path: &Path) -> Result<Option<String>, InstallError> {
     let text = read(path)?;
     remove(text.as_deref().unwrap_or_default()).map_err(|why| unusable(path, why))?;
     Ok(text)
@@ -484,6 +413,11 @@ fn included(folder: &Path, name: &str) -> Result<Vec<(String, String)>, InstallE
 }
 
 impl Plan {
+    pub(super) fn of(files: Vec<Change>) -> Self {
+        let read = BTreeMap::new();
+        Self { files, read }
+    }
+
     /// Each file's block, without its markers; empty where nothing is missing.
     #[must_use]
     pub fn shown(&self) -> BTreeMap<&'static str, String> {

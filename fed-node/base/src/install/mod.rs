@@ -22,6 +22,7 @@ pub mod standby;
 mod text;
 mod tls_folder;
 mod transport;
+mod transport_files;
 mod version;
 pub mod written_by_ami;
 
@@ -32,10 +33,11 @@ use crate::config::Config;
 pub use access::{Access, Reader, acl};
 pub use compat::{close, open_to_all_of};
 pub use files::{InstallError, Plan, plan};
-pub use files::{append, included_paths, parsed, plan_floating, plan_removal};
+pub use files::{append, included_paths, parsed, plan_removal};
 pub use staged::{Installed, holds_password};
 pub use tls_folder::TlsFolder;
 pub use transport::{chan_sip, has_transport, redirect_transport, udp_transport, udp_transports};
+pub use transport_files::plan_floating;
 
 /// How Asterisk's files stand to what fed-node needs.
 pub struct Wiring {
