@@ -4,6 +4,7 @@ use std::path::Path;
 
 use fed_ari::services::{NOTIFY_PORT, yield_file};
 use fed_core::features::floating::FloatingAddress;
+use ipnet::IpNet;
 
 use super::{Candidacy, Host};
 
@@ -50,6 +51,14 @@ pub(super) fn instance(host: &Host<'_>, candidacy: &Candidacy, script: &Path) ->
         ));
     } else if address.is_ipv4() && [network.network(), network.broadcast()].contains(&address) {
         return Err(format!("it is no host address of {}", network.trunc()));
+    }
+    // keepalived adds it as a host address, and removes no other.
+    let is_static = |network: &IpNet| network.addr() == address && network.prefix_len() < network.max_prefix_len();
+    if let Some((network, interface)) = host.interfaces.iter().find(|(network, _)| is_static(network)) {
+        return Err(format!(
+            "{interface} has it as {network}, so this server would keep it in a takeover: remove it from the host's \
+             network configuration"
+        ));
     }
     if let Some(peer) = candidacy.peers.iter().find(|peer| !network.contains(*peer)) {
         return Err(format!(

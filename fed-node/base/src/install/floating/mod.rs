@@ -99,7 +99,8 @@ mod tests {
         change(&mut record);
         let host = Host {
             own: [192, 0, 2, 11].into(),
-            interfaces: &[("192.0.2.11/24".parse().expect("an address"), "eth0".to_owned())],
+            interfaces: &["192.0.2.11/24", "192.0.2.10/32", "192.0.2.20/24"]
+                .map(|network| (network.parse().expect("an address"), "eth0".to_owned())),
             pjsip: &ConfigFile::parse(pjsip, |_| Vec::new()),
             asterisk_dir: Path::new("/none/asterisk"),
             data_dir: Path::new("/none/data"),
@@ -137,6 +138,7 @@ mod tests {
         for (address, pjsip, tls_port, why) in [
             ("198.51.100.1", OWN, 0, "is not in 192.0.2.0/24"),
             ("192.0.2.255", OWN, 0, "is no host address"),
+            ("192.0.2.20", OWN, 0, "eth0 has it as 192.0.2.20/24"),
             ("192.0.2.10", old.as_str(), 0, "the transport old is on port 5060"),
             ("192.0.2.10", "", 0, "has no UDP transport"),
             ("192.0.2.10", OWN, 5061, "has no TLS transport"),

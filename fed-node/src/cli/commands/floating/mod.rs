@@ -101,7 +101,7 @@ async fn install(call: &table::Invocation<'_>, args: InstallArgs) -> Outcome {
     } else {
         None
     };
-    write(asterisk_dir, &args.etc, &files)?;
+    write(asterisk_dir, &files)?;
     if let Some(text) = new_main {
         keepalived::write_main(&main, &text)?;
     }
@@ -149,19 +149,22 @@ async fn candidacies(client: &Client, config: &Config) -> Outcome<(IpAddr, Vec<C
     Ok((own_address(&name)?, all))
 }
 
-fn write(asterisk_dir: &Path, etc: &Path, files: &[File]) -> Outcome {
+fn write(asterisk_dir: &Path, files: &[File]) -> Outcome {
     let failed = |error| Failure::of(Exit::Failed, &error);
+    let text_of = |name| {
+        let file = files.iter().find(|file| file.path.ends_with(name));
+        file.map_or("", |file| &file.text)
+    };
     // Asterisk's account may own its folder, so that file is staged like the stanzas.
-    let (transports, others): (Vec<_>, Vec<_>) = files.iter().partition(|file| file.path.ends_with(TRANSPORTS_FILE));
-    for file in transports {
-        let plan = install::plan_floating(asterisk_dir, &file.text).map_err(failed)?;
-        plan.stage().and_then(|staged| staged.commit()).map_err(failed)?;
+    let plan = install::plan_floating(asterisk_dir, text_of(TRANSPORTS_FILE)).map_err(failed)?;
+    let staged = plan.stage().map_err(failed)?;
+    // A container may forbid this, so it comes before any file.
+    for setting in text_of(SYSCTL_FILE).lines().filter(|line| !line.starts_with('#')) {
+        host::run("sysctl", &["--write", &setting.replace(' ', "")])?;
     }
-    for file in others {
-        steps::write(&file.path, file.text.as_bytes(), file.mode, None)?;
-    }
-    let sysctl = etc.join("sysctl.d").join(SYSCTL_FILE);
-    host::run("sysctl", &["--load", &sysctl.to_string_lossy()]).map(drop)
+    staged.commit().map_err(failed)?;
+    let mut others = files.iter().filter(|file| !file.path.ends_with(TRANSPORTS_FILE));
+    others.try_for_each(|file| steps::write(&file.path, file.text.as_bytes(), file.mode, None))
 }
 
 /// keepalived gives an address up where Asterisk does not listen on it.
