@@ -10,6 +10,7 @@ use super::{MOST_REPORTED, SERVICE, block::Blocked, exempt::Known, refusals, tal
 use crate::{
     ami::{Action, Packet},
     client::AriClient,
+    features::floating::switched,
     runtime::{Fault, Services, link},
 };
 
@@ -59,6 +60,7 @@ pub(super) async fn run(services: &Services, ari: &AriClient) -> Result<(), Faul
             refusals::note(services, &event, source);
             let (address, mut unreported) = (Ban::network(source).addr(), unreported.lock());
             if event.event() == SUCCEEDED {
+                switched::note(services, &event);
                 // Without a password, the source could be forged.
                 if event.get("UsingPassword") == "1" {
                     known.note_endpoint(&services.port.local().view(), event.get("AccountID"), address);

@@ -174,7 +174,7 @@ fn floating_contacts(services: &Services, device: &DeviceId) -> Vec<(IpAddr, Con
 }
 
 /// The host and port of a SIP URI.
-fn host_of(uri: &str) -> Option<&str> {
+pub(super) fn host_of(uri: &str) -> Option<&str> {
     let rest = uri.split_once(':')?.1.rsplit('@').next()?;
     let host = rest.split([';', '>', '?']).next()?;
     Some(host.strip_suffix(":5060").unwrap_or(host)).filter(|host| !host.is_empty())

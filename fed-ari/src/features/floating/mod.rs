@@ -7,6 +7,7 @@ pub(crate) mod lamps;
 mod mirror;
 pub(crate) mod rehearsal;
 mod resume;
+pub(super) mod switched;
 
 use std::sync::Arc;
 
@@ -56,6 +57,7 @@ async fn as_candidate(services: &Arc<Services>, router: &Router, own: &[Address]
         }),
         resume::follow(services, router),
         lamps::follow(services),
+        switched::follow(services),
         handover::follow(services, own),
     );
 }
