@@ -56,6 +56,7 @@ impl Container {
             ])
             .args([
                 "--volatile=overlay",
+                "--capability=CAP_NET_ADMIN",
                 "--console=pipe",
                 "--resolv-conf=off",
                 "--link-journal=no",
@@ -72,6 +73,8 @@ impl Container {
                 Vec::from_iter(cgroups.iter().map(|group| group.display().to_string())).join(" "),
             )
             .envs([("SYSTEMD_NSPAWN_UNIFIED_HIERARCHY", "1"), ("SYSTEMD_NSPAWN_LOCK", "0")])
+            // The settings of its own network namespace.
+            .env("SYSTEMD_NSPAWN_API_VFS_WRITABLE", "network")
             .stdin(std::process::Stdio::null());
         let mut nspawn = Daemon::start(name, &mut nspawn, &lab.logs().join(format!("{name}.log")))?;
         let init = eventually(super::BOOT, || {

@@ -163,6 +163,7 @@ fn an_heir_takes_a_thousand_phones_over(lab: &mut Lab) -> Result<()> {
             lab.hosts[holder].name
         );
         eventually(DEADLINE, || {
+            // The count must not load the heir that is being measured.
             sleep(Duration::from_millis(100));
             let found = rows_of(&Roles::new(lab, 0, 1), &count)?;
             ensure!(found[0][0] == ids.len(), "{found} phones are there");

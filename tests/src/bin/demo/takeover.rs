@@ -26,6 +26,7 @@ pub(crate) fn show(lab: &mut Lab) -> Result<()> {
     let mut placed = dan.call(address, "1005")?;
     placed.wait_answer(SOON)?;
     let mut legs = [Leg::Placed(placed.into()), Leg::Received(eve.incoming(SOON)?.into())];
+    // A call in its first half second is not resumed.
     std::thread::sleep(Duration::from_secs(1));
 
     let died = Instant::now();

@@ -4,7 +4,7 @@ mod causes;
 mod database;
 mod exam;
 mod experience;
-mod setup;
+pub(crate) mod setup;
 
 use anyhow::{Context, Result, ensure};
 use fed_tests::eventually;

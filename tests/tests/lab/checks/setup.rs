@@ -21,7 +21,7 @@ const SETUP: &str = "/root/release/fed-node setup";
 const STATE: &str = "find /etc/asterisk /etc/fed-node /etc/systemd /usr/local -type f \
     ! -name fed-queues.conf -printf '%p %T@ %m\\n'; systemctl show -p MainPID fed-node asterisk";
 
-fn boot(lab: &Lab, version: Version, number: u8) -> Result<Container> {
+pub(crate) fn boot(lab: &Lab, version: Version, number: u8) -> Result<Container> {
     let server = Container::boot(lab, version, &format!("pbx{number}"), 30 + number)?;
     server.sh("mkdir /root/release")?;
     match std::env::var_os("FED_TARBALL") {
@@ -35,7 +35,7 @@ fn boot(lab: &Lab, version: Version, number: u8) -> Result<Container> {
 }
 
 /// The exit code, and both outputs.
-fn attempt(server: &Container, script: &str) -> Result<(i32, String)> {
+pub(crate) fn attempt(server: &Container, script: &str) -> Result<(i32, String)> {
     let output = server.try_sh(&format!("exec 2>&1; {script}"))?;
     Ok((
         output.status.code().context("killed")?,
@@ -43,7 +43,7 @@ fn attempt(server: &Container, script: &str) -> Result<(i32, String)> {
     ))
 }
 
-fn set_up(server: &Container, flags: &str) -> Result<String> {
+pub(crate) fn set_up(server: &Container, flags: &str) -> Result<String> {
     let (code, said) = attempt(server, &format!("umask 077; {SETUP} --yes {flags}"))?;
     let journal = || {
         server
@@ -56,7 +56,7 @@ fn set_up(server: &Container, flags: &str) -> Result<String> {
     Ok(said)
 }
 
-fn phone(lab: &Lab, server: &Container, id: &str) -> Result<Phone> {
+pub(crate) fn phone(lab: &Lab, server: &Container, id: &str) -> Result<Phone> {
     server.sh(&format!(
         "echo {} | fed-node user add {id} --password-stdin",
         password_of(id)

@@ -1,6 +1,7 @@
 //! Phones that know one address, whose server dies, is drained or is cut off.
 
 mod conversations;
+mod installation;
 mod phones;
 mod recordings;
 pub(crate) mod site;
@@ -8,6 +9,7 @@ mod softphones;
 
 use self::site::{REALTIME, THREE, TWO};
 use crate::runner::{Case, full, gate};
+use crate::topologies::EMPTY;
 
 pub(crate) fn cases() -> Vec<Case> {
     let (in_pair, among_three) = (
@@ -24,6 +26,8 @@ pub(crate) fn cases() -> Vec<Case> {
         full(&site::WITHOUT).once(phones::two_drained_candidates_leave_the_address_to_the_third),
         full(&THREE).once(recordings::a_request_and_a_pause_outlast_a_takeover),
         full(&THREE).once(conversations::a_drain_calls_a_holding_phone_back),
+        full(&EMPTY).once(installation::a_servers_present_address_floats_under_systemd),
+        full(&site::WITHOUT).once(installation::another_mechanism_moves_an_address_with_tls),
         gate(&TWO).once(in_pair),
         full(&THREE).once(among_three),
         full(&REALTIME).once(among_three).named("the_same_with_realtime"),

@@ -29,7 +29,7 @@ pub(super) fn the_heir_of_a_pair_serves_the_phones_without_a_quorum(lab: &mut La
         let frozen = watcher.subscribe("dialog", &ann.number)?;
         frozen.wait_for("terminated", DEADLINE)?;
         call_each_other(&ann, &bob)?;
-        // Subscriptions are read once a second.
+        // Asterisk has no event for a subscription, so they are read once a second. The manual states that limit.
         std::thread::sleep(std::time::Duration::from_secs(1));
         kill_server(lab, dead)?;
         lab.wait_holders(IP, &[heir])?;
