@@ -69,7 +69,8 @@ fn every_kind_has_api_roles_audit_watch_export_and_backup() {
             _ => "example",
         };
         let (kind, id) = (schema.name.to_owned(), id.to_owned());
-        let before = node.json(&["status"])["revision"].clone();
+        // The leader writes too, so the first put need not be the next entry.
+        let mut written = None;
         let mut redacted: Body = serde_json::from_str(schema.example).unwrap();
         schema.redact(&mut redacted);
         for (role, api) in clients.iter_mut().rev() {
@@ -81,6 +82,7 @@ fn every_kind_has_api_roles_audit_watch_export_and_backup() {
                 expect: None,
             };
             let put = runtime.block_on(api.put_record(put));
+            written = written.or(put.as_ref().ok().map(|reply| reply.get_ref().revision));
             assert_eq!(
                 put.err().map(|error| error.code()),
                 denied(schema.access.write),
@@ -116,7 +118,7 @@ fn every_kind_has_api_roles_audit_watch_export_and_backup() {
             .find(|found| found.name == kind)
             .unwrap();
         assert_eq!((described.count, described.fields.len()), (1, schema.fields.len()));
-        let event = format!("{}_put", kind.replace('-', "_"));
+        let (event, before) = (format!("{}_put", kind.replace('-', "_")), written.unwrap() - 1);
         let watched = run(node, &format!("-o json watch --after {before} --count 1")).ok().out;
         assert!(watched.contains(&event) && !watched.contains("record/"), "{watched}");
         prints(node, &format!("audit list --since {before}"), &format!("{event} {id}"));
