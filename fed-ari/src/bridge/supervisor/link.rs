@@ -22,8 +22,8 @@ use crate::{
     },
     call::{Router, answer_stasis},
     client::{
-        AriClient, AriError, AriEvent, AsteriskInfo, AsteriskVersion, Capabilities, ENDPOINT_EVENT, EventStream,
-        Feature, Link, PROBE_EVENT,
+        AriClient, AriError, AriEvent, AsteriskInfo, AsteriskVersion, Capabilities, ContactStatus, ENDPOINT_EVENT,
+        EventStream, Feature, Link, PROBE_EVENT,
     },
 };
 
@@ -256,6 +256,9 @@ async fn dispatch(
                 aor, uri, status, told, ..
             }) => {
                 registrations.contact_changed(&aor, &uri, status, told);
+                if status == ContactStatus::Reachable {
+                    (router.services.get()).inspect(|services| services.floating.note_reachable(&uri));
+                }
                 // An endpoint can deliver each event several times in a row.
                 let event = (aor, uri, status, told);
                 if last.as_ref() != Some(&event) {

@@ -8,6 +8,7 @@ mod mirror;
 pub(crate) mod rehearsal;
 mod resume;
 pub(super) mod switched;
+mod witness;
 
 use std::sync::Arc;
 

@@ -4,7 +4,7 @@
 //! [repair](crate::features::reconnect). Nothing is released before the phone has reacted.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, HashMap},
     net::IpAddr,
     sync::Arc,
     time::Duration,
@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{
     dialogs::{Dialog, Other},
     mirror::{Mirror, Table},
+    witness,
 };
 use crate::{
     ami::{Action, text::resuming_id},
@@ -130,6 +131,7 @@ pub(super) async fn follow(services: &Arc<Services>, router: &Router) {
             tokio::select! {
                 _ = updated.changed() => {}
                 _ = holdings.changed() => {}
+                () = services.floating.has_answer.notified() => {}
                 () = sleep(INTERVAL) => {}
             }
         };
@@ -161,23 +163,25 @@ async fn plan(
         return Vec::new();
     };
     let of_node = tables.into_iter().map(async |(old, table)| {
+        // Before the probe, so that a previous holder that is silent cannot be one that this node is cut off from.
+        if !witness::confirms(services, &table).await {
+            return Vec::new();
+        }
         let has_reported = (services.floating.current().held()).any(|(_, tenure)| tenure.released.contains(&old));
         let probe = sip::probe_node(&*services.port, old, PROBE_TIMEOUTS[usize::from(has_reported)]).await;
         let is_alive = matches!(probe, Ok(true));
         if !is_alive {
             router.set_silent(old, true);
         }
-        // Asterisk would repeat the INVITE until the network has healed, and then take a living call.
-        let is_reliable = BTreeSet::from_iter(table.values().map(|dialog| dialog.address))
-            .into_iter()
-            .all(|address| is_alive || !services.seems_cut_off(address));
-        let resumes = table.into_iter().filter(|_| is_reliable).filter_map(|(key, dialog)| {
+        let holdings = services.floating.current();
+        let resumes = table.into_iter().filter_map(|(key, dialog)| {
             let holder = match dialog.other {
                 Other::Partner { address, .. } => services.holders(address).first().copied(),
                 _ => None,
             };
-            // Two holders would take the calls from each other.
-            let is_contested = is_alive && services.holders(dialog.address).contains(&old);
+            // Two holders would take the calls from each other. When a split heals, the other's claim arrives late.
+            let (_, tenure) = holdings.held().find(|(address, _)| *address == dialog.address)?;
+            let is_contested = is_alive && !tenure.released.contains(&old);
             let way = way(old, is_alive, (&key, &dialog.other), attempts, holder).filter(|_| !is_contested)?;
             Some(Resume {
                 old,

@@ -71,14 +71,25 @@ impl Address {
     }
 }
 
+/// Whose answer proves that a new holder is on the network, and has not got its address by being cut off.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Witness {
+    /// Any other node, which answers a claim.
+    Node,
+    /// A phone on a floating address, which answers a qualify.
+    Phone,
+}
+
 pub(crate) struct Floating {
     pub(crate) holdings: watch::Sender<Arc<Holdings>>,
     /// The addresses for which this node is a candidate.
     pub(crate) own: watch::Sender<Vec<Address>>,
     claims: Mutex<Claims>,
     has_claim: Notify,
-    /// When another node last answered a claim.
-    reached: Mutex<Option<Instant>>,
+    /// When each last answered this node.
+    answered: Mutex<BTreeMap<Witness, Instant>>,
+    /// Signals a witness's first answer in a tenure.
+    pub(crate) has_answer: Notify,
     /// This node's, and the last that each other holder has sent.
     inherited: Mutex<BTreeMap<NodeId, Inheritances>>,
     /// The devices with a contact that this node has yet to place.
@@ -94,7 +105,8 @@ impl Floating {
             own: watch::Sender::default(),
             claims: Mutex::default(),
             has_claim: Notify::new(),
-            reached: Mutex::default(),
+            answered: Mutex::default(),
+            has_answer: Notify::new(),
             inherited: Mutex::default(),
             unplaced: watch::Sender::default(),
             wanted: watch::Sender::default(),
@@ -112,6 +124,26 @@ impl Floating {
             true => drop(all.get_mut(&here).and_then(|own| own.remove(device))),
             false => drop(all.entry(here).or_default().insert(device.clone(), contacts)),
         }
+    }
+
+    fn note_answer(&self, witness: Witness) {
+        let before = self.answered.lock().insert(witness, Instant::now());
+        if self.current().held().any(|(_, tenure)| before < Some(tenure.began)) {
+            self.has_answer.notify_one();
+        }
+    }
+
+    /// Takes each contact that Asterisk reports as reachable.
+    pub(crate) fn note_reachable(&self, uri: &str) {
+        if FloatingAddress::of_contact(uri).is_some_and(|address| self.current().holds(address)) {
+            self.note_answer(Witness::Phone);
+        }
+    }
+
+    /// Whether a witness has answered since this node got an address.
+    pub(crate) fn is_confirmed(&self, address: IpAddr, witness: Witness) -> bool {
+        let answered = self.answered.lock().get(&witness).copied();
+        (self.current().held()).any(|(held, tenure)| held == address && answered >= Some(tenure.began))
     }
 
     /// Whether the last claim of a node is valid.
@@ -147,14 +179,6 @@ impl Services {
             let placed = async { unplaced.wait_for(|all| all.is_disjoint(&devices)).await.is_ok() };
             let _ = timeout(PLACED_WITHIN, placed).await;
         }
-    }
-
-    /// Whether this node may have got an address only by being cut off itself. In a pair it cannot tell.
-    pub(crate) fn seems_cut_off(&self, address: IpAddr) -> bool {
-        let nodes = self.port.local().view().nodes().unwrap_or_default();
-        let (holdings, reached) = (self.floating.current(), *self.floating.reached.lock());
-        let is_unconfirmed = |(held, tenure): (IpAddr, &Tenure)| held == address && reached < Some(tenure.began);
-        holdings.held().any(is_unconfirmed) && nodes.iter().filter(|node| !is_edge(&node.value)).count() > 2
     }
 
     /// The nodes that hold an address: this one first, and then the one that got it last. More than one is a split.
@@ -318,7 +342,7 @@ async fn report(services: Arc<Services>, node: NodeId, interval: Duration, is_dr
         let limit = INTERVALS[0] + services.port.round_trip(node);
         let reply = services.peers.ask(node, CLAIM, &claim, limit).await;
         if !matches!(reply, Err(PeerError::Unreachable(_))) {
-            *floating.reached.lock() = Some(Instant::now());
+            floating.note_answer(Witness::Node);
         }
         if reply.is_err() {
             // It may be restarting.

@@ -80,6 +80,36 @@ pub(super) fn a_pair_resumes_its_conversations_without_a_quorum(lab: &mut Lab) -
     calls.iter().try_for_each(|call| has_one_record(lab, call))
 }
 
+/// Asterisk repeats an INVITE for half a minute, so one that the standby had sent would arrive after the split.
+pub(super) fn a_standby_that_is_cut_off_takes_no_call(lab: &mut Lab) -> Result<()> {
+    let mut calls = [between_desk_phones(lab)?];
+    let_calls_age();
+    lab.network.cut("h2", "phones")?;
+    isolate(lab, 1)?;
+    lab.wait_holders(IP, &[0, 1])?;
+    eventually(DEADLINE, || {
+        contains(&lab.hosts[1].asterisk.cli("pjsip show contacts")?, "Unavail")
+    })?;
+    let invited = lab.hosts[1].asterisk.channels()?;
+    ensure!(invited.is_empty(), "the standby calls the phones: {invited:#?}");
+    restore(lab)?;
+    lab.wait_holders(IP, &[0])?;
+    calls[0].talk().context("after the split")?;
+    ensure!(calls[0].rung() == [0, 1], "a phone rang");
+    finish(&mut calls)?;
+    no_channels(&[&lab.hosts[0], &lab.hosts[1]])
+}
+
+/// No phone can then prove that the heir is on the network.
+pub(super) fn a_pair_resumes_phones_that_are_not_qualified(lab: &mut Lab) -> Result<()> {
+    Roles::new(lab, 0, 1).run("profile add default --set aor.qualify_frequency=0")?;
+    let mut calls = [between_desk_phones(lab)?];
+    let_calls_age();
+    kill_server(lab, 0)?;
+    all_resumed(&mut calls)?;
+    finish(&mut calls)
+}
+
 pub(super) fn every_kind_of_conversation_survives_its_server(lab: &mut Lab) -> Result<()> {
     let t = Roles::new(lab, 0, 1);
     let (agent, target) = (desk_phone(lab, "agent")?, desk_phone(lab, "target")?);

@@ -29,6 +29,11 @@ pub(crate) fn cases() -> Vec<Case> {
         full(&EMPTY).once(installation::a_servers_present_address_floats_under_systemd),
         full(&site::WITHOUT).once(installation::another_mechanism_moves_an_address_with_tls),
         gate(&TWO).once(in_pair),
+        full(&site::REALTIME_PAIR)
+            .once(in_pair)
+            .named("a_pair_resumes_with_realtime"),
+        full(&TWO).once(conversations::a_pair_resumes_phones_that_are_not_qualified),
+        full(&TWO).once(conversations::a_standby_that_is_cut_off_takes_no_call),
         full(&THREE).once(among_three),
         full(&REALTIME).once(among_three).named("the_same_with_realtime"),
         full(&THREE).once(conversations::a_split_and_its_end_both_move_the_conversations),

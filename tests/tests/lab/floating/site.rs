@@ -40,6 +40,11 @@ pub(crate) static REALTIME: Topology = Topology {
     start: || start(&[realtime(Setup::bare(V16)), realtime(Setup::bare(V22)), Setup::bare(V22)]),
 };
 
+pub(crate) static REALTIME_PAIR: Topology = Topology {
+    name: "floating realtime pair",
+    start: || start(&[realtime(Setup::bare(V16)), realtime(Setup::bare(V22))]),
+};
+
 pub(crate) static WITHOUT: Topology = Topology {
     name: "before floating",
     start: || prepare(&[Setup::bare(V22); 3]),
