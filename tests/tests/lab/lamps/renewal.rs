@@ -61,7 +61,13 @@ pub(super) fn the_subscriptions_that_a_restart_of_asterisk_has_lost_are_ended(la
             eventually(DEADLINE, || ann.subscribe("message-summary", &ann.id))?,
         ];
         lamps[0].wait_for(IDLE, DEADLINE)?;
-        shows(t.near, "database show fed-subscriptions", "2 results")?;
+        // The phones of earlier cases may still be subscribed.
+        eventually(DEADLINE, || {
+            let copies = t.near.asterisk.cli("database show fed-subscriptions")?;
+            let own = copies.matches(&format!(r#""endpoint":"{}""#, ann.id)).count();
+            ensure!(own == 2, "{copies}");
+            Ok(())
+        })?;
         // Asterisk commits its database once a second.
         ensure!(
             lamps[0].wait_deactivated(Duration::from_secs(2)).is_err(),
