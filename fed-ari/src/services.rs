@@ -107,9 +107,9 @@ mod tests {
         let services = Office::new().services;
         let router = Arc::new(Router::new(services.port.clone()));
         let _running = (services.clone().run(None), services.clone().route_with(router));
-        let open = "daily-usage emergency-alert emergency-calls failed-authentications group-turn home-ready leg-counts \
-            leg-reports missing-legs overload parking presence presence-poll reconnect recording restart signal-hold text \
-            transfer-target trunk-channels";
+        let open = "daily-usage emergency-alert emergency-calls failed-authentications group-turn home-ready \
+            leg-counts leg-reports missing-legs overload overload-end parking presence presence-poll reconnect \
+            recording restart signal-hold text transfer-target trunk-channels";
         for name in open.split_whitespace() {
             assert!(services.peers.is_open_to_edges(name), "{name}");
         }

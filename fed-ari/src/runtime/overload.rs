@@ -5,7 +5,7 @@
 use crate::metrics::Metric;
 use crate::runtime::peers::{PeerRequest, Senders};
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     future::ready,
     pin::pin,
     sync::{
@@ -26,6 +26,12 @@ use super::{Fault, Recent, Services, publisher::Account};
 use crate::client::AriClient;
 
 const SERVICE: PeerRequest<(), ()> = PeerRequest::new("overload", Senders::AllNodes);
+
+/// Answered when the node has no late probe.
+const CAUGHT_UP: PeerRequest<(), ()> = PeerRequest::new("overload-end", Senders::AllNodes);
+
+/// How long a peer waits for that answer. The next report makes it ask again; a dead node sends none.
+const CATCHING_UP: Duration = Duration::from_secs(3);
 
 /// Asterisk is probed after each such interval with more than one call.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -54,6 +60,8 @@ pub(crate) struct Overload {
     /// Whether the dialplan asks through Stasis. No other call waits for an ARI event.
     uses_stasis: AtomicBool,
     overloaded: Recent<NodeId>,
+    /// The nodes with a late probe. On such a host fed-node is slow too, and its next report can miss [`HOLD`].
+    late: watch::Sender<HashSet<NodeId>>,
     allowances: Mutex<HashMap<NodeId, Allowance>>,
     logged: Recent<NodeId>,
     reports: AtomicU32,
@@ -67,6 +75,7 @@ impl Default for Overload {
             echo: Notify::new(),
             uses_stasis: AtomicBool::new(false),
             overloaded: Recent::new(HOLD),
+            late: watch::Sender::default(),
             allowances: Mutex::default(),
             logged: Recent::new(LOG_EVERY),
             reports: AtomicU32::new(0),
@@ -94,7 +103,23 @@ impl Overload {
     }
 
     pub(crate) fn is_overloaded(&self, node: NodeId) -> bool {
-        self.overloaded.holds(&node)
+        self.late.borrow().contains(&node) || self.overloaded.holds(&node)
+    }
+
+    /// `None` if the node is marked already.
+    fn mark_late(&self, node: NodeId) -> Option<Late<'_>> {
+        let is_new = self.late.send_if_modified(|late| late.insert(node));
+        is_new.then(|| Late(self, node))
+    }
+}
+
+/// Keeps a node overloaded until [`HOLD`] after it is dropped.
+struct Late<'a>(&'a Overload, NodeId);
+
+impl Drop for Late<'_> {
+    fn drop(&mut self) {
+        self.0.report(self.1);
+        self.0.late.send_if_modified(|late| late.remove(&self.1));
     }
 }
 
@@ -115,8 +140,22 @@ impl Allowance {
 pub(super) fn serve(services: &Arc<Services>) {
     let shared = Arc::clone(services);
     services.peers.handle(SERVICE, move |from, ()| {
-        shared.overload.report(from);
+        let services = Arc::clone(&shared);
+        tokio::spawn(async move {
+            if let Some(_late) = services.overload.mark_late(from) {
+                // An earlier release refuses at once, so that only its reports count.
+                let _ = services.peers.ask(from, CAUGHT_UP, &(), CATCHING_UP).await;
+            }
+        });
         ready(Ok(()))
+    });
+    let (here, late) = (services.port.here(), services.overload.late.subscribe());
+    services.peers.handle(CAUGHT_UP, move |_, ()| {
+        let mut late = late.clone();
+        async move {
+            let _ = timeout(CATCHING_UP, late.wait_for(|late| !late.contains(&here))).await;
+            Ok(())
+        }
     });
 }
 
@@ -151,21 +190,27 @@ pub(super) async fn run(services: &Arc<Services>, ari: &AriClient, account: &Acc
         if *arrivals.borrow() < before + 2 {
             continue;
         }
-        let mut probe = pin!(probe());
-        let result = loop {
-            match timeout(LIMIT, &mut probe).await {
-                Ok(result) => break result,
-                Err(_) => announce(services),
-            }
-        };
-        result.map_err(unanswered)??;
+        report_while_late(services, probe()).await.map_err(unanswered)??;
+    }
+}
+
+async fn report_while_late<T>(services: &Arc<Services>, probe: impl Future<Output = T>) -> T {
+    let mut probe = pin!(probe);
+    if let Ok(result) = timeout(LIMIT, &mut probe).await {
+        return result;
+    }
+    let _late = services.overload.mark_late(services.port.here());
+    loop {
+        announce(services);
+        if let Ok(result) = timeout(LIMIT, &mut probe).await {
+            return result;
+        }
     }
 }
 
 /// A lost report is not repeated, and an earlier release ignores it.
 fn announce(services: &Arc<Services>) {
     let here = services.port.here();
-    services.overload.report(here);
     services.overload.reports.fetch_add(1, Relaxed);
     for node in services.live_nodes().into_iter().filter(|node| *node != here) {
         let services = Arc::clone(services);
@@ -208,7 +253,59 @@ impl Services {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::OnceLock;
+
+    use bytes::Bytes;
+    use tokio::sync::oneshot;
+
     use super::*;
+    use crate::{
+        call::testing::Office,
+        runtime::peers::{PeerError, PeerTransport},
+    };
+
+    /// Delivers one node's requests to the other of a pair.
+    struct Wire(NodeId, Arc<OnceLock<[Arc<Services>; 2]>>);
+
+    #[async_trait::async_trait]
+    impl PeerTransport for Wire {
+        async fn request(&self, node: NodeId, service: &str, body: Bytes, _: Duration) -> Result<Bytes, PeerError> {
+            let peers = &self.1.get().expect("both nodes")[node.0 as usize - 1].peers;
+            peers.answer(self.0, service, body).await
+        }
+    }
+
+    #[tokio::test]
+    async fn an_overload_lasts_until_the_probe_returns_although_the_node_is_too_busy_to_repeat_its_report() {
+        let (office, folder) = (Office::new(), tempfile::TempDir::new().expect("a folder"));
+        let pair = Arc::new(OnceLock::new());
+        let nodes = pair.get_or_init(|| {
+            [1, 2].map(NodeId).map(|id| {
+                let wire = Box::new(Wire(id, Arc::clone(&pair)));
+                Services::new(Arc::new(office.map.port(id)), None, wire, folder.path().into())
+            })
+        });
+        nodes.iter().for_each(serve);
+        let views = || nodes.each_ref().map(|node| node.overload.is_overloaded(NodeId(1)));
+        let until = async |expected| {
+            while views() != [expected; 2] {
+                sleep(LIMIT).await;
+            }
+        };
+
+        let (answer, probe) = oneshot::channel();
+        let mut reporting = pin!(report_while_late(&nodes[0], probe));
+        tokio::select! {
+            _ = &mut reporting => unreachable!("the probe has no answer"),
+            () = until(true) => {}
+        }
+        sleep(2 * HOLD).await;
+        assert_eq!(views(), [true; 2]);
+
+        answer.send(()).expect("the probe waits");
+        reporting.await.expect("an answer");
+        timeout(GIVE_UP, until(false)).await.expect("the overload ends");
+    }
 
     #[test]
     fn an_allowance_passes_a_burst_and_then_one_call_in_each_spacing() {

@@ -53,8 +53,8 @@ fn overload_near(t: &Roles<'_>) -> Result<()> {
     busy.phone.behave(Behaviour::Refuse(486));
     let (mut established, answered) = (bob.connect(&ann.number)?, ann.incoming()?);
 
-    let before = reports(t.near)?;
     t.near.namespace.drop_incoming("ip saddr 127.102.101.100")?;
+    let before = reports(t.near)?;
     // Only frequent calls make the node check its Asterisk.
     eventually(DEADLINE, || {
         flood(&ann, &busy, 4)?;
