@@ -2,6 +2,8 @@
 # The target folder lives outside the checkout, so that dependencies are built once per machine.
 export PATH="$HOME/.cargo/bin:$PATH"
 federated_asterisk_cache="${XDG_CACHE_HOME:-$HOME/.cache}/federated-asterisk"
+# Exists only if scripts/nodejs found the system's Node.js too old.
+[ ! -d "$federated_asterisk_cache/tools/nodejs" ] || PATH="$federated_asterisk_cache/tools/nodejs/bin:$PATH"
 export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-$federated_asterisk_cache/target}"
 if command -v ccache >/dev/null 2>&1; then
   export CC="${CC:-ccache gcc}" CXX="${CXX:-ccache g++}"

@@ -9,7 +9,7 @@
 //! and 37 characters of base 32 (14 bytes of claims, 9 bytes of MAC: forging one needs
 //! about 2^72 calls within the few seconds a token lives).
 
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 
 use crate::ids::{DeviceId, NodeId};

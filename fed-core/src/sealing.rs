@@ -7,7 +7,7 @@
 use std::fmt;
 
 use chacha20poly1305::aead::{Aead, Payload};
-use chacha20poly1305::{KeyInit, XChaCha20Poly1305, XNonce};
+use chacha20poly1305::{KeyInit, XChaCha20Poly1305};
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER, HEXLOWER_PERMISSIVE};
 use sha2::{Digest, Sha256};
 
@@ -125,7 +125,7 @@ impl SealKey {
             aad: &place.bytes(),
         };
         // The only failure is a text of 256 GiB.
-        let sealed = self.key.cipher().encrypt(XNonce::from_slice(&nonce), payload);
+        let sealed = self.key.cipher().encrypt(&nonce.into(), payload);
         let mut bytes = nonce.to_vec();
         bytes.extend(sealed.unwrap_or_default());
         format!("{MARK}{}.{}", self.key.id, BASE64URL_NOPAD.encode(&bytes))
@@ -143,13 +143,13 @@ impl SealKey {
         let bytes = BASE64URL_NOPAD
             .decode(bytes.as_bytes())
             .map_err(|_| SealError::Damaged)?;
-        let (nonce, sealed) = bytes.split_at_checked(NONCE).ok_or(SealError::Damaged)?;
+        let (nonce, sealed) = bytes.split_first_chunk::<NONCE>().ok_or(SealError::Damaged)?;
         let payload = Payload {
             msg: sealed,
             aad: &place.bytes(),
         };
         key.cipher()
-            .decrypt(XNonce::from_slice(nonce), payload)
+            .decrypt(nonce.into(), payload)
             .map_err(|_| SealError::Damaged)
     }
 }

@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-/// Where cargo puts the examples of this build: beside the folder of this test.
+/// Cargo puts the examples in the profile's folder, some levels above this test.
 fn example(name: &str) -> PathBuf {
     let test = std::env::current_exe().expect("this test is a file");
-    let build = test.parent().and_then(|deps| deps.parent()).expect("a build folder");
-    build.join("examples").join(name)
+    let mut candidates = test.ancestors().map(|folder| folder.join("examples").join(name));
+    candidates.find(|path| path.is_file()).expect("the example is built")
 }
 
 fn runs(name: &str) -> String {

@@ -12,7 +12,8 @@ use netlink_packet_sock_diag::{
     constants::{AF_INET, AF_INET6, IPPROTO_TCP},
     inet::{ExtensionFlags, InetRequest, SocketId, StateFlags},
 };
-use netlink_sys::{Socket, protocols::NETLINK_SOCK_DIAG};
+use netlink_sys::Socket;
+use nix::libc::NETLINK_SOCK_DIAG;
 use procfs::net::{TcpNetEntry, TcpState};
 
 /// A listening socket: where, and the account that made it.
@@ -59,11 +60,10 @@ fn ask_for(request: InetRequest, found: &mut Vec<Listening>) -> io::Result<()> {
     question.serialize(&mut bytes);
     socket.send(&bytes, 0)?;
     // The kernel puts as many answers into one message as find room.
-    let mut answers = Vec::with_capacity(32 << 10);
+    let mut answers = vec![0; 32 << 10];
     loop {
-        answers.clear();
-        socket.recv(&mut answers, 0)?;
-        let mut rest = &answers[..];
+        let length = socket.recv(&mut answers, 0)?;
+        let mut rest = &answers[..length];
         while !rest.is_empty() {
             let answer = NetlinkMessage::<SockDiagMessage>::deserialize(rest).map_err(io::Error::other)?;
             match answer.payload {

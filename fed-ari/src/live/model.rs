@@ -574,7 +574,7 @@ impl Model {
 /// The number in the name of the channel that follows a phone's 302.
 fn forwarded_to(name: &str) -> Option<&str> {
     let (extension, _) = name.strip_prefix("Local/")?.split_once("@fed-forwarded-")?;
-    Some(extension.split_once('~')?.1).filter(|_| name.ends_with(";1"))
+    name.ends_with(";1").then_some(extension.split_once('~')?.1)
 }
 
 impl Channel {

@@ -46,7 +46,7 @@ impl<'a> Diversions<'a> {
         ];
         match diversions.into_iter().find(|(_, channel)| !channel.is_empty()) {
             Some((origin, channel)) => (origin, Some(channel)),
-            None => (undiverted, Some(self.caller).filter(|_| undiverted == Origin::Dialled)),
+            None => (undiverted, (undiverted == Origin::Dialled).then_some(self.caller)),
         }
     }
 }

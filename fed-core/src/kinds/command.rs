@@ -72,8 +72,8 @@ impl RecordCommand {
     /// For a record that does not exist yet: adds the defaults that were introduced after its kind, up to `level`.
     pub fn complete_new(&mut self, level: u32) {
         if self.value::<FeatureCodes>() == Some(FeatureCodes::default()) {
-            self.json = Some(to_json(&FeatureCodes::of_level(level)))
-                .filter(|_| level > 7)
+            self.json = (level > 7)
+                .then(|| to_json(&FeatureCodes::of_level(level)))
                 .or(self.json.take());
         }
     }

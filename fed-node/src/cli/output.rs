@@ -71,7 +71,7 @@ pub(crate) fn table<const N: usize>(head: [&str; N], rows: impl IntoIterator<Ite
 /// [`table`] with columns that are known only at run time. Each row has one cell for each heading.
 pub(crate) fn dynamic_table(head: Vec<String>, rows: Vec<Vec<String>>) -> String {
     let mut table = Table::new();
-    table.load_preset(presets::NOTHING);
+    table.load_style(presets::NOTHING);
     // The committed tables are the same whatever terminal the tests run in.
     let columns = if cfg!(test) { None } else { table.width() };
     let arrangement = arrangement(columns);
@@ -151,7 +151,7 @@ mod tests {
     fn on_a_narrow_terminal_words_are_wrapped_and_none_is_broken() {
         let at = |columns: u16| {
             let mut table = Table::new();
-            table.load_preset(presets::NOTHING);
+            table.load_style(presets::NOTHING);
             table
                 .set_content_arrangement(ContentArrangement::Dynamic)
                 .set_width(columns);

@@ -11,7 +11,6 @@ use super::program::parse_arguments;
 use super::table::execute;
 
 /// Runs the `fed-node` program. A binary that awaited [`execute`] itself would compile all of its futures again.
-#[must_use]
 pub fn main() -> ExitCode {
     serve_if_sql_worker();
     let matches = match parse_arguments(&Vec::from_iter(std::env::args_os())) {

@@ -66,6 +66,7 @@ impl fmt::Debug for Credentials {
 }
 
 /// The one set of algorithms used.
+#[expect(deprecated, reason = "`ring` is a deliberate choice: see fed-raft/DESIGN.md")]
 pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

@@ -10,7 +10,7 @@ use crate::{Client, Error, Result, pb};
 /// authentication name.
 #[must_use]
 pub fn ha1(name: &str, realm: &str, password: &str) -> String {
-    format!("{:x}", Md5::digest(format!("{name}:{realm}:{password}")))
+    data_encoding::HEXLOWER.encode(&Md5::digest(format!("{name}:{realm}:{password}")))
 }
 
 fn get(id: &str) -> pb::GetRequest {

@@ -324,7 +324,7 @@ impl FedNode {
     }
 }
 
-/// The fed-node built beside this program, or the one `FED_NODE_BINARY` names.
+/// The fed-node of this program's build profile, or the one `FED_NODE_BINARY` names.
 ///
 /// # Errors
 /// When neither exists.
@@ -335,7 +335,6 @@ pub fn binary() -> Result<PathBuf> {
     let me = std::env::current_exe()?;
     me.ancestors()
         .skip(1)
-        .take(2)
         .map(|folder| folder.join("fed-node"))
         .find(|path| path.is_file())
         .with_context(|| format!("no fed-node beside {}: cargo build -p fed-node", me.display()))

@@ -219,10 +219,10 @@ impl<'a> Finder<'a> {
         let is_internal = caller_id.len() <= LONGEST_INTERNAL && (is_sure || self.caller_ids[caller_id] == 1);
         let declared = [
             (Some(name), least.min(Rings::Among)),
-            (Some(caller_id).filter(|_| is_internal), least),
+            (is_internal.then_some(caller_id), least),
             (self.hinted.get(name).copied(), least),
             (self.mirrored.get(name).map(String::as_str), least),
-            (Some(caller_id).filter(|_| is_sure), least),
+            (is_sure.then_some(caller_id), least),
         ];
         let mut declared = declared
             .into_iter()

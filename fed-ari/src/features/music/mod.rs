@@ -71,7 +71,7 @@ async fn keep(services: &Services) -> Result {
             ami.command("moh reload").await?;
         }
         written = wanted;
-        let recheck = Some(RECHECK).filter(|_| !written.is_empty());
+        let recheck = (!written.is_empty()).then_some(RECHECK);
         if !follower
             .next(recheck, |change| Follower::is_of(change, &[Music::NAME, Sound::NAME]))
             .await

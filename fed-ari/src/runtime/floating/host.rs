@@ -3,8 +3,8 @@
 use std::{io, net::IpAddr};
 
 use ipnet::IpNet;
-use netlink_sys::{AsyncSocket, AsyncSocketExt, SocketAddr, TokioSocket, protocols::NETLINK_ROUTE};
-use nix::{ifaddrs::getifaddrs, sys::socket::SockaddrStorage};
+use netlink_sys::{AsyncSocket, AsyncSocketExt, SocketAddr, TokioSocket};
+use nix::{ifaddrs::getifaddrs, libc::NETLINK_ROUTE, sys::socket::SockaddrStorage};
 
 /// `RTMGRP_IPV4_IFADDR` and `RTMGRP_IPV6_IFADDR`.
 const ADDRESS_GROUPS: u32 = 0x10 | 0x100;
@@ -32,8 +32,8 @@ pub(super) struct Changes(Option<TokioSocket>);
 impl Changes {
     pub(super) fn subscribe() -> Self {
         let open = || {
-            let mut socket = TokioSocket::new(NETLINK_ROUTE)?;
-            socket.socket_mut().bind(&SocketAddr::new(0, ADDRESS_GROUPS))?;
+            let socket = TokioSocket::new(NETLINK_ROUTE)?;
+            socket.socket_ref().bind(&SocketAddr::new(0, ADDRESS_GROUPS))?;
             Ok(socket)
         };
         let warn = |error: io::Error| tracing::warn!(%error, "failed to watch this host's addresses; polling them");
@@ -45,6 +45,6 @@ impl Changes {
         let Some(socket) = &self.0 else {
             return std::future::pending().await;
         };
-        let _ = socket.recv(&mut Vec::with_capacity(1)).await;
+        let _ = socket.recv(&mut [0]).await;
     }
 }

@@ -57,7 +57,8 @@ impl Schedule {
     /// The switch, unless its time has come.
     fn forced(&self, now: Option<LocalTime>) -> Option<Switch> {
         let switch = Switch::parse(self.switch.as_deref()?)?;
-        Some(switch).filter(|_| !switch.until.zip(now).is_some_and(|(until, now)| until.has_come(now)))
+        let has_ended = switch.until.zip(now).is_some_and(|(until, now)| until.has_come(now));
+        (!has_ended).then_some(switch)
     }
 
     pub(crate) fn is_open(&self, now: Option<LocalTime>) -> bool {

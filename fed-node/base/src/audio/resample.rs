@@ -42,7 +42,7 @@ impl Resampler {
             return Ok(());
         };
         self.pending.extend(samples);
-        for chunk in self.pending.chunks_exact(CHUNK) {
+        for chunk in self.pending.as_chunks::<CHUNK>().0 {
             let input = InterleavedSlice::new(chunk, 1, CHUNK).map_err(failed)?;
             let output = filter.process(&input, None).map_err(failed)?;
             self.output.extend(output.take_data().into_iter().map(quantize));

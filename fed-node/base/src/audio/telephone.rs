@@ -64,12 +64,12 @@ impl Format {
             Self::Alaw => samples = PcmaDecoder::new().decode(data),
             Self::G722 => samples = G722Decoder::new().decode(data),
             Self::Gsm => {
-                for frame in data.chunks_exact(GSM_BYTE_FRAME_LEN) {
+                for frame in data.as_chunks::<GSM_BYTE_FRAME_LEN>().0 {
                     samples.extend(gsm.decode_frame(&UnpackedFrame::from_gsm_byte_frame(frame)?));
                 }
             }
             Self::WavGsm => {
-                for block in data.chunks_exact(MSGSM_BLOCK_LEN) {
+                for block in data.as_chunks::<MSGSM_BLOCK_LEN>().0 {
                     let (first, second) = UnpackedFrame::pair_from_msgsm_block(block)?;
                     samples.extend([gsm.decode_frame(&first), gsm.decode_frame(&second)].concat());
                 }

@@ -140,7 +140,7 @@ impl Options {
         let extras = Extras {
             database: self.database.as_deref(),
             standby_folder: self.standby.as_deref(),
-            directory: Some(self.directory.as_path()).filter(|_| self.drivers.has_pjsip() && !self.is_edge),
+            directory: (self.drivers.has_pjsip() && !self.is_edge).then_some(self.directory.as_path()),
             drivers: self.drivers,
             is_edge: self.is_edge,
             reduces_events: self.reduces_events,

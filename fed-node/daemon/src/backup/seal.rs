@@ -12,8 +12,8 @@
 
 use std::io::{self, Read, Write};
 
+use aead_stream::{DecryptorBE32, EncryptorBE32};
 use chacha20poly1305::XChaCha20Poly1305;
-use chacha20poly1305::aead::stream::{DecryptorBE32, EncryptorBE32};
 use chacha20poly1305::aead::{KeyInit, Payload};
 use fed_node_base::config::Secret;
 use hmac::{Hmac, Mac};
@@ -55,7 +55,7 @@ struct Keys {
 }
 
 fn keys(secret: &Secret, head: &[u8; PLAIN_HEAD]) -> io::Result<Keys> {
-    let params = scrypt::Params::new(head[7], 8, 1, 64).map_err(|e| io::Error::other(e.to_string()))?;
+    let params = scrypt::Params::new(head[7], 8, 1).map_err(|e| io::Error::other(e.to_string()))?;
     let mut out = [0; 64];
     scrypt::scrypt(secret.reveal().as_bytes(), &head[8..24], &params, &mut out)
         .map_err(|e| io::Error::other(e.to_string()))?;
@@ -66,12 +66,16 @@ fn keys(secret: &Secret, head: &[u8; PLAIN_HEAD]) -> io::Result<Keys> {
 }
 
 fn check(keys: &Keys, head: &[u8; PLAIN_HEAD]) -> [u8; CHECK] {
-    let mut mac = <Hmac<Sha256> as Mac>::new_from_slice(&keys.check).expect("HMAC takes keys of any length");
+    let mut mac = Hmac::<Sha256>::new_from_slice(&keys.check).expect("HMAC takes keys of any length");
     mac.update(head);
     let full = mac.finalize().into_bytes();
     let mut short = [0; CHECK];
     short.copy_from_slice(&full[..CHECK]);
     short
+}
+
+fn nonce(head: &[u8; PLAIN_HEAD]) -> &[u8; 19] {
+    head.last_chunk().expect("the header ends with the nonce")
 }
 
 fn broken() -> io::Error {
@@ -101,7 +105,7 @@ impl<W: Write> Sealing<W> {
         let cipher = XChaCha20Poly1305::new(&keys.data.into());
         Ok(Self {
             out,
-            stream: EncryptorBE32::from_aead(cipher, head[24..].into()),
+            stream: EncryptorBE32::from_aead(cipher, nonce(&head).into()),
             head,
             chunk: Vec::with_capacity(CHUNK),
         })
@@ -187,7 +191,7 @@ impl<R: Read> Unsealing<R> {
         let ahead = read_up_to(&mut input, CHUNK + TAG)?;
         Ok(Self {
             input,
-            stream: Some(DecryptorBE32::from_aead(cipher, head[24..].into())),
+            stream: Some(DecryptorBE32::from_aead(cipher, nonce(head).into())),
             head: *head,
             ahead,
             chunk: Vec::new(),

@@ -89,7 +89,7 @@ fn stage(stage: pb::Stage) -> StageView {
     let target = |target: pb::Target| TargetView {
         node: target.node,
         node_name: target.node_name,
-        sip_address: Some(target.sip_address).filter(|_| !target.here),
+        sip_address: (!target.here).then_some(target.sip_address),
         device: target.device,
         here: target.here,
     };

@@ -260,8 +260,8 @@ fn masked(crc: u32) -> u32 {
 /// Whether a sector of the file that lies wholly in the record is zeros.
 fn has_lost_sector(record: &[u8], position: usize) -> bool {
     let first = position.next_multiple_of(SECTOR) - position;
-    let sectors = record.get(first..).unwrap_or_default().chunks_exact(SECTOR);
-    sectors.into_iter().any(|sector| sector.iter().all(|byte| *byte == 0))
+    let (sectors, _) = record.get(first..).unwrap_or_default().as_chunks::<SECTOR>();
+    sectors.contains(&[0; SECTOR])
 }
 
 #[cfg(test)]

@@ -108,7 +108,13 @@ impl Run<'_> {
                 .host(2)
                 .node()?
                 .run(&["recording", "save", id, &file.display().to_string()])?;
-            frames.extend(fs::read(&file)?[HEADER..].chunks_exact(160).map(Tone::in_ulaw));
+            frames.extend(
+                fs::read(&file)?[HEADER..]
+                    .as_chunks::<160>()
+                    .0
+                    .iter()
+                    .map(|frame| Tone::in_ulaw(frame)),
+            );
             fs::remove_file(file)?;
         }
         let are_heard = |voices: &[Party]| {

@@ -7,7 +7,6 @@ use fed_tests::{
     lab::Namespace,
     phone::{Phone, Transport},
 };
-use md5::{Digest, Md5};
 use tokio::time::timeout;
 
 /// The deadline of every wait.
@@ -18,7 +17,7 @@ const PASSWORD: &str = "pw";
 
 /// The digest of a device's credentials.
 pub(super) fn ha1(device: &str) -> String {
-    format!("{:x}", Md5::digest(format!("{device}:federated:{PASSWORD}")))
+    fed_client::ha1(device, "federated", PASSWORD)
 }
 
 /// The lab's phone, in the network namespace of the calling thread.

@@ -81,8 +81,8 @@ fn table(site: &Site, at: &Site, other: Option<&Site>) -> Result<()> {
 }
 
 fn at_home(lab: &Lab, [one, two]: &[Site; 2], is_joined: bool) -> Result<()> {
-    table(one, one, Some(two).filter(|_| is_joined)).context("the stand-in for FreePBX")?;
-    table(two, two, Some(one).filter(|_| is_joined)).context("the hand-written PBX")?;
+    table(one, one, is_joined.then_some(two)).context("the stand-in for FreePBX")?;
+    table(two, two, is_joined.then_some(one)).context("the hand-written PBX")?;
     no_channels(&Vec::from_iter(&lab.hosts))
 }
 

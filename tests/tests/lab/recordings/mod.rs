@@ -80,7 +80,15 @@ fn only_frames(t: &Roles<'_>, policy: &str) -> Result<(String, Vec<BTreeSet<Tone
         })?;
     }
     expect(t, &sql, json!([[id]]))?;
-    Ok((id, wav[58..].chunks_exact(160).map(Tone::in_ulaw).collect()))
+    Ok((
+        id,
+        wav[58..]
+            .as_chunks::<160>()
+            .0
+            .iter()
+            .map(|frame| Tone::in_ulaw(frame))
+            .collect(),
+    ))
 }
 
 /// The same with the tones of its parts.

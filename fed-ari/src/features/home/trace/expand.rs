@@ -163,10 +163,7 @@ impl Expander<'_> {
     }
 
     fn function(&mut self, name: &str, text: &str) -> Option<String> {
-        let (arguments, known) = (
-            split(text, ',', usize::MAX),
-            Some(text).filter(|_| !text.contains(UNKNOWN)),
-        );
+        let (arguments, known) = (split(text, ',', usize::MAX), (!text.contains(UNKNOWN)).then_some(text));
         let flag = |is: bool| u8::from(is).to_string();
         match (name.to_ascii_uppercase().as_str(), &arguments[..]) {
             ("LEN", _) => Some(known?.len().to_string()),
@@ -185,7 +182,7 @@ impl Expander<'_> {
                 } else {
                     no
                 };
-                Some(chosen.trim().to_owned()).filter(|_| !no.contains(':') && !both.contains('"'))
+                (!no.contains(':') && !both.contains('"')).then(|| chosen.trim().to_owned())
             }
             ("FILTER", [set, number]) => {
                 let is_kept = |c: char| {

@@ -52,7 +52,7 @@ fn operation(tokens: &mut Tokens<'_>, level: usize) -> Option<String> {
         return match tokens.next()? {
             "(" => operation(tokens, 0).filter(|_| tokens.next() == Some(")")),
             "!" => Some(flag(operation(tokens, level)?.parse::<i64>().ok()? == 0)),
-            value => Some(value.to_owned()).filter(|_| !value.starts_with(|c| c != '"' && SPECIAL.contains(c))),
+            value => (!value.starts_with(|c| c != '"' && SPECIAL.contains(c))).then(|| value.to_owned()),
         };
     };
     let mut left = operation(tokens, level + 1)?;

@@ -124,9 +124,11 @@ impl Trace<'_> {
         let mut ends = Vec::from_iter(self.ends.iter().map(End::to_string));
         ends.dedup();
         ends.truncate(3);
-        Some(format!("it {}", ends.join(", or ")))
-            .filter(|_| !ends.is_empty())
-            .unwrap_or("it loops".to_owned())
+        if ends.is_empty() {
+            "it loops".to_owned()
+        } else {
+            format!("it {}", ends.join(", or "))
+        }
     }
 }
 
@@ -420,7 +422,7 @@ impl<'a> Tracer<'a, '_> {
         for (extension, step) in search.steps {
             let mut state = state.clone();
             state.place = format!("{},{},{}", extension.context, extension.name, step.priority);
-            state.taker = Some(extension).filter(|_| is_number).or(state.taker);
+            state.taker = is_number.then_some(extension).or(state.taker);
             if is_general {
                 state.last_general = extension.caller.is_none().then_some(GeneralStep {
                     extension,

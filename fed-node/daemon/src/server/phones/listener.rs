@@ -122,6 +122,7 @@ fn acceptor(service: &Provisioning) -> Result<TlsAcceptor, Fault> {
     let chain = CertificateDer::pem_slice_iter(&read(&service.certificate)?).collect::<Result<Vec<_>, _>>();
     let chain = chain.ok().filter(|chain| !chain.is_empty());
     let key = PrivateKeyDer::from_pem_slice(&read(&service.private_key)?);
+    #[expect(deprecated, reason = "`ring` is a deliberate choice: see fed-raft/DESIGN.md")]
     let config = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])?
         .with_no_client_auth()

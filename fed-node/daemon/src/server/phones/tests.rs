@@ -14,7 +14,7 @@ use fed_core::ids::{ContactUri, DeviceId, NodeId, Number, Revision, UserId};
 use fed_core::kinds;
 use fed_core::records::{Device, DigestCredentials, Node, NodeState, User};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
@@ -160,6 +160,7 @@ async fn slow_phones_behind_one_address_get_their_files_and_refused_handshakes_a
 
     let mut roots = rustls::RootCertStore::empty();
     roots.add(own.cert.der().clone()).unwrap();
+    #[expect(deprecated, reason = "`ring` is a deliberate choice: see fed-raft/DESIGN.md")]
     let config = rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
     let config = config
         .with_safe_default_protocol_versions()

@@ -232,7 +232,7 @@ async fn catch_up(services: &Services, shared: &Shared, after: Resumed) -> BTree
     let mut board = shared.board.lock();
     replay.finish(&mut board);
     match needs_overview {
-        true => shared.send(board.overview(Some(why.as_str()).filter(|_| !lost.is_empty()))),
+        true => shared.send(board.overview((!lost.is_empty()).then_some(why.as_str()))),
         false => shared.send([board.progress()]),
     }
     shared.is_complete.send_replace(true);

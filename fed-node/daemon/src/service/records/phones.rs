@@ -85,7 +85,7 @@ pub(super) fn check_digest(command: &Command, view: &MapView<'_>) -> ServiceResu
         let has_password = view
             .record_body(Schema::of::<Phone>(), &mac)?
             .is_some_and(|phone| phone.value.contains_key("password"));
-        Ok(Some(mac).filter(|_| has_password && !is_kept))
+        Ok((has_password && !is_kept).then_some(mac))
     };
     match phone().map_err(|error| damaged(&error))? {
         None => Ok(()),

@@ -109,7 +109,7 @@ fn compute(args: &PlanArgs, costs: &Costs) -> Outcome<Plan> {
         })?,
     };
     let (servers, voters) = (surviving + survive, 2 * survive + 1);
-    let too_few = |n| Some(format!("{} would be too few: {}.", n + survive, shortage(n)?)).filter(|_| n > 0);
+    let too_few = |n| (n > 0).then_some(format!("{} would be too few: {}.", n + survive, shortage(n)?));
     let notes = [
         too_few(surviving).or_else(|| too_few(surviving - 1)),
         (survive > 1).then(|| format!("Set raft.voters to {voters}.")),
