@@ -72,6 +72,8 @@ pub(super) struct Stored {
     pub(super) expiry: Option<u64>,
     /// When this expiry was first read.
     pub(super) since: Instant,
+    /// Whether the read before that had another expiry, which proves a REGISTER.
+    pub(super) is_renewal: bool,
     /// The event of the REGISTER that set it.
     pub(super) registered: Option<Instant>,
     /// When the contact did not exist yet.

@@ -83,11 +83,16 @@ pub(super) fn apply(step: &mut Step<'_>, uri: &ContactUri, found: Option<&Contac
         _ if inherited.is_some() => false,
         _ if is_renewed || expiry.is_none() => true,
         Meaning::Creation => before.is_none_or(|before| hint.arrival.at <= before.since + slack(before)),
+        // A read has overtaken the event of the REGISTER.
+        Meaning::Unknown => {
+            before.is_some_and(|before| before.is_renewal && hint.arrival.at <= before.since + SAME_EXPIRY)
+        }
         meaning => meaning == Meaning::Refresh,
     });
     let stored = contact.stored.insert(before.filter(|_| !is_renewed).unwrap_or(Stored {
         expiry,
         since: now,
+        is_renewal: is_renewed,
         registered: None,
         absent: None,
         inherited,

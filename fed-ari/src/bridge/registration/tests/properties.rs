@@ -131,6 +131,21 @@ fn a_phone_that_returns_to_its_old_contact_keeps_it() {
 }
 
 #[test]
+fn a_phone_that_returns_to_a_restarted_node_keeps_its_contact() {
+    for_all_seeds(1, |run| {
+        for step in [Move::Qualify(true), Move::Stop, Move::Start, Move::Wait(3_000)] {
+            run.world.settle();
+            run.world.play(0, step);
+        }
+        for (n, contact) in [(1, 'b'), (0, 'a')] {
+            run.register(n, contact);
+            run.interleave(&[Move::RequestCheck]);
+        }
+        run.phones_are_found()
+    });
+}
+
+#[test]
 fn two_phones_of_a_device_move_independently() {
     for_all_seeds(2, |run| {
         run.phones.push((1, 'x'));

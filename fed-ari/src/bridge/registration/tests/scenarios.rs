@@ -334,6 +334,11 @@ const ORDERS: &[(&str, &str, &str)] = &[
         "0a",
     ),
     (
+        "after a restart, a return that is read before its event arrives wins",
+        "+a settle qualify settle stop start settle wait:5000 1 +b events run 0 replicate until:read +a job events",
+        "0a",
+    ),
+    (
         "a REGISTER in the millisecond of a deletion is no copy",
         "+a settle stop start settle wait:20000 1 +b events run 0 replicate until:expire freeze +a run thaw",
         "0a",
