@@ -95,6 +95,12 @@ impl Pbx {
                 fs::write(main, includes)?;
             }
         }
+        // Without a tone, stock Asterisk leaves about one retrieved party in 800 without audio (asterisk-behaviour.md).
+        let (lots, with_tone) = (
+            etc.join("res_parking.conf"),
+            "\ncourtesytone=beep\nparkedplay=callee\nparkext=700",
+        );
+        fs::write(&lots, fs::read_to_string(&lots)?.replace("\nparkext => 700", with_tone))?;
         let records = etc.with_file_name("log").join("cdr-csv");
         fs::create_dir_all(&records)?;
         host.asterisk.account().give(&records)?;
