@@ -31,6 +31,8 @@ pub const STAMP: &str = "; Stanzas, revision 5.";
 /// Replaces `@NAME@`: the dialled extension, without the characters that no number or name contains.
 pub(super) const NAME: &str = r"${FILTER(0-9A-Za-z+*#._\x2D,${EXTEN})}";
 
+const ACTION: &str = r#"fed-${IF($["${FED_ACTION}${FED_DIAL_${FED_STAGE}:0:6}" = "dialPJSIP/"]?ring:${FED_ACTION})}"#;
+
 /// Each macro with PJSIP, and with `chan_sip` in its place. `%1` and `%2` are the arguments.
 const MACROS: &[(&str, &str, &str)] = &[
     ("@TECH@", "PJSIP", "SIP"),
@@ -70,6 +72,9 @@ const MACROS: &[(&str, &str, &str)] = &[
         r#"$["${GLOBAL(FED_TRUNKS_LOADED)}${GLOBAL(FED_NUMBERS_LOADED)}" != "11" & !${DIALPLAN_EXISTS(fed-edge)}]"#,
         "0",
     ),
+    ("@YIELD@", "${CHANNEL(pjsip,call-id):0:0}", ""),
+    // The label at which a call follows fed-node's answer. A stage that begins with a phone or trunk is no service.
+    ("@ACTION@", ACTION, "fed-${FED_ACTION}"),
     // Only ARI can fetch a recording.
     ("@STORES_AUDIO@", "$[!${DIALPLAN_EXISTS(fed-edge)}]", "0"),
 ];
@@ -150,7 +155,7 @@ mod tests {
     #[test]
     fn the_dialplan_does_not_grow() {
         let is_step = |line: &&str| line.starts_with("exten =>") || line.starts_with(" same =>");
-        assert_eq!(expand(Drivers::default()).lines().filter(is_step).count(), 618);
+        assert_eq!(expand(Drivers::default()).lines().filter(is_step).count(), 615);
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use tokio::time::Instant;
 
-use super::{expression, in_set};
+use super::{expression, in_set, run};
 use crate::sim::{Shared, channel::Channel};
 
 /// Levels of nesting; deeper text stays as it is.
@@ -100,6 +100,11 @@ impl Expander<'_> {
             "CUT" => self.cut(args),
             "STRREPLACE" => self.replace(args),
             "EVAL" => self.expand(args, depth - 1),
+            "SET" => {
+                let (name, value) = args.split_once('=').unwrap_or((args, ""));
+                run::assign(self.shared, self.channel, name, value);
+                value.to_owned()
+            }
             "GLOBAL" => self.shared.world.lock().globals.get(args).cloned().unwrap_or_default(),
             "IF" => choose(args).to_owned(),
             "CALLERID" if args.starts_with("num") => self.channel.caller.clone(),

@@ -148,7 +148,7 @@ async fn perform(shared: &Arc<Shared>, channel: &Arc<Channel>, step: &Step, args
     None
 }
 
-fn assign(shared: &Shared, channel: &Channel, name: &str, value: &str) {
+pub(super) fn assign(shared: &Shared, channel: &Channel, name: &str, value: &str) {
     match name.strip_suffix(')').and_then(|n| n.split_once('(')) {
         Some(("GLOBAL", global)) => drop(shared.world.lock().globals.insert(global.to_owned(), value.to_owned())),
         Some(("LOCAL", local)) => channel.set_local(local, value),
