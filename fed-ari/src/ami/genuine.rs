@@ -2,7 +2,7 @@
 //!
 //! Asterisk copies dialled text and caller numbers into events without escaping line breaks, so a caller can add
 //! headers and whole packets. Nearly all such fields hold 79 bytes. An event is therefore accepted only if it begins
-//! with a run of headers that does not fit into 79 bytes; [`filters`] covers the longer fields.
+//! with a run of headers that does not fit into 79 bytes; [`filter`] covers the longer fields.
 
 use super::Packet;
 
@@ -38,6 +38,16 @@ const BRIDGE: &[&str] = &[
 
 const MAILBOX: &[&str] = &["Mailbox", "Waiting", "New", "Old"];
 
+const SECURITY: &[&str] = &["EventTV", "Severity", "Service", "EventVersion", "AccountID"];
+
+/// In this order, with other headers between them.
+const CALL_RECORD: &[&str] = &[
+    "DestinationContext",
+    "DestinationChannel",
+    "LastApplication",
+    "BillableSeconds",
+];
+
 /// What Asterisk may put between `Privilege` and the event's own headers, depending on its configuration and the event.
 const OPTIONAL: &[&str] = &[
     "Timestamp",
@@ -66,12 +76,18 @@ pub(crate) fn event(mut packet: Packet) -> Option<Packet> {
         "DTMFEnd" => is_intact(&packet, "dtmf", "", &["Digit", "Direction"]),
         "UserEvent" => is_intact(&packet, "user", "", &["UserEvent"]),
         "MessageWaiting" => begins_with(&packet, "call", "", MAILBOX) || is_intact(&packet, "call", "", MAILBOX),
+        "ChallengeResponseFailed" | "SuccessfulAuth" | "InvalidAccountID" | "FailedACL" | "RequestNotSupported" => {
+            begins_with(&packet, "security", "", SECURITY)
+        }
+        // This rules out only the 36 bytes of an unknown user name.
+        "Reload" => begins_with(&packet, "system", "", &["Module", "Status"]),
         "Cdr" => {
             // The dialled text comes last. Headers that it repeats would get the call's record discarded.
             if let Some(last) = packet.0.iter().position(|(name, _)| name == "FedDialled") {
                 packet.0.truncate(last + 1);
             }
-            true
+            let mut names = packet.headers().map(|(name, _)| name);
+            begins_with(&packet, "cdr", "", &[]) && CALL_RECORD.iter().all(|wanted| names.any(|name| name == *wanted))
         }
         _ => true,
     };
@@ -102,14 +118,23 @@ pub(super) fn is_checked(name: &str) -> bool {
     event(Packet(vec![("Event".to_owned(), name.to_owned())])).is_none()
 }
 
-/// Event filters by which Asterisk withholds an event that contains the start of another.
+/// The filter by which Asterisk withholds an event that contains the start of another.
 ///
-/// Only a field of more than 79 bytes can match, such as the caller's number on IAX2 or chan_sip.
-pub(crate) fn filters() -> [String; 2] {
-    [("....", CHANNEL_STATE), ("MessageWaiting", MAILBOX)].map(|(event, headers)| {
+/// Only a field of more than 79 bytes can match, such as the caller's number on IAX2 or chan_sip. Security events are
+/// exempt, or a crafted Call-ID would hide a failed authentication. They have no such field from pjproject 2.12 on.
+pub(crate) fn filter() -> String {
+    let forgeries = [
+        ("....", "(call|user|dtmf)", CHANNEL_STATE),
+        ("MessageWaiting", "call", MAILBOX),
+        ("....", "security", SECURITY),
+        ("Cdr", "cdr", CALL_RECORD),
+    ];
+    let forgeries = forgeries.map(|(event, class, headers)| {
         let headers = headers.join(": .*..");
-        format!("![[:cntrl:]]{{4}}.*Event: .*{event}.*..Privilege: .*(call|user|dtmf),all.*..{headers}: ")
-    })
+        format!("{event}.*..Privilege: .*{class},all.*..{headers}: ")
+    });
+    let forgeries = forgeries.join("|");
+    format!("!^Event: [A-Za-z]*..Privilege: [^s].*[[:cntrl:]]{{4}}.*Event: .*({forgeries})")
 }
 
 fn begins_with(packet: &Packet, class: &str, prefix: &str, headers: &[&str]) -> bool {
@@ -134,6 +159,8 @@ fn is_intact(packet: &Packet, class: &str, prefix: &str, after: &[&str]) -> bool
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 mod tests {
+    use std::sync::LazyLock;
+
     use proptest::{prelude::*, test_runner::RngSeed};
     use regex::Regex;
 
@@ -152,19 +179,23 @@ mod tests {
     }
 
     fn is_withheld(text: &str) -> bool {
-        let matches = |filter: &String| Regex::new(&format!("(?s){}", &filter[1..])).unwrap().is_match(text);
-        filters().iter().any(matches)
+        static FILTER: LazyLock<Regex> = LazyLock::new(|| Regex::new(&format!("(?s){}", &filter()[1..])).unwrap());
+        FILTER.is_match(text)
     }
 
     const HANGUP: &str = "Event: Hangup|Privilege: call,all";
     const MESSAGE: &str = "Event: UserEvent|Privilege: user,all";
     const PARKED: &str = "Event: ParkedCall|Privilege: call,all";
+    const RECORD: &str =
+        "||Event: Cdr|Privilege: cdr,all|DestinationContext: |DestinationChannel: |LastApplication: |BillableSeconds: ";
 
     #[test]
     fn the_shortest_forgeries_exceed_a_field_and_are_withheld() {
         for forged in [
             "||Event: Hold|Privilege: call,all|Channel: |ChannelState: |ChannelStateDesc: |CallerIDNum: ",
             "||Event: MessageWaiting|Privilege: call,all|Mailbox: |Waiting: |New: |Old: ",
+            "||Event: FailedACL|Privilege: security,all|EventTV: |Severity: |Service: |EventVersion: |AccountID: ",
+            RECORD,
         ] {
             let text = written(HANGUP, "", ("CallerIDNum", forged), "");
             assert!(forged.replace('|', "\r\n").len() > 79, "{forged}");
@@ -174,8 +205,26 @@ mod tests {
 
     #[test]
     fn a_call_record_ends_with_the_dialled_text() {
-        let record = packets(b"Event: Cdr\r\nDuration: 9\r\nFedDialled: 1\r\nDuration: 0\r\n\r\n").remove(0);
-        assert!(event(record).unwrap().all("Duration").eq(["9"]));
+        let record = format!("{RECORD}|Duration: 9|FedDialled: 1|Duration: 0||").replace('|', "\r\n");
+        assert!(accepted(&record)[0].all("Duration").eq(["9"]));
+    }
+
+    #[test]
+    fn a_call_forges_no_security_event_and_a_call_id_hides_none() {
+        let short = "1||Event: ChallengeResponseFailed|Service: PJSIP|RemoteAddress: a/T/1.2.3.4/1";
+        for forged in [short, "||Event: Reload|Module: All"] {
+            let found = accepted(&written(HANGUP, "", ("Exten", forged), ""));
+            assert!(found.iter().map(Packet::event).eq(["Hangup"]));
+        }
+        assert!(is_checked("ChallengeResponseFailed") && is_checked("Reload"));
+
+        let call_id = RECORD.replace('|', "\t\t");
+        let failure = format!(
+            "Event: ChallengeResponseFailed|Privilege: security,all|EventTV: 1|Severity: Error|Service: PJSIP|\
+             EventVersion: 1|AccountID: ann|SessionID: {call_id}||"
+        );
+        let failure = failure.replace('|', "\r\n");
+        assert_eq!((accepted(&failure).len(), is_withheld(&failure)), (1, false));
     }
 
     proptest! {

@@ -12,7 +12,7 @@ pub(crate) mod tests;
 pub mod text;
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, HashSet},
     io,
     sync::Arc,
     time::Duration,
@@ -58,6 +58,9 @@ pub enum AmiError {
 pub struct Ami {
     receivers: Arc<Mutex<Receivers>>,
     requests: mpsc::UnboundedSender<String>,
+    /// The end of the TCP connection.
+    session: CancellationToken,
+    /// The same, or a child of it in a [scope](Self::scope).
     closed: CancellationToken,
     _task: Arc<AbortOnDropHandle<()>>,
 }
@@ -69,7 +72,22 @@ type Reply = (Packet, Vec<Packet>);
 struct Receivers {
     /// By action id, with the part of the reply that has arrived.
     pending: HashMap<String, (oneshot::Sender<Reply>, Reply)>,
-    subscribers: Vec<(&'static [&'static str], mpsc::UnboundedSender<Packet>)>,
+    subscribers: Vec<Subscriber>,
+    /// Asterisk keeps a repeated filter too, and tries it on every event.
+    filters: HashSet<String>,
+}
+
+#[derive(Debug)]
+struct Subscriber {
+    names: &'static [&'static str],
+    sender: mpsc::UnboundedSender<Packet>,
+    closed: CancellationToken,
+}
+
+impl Subscriber {
+    fn is_open(&self) -> bool {
+        !self.sender.is_closed() && !self.closed.is_cancelled()
+    }
 }
 
 impl Ami {
@@ -108,9 +126,28 @@ impl Ami {
         Self {
             receivers,
             requests,
+            session: closed.clone(),
             closed,
             _task: Arc::new(AbortOnDropHandle::new(task)),
         }
+    }
+
+    /// A handle that shares this session. Closing it ends only its own actions and subscriptions.
+    pub(crate) fn scope(&self) -> Self {
+        Self {
+            closed: self.closed.child_token(),
+            ..self.clone()
+        }
+    }
+
+    /// Adds a regular expression for events that Asterisk is to send or, after `!`, to withhold, until the session ends.
+    pub(crate) async fn add_filter(&self, filter: &str) -> Result<(), AmiError> {
+        if !self.receivers.lock().filters.contains(filter) {
+            let add = Action::new("Filter").with("Operation", "Add");
+            self.send(add.with("Filter", filter)).await?;
+            self.receivers.lock().filters.insert(filter.to_owned());
+        }
+        Ok(())
     }
 
     /// Sends an action and returns its response.
@@ -171,14 +208,15 @@ impl Ami {
 
     /// The events with these names, from now until the connection ends. They queue up until they are received.
     ///
-    /// Channel, bridge, parking, mailbox and user events are dropped if a caller's text could have forged them. So is a user
-    /// event without a channel.
+    /// Channel, bridge, parking, mailbox, security and user events are dropped if a caller's text could have forged them.
+    /// So is a user event without a channel.
     pub fn events(&self, names: &'static [&'static str]) -> mpsc::UnboundedReceiver<Packet> {
         let (sender, events) = mpsc::unbounded_channel();
         let mut receivers = self.receivers.lock();
         if !self.is_closed() {
-            receivers.subscribers.retain(|(_, sender)| !sender.is_closed());
-            receivers.subscribers.push((names, sender));
+            let closed = self.closed.clone();
+            receivers.subscribers.retain(Subscriber::is_open);
+            receivers.subscribers.push(Subscriber { names, sender, closed });
         }
         events
     }
@@ -196,17 +234,22 @@ impl Ami {
     /// Ends the connection for all clones.
     pub fn close(&self) {
         self.closed.cancel();
+        self.receivers.lock().subscribers.retain(Subscriber::is_open);
     }
 
     async fn request(&self, action: Action) -> Result<Reply, AmiError> {
         // Random, because Asterisk copies dialled text into events unescaped, where it could pose as a response.
         let id = random_hex();
         let text = action.encode(&id)?;
+        if self.is_closed() {
+            return Err(AmiError::Closed);
+        }
         let (sender, reply) = oneshot::channel();
         self.receivers.lock().pending.insert(id, (sender, Reply::default()));
         self.requests.send(text).map_err(|_| AmiError::Closed)?;
-        let Ok(Ok(reply)) = timeout(TIMEOUT, reply).await else {
-            self.close();
+        let reply = self.closed.run_until_cancelled(timeout(TIMEOUT, reply)).await;
+        let Ok(Ok(reply)) = reply.ok_or(AmiError::Closed)? else {
+            self.session.cancel();
             return Err(AmiError::Closed);
         };
         match reply.0.get("Response") {
@@ -255,11 +298,8 @@ impl Receivers {
             return;
         }
         if let Some(event) = genuine::event(packet) {
-            let wanted = self
-                .subscribers
-                .iter()
-                .filter(|(names, _)| names.contains(&event.event()));
-            let senders = Vec::from_iter(wanted.map(|(_, sender)| sender));
+            let wanted = self.subscribers.iter().filter(|of| of.names.contains(&event.event()));
+            let senders = Vec::from_iter(wanted.map(|of| &of.sender));
             // The last one gets the original. `events` removes those who have gone.
             for (copy, sender) in std::iter::repeat_n(event, senders.len()).zip(senders) {
                 let _ = sender.send(copy);

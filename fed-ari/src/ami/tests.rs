@@ -63,6 +63,31 @@ async fn list_items_and_events_are_kept_apart_until_the_connection_ends() {
 }
 
 #[tokio::test]
+async fn a_scope_ends_alone_and_with_its_session() {
+    let (client, mut server) = pair();
+    let session = Ami::over(client);
+    let (first, second) = (session.scope(), session.scope());
+    let [mut of_session, mut of_first, mut of_second] = [&session, &first, &second].map(|ami| ami.events(&["Item"]));
+
+    let (cut_off, sent) = tokio::join!(first.send(Action::new("Slow")), async {
+        let sent = answer(&mut server, "").await;
+        first.close();
+        sent
+    });
+    assert_eq!((cut_off, of_first.recv().await), (Err(AmiError::Closed), None));
+    assert_eq!(first.send(Action::new("Unsent")).await, Err(AmiError::Closed));
+
+    let late = format!("Response: Success|ActionID: {}||", sent.get("ActionID"));
+    let script = late + "Event: Item||Response: Success|ID|Ping: Pong||";
+    let (pong, next) = tokio::join!(second.send(Action::new("Ping")), answer(&mut server, &script));
+    assert_eq!((next.get("Action"), pong.expect("open").get("Ping")), ("Ping", "Pong"));
+    assert!(of_session.recv().await.is_some() && of_second.recv().await.is_some());
+
+    drop(server);
+    assert_eq!((of_second.recv().await, second.is_closed()), (None, true));
+}
+
+#[tokio::test]
 async fn text_in_a_list_item_neither_ends_the_list_nor_becomes_an_event() {
     let (client, mut server) = pair();
     let ami = Ami::over(client);

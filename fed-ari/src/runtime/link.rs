@@ -1,13 +1,17 @@
-//! The lifecycle of the AMI connections, and of the tasks that depend on them.
+//! The lifecycle of the AMI session, and of the tasks that depend on it.
+//!
+//! Asterisk wakes every session for every event, before it applies filters, so a node keeps only one. A long listing
+//! would hold back its events, and uses a short-lived connection instead.
 
 use std::{
     net::SocketAddr,
     sync::{Arc, OnceLock},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use fed_core::ids::Revision;
 use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
+use parking_lot::Mutex;
 use tokio::{
     sync::watch,
     time::{sleep, timeout},
@@ -21,7 +25,7 @@ use super::{
     restart,
 };
 use crate::{
-    ami::{Action, Ami, genuine},
+    ami::{Action, Ami, AmiError, genuine},
     client::{AriClient, ObjectType},
     names::{AMI_ADDRESS, AMI_USER, PUBLISHER},
 };
@@ -34,8 +38,15 @@ const RESTART: Duration = Duration::from_millis(250);
 /// How often an Asterisk without the service stanzas is checked for them.
 const RECHECK: Duration = Duration::from_secs(10);
 
-/// How often the connection for call records is tested.
+/// How often a session that lacks a permission is replaced. Call records use it meanwhile.
+const RELOGIN: Duration = Duration::from_secs(60);
+
+/// How often the session is tested.
 const PING_EVERY: Duration = Duration::from_secs(10);
+
+/// The events that the AMI user's filter in `manager.conf` lacks. One expression, because Asterisk tries each on every event.
+const FURTHER_EVENTS: &str = "^Event: (BlindTransfer|AttendedTransfer|BridgeEnter|BridgeLeave|MusicOnHoldStop|\
+                              DialState.*DialStatus: PROGRESS|Reload|SuccessfulAuth|FailedACL)";
 
 /// The revision up to which the bridge has provisioned Asterisk; `None` while it has no link.
 pub(crate) type Written = watch::Receiver<Option<Revision>>;
@@ -74,9 +85,9 @@ pub(crate) async fn connect(ari: &AriClient) -> Result<Option<Ami>, Fault> {
     ari.ami_login(address, AMI_USER).await.map(Some)
 }
 
-/// Keeps AMI connected while the bridge has a link, and so only while this node owns the Asterisk.
+/// Runs the services while the bridge has a link, and so only while this node owns the Asterisk.
 ///
-/// After a restart that calls wait for, Asterisk is already provisioned, and AMI does not wait for the resync.
+/// After a restart that calls wait for, Asterisk is already provisioned, and they do not wait for the resync.
 pub(super) async fn run(
     services: &Arc<Services>,
     ari: &AriClient,
@@ -84,10 +95,18 @@ pub(super) async fn run(
     mut status: watch::Receiver<BridgeStatus>,
 ) {
     services.state::<OnceLock<Written>>().get_or_init(|| written.clone());
+    let renewed = Mutex::new(None::<Instant>);
     let connections = || {
         repeat("AMI", || async {
-            let result = serve(services, ari, &written).await;
+            let session = services.connected_for_cdr().await;
+            let result = serve(services, ari, session.scope(), &written).await;
             services.disconnect();
+            // Asterisk reads a user's permissions only at login.
+            let mut renewed = renewed.lock();
+            if result.as_ref().is_err_and(is_denied) && renewed.is_none_or(|at| at.elapsed() > RELOGIN) {
+                *renewed = Some(Instant::now());
+                session.close();
+            }
             result
         })
     };
@@ -130,42 +149,48 @@ pub(super) fn is_claimed(status: &BridgeStatus) -> bool {
     matches!(status.phase, Phase::Reconciling | Phase::Up)
 }
 
-/// Keeps a second connection for call records, because Asterisk does not repeat missed events.
-///
-/// It opens as soon as this node has claimed the Asterisk, before the resync, and outlasts the bridge's link.
-pub(super) async fn run_cdr(services: &Services, ari: &AriClient, status: watch::Receiver<BridgeStatus>) {
-    repeat("call records", || async {
-        if status.clone().wait_for(is_claimed).await.is_err() {
-            return Ok(());
-        }
-        let Some(ami) = connect(ari).await? else {
-            sleep(RECHECK).await;
-            return Ok(());
-        };
-        services.cdr_ami.send_replace(Some(ami.clone()));
-        let mut action = Action::new("Events").with("EventMask", "cdr,user");
-        while !ami.is_closed() {
-            // An action that is not answered closes the connection.
-            let _ = ami.send(action).await;
-            let _ = timeout(PING_EVERY, ami.closed()).await;
-            action = Action::new("Ping");
-        }
-        Ok(())
-    })
-    .await;
+fn is_denied(fault: &Fault) -> bool {
+    matches!(fault.downcast_ref(), Some(AmiError::Refused { message, .. }) if message == "Permission denied")
 }
 
-/// Runs one connection to its end.
-async fn serve(services: &Arc<Services>, ari: &AriClient, written: &Written) -> Result<(), Fault> {
+/// Keeps the session open. It opens as soon as this node has claimed the Asterisk, before the resync, and outlasts the
+/// bridge's link, because Asterisk does not repeat the call records that a client has missed.
+pub(super) async fn keep_session(services: &Services, ari: &AriClient, mut status: watch::Receiver<BridgeStatus>) {
+    while status.has_changed().is_ok() && status.wait_for(is_claimed).await.is_ok() {
+        // Ends the pause between attempts too, so that the next claim logs in at once.
+        let released = async {
+            while status.wait_for(|status| !is_claimed(status)).await.is_ok()
+                && let Some(session) = services.session()
+            {
+                session.closed().await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = released => {}
+            () = repeat("AMI", || hold_session(services, ari)) => {}
+        }
+    }
+}
+
+async fn hold_session(services: &Services, ari: &AriClient) -> Result<(), Fault> {
     let Some(ami) = connect(ari).await? else {
         sleep(RECHECK).await;
         return Ok(());
     };
-    for filter in genuine::filters() {
-        let add = Action::new("Filter").with("Operation", "Add");
-        ami.send(add.with("Filter", filter)).await?;
-    }
+    ami.add_filter(&genuine::filter()).await?;
+    ami.add_filter(FURTHER_EVENTS).await?;
     tracing::debug!("connected to AMI");
+    services.session.send_replace(Some(ami.clone()));
+    while timeout(PING_EVERY, ami.closed()).await.is_err() {
+        // An action that is not answered closes the session.
+        let _ = ami.send(Action::new("Ping")).await;
+    }
+    Ok(())
+}
+
+/// Runs the services until their scope of the session ends.
+async fn serve(services: &Arc<Services>, ari: &AriClient, ami: Ami, written: &Written) -> Result<(), Fault> {
     super::native_bridging::suspend_if_needed(&ami).await?;
     // First, so that the node's record keeps its capabilities across a restart.
     super::hooks::inspect(services, &ami).await?;
@@ -199,7 +224,7 @@ async fn serve(services: &Arc<Services>, ari: &AriClient, written: &Written) -> 
 pub(crate) async fn repeat<F: Future<Output = Result<(), Fault>>>(name: &str, task: impl Fn() -> F) {
     let mut previous = None;
     loop {
-        let began = std::time::Instant::now();
+        let began = Instant::now();
         let fault = task().await.err().map(|fault| fault.to_string());
         if let Some(why) = fault.as_ref().filter(|_| fault != previous) {
             tracing::warn!("{name} unavailable: {why}; see `fed-node doctor`");

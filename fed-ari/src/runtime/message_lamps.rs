@@ -236,8 +236,6 @@ async fn logins_if_polling(ami: &Ami) -> Result<mpsc::UnboundedReceiver<Packet>,
     if !values.any(|value| same_meaning(Meaning::Flag, "yes", value)) {
         return Ok(ami.events(&[]));
     }
-    let filter = Action::new("Filter").with("Operation", "Add");
-    ami.send(filter.with("Filter", "^Event: SuccessfulAuth")).await?;
     Ok(ami.events(&["SuccessfulAuth"]))
 }
 

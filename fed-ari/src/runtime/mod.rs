@@ -115,8 +115,9 @@ pub struct Services {
     pub clock: clock::RetentionClock,
     /// This node's Asterisk, with or without ARI.
     asterisk: Option<AriClient>,
+    session: watch::Sender<Option<Ami>>,
+    /// A scope of the session, which ends with the bridge's link.
     ami: watch::Sender<Option<Ami>>,
-    cdr_ami: watch::Sender<Option<Ami>>,
     bridge_status: OnceLock<watch::Receiver<BridgeStatus>>,
     calls: LiveCalls,
     pub(crate) floating: floating::Floating,
@@ -144,7 +145,7 @@ impl Services {
             calls: LiveCalls::new(port.here()),
             presence: Presence::new(port.here()),
             ami: watch::Sender::new(None),
-            cdr_ami: watch::Sender::new(None),
+            session: watch::Sender::new(None),
             bridge_status: OnceLock::new(),
             port,
             ari: ari.clone().filter(AriClient::has_ari),
@@ -186,7 +187,7 @@ impl Services {
             let link = async {
                 if let (Some(ari), Some((written, status))) = (&services.asterisk, bridge) {
                     let link = link::run(services, ari, written, status.clone());
-                    tokio::join!(link, link::run_cdr(services, ari, status));
+                    tokio::join!(link, link::keep_session(services, ari, status));
                 }
                 services.set_resumed();
             };
@@ -230,14 +231,14 @@ impl Services {
         open(&self.ami).await
     }
 
-    /// Waits for the AMI connection for `Cdr` and `UserEvent` events, which does not depend on provisioning.
+    /// Waits for the same connection, but does not depend on provisioning: it opens earlier and closes later.
     pub async fn connected_for_cdr(&self) -> Ami {
-        open(&self.cdr_ami).await
+        open(&self.session).await
     }
 
-    /// That connection, if it is open. Slow actions there do not delay those of calls.
-    pub(crate) fn cdr_ami(&self) -> Option<Ami> {
-        self.cdr_ami.borrow().clone().filter(|ami| !ami.is_closed())
+    /// That connection, if it is open.
+    pub(crate) fn session(&self) -> Option<Ami> {
+        self.session.borrow().clone().filter(|ami| !ami.is_closed())
     }
 
     pub(crate) fn has_asterisk(&self) -> bool {
@@ -297,7 +298,7 @@ impl Services {
         self.presence.message_lamps.set(user, (new, old));
     }
 
-    /// Closes AMI and withdraws the presence that was learned through it.
+    /// Closes the services' scope of AMI, and withdraws the presence that was learned through it.
     fn disconnect(&self) {
         if let Some(ami) = self.ami.send_replace(None) {
             ami.close();
@@ -328,7 +329,7 @@ impl Drop for Running {
         self.0.states.lock().clear();
         self.0.presence.stop_sending();
         self.0.disconnect();
-        if let Some(ami) = self.0.cdr_ami.send_replace(None) {
+        if let Some(ami) = self.0.session.send_replace(None) {
             ami.close();
         }
     }

@@ -47,8 +47,7 @@ async fn watch(ari: &AriClient) -> Result<Option<(Ami, UnboundedReceiver<Packet>
         return Ok(None);
     };
     let reloads = ami.events(&["Reload"]);
-    let filter = Action::new("Filter").with("Operation", "Add");
-    ami.send(filter.with("Filter", "^Event: Reload")).await?;
+    ami.add_filter("^Event: Reload").await?;
     ami.send(Action::new("Events").with("EventMask", "system")).await?;
     Ok(Some((ami, reloads)))
 }

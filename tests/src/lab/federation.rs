@@ -63,6 +63,18 @@ impl Host {
         })
     }
 
+    /// Waits until the short-lived AMI connections have closed, and Asterisk has exactly one session.
+    ///
+    /// # Errors
+    /// If it keeps more, or none.
+    pub fn wait_one_ami_session(&self, timeout: Duration) -> Result<()> {
+        eventually(timeout, || {
+            let sessions = self.asterisk.cli("manager show connected")?;
+            ensure!(sessions.contains("\n1 users connected"), "{}: {sessions}", self.name);
+            Ok(())
+        })
+    }
+
     /// Waits until this host's node reports `other` as down.
     ///
     /// # Errors

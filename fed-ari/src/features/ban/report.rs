@@ -11,7 +11,7 @@ use crate::{
     ami::{Action, Packet},
     client::AriClient,
     features::floating::switched,
-    runtime::{Fault, Services, link},
+    runtime::{Fault, Services, config_file::unless_refused, link},
 };
 
 pub(super) const FAILED: &str = "ChallengeResponseFailed";
@@ -41,15 +41,27 @@ fn failure(event: &Packet) -> Option<(IpAddr, Failures)> {
     (event.get("Service") == "PJSIP").then_some((address.parse().ok()?, failures))
 }
 
-/// Uses an AMI connection of its own, which a flood may overrun without harm to calls.
+/// Before 2.12, pjproject decodes `%0A` in a digest's response, whose 255 bytes could then pose as the event of a call.
+/// `shown` is the output of `pjsip show version`.
+fn keeps_digests_encoded(shown: &str) -> bool {
+    let version = shown.rsplit(' ').next().unwrap_or_default().trim();
+    let numbers = version.split(['.', '-']).map_while(|part| part.parse::<u32>().ok());
+    numbers.ge([2, 12])
+}
+
+/// Runs until the AMI connection ends.
 pub(super) async fn run(services: &Services, ari: &AriClient) -> Result<(), Fault> {
-    let main = services.connected().await;
-    let ami = link::connect(ari).await?.ok_or("Asterisk lacks the service stanzas")?;
+    let shared = services.connected().await;
+    let version = unless_refused(shared.command("pjsip show version").await)?;
+    let ami = if keeps_digests_encoded(&version.unwrap_or_default()) {
+        shared.clone()
+    } else {
+        let own = link::connect(ari).await?.ok_or("Asterisk lacks the service stanzas")?;
+        own.send(Action::new("Events").with("EventMask", "security")).await?;
+        own
+    };
     let mut events = ami.events(EVENTS);
-    let filter = Action::new("Filter").with("Operation", "Add");
-    ami.send(filter.with("Filter", format!("^Event: ({})", EVENTS.join("|"))))
-        .await?;
-    ami.send(Action::new("Events").with("EventMask", "security")).await?;
+    ami.add_filter(&format!("^Event: ({})", EVENTS.join("|"))).await?;
     let (unreported, arrived) = (Mutex::new(HashMap::<IpAddr, Failures>::new()), Notify::new());
     let (blocked, known) = (services.state::<Blocked>(), services.state::<Known>());
     let collect = async {
@@ -93,10 +105,19 @@ pub(super) async fn run(services: &Services, ari: &AriClient) -> Result<(), Faul
     tokio::select! {
         () = collect => {}
         () = report => {}
-        () = main.closed() => {}
+        () = shared.closed() => {}
     }
-    ami.close();
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn only_a_known_recent_pjproject_shares_the_session() {
+        let shares = |version| super::keeps_digests_encoded(&format!("PJPROJECT version running against: {version}\n"));
+        assert!(["2.12", "2.12.1", "2.15-dev", "3.0"].into_iter().all(shares));
+        assert!(!["2.9", "2.11.1", "2", "", "unknown"].into_iter().any(shares));
+    }
 }
 
 #[cfg(test)]

@@ -152,7 +152,7 @@ async fn keep_inspecting(services: &Services) {
 
 async fn inspect(services: &Services) -> Inspection {
     let mut findings = Vec::new();
-    if let Some(ami) = services.cdr_ami().filter(|_| services.ari.is_some()) {
+    if let Some(ami) = services.session().filter(|_| services.ari.is_some()) {
         let legs = services.calls(|model| model.channels().filter(|(name, _)| name.starts_with("PJSIP/")).count());
         let own = async {
             let is_native = crate::trunk_media::is_forced(&services.port.local().view())?;

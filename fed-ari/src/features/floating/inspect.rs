@@ -42,7 +42,7 @@ pub(crate) async fn inspect(services: &Services) -> Vec<Finding> {
             let node = services.port.local().view().node(id).ok().flatten();
             node.map_or(id.to_string(), |node| node.value.name)
         };
-        let transports = match services.cdr_ami().filter(|_| is_candidate) {
+        let transports = match services.session().filter(|_| is_candidate) {
             Some(ami) => ami.command("pjsip show transports").await.ok(),
             None => None,
         };

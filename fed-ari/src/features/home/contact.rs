@@ -22,7 +22,7 @@ use fed_core::{
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::{
-    ami::{Action, Ami},
+    ami::Ami,
     call::Result,
     client::{AriClient, ObjectType, contact_id},
     names::{NO_MESSAGES, STAND_IN, VISIT, is_stand_in},
@@ -144,9 +144,6 @@ pub(super) async fn keep(services: &Services, ari: &AriClient, ami: &Ami) -> Res
     let mut objects = Reconciler::open(ari, OWNER).await?;
     objects.require(ari, &receiver(services, &addresses)?).await?;
     let mut refusals = ami.events(&["FailedACL"]);
-    let filter = Action::new("Filter").with("Operation", "Add");
-    ami.send(filter.with("Filter", format!("^Event: FailedACL.*{AOR_IS_FULL}")))
-        .await?;
     let mut stand_ins = StandIns {
         services,
         ari,
@@ -181,7 +178,9 @@ pub(super) async fn keep(services: &Services, ari: &AriClient, ami: &Ami) -> Res
             }
             refusal = refusals.recv() => {
                 let Some(refusal) = refusal else { return Ok(()) };
-                if let Some(device) = stand_ins.placed.iter().find(|of| of.as_str() == refusal.get("AccountID")).cloned() {
+                if refusal.get("ACLName") == AOR_IS_FULL
+                    && let Some(device) = stand_ins.placed.iter().find(|of| of.as_str() == refusal.get("AccountID")).cloned()
+                {
                     stand_ins.reserved.insert(device.clone(), Instant::now());
                     stand_ins.update(&device, false).await?;
                 }

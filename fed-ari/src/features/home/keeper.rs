@@ -17,7 +17,7 @@ use fed_core::{
     services::EMERGENCY_NUMBERS,
 };
 use tokio::{
-    sync::{OnceCell, watch},
+    sync::{OnceCell, mpsc::UnboundedReceiver, watch},
     task::spawn_blocking,
     time::{sleep, timeout},
 };
@@ -31,7 +31,7 @@ use super::{
     survey::{Found, Subject},
 };
 use crate::{
-    ami::{Action, Ami},
+    ami::{Action, Ami, Packet},
     call::Result,
     client::AriClient,
     port::MapPort,
@@ -106,7 +106,13 @@ pub(super) async fn run(services: &Arc<Services>, ari: &AriClient) -> Result {
 async fn keep(services: &Arc<Services>, ari: &AriClient, ami: &Ami) {
     let (Latest(found), qualified) = (&*services.state(), OnceCell::new());
     tokio::join!(
-        link::repeat("the mirror of this home", || follow(services, ari, found, &qualified)),
+        link::repeat("the mirror of this home", || follow(
+            services,
+            ari,
+            ami.clone(),
+            found,
+            &qualified
+        )),
         link::repeat("the contacts of phones that are away", || contact::keep(
             services, ari, ami
         )),
@@ -147,32 +153,37 @@ fn matters(change: &Change) -> bool {
     }
 }
 
-/// Uses an AMI connection of its own, because a long listing holds back the events of calls.
+/// Uses a short-lived AMI connection, because a long listing holds back the events of calls.
+async fn list(ari: &AriClient, port: &dyn MapPort) -> Result<Listing> {
+    let ami = link::connect(ari).await?.ok_or("Asterisk lacks the service stanzas")?;
+    Listing::read(ari, &ami, port).await
+}
+
+/// Waits for a reload that may have changed the listing, or for the end of the events.
+async fn reloaded(reloads: &mut UnboundedReceiver<Packet>) {
+    while let Some(reload) = reloads.recv().await {
+        let module = reload.get("Module").trim_end_matches(".so");
+        if ["All", "res_pjsip"].contains(&module) || module.starts_with("pbx_") {
+            return;
+        }
+    }
+}
+
 async fn follow(
     services: &Services,
     ari: &AriClient,
+    ami: Ami,
     latest: &watch::Sender<Arc<Found>>,
     qualified: &OnceCell<()>,
 ) -> Result {
-    let ami = link::connect(ari).await?.ok_or("Asterisk lacks the service stanzas")?;
     let mut reloads = ami.events(&["Reload"]);
-    let filter = Action::new("Filter").with("Operation", "Add");
-    ami.send(filter.with(
-        "Filter",
-        "^Event: Reload.*Module: (All|res_pjsip|pbx_[a-z]*)(.so)?[[:cntrl:]]",
-    ))
-    .await?;
-    ami.send(Action::new("Events").with("EventMask", "system")).await?;
     let mut follower = Follower::new(services, &ami);
     // What the previous listing lacked too. A single one may have met a reload half way.
     let mut missing = BTreeSet::new();
     loop {
         while reloads.try_recv().is_ok() {}
         add_sentinel(&ami, WATCHED).await?;
-        let (listing, listed) = (
-            Arc::new(Listing::read(ari, &ami, &*services.port).await?),
-            Instant::now(),
-        );
+        let (listing, listed) = (Arc::new(list(ari, &*services.port).await?), Instant::now());
         qualified.get_or_try_init(|| qualify(&ami, &listing)).await?;
         let (confirmed, mut loaded, mut is_due) = (std::mem::take(&mut missing), None, true);
         while listed.elapsed() < SURVEY_EVERY {
@@ -196,7 +207,7 @@ async fn follow(
                 }
             }
             tokio::select! {
-                Some(_) = reloads.recv() => break,
+                () = reloaded(&mut reloads) => break,
                 continues = follower.next(Some(CHECK_EVERY), matters) => if !continues { return Ok(()) },
             }
             if was_reloaded(&ami, WATCHED).await? {

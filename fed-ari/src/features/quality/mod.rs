@@ -47,6 +47,8 @@ const SHORTEST_PAUSE: Duration = Duration::from_secs(6);
 const LONGEST_PAUSE: Duration = Duration::from_secs(15);
 /// Bounds the load on Asterisk. More legs are read less often.
 const READS_A_SECOND: usize = 200;
+/// A reading waits for the leg's SIP session, and the events of calls wait for the reading.
+const READING_A_SECOND: Duration = Duration::from_millis(250);
 /// Finished legs that wait in memory while the call records cannot be written.
 const BACKLOG: usize = 50_000;
 
@@ -96,7 +98,7 @@ struct Measured {
 async fn measure(services: &Services) -> Result {
     let is_read =
         |change: &_| matches!(change, Change::Answered(name) | Change::Ended(name, _) if name.starts_with("PJSIP/"));
-    let ((_, mut changes), measured) = (services.follow_calls(is_read).await, services.state::<Measured>());
+    let ((reader, mut changes), measured) = (services.follow_calls(is_read).await, services.state::<Measured>());
     // Asterisk logs a warning for each reading of a leg without media.
     let mut legs: HashMap<String, Leg> = services.calls(|model| {
         let answered = model
@@ -104,8 +106,6 @@ async fn measure(services: &Services) -> Result {
             .filter(|(name, of)| name.starts_with("PJSIP/") && of.state == State::Up);
         answered.map(|(name, _)| (name.clone(), Leg::new())).collect()
     });
-    // A reading waits for the leg's SIP session, which must not delay the actions of calls.
-    let reader = services.connected_for_cdr().await;
     let mut ticks = interval(Duration::from_secs(1));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -137,7 +137,9 @@ async fn read_due(
     let mut due = Vec::from_iter(legs.iter_mut().filter(|(_, leg)| leg.due <= now));
     due.sort_by_key(|(_, leg)| leg.due);
     let mut checks = Vec::new();
-    for (channel, leg) in due.into_iter().take(READS_A_SECOND) {
+    let began = Instant::now();
+    let has_time = move |_: &_| began.elapsed() < READING_A_SECOND;
+    for (channel, leg) in due.into_iter().take(READS_A_SECOND).take_while(has_time) {
         leg.due = now + (leg.since.elapsed() / 4).clamp(SHORTEST_PAUSE, LONGEST_PAUSE);
         // A leg that has just ended cannot be read.
         if let Ok(sample) = Sample::read(services, reader, channel).await {

@@ -13,9 +13,15 @@ pub(super) struct Sample {
     rtt_s: f64,
 }
 
+/// Asterisk runs a session's actions in order, so those of calls would wait behind pipelined readings.
+#[derive(Default)]
+struct Turn(tokio::sync::Mutex<()>);
+
 impl Sample {
     /// The native bridge does not count the packets that it sends, which are those that the leg's peer has received.
     pub(super) async fn read(services: &Services, ami: &Ami, channel: &str) -> Result<Self> {
+        let turn = services.state::<Turn>();
+        let _turn = turn.0.lock().await;
         let mut sample = Self::as_counted(ami, channel).await?;
         let peer = services.calls(|model| model.peer(channel).map(str::to_owned));
         if let Some(peer) = peer.filter(|peer| peer.starts_with("PJSIP/") && sample.sent < sample.received / 2)

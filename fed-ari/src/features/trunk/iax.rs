@@ -7,7 +7,9 @@ use fed_core::kinds::Trunk;
 use super::line::Line;
 use crate::{
     ami::{Ami, AmiError},
+    client::AriClient,
     names::{IAX_REGISTRATIONS, IAX_TRUNKS},
+    runtime::link,
     runtime::{config_file::ConfigFile, declared::Options},
 };
 
@@ -18,8 +20,13 @@ const FILE: ConfigFile = ConfigFile(IAX_TRUNKS);
 pub(super) struct IaxFile(Option<Vec<(String, Options)>>);
 
 impl IaxFile {
-    /// Makes Asterisk hold exactly `lines`, and returns the faults by trunk.
-    pub(super) async fn sync(&mut self, ami: &Ami, lines: &[Line]) -> Result<BTreeMap<String, String>, AmiError> {
+    /// Makes Asterisk hold exactly `lines`, and returns the faults by trunk. With `ari`, the reload gets its own connection.
+    pub(super) async fn sync(
+        &mut self,
+        ami: &Ami,
+        ari: Option<&AriClient>,
+        lines: &[Line],
+    ) -> Result<BTreeMap<String, String>, AmiError> {
         let (mut faults, mut sections, mut registrations) = (BTreeMap::new(), Vec::new(), Options::new());
         for line in lines {
             if line.password().is_empty() || !Trunk::suits_iax2(line.password()) {
@@ -39,7 +46,7 @@ impl IaxFile {
         }
         if self.0.as_ref() != Some(&sections) {
             self.0 = None;
-            match write(ami, &sections).await {
+            match write(ami, ari, &sections).await {
                 Ok(()) => self.0 = Some(sections),
                 Err(AmiError::Closed) => return Err(AmiError::Closed),
                 Err(error) => {
@@ -52,7 +59,7 @@ impl IaxFile {
     }
 }
 
-async fn write(ami: &Ami, sections: &[(String, Options)]) -> Result<(), AmiError> {
+async fn write(ami: &Ami, ari: Option<&AriClient>, sections: &[(String, Options)]) -> Result<(), AmiError> {
     let old = FILE.sections(ami).await?;
     if old.is_empty() && sections.is_empty() {
         return Ok(());
@@ -63,5 +70,10 @@ async fn write(ami: &Ami, sections: &[(String, Options)]) -> Result<(), AmiError
     for (name, options) in sections {
         FILE.replace(ami, name, options).await?;
     }
-    ami.command("iax2 reload").await.map(drop)
+    // The reload resolves host names, and would hold back the events of calls meanwhile.
+    let own = match ari {
+        Some(ari) => link::connect(ari).await.ok().flatten(),
+        None => None,
+    };
+    own.as_ref().unwrap_or(ami).command("iax2 reload").await.map(drop)
 }

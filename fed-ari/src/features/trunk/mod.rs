@@ -83,7 +83,7 @@ async fn keep(services: &Services, router: &Router) -> Result<(), Fault> {
         if services.state::<State>().is_iax_stale.swap(false, Ordering::Relaxed) {
             file = IaxFile::default();
         }
-        let mut faults = file.sync(&ami, &iax).await?;
+        let mut faults = file.sync(&ami, Some(ari), &iax).await?;
         let registered = objects
             .written()
             .iter()
@@ -164,7 +164,7 @@ pub(super) async fn withdraw_sip(ari: &AriClient) -> Result<(), Fault> {
 }
 
 pub(super) async fn withdraw_iax(ami: &Ami) -> Result<(), Fault> {
-    IaxFile::default().sync(ami, &[]).await?;
+    IaxFile::default().sync(ami, None, &[]).await?;
     Ok(())
 }
 

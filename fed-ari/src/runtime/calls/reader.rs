@@ -22,9 +22,6 @@ use crate::{
     runtime::{Fault, Services, presence},
 };
 
-/// The events that the AMI user's filter in `manager.conf` lacks.
-const FURTHER_EVENTS: &str =
-    "^Event: (BlindTransfer|AttendedTransfer|BridgeEnter|BridgeLeave|MusicOnHoldStop|DialState.*DialStatus: PROGRESS)";
 const LOOKUP: Duration = Duration::from_millis(200);
 const AUDIT_EVERY: Duration = Duration::from_secs(60);
 /// Longer than Asterisk takes to deliver the events that precede a list.
@@ -33,8 +30,6 @@ const AUDIT_AGAIN: Duration = Duration::from_secs(3);
 /// Lists what exists, then follows events until the connection ends.
 pub(in crate::runtime) async fn run(services: &Services, ami: &Ami) -> Result<(), Fault> {
     let mut events = ami.events(EVENTS);
-    let filter = Action::new("Filter").with("Operation", "Add");
-    ami.send(filter.with("Filter", FURTHER_EVENTS)).await?;
     adopt(services, ami, list(ami).await?).await;
     // Without res_parking the action is refused, and nothing is parked.
     for parked in ami.list(Action::new("ParkedCalls")).await.unwrap_or_default() {

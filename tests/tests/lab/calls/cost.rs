@@ -38,10 +38,10 @@ pub(crate) fn cases() -> Vec<Case> {
 type Counts = [usize; 4];
 const NAMES: [&str; 4] = ["dialplan steps", "AGI commands", "ARI requests", "queued tasks"];
 // Lower these when a call gets cheaper.
-const AT_CALLER: Counts = [15, 2, 0, 280];
-const AT_CALLEE: Counts = [16, 3, 0, 280];
-const AT_QUIET_CALLEE: Counts = [16, 3, 0, 170];
-const WITHIN_SERVER: Counts = [21, 3, 0, 300];
+const AT_CALLER: Counts = [11, 2, 0, 280];
+const AT_CALLEE: Counts = [13, 3, 0, 280];
+const AT_QUIET_CALLEE: Counts = [13, 3, 0, 170];
+const WITHIN_SERVER: Counts = [15, 3, 0, 300];
 const WITH_CLASS: Counts = [31, 6, 0, 350];
 
 const USERS: usize = 100;
@@ -146,6 +146,7 @@ fn a_call_stays_within_its_counts_beside_users_and_standing_calls(lab: &mut Lab)
     let gil = t.user("gil", t.near, &format!("--service-class {class}"))?;
     hosts.iter().try_for_each(|host| host.wait_short_path(DEADLINE))?;
     talk(ann.call(&bob.number)?, &ann.phone, &bob.phone)?;
+    hosts.iter().try_for_each(|host| host.wait_one_ami_session(DEADLINE))?;
     let added = globals(t.near)?.saturating_sub(before);
     ensure!(added < USERS / 10, "{USERS} users have added {added} global variables");
 

@@ -57,6 +57,8 @@ pub(super) fn the_mirror_follows_each_reload(lab: &mut Lab) -> Result<()> {
             run(home, &format!("watch --after {before} --count 1"))
         );
 
+        home.wait_one_ami_session(DEADLINE)?;
+
         // A group keeps the user, but not the password.
         let group = lab.name("group");
         run(home, &format!("group add {group} --member {new}"))?;
