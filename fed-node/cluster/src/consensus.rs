@@ -7,23 +7,34 @@
 //! fed-node also run the optimised code.
 
 use std::panic::resume_unwind;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
+use std::thread::available_parallelism;
 use std::time::Duration;
 
 use bytes::Bytes;
 use fed_core::command::{Command, Reply};
 use fed_core::map::FederationMap;
 use fed_raft::{
-    AskError, Cluster, Config, Consistency, Hooks, KeepAliveError, NodeId, ProposeError, Proposed, ReadError,
+    Answerer, AskError, Cluster, Config, Consistency, Hooks, KeepAliveError, NodeId, ProposeError, Proposed, ReadError,
     SessionId, Snapshot, StartError,
 };
 use futures::future::BoxFuture;
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::{Builder, Handle, Runtime};
+use tokio_util::task::AbortOnDropHandle;
 
 type Member = Cluster<FederationMap>;
 
+/// A write is a chain of short tasks, and a worker that finds one wakes another worker, which usually finds none.
+const CORES_PER_WORKER: usize = 4;
+
 static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
-    let runtime = Builder::new_multi_thread().thread_name("fed-raft").enable_all().build();
+    let workers = available_parallelism().map_or(1, |cores| cores.get().div_ceil(CORES_PER_WORKER));
+    let mut runtime = Builder::new_multi_thread();
+    let runtime = runtime
+        .worker_threads(workers)
+        .thread_name("fed-raft")
+        .enable_all()
+        .build();
     runtime.expect("the process has started one runtime already")
 });
 
@@ -32,6 +43,18 @@ pub fn start(config: Config, hooks: fn(&Member, &mut Hooks)) -> BoxFuture<'stati
     Box::pin(async move {
         let started = RUNTIME.spawn(Cluster::start_with(config, FederationMap, hooks)).await;
         started.unwrap_or_else(|panic| resume_unwind(panic.into_panic()))
+    })
+}
+
+/// Wraps a handler of other members' requests, so that it runs on the current runtime and not beside the heartbeats.
+pub fn on_this_runtime(handler: Answerer) -> Answerer {
+    let runtime = Handle::current();
+    Arc::new(move |from, request| {
+        let task = AbortOnDropHandle::new(runtime.spawn(handler(from, request)));
+        Box::pin(async move {
+            task.await
+                .map_err(|_| "the handler of the request has ended".to_owned())?
+        })
     })
 }
 

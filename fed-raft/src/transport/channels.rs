@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use fed_machine::ids::NodeId;
 use parking_lot::{Mutex, RwLock};
+use tokio::runtime::Handle;
 use tokio::time::Instant;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
@@ -70,6 +71,8 @@ struct Open {
 pub(crate) struct Channels {
     identity: Identity,
     security: Security,
+    /// The node's runtime. A shared connection must not run on that of the caller who happens to open it.
+    runtime: Handle,
     pub(super) metrics: Arc<Metrics>,
     pub(crate) confirmed: Confirmed,
     /// Ordered, so that a simulation closes connections in the same order each time.
@@ -85,6 +88,7 @@ impl Channels {
         Self {
             identity,
             security,
+            runtime: Handle::current(),
             metrics,
             confirmed: Confirmed::default(),
             open: Mutex::default(),
@@ -159,6 +163,7 @@ impl Channels {
             return Ok(client(open.channel.clone()));
         }
         let connector = self.connector(node)?.with_timeout(CONNECT_TIMEOUT);
+        let _runtime = self.runtime.enter();
         let channel = endpoint(address)?.connect_with_connector_lazy(connector);
         let new = Open {
             address: address.to_owned(),

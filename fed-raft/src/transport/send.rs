@@ -31,6 +31,28 @@ type Sent = Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>>;
 
 pub(super) async fn snapshot(
     channels: Arc<Channels>,
+    client: Client,
+    node: u64,
+    vote: Vote,
+    snapshot: Arc<SnapshotDir>,
+) -> Sent {
+    let _held = Held(Some(snapshot.clone()));
+    transfer(channels, client, node, vote, snapshot).await
+}
+
+/// The last owner of a superseded snapshot deletes it, which must not happen on the thread of the heartbeats.
+struct Held(Option<Arc<SnapshotDir>>);
+
+impl Drop for Held {
+    fn drop(&mut self) {
+        if let Some(last) = self.0.take().and_then(Arc::into_inner) {
+            tasks::discard(last);
+        }
+    }
+}
+
+async fn transfer(
+    channels: Arc<Channels>,
     mut client: Client,
     node: u64,
     vote: Vote,

@@ -1,11 +1,13 @@
 //! What a host program does cannot stop its node, and a node does not end its host without need or without a reason.
 
 use std::process::Output;
+use std::sync::Arc;
 use std::time::Duration;
 
 use fed_core::machine::WINDOW;
 use fed_raft::{ClientId, Cluster, Config, ProposeError, Request};
 use futures::FutureExt;
+use tokio::runtime::{Builder, Runtime};
 
 use crate::lab::{Lab, PATIENCE, until};
 use crate::machine::{Command, Form, Reply, Values};
@@ -27,6 +29,19 @@ async fn a_command_that_cannot_be_decoded_is_refused_at_every_node() {
         assert!(matches!(refused, Err(ProposeError::Refused(_))), "{refused:?}");
         lab.put(number, "after", "1").await;
     }
+}
+
+#[test]
+fn a_peer_connection_does_not_depend_on_the_runtime_of_its_first_caller() {
+    let own = Runtime::new().expect("a runtime");
+    let lab = own.block_on(Lab::of(1));
+    let node = lab.node(0);
+    node.answer_with(Arc::new(|_, request| async { Ok(request) }.boxed()));
+    let echo = || node.ask(lab.id(0), "echo".into(), PATIENCE);
+    // It runs its tasks only within `block_on`.
+    let stalling = Builder::new_current_thread().enable_all().build().expect("a runtime");
+    assert_eq!(stalling.block_on(echo()).expect("an answer"), "echo");
+    assert_eq!(own.block_on(echo()).expect("an answer"), "echo");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -15,6 +15,13 @@ pub(crate) async fn blocking<T: Send + 'static>(
     }
 }
 
+/// Drops a value whose destructor uses the disk.
+pub(crate) fn discard(value: impl Send + 'static) {
+    if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+        runtime.spawn_blocking(move || drop(value));
+    }
+}
+
 /// A thread of its own for one kind of work.
 pub(crate) struct Worker {
     name: &'static str,

@@ -20,6 +20,11 @@ pub(crate) async fn blocking<T: Send + 'static>(
     work()
 }
 
+/// Drops it at once.
+pub(crate) fn discard(value: impl Send + 'static) {
+    drop(value);
+}
+
 /// A task of its own for one kind of work.
 pub(crate) struct Worker {
     task: JoinHandle<()>,

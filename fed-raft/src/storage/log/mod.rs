@@ -45,7 +45,7 @@ struct Inner {
     #[cfg(feature = "simulation")]
     node: u64,
     db: Arc<Db>,
-    /// Held for writing while entries change, so that a reader sees the log before or after.
+    /// Held for writing while entries change, so that it agrees with the database.
     tail: RwLock<Tail>,
     marks: Mutex<Marks>,
     syncer: Syncer,

@@ -10,7 +10,7 @@ use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use super::LogStore;
 use super::db::{COMMITTED, PURGED, TRUNCATED, VOTE, key, other};
 use super::sync::Job;
-use crate::platform::{Database, ENTRIES, META, Reads};
+use crate::platform::{Database, ENTRIES, META, Reads, tasks};
 #[cfg(feature = "simulation")]
 use crate::protocol::witness::{Ballot, Happened, Note, Place, saw};
 use crate::protocol::{Entry, LogId, TypeConfig, Vote, stored};
@@ -44,19 +44,34 @@ impl LogStore {
 
     /// The entries of `range` that are there, until they are more than `limit` bytes; at least one.
     pub(super) fn read(&self, range: Range<u64>, limit: usize) -> io::Result<Vec<Entry>> {
-        let tail = self.inner.tail.read();
-        let mut entries = Vec::new();
-        let mut bytes = 0;
-        if let Some(found) = tail.range(range.clone()) {
-            for (entry, size) in found {
-                bytes += size;
-                if bytes > limit && !entries.is_empty() {
-                    break;
-                }
-                entries.push(entry.clone());
-            }
+        self.read_tail(range.clone(), limit)
+            .map_or_else(|| self.scan(range, limit), Ok)
+    }
+
+    /// The same for openraft's tasks. Older entries are read on another thread, where a slow disk delays no heartbeat.
+    async fn fetch(&self, range: Range<u64>, limit: usize) -> io::Result<Vec<Entry>> {
+        if let Some(entries) = self.read_tail(range.clone(), limit) {
             return Ok(entries);
         }
+        let log = self.clone();
+        tasks::blocking(move || log.scan(range, limit)).await
+    }
+
+    fn read_tail(&self, range: Range<u64>, limit: usize) -> Option<Vec<Entry>> {
+        let (mut entries, mut bytes) = (Vec::new(), 0);
+        for (entry, size) in self.inner.tail.read().range(range)? {
+            bytes += size;
+            if bytes > limit && !entries.is_empty() {
+                break;
+            }
+            entries.push(entry.clone());
+        }
+        Some(entries)
+    }
+
+    /// Takes no lock: every entry is written before it enters the tail, and a scan sees one state of the database.
+    fn scan(&self, range: Range<u64>, limit: usize) -> io::Result<Vec<Entry>> {
+        let (mut entries, mut bytes) = (Vec::new(), 0);
         let (from, to) = (key(range.start), key(range.end));
         let (from, to) = (Bound::Included(&from[..]), Bound::Excluded(&to[..]));
         let mut wrong = None;
@@ -103,7 +118,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
     where
         RB: RangeBounds<u64> + Clone + Debug + Send,
     {
-        self.read(half_open(&range), usize::MAX)
+        self.fetch(half_open(&range), usize::MAX).await
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
@@ -111,7 +126,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
-        self.read(start..end, LARGEST_READ)
+        self.fetch(start..end, LARGEST_READ).await
     }
 }
 

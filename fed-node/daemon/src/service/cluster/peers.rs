@@ -8,6 +8,7 @@ use bytes::Bytes;
 use fed_core::ids::NodeId;
 use fed_core::map::FederationMap;
 use fed_core::sealing::SealKey;
+use fed_node_cluster::consensus::on_this_runtime;
 use fed_proto::client as pb;
 use fed_raft::{AskError, Cluster, Consistency};
 use pb::member_question::What;
@@ -58,16 +59,17 @@ pub(crate) fn told<T: Message + Default>(id: u64, answer: Bytes) -> Result<T, Se
 /// Answers what the programs of other members ask.
 pub(crate) fn answer_members(node: &Arc<NodeView>) {
     let weak = Arc::downgrade(node);
-    node.cluster.answer_with(Arc::new(move |from, question| {
-        let node = weak.clone();
-        Box::pin(async move {
-            let node = running(&node)?;
-            match Relayed::of(&question) {
-                Some(relayed) => relayed.receive(&node, from).await,
-                None => answer(&node, from, question).await,
-            }
-        })
-    }));
+    node.cluster
+        .answer_with(on_this_runtime(Arc::new(move |from, question| {
+            let node = weak.clone();
+            Box::pin(async move {
+                let node = running(&node)?;
+                match Relayed::of(&question) {
+                    Some(relayed) => relayed.receive(&node, from).await,
+                    None => answer(&node, from, question).await,
+                }
+            })
+        })));
     let weak = Arc::downgrade(node);
     node.cluster.relay_with(Arc::new(move |to, question, within| {
         let node = running(&weak).map_err(AskError::Unreachable);
@@ -144,5 +146,30 @@ pub(crate) async fn answer(node: &Arc<NodeView>, from: NodeId, request: Bytes) -
             Ok(pb::AuthorityKeyReply { key }.encode_to_vec().into())
         }
         None => service_requests::answer(&node.services.peers, from, request).await,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::thread;
+
+    use tokio::runtime::{Builder, Runtime};
+
+    use super::*;
+
+    #[test]
+    fn a_handler_does_not_run_on_the_thread_that_received_the_request() {
+        let (application, consensus) = (Runtime::new().unwrap(), Builder::new_current_thread().build().unwrap());
+        let receiver = thread::current().id();
+        let handler = application.block_on(async {
+            on_this_runtime(Arc::new(move |_, request| {
+                Box::pin(async move {
+                    (thread::current().id() != receiver)
+                        .then_some(request)
+                        .ok_or_else(String::new)
+                })
+            }))
+        });
+        assert_eq!(consensus.block_on(handler(NodeId(1), "a".into())), Ok("a".into()));
     }
 }
