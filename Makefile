@@ -12,7 +12,10 @@ RELEASED := 8f4c0ed9010bfa2b6f71fff2e5d98c43ba0a4b5b 8137379f55a51a669bf9f276d0d
 BUILD := cargo build --workspace --locked --example add_user
 NEXTEST := "$$(scripts/tool cargo-nextest)" nextest run --workspace --locked
 LAB := FED_LAB_MUST_MATCH=1 cargo test --workspace --locked --test lab -- $(if $(LABS),--test-threads $(LABS))
-RELEASE_NODE := FED_NODE_BINARY="$$CARGO_TARGET_DIR/release/fed-node"
+# FED_NODE_BINARY selects the fed-node of every benchmark, lab case and fault plan.
+MEASURED := "$${FED_NODE_BINARY:-$$CARGO_TARGET_DIR/release/fed-node}"
+RELEASE_NODE := FED_NODE_BINARY=$(MEASURED)
+DIST_NODE := FED_NODE_BINARY="$$CARGO_TARGET_DIR/$$(uname -m)-unknown-linux-gnu/release/fed-node"
 
 .PHONY: help prerequisites lint-prerequisites lab-prerequisites build test test-fast test-lab lint doc traces demo bench bench-calls bench-provisioning bench-routes bench-services bench-check bench-import bench-nodes chaos chaos-ci chaos-prerequisites sim exam fuzz package package-prerequisites test-package test-containers upgrade-test semver deny book clean
 
@@ -103,8 +106,8 @@ bench-programs: prerequisites
 	$(ENV); cargo build --release --workspace --features fed-tests/bench,fed-chaos/embedded --locked \
 	  --bin fed-node --bin chaos --bin 'bench_*'
 
-measurements: lab-prerequisites bench-programs ## run the commands of docs/reference/measurements.md and rewrite its results; over an hour
-	scripts/measurements
+measurements: lab-prerequisites bench-programs dist ## run the commands of docs/reference/measurements.md and rewrite its results; hours
+	$(ENV); $(DIST_NODE) scripts/measurements
 
 bench-lab: override LABS = 1
 bench-lab: lab-prerequisites bench-programs ## lab cases with the release build, one at a time, for the times that they print (CASE=)
@@ -162,7 +165,7 @@ bench-import: bench-programs ## import time into three nodes; time and memory at
 .PHONY: bench-console
 bench-console: lab-prerequisites bench-programs ## search and sorting in the web console, timed in Chromium (USERS=100000)
 	scripts/node-modules
-	$(ENV); unshare --net sh -c 'ip link set lo up && node tests/console/bench.js "$$CARGO_TARGET_DIR/release/fed-node"'
+	$(ENV); unshare --net sh -c 'ip link set lo up && node tests/console/bench.js $(MEASURED)'
 
 bench-check: bench-programs ## how long the checker of histories takes, as a table; a missed bar fails
 	$(ENV); "$$CARGO_TARGET_DIR/release/chaos" bench-check
@@ -240,15 +243,16 @@ package-prerequisites: prerequisites
 	@scripts/prerequisites package
 
 .PHONY: dist test-dist
-dist: ## the release for glibc 2.17 and later: a Debian package, a tarball and checksums (OUT=folder)
+dist: ## the release for glibc 2.17 and later: a Debian package, a tarball and checksums (OUT=folder; PGO=0 skips the training)
 	@scripts/prerequisites package
 	scripts/dist $(OUT)
 
 DIST = $(abspath $(or $(OUT),$(shell $(ENV); echo "$$CARGO_TARGET_DIR/dist")))
 
-test-dist: dist ## the release on the oldest and the newest Debian: the package, and `setup` under systemd (OUT=)
+test-dist: dist ## the release on the oldest and the newest Debian: the package, `setup` under systemd, and faults (OUT=)
 	$(MAKE) --no-print-directory test-package PACKAGE=$(DIST)/$$(grep -o 'fed-node_.*deb' $(DIST)/SHA256SUMS)
 	FED_TARBALL=$(DIST)/$$(grep -o 'fed-node-.*gz' $(DIST)/SHA256SUMS) CI=true $(MAKE) --no-print-directory test-lab CASE=checks::setup
+	$(ENV); $(DIST_NODE) CI=true scripts/steps chaos-ci 'chaos-calls SEED=1 SEQUENCES=12'
 
 # Planted bugs do not compile in this profile, and scripts/package refuses a program that has them. The features are
 # those of the whole workspace, as in the benchmarks, so nothing is built twice.

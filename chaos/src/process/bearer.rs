@@ -48,7 +48,9 @@ impl Bearer {
         data_dir.join("security/local-token")
     }
 
-    pub(super) fn remember(address: SocketAddr, data_dir: &Path) {
+    /// Makes [`Bearer::of`] find the token of the node with this client address and data folder.
+    #[doc(hidden)]
+    pub fn remember(address: SocketAddr, data_dir: &Path) {
         let mut files = FILES.lock().unwrap_or_else(PoisonError::into_inner);
         files.insert(address, Self::file(data_dir));
     }

@@ -128,6 +128,11 @@ impl FedNode {
         self.environment.push(("LD_PRELOAD".to_owned(), library.to_owned()));
     }
 
+    /// The port of its client API.
+    pub fn client_port(&self) -> u16 {
+        self.client
+    }
+
     /// Its data folder.
     pub fn data_dir(&self) -> &Path {
         &self.data

@@ -55,7 +55,7 @@ struct Up {
     /// Give every node a disk that forgets what was not synced, and can fail; needs root.
     #[arg(long)]
     disks: bool,
-    /// The fed-node to test; without it the one beside this program.
+    /// The fed-node to test; without it `FED_NODE_BINARY`, or the one beside this program.
     #[arg(long, value_name = "FILE")]
     fed_node: Option<PathBuf>,
 }

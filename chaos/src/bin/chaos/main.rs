@@ -98,10 +98,11 @@ fn carry_out(command: Command) -> ExitCode {
     }
 }
 
-/// The fed-node to test: the one named, or the one beside this program.
+/// The fed-node to test: the one named by the flag or by `FED_NODE_BINARY`, or the one beside this program.
 fn fed_node_binary(named: Option<&Path>) -> Result<PathBuf, String> {
-    let binary = match named {
-        Some(named) => named.to_owned(),
+    let variable = std::env::var_os("FED_NODE_BINARY").map(PathBuf::from);
+    let binary = match named.map(Path::to_owned).or(variable) {
+        Some(named) => named,
         None => std::env::current_exe()
             .map_err(|error| error.to_string())?
             .with_file_name("fed-node"),

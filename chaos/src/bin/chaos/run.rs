@@ -15,7 +15,7 @@ pub(crate) struct Run {
     /// Plans, carried out one after the other.
     #[arg(required = true)]
     plans: Vec<PathBuf>,
-    /// The fed-node to test; without it the one beside this program.
+    /// The fed-node to test; without it `FED_NODE_BINARY`, or the one beside this program.
     #[arg(long, value_name = "FILE")]
     fed_node: Option<PathBuf>,
     /// A folder for what is recorded, one folder in it for each run. Without it a temporary one, which stays if a run does not pass.

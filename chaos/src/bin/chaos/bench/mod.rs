@@ -87,7 +87,7 @@ pub(crate) struct Bench {
     /// Write the figures to this file too, as a JSON list.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// The fed-node to measure. Default: the one beside this program.
+    /// The fed-node to measure. Default: `FED_NODE_BINARY`, or the one beside this program.
     #[arg(long, value_name = "PROGRAM")]
     fed_node: Option<PathBuf>,
     /// The etcd to measure beside it; `none` measures ours alone.
