@@ -38,11 +38,11 @@ pub(crate) fn cases() -> Vec<Case> {
 type Counts = [usize; 4];
 const NAMES: [&str; 4] = ["dialplan steps", "AGI commands", "ARI requests", "queued tasks"];
 // Lower these when a call gets cheaper.
-const AT_CALLER: Counts = [11, 2, 0, 280];
-const AT_CALLEE: Counts = [13, 3, 0, 280];
+const AT_CALLER: Counts = [11, 2, 0, 255];
+const AT_CALLEE: Counts = [13, 3, 0, 260];
 const AT_QUIET_CALLEE: Counts = [13, 3, 0, 170];
-const WITHIN_SERVER: Counts = [15, 3, 0, 300];
-const WITH_CLASS: Counts = [31, 6, 0, 350];
+const WITHIN_SERVER: Counts = [15, 3, 0, 285];
+const WITH_CLASS: Counts = [27, 6, 0, 320];
 
 const USERS: usize = 100;
 const STANDING: usize = 4;
