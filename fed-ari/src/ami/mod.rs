@@ -5,6 +5,7 @@
 
 pub(crate) mod genuine;
 mod packet;
+pub(crate) mod permissions;
 pub(crate) mod saved_records;
 #[cfg(test)]
 pub(crate) mod tests;

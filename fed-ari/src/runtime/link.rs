@@ -11,7 +11,6 @@ use std::{
 
 use fed_core::ids::Revision;
 use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
-use parking_lot::Mutex;
 use tokio::{
     sync::watch,
     time::{sleep, timeout},
@@ -25,7 +24,10 @@ use super::{
     restart,
 };
 use crate::{
-    ami::{Action, Ami, AmiError, genuine},
+    ami::{
+        Action, Ami, genuine,
+        permissions::{COMMAND, Permission},
+    },
     client::{AriClient, ObjectType},
     names::{AMI_ADDRESS, AMI_USER, PUBLISHER},
 };
@@ -37,9 +39,6 @@ const RESTART: Duration = Duration::from_millis(250);
 
 /// How often an Asterisk without the service stanzas is checked for them.
 const RECHECK: Duration = Duration::from_secs(10);
-
-/// How often a session that lacks a permission is replaced. Call records use it meanwhile.
-const RELOGIN: Duration = Duration::from_secs(60);
 
 /// How often the session is tested.
 const PING_EVERY: Duration = Duration::from_secs(10);
@@ -95,18 +94,11 @@ pub(super) async fn run(
     mut status: watch::Receiver<BridgeStatus>,
 ) {
     services.state::<OnceLock<Written>>().get_or_init(|| written.clone());
-    let renewed = Mutex::new(None::<Instant>);
     let connections = || {
         repeat("AMI", || async {
             let session = services.connected_for_cdr().await;
             let result = serve(services, ari, session.scope(), &written).await;
             services.disconnect();
-            // Asterisk reads a user's permissions only at login.
-            let mut renewed = renewed.lock();
-            if result.as_ref().is_err_and(is_denied) && renewed.is_none_or(|at| at.elapsed() > RELOGIN) {
-                *renewed = Some(Instant::now());
-                session.close();
-            }
             result
         })
     };
@@ -149,10 +141,6 @@ pub(super) fn is_claimed(status: &BridgeStatus) -> bool {
     matches!(status.phase, Phase::Reconciling | Phase::Up)
 }
 
-fn is_denied(fault: &Fault) -> bool {
-    matches!(fault.downcast_ref(), Some(AmiError::Refused { message, .. }) if message == "Permission denied")
-}
-
 /// Keeps the session open. It opens as soon as this node has claimed the Asterisk, before the resync, and outlasts the
 /// bridge's link, because Asterisk does not repeat the call records that a client has missed.
 pub(super) async fn keep_session(services: &Services, ari: &AriClient, mut status: watch::Receiver<BridgeStatus>) {
@@ -182,11 +170,29 @@ async fn hold_session(services: &Services, ari: &AriClient) -> Result<(), Fault>
     ami.add_filter(FURTHER_EVENTS).await?;
     tracing::debug!("connected to AMI");
     services.session.send_replace(Some(ami.clone()));
+    let missing = ami.missing_permissions().await?;
+    for (key, class) in &missing {
+        tracing::warn!("the AMI user lacks {key}={class} in manager.conf; see `fed-node doctor`");
+    }
     while timeout(PING_EVERY, ami.closed()).await.is_err() {
         // An action that is not answered closes the session.
         let _ = ami.send(Action::new("Ping")).await;
+        if !missing.is_empty() && is_any_granted(ari, &ami, &missing).await == Some(true) {
+            tracing::info!("the AMI user has gained a permission; logging in again");
+            ami.close();
+        }
     }
     Ok(())
+}
+
+/// Whether a new login would have one of the permissions that `session` lacks; `None` if Asterisk does not say.
+async fn is_any_granted(ari: &AriClient, session: &Ami, missing: &[Permission]) -> Option<bool> {
+    let ami = match missing.contains(&COMMAND) {
+        true => connect(ari).await.ok()??,
+        false => session.clone(),
+    };
+    let still_missing = ami.missing_permissions().await.ok()?;
+    Some(missing.iter().any(|permission| !still_missing.contains(permission)))
 }
 
 /// Runs the services until their scope of the session ends.

@@ -4,7 +4,10 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use super::{ConfigFile, Stanza, StanzaError, StanzaOptions, header, is_plain};
 use crate::{
-    ami::saved_records,
+    ami::{
+        permissions::{READ, WRITE},
+        saved_records,
+    },
     names::{AMI_ADDRESS, AMI_USER, IAX_REGISTRATIONS, IAX_TRUNKS, MUSIC_FILE, PARKING_LOT, PUBLISHER, QUEUES_FILE},
     render::{Meaning, NO_MESSAGES, same_meaning},
     sip::reachable,
@@ -181,10 +184,7 @@ pub(super) fn ami_account(user: &str, password: &str, host: IpAddr) -> String {
 
 fn ami_user(password: &str, host: IpAddr) -> String {
     let account = ami_account(AMI_USER, password, host);
-    format!(
-        "{account}read=system,call,agent,user,cdr,security,dtmf\n\
-         write=system,call,agent,config,command,reporting\neventfilter=^Event: ({EVENTS})\n"
-    )
+    format!("{account}read={READ}\nwrite={WRITE}\neventfilter=^Event: ({EVENTS})\n")
 }
 
 /// Asterisk refuses the endpoint's requests until fed-node has pushed its auth.

@@ -1,6 +1,7 @@
 //! The lab: every case that needs real Asterisk, arranged by feature. `tests/DESIGN.md` explains how to add one.
 
 mod addresses;
+mod ami_session;
 mod bad_input;
 mod bench;
 mod blocklists;
@@ -71,6 +72,7 @@ fn main() -> ExitCode {
 fn cases() -> Vec<Case> {
     let lists = [
         addresses::cases,
+        ami_session::cases,
         bad_input::cases,
         bench::cases,
         blocklists::cases,
