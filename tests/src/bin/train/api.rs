@@ -24,13 +24,28 @@ pub(crate) fn run(lab: &Lab) -> Result<()> {
     Ok(())
 }
 
-async fn at(host: &Host) -> Result<()> {
+/// The client API of a host's node, from within its namespace.
+pub(crate) fn access(host: &Host) -> Result<Access> {
     let node = host.node()?;
     let access = Access {
         address: SocketAddr::from((Ipv4Addr::LOCALHOST, node.client_port())),
         authority: Some(node.data_dir().join("security/ca.crt")),
     };
     Bearer::remember(access.address, node.data_dir());
+    Ok(access)
+}
+
+pub(crate) fn effort(clients: usize) -> Effort {
+    Effort {
+        clients,
+        warm_up: Duration::ZERO,
+        measured: EACH,
+        seed: clients as u64,
+    }
+}
+
+async fn at(host: &Host) -> Result<()> {
+    let access = access(host)?;
     let unary = FedStore::connect(&access).await?;
     for first in (0..USERS / BATCH).map(|batch| batch * BATCH) {
         unary.put_many(first, BATCH, first).await?;
@@ -41,12 +56,6 @@ async fn at(host: &Host) -> Result<()> {
 }
 
 async fn mix<S: Store>(store: S, clients: usize) -> Result<()> {
-    let effort = Effort {
-        clients,
-        warm_up: Duration::ZERO,
-        measured: EACH,
-        seed: clients as u64,
-    };
     let request = |store: S, mut random: Seeded| async move {
         let (user, value) = (random.below(USERS - BATCH), random.bits() >> 1);
         match random.below(100) {
@@ -56,6 +65,6 @@ async fn mix<S: Store>(store: S, clients: usize) -> Result<()> {
             _ => store.get(user, Freshness::Local).await,
         }
     };
-    drive(&[store], effort, request).await?;
+    drive(&[store], effort(clients), request).await?;
     Ok(())
 }

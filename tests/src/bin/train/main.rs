@@ -4,6 +4,7 @@
 
 mod api;
 mod calls;
+mod registrars;
 mod registrations;
 
 use std::time::{Duration, Instant};
@@ -51,6 +52,8 @@ fn train(lab: &mut Lab) -> Result<()> {
         eprintln!("train: {} s: {name}", began.elapsed().as_secs());
         stage(lab).context(name)?;
     }
+    eprintln!("train: {} s: external registrars", began.elapsed().as_secs());
+    registrars::run(lab).context("external registrars")?;
     // A process writes its profile only when it exits normally.
     for host in &mut lab.hosts {
         host.node_mut()?.process()?.stop(DEADLINE)?;
