@@ -170,7 +170,10 @@ async fn hold_session(services: &Services, ari: &AriClient) -> Result<(), Fault>
     ami.add_filter(FURTHER_EVENTS).await?;
     tracing::debug!("connected to AMI");
     services.session.send_replace(Some(ami.clone()));
-    let missing = ami.missing_permissions().await?;
+    let missing = ami.missing_permissions().await.unwrap_or_else(|error| {
+        tracing::warn!(%error, "failed to check the permissions of the AMI user");
+        Vec::new()
+    });
     for (key, class) in &missing {
         tracing::warn!("the AMI user lacks {key}={class} in manager.conf; see `fed-node doctor`");
     }

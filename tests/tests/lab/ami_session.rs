@@ -101,7 +101,8 @@ fn a_restored_permission_takes_effect_without_a_restart(lab: &mut Lab) -> Result
             contains(&host.node()?.said()?, &format!("the AMI user lacks {missing}"))
         })?;
 
-        replace(lab, host, reduced, whole)?;
+        host.node()?.run(&["asterisk-config", "--write"])?;
+        host.asterisk.cli("manager reload")?;
         eventually(DEADLINE, || {
             let now = permissions(host)?;
             ensure!(now == all, "{} has the permissions {now:?}, not {all:?}", host.name);
