@@ -4,12 +4,13 @@ use fed_core::ids::ContactUri;
 
 use super::{
     device::{Claim, Hint, Meaning, State, Step},
-    io::{Effect, Event, SOON},
+    io::{Effect, Event, SOON, When},
 };
 use crate::client::ContactStatus::{Created, NonQualified, Removed};
 
 pub(super) fn contact_changed(step: &mut Step<'_>, uri: &ContactUri, event: Event) {
     let (now, status, timestamp, arrival) = (step.now.instant, event.status, event.timestamp, event.arrival);
+    let is_in_use = step.map.binding(uri).is_some() || step.device.running.as_ref().is_some_and(|job| job.0 == *uri);
     let contact = step.contact(uri);
     let last = contact.last_event;
     let copied = last.filter(|last| timestamp.is_some() && (last.0, last.1) == (status, timestamp));
@@ -35,12 +36,19 @@ pub(super) fn contact_changed(step: &mut Step<'_>, uri: &ContactUri, event: Even
     if copied.is_some() || meaning == Meaning::NoRegister && status != Removed {
         return;
     }
+    let is_unread =
+        contact.state == State::Absent && contact.hint.is_some_and(|hint| hint.meaning == Meaning::Creation);
     contact.hint = (status != Removed).then_some(Hint { meaning, arrival });
     (contact.updated, contact.held) = (now, None);
     // A refresh costs nothing, once the contact's interval is known.
     let is_dated = contact.stored.is_some_and(|stored| stored.registered.is_some());
     contact.needs_read |=
         !(is_echo || meaning == Meaning::Refresh && is_dated && matches!(contact.state, State::Bound(_)));
+    // Under overload, a read for each contact that came and went would make the backlog grow without limit.
+    if status == Removed && is_unread && !is_in_use && contact.removal.is_none() {
+        contact.needs_read = false;
+        step.check(When::Later);
+    }
     step.device.is_paused = false;
 }
 

@@ -35,6 +35,12 @@ const RACES: &[Case] = &[
         "0b",
     ),
     (
+        "contacts that come and go while a read waits for a worker are not read",
+        "| +a +b +c +d +e events run",
+        "read a, read a, read e, bind e",
+        "0e",
+    ),
+    (
         "an event after the removal does not bring a contact back",
         "+a settle 1 +b settle 0 | ?a settle",
         "read a",
@@ -131,7 +137,7 @@ const INVARIANTS: &[Case] = &[
     (
         "a contact that has gone again is never bound",
         "| +a +b -b events run",
-        "read a, read a, read b",
+        "read a, read a",
         "",
     ),
     (
@@ -479,6 +485,12 @@ fn a_device_may_have_several_contacts() {
                 "+a settle watermark &b lose reconnect 1 +c events run reconnect 0 replicate | check run",
                 "offer a, sync b",
                 "0b 1c",
+            ),
+            (
+                "a contact that came and went unread is found if the event of its return is lost",
+                "| +a events &b -b events &b lose settle",
+                "read a, bind a, offer b",
+                "0a 0b",
             ),
             (
                 "reported and found contacts are bound",
