@@ -98,3 +98,14 @@ fn a_benchmark_that_is_killed_takes_its_servers_with_it() {
         until("its servers end", gone);
     }
 }
+
+#[test]
+fn a_benchmark_measures_the_binary_that_the_environment_names() {
+    let output = Command::new(env!("CARGO_BIN_EXE_chaos"))
+        .args("bench --etcd none --rows empty --seconds 1 --rounds 1".split(' '))
+        .env("FED_NODE_BINARY", "/missing/fed-node")
+        .output()
+        .unwrap();
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(said.contains("/missing/fed-node does not exist"), "{said}");
+}

@@ -144,10 +144,7 @@ impl Bench {
             }
             None => tempfile::tempdir()?,
         };
-        let fed_node = match &self.fed_node {
-            Some(program) => program.clone(),
-            None => std::env::current_exe()?.with_file_name("fed-node"),
-        };
+        let fed_node = crate::fed_node_binary(self.fed_node.as_deref())?;
         let etcd = Some(self.etcd.clone()).filter(|program| program.as_os_str() != "none" && self.baseline.is_none());
         let (root, etcd) = (folder.path(), etcd.as_deref());
         if self.rows.contains(&Row::Empty) {
