@@ -1,7 +1,7 @@
 //! The permissions of fed-node's AMI user. Asterisk copies them into a session at login, and a reload changes no session.
 
 use super::{Ami, AmiError};
-use crate::{names::AMI_USER, runtime::Fault};
+use crate::names::AMI_USER;
 
 pub(crate) const READ: &str = "system,call,agent,user,cdr,security,dtmf";
 pub(crate) const WRITE: &str = "system,call,agent,config,command,reporting";
@@ -14,15 +14,15 @@ pub(crate) const COMMAND: Permission = ("write", "command");
 
 impl Ami {
     /// What the configuration now lacks, or only [`COMMAND`] if this session lacks that.
-    pub(crate) async fn missing_permissions(&self) -> Result<Vec<Permission>, Fault> {
+    pub(crate) async fn missing_permissions(&self) -> Result<Vec<Permission>, String> {
         missing(self.command(&format!("manager show user {AMI_USER}")).await)
     }
 }
 
-fn missing(response: Result<String, AmiError>) -> Result<Vec<Permission>, Fault> {
+fn missing(response: Result<String, AmiError>) -> Result<Vec<Permission>, String> {
     let shown = match response {
         Err(AmiError::Refused { message, .. }) if message == "Permission denied" => return Ok(vec![COMMAND]),
-        response => response?,
+        response => response.map_err(|error| error.to_string())?,
     };
     let mut missing = Vec::new();
     for (key, needed) in [("read", READ), ("write", WRITE)] {
