@@ -50,7 +50,7 @@ mod tests {
         for left_out in 0..1_u32 << all.len() {
             let part = |bit| Vec::from_iter((0..all.len()).filter(|n| left_out >> n & 1 == bit).map(|n| all[n]));
             let line = |key| Vec::from_iter(part(0).into_iter().filter(|p| p.0 == key).map(|p| p.1)).join(",");
-            assert_eq!(missing(Ok(shown(&line("read"), &line("write")))).unwrap(), part(1));
+            assert_eq!(missing(Ok(shown(&line("read"), &line("write")))), Ok(part(1)));
         }
     }
 
@@ -62,7 +62,7 @@ mod tests {
                 message: message.to_owned(),
             }))
         };
-        assert_eq!(refused("Permission denied").unwrap(), [COMMAND]);
+        assert_eq!(refused("Permission denied"), Ok(vec![COMMAND]));
         assert!(refused("Command output follows").is_err());
         assert!(missing(Ok("There is no manager called fed-node".to_owned())).is_err());
     }
