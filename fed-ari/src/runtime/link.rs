@@ -170,6 +170,7 @@ async fn hold_session(services: &Services, ari: &AriClient) -> Result<(), Fault>
     ami.add_filter(FURTHER_EVENTS).await?;
     tracing::debug!("connected to AMI");
     services.session.send_replace(Some(ami.clone()));
+    services.logged_in.notify_one();
     let missing = ami.missing_permissions().await.unwrap_or_else(|error| {
         tracing::warn!(%error, "failed to check the permissions of the AMI user");
         Vec::new()

@@ -50,7 +50,7 @@ use fed_core::{
 };
 use jiff::{Timestamp, tz::TimeZone};
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 pub(crate) use self::calls::hooks;
 use self::{
@@ -116,6 +116,8 @@ pub struct Services {
     /// This node's Asterisk, with or without ARI.
     asterisk: Option<AriClient>,
     session: watch::Sender<Option<Ami>>,
+    /// Notified at each login of that session.
+    pub(crate) logged_in: Notify,
     /// A scope of the session, which ends with the bridge's link.
     ami: watch::Sender<Option<Ami>>,
     bridge_status: OnceLock<watch::Receiver<BridgeStatus>>,
@@ -146,6 +148,7 @@ impl Services {
             presence: Presence::new(port.here()),
             ami: watch::Sender::new(None),
             session: watch::Sender::new(None),
+            logged_in: Notify::new(),
             bridge_status: OnceLock::new(),
             port,
             ari: ari.clone().filter(AriClient::has_ari),

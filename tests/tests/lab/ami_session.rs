@@ -10,6 +10,7 @@ use serde_json::json;
 
 use crate::runner::{Case, full, gate};
 use crate::support::carrier::contains;
+use crate::support::office::shows;
 use crate::support::parties::hear_each_other;
 use crate::support::sql::{expect, wait_for_ami};
 use crate::support::{DEADLINE, Roles, append_config, no_channels};
@@ -43,6 +44,11 @@ fn permissions(host: &Host) -> Result<Vec<String>> {
     let session = sessions.lines().find(|line| line.contains("127.0.0.1"));
     let columns = session.context("no session")?.split_whitespace();
     Ok(columns.rev().take(2).map(str::to_owned).collect())
+}
+
+fn number_is_in_astdb(host: &Host, number: &str, is_there: bool) -> Result<()> {
+    let command = format!("database get fed-variables FED_DEVICES_{number}");
+    shows(host, &command, if is_there { "Value: " } else { "not found" })
 }
 
 fn a_guesser_is_banned(t: &Roles<'_>, host: &Host) -> Result<()> {
@@ -92,6 +98,8 @@ fn a_restored_permission_takes_effect_without_a_restart(lab: &mut Lab) -> Result
         (1, "write=command", "config,command,reporting", "config,reporting"),
     ] {
         let all = eventually(DEADLINE, || permissions(&lab.hosts[at]))?;
+        let removed = Roles::new(lab, 0, 1).offline_user("bob", "")?;
+        number_is_in_astdb(&lab.hosts[at], &removed.number, true)?;
         replace(lab, &lab.hosts[at], whole, reduced)?;
         let node = lab.hosts[at].node_mut()?;
         node.process()?.stop(DEADLINE)?;
@@ -100,6 +108,9 @@ fn a_restored_permission_takes_effect_without_a_restart(lab: &mut Lab) -> Result
         eventually(DEADLINE, || {
             contains(&host.node()?.said()?, &format!("the AMI user lacks {missing}"))
         })?;
+        let t = &Roles::new(lab, 0, 1);
+        t.run(&format!("user remove {} --yes", removed.id))?;
+        let added = t.offline_user("cid", "")?;
 
         host.node()?.run(&["asterisk-config", "--write"])?;
         host.asterisk.cli("manager reload")?;
@@ -109,7 +120,9 @@ fn a_restored_permission_takes_effect_without_a_restart(lab: &mut Lab) -> Result
             Ok(())
         })?;
         lab.wait_healthy(DEADLINE)?;
-        a_guesser_is_banned(&Roles::new(lab, 0, 1), host)?;
+        number_is_in_astdb(host, &removed.number, false)?;
+        number_is_in_astdb(host, &added.number, true)?;
+        a_guesser_is_banned(t, host)?;
     }
     Ok(())
 }

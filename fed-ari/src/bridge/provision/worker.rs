@@ -84,6 +84,7 @@ impl Applying {
         let (mut unfinished, mut portions) = (BTreeSet::new(), 0);
         loop {
             let mut wanted = std::mem::take(&mut unfinished);
+            let ami_login = async { self.router.attached().await.logged_in.notified().await };
             tokio::select! {
                 biased;
                 scope = scopes.recv() => match scope {
@@ -91,6 +92,10 @@ impl Applying {
                     None => return,
                 },
                 changed = followed.changed() => if changed.is_err() { return },
+                // AstDB has missed the changes since AMI failed, and global variables slow down every call.
+                () = ami_login, if stage == Stage::Complete => {
+                    wanted.extend((!self.applier.uses_database()).then_some(Scope::All));
+                }
                 () = &mut head_start, if is_yielding => is_yielding = false,
                 () = std::future::ready(()), if !is_yielding && stage.has_devices() => {}
             }

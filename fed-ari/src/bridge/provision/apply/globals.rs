@@ -43,6 +43,10 @@ impl Applier {
         Ok(self.client.set_global(NUMBERS_LOADED, "1").await?)
     }
 
+    pub(crate) fn uses_database(&self) -> bool {
+        self.known.lock().stored.is_some()
+    }
+
     /// Writes the variables of some users.
     pub(super) async fn apply_globals_of(
         &self,
