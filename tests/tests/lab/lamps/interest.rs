@@ -109,13 +109,15 @@ fn a_dialplan_can_ask_for_the_state_of_every_device(t: &Roles<'_>) -> Result<()>
             .cli(&format!("dialplan set global FED_ALL_DEVICE_STATES {value}"))?;
         state_is(t.near, &bob.id, state)?;
     }
+    // A global variable outlasts the reload that restores the dialplan for the next case.
+    t.near.asterisk.cli("dialplan set global FED_ALL_DEVICE_STATES \"\"")?;
+    shows(t.near, "dialplan show globals", "FED_ALL_DEVICE_STATES=\n")?;
     call.hang_up()
 }
 
 fn a_dialplan_that_reads_a_device_state_gets_it_without_asking(t: &Roles<'_>) -> Result<()> {
     let (bob, cid) = (t.user("bob", t.far, "")?, t.user("cid", t.third, "")?);
     let mut call = bob.connect(&cid.number)?;
-    t.near.asterisk.cli("dialplan set global FED_ALL_DEVICE_STATES \"\"")?;
     for (device, of_cid) in [(bob.id.as_str(), "NOT_INUSE"), ("${EXTEN}", "INUSE")] {
         let step = format!(
             "[{}]\nexten => s,1,NoOp(${{DEVICE_STATE(PJSIP/{device})}})\n",
