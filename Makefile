@@ -51,9 +51,9 @@ test-fast: test-programs ## everything that needs no Asterisk
 # The benchmarks' feature, `traces` and `chaos-unchecked` come last, because they replace programs that the other steps run.
 test-full: ## all that `test` leaves out: the other cases in the order of SEED=, package, upgrades, API, simulation, stress
 	@scripts/with-downloads lab $(MAKE) --no-print-directory test-programs
-	@CI=true scripts/steps upgrade-test 'test-lab TIER=full SEED=$(or $(SEED),$(shell date +%Y%m%d))' test-stress test-package \
+	@CI=true scripts/steps upgrade-test test-stress test-package test-outside test-benchmarks traces \
 	  chaos-ci 'chaos-calls SEED=1 SEQUENCES=12' 'chaos-calls SEED=1 SEQUENCES=6 FLAGS=--adopted' chaos-floating \
-	  test-outside test-benchmarks traces chaos-unchecked \
+	  chaos-unchecked 'test-lab TIER=full SEED=$(or $(SEED),$(shell date +%Y%m%d))' \
 	  --meanwhile 'sim-seeds SEED=1 SEEDS=10' semver
 
 test-programs: prerequisites
