@@ -9,7 +9,7 @@ use fed_core::ids::{DeviceId, UserId};
 use fed_core::map::{FederationMap, MapView};
 use fed_core::records::{Device, DigestCredentials, User, setting};
 use fed_core::sealing::SealKey;
-use fed_raft::{Cluster, Config, StartError};
+use fed_raft::{Cluster, Config};
 
 const HA1: &str = "0123456789abcdef0123456789abcdef";
 
@@ -44,18 +44,8 @@ async fn before(folder: &Path) {
     cluster.shutdown().await;
 }
 
-/// A member of the test's own. Whoever had the folder before may still be letting it go, and so may a program that was being started
-/// when it was locked.
 async fn started(folder: &Path) -> Cluster<FederationMap> {
-    let deadline = std::time::Instant::now() + crate::support::PATIENCE;
-    loop {
-        match Cluster::start(config(folder), FederationMap).await {
-            Err(StartError::InUse(_)) if std::time::Instant::now() < deadline => {
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
-            started => break started.unwrap(),
-        }
-    }
+    Cluster::start(config(folder), FederationMap).await.unwrap()
 }
 
 /// How many devices of the map are sealed and how many are not, and whether the key of capabilities is.

@@ -35,7 +35,20 @@ pub(crate) struct Opened<M: Machine> {
     lock: fs::Lock,
 }
 
+/// Waits about 5 s for a folder that is in use. openraft's tasks, peer requests and the disk probe can outlive the last
+/// handle of a stopped node, and the last of them closes the databases.
 pub(crate) async fn open<M: Machine>(config: &Config, machine: M) -> Result<Opened<M>, StartError> {
+    let machine = Arc::new(machine);
+    let mut pauses = (0..10).map(|attempt| Duration::from_millis(5 << attempt));
+    loop {
+        match (try_open(config, machine.clone()).await, pauses.next()) {
+            (Err(StartError::InUse(_)), Some(pause)) => tokio::time::sleep(pause).await,
+            (opened, _) => return opened,
+        }
+    }
+}
+
+async fn try_open<M: Machine>(config: &Config, machine: Arc<M>) -> Result<Opened<M>, StartError> {
     config.check()?;
     let identity = owner(config)?;
     check_name(config, &identity)?;

@@ -59,7 +59,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine<Idle>, TempDir> for Stores 
         let state = State::open(
             folder.path(),
             &identity,
-            Idle,
+            Arc::new(Idle),
             Capacity::of(16),
             Arc::new(Metrics::new()),
         )

@@ -38,18 +38,8 @@ async fn stopped_with_a_snapshot_of(entries: u64, value: &str) -> (tempfile::Tem
     (folder, config, snapshots.into_iter().next().expect("one snapshot"))
 }
 
-/// Starts it as soon as whoever ran before has gone.
 async fn started(config: &Config) -> Result<Cluster<Values>, StartError> {
-    let mut found = None;
-    until("the folder is free", async || {
-        let start = Cluster::start(config.clone(), Values::default()).await;
-        if !matches!(start, Err(StartError::InUse(_))) {
-            found = Some(start);
-        }
-        found.is_some()
-    })
-    .await;
-    found.expect("started or refused")
+    Cluster::start(config.clone(), Values::default()).await
 }
 
 /// Flips a bit in a file of the snapshot alone: the state may have the same file under another name.

@@ -90,6 +90,17 @@ async fn a_folder_held_by_a_snapshot_is_reported_as_such() {
     lab.start(0).await;
 }
 
+/// On one thread, the tasks of the dropped node cannot release the folder before the next start has begun.
+#[tokio::test]
+async fn a_start_waits_for_the_previous_node_to_close_its_databases() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let config = Config::new(folder.path().join("data"), "127.0.0.1:0");
+    let identity = Cluster::<Values>::init(&config).expect("created");
+    drop(Cluster::start(config.clone(), Values::default()).await.expect("starts"));
+    let node = Cluster::start(config, Values::default()).await.expect("restarts");
+    assert_eq!(node.identity(), &identity);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_restarts_often_still_takes_snapshots() {
     let mut lab = Lab::tuned(1, |config| config.snapshot_bytes = 100_000).await;

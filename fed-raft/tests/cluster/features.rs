@@ -56,12 +56,7 @@ async fn a_program_that_knows_too_little_does_not_open_the_state() {
     drop(node);
     lab.stop(0).await;
     let config = lab.hosts[0].config.clone();
-    let mut refused = None;
-    until("the folder is free", async || {
-        refused = Cluster::start(config.clone(), Values::default()).await.err();
-        !matches!(refused, Some(StartError::InUse(_)))
-    })
-    .await;
+    let refused = Cluster::start(config, Values::default()).await.err();
     assert!(
         matches!(refused, Some(StartError::NewerLevel { found: 2, known: 1, .. })),
         "{refused:?}"

@@ -167,14 +167,14 @@ impl Lab {
         runtime.shutdown_background();
     }
 
-    /// Starts a node again in its folder, as soon as that is free.
+    /// Starts a node again in its folder, as soon as its port is free.
     pub async fn start(&mut self, number: usize) {
         let (config, machine) = (self.hosts[number].config.clone(), self.hosts[number].machine);
         let deadline = Instant::now() + PATIENCE;
         let (runtime, cluster) = loop {
             match run(config.clone(), machine).await {
                 (runtime, Ok(cluster)) => break (runtime, cluster),
-                (runtime, Err(StartError::InUse(_) | StartError::Listen { .. })) if Instant::now() < deadline => {
+                (runtime, Err(StartError::Listen { .. })) if Instant::now() < deadline => {
                     runtime.shutdown_background();
                     tokio::time::sleep(Duration::from_millis(50)).await;
                 }

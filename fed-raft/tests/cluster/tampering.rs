@@ -9,7 +9,7 @@ use fed_core::ids::UserId;
 use fed_core::machine::{recomputed_state_hash, state_hash};
 use fed_core::map::{FederationMap, MapView};
 use fed_core::records::User;
-use fed_raft::{Cluster, Config, Snapshot, StartError};
+use fed_raft::{Cluster, Config, Snapshot};
 
 use crate::lab::until;
 
@@ -17,16 +17,7 @@ use crate::lab::until;
 const AUDIT: u8 = 29;
 
 async fn start(config: &Config) -> Cluster<FederationMap> {
-    // On a busy machine the previous instance may still be closing its databases.
-    let deadline = Instant::now() + Duration::from_secs(10);
-    let cluster = loop {
-        match Cluster::start(config.clone(), FederationMap).await {
-            Err(StartError::InUse(_)) if Instant::now() < deadline => {
-                tokio::time::sleep(Duration::from_millis(50)).await
-            }
-            started => break started.expect("starts"),
-        }
-    };
+    let cluster = Cluster::start(config.clone(), FederationMap).await.expect("starts");
     until("it leads and knows changes in somebody's name", async || {
         let status = cluster.status();
         status.leader.is_some() && status.feature_level >= 2

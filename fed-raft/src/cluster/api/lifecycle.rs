@@ -71,7 +71,8 @@ impl<M: Machine> Cluster<M> {
 
     /// Starts the node, and returns once local reads work. Other calls wait for a leader within their timeouts.
     ///
-    /// The node may have another address than before: the members find it as soon as one can reach another.
+    /// The node may have another address than before: the members find it as soon as one can reach another. If the folder
+    /// is in use, this waits about 5 s for it: a stopped node closes its databases in the background.
     ///
     /// # Errors
     /// [`StartError`], whose message names the remedy.
@@ -126,7 +127,8 @@ impl<M: Machine> Cluster<M> {
     }
 
     /// Stops the node within 5 s: refuses proposals, transfers the leadership, ends watches and flushes the log. The folder
-    /// can be opened again once every handle and [`Snapshot`](crate::Snapshot) is dropped.
+    /// is released in the background once every handle and [`Snapshot`](crate::Snapshot) is dropped.
+    /// [`start`](Self::start) waits for that; the functions for a stopped node return [`StartError::InUse`] until then.
     pub async fn shutdown(&self) {
         self.node.engine.shutdown().await;
         self.node.clear_hooks();

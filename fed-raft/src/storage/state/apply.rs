@@ -206,7 +206,7 @@ mod tests {
         let state = State::open(
             folder.path(),
             &identity,
-            machine,
+            Arc::new(machine),
             Capacity::of(16),
             Arc::new(Metrics::new()),
         )

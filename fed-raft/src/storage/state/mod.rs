@@ -101,7 +101,7 @@ impl<M: Machine> State<M> {
     pub(crate) fn open(
         data_dir: &Path,
         identity: &Identity,
-        machine: M,
+        machine: Arc<M>,
         capacity: Capacity,
         metrics: Arc<Metrics>,
     ) -> Result<Arc<Self>, StartError> {
@@ -134,7 +134,7 @@ impl<M: Machine> State<M> {
         let hub = Arc::new(Hub::new(view.revision(), capacity));
         let last_snapshot = snapshot::find(&folders.snapshots)?;
         Ok(Arc::new(Self {
-            machine: Arc::new(machine),
+            machine,
             hub,
             history: Arc::new(History::new(view.clone())),
             metrics,
