@@ -76,8 +76,8 @@ async fn follow_drains(services: &Services, address: &Address) {
     // The previous process may have ended during a handover.
     let (mut since, mut stands_back) = (None, true);
     loop {
-        let is_leaving = is_drained(here) && services.floating.is_any_ready(&address.candidates);
         let holder = services.holders(address.ip).first().copied();
+        let is_leaving = is_drained(here) && services.floating.has_confirmed_heir(address);
         // Two drained servers would hand it back and forth.
         let is_second = is_leaving && holder.is_some_and(|holder| holder != here && is_drained(holder));
         let is_moving = is_leaving && holder.is_none() && stands_back;

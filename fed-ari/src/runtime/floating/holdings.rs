@@ -32,6 +32,12 @@ pub(super) fn expire(claims: &mut Claims, now: Instant) {
     claims.retain(|_, (at, claim)| now.saturating_duration_since(*at) < Duration::from_millis(claim.valid_ms));
 }
 
+/// Whether one of these nodes is ready, by a claim that arrived at `since` or later.
+pub(super) fn is_any_ready(claims: &Claims, nodes: &[NodeId], since: Option<Instant>) -> bool {
+    let mut claims = nodes.iter().filter_map(|node| claims.get(node));
+    claims.any(|(at, claim)| claim.is_ready && Some(*at) >= since)
+}
+
 /// The other nodes that claim an address, beginning with the one that got it last, as the phones' ARP caches have it.
 pub(super) fn claimants(claims: &Claims, address: IpAddr, now: Instant) -> Vec<NodeId> {
     let mut found = Vec::from_iter(claims.iter().filter_map(|(node, (at, claim))| {
@@ -158,5 +164,25 @@ mod tests {
         assert_eq!(claimants(&claims, address, at(1_000)), [NodeId(2), NodeId(1)]);
         expire(&mut claims, at(1_500));
         assert_eq!(claimants(&claims, address, at(1_500)), [NodeId(2)]);
+    }
+
+    #[test]
+    fn a_claim_from_before_a_takeover_does_not_make_its_sender_an_heir() {
+        let start = Instant::now();
+        let at = |ms| start + Duration::from_millis(ms);
+        let claim = |is_ready| Claim {
+            held: BTreeMap::new(),
+            is_ready,
+            valid_ms: 1_500,
+        };
+        let (dead, drained, live) = (NodeId(1), NodeId(2), NodeId(3));
+        let claims = Claims::from([
+            (dead, (at(0), claim(true))),
+            (drained, (at(700), claim(false))),
+            (live, (at(700), claim(true))),
+        ]);
+        assert!(is_any_ready(&claims, &[dead], None));
+        assert!(!is_any_ready(&claims, &[dead, drained], Some(at(600))));
+        assert!(is_any_ready(&claims, &[dead, live], Some(at(600))));
     }
 }

@@ -155,9 +155,20 @@ impl Floating {
 
     /// Whether one of these other nodes would serve the phones of an address.
     pub(crate) fn is_any_ready(&self, nodes: &[NodeId]) -> bool {
+        self.is_any_ready_since(nodes, None)
+    }
+
+    /// Whether another candidate has reported that it is ready since this node got the address. The last claim of a
+    /// holder that has died is still valid after the takeover.
+    pub(crate) fn has_confirmed_heir(&self, address: &Address) -> bool {
+        let began = (self.current().held()).find_map(|(held, tenure)| (held == address.ip).then_some(tenure.began));
+        self.is_any_ready_since(&address.candidates, began)
+    }
+
+    fn is_any_ready_since(&self, nodes: &[NodeId], since: Option<Instant>) -> bool {
         let mut claims = self.claims.lock();
         holdings::expire(&mut claims, Instant::now());
-        (nodes.iter()).any(|node| claims.get(node).is_some_and(|(_, claim)| claim.is_ready))
+        holdings::is_any_ready(&claims, nodes, since)
     }
 }
 
