@@ -17,7 +17,7 @@ use fed_core::{
 
 use tokio::time::timeout;
 
-use crate::site::{PATIENCE, Site, add_user, device, done, map_with, pair, placed, put_node, until};
+use crate::site::{PATIENCE, Site, add_user, device, done, map_with, pair, placed, places, put_node, until};
 
 fn field(site: &Site, kind: &str, id: &str, name: &str) -> Option<String> {
     site.sim
@@ -222,11 +222,17 @@ async fn changing_an_aor_does_not_revive_a_stale_contact() {
     })
     .await;
     placed(&map, "alice", 2, NEW).await;
+    let before = map.commands().len();
+    a.settle = Duration::from_millis(40);
     a.start();
+    // The aor update and the eviction run in either order. If the update is first, it restores the stale contact.
     until("the change at a", || is_changed(&a)).await;
-    a.when("nothing is postponed", |s| s.postponed.is_empty()).await;
+    let changed = map.snapshot().revision.0;
+    until("a reports that it agrees with the map", || a.settled() >= changed).await;
     assert!(a.sim.registrations("alice").is_empty());
-    placed(&map, "alice", 2, NEW).await;
+    assert_eq!(places(&map, "alice"), [(2, NEW.to_owned())]);
+    let is_bind_at_a = |command: &Command| matches!(command, Command::Bind { node: NodeId(1), .. });
+    assert!(!map.commands()[before..].iter().any(is_bind_at_a));
 }
 
 #[tokio::test]
