@@ -12,6 +12,7 @@ mod namespace;
 mod nftables;
 mod proxy;
 mod run_id;
+mod socket;
 mod switch;
 mod traffic;
 mod wires;

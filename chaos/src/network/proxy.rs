@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, mpsc};
 use std::time::{Duration, Instant};
 
-use super::{NetworkError, Place, Wires};
+use super::{NetworkError, Place, Wires, socket};
 use crate::process::{Addresses, free_ports};
 
 /// Most bytes carried at once; small, so that a slow wire is slow evenly.
@@ -219,21 +219,10 @@ impl End {
         }
     }
 
-    /// The inode of its socket. By both addresses: an ended connection from the same port to somewhere else stays in the table for a minute.
     fn inode(&self) -> Option<u64> {
         let (own, other) = self.addresses?;
-        let table = std::fs::read_to_string("/proc/net/tcp").ok()?;
-        let (own, other) = (in_table(own), in_table(other));
-        let mut lines = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
-        let line = lines.find(|words| words.get(1) == Some(&own.as_str()) && words.get(2) == Some(&other.as_str()))?;
-        // 0: its process has closed it.
-        line.get(9)?.parse().ok().filter(|inode| *inode != 0)
+        socket::inode(own, other)
     }
-}
-
-/// An address of 127.0.0.1 as `/proc/net/tcp` writes it.
-fn in_table(address: SocketAddr) -> String {
-    format!("0100007F:{:04X}", address.port())
 }
 
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
