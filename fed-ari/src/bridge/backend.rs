@@ -76,13 +76,13 @@ pub(crate) trait ContactSource: Send + Sync {
 #[async_trait]
 pub(crate) trait CallControl: Send + Sync {
     /// Cancels the legs to a device that has moved, and returns whether it has any. A leg that is not ringing yet is
-    /// cancelled only if an earlier scan has put it into `silent`.
+    /// cancelled only if an earlier scan has put it into `seen`.
     async fn cancel_moved(
         &self,
         port: &dyn MapPort,
         router: &Router,
         device: &DeviceId,
-        silent: &mut HashSet<String>,
+        seen: &mut HashSet<String>,
     ) -> BackendResult<bool>;
 
     /// The legs to a node that have had no response.

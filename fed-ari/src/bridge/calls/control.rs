@@ -26,12 +26,12 @@ impl CallControl for AriClient {
         port: &dyn MapPort,
         router: &Router,
         device: &DeviceId,
-        silent: &mut HashSet<String>,
+        seen: &mut HashSet<String>,
     ) -> BackendResult<bool> {
         let endpoint = self.endpoint("PJSIP", device.as_str()).await?;
         let legs = endpoint.map(|endpoint| endpoint.channel_ids).unwrap_or_default();
         for leg in &legs {
-            match moved::cancel(self, port, router, device, leg, silent).await {
+            match moved::cancel(self, port, router, device, leg, seen).await {
                 Ok(true) => tracing::debug!(%device, leg, "rerouted a call to a phone that moved"),
                 Ok(false) => {}
                 Err(error) => tracing::debug!(%device, leg, %error, "failed to reroute a call"),
@@ -56,11 +56,11 @@ impl CallControl for Classic {
         port: &dyn MapPort,
         router: &Router,
         device: &DeviceId,
-        silent: &mut HashSet<String>,
+        seen: &mut HashSet<String>,
     ) -> BackendResult<bool> {
         let legs = unanswered_legs(self, device.as_str()).await?;
         for leg in &legs {
-            let is_due = leg.state != "Down" || !silent.insert(leg.id.clone());
+            let is_due = leg.state != "Down" || !seen.insert(leg.id.clone());
             if is_due && moved::sent_here(port, device, &leg.dialplan.exten) {
                 self.cancel(router, leg).await?;
             }

@@ -8,7 +8,7 @@ use crate::{
     bridge::backend::CallControl,
     call::Router,
     client::{AriClient, AriError, Channel, Dialplan, HangupReason, LegState},
-    names::unmarked,
+    names::{is_stand_in, unmarked},
     port::MapPort,
     render::{ASKING_CONTEXT, PUT_EXTEN},
 };
@@ -24,7 +24,7 @@ const SCAN_DELAYS_MS: [u64; 6] = [0, 10, 20, 60, 150, 300];
 /// A leg that is not ringing yet is left for the next scan, because `Dial` ignores the cause of a channel that ends
 /// before it is called. Nothing is cancelled while the device has another contact here, which may be the one ringing.
 pub(super) async fn reroute(control: &dyn CallControl, port: &dyn MapPort, router: &Router, device: &DeviceId) {
-    let mut silent: HashSet<String> = HashSet::new();
+    let mut seen: HashSet<String> = HashSet::new();
     // Unless the router sent a call, only a custom dialplan can have, and its leg exists already.
     let was_sent = router.rang_here(device);
     for (scan, delay) in SCAN_DELAYS_MS.into_iter().enumerate() {
@@ -33,7 +33,7 @@ pub(super) async fn reroute(control: &dyn CallControl, port: &dyn MapPort, route
         if bound.iter().any(|binding| binding.value.node == port.here()) {
             return;
         }
-        match control.cancel_moved(port, router, device, &mut silent).await {
+        match control.cancel_moved(port, router, device, &mut seen).await {
             Ok(false) if scan == 0 && !was_sent => return,
             Ok(_) => {}
             Err(error) => tracing::debug!(%device, %error, "failed to reroute calls to a phone that moved"),
@@ -42,13 +42,15 @@ pub(super) async fn reroute(control: &dyn CallControl, port: &dyn MapPort, route
 }
 
 /// Cancels the leg if it rings the old contact. Returns whether it did.
+///
+/// `seen` holds the ids of the legs that an earlier scan found silent, and of the callers that it made dial again.
 pub(super) async fn cancel(
     client: &AriClient,
     port: &dyn MapPort,
     router: &Router,
     device: &DeviceId,
     leg: &str,
-    silent: &mut HashSet<String>,
+    seen: &mut HashSet<String>,
 ) -> Result<bool, AriError> {
     let Some(channel) = client.channel(leg).await? else {
         return Ok(false);
@@ -57,7 +59,7 @@ pub(super) async fn cancel(
     if channel.leg().is_none() || router.was_redirected(&channel.protocol_id) {
         return Ok(false);
     }
-    if channel.leg() == Some(LegState::Silent) && silent.insert(leg.to_owned()) {
+    if channel.leg() == Some(LegState::Silent) && seen.insert(leg.to_owned()) {
         return Ok(false);
     }
     let dialled = dialled(client, &channel).await?;
@@ -67,6 +69,9 @@ pub(super) async fn cancel(
         // Without its Call-ID it may be on the right way as well.
         return match channel.protocol_id.as_str() {
             "" => Ok(false),
+            _ if calls_stand_in(client, leg).await? => Ok(false),
+            // A `Dial` whose contacts were computed in an earlier step calls the old one however often it is repeated.
+            _ if !seen.insert(caller.id.clone()) => Ok(false),
             _ => dial_again(client, &caller, leg).await,
         };
     }
@@ -75,6 +80,12 @@ pub(super) async fn cancel(
     }
     router.recalling(&dialled);
     client.hangup(leg, MOVED).await
+}
+
+/// Whether the leg has dialled a home's stand-in contact, which already leads to the phone's new server.
+async fn calls_stand_in(client: &AriClient, leg: &str) -> Result<bool, AriError> {
+    let to = client.channel_variable(leg, "CHANNEL(pjsip,remote_uri)").await?;
+    Ok(to.is_some_and(|to| to.split('<').any(is_stand_in)))
 }
 
 /// The extension that the leg's caller dialled. Until the leg rings, its snapshot may still show the pre-dial handler.

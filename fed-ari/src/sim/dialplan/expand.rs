@@ -114,8 +114,8 @@ impl Expander<'_> {
             "TIMEOUT" if args == "absolute" => seconds_left(self.channel.limit()),
             // Simulated calls carry no extra headers.
             "PJSIP_HEADER" | "REDIRECTING" => String::new(),
-            // Nor are they encrypted.
-            "CHANNEL" if matches!(args, "endpoint" | "pjsip,secure") => String::new(),
+            // Nor are they encrypted, or sent to a stand-in contact.
+            "CHANNEL" if matches!(args, "endpoint" | "pjsip,secure" | "pjsip,remote_uri") => String::new(),
             // Nor have they media, or realtime provisioning.
             "CHANNEL" if matches!(args, "audionativeformat" | "musicclass") => String::new(),
             "AST_SORCERY" | "DB" | "DB_EXISTS" => String::new(),

@@ -64,6 +64,7 @@ pub(crate) fn cases() -> Vec<Case> {
             .once(visitors::a_visitors_codes_and_message_lamp_are_those_of_its_home)
             .owning("voicemail"),
         gate(&HOMES).once(visitors::a_phone_returns_to_an_aor_that_replaces_no_contact),
+        gate(&HOMES).once(visitors::a_call_that_rings_during_a_move_is_dialled_again_once),
         gate(&HOMES)
             .once(rights::no_fraud_by_crossing_to_another_site)
             .owning("h2"),

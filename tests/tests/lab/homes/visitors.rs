@@ -1,5 +1,7 @@
 //! A phone at another server than its home.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result, ensure};
 use fed_tests::eventually;
 use fed_tests::lab::{Baresip, Lab};
@@ -252,4 +254,35 @@ pub(super) fn a_phone_returns_to_an_aor_that_replaces_no_contact(lab: &mut Lab) 
     phone.register(home.sip())?;
     site.second.server = home.sip();
     reaches(&site.first, "202", &site.second, "201")
+}
+
+pub(super) fn a_call_that_rings_during_a_move_is_dialled_again_once(lab: &mut Lab) -> Result<()> {
+    for (home, site) in Site::both(lab)?.iter_mut().enumerate() {
+        site.first.phone.behave(Behaviour::Ring);
+        let mut call = site.second.call(&site.first.id)?;
+        let at_home = site.first.incoming()?;
+        visit(lab, &mut site.first, 1 - home)?;
+        at_home.wait_cancel(DEADLINE)?;
+        let away = site.first.incoming().context("the call was not dialled again")?;
+        // The first site's dialplan has stored the old contact in a variable. The second dials the endpoint.
+        let via = away.invite.header("Via").context("no Via")?;
+        contains(via, &lab.hosts[0].sip().ip().to_string())?;
+        // The home looks for calls to the old contact for half a second. A new call is not one of them.
+        let mut later = site.second.call(&site.first.id)?;
+        let waiting = site.first.incoming().context("a new call")?;
+        for (leg, what) in [(&away, "repeated"), (&waiting, "new")] {
+            let cancel = leg.wait_cancel(Duration::from_millis(700));
+            ensure!(cancel.is_err(), "the {what} call was cancelled");
+        }
+        later.cancel()?;
+        waiting.wait_cancel(DEADLINE)?;
+        away.answer()?;
+        call.wait_answer(DEADLINE)?;
+        hear_each_other((&site.second.phone, call.rtp()), (&site.first.phone, away.rtp()))?;
+        call.hang_up()?;
+        away.wait_hang_up(DEADLINE)?;
+        ensure!(site.first.phone.invites() == 3, "a call rang once too often");
+        no_channels(&Vec::from_iter(&lab.hosts))?;
+    }
+    Ok(())
 }
