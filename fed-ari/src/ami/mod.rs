@@ -178,8 +178,13 @@ impl Ami {
 
     /// Reads a variable or function on a channel, or without one if `channel` is empty.
     pub(crate) async fn variable(&self, channel: &str, name: &str) -> Result<String, AmiError> {
-        let action = Action::new("Getvar").with("Channel", channel).with("Variable", name);
-        Ok(self.send(action).await?.get("Value").to_owned())
+        let read = || self.send(Action::new("Getvar").with("Channel", channel).with("Variable", name));
+        let mut response = read().await?;
+        // During a masquerade, Asterisk may have asked the surrogate channel, which has no PJSIP session.
+        if name.starts_with("CHANNEL(pjsip,") && response.get("Value").is_empty() {
+            response = read().await?;
+        }
+        Ok(response.get("Value").to_owned())
     }
 
     /// Sets a variable or function on a channel.

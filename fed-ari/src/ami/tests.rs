@@ -63,6 +63,21 @@ async fn list_items_and_events_are_kept_apart_until_the_connection_ends() {
 }
 
 #[tokio::test]
+async fn a_pjsip_property_that_a_masquerade_has_hidden_is_read_again() {
+    let (client, mut server) = pair();
+    let ami = Ami::over(client);
+    tokio::spawn(async move {
+        for value in ["", "", "tag"] {
+            answer(&mut server, &format!("Response: Success|ID|Value: {value}||")).await;
+        }
+        std::future::pending::<()>().await;
+    });
+    for (name, expected) in [("UNSET", ""), ("CHANNEL(pjsip,remote_tag)", "tag")] {
+        assert_eq!(ami.variable("PJSIP/ann-01", name).await.expect("a value"), expected);
+    }
+}
+
+#[tokio::test]
 async fn a_scope_ends_alone_and_with_its_session() {
     let (client, mut server) = pair();
     let session = Ami::over(client);
