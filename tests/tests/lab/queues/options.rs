@@ -1,6 +1,7 @@
 //! What queues offer besides waiting, name prefixes, and calls that return from parking.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
+use fed_tests::eventually;
 use fed_tests::phone::Incoming;
 use serde_json::json;
 
@@ -66,8 +67,21 @@ fn callers_are_greeted_hear_their_position_and_each_leave_one_row(t: &Roles<'_>)
     );
     contains(&t.run(&format!("route {number} --explain"))?, "the key # leads to")?;
 
-    // The prompts can take less than the second that its row is to show.
-    speak(&second)?;
+    // app_queue discards a key while it says the position, so the caller lets the next announcement end.
+    let announcements = || {
+        second
+            .rtp()
+            .prompts()
+            .iter()
+            .filter(|name| *name == "queue-thankyou")
+            .count()
+    };
+    let heard = announcements();
+    eventually(DEADLINE, || {
+        (announcements() > heard)
+            .then_some(())
+            .context("the position is not repeated")
+    })?;
     second.rtp().press("1#")?;
     shows_name(&takes(&desk, &second, &bob)?, "Bob")?;
     second.hang_up()?;
