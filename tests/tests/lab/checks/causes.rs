@@ -80,6 +80,9 @@ pub(super) fn the_cause_is_named_and_not_its_effects(lab: &mut Lab) -> Result<()
     );
     standing.hang_up()?;
     restart_with(lab, "asterisk.conf", |_| before.clone())?;
+    // If fed-node ended before it has reconnected, the standby loader would outlast this case.
+    lab.wait_healthy(2 * DEADLINE)?;
+    no_channels(&[&lab.hosts[1]])?;
 
     // No router passes this address back to the host.
     let node = lab.hosts[1].node_mut()?;
