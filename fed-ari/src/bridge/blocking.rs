@@ -1,6 +1,7 @@
-//! Work whose cost grows with the map. On an async worker it would delay heartbeats, and cause elections.
+//! Work that grows with the map or waits for a file. On an async worker it would delay the session's keep-alive.
 
 use fed_core::{ids::DeviceId, kv::StoreError, map::MapView};
+use tokio::runtime::{Handle, RuntimeFlavor};
 
 use crate::{
     port::MapSnapshot,
@@ -14,6 +15,14 @@ pub(super) async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'st
         Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
         // Only a runtime that shuts down cancels the work, and it drops this task too.
         Err(_) => std::future::pending().await,
+    }
+}
+
+/// Runs `work` where nothing can be awaited. The worker's other tasks move to another thread, if the runtime has any.
+pub(super) fn in_place<T>(work: impl FnOnce() -> T) -> T {
+    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
+        _ => work(),
     }
 }
 

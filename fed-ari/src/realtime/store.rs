@@ -138,7 +138,7 @@ impl Store {
         self.path().exists() || self.state.lock().connection.is_some()
     }
 
-    /// A number that changes when the file is replaced.
+    /// A number that changes when the file is replaced. Blocks.
     pub(crate) fn generation(&self) -> Result<u64, DatabaseError> {
         let mut state = self.state.lock();
         self.open(&mut state)?;

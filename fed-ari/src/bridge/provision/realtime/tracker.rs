@@ -25,7 +25,7 @@ use tokio::{
 use super::{Error, Writer, abandon_batch, database_fault};
 use crate::{
     bridge::{
-        BridgeFault,
+        BridgeFault, blocking,
         provision::{apply::endpoint_of, read},
         registration::{Registrations, list_all},
     },
@@ -258,13 +258,10 @@ impl Tracker {
         }
         Ok(self.store.run(move |db| untrack(db, |id| gone.contains(id))).await?)
     }
-}
 
-impl Drop for Tracker {
     /// Stops listing the devices that are not registered here, so that a restarting Asterisk does not load them. If
-    /// Asterisk keeps running, the next tracker lists them again.
-    fn drop(&mut self) {
-        self.client.listen(None);
+    /// Asterisk keeps running, the next tracker lists them again. Blocks.
+    fn prune(&self) {
         abandon_batch(&self.store);
         let bindings = self.port.local().view().bindings_at(self.port.here());
         if let (Some(_), Ok(bindings)) = (self.registrations.session(), bindings) {
@@ -273,6 +270,13 @@ impl Drop for Tracker {
                 tracing::warn!(%error, "failed to prune the list of tracked devices");
             }
         }
+    }
+}
+
+impl Drop for Tracker {
+    fn drop(&mut self) {
+        self.client.listen(None);
+        blocking::in_place(|| self.prune());
     }
 }
 

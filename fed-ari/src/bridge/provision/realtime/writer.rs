@@ -183,7 +183,8 @@ impl Task {
             (self.dirty, self.scan) = (BTreeSet::new(), None);
             return Ok(());
         }
-        let generation = self.store.generation()?;
+        let store = Arc::clone(&self.store);
+        let generation = blocking::run(move || store.generation()).await?;
         let is_new = std::mem::replace(&mut self.generation, generation) != generation;
         let awaited = self.dirty.remove(&Scope::All);
         if awaited || is_new || (self.scan.is_none() && self.scanned.elapsed() >= self.scan_interval) {
@@ -302,4 +303,36 @@ fn scope_of(change: &Change) -> Option<Scope> {
         }
         scope => scope.is_of_user(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{sync::mpsc, thread};
+
+    use fed_core::ids::NodeId;
+
+    use super::*;
+    use crate::{client::AriConfig, port::memory::MemoryMap};
+
+    /// The runtime has one thread, so the test continues only if the writer yields it.
+    #[tokio::test]
+    async fn waiting_for_a_busy_file_does_not_block_the_runtime() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let store = Store::new(folder.path().into());
+        store.create().expect("a database");
+        let client = AriClient::new(AriConfig::new("http://127.0.0.1:1", "user", "password", "app")).expect("a client");
+        let (port, config) = (
+            MemoryMap::new().port(NodeId(1)),
+            BridgeConfig::new("127.0.0.1:302", "test"),
+        );
+        let mut writer = Writer::start(Arc::clone(&store), Arc::new(port), client, &config);
+        let ((began, has_begun), (release, released)) = (mpsc::channel(), mpsc::channel());
+        let hold = move |_: &_| Ok(began.send(()).is_ok() && released.recv_timeout(Duration::from_secs(10)).is_ok());
+        let transaction = thread::spawn(move || store.transact(hold));
+        has_begun.recv().expect("a transaction");
+        writer.progress.changed().await.expect("a running writer");
+        let _ = release.send(());
+        let was_released = transaction.join().expect("no panic").expect("a commit");
+        assert!(was_released, "the writer blocked the runtime");
+    }
 }
