@@ -76,9 +76,9 @@ pub enum Ended {
     Renewed,
 }
 
-/// Whether these fields of a contact are those that [`AriClient::run_out`] leaves.
+/// Whether these fields of a contact are those that [`AriClient::run_out`] or [`AriClient::recreate_expired`] leaves.
 pub(crate) fn has_run_out(fields: &Fields) -> bool {
-    fields.get("expiration_time") == Some(RUN_OUT)
+    matches!(fields.get("expiration_time"), Some(RUN_OUT | "0"))
 }
 
 /// The id of a contact object: `{aor};@{md5 of the URI}`, as Asterisk writes that.
@@ -182,6 +182,17 @@ impl AriClient {
             Some(_) if self.delete_contact(aor, uri).await? => Ok(Ended::Gone),
             Some(_) => Ok(Ended::NotThere),
         }
+    }
+
+    /// Recreates a removed contact without a lifetime, so that the next listing of its aor removes it again. If the phone
+    /// has registered it meanwhile, the write changes nothing, unless only an alias of its URI is known.
+    pub(crate) async fn recreate_expired(&self, aor: &str, uri: &str) -> Result<(), AriError> {
+        let original = uri.replace("%26", "&");
+        let mut fields = vec![("uri", original.as_str())];
+        // A contact with an alias for its URI would be unreachable, and no refresh would correct it.
+        fields.extend(uri.contains(DIGEST).then_some(("expiration_time", RUN_OUT)));
+        let id = contact_id(aor, uri);
+        self.put_object(ObjectType::Contact, &id, &fields).await.map(drop)
     }
 
     /// Ends all registrations of a device.

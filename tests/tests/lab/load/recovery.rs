@@ -242,6 +242,19 @@ fn phones_move_and_take_calls_before_asterisk_tracks_them(lab: &mut Lab) -> Resu
     (0..3).try_for_each(|host| desks.wait_callable(lab, host, &[], since, DEADLINE))?;
     drop(locks);
     move_all(1, 2)?;
+    for host in &lab.hosts {
+        let file = rusqlite::Connection::open(host.asterisk.realtime_folder().join("devices.db"))?;
+        eventually(DEADLINE, || {
+            let query = "SELECT count(*) FROM tracked WHERE id GLOB 'storm*[0-9]' AND NOT fresh";
+            let count: u32 = file.query_row(query, [], |row| row.get(0))?;
+            ensure!(count as usize == names.len(), "{} tracks {count} devices", host.name);
+            Ok(())
+        })?;
+    }
+    // Before the tracking began, the bridge deleted the first of these contacts and the registrar replaced the second.
+    for (host, instance) in [(2, 3), (0, 0)] {
+        move_all(host, instance).with_context(|| format!("back to contact {instance} at h{}", host + 1))?;
+    }
     eventually(DEADLINE, || lab.expect_no_drift(3))
 }
 
