@@ -296,7 +296,16 @@ impl Asterisk {
         let listing = self.cli("core show channels concise")?;
         // Asterisk handles all text messages on one channel, which it never hangs up.
         let is_call = |line: &&str| line.contains('!') && !line.starts_with("Message/ast_msg_queue!");
-        Ok(listing.lines().filter(is_call).map(str::to_owned).collect())
+        let is_surrogate = |line: &String| line.starts_with("Surrogate/");
+        let (surrogates, calls): (Vec<_>, Vec<_>) =
+            (listing.lines().filter(is_call).map(str::to_owned)).partition(is_surrogate);
+        if surrogates.is_empty() || !calls.is_empty() {
+            return Ok(calls);
+        }
+        // Asterisk can leak a surrogate after its dialplan has ended (docs/internals/asterisk-behaviour.md).
+        let counts = self.cli("core show calls")?;
+        let has_ended = counts.lines().any(|line| line.trim() == "0 active calls");
+        Ok(if has_ended { calls } else { surrogates })
     }
 
     /// The contacts registered here, as `device contact-uri`, from the registrar's own table.

@@ -17,6 +17,9 @@ use super::host;
 const BOOT: Duration = Duration::from_secs(180);
 const POLL: Duration = Duration::from_millis(500);
 
+/// A surrogate channel runs only the hangup logic of its dialplan. An older one has been leaked.
+const SURROGATE_LIFETIME_S: u64 = 60;
+
 #[derive(Debug, Clone)]
 pub(super) struct Asterisk {
     program: PathBuf,
@@ -130,12 +133,7 @@ impl Asterisk {
     }
 
     fn calls(&self) -> Outcome<usize> {
-        let listed = self.cli("core show channels concise")?;
-        // The channel for text messages never hangs up.
-        Ok(listed
-            .lines()
-            .filter(|line| line.contains('!') && !line.starts_with("Message/"))
-            .count())
+        count_calls(&self.cli("core show channels concise")?)
     }
 
     /// Waits until it has no call, so that none is cut, and least of all an emergency call.
@@ -164,5 +162,36 @@ impl Asterisk {
         Err(Failure::failed(
             "Asterisk has not come back: read its log, and start it",
         ))
+    }
+}
+
+/// Counts the lines of `core show channels concise`. Fails if Asterisk can never become idle.
+fn count_calls(listing: &str) -> Outcome<usize> {
+    // The channel for text messages never hangs up.
+    let calls = || (listing.lines()).filter(|line| line.contains('!') && !line.starts_with("Message/"));
+    let age_s = |line: &str| line.rsplit('!').nth(2)?.parse().ok();
+    if calls().any(|line| line.starts_with("Surrogate/") && age_s(line) > Some(SURROGATE_LIFETIME_S)) {
+        return Err(Failure::failed(
+            "Asterisk has leaked a Surrogate channel, so it cannot restart when idle: run `asterisk -rx 'core restart \
+             now'` while there are no calls, then run setup again",
+        ));
+    }
+    Ok(calls().count())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::count_calls;
+
+    #[test]
+    fn a_leaked_surrogate_is_reported_instead_of_awaited() {
+        let count = |name: &str, age_s: u32| {
+            let listing = format!("{name}!users!h!1!Down!NoOp!a!b!!!!3!{age_s}!!1799513469.20\n");
+            count_calls(&listing).ok()
+        };
+        assert_eq!(count("PJSIP/ann-00000000", 600), Some(1));
+        assert_eq!(count("Message/ast_msg_queue", 600), Some(0));
+        assert_eq!(count("Surrogate/PJSIP/ann-00000000", 1), Some(1));
+        assert_eq!(count("Surrogate/PJSIP/ann-00000000", 600), None);
     }
 }
