@@ -17,9 +17,6 @@ use super::host;
 const BOOT: Duration = Duration::from_secs(180);
 const POLL: Duration = Duration::from_millis(500);
 
-/// A surrogate channel runs only the hangup logic of its dialplan. An older one has been leaked.
-const SURROGATE_LIFETIME_S: u64 = 60;
-
 #[derive(Debug, Clone)]
 pub(super) struct Asterisk {
     program: PathBuf,
@@ -133,7 +130,27 @@ impl Asterisk {
     }
 
     fn calls(&self) -> Outcome<usize> {
-        count_calls(&self.cli("core show channels concise")?)
+        Ok(channels(&self.cli("core show channels concise")?).count())
+    }
+
+    fn wait_until_idle(&self) -> Outcome {
+        let mut suspects = Vec::new();
+        loop {
+            let listing = self.cli("core show channels concise")?;
+            if channels(&listing).next().is_none() {
+                return Ok(());
+            }
+            // A surrogate that is about to be freed does not appear in two polls.
+            let found = stranded_surrogates(&listing, &self.cli("core show calls")?);
+            if !found.is_empty() && found == suspects {
+                return Err(Failure::failed(
+                    "Asterisk has leaked a Surrogate channel, so it cannot restart when idle: run `asterisk -rx 'core \
+                     restart now'` while there are no calls, then run setup again",
+                ));
+            }
+            suspects = found;
+            sleep(POLL);
+        }
     }
 
     /// Waits until it has no call, so that none is cut, and least of all an emergency call.
@@ -141,9 +158,7 @@ impl Asterisk {
         if self.calls()? > 0 {
             talk!("  waiting until its calls have ended; Ctrl-C interrupts setup");
         }
-        while self.calls()? > 0 {
-            sleep(POLL);
-        }
+        self.wait_until_idle()?;
         let (asked, mut deadline) = (SystemTime::now(), Instant::now() + BOOT);
         // It waits for a call that has begun meanwhile, and keeps its process. The connection ends with an error.
         let _ = self.cli("core restart when convenient");
@@ -165,33 +180,43 @@ impl Asterisk {
     }
 }
 
-/// Counts the lines of `core show channels concise`. Fails if Asterisk can never become idle.
-fn count_calls(listing: &str) -> Outcome<usize> {
-    // The channel for text messages never hangs up.
-    let calls = || (listing.lines()).filter(|line| line.contains('!') && !line.starts_with("Message/"));
-    let age_s = |line: &str| line.rsplit('!').nth(2)?.parse().ok();
-    if calls().any(|line| line.starts_with("Surrogate/") && age_s(line) > Some(SURROGATE_LIFETIME_S)) {
-        return Err(Failure::failed(
-            "Asterisk has leaked a Surrogate channel, so it cannot restart when idle: run `asterisk -rx 'core restart \
-             now'` while there are no calls, then run setup again",
-        ));
-    }
-    Ok(calls().count())
+/// The names in `core show channels concise`, without the channel for text messages, which never hangs up.
+fn channels(listing: &str) -> impl Iterator<Item = &str> {
+    let names = listing.lines().filter_map(|line| Some(line.split_once('!')?.0));
+    names.filter(|name| !name.starts_with("Message/"))
+}
+
+/// The channels, if all are surrogates and no dialplan runs according to `counts`, the output of `core show calls`.
+fn stranded_surrogates(listing: &str, counts: &str) -> Vec<String> {
+    let has_ended = |line: &str| line.starts_with("0 ") && line.contains(" active call");
+    let is_stranded = counts.lines().any(has_ended) && channels(listing).all(|name| name.starts_with("Surrogate/"));
+    channels(listing).filter(|_| is_stranded).map(str::to_owned).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::count_calls;
+    use super::stranded_surrogates;
 
     #[test]
-    fn a_leaked_surrogate_is_reported_instead_of_awaited() {
-        let count = |name: &str, age_s: u32| {
-            let listing = format!("{name}!users!h!1!Down!NoOp!a!b!!!!3!{age_s}!!1799513469.20\n");
-            count_calls(&listing).ok()
+    fn a_surrogate_counts_as_leaked_only_after_every_call_and_dialplan_has_ended() {
+        let surrogate = "Surrogate/PJSIP/ann-00000000";
+        let stranded = |other: &str, calls: &str| {
+            let line = |name| format!("{name}!users!h!1!Down!(None)!!!!!3!600!!1799518187.249\n");
+            let listing = [surrogate, other].map(line).concat();
+            stranded_surrogates(&listing, &format!("{calls}\n0 calls processed\n"))
         };
-        assert_eq!(count("PJSIP/ann-00000000", 600), Some(1));
-        assert_eq!(count("Message/ast_msg_queue", 600), Some(0));
-        assert_eq!(count("Surrogate/PJSIP/ann-00000000", 1), Some(1));
-        assert_eq!(count("Surrogate/PJSIP/ann-00000000", 600), None);
+        let messages = "Message/ast_msg_queue";
+        for idle in ["0 active calls", "0 of 50 max active calls ( 0.00% of capacity)"] {
+            assert_eq!(stranded(messages, idle), [surrogate]);
+            assert!(stranded("PJSIP/bob-00000001", idle).is_empty());
+        }
+        // A long `h` extension.
+        for busy in [
+            "1 active call",
+            "10 active calls",
+            "1 of 50 max active call ( 2.00% of capacity)",
+        ] {
+            assert!(stranded(messages, busy).is_empty(), "{busy}");
+        }
     }
 }
