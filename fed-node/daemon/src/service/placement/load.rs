@@ -17,6 +17,8 @@ use prost::Message;
 
 const SERVICE: PeerRequest<Bytes, Bytes> = PeerRequest::new("load", Senders::Members);
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// Above this count, the channels are not listed to check whether any is a call.
+const MOST_LISTED: u64 = 100;
 pub(super) const MAX_PERIOD: Duration = Duration::from_secs(60);
 
 /// Answers the requests of [`of`].
@@ -78,14 +80,15 @@ fn ticks(stats: &KernelStats) -> (u64, u64) {
 
 async fn channels(services: &Services) -> Option<u64> {
     match (services.ami(), &services.ari) {
-        // Despite its name, this counts channels. ARI can only list them all.
-        (Some(ami), _) => ami
-            .send(Action::new("CoreStatus"))
-            .await
-            .ok()?
-            .get("CoreCurrentCalls")
-            .parse()
-            .ok(),
+        (Some(ami), _) => {
+            // Despite its name, this counts channels. ARI can only list them all.
+            let status = ami.send(Action::new("CoreStatus")).await.ok()?;
+            let count = status.get("CoreCurrentCalls").parse().ok()?;
+            // The count includes leaked surrogates, which would block a drain. `Status` omits them.
+            let is_idle = (1..=MOST_LISTED).contains(&count)
+                && (ami.list(Action::new("Status")).await).is_ok_and(|listed| listed.is_empty());
+            Some(if is_idle { 0 } else { count })
+        }
         (None, Some(ari)) => Some(ari.channels().await.ok()?.len() as u64),
         (None, None) => None,
     }

@@ -10,11 +10,10 @@ pub(super) fn is_between_nodes(channel: &str) -> bool {
     endpoint(channel).is_some_and(|endpoint| endpoint.starts_with("fed-node-") || endpoint == "fed-visit")
 }
 
-/// A channel that is no call: it handles text messages, plays announcements, loads the standby configuration, or is
-/// left over from a masquerade.
+/// A channel that is no call: it handles text messages, plays announcements, or loads the standby configuration.
 pub(super) fn is_helper(channel: &str) -> bool {
     match channel.split_once('/') {
-        Some(("Message" | "CBAnn" | "CBRec" | "Surrogate", _)) => true,
+        Some(("Message" | "CBAnn" | "CBRec", _)) => true,
         Some(("Local", name)) => name
             .rsplit_once('@')
             .and_then(|(_, rest)| rest.rsplit_once('-'))
@@ -57,7 +56,6 @@ mod tests {
     fn helper_channels_are_told_from_calls() {
         for (channel, is_helper) in [
             ("Message/ast_msg_queue", true),
-            ("Surrogate/PJSIP/ann-00000000", true),
             ("Local/s@fed-standby-00000000;1", true),
             ("Local/17@fed-standby-check-0000000a;2", true),
             ("Local/spy@fed-recording-00000003;1", true),
