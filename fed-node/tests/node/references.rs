@@ -63,7 +63,7 @@ fn every_metric_is_documented_with_its_type() {
 
 #[test]
 fn every_record_kind_is_documented_with_its_roles() {
-    let page = include_str!("../../../docs/telephony/profiles.md");
+    let page = include_str!("../../../docs/reference/record-kinds.md");
     let (_, section) = page.split_once("\n## Record kinds\n").unwrap();
     let mut documented = BTreeSet::new();
     for row in rows(section) {
@@ -75,7 +75,7 @@ fn every_record_kind_is_documented_with_its_roles() {
         .filter(|kind| !kind.internal)
         .map(|kind| format!("{} {} {}", kind.name, kind.access.read, kind.access.write))
         .collect();
-    assert_agree("telephony/profiles.md", &documented, &actual);
+    assert_agree("reference/record-kinds.md", &documented, &actual);
 }
 
 #[test]
