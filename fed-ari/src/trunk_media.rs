@@ -16,6 +16,9 @@ pub const NATIVE: &str = "native";
 /// The default, so that an upgrade changes the audio of no call.
 pub const RELAY: &str = "relay";
 const ONE_HOP: &str = "one-hop";
+/// The values of the setting.
+#[doc(hidden)]
+pub const CHOICES: &[&str] = &[AUTO, NATIVE, RELAY, ONE_HOP];
 
 /// The capability of a node whose dialplan takes native legs, and that hooks a leg on request.
 pub const CAPABILITY: &str = "native_legs";
@@ -28,8 +31,8 @@ pub(crate) const UNPATCHED: &str = "native_legs:unpatched";
 /// # Errors
 /// The allowed values.
 pub fn check(value: &str) -> Result<(), String> {
-    let is_known = [AUTO, NATIVE, RELAY, ONE_HOP].contains(&value);
-    is_known
+    CHOICES
+        .contains(&value)
         .then_some(())
         .ok_or_else(|| format!("use {AUTO}, {NATIVE}, {RELAY} or {ONE_HOP}"))
 }

@@ -14,6 +14,8 @@ pub use crate::features::class::{
 pub use crate::features::codes::{ChangeError, change};
 pub use crate::features::queue::agent::untoggled;
 pub use crate::features::queue::logged_in;
-pub use crate::features::reconnect::{DEFAULT_RECONNECT, DEFAULT_RECONNECT_TIMEOUT, RECONNECT, RECONNECT_TIMEOUT};
+pub use crate::features::reconnect::{
+    DEFAULT_RECONNECT, DEFAULT_RECONNECT_TIMEOUT, RECONNECT, RECONNECT_CHOICES, RECONNECT_TIMEOUT,
+};
 pub use crate::features::texts::{Undeliverable, route_text};
 pub use crate::features::voicemail::has_mailbox;

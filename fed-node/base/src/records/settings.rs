@@ -10,7 +10,7 @@ use fed_core::map::MapView;
 use fed_core::records::setting;
 use fed_core::services::{
     DEFAULT_EMERGENCY_NUMBERS, DEFAULT_EMERGENCY_PROGRESS_TIMEOUT, DEFAULT_RECONNECT, DEFAULT_RECONNECT_TIMEOUT,
-    EMERGENCY_NUMBERS, EMERGENCY_PROGRESS_TIMEOUT, NATIONAL_PREFIX, RECONNECT, RECONNECT_TIMEOUT,
+    EMERGENCY_NUMBERS, EMERGENCY_PROGRESS_TIMEOUT, NATIONAL_PREFIX, RECONNECT, RECONNECT_CHOICES, RECONNECT_TIMEOUT,
 };
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
@@ -181,6 +181,18 @@ pub const KNOWN: &[Known] = &[
     },
 ];
 
+/// The values that a setting accepts; empty unless they are a fixed set.
+#[must_use]
+pub fn choices(key: &str) -> &'static [&'static str] {
+    match key {
+        setting::LOCATE => &[setting::LOCATE_BY_REDIRECT, LOCATE_DIRECTLY, setting::LOCATE_BY_ASKING],
+        setting::TRUNK_MEDIA => trunk_media::CHOICES,
+        trunk_encryption::SETTING => &["off", "on"],
+        RECONNECT => RECONNECT_CHOICES,
+        _ => &[],
+    }
+}
+
 /// Whether the initial settings are in the map. The capability key is written last, and is never deleted.
 pub fn is_bootstrapped(view: &MapView<'_>) -> Result<bool, StoreError> {
     Ok(view.setting(setting::CAPABILITY_KEY)?.is_some())
@@ -219,7 +231,7 @@ pub fn check_realm(realm: &str) -> Result<(), String> {
 /// # Errors
 /// When it is none of the three ways.
 pub fn check_locate(how: &str) -> Result<(), String> {
-    if [setting::LOCATE_BY_REDIRECT, setting::LOCATE_BY_ASKING, LOCATE_DIRECTLY].contains(&how) {
+    if choices(setting::LOCATE).contains(&how) {
         return Ok(());
     }
     Err(format!(

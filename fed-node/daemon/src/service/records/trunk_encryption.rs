@@ -7,6 +7,7 @@ use fed_core::kv::StoreError;
 use fed_core::map::MapView;
 use fed_core::records::setting::LOCATE;
 use fed_node_base::records::convert::BadRequest;
+use fed_node_base::records::settings::choices;
 
 use crate::service::ServiceError;
 use crate::service::error::damaged;
@@ -26,7 +27,7 @@ pub(super) fn check(command: &Command, view: &MapView<'_>) -> Result<(), Service
 
 fn objection(key: &str, value: &str, view: &MapView<'_>) -> Result<Option<String>, StoreError> {
     Ok(match (key, value) {
-        (SETTING, "off") => None,
+        (SETTING, _) if !choices(SETTING).contains(&value) => Some("use on or off".to_owned()),
         (SETTING, "on")
             if view
                 .setting(LOCATE)?
@@ -48,7 +49,6 @@ fn objection(key: &str, value: &str, view: &MapView<'_>) -> Result<Option<String
                 )
             })
         }
-        (SETTING, _) => Some("use on or off".to_owned()),
         (PORT_SETTING, port) if !matches!(port.parse::<u16>(), Ok(1..)) => {
             Some("use a port from 1 to 65535".to_owned())
         }

@@ -2,6 +2,7 @@
 
 use axum::Json;
 use axum::extract::{Path, Request, State};
+use fed_node_base::records::settings::{KNOWN, choices};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -24,6 +25,7 @@ pub(super) async fn handle(
     let body = body.map_err(|_| ServiceError::invalid_argument("the request is too large"))?;
     let reply = match name.as_str() {
         "kinds" => service.describe_kinds(&caller, parse(&body)?).await,
+        "choices" => Ok(setting_choices()),
         "search" => service.search(&caller, parse(&body)?).await,
         "problems" => service.find_problems(&caller, parse(&body)?).await,
         "spell" => service.spell(&caller, parse(&body)?).await,
@@ -31,6 +33,12 @@ pub(super) async fn handle(
         _ => Err(ServiceError::not_found("no such query")),
     };
     reply.map(Json)
+}
+
+/// The values of each setting that has a fixed set of them, by key.
+fn setting_choices() -> Value {
+    let all = KNOWN.iter().map(|known| (known.key, choices(known.key)));
+    all.filter(|(_, values)| !values.is_empty()).collect()
 }
 
 /// The parser's own message could quote a secret.
