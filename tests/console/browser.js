@@ -1,4 +1,4 @@
-// Drives the console in the Chromium on PATH. With FED_SCREENSHOTS=FOLDER, tests save pictures there.
+// Drives the console in the Chromium on PATH. With FED_SCREENSHOTS=FOLDER, tests save screenshots there.
 
 import assert from "node:assert/strict";
 import { execFileSync, execSync } from "node:child_process";
@@ -59,6 +59,18 @@ function userOf(page) {
       await button(name, page.locator("dialog")).click();
       await page.locator("dialog form").waitFor({ state: "detached" });
     },
+    /** With UPDATE_PICTURES, saves the window as a picture of the manual. */
+    async picture(name) {
+      const path = new URL(`../../docs/${name}.png`, import.meta.url).pathname;
+      await page.mouse.move(0, 0);
+      await page.screenshot(process.env.UPDATE_PICTURES ? { path } : {});
+    },
+    /** Follows a link that opens another tab, and returns the user of that tab. */
+    async follow(link) {
+      const [tab] = await Promise.all([page.waitForEvent("popup"), link.click()]);
+      await tab.waitForLoadState();
+      return userOf(tab);
+    },
     /** Checks that the page fits a phone. With FED_SCREENSHOTS, saves it at that width and at a desktop's. */
     async screenshot(name) {
       const [folder, size] = [process.env.FED_SCREENSHOTS, page.viewportSize()];
@@ -88,7 +100,7 @@ export function suite(title, tests) {
         const errors = [];
         page.setDefaultTimeout(DEADLINE_MS);
         page.on("pageerror", (error) => errors.push(error.message));
-        page.on("console", (line) => /Content Security Policy/.test(line.text()) && errors.push(line.text()));
+        page.context().on("console", (line) => /Content Security Policy/.test(line.text()) && errors.push(line.text()));
         try {
           await page.goto(fed("web"));
           await page.getByText("Signed in as admin").waitFor();

@@ -106,16 +106,41 @@ suite("lists and files", {
   async "changes and resets a setting"(user) {
     await user.open("Servers", "Settings");
     await user.click("Edit", user.row("cdr_retention_days"));
-    await user.fill({ Value: "never" });
+    await user.fill({ "Days to keep call records": "never" });
     await user.click("Save");
-    await user.seesError(/^Value: /);
-    await user.fill({ Value: "30" });
+    await user.seesError(/^Days to keep call records: /);
+    await user.fill({ "Days to keep call records": "30" });
     await user.submit();
     await user.sees(/^30$/, user.row("cdr_retention_days"));
     await user.screenshot("settings");
     await user.click("Reset", user.row("cdr_retention_days"));
     await user.submit("Reset");
     await user.sees("Default", user.row("cdr_retention_days"));
+  },
+
+  async "offers the values of a setting as a choice or a switch"(user) {
+    await user.page.setViewportSize({ width: 375, height: 700 });
+    await user.visit("settings");
+    await user.click("Edit", user.row("trunk_media"));
+    const media = user.field("Audio between servers");
+    assert.deepEqual(await media.locator("option").allInnerTexts(), ["auto", "native", "relay", "one-hop"]);
+    await media.selectOption("relay");
+    await user.screenshot("setting-choice");
+    await user.submit();
+    assert.match(fed("setting", "get", "trunk_media"), /relay/);
+
+    await user.click("Edit", user.row("Encrypt calls between servers"));
+    await user.sees("trunk_encryption", user.page.locator("dialog"));
+    const encryption = user.page.getByRole("switch", { name: "Encrypt calls between servers" });
+    assert.equal(await encryption.isChecked(), false);
+    await encryption.check();
+    await user.screenshot("setting-switch");
+    await user.submit();
+    await user.sees(/^On$/, user.row("trunk_encryption"));
+    await user.click("Edit", user.row("trunk_encryption"));
+    await encryption.uncheck();
+    await user.submit();
+    await user.sees(/^Off$/, user.row("trunk_encryption"));
   },
 
   async "says what comes first, and works by keyboard at phone width"(user) {
@@ -127,7 +152,7 @@ suite("lists and files", {
 
     await user.visit("records/site");
     await user.button("Add").waitFor();
-    for (const key of ["Tab", "Tab", "Tab", "Enter"]) await keyboard.press(key);
+    for (const key of ["Tab", "Tab", "Tab", "Tab", "Enter"]) await keyboard.press(key);
     await user.field("ID").waitFor();
     await keyboard.type("annex");
     await user.field("Time zone").focus();

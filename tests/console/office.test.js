@@ -97,7 +97,7 @@ suite("setting up an office", {
     await user.visit("");
     await step("emergency numbers").getByRole("link").click();
     await user.click("Edit", user.row("emergency_numbers"));
-    await user.fill({ Value: "112" });
+    await user.fill({ "Emergency numbers": "112" });
     await user.submit();
     await user.visit("");
     await user.sees("Done", step("emergency numbers"));

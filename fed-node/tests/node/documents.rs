@@ -58,7 +58,7 @@ fn links(text: &str) -> Vec<String> {
 }
 
 /// What the headings of a text are linked to by, in the book and where the repository is looked at.
-fn anchors(text: &str) -> Vec<String> {
+pub(crate) fn anchors(text: &str) -> Vec<String> {
     let mut fenced = false;
     let headings = text.lines().filter(|line| {
         fenced ^= line.trim_start().starts_with("```");

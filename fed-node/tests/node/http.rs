@@ -58,6 +58,12 @@ impl Curl {
         curl
     }
 
+    /// The response to a GET, with its status line and headers.
+    pub(crate) fn page(&self, path: &str) -> String {
+        let output = self.command(&format!("GET {path}")).arg("--include").output().unwrap();
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    }
+
     pub(crate) fn send(&self, request: &str, body: &str) -> (u16, Value) {
         let mut curl = self.command(request);
         if !body.is_empty() {

@@ -8,6 +8,7 @@ use fed_tests::lab::{Lab, Version};
 use fed_tests::phone::Transport;
 use serde_json::json;
 
+use crate::homes;
 use crate::runner::{Case, full};
 use crate::support::browser::browse;
 use crate::support::{DEADLINE, Roles, User, isolate};
@@ -19,11 +20,19 @@ static WITHOUT_PROVIDERS: Topology = Topology {
     start: || Lab::start_federated(&[Version::V22, Version::V16]),
 };
 
+/// For the manual's pictures, which must show nothing that other cases have left.
+static PICTURED: Topology = Topology {
+    name: "pictured",
+    start: || Lab::start_federated(&[Version::V22, Version::V22, Version::V16]),
+};
+
 pub(crate) fn cases() -> Vec<Case> {
     vec![
         full(&OFFICE).once(an_administrator_uses_every_page).consuming(),
         full(&WITHOUT_PROVIDERS).once(lists_and_files_work).consuming(),
         full(&OFFICE).once(a_partition_is_shown_on_both_sides),
+        full(&PICTURED).once(the_pictures_and_the_pages_of_servers).consuming(),
+        full(&homes::ALONE).once(first_steps_fit_adopted_servers).consuming(),
     ]
 }
 
@@ -75,4 +84,36 @@ fn a_partition_is_shown_on_both_sides(lab: &mut Lab) -> Result<()> {
     isolate(lab, 2)?;
     browse(lab, 0, "majority", json!({}))?;
     browse(lab, 2, "minority", json!({ "user": user.id }))
+}
+
+/// With `UPDATE_PICTURES=1` it writes the manual's pictures.
+fn the_pictures_and_the_pages_of_servers(lab: &mut Lab) -> Result<()> {
+    let people = [
+        ("anna", "Anna Müller", 0),
+        ("boris", "Boris Novak", 1),
+        ("carla", "Carla Rossi", 2),
+        ("david", "David Chen", 0),
+        ("elif", "Elif Kaya", 0),
+        ("femi", "Femi Okafor", 0),
+        ("grace", "Grace Lee", 1),
+        ("hugo", "Hugo Martin", 1),
+        ("ines", "Inês Costa", 2),
+    ];
+    let mut phones = Vec::new();
+    for (number, (id, name, host)) in (7001..).zip(people) {
+        lab.add_user(0, id, &["--name", name, "--number", &number.to_string()])?;
+        phones.push(lab.registered(id, Transport::Udp, host)?);
+    }
+    lab.register(&phones[5], 2)?;
+    let mut call = phones[0].call(lab.hosts[0].sip(), "7002")?;
+    call.wait_answer(DEADLINE)?;
+    browse(lab, 0, "servers", json!({}))?;
+    call.hang_up()?;
+    lab.hosts[2].asterisk.kill()?;
+    browse(lab, 0, "asterisk-down", json!({}))
+}
+
+fn first_steps_fit_adopted_servers(lab: &mut Lab) -> Result<()> {
+    homes::join(lab)?;
+    browse(lab, 0, "adopted", json!({}))
 }

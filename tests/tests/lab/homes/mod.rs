@@ -11,8 +11,8 @@ mod table;
 mod upgrade;
 mod visitors;
 
-pub(crate) use self::site::has_stand_in;
-use self::site::{ALONE, HOMES, SWAPPED};
+pub(crate) use self::site::{ALONE, has_stand_in, join};
+use self::site::{HOMES, SWAPPED};
 use crate::runner::{Case, bench, full, gate};
 
 pub(crate) fn cases() -> Vec<Case> {

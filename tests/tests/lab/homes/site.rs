@@ -15,7 +15,7 @@ use crate::support::{DEADLINE, User};
 use crate::topologies::{Topology, realtime};
 
 /// A stand-in for FreePBX on Asterisk 22, and a hand-written PBX on 16. Neither has joined.
-pub(super) static ALONE: Topology = Topology {
+pub(crate) static ALONE: Topology = Topology {
     name: "two offices",
     start: || start(&[V22, V16].map(Setup::labelled)),
 };
@@ -49,7 +49,7 @@ fn start(setups: &[Setup]) -> Result<Lab> {
 }
 
 /// Follows the manual: each server joins, restarts its Asterisk once, and adopts its extensions.
-pub(super) fn join(lab: &mut Lab) -> Result<()> {
+pub(crate) fn join(lab: &mut Lab) -> Result<()> {
     join_with(lab, &fed_node_binary()?)
 }
 

@@ -1,6 +1,7 @@
-//! The web console: static files, login and its own routes. Its pages, in `assets/`, are clients of the JSON API.
+//! The web console: static files, the manual, login and its own routes. Its pages, in `assets/`, are clients of the JSON API.
 
 mod files;
+mod manual;
 mod policy;
 mod queries;
 
@@ -12,6 +13,7 @@ use fed_raft::security::Visit;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+pub use self::manual::provide_manual;
 use crate::service::{ApiService, Caller, ServiceError, ServiceResult};
 
 /// Adds the console to the API's routes, and applies the browser policy to both.
@@ -24,6 +26,7 @@ pub(super) fn attach(api: Router, service: ApiService) -> Router {
         .with_state(service);
     api.merge(sessions)
         .merge(files::router())
+        .merge(manual::router())
         .layer(middleware::from_fn(policy::enforce))
 }
 

@@ -1,7 +1,7 @@
 // The entry point: login, the frame and routing. A page's address is #/PAGE/KIND/ID?QUERY, or a shorter one.
 
 import { getStatus, listKinds, logIn, logOut, search, session } from "./api.js";
-import { button, empty, failure, h, notice, toast, update } from "./dom.js";
+import { button, empty, failure, h, manualLink, notice, toast, update } from "./dom.js";
 import { markCurrent, navigation } from "./navigation.js";
 import { auditPage } from "./pages/audit.js";
 import { callPage } from "./pages/call.js";
@@ -16,10 +16,13 @@ import { overviewPage } from "./pages/overview.js";
 import { recordPage } from "./pages/record.js";
 import { recordsPage } from "./pages/records.js";
 import { routePage } from "./pages/route.js";
+import { serverPage } from "./pages/server.js";
+import { serversPage } from "./pages/servers.js";
 import { settingsPage } from "./pages/settings.js";
 import { sqlPage } from "./pages/sql.js";
 import { userPage } from "./pages/user.js";
 import { poll } from "./poll.js";
+import { deadServersBanner } from "./servers.js";
 
 /** @import {Page} from "./types.js" */
 
@@ -35,6 +38,7 @@ const PAGES = {
   live: livePage,
   records: (page, kind, id) => (id ? recordPage(page, kind, id) : recordsPage(page, kind)),
   route: routePage,
+  servers: (page, name) => (name ? serverPage(page, name) : serversPage(page)),
   settings: settingsPage,
   sql: sqlPage,
   users: (page, id) => (id ? userPage(page, id) : recordsPage(page, "user")),
@@ -77,11 +81,13 @@ function showFrame(signal) {
   const [identity, warnings] = [h("small"), h("div")];
   nav.replaceChildren();
   const errors = poll(signal, async () => {
-    const { node_name, quorum, low_space } = await getStatus();
+    const status = await getStatus();
+    const { node_name, quorum, low_space } = status;
     update(identity, `Signed in as ${session()?.role} at ${node_name}`);
     update(
       warnings,
       !quorum && notice(`${node_name} has no quorum. What you see may be out of date, and changes cannot be saved.`),
+      deadServersBanner(status),
       low_space && notice(`${node_name} is low on disk space.`),
     );
     if (!nav.children.length) {
@@ -92,7 +98,7 @@ function showFrame(signal) {
   const brand = h("div", { class: "brand" }, h("img", { src: "/console/icon.svg", alt: "" }), "Federated Asterisk");
   app.replaceChildren(
     button("Skip to the content", () => content.focus(), { class: "skip" }),
-    h("aside", {}, brand, menu, nav, h("footer", {}, identity, button("Sign out", logOut))),
+    h("aside", {}, brand, menu, nav, h("footer", {}, manualLink("", "Manual"), identity, button("Sign out", logOut))),
     h("main", {}, errors, warnings, content),
   );
 }

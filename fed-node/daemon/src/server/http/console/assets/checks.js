@@ -5,6 +5,9 @@ import { badge, button, capitalize, card, dateTime, empty, failure, h, notice, t
 
 /** @import {CallCheck, DoctorReport, Findings} from "./types.js" */
 
+/** Each request makes the servers inspect their Asterisk. */
+export const FINDINGS_INTERVAL_MS = 10_000;
+
 /** @param {boolean | null | undefined} result */
 const mark = (result) => (typeof result === "boolean" ? badge(result ? "OK" : "Failed", result ? "good" : "bad") : "–");
 
@@ -29,10 +32,14 @@ function results({ unix_ms, calls, servers, problems }) {
   ];
 }
 
-/** The problems that the servers report. */
-export async function findingNotices() {
-  /** @type {Findings} */
-  const { findings } = await call("findings");
+/** @type {(nodes: string[]) => Promise<Findings>} Those of the named servers, or of all. */
+export const listFindings = (nodes) => call("rpc/ListFindings", { nodes });
+
+/**
+ * The problems among the findings.
+ * @param {Findings} reply
+ */
+export function findingNotices({ findings }) {
   return findings
     .filter(({ grade }) => ["warn", "fail"].includes(grade))
     .map(({ node, seen, remedy, grade }) => problem(node ? `at ${node}, ${seen}` : seen, remedy, grade === "fail"));

@@ -95,6 +95,8 @@ const TYPES = {
     return { element, read: () => element.checked };
   },
 
+  switch: (field, value, attributes) => TYPES.boolean(field, value, { ...attributes, role: "switch" }),
+
   /** A stored secret arrives redacted, and is sent back like that unless it is replaced or removed. */
   secret(field, value, attributes) {
     const secret = { type: "password", autocomplete: "new-password", placeholder: Boolean(value) && "Unchanged" };

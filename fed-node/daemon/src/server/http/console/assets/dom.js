@@ -1,5 +1,7 @@
 // Builds elements. Strings always become text nodes; nothing in the console parses HTML.
 
+import { manualPageOf } from "./manual.js";
+
 /** @import {ClusterEvent, SqlResult} from "./types.js" */
 /** @typedef {Node | string | number | false | null | undefined} Child */
 /** @typedef {Record<string, string | number | boolean | undefined>} Attributes */
@@ -68,6 +70,9 @@ export const duration = (seconds) =>
 /** @type {(href: string, ...text: Child[]) => HTMLElement} */
 export const link = (href, ...text) => h("a", { href }, ...text);
 
+/** @type {(page: string, text: string) => HTMLElement} Opens in another tab, so that a form keeps its input. */
+export const manualLink = (page, text) => h("a", { href: `/manual/${page}`, target: "_blank" }, text);
+
 /** @type {(title: string, ...content: Child[]) => HTMLElement} */
 export const collapsed = (title, ...content) => h("details", {}, h("summary", {}, title), ...content);
 
@@ -77,7 +82,7 @@ export const count = (amount, noun) => `${amount.toLocaleString()} ${noun}${amou
 /** @type {(text: Child, tone?: string) => HTMLElement} */
 export const badge = (text, tone = "") => h("span", { class: `badge ${tone}` }, text);
 
-/** @type {(text: string, tone?: string) => HTMLElement} */
+/** @type {(text: Child, tone?: string) => HTMLElement} */
 export const notice = (text, tone = "warn") =>
   h("p", { class: `notice ${tone}`, role: tone === "bad" ? "alert" : "status" }, text);
 
@@ -92,7 +97,12 @@ export const actions = (...children) => h("div", { class: "actions" }, ...childr
 
 /** @type {(title: string, subtitle: string, ...controls: Child[]) => HTMLElement} */
 export const heading = (title, subtitle, ...controls) =>
-  h("header", {}, twoLines(h("h1", {}, title), subtitle), actions(...controls));
+  h(
+    "header",
+    {},
+    twoLines(h("h1", {}, title), subtitle),
+    actions(manualLink(manualPageOf(location.hash), "Help"), ...controls),
+  );
 
 /** @type {(title: string, content: Child, ...controls: Child[]) => HTMLElement} */
 export const card = (title, content, ...controls) =>
@@ -184,7 +194,7 @@ export function playButton(load, id) {
 }
 
 /** @param {number} milliseconds */
-function ago(milliseconds) {
+export function ago(milliseconds) {
   const minutes = Math.floor(milliseconds / 60_000);
   if (minutes < 1) return "just now";
   if (minutes < 120) return `${minutes} min ago`;

@@ -1,11 +1,14 @@
 // Tells an administrator what comes first.
 
-import { call, read } from "./api.js";
-import { badge, card, empty, h, link } from "./dom.js";
+import { call, getStatus, listKinds, read } from "./api.js";
+import { badge, button, card, empty, h, link, manualLink, update } from "./dom.js";
 import { titleOf } from "./navigation.js";
 import { listLink } from "./objects.js";
 
-/** @import {Kind} from "./types.js" */
+/** @import {CallCheck, Kind} from "./types.js" */
+/** @typedef {{to: HTMLElement, task: string, isDone: boolean}} Step */
+
+const DISMISSED_KEY = "fed-first-steps-dismissed";
 
 /** @type {Record<string, string[]>} What a kind needs besides its required references. */
 const NEEDS = {
@@ -68,31 +71,90 @@ async function emergencyState() {
   return { isChosen: Boolean(chosen), unrouted };
 }
 
+/** @type {(kinds: Kind[], name: string) => number} */
+const countOf = (kinds, name) => kinds.find((kind) => kind.name === name)?.count ?? 0;
+
+/** @param {boolean} isDone */
+const emergencyNumbersStep = (isDone) => ({
+  to: link("#/settings?q=emergency_numbers", "Settings"),
+  task: "Enter your country's emergency numbers, such as 112 or 911",
+  isDone,
+});
+
 /**
- * The steps to a working phone system, until all are done.
+ * The steps for the federation's own users, who cannot use the lines of a home.
  * @param {Kind[]} kinds
+ * @returns {Promise<Step[]>}
  */
-export async function setUpCard(kinds) {
+async function ownSteps(kinds) {
   const { isChosen, unrouted } = await emergencyState();
   const steps = SET_UP.map(([name, task]) => ({
     to: link(listLink(name), titleOf(name)),
     task,
-    isDone: kinds.some((kind) => kind.name === name && kind.count > 0),
+    isDone: countOf(kinds, name) > 0,
   }));
-  steps.splice(
-    4,
-    0,
+  return steps.toSpliced(4, 0, emergencyNumbersStep(isChosen), {
+    to: link(listLink("outbound-route"), "Emergency route"),
+    task: `Add an outbound route whose patterns are ${unrouted.join(" and ") || "those numbers"}`,
+    isDone: isChosen && !unrouted.length,
+  });
+}
+
+/**
+ * The steps for adopted servers, which keep their users, trunks, routes and feature codes.
+ * @returns {Promise<Step[]>}
+ */
+async function homeSteps() {
+  /** @type {Promise<CallCheck>} */
+  const lastCheck = call("checks/calls");
+  const [{ isChosen }, { members }, check] = await Promise.all([emergencyState(), getStatus(), lastCheck]);
+  return [
     {
-      to: link("#/settings", "Settings"),
-      task: "Enter your country's emergency numbers as emergency_numbers, such as 112 or 911",
-      isDone: isChosen,
+      to: link(listLink("home"), "Homes"),
+      task: "Adopt a server, which keeps its extensions and lines",
+      isDone: true,
     },
     {
-      to: link(listLink("outbound-route"), "Emergency route"),
-      task: `Add an outbound route whose patterns are ${unrouted.join(" and ") || "those numbers"}`,
-      isDone: isChosen && !unrouted.length,
+      to: manualLink("administration/add-a-site.md", "Add a site"),
+      task: "Join your next server",
+      isDone: members.length > 1,
     },
-  );
+    emergencyNumbersStep(isChosen),
+    {
+      to: manualLink("administration/troubleshooting.md", "Test calls"),
+      task: "Check the calls between the servers with Test now, below",
+      isDone: check.calls.length > 0 && !check.problems.some(({ is_failure }) => is_failure),
+    },
+  ];
+}
+
+/** The list of steps, or nothing if all are done. */
+async function openSteps() {
+  const kinds = await listKinds();
+  const [homes, users] = [countOf(kinds, "home"), countOf(kinds, "user")];
+  const steps = await (homes && users <= countOf(kinds, "home-extension") ? homeSteps() : ownSteps(kinds));
+  if (steps.every(({ isDone }) => isDone)) return undefined;
   const items = steps.map(({ to, task, isDone }) => h("li", {}, to, `: ${task}. `, isDone && badge("Done", "good")));
-  return !steps.every(({ isDone }) => isDone) && card("First steps", h("ol", {}, ...items));
+  const choose = manualLink("getting-started/choosing.md", "adopt or import them");
+  const alternative = h("p", {}, "If your Asterisk already has extensions and trunks, ", choose, " instead.");
+  return h("div", {}, !homes && !users && alternative, h("ol", {}, ...items));
+}
+
+/** The card of first steps, and the button that brings it back. The browser remembers that it was dismissed. */
+export function setUpGuide() {
+  const element = h("div", { class: "guide", "aria-busy": "true" });
+  const reopen = button("First steps", () => setDismissed(false), { hidden: true });
+  /** @param {boolean} isDismissed */
+  function setDismissed(isDismissed) {
+    localStorage.setItem(DISMISSED_KEY, String(isDismissed));
+    return load();
+  }
+  async function load() {
+    const [steps, isDismissed] = [await openSteps(), localStorage.getItem(DISMISSED_KEY) === "true"];
+    const dismiss = button("Dismiss", () => setDismissed(true));
+    update(element, steps && !isDismissed && card("First steps", steps, dismiss));
+    reopen.hidden = !steps || !isDismissed;
+    element.ariaBusy = null;
+  }
+  return { element, reopen, load };
 }

@@ -74,6 +74,7 @@ const TASKS = [
     title: "Servers",
     icon: "M3 3h14v6H3zM3 11h14v6H3zM6 6h1M6 14h1",
     entries: [
+      { path: "servers", title: "Servers" },
       { path: "settings", title: "Settings" },
       { path: "files", title: "Import and export" },
       list("home", "Homes"),

@@ -23,8 +23,22 @@
  * @property {string} name
  * @property {string} role
  * @property {string} state
+ * @property {boolean} heard
+ * @property {{ago_ms: number, at_least: boolean}} [since]
  * @property {string} asterisk_version
  * @property {{trouble: string}} [asterisk]
+ */
+
+/**
+ * @typedef {object} Server A server's record in the map.
+ * @property {number} id
+ * @property {string} name
+ * @property {string} state
+ * @property {string} sip_address
+ * @property {string} peer_address
+ * @property {string} client_address
+ * @property {string} zone
+ * @property {number} bindings
  */
 
 /**
@@ -39,7 +53,7 @@
  * @typedef {object} Field What a form asks for. The node describes the fields of every kind like this.
  * @property {string} name
  * @property {string} [label]
- * @property {string} [type] text (the default), integer, boolean, list, map, secret or password.
+ * @property {string} [type] text (the default), integer, boolean, switch, list, map, secret or password.
  * @property {string} [help]
  * @property {unknown} [default]
  * @property {{name: string, of?: string[]}} [input] What a text stands for, such as a choice or a reference.
@@ -83,7 +97,6 @@
  * @typedef {{id: string, user: string, technology: string}} Device
  * @typedef {{contact: string, node_name: string, live: boolean, user_agent: string}} Binding
  * @typedef {{device: Device, stamp: Stamp, bindings: Binding[]}} DeviceRecord
- * @typedef {{id: number, name: string, state: string, sip_address: string, bindings: number}} Server
  * @typedef {{ago_ms: number, kind: string, subject: string, text: string, why: string}} ClusterEvent
  * @typedef {{id: string, body: Values, stamp: Stamp, online_at?: string[], has_mailbox?: boolean}} StoredRecord
  * @typedef {{field: string, why: string}} Problem

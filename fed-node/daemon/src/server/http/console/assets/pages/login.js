@@ -1,7 +1,7 @@
 // Shown without a session.
 
 import { logInWithToken } from "../api.js";
-import { collapsed, h } from "../dom.js";
+import { collapsed, h, manualLink } from "../dom.js";
 import { fieldset, form } from "../form.js";
 
 /**
@@ -21,5 +21,6 @@ export function loginPage(error, onLogin) {
     error,
     h("p", {}, "Run ", h("code", {}, "fed-node web"), " on the server, and open the link that it prints."),
     collapsed("Use a token instead", form([fields.element], "Sign in", submit)),
+    h("p", {}, manualLink("getting-started/console.md", "Help")),
   );
 }

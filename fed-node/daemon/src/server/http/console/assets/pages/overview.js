@@ -1,9 +1,9 @@
 // The live picture of the federation.
 
-import { getStatus, holds, listEvents, listKinds, listServers, runSql } from "../api.js";
-import { callCheckCard, findingNotices, warningsCard } from "../checks.js";
+import { getStatus, holds, listEvents, listServers, runSql } from "../api.js";
+import { callCheckCard, findingNotices, FINDINGS_INTERVAL_MS, listFindings, warningsCard } from "../checks.js";
 import { card, h, heading, notice, timeline, update } from "../dom.js";
-import { setUpCard } from "../first-steps.js";
+import { setUpGuide } from "../first-steps.js";
 import { liveCards } from "../live-cards.js";
 import { poll } from "../poll.js";
 import { serverMap, totalCalls } from "../server-map.js";
@@ -11,8 +11,6 @@ import { serverMap, totalCalls } from "../server-map.js";
 /** @import {Traffic} from "../server-map.js" */
 /** @import {Page, Server, Status} from "../types.js" */
 
-/** Each request makes every server inspect its Asterisk. */
-const FINDINGS_INTERVAL_MS = 10_000;
 const TRAFFIC = "SELECT caller_node, coalesce(callee_node, caller_node), count(*) FROM calls GROUP BY 1, 2";
 
 /** @type {(label: string, value: string | number | undefined, href: string) => HTMLElement} */
@@ -40,7 +38,7 @@ export async function overviewPage({ root, signal }) {
     const phones = servers?.reduce((sum, server) => sum + (server.state === "down" ? 0 : server.bindings), 0);
     update(
       figures,
-      figure("Servers up", `${healthy.length} of ${status.members.length}`, "#/events"),
+      figure("Servers up", `${healthy.length} of ${status.members.length}`, "#/servers"),
       figure("Users", status.counts.users, "#/users"),
       figure("Phones online", phones, "#/users"),
       figure("Calls now", traffic && totalCalls(traffic), "#/calls"),
@@ -49,7 +47,7 @@ export async function overviewPage({ root, signal }) {
       troubles,
       ...status.members.map(({ name, asterisk }) => asterisk?.trouble && notice(`${name}: ${asterisk.trouble}`)),
     );
-    update(map, serverMap(status, servers ?? [], traffic ?? []));
+    update(map, serverMap(status, servers ?? [], traffic ?? [], map.clientWidth));
   }
 
   async function loadTraffic() {
@@ -63,21 +61,23 @@ export async function overviewPage({ root, signal }) {
     );
   }
 
+  addEventListener("resize", () => draw({}), { signal });
+  const guide = holds("admin") && setUpGuide();
   // Separate loops, so that a query that waits for a dead server does not delay the news of its death.
   root.append(
-    heading("Overview", "All servers of your phone system, live"),
+    heading("Overview", "All servers of your phone system, live", guide && guide.reopen),
     poll(signal, async () => draw({ status: await getStatus() })),
     poll(signal, async () => draw({ servers: await listServers() })),
     poll(signal, loadTraffic),
     poll(signal, async () => update(events, timeline(await listEvents({ last: "6" }), "No events yet."))),
-    poll(signal, async () => update(findings, ...(await findingNotices())), FINDINGS_INTERVAL_MS),
+    poll(signal, async () => update(findings, ...findingNotices(await listFindings([]))), FINDINGS_INTERVAL_MS),
     troubles,
     findings,
     figures,
+    guide ? guide.element : "",
     h("div", { class: "split" }, card("Servers", map, missing), card("Recent events", events)),
     callCheckCard(),
     ...(holds("operator") ? [...liveCards(signal, "trunk"), warningsCard()] : []),
   );
-  const steps = holds("admin") && (await setUpCard(await listKinds()));
-  if (steps) figures.after(steps);
+  if (guide) await guide.load();
 }
