@@ -52,6 +52,11 @@ fn a_user_added_at_any_node_is_known_at_every_node() {
     let route = n1.asks(&["route", "1001", "--explain"]).ok().out;
     assert!(route.contains("offline (SIP 480)") && route.contains("why:"), "{route}");
     assert!(n1.asks(&["route", "9999"]).ok().out.contains("unknown user (SIP 404)"));
+    let emergency = n1.asks(&["route", "112", "--explain"]).ok().out;
+    assert!(
+        emergency.contains("emergency number, but no outbound route"),
+        "{emergency}"
+    );
 
     n1.asks(&["user", "set", "alice", "--name", "Alice", "--forward-offline", "1002"])
         .ok();

@@ -4,6 +4,7 @@ use super::Outbound;
 use crate::call::actor::authorize;
 use crate::call::service::Service;
 use crate::call::{Action, Decided, Follows, Origin, Planner};
+use crate::features::class::emergency_numbers;
 use crate::features::site::{Location, Sites};
 use crate::features::trunk::Servers;
 use crate::ids::Number;
@@ -24,10 +25,14 @@ fn route(planner: &Planner<'_>, number: &str) -> Result<Option<Outbound>, StoreE
 pub(crate) fn dial(planner: &mut Planner<'_>, dialled: &str, follows: Follows) -> Decided {
     let Some(outbound) = route(planner, dialled)? else {
         let shown: String = dialled.chars().take(60).collect();
-        planner.explain(format!(
-            "{} is not a number or name in the federation",
-            shown.escape_debug()
-        ));
+        let is_unrouted_emergency = planner.call.services && emergency_numbers(planner.view)?.find(dialled).is_some();
+        let reason = match is_unrouted_emergency {
+            true => {
+                "is an emergency number, but no outbound route matches it: add one with `fed-node outbound-route add`"
+            }
+            false => "is not a number or name in the federation",
+        };
+        planner.explain(format!("{} {reason}", shown.escape_debug()));
         return Ok(Err(Cause::UnknownUser));
     };
     let user = authorize(planner.view, planner.call)?;
