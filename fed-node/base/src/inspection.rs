@@ -23,6 +23,11 @@ const RENEWAL: Duration = Duration::from_secs(14 * 86_400);
 /// No call works while Asterisk rejects one of these.
 const ESSENTIAL: [&str; 4] = ["pjsip.conf", "extensions.conf", "sorcery.conf", "modules.conf"];
 
+/// Whether the output of `core show calls` counts no call. A leaked channel runs no dialplan, and so does not count.
+pub fn runs_no_dialplan(shown: &str) -> bool {
+    (shown.lines()).any(|line| line.starts_with("0 ") && line.contains(" active call"))
+}
+
 /// Adds the findings for Asterisk's configuration folder.
 pub fn inspect(folder: &Path, inspection: &mut Inspection) {
     let parsed = |name| install::parsed(folder, name).unwrap_or_default();

@@ -11,6 +11,7 @@ use fed_ari::ami::Action;
 use fed_ari::router::Router;
 use fed_ari::services::Services;
 use fed_core::ids::NodeId;
+use fed_node_base::inspection::runs_no_dialplan;
 use fed_proto::client as pb;
 use procfs::{Current, CurrentSI, KernelStats, Meminfo};
 use prost::Message;
@@ -84,9 +85,11 @@ async fn channels(services: &Services) -> Option<u64> {
             // Despite its name, this counts channels. ARI can only list them all.
             let status = ami.send(Action::new("CoreStatus")).await.ok()?;
             let count = status.get("CoreCurrentCalls").parse().ok()?;
-            // The count includes leaked surrogates, which would block a drain. `Status` omits them.
+            // The count includes leaked surrogates, which would block a drain. `Status` omits every surrogate, also
+            // one that still runs its `h` extension.
             let is_idle = (1..=MOST_LISTED).contains(&count)
-                && (ami.list(Action::new("Status")).await).is_ok_and(|listed| listed.is_empty());
+                && (ami.list(Action::new("Status")).await).is_ok_and(|listed| listed.is_empty())
+                && (ami.command("core show calls").await).is_ok_and(|shown| runs_no_dialplan(&shown));
             Some(if is_idle { 0 } else { count })
         }
         (None, Some(ari)) => Some(ari.channels().await.ok()?.len() as u64),

@@ -8,6 +8,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant, SystemTime};
 
 use fed_ari::client::AsteriskVersion;
+use fed_node_base::inspection::runs_no_dialplan;
 use fed_node_base::{Failure, Outcome, talk};
 use nix::unistd::User;
 use procfs::process::Process;
@@ -188,8 +189,7 @@ fn channels(listing: &str) -> impl Iterator<Item = &str> {
 
 /// The channels, if all are surrogates and no dialplan runs according to `counts`, the output of `core show calls`.
 fn stranded_surrogates(listing: &str, counts: &str) -> Vec<String> {
-    let has_ended = |line: &str| line.starts_with("0 ") && line.contains(" active call");
-    let is_stranded = counts.lines().any(has_ended) && channels(listing).all(|name| name.starts_with("Surrogate/"));
+    let is_stranded = runs_no_dialplan(counts) && channels(listing).all(|name| name.starts_with("Surrogate/"));
     channels(listing).filter(|_| is_stranded).map(str::to_owned).collect()
 }
 
