@@ -30,6 +30,7 @@ mod recent;
 pub(crate) mod reload;
 mod restart;
 pub(crate) mod retry;
+mod simulated;
 mod spool;
 mod turns;
 
@@ -62,7 +63,9 @@ use self::{
     restart::Restart,
     turns::Turns,
 };
-pub(crate) use self::{follower::Follower, poll::Calls, publisher::udp_transports, recent::Recent};
+pub(crate) use self::{
+    follower::Follower, poll::Calls, publisher::udp_transports, recent::Recent, simulated::SIMULATED,
+};
 use crate::{ami::Ami, client::AriClient, port::MapPort};
 
 /// Why a handler or a background task failed. It is only logged.

@@ -21,6 +21,9 @@ impl Services {
     /// If it cannot be listed.
     pub async fn spooled(&self, is_used: bool) -> Result<Vec<String>, Fault> {
         let ari = self.ari.as_ref().ok_or("this node has no Asterisk")?;
+        if self.is_simulated() {
+            return Ok(Vec::new());
+        }
         if let Some(names) = ari.list_recordings().await? {
             return Ok(names);
         }

@@ -43,6 +43,44 @@ fn a_whole_federation_is_played_from_a_script() {
 }
 
 #[test]
+fn the_office_says_simulated_and_has_no_false_warning() {
+    let mut child = fed_node()
+        .arg("dev")
+        .stdin(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut lines = BufReader::new(child.stderr.take().unwrap()).lines().map(Result::unwrap);
+    let server = lines.find_map(|line| Some(line.split_once("FED_SERVER=")?.1.to_owned()));
+    let server = server.unwrap();
+    let run = |line: &str| {
+        let output = fed_node()
+            .args(["--server", &server])
+            .args(line.split(' '))
+            .output()
+            .unwrap();
+        let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        (output.status.success(), said)
+    };
+    let said = ["where dave", "doctor --all", "status", "trunk list", "check calls"].map(run);
+    child.stdin.take().unwrap().write_all(b"quit\n").unwrap();
+    assert!(child.wait().unwrap().success());
+
+    let [located, doctor, status, trunks, check] = said;
+    assert!(located.0 && located.1.contains("n1"), "{}", located.1);
+    for (is_ok, said) in [doctor, status, trunks] {
+        assert!(is_ok && said.contains("simulated"), "{said}");
+        assert!(
+            ["WARN", "FAIL", "failed", "cannot"]
+                .iter()
+                .all(|word| !said.contains(word)),
+            "{said}"
+        );
+    }
+    assert!(!check.0 && check.1.contains("simulated"), "{}", check.1);
+}
+
+#[test]
 fn a_line_that_fails_and_the_end_of_stdin_do_not_end_it_but_a_signal_does() {
     let mut child = fed_node()
         .args(["dev", "--nodes", "1"])

@@ -168,6 +168,7 @@ impl Services {
     /// If a name is unknown, or the map cannot be read.
     #[doc(hidden)]
     pub async fn check_calls(&self, names: &[String]) -> std::result::Result<CallCheck, String> {
+        self.require_real_asterisk()?;
         let checks = self.state::<Checks>();
         let _running = checks
             .running

@@ -92,6 +92,7 @@ impl Services {
     /// If there is no such phone, or the map cannot be read.
     #[doc(hidden)]
     pub async fn check_phone(&self, who: &str) -> std::result::Result<CallCheck, String> {
+        self.require_real_asterisk()?;
         let (binding, server) = self.registered_phone(who).map_err(|why| why.to_string())?;
         let placed = self.peers.ask(binding.node, RING, &binding.device, TIMEOUT).await;
         let mut check = CallCheck::default();

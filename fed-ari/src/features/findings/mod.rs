@@ -47,7 +47,7 @@ use crate::{
     call::Feature,
     metrics::Metric,
     runtime::{
-        Services,
+        SIMULATED, Services,
         disk::DiskUse,
         link,
         peers::{PeerError, PeerRequest, Senders},
@@ -226,6 +226,7 @@ fn current(services: &Services, look_back_ms: u64) -> Vec<Finding> {
     let (knows_calls, account) = (services.knows_calls(), state.account.lock());
     match knows_calls {
         true => observed.extend(experience::findings(&account, &around)),
+        false if services.is_simulated() => observed.push(Check::CALLS.skipped(SIMULATED).about("simulated")),
         false if services.has_asterisk() => observed.push(Check::CALLS.skipped("there is no AMI connection")),
         false => {}
     }

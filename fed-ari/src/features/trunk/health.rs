@@ -27,7 +27,8 @@ const INTERVAL_PER_TRUNK: Duration = Duration::from_millis(100);
 pub struct TrunkHealth {
     /// The trunk's id.
     pub trunk: String,
-    /// `registered`, `up`, `unmonitored`, `pending`, `rejected`, `unreachable`, `failed` or `disabled`.
+    /// `registered`, `up`, `unmonitored`, `pending`, `rejected`, `unreachable`, `failed`, `disabled` or
+    /// `simulated`.
     pub state: &'static str,
     /// Whether this node owns the registration.
     pub owner: bool,
@@ -131,6 +132,7 @@ pub(super) async fn poll(services: &Services) {
             let was = before.iter().find(|old| old.trunk == line.id).map(|old| old.state);
             let (state, problem) = match &observed {
                 _ if line.trunk.disabled => ("disabled", None),
+                _ if services.is_simulated() => ("simulated", None),
                 Ok(observed) => judge(&line, observed, was),
                 Err(fault) => ("failed", Some(fault.to_string())),
             };

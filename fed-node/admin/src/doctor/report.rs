@@ -1,5 +1,6 @@
 //! Formats the findings as text and JSON.
 
+use fed_node_base::config::is_simulated;
 use fed_node_base::{Exit, Failure, Outcome};
 use serde::Serialize;
 
@@ -36,6 +37,7 @@ impl Report {
     pub fn of(facts: &Facts) -> Self {
         let judged = |check: &Check| {
             let found = match &facts.elsewhere {
+                Some(_) if check.on == Subject::Host && is_simulated() => skipped("this server is simulated"),
                 Some(node) if check.on == Subject::Host => {
                     skipped(format!("{node} does not run on this host: run fed-node doctor there"))
                 }

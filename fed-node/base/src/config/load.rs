@@ -20,9 +20,19 @@ pub const GENERATED_PASSWORD: &str = "ari-password";
 /// input is an upload, which may name no file or variable of the server.
 pub const CONSOLE_SESSION: &str = "FED_CONSOLE_SESSION";
 
+/// Set by `fed-node dev` for its nodes. What needs a real Asterisk is then reported as simulated, not as broken.
+pub const SIMULATED: &str = "FED_SIMULATED";
+
+/// Whether this process is a node of `fed-node dev`, or was started by one.
+#[must_use]
+pub fn is_simulated() -> bool {
+    std::env::var_os(SIMULATED).is_some()
+}
+
 /// Variables of the command line that are no keys.
-const OTHER_VARIABLES: [&str; 6] = [
+const OTHER_VARIABLES: [&str; 7] = [
     CONSOLE_SESSION,
+    SIMULATED,
     "FED_CA",
     "FED_CONFIG",
     "FED_SERVER",

@@ -22,7 +22,7 @@ pub use error::{ConfigError, ConfigErrors, Origin};
 pub use example::example;
 pub use flags::{ConfigFlags, FLAGS_HEADING};
 pub use keys::{KEYS, Key};
-pub use load::CONSOLE_SESSION;
+pub use load::{CONSOLE_SESSION, SIMULATED, is_simulated};
 pub use load::{DEFAULT_FILE, GENERATED_PASSWORD, load, load_with};
 pub use secret::refuse_open_file;
 pub use secret::{Secret, read_secret_file};

@@ -7,7 +7,7 @@ use fed_ari::client::AriClient;
 use fed_ari::port::MapPort;
 use fed_ari::services::Services;
 use fed_core::map::FederationMap;
-use fed_node_base::config::Config;
+use fed_node_base::config::{Config, is_simulated};
 use fed_raft::Cluster;
 use tokio::task::JoinSet;
 
@@ -22,7 +22,10 @@ pub(super) fn new(
     let transport = Box::new(ClusterTransport(Arc::new(cluster.clone())));
     let services = Services::new(port.clone(), ari, transport, config.data_dir.clone());
     services.disk.set_reserve(config.disk.min_free_mb << 20);
-    inspect_files(config, &services);
+    match is_simulated() {
+        true => services.set_simulated(),
+        false => inspect_files(config, &services),
+    }
     services
 }
 

@@ -7,19 +7,14 @@ use std::time::Duration;
 use fed_ari::sim::{CallOutcome, RegisterOutcome, SimVersion};
 use fed_node_admin::client::Client;
 use fed_node_admin::client::bearer::Bearer;
-use fed_node_admin::client::reads::realm;
-use fed_node_base::config::Secret;
 use fed_node_base::{Failure, Outcome};
 use fed_proto::client as pb;
 use fed_raft::security::Connector;
 
 use super::console::{HELP, Line};
 use super::node::DevNode;
+use super::office;
 use crate::cli::commands::web::{WebArgs, create_link};
-use crate::cli::ha1;
-
-/// Users of a fresh `dev` federation, each with a device of the same name.
-const USERS: [(&str, &str); 3] = [("alice", "1001"), ("bob", "1002"), ("carol", "1003")];
 
 /// Longest wait for a simulated call, or for users to be pushed.
 const CALL_WITHIN: Duration = Duration::from_secs(30);
@@ -76,59 +71,21 @@ impl DevFederation {
         Err(failed)
     }
 
-    pub(super) async fn add_users(&self) -> Outcome {
-        let client = self.client().await?;
-        let realm = realm(&client).await?;
-        let mut changes = Vec::new();
-        for (id, number) in USERS {
-            let user = pb::User {
-                id: id.to_owned(),
-                numbers: vec![number.to_owned()],
-                ring: "all".to_owned(),
-                ring_timeout_s: 30,
-                ..pb::User::default()
-            };
-            let device = pb::Device {
-                id: id.to_owned(),
-                user: id.to_owned(),
-                realm: realm.clone(),
-                md5_ha1: ha1(id, &realm, &Secret::new(id)),
-                max_contacts: 1,
-                ..pb::Device::default()
-            };
-            use pb::change::What;
-            changes.push(What::PutUser(pb::PutUserRequest {
-                user: Some(user),
-                expect: None,
-            }));
-            changes.push(What::PutDevice(pb::PutDeviceRequest {
-                device: Some(device),
-                expect: None,
-            }));
+    pub(super) async fn open_office(&mut self) -> Outcome {
+        self.nodes[0].apply(&office::write(&self.root.0)?).await?;
+        self.ready_to_register().await?;
+        for (index, device) in office::ONLINE.map(str::to_owned).into_iter().enumerate() {
+            let node = self.nodes[index % self.nodes.len()].name.clone();
+            self.obey(Line::Register { device, node }).await?;
         }
-        let changes = changes
-            .into_iter()
-            .map(|what| pb::Change { what: Some(what) })
-            .collect();
-        client
-            .api
-            .clone()
-            .write(pb::WriteManyRequest {
-                changes,
-                all_or_nothing: true,
-                dry_run: false,
-            })
-            .await?;
-        self.ready_to_register().await
+        Ok(())
     }
 
     /// Waits until every user can register at every node.
     async fn ready_to_register(&self) -> Outcome {
         let deadline = tokio::time::Instant::now() + CALL_WITHIN;
         let there = |node: &DevNode| {
-            USERS
-                .iter()
-                .all(|(id, _)| node.asterisk.object("endpoint", id).is_some())
+            (office::OFFLINE.iter().chain(&office::ONLINE)).all(|id| node.asterisk.object("endpoint", id).is_some())
         };
         while let Some(node) = self.nodes.iter().find(|node| !there(node)) {
             if tokio::time::Instant::now() > deadline {
@@ -160,8 +117,7 @@ impl DevFederation {
                 node.client_address()
             );
         }
-        let users: Vec<String> = USERS.iter().map(|(id, number)| format!("{id} ({number})")).collect();
-        let _ = writeln!(text, "users: {}; logs in {}", users.join(", "), self.root.0.display());
+        let _ = writeln!(text, "{}\nlogs in {}", office::SUMMARY, self.root.0.display());
         let _ = writeln!(text, "web console (one-time link): {login_link}");
         let server = self
             .nodes
@@ -174,8 +130,8 @@ impl DevFederation {
              \x20 export FED_SERVER=http://{server}\n\
              \x20 fed-node status\n\
              \x20 fed-node watch\n\
-             \x20 fed-node where alice\n\
-             \x20 fed-node route 1001 --explain\n\
+             \x20 fed-node where dave\n\
+             \x20 fed-node route 1004 --explain\n\
              \x20 fed-node drift\n\
              and here:\n{HELP}"
         );

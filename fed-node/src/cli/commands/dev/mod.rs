@@ -7,6 +7,7 @@
 mod console;
 mod federation;
 mod node;
+mod office;
 
 use std::io::IsTerminal;
 
@@ -24,7 +25,7 @@ use federation::DevFederation;
 pub async fn dev(args: &DevArgs) -> Outcome {
     talk!("starting {} nodes, each with a simulated Asterisk ...", args.nodes);
     let mut federation = DevFederation::start(args.nodes).await?;
-    federation.add_users().await?;
+    federation.open_office().await?;
     let link = federation.login_link().await?;
     talk!("{}", federation.welcome(&link));
     let failed = if args.no_wait {

@@ -10,6 +10,7 @@ use fed_ari::stanzas::{Asking, ConfigFile, StanzaOptions, stanzas};
 use fed_node_admin::client::Client;
 use fed_node_admin::client::bearer::Bearer;
 use fed_node_base::address::Address;
+use fed_node_base::config::SIMULATED;
 use fed_node_base::{Failure, Outcome};
 use fed_proto::client as pb;
 use fed_raft::security::Connector;
@@ -87,6 +88,7 @@ impl DevNode {
             .arg(format!("--asterisk-url={}", self.asterisk.url()))
             .arg("--security-plaintext=true")
             .env("FED_ASTERISK_PASSWORD", PASSWORD)
+            .env(SIMULATED, "1")
             .env("FED_CONFIG", "/dev/null")
             .stdin(Stdio::null())
             .stdout(Stdio::null())
@@ -96,7 +98,20 @@ impl DevNode {
 
     /// `init` or `join`.
     pub(super) async fn setup(&self, words: &[&str]) -> Outcome {
-        let said = self.command(words)?.stderr(Stdio::piped()).output().await?;
+        self.finish(self.command(words)?).await
+    }
+
+    /// `config apply`
+    pub(super) async fn apply(&self, file: &Path) -> Outcome {
+        let mut command = Command::new(std::env::current_exe()?);
+        let server = format!("--server=http://{}", self.client_address());
+        command.args(["config", "apply", &server]).arg(file);
+        command.env_clear().env("FED_CONFIG", "/dev/null").kill_on_drop(true);
+        self.finish(command).await
+    }
+
+    async fn finish(&self, mut command: Command) -> Outcome {
+        let said = command.stderr(Stdio::piped()).output().await?;
         if said.status.success() {
             return Ok(());
         }

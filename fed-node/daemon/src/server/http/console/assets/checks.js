@@ -35,22 +35,36 @@ function results({ unix_ms, calls, servers, problems }) {
 /** @type {(nodes: string[]) => Promise<Findings>} Those of the named servers, or of all. */
 export const listFindings = (nodes) => call("rpc/ListFindings", { nodes });
 
+/** @param {Findings["findings"]} findings */
+const simulation = (findings) => findings.find(({ check, subject }) => check === "calls" && subject === "simulated");
+
 /**
  * The problems among the findings.
  * @param {Findings} reply
  */
 export function findingNotices({ findings }) {
-  return findings
+  const problems = findings
     .filter(({ grade }) => ["warn", "fail"].includes(grade))
     .map(({ node, seen, remedy, grade }) => problem(node ? `at ${node}, ${seen}` : seen, remedy, grade === "fail"));
+  const simulated = simulation(findings);
+  return simulated ? [notice(`${simulated.seen}.`, "info"), ...problems] : problems;
 }
 
 export function callCheckCard() {
   const content = h("div");
   /** @param {Promise<CallCheck>} check */
   const show = async (check) => update(content, ...(await check.then(results, (error) => [failure(error)])));
-  show(call("checks/calls"));
-  return card("Test calls", content, holds("operator") && button("Test now", () => show(call("checks/calls", {}))));
+  const start = button("Test now", () => show(call("checks/calls", {})));
+  async function load() {
+    await show(call("checks/calls"));
+    /** @type {Findings} */
+    const { findings } = await listFindings([]).catch(() => ({ findings: [] }));
+    if (!simulation(findings)) return;
+    start.remove();
+    update(content, empty("Simulated: test calls need real Asterisks."));
+  }
+  load();
+  return card("Test calls", content, holds("operator") && start);
 }
 
 /** It is not polled, because `doctor` measures the disk and compares the replicas. */

@@ -127,7 +127,7 @@
  * @property {{is_failure: boolean, cause: string, remedy: string}[]} problems
  */
 
-/** @typedef {{findings: {node: string, check: string, grade: string, seen: string, remedy: string}[]}} Findings */
+/** @typedef {{findings: Record<"node" | "check" | "subject" | "grade" | "seen" | "remedy", string>[]}} Findings */
 
 /** @typedef {"signalling" | "audio_out" | "audio_back" | "keys"} CallPart */
 
