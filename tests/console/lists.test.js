@@ -174,6 +174,38 @@ suite("lists and files", {
     fed("site", "remove", "annex", "--yes");
   },
 
+  async "keeps the other feature codes when one is changed in a new set"(user) {
+    const codes = () => JSON.parse(fed("feature-codes", "show", "default", "-o", "json")).codes;
+    fed("feature-codes", "add", "default");
+    const standard = codes();
+    fed("feature-codes", "remove", "default", "--yes");
+    await user.visit("records/feature-codes");
+    await user.button("Add").first().click();
+    const field = user.page.locator("dialog textarea");
+    await field.fill((await field.inputValue()).replace("*11", "*12"));
+    await user.submit();
+    assert.deepEqual(codes(), { ...standard, pull: "*12" });
+  },
+
+  async "lists a mailbox without options, and names one of Asterisk's"(user) {
+    const add = (id, mailbox) => fed("user", "add", id, "--no-device", "--mailbox", mailbox);
+    add("plain", "1001");
+    add("native", "1002@default");
+    await user.visit("records/voicemail");
+    await user.click("Edit", user.row("plain"));
+    assert.equal(await user.row("native").count(), 0);
+    await user.fill({ "Max messages": "7" });
+    await user.submit();
+    await user.sees("7", user.row("plain"));
+    add("later", "1003");
+    await user.page.reload();
+    await user.row("later").waitFor();
+    await user.visit("users/later");
+    await user.sees("On, with the default options", user.page.getByLabel("Voicemail"));
+    await user.visit("users/native");
+    await user.sees("Asterisk's own", user.page.getByLabel("Voicemail"));
+  },
+
   async "reads every form of opening hours into the week editor"() {
     const week = parseWeek(["Fri-Mon/9:00-12:00", "sat/22:00-02:00", "tue/09:00-12:00", "sun/09:00-12:00"]);
     assert.deepEqual(formatWeek(week), ["mon-tue/09:00-12:00", "fri-sun/09:00-12:00", "sat/22:00-02:00"]);

@@ -76,6 +76,21 @@ fn choosing_a_feature_code_loses_no_other_without_a_word() {
     );
     fails(node, "feature-codes add default --set pul=*12", 2, "did you mean pull?");
 
+    // A script that adds its set after `setup` has added the standard one.
+    for (id, flags) in [("default", ""), ("default", " --set pull=*12"), ("own", "")] {
+        run(node, "feature-codes add default").ok();
+        run(node, &format!("feature-codes add {id}{flags}")).ok();
+        let sets = node.json(&["feature-codes", "list"]);
+        assert_eq!(sets.as_array().unwrap().len(), 1, "{sets}");
+        assert_eq!(sets[0]["id"], id);
+        assert_eq!(sets[0]["codes"].as_object().unwrap().len(), all);
+        if !flags.is_empty() {
+            assert_eq!(sets[0]["codes"]["pull"], "*12");
+            fails(node, "feature-codes add default", 3, "exists");
+        }
+        run(node, &format!("feature-codes remove {id} --yes")).ok();
+    }
+
     let small = "feature-codes: {default: {codes: {pull: '*12'}}}";
     assert!(apply(node, small).err.contains("night-switch"));
     assert_eq!(count(), 1);

@@ -37,6 +37,7 @@ mod leave;
 mod library;
 mod lists;
 mod logging;
+mod mailboxes;
 mod manual;
 mod metrics;
 mod migrate;

@@ -2,41 +2,55 @@
 
 use std::collections::BTreeMap;
 
-use fed_core::command::Expect;
-use fed_core::kinds::{Body, FeatureCodes, Kind, RecordCommand, Schema};
+use fed_core::kinds::{Body, FeatureCodes, Kind, Schema};
+use fed_node_base::records::shape::Shape;
 use fed_node_base::{Failure, Outcome};
 use fed_proto::client as pb;
 
-use crate::client::{Client, records};
+use crate::client::Client;
+use crate::client::records::{self, Fetched};
 use crate::engine::Change;
 
 const CODES: &str = "codes";
 
 /// The codes of a new set at a feature level, by action.
-fn standard(level: u32) -> BTreeMap<String, String> {
-    let put = RecordCommand::put("default", &FeatureCodes::default(), Expect::Any).ok();
-    let set = put.and_then(|mut put| {
-        put.complete_new(level);
-        put.value::<FeatureCodes>()
-    });
-    set.unwrap_or_default().codes
+pub fn standard(level: u32) -> BTreeMap<String, String> {
+    let codes = Shape::of(FeatureCodes::NAME).defaults_at(level).remove(CODES);
+    serde_json::from_value(codes.unwrap_or_default()).unwrap_or_default()
 }
 
-/// Adds the standard codes to a set for which `add` has chosen some. A node completes only a set without choices.
-/// Returns a note for each code that cannot be added.
+async fn level(client: &Client) -> Outcome<u32> {
+    let reply = client.operations.clone().nodes(pb::NodesRequest {}).await;
+    let nodes = reply.map_err(Failure::of_read)?.into_inner().nodes;
+    let levels = nodes.into_iter().filter_map(|node| Some(node.about?.feature_level));
+    Ok(levels.max().unwrap_or_default())
+}
+
+/// The set that `setup` has created, if it is unchanged and the only one. `add` replaces it, because scripts for
+/// releases whose `setup` created none go on to add their own.
+pub async fn replaceable(client: &Client, schema: &Schema) -> Outcome<Option<Fetched>> {
+    if schema.name != FeatureCodes::NAME {
+        return Ok(None);
+    }
+    Ok(
+        match <[Fetched; 1]>::try_from(records::list(client, schema, false).await?) {
+            Ok([set]) if set.id == "default" => {
+                let standard = Shape::of(FeatureCodes::NAME).defaults_at(level(client).await?);
+                Some(set).filter(|set| set.body == standard)
+            }
+            _ => None,
+        },
+    )
+}
+
+/// Adds the standard codes to the set of an `add`. Returns a note for each that conflicts with a chosen one.
 pub async fn complete(client: &Client, schema: &'static Schema, body: &mut Body) -> Outcome<Vec<String>> {
     let mut notes = Vec::new();
     let is_valid = |body: &Body| records::put(schema, "default", body, None).is_ok();
-    if schema.name != FeatureCodes::NAME || *body == schema.defaults || !is_valid(body) {
+    if schema.name != FeatureCodes::NAME || !is_valid(body) {
         return Ok(notes);
     }
-    let reply = client.operations.clone().nodes(pb::NodesRequest {}).await;
-    let nodes = reply.map_err(Failure::of_read)?.into_inner().nodes;
-    let level = nodes
-        .into_iter()
-        .filter_map(|node| Some(node.about?.feature_level))
-        .max();
-    for (action, keys) in standard(level.unwrap_or_default()) {
+    for (action, keys) in standard(level(client).await?) {
         let mut larger = body.clone();
         if let Some(codes) = larger.get_mut(CODES).and_then(|codes| codes.as_object_mut()) {
             codes.entry(&action).or_insert(keys.as_str().into());

@@ -7,7 +7,9 @@ use super::settings_write;
 use fed_core::command::{Expect, Refusal};
 use fed_core::features::blocklist::{Blocklist, BlocklistPart};
 use fed_core::kinds::FieldType::{Boolean, Integer, List, Map, Text};
-use fed_core::kinds::{self, Body, Field, Input, Kind, Need, Owner, REDACTED, RecordRef, Schema, SetBy};
+use fed_core::kinds::{
+    self, Body, FeatureCodes, Field, Input, Kind, Need, Owner, REDACTED, RecordCommand, RecordRef, Schema, SetBy,
+};
 use fed_core::records::{CODECS, Role, setting};
 use fed_proto::client as pb;
 use serde::Serialize;
@@ -42,8 +44,8 @@ const USER_FIELDS: &[Field] = &[
     Field::new("ring", Text, 0, "Whether the devices ring all at once, or one after another")
         .input(Input::Choice(&["all", "sequential"])).advanced(),
     Field::new("ring_timeout", Integer, 0, "Seconds until a call counts as unanswered").advanced(),
-    Field::new("mailbox", Text, 0, "Only for app_voicemail, such as 1001@default")
-        .labelled("Asterisk mailbox").advanced(),
+    Field::new("mailbox", Text, 0, "Any name turns on voicemail; one like 1001@default is in Asterisk's app_voicemail")
+        .labelled("Mailbox name").advanced(),
     Field::new("preferred_nodes", List, 0, "Server whose phones ring first, if they ring one after another")
         .labelled("Preferred servers").input(Input::Reference(&["node"])).advanced(),
 ];
@@ -155,6 +157,16 @@ impl Shape {
     /// The shape of a name that the program itself supplies.
     pub fn of(name: &'static str) -> &'static Self {
         Self::named(name).expect("every kind has a shape")
+    }
+
+    /// What a node stores for a new object without choices. It includes the defaults that are younger than the kind.
+    pub fn defaults_at(&self, level: u32) -> Body {
+        let put = RecordCommand::put("default", &FeatureCodes::default(), Expect::Any).ok();
+        let completed = put.filter(|_| self.name == FeatureCodes::NAME).and_then(|mut put| {
+            put.complete_new(level);
+            put.value::<FeatureCodes>()
+        });
+        completed.map_or_else(|| self.defaults.clone(), |set| body(json!(set)))
     }
 
     pub fn field(&self, name: &str) -> Option<&'static Field> {

@@ -13,7 +13,7 @@ use fed_proto::client as pb;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::search::object;
+use super::search::{Object, object};
 use crate::service::records::lookup::found;
 use crate::service::{ApiService, Caller, ServiceError, ServiceResult};
 
@@ -50,8 +50,9 @@ impl ApiService {
     /// Users, devices and the record kinds that the caller may read.
     pub(crate) async fn describe_kinds(&self, caller: &Caller, subject: Subject) -> ServiceResult<Value> {
         let shapes = Shape::all().iter().filter(|shape| readable(caller, shape.name).is_ok());
+        let level = self.0.cluster.feature_level();
         let kinds = self.read(consistency(subject.local), false, |reader| {
-            shapes.map(|shape| describe(shape, &reader.view)).collect()
+            shapes.map(|shape| describe(shape, &reader.view, level)).collect()
         });
         kinds.await
     }
@@ -109,19 +110,20 @@ impl ApiService {
     }
 }
 
-fn describe(shape: &Shape, view: &MapView<'_>) -> Read<Value> {
+fn describe(shape: &Shape, view: &MapView<'_>, level: u32) -> Read<Value> {
     let count = match (shape.schema, shape.name) {
         (Some(schema), _) => view.record_count(schema)?,
         (None, USER) => view.counts()?.users,
         (None, _) => view.counts()?.devices,
     };
+    let defaults = shape.defaults_at(level);
     let fields = shape.fields.iter().map(|field| {
         json!({
             "name": field.name,
             "label": field.label(),
             "type": if field.is_secret() { "secret" } else { field.ty.name() },
             "help": field.help,
-            "default": shape.defaults[field.name],
+            "default": defaults[field.name],
             "input": field.input,
             "need": field.need,
         })
@@ -152,7 +154,8 @@ fn conflicts(view: &MapView<'_>, shape: &Shape, subject: &Subject) -> Read<Vec<P
             .iter()
             .find(|field| field.texts(body).any(|text| has(field, text)))
     };
-    let stored = object(view, shape, &shape.canonical_id(&subject.id))?.map(|stored| stored.body);
+    let stored = object(view, shape, &shape.canonical_id(&subject.id))?;
+    let stored = stored.filter(Object::is_stored).map(|stored| stored.body);
     if subject.is_new && stored.is_some() {
         report(None, "it already exists".to_owned());
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use fed_core::event::Change;
 use fed_core::ids::{DeviceId, Revision, UserId};
-use fed_core::kinds::{Body, RecordChange};
+use fed_core::kinds::{Body, Kind, Mailbox, RecordChange};
 use fed_core::kv::StoreError;
 use fed_core::map::{FederationMap, MapView};
 use fed_core::records::{Device, Record, User};
@@ -152,6 +152,19 @@ pub(super) struct Object {
 }
 
 impl Object {
+    /// The mailbox that a user has without a record of its options. Its revision is zero.
+    fn default_mailbox(view: &MapView<'_>, user: &User) -> Read<Option<Self>> {
+        Ok(has_mailbox(view, user)?.then(|| Self {
+            id: user.id.to_string(),
+            body: Shape::of(Mailbox::NAME).defaults.clone(),
+            revision: Revision(0),
+        }))
+    }
+
+    pub(super) fn is_stored(&self) -> bool {
+        self.revision != Revision(0)
+    }
+
     fn user(record: Record<User>) -> Self {
         let user = user_out(record.value);
         Self {
@@ -184,6 +197,10 @@ impl Object {
 
 pub(super) fn object(view: &MapView<'_>, shape: &Shape, id: &str) -> Read<Option<Object>> {
     Ok(match (shape.schema, shape.name, id.parse(), id.parse()) {
+        (Some(schema), Mailbox::NAME, Ok(user), _) if view.record_body(schema, id)?.is_none() => {
+            let user = view.user(&user)?;
+            user.map_or(Ok(None), |user| Object::default_mailbox(view, &user.value))?
+        }
         (Some(schema), ..) => view
             .record_body(schema, id)?
             .map(|record| Object::record(view, shape, id.to_owned(), record))
@@ -196,6 +213,7 @@ pub(super) fn object(view: &MapView<'_>, shape: &Shape, id: &str) -> Read<Option
 
 fn objects(view: &MapView<'_>, shape: &Shape, after: &str) -> Read<Vec<Object>> {
     Ok(match (shape.schema, shape.name) {
+        (_, Mailbox::NAME) => mailboxes(view, shape, after.parse().ok())?,
         (Some(schema), _) => {
             let records = view.record_bodies(schema, after, PAGE)?.into_iter();
             records
@@ -213,6 +231,19 @@ fn objects(view: &MapView<'_>, shape: &Shape, after: &str) -> Read<Vec<Object>> 
             .map(Object::device)
             .collect(),
     })
+}
+
+/// Those of the next page of users that has any.
+fn mailboxes(view: &MapView<'_>, shape: &Shape, mut after: Option<UserId>) -> Read<Vec<Object>> {
+    loop {
+        let mut users = view.users(after.as_ref(), PAGE)?;
+        let found = (users.iter()).filter_map(|user| object(view, shape, user.value.id.as_str()).transpose());
+        let found = found.collect::<Read<Vec<_>>>()?;
+        after = users.pop().map(|last| last.value.id);
+        if after.is_none() || !found.is_empty() {
+            return Ok(found);
+        }
+    }
 }
 
 fn refresh(
@@ -257,7 +288,9 @@ fn changed(
             Some(WatchItem::Events { revision, events }) if revision <= until => {
                 reached = revision;
                 changed.extend(events.into_iter().filter_map(|change| match change {
-                    Change::UserPut { id } | Change::UserDeleted { id } if kind == USER => Some(id.into()),
+                    Change::UserPut { id } | Change::UserDeleted { id } if [USER, Mailbox::NAME].contains(&kind) => {
+                        Some(id.into())
+                    }
                     Change::DevicePut { id } | Change::DeviceDeleted { id } if kind == DEVICE => Some(id.into()),
                     _ => RecordChange::of(&change).and_then(|change| blocklists::shown_as(kind, change.record)),
                 }));

@@ -1,9 +1,11 @@
-//! What the commands of a record kind report besides the record: its warnings, and who is in a queue.
+//! What the commands of a record kind report besides the record: its warnings, who is in a queue, and the states
+//! of trunks.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use fed_core::kinds::{Kind, Provider, Queue, Schema};
+use fed_core::kinds::{Kind, Provider, Queue, Schema, Trunk};
 use fed_core::records::setting;
 use fed_node_admin::client::reads::{all_nodes, value_of};
 use fed_node_admin::client::{Client, records};
@@ -14,6 +16,7 @@ use fed_proto::client::warnings_client::WarningsClient;
 use ipnet::IpNet;
 use serde_json::Value;
 
+use crate::cli::Output;
 use crate::cli::commands::sql::Rows;
 use crate::cli::output::Rendered;
 
@@ -117,6 +120,22 @@ pub(super) async fn add_to(shown: &mut Rendered<Value>, client: &Client, schema:
             Err(error) => talk!("the {key} are unknown: {}", error.message),
         }
     }
+}
+
+/// The states of each trunk at the servers that run it, for the table of `trunk list`. That is shown even if this fails.
+pub(super) async fn states(client: &Client, schema: &Schema, output: Output) -> Option<BTreeMap<String, String>> {
+    if schema.name != Trunk::NAME || output != Output::Table {
+        return None;
+    }
+    let sql = "SELECT t.id AS trunk, group_concat(DISTINCT coalesce(h.state, 'failed')) AS state \
+               FROM trunks t LEFT JOIN trunk_health h ON h.trunk = t.id GROUP BY t.id";
+    let rows = Rows::query(client, sql, &[]).await;
+    let rows = (rows.inspect_err(|error| talk!("the states are unknown: {}", error.message))).ok()?;
+    if let Err(gap) = rows.completeness() {
+        talk!("states: {}", gap.message);
+    }
+    let state = |row: &Value| Some((row["trunk"].as_str()?.to_owned(), row["state"].as_str()?.to_owned()));
+    Some(rows.objects().iter().filter_map(state).collect())
 }
 
 #[cfg(test)]

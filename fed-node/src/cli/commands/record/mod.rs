@@ -2,12 +2,14 @@
 
 mod args;
 mod import;
+mod listing;
 mod live;
+mod mailboxes;
 
 use args::{Edits, RecordArgs, Verb};
 pub(in crate::cli) use args::{command, select};
 use fed_core::features::phone::Phone;
-use fed_core::kinds::{Body, Field, FieldType, Kind, Schema};
+use fed_core::kinds::{Body, Kind, Schema};
 use fed_node_admin::client::Client;
 use fed_node_admin::client::records::{self, Fetched};
 use fed_node_admin::engine::{self, Change};
@@ -22,7 +24,7 @@ pub(super) use live::warn;
 
 use super::sound;
 use crate::cli::change::{Intent, change_with_records, say};
-use crate::cli::output::{Rendered, dynamic_table, fields, print};
+use crate::cli::output::{Rendered, fields, print};
 
 pub(in crate::cli) async fn run(client: &Client, args: RecordArgs, intent: Intent) -> Outcome {
     let RecordArgs { schema, verb } = args;
@@ -33,29 +35,27 @@ pub(in crate::cli) async fn run(client: &Client, args: RecordArgs, intent: Inten
     };
     let (writes, done) = match verb {
         Verb::Add(id, edits) => (
-            edited(client, schema, &id, None, &edits, intent).await?,
+            added(client, schema, &id, &edits, intent).await?,
             format!("{kind} {id} added"),
         ),
         Verb::Set(id, edits) => {
-            let stored = records::get(client, schema, &id).await?;
+            let stored = mailboxes::stored(client, schema, &id).await?;
+            let body = stored.as_ref().map_or(&schema.defaults, |stored| &stored.body);
+            let body = edited(client, schema, body.clone(), &edits).await?;
             (
-                edited(client, schema, &id, Some(stored), &edits, intent).await?,
+                writes(client, schema, &id, stored, body, &edits, intent).await?,
                 format!("{kind} {id} changed"),
             )
         }
         Verb::Remove(id) => {
+            mailboxes::before_removal(client, schema, &id).await?;
             intent.confirm(&format!("Remove {kind} {id}?"))?;
-            let done = format!("{kind} {id} removed");
-            let delete = pb::DeleteRecordRequest {
-                kind: kind.to_owned(),
-                id,
-                expect: None,
-            };
-            (vec![pb::record_write::What::Delete(delete)], done)
+            (vec![deletion(schema, &id)], format!("{kind} {id} removed"))
         }
         Verb::Import(path, flags) => return import::run(client, schema, &path, &flags, intent).await,
         Verb::Show(id) => {
-            let data = records::get(client, schema, &id).await?;
+            let stored = mailboxes::stored(client, schema, &id).await?;
+            let data = stored.unwrap_or_else(|| mailboxes::with_defaults(&id));
             let (text, data) = (
                 detail(schema, &data),
                 serde_json::to_value(&data).map_err(Failure::failed)?,
@@ -68,14 +68,10 @@ pub(in crate::cli) async fn run(client: &Client, args: RecordArgs, intent: Inten
             return print(intent.output, &shown);
         }
         Verb::List => {
-            let data = records::list(client, schema, false).await?;
-            return print(
-                intent.output,
-                &Rendered {
-                    text: listing(schema, &data),
-                    data,
-                },
-            );
+            let mut data = records::list(client, schema, false).await?;
+            mailboxes::complete(client, schema, &mut data).await?;
+            let text = listing::table(schema, &data, live::states(client, schema, intent.output).await);
+            return print(intent.output, &Rendered { text, data });
         }
         Verb::Export { with_secrets } => {
             let data = records::list(client, schema, with_secrets).await?;
@@ -94,22 +90,51 @@ pub(in crate::cli) async fn run(client: &Client, args: RecordArgs, intent: Inten
     Ok(())
 }
 
-/// The writes of `add` or `set`.
-async fn edited(
+fn deletion(schema: &Schema, id: &str) -> pb::record_write::What {
+    pb::record_write::What::Delete(pb::DeleteRecordRequest {
+        kind: schema.name.to_owned(),
+        id: id.to_owned(),
+        expect: None,
+    })
+}
+
+/// The writes of `add`.
+async fn added(
+    client: &Client,
+    schema: &'static Schema,
+    id: &str,
+    edits: &Edits,
+    intent: Intent,
+) -> Outcome<Vec<pb::record_write::What>> {
+    let mut body = edited(client, schema, schema.defaults.clone(), edits).await?;
+    say(&feature_codes::complete(client, schema, &mut body).await?);
+    let mut replaced = feature_codes::replaceable(client, schema).await?;
+    if replaced.is_some() {
+        talk!("this replaces the set `default`, which has only the standard codes");
+    }
+    let renamed = replaced.take_if(|set| set.id != id);
+    let mut all = Vec::from_iter(renamed.map(|set| deletion(schema, &set.id)));
+    all.extend(writes(client, schema, id, replaced, body, edits, intent).await?);
+    Ok(all)
+}
+
+async fn edited(client: &Client, schema: &'static Schema, mut body: Body, edits: &Edits) -> Outcome<Body> {
+    edits.apply(schema.fields, &mut body)?;
+    interpret(client, Shape::of(schema.name), &mut body).await?;
+    Ok(body)
+}
+
+/// The writes that store `body`, after the upload of its audio.
+async fn writes(
     client: &Client,
     schema: &'static Schema,
     id: &str,
     before: Option<Fetched>,
+    mut body: Body,
     edits: &Edits,
     intent: Intent,
 ) -> Outcome<Vec<pb::record_write::What>> {
     let shape = Shape::of(schema.name);
-    let mut body = before.as_ref().map_or(&schema.defaults, |stored| &stored.body).clone();
-    edits.apply(schema.fields, &mut body)?;
-    interpret(client, shape, &mut body).await?;
-    if before.is_none() {
-        say(&feature_codes::complete(client, schema, &mut body).await?);
-    }
     if let Some(file) = edits.audio_file() {
         sound::upload(client, file, &mut body, intent).await?;
     }
@@ -138,23 +163,4 @@ fn detail(schema: &Schema, record: &Fetched) -> String {
     );
     lines.push(("revision", record.revision.to_string()));
     fields(&lines)
-}
-
-fn listing(schema: &Schema, records: &[Fetched]) -> String {
-    let first = schema.owner.map_or(schema.name, |owner| owner.name());
-    let names = [first].into_iter().chain(schema.fields.iter().map(|field| field.name));
-    let head = names.map(|name| name.replace('_', " ").to_uppercase());
-    let rows = records.iter().map(|record| {
-        let cells = schema.fields.iter().map(|field| cell(field, &record.body));
-        [record.id.clone()].into_iter().chain(cells).collect()
-    });
-    dynamic_table(head.collect(), rows.collect())
-}
-
-fn cell(field: &Field, body: &Body) -> String {
-    let entries = field.entries(body).into_iter().map(|(key, value)| match field.ty {
-        FieldType::Map => format!("{key}={value}"),
-        _ => abridged(value),
-    });
-    entries.collect::<Vec<_>>().join(" ")
 }

@@ -102,7 +102,7 @@ export const consequenceOfDeleting = (kind) =>
   ({
     user: "Devices, voicemail messages and all other settings of the user are deleted too.",
     device: "Its phone can no longer make or receive calls.",
-    voicemail: "The mailbox takes no more messages.",
+    voicemail: "The mailbox takes no more messages, unless its user has a mailbox name.",
     ban: "The address can send SIP requests again.",
   })[kind] ?? "It is removed from every server.";
 
@@ -125,8 +125,10 @@ export const recordActions = (kind, record, edit = editRecord) =>
   isEditable(kind) &&
   actions(
     button("Edit", () => edit(kind, record.id)),
-    button("Delete", () => deleteRecord(kind.name, record), {
-      class: "danger",
-      "data-revision": record.stamp.modified,
-    }),
+    // A mailbox with the default options is listed without being stored.
+    Number(record.stamp.modified) > 0 &&
+      button("Delete", () => deleteRecord(kind.name, record), {
+        class: "danger",
+        "data-revision": record.stamp.modified,
+      }),
   );

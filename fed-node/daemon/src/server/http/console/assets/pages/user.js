@@ -12,7 +12,7 @@ import { deleteRecord, editRecord, recordActions } from "../record-forms.js";
 import { editDevice } from "../user-forms.js";
 
 /** @import {Child} from "../dom.js" */
-/** @import {DeviceRecord, Kind, Page} from "../types.js" */
+/** @import {DeviceRecord, Kind, Page, StoredRecord} from "../types.js" */
 /** @typedef {{id: string, state: string, caller: string, received: number, seconds: number}} Message */
 
 const RECENT = { sort: "", descending: false, offset: 0, limit: 10 };
@@ -110,14 +110,20 @@ async function messages(user) {
   return [table(["Received", "From", "State", "Length", ""], cells, "There are no messages.")];
 }
 
-/** @type {(kind: Kind, id: string) => Promise<HTMLElement>} */
-async function companionCard(kind, id) {
+/** @type {(kind: Kind, user: StoredRecord) => Promise<HTMLElement>} */
+async function companionCard(kind, { id, body }) {
   const [record, title] = [await findObject(kind.name, id), capitalize(nounOf(kind.name))];
   if (record) {
     const content = h("div", {}, ...(await recordWarnings(kind.name, id)), recordFacts(kind, record));
     return card(title, content, recordActions(kind, record));
   }
-  return card(title, h("small", {}, kind.help), isEditable(kind) && button("Set up", () => editRecord(kind, id)));
+  const mailbox = kind.name === "voicemail" ? String(body.mailbox ?? "") : "";
+  const [text, action] = !mailbox
+    ? [kind.help, "Set up"]
+    : mailbox.includes("@")
+      ? [`The mailbox ${mailbox} is Asterisk's own (app_voicemail), and is not managed here.`, "Set up"]
+      : ["On, with the default options.", "Edit"];
+  return card(title, h("small", {}, text), isEditable(kind) && button(action, () => editRecord(kind, id)));
 }
 
 /** @type {(page: Page, id: string) => Promise<void>} */
@@ -169,5 +175,5 @@ export async function userPage({ root, signal }, id) {
     isOperator && loadingCard("Messages", () => messages(id)),
   );
   const companions = kinds.filter((kind) => kind.owner === "user" && !isInternal(kind));
-  cards.append(...(await Promise.all(companions.map((kind) => companionCard(kind, id)))));
+  cards.append(...(await Promise.all(companions.map((kind) => companionCard(kind, user)))));
 }
