@@ -82,6 +82,8 @@ pub(super) fn three_servers_need_one_command_each(lab: &mut Lab) -> Result<()> {
 
     nothing_changes_without_consent_or_with_obstacles(&first)?;
     set_up(&first, "")?;
+    let codes = first.sh("fed-node feature-codes show default")?;
+    ensure!(codes.contains("*97") && codes.contains("*42"), "{codes}");
     ensure!(
         first.sh("fed-node setting get realm")?.trim() == "asterisk",
         "the realm of its phones is lost"
@@ -184,7 +186,7 @@ pub(super) fn a_pbx_in_roots_folder_is_set_up_in_one_run_and_gets_its_files_back
     database::write(&server.file("/etc/asterisk"), lab.logs(), "200")?;
     fs::copy(lab.logs().join("own.db"), server.file("/var/spool/asterisk/own.db"))?;
     server.sh(&format!(
-        "cd /etc/asterisk; printf '{OWN_DIALPLAN} same => n,VoiceMail(200)\\n' >extensions.conf
+        "cd /etc/asterisk; printf '{OWN_DIALPLAN} same => n,VoiceMail(200)\\nexten => *97,1,Hangup()\\n' >extensions.conf
          rm http.conf ari.conf queues.conf cdr_manager.conf; chown asterisk /var/spool/asterisk/own.db
          chown -R root: .; chmod -R go+rX .; systemctl restart asterisk"
     ))?;
@@ -195,6 +197,11 @@ pub(super) fn a_pbx_in_roots_folder_is_set_up_in_one_run_and_gets_its_files_back
 
     let said = set_up(&server, "")?;
     ensure!(said.contains("1 extension(s) of its own"), "{said}");
+    let codes = server.sh("fed-node feature-codes list -o json")?;
+    ensure!(
+        said.contains("has its own *97") && codes.trim() == "[]",
+        "{said}{codes}"
+    );
     server.sh("fed-node adopt")?;
     // This PBX has no trunk.
     let (_, report) = attempt(&server, "fed-node doctor")?;

@@ -2,6 +2,7 @@
 //! completes an interrupted one, and it leaves the work to `init`, `join`, `asterisk-config`, `check calls` and `doctor`.
 
 mod asterisk;
+mod feature_codes;
 mod files;
 pub(super) mod host;
 mod plan;
@@ -21,6 +22,7 @@ use fed_proto::client::homes_client::HomesClient;
 use tokio::time::{Instant, sleep};
 
 use self::plan::Plan;
+use self::steps::Step;
 use crate::cli::table::{Invocation, below};
 use crate::cli::{Intent, Output, print};
 
@@ -33,7 +35,7 @@ const READY_WITHIN: Duration = Duration::from_secs(180);
 /// completes what is missing, or upgrades the installed program to this one.
 #[derive(Debug, Args)]
 pub(crate) struct SetupArgs {
-    /// Join a federation with the output of `fed-node token join`; - asks for it, or reads stdin [default: found one]
+    /// Output of `fed-node token join`; - asks for it, or reads stdin. Without it, a new federation is created
     #[arg(long, value_name = "TOKEN")]
     join: Option<String>,
     /// IP address or name at which the other servers reach this one [default: by its routes]
@@ -90,6 +92,9 @@ pub(in crate::cli) async fn execute(call: &Invocation<'_>, mut args: SetupArgs) 
             ),
             ..failure
         };
+        if matches!(step, Step::FeatureCodes(_)) {
+            wait_until_ready(call).await?;
+        }
         step.apply(&plan.program, intent).map_err(again)?;
     }
     let client = wait_until_ready(call).await?;

@@ -18,6 +18,7 @@ use nix::unistd::{Group, User};
 use serde::Serialize;
 
 use super::asterisk::Asterisk;
+use super::feature_codes;
 use super::files::{self, PACKAGED_PROGRAM, Toml};
 use super::host::{self, ACCOUNT};
 use super::steps::Step;
@@ -113,7 +114,7 @@ impl Plan {
             .enabled
             .then(Asterisk::find)
             .and_then(|found| plan.unless_obstacle(found));
-        let (identity, seed) = plan
+        let (mut identity, seed) = plan
             .identity(&before, args.join.as_deref(), asterisk.as_ref().map(realm))
             .await;
         let host = match identity {
@@ -172,13 +173,35 @@ impl Plan {
             plan.connect_back(&config, token).await;
         }
         let is_new = identity.is_some();
+        let mut codes = Some(feature_codes::pending(&config));
+        match &mut identity {
+            Some(Step::Init { pending_codes, .. }) => {
+                codes = codes.filter(|_| asterisk.as_ref().is_none_or(|asterisk| plan.has_free_codes(asterisk)));
+                pending_codes.clone_from(&codes);
+            }
+            _ => codes = codes.filter(|pending| pending.exists()),
+        }
         plan.steps.extend(identity);
         if let Some(asterisk) = &asterisk {
             plan.protections(asterisk, is_new).await;
             plan.wiring(&config, asterisk, additions).await;
         }
         plan.start(&config);
+        plan.steps.extend(codes.map(Step::FeatureCodes));
         Ok(plan)
+    }
+
+    fn has_free_codes(&mut self, asterisk: &Asterisk) -> bool {
+        let reason = match feature_codes::clashes(asterisk) {
+            Ok(keys) if keys.is_empty() => return true,
+            Ok(keys) if keys.len() > 5 => format!("this Asterisk has its own {}, and more", keys[..5].join(", ")),
+            Ok(keys) => format!("this Asterisk has its own {}", keys.join(", ")),
+            Err(failure) => format!("its dialplan could not be read ({})", failure.message),
+        };
+        self.found.push(format!(
+            "the federation's feature codes stay off, because {reason}; `fed-node feature-codes add default` turns them on"
+        ));
+        false
     }
 
     fn unless_obstacle<T>(&mut self, found: Result<T, String>) -> Option<T> {
@@ -214,7 +237,10 @@ impl Plan {
                 Some(if token.is_some() {
                     Step::Join(String::new())
                 } else {
-                    Step::Init(realm)
+                    Step::Init {
+                        realm,
+                        pending_codes: None,
+                    }
                 }),
                 None,
             );

@@ -32,8 +32,12 @@ pub(super) enum Step {
         to: PathBuf,
     },
     Unit(&'static str, String),
-    /// With the realm, unless it is the default.
-    Init(Option<String>),
+    Init {
+        /// Unless it is the default.
+        realm: Option<String>,
+        /// The file that notes a pending [`Self::FeatureCodes`].
+        pending_codes: Option<PathBuf>,
+    },
     Join(String),
     Append {
         folder: PathBuf,
@@ -48,6 +52,8 @@ pub(super) enum Step {
     Start {
         is_active: bool,
     },
+    /// With the file that notes it as pending. It needs the running node.
+    FeatureCodes(PathBuf),
 }
 
 impl fmt::Display for Step {
@@ -63,8 +69,10 @@ impl fmt::Display for Step {
             }
             Self::Program { to, .. } => write!(f, "install this program as {}", to.display()),
             Self::Unit(path, _) => write!(f, "write {path}"),
-            Self::Init(None) => write!(f, "found a new federation (fed-node init)"),
-            Self::Init(Some(realm)) => write!(f, "found a new federation (fed-node init --realm {realm})"),
+            Self::Init { realm: None, .. } => write!(f, "create a new federation (fed-node init)"),
+            Self::Init { realm: Some(realm), .. } => {
+                write!(f, "create a new federation (fed-node init --realm {realm})")
+            }
             Self::Join(_) => write!(f, "join the federation (fed-node join)"),
             Self::Append { addition, .. } => match addition {
                 Addition::Transports(port) => write!(f, "add UDP and TCP transports on port {port} to pjsip.conf"),
@@ -84,6 +92,10 @@ impl fmt::Display for Step {
             Self::Restart(_) => write!(f, "restart Asterisk once it has no calls"),
             Self::Start { is_active: true } => write!(f, "restart fed-node; established calls continue"),
             Self::Start { .. } => write!(f, "enable and start fed-node"),
+            Self::FeatureCodes(_) => write!(
+                f,
+                "turn on the feature codes, such as *97 for voicemail (fed-node feature-codes add default)"
+            ),
         }
     }
 }
@@ -157,11 +169,11 @@ impl Step {
             Self::Configure(text, _) => write(Path::new(DEFAULT_FILE), text.as_bytes(), 0o640, Some(account()?.1)),
             Self::Program { from, to } => write(to, &fs::read(from)?, 0o755, None),
             Self::Unit(path, text) => write(Path::new(path), text.as_bytes(), 0o644, None),
-            Self::Init(realm) => {
+            Self::Init { realm, pending_codes } => {
                 let realm = realm.as_ref().map(|realm| format!("--realm={realm}"));
                 run(program, &Vec::from_iter(["init"].into_iter().chain(realm.as_deref())))?;
                 talk!("  keep a safe copy of security/cluster.key in the data folder: credentials are sealed with it");
-                Ok(())
+                pending_codes.iter().try_for_each(|file| write(file, b"", 0o644, None))
             }
             Self::Join(token) => run_with_input(program, &["join", "-"], token).map(drop),
             Self::Append {
@@ -176,6 +188,13 @@ impl Step {
                     run("systemctl", words)?;
                 }
                 Ok(())
+            }
+            Self::FeatureCodes(pending) => {
+                // The administrator may have added a set after an interrupted run.
+                if run(program, &["feature-codes", "list", "--output=json"])?.trim() == "[]" {
+                    run(program, &["feature-codes", "add", "default"])?;
+                }
+                fs::remove_file(pending).map_err(|error| at(pending, &error))
             }
         }
     }
