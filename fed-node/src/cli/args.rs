@@ -95,7 +95,7 @@ pub enum Command {
             Exits with 0, 9 (warnings) or 10 (failures)."
     )]
     Doctor(DoctorArgs),
-    /// Measure latency or compare replicas
+    /// Place test calls, test a phone, measure latency or compare replicas
     #[command(subcommand)]
     Check(CheckCommand),
     /// Show cluster events: elections, outages and device moves
@@ -118,7 +118,7 @@ pub enum Command {
         /// User id, device id, number or alias
         who: String,
     },
-    /// Show nodes or transfer the leadership
+    /// List nodes, drain one for maintenance, or transfer the leadership
     #[command(subcommand)]
     Node(NodeCommand),
     /// Preview a membership change and its effect on fault tolerance

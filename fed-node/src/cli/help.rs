@@ -75,20 +75,18 @@ const EXAMPLES: &[&str] = &[
     "dev --nodes 3",
 ];
 
-/// Groups of top-level commands. Commands that are not listed belong to the first group.
+/// Groups of top-level commands, in the order in which they are shown. The group without names has all the others.
 const GROUPS: &[(&str, &str)] = &[
+    ("Start here", "setup token adopt user status doctor web dev"),
     ("Users and calls", ""),
     (
-        "Setup",
-        "setup init join run config asterisk-config example-config dev version",
+        "Setup by hand",
+        "init join asterisk-config run config example-config version",
     ),
-    (
-        "Cluster",
-        "node capacity domain leave plan apply backup recover token audit",
-    ),
+    ("Cluster", "node capacity domain leave plan apply backup recover audit"),
     (
         "Diagnostics",
-        "status health doctor top events logs watch drift check explain debug",
+        "call check health top events logs watch drift explain debug",
     ),
 ];
 
@@ -162,15 +160,12 @@ fn subcommand(command: Command, parents: &str, globals: &str) -> Command {
 
 /// The top-level commands by group.
 fn overview(root: &Command, described: bool) -> String {
-    let group_of = |name: &str| {
-        GROUPS
-            .iter()
-            .position(|(_, names)| names.split(' ').any(|listed| listed == name))
-    };
+    let listed = Vec::from_iter(GROUPS.iter().flat_map(|(_, names)| names.split_whitespace()));
+    let is_other = |command: &&Command| !command.is_hide_set() && !listed.contains(&command.get_name());
     let mut text = String::new();
-    for (group, (title, _)) in GROUPS.iter().enumerate() {
-        let commands = root.get_subcommands().filter(|command| !command.is_hide_set());
-        let commands = commands.filter(|command| group_of(command.get_name()).unwrap_or(0) == group);
+    for (title, names) in GROUPS {
+        let named = names.split_whitespace().filter_map(|name| root.find_subcommand(name));
+        let commands = named.chain(root.get_subcommands().filter(is_other).filter(|_| names.is_empty()));
         let list = if described {
             let line = |command: &Command| {
                 format!(
@@ -254,6 +249,32 @@ mod tests {
     fn every_short_help_fits_40_lines_and_has_an_example() {
         command().debug_assert();
         check(&mut command(), &command(), "fed-node");
+    }
+
+    #[test]
+    fn the_help_begins_with_setup_and_lists_each_command_once() {
+        let root = command();
+        let help = overview(&root, false);
+        assert!(help.starts_with("Start here:\n  setup  token  adopt"), "{help}");
+        let lines = help.lines().filter(|line| line.starts_with(' '));
+        let mut listed = Vec::from_iter(lines.flat_map(str::split_whitespace));
+        let visible = root.get_subcommands().filter(|command| !command.is_hide_set());
+        let mut visible = Vec::from_iter(visible.map(Command::get_name));
+        listed.sort_unstable();
+        visible.sort_unstable();
+        assert_eq!(listed, visible);
+    }
+
+    #[test]
+    fn a_verb_without_its_noun_is_not_taken_for_a_similar_command() {
+        let error = |line| parse_arguments(&words(line)).unwrap_err().to_string();
+        let restore = error("fed-node restore pbx.backup");
+        assert!(
+            restore.contains("'backup restore'") && !restore.contains("recover"),
+            "{restore}"
+        );
+        assert!(error("fed-node drain pbx2").contains("'node drain'"));
+        assert!(!error("fed-node list").contains("user list"));
     }
 
     #[test]

@@ -1,22 +1,37 @@
-//! `call watch|show`.
+//! `call list|watch|show`.
 
 use std::time::{Duration, UNIX_EPOCH};
 
 use clap::{Command, Subcommand};
 use fed_node_admin::client::Client;
-use fed_node_base::{Exit, Failure, Outcome, time};
+use fed_node_base::{Exit, Failure, Outcome, talk, time};
 use fed_proto::client as pb;
 use fed_proto::client::call_events_client::CallEventsClient;
 use serde_json::{Value, json};
 
-use super::sql::printable;
+use super::sql::{Rows, printable};
 use crate::cli::output::{self, Rendered, emit, print, print_line};
 use crate::cli::{Intent, Output, table};
 
 const NAME: &str = "call";
+const LISTED: usize = 20;
+/// A busy federation has more calls in a day than one query can read, so `list` searches these periods in turn.
+const PERIODS: [(u32, &str); 5] = [
+    (300, "5 minutes"),
+    (3_600, "hour"),
+    (86_400, "day"),
+    (7 * 86_400, "7 days"),
+    (30 * 86_400, "30 days"),
+];
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum CallCommand {
+    /// List the latest 20 finished calls, with the ids for `call show`
+    #[command(after_help = "Example:\n  fed-node call list 1001")]
+    List {
+        /// Only those from, to or answered by this number or user, or over this trunk
+        of: Option<String>,
+    },
     /// Print the events of calls at all servers as they happen
     #[command(after_help = "Example:\n  fed-node call watch --queue support")]
     Watch {
@@ -39,14 +54,14 @@ pub(crate) enum CallCommand {
     /// Show what happened to a call, at all servers
     #[command(after_help = "Example:\n  fed-node call show 1-1798450000.7")]
     Show {
-        /// Its call_id, as in the SQL table `cdr_calls`
+        /// Its call_id, as `call list` prints it
         id: String,
     },
 }
 
 pub(in crate::cli) fn extend(root: Command) -> Command {
     let command =
-        CallCommand::augment_subcommands(Command::new(NAME)).about("Follow calls, and see what became of one");
+        CallCommand::augment_subcommands(Command::new(NAME)).about("List or follow calls, and see why one failed");
     root.subcommand(command.subcommand_required(true).arg_required_else_help(true))
 }
 
@@ -57,6 +72,7 @@ pub(in crate::cli) fn select(matches: &clap::ArgMatches) -> Option<CallCommand> 
 pub(crate) async fn run(client: &Client, command: CallCommand, intent: Intent) -> Outcome {
     let mut calls = CallEventsClient::new(client.channel());
     match command {
+        CallCommand::List { of } => list(client, &of.unwrap_or_default(), intent.output).await,
         CallCommand::Watch {
             user,
             queue,
@@ -96,6 +112,38 @@ pub(crate) async fn run(client: &Client, command: CallCommand, intent: Intent) -
             }
         }
     }
+}
+
+async fn list(client: &Client, of: &str, output: Output) -> Outcome {
+    let latest = async |seconds: u32| {
+        let sql = format!(
+            "SELECT call_id, datetime(started, 'unixepoch') AS started_utc, coalesce(caller_user, caller_number) AS caller, \
+             dialled, call_outcome AS outcome, answered_by, talk_seconds FROM cdr_calls \
+             WHERE started > unixepoch() - {seconds} AND (?1 IN ('', caller_user, caller_number, dialled, answered_by, trunk) \
+             OR dialled IN (SELECT value FROM users, json_each(numbers) WHERE users.id = ?1)) ORDER BY started DESC, call_id DESC LIMIT {LISTED}"
+        );
+        Rows::query(client, &sql, &[of]).await
+    };
+    let [(seconds, mut period), longer @ ..] = PERIODS;
+    let mut rows = latest(seconds).await?;
+    for (seconds, name) in longer {
+        // A server that does not answer would delay each further query.
+        if rows.objects().len() == LISTED || rows.completeness().is_err() && !rows.objects().is_empty() {
+            break;
+        }
+        match latest(seconds).await {
+            Ok(more) => (rows, period) = (more, name),
+            Err(failure) => {
+                talk!("earlier calls could not be read: {}", failure.message);
+                break;
+            }
+        }
+    }
+    let printed = rows.print(output);
+    if output == Output::Table {
+        talk!("searched the last {period}; `fed-node call show CALL_ID` shows what happened to a call");
+    }
+    printed
 }
 
 fn stamp(unix_ms: u64) -> String {

@@ -115,7 +115,21 @@ fn whoever_picks_up_a_customer_has_answered(t: &Roles<'_>) -> Result<()> {
         "call_outcome": "answered", "direction": "inbound", "trunk": line.trunk, "caller_number": CUSTOMER,
         "answered_by": ann.id, "spoke_last": ann.id, "callee_device": ann.id, "last_group": group, "end_cause": "hung up",
     });
-    agree(t, &to_the_end(&watch)?, &expected)
+    agree(t, &to_the_end(&watch)?, &expected)?;
+
+    let list = |of: &str| t.third.node()?.json(&["call", "list", of]);
+    let listed = list(&line.trunk)?;
+    let id = listed[0]["call_id"].as_str().unwrap_or_default();
+    let is_the_call = listed[0]["caller"] == CUSTOMER && listed[0]["outcome"] == "answered";
+    ensure!(is_the_call && listed[1].is_null(), "{listed:#}");
+    ensure!(t.run(&format!("call show {id}"))?.contains(&ann.id));
+    ensure!(list(&ann.id)?.to_string().contains(id) && list("nobody")? == json!([]));
+    let trunks = t.run("trunk list")?;
+    let state = trunks
+        .lines()
+        .find_map(|row| row.trim().strip_prefix(&line.trunk)?.split_whitespace().next());
+    ensure!(matches!(state, Some("up" | "unmonitored")), "{trunks}");
+    Ok(())
 }
 
 fn a_providers_early_media_and_refusals_are_in_its_trunks_stream(t: &Roles<'_>) -> Result<()> {
