@@ -16,9 +16,10 @@ use std::fs::OpenOptions;
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
+use fed_chaos::process::launcher::retry;
 
 use phone::{Call, Incoming, Phone};
 
@@ -65,16 +66,6 @@ pub fn write_private(file: &Path, text: &str) -> io::Result<()> {
 ///
 /// # Errors
 /// The last failure.
-pub fn eventually<T>(patience: Duration, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
-    let deadline = Instant::now() + patience;
-    loop {
-        let began = Instant::now();
-        match attempt() {
-            Ok(value) => return Ok(value),
-            Err(why) if Instant::now() >= deadline => return Err(why.context(format!("still so after {patience:?}"))),
-            Err(_) => {
-                std::thread::sleep((3 * began.elapsed()).clamp(Duration::from_millis(5), Duration::from_millis(250)))
-            }
-        }
-    }
+pub fn eventually<T>(patience: Duration, attempt: impl FnMut() -> Result<T>) -> Result<T> {
+    retry(patience, attempt).with_context(|| format!("still so after {patience:?}"))
 }

@@ -1,9 +1,9 @@
 //! Running the small system commands (ip, nft) that make up a network.
 
-use std::io::Write;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use super::NetworkError;
+use crate::process::launcher::output_with;
 
 /// Runs a command to its end and gives what it printed.
 pub(super) fn run(program: &str, args: &[&str]) -> Result<String, NetworkError> {
@@ -23,16 +23,7 @@ pub fn finish(command: &mut Command, input: &str) -> Result<String, NetworkError
         command: words.join(" "),
         why,
     };
-    let piped = command
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped());
-    let mut child = piped.spawn().map_err(|error| failed(error.to_string()))?;
-    if let Some(mut stdin) = child.stdin.take() {
-        // A command that does not read to the end says why itself.
-        let _ = stdin.write_all(input.as_bytes());
-    }
-    let output = child.wait_with_output().map_err(|error| failed(error.to_string()))?;
+    let output = output_with(command, input.as_bytes()).map_err(|error| failed(error.to_string()))?;
     if output.status.success() {
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     } else {

@@ -132,7 +132,28 @@ impl Drop for Process {
     }
 }
 
-pub(super) fn not_started(command: &Command, source: std::io::Error) -> ProcessError {
+/// Runs a command to its end without input, and returns its stdout. `name` identifies it in errors.
+pub(super) fn finish(name: &str, command: &mut Command) -> Result<String, ProcessError> {
+    let output = command.stdin(Stdio::null()).output();
+    let output = output.map_err(|source| not_started(command, source))?;
+    if !output.status.success() {
+        return Err(ProcessError::Ended {
+            what: name.to_owned(),
+            status: output.status.to_string(),
+            said: String::from_utf8_lossy(&output.stderr).trim().to_owned(),
+        });
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+pub(super) fn remove_fed_variables(command: &mut Command) -> &mut Command {
+    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("FED_")) {
+        command.env_remove(name);
+    }
+    command
+}
+
+fn not_started(command: &Command, source: std::io::Error) -> ProcessError {
     let program = command.get_program().to_string_lossy().into_owned();
     ProcessError::Start { program, source }
 }

@@ -9,7 +9,12 @@ use fed_proto::client::federation_client::FederationClient;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint, Error};
 
+use super::child::finish;
+use super::launcher::Launcher;
 use super::{Access, Bearer, ProcessError, Program, Usage, at, free_ports};
+
+/// How long a node may take to issue a token, since the federation may be without a leader.
+const ELECTION: Duration = Duration::from_secs(20);
 
 /// Where a node listens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,13 +49,8 @@ impl Addresses {
 /// A node of a federation under test. Dropping it kills its process; its folder stays.
 #[derive(Debug)]
 pub struct FedNode {
-    name: String,
-    binary: PathBuf,
+    launcher: Launcher,
     folder: PathBuf,
-    addresses: Addresses,
-    prefix: Vec<String>,
-    flags: Vec<String>,
-    plaintext: bool,
     run: Program,
 }
 
@@ -63,75 +63,68 @@ impl FedNode {
     pub fn new(binary: &Path, root: &Path, name: &str, addresses: Addresses) -> Result<Self, ProcessError> {
         let folder = root.join(name);
         std::fs::create_dir_all(&folder).map_err(|e| at(&folder, e))?;
-        let mut node = Self {
-            name: name.to_owned(),
-            binary: binary.to_owned(),
-            run: Program::new(name, binary, folder.join("log")),
-            folder,
-            addresses,
-            prefix: Vec::new(),
-            flags: Vec::new(),
-            plaintext: false,
-        };
-        node.run = node.program("run", &[]);
-        Bearer::remember(addresses.client, &node.data_dir());
-        Ok(node)
+        let mut launcher = Launcher::new(name, binary, folder.join("data"), addresses);
+        launcher.flags.push("--asterisk-enabled=false".to_owned());
+        launcher.token = Some(Bearer::file(&launcher.data_dir));
+        Bearer::remember(addresses.client, &launcher.data_dir);
+        let run = service(&launcher, &folder);
+        Ok(Self { launcher, folder, run })
     }
 
     /// Without certificates and roles, as all of its federation then; on loopback only. Takes effect at the next start.
     #[must_use]
     pub fn plaintext(mut self) -> Self {
-        self.plaintext = true;
-        self.run = self.program("run", &[]);
+        self.launcher.plaintext = true;
+        self.run = service(&self.launcher, &self.folder);
         self
     }
 
     /// A further flag of every command of this node (`--raft-heartbeat-ms=50`). Takes effect at the next start.
     #[must_use]
     pub fn flag(mut self, flag: impl Into<String>) -> Self {
-        self.flags.push(flag.into());
-        self.run = self.program("run", &[]);
+        self.launcher.flags.push(flag.into());
+        self.run = service(&self.launcher, &self.folder);
         self
     }
 
     /// Words put before every command of this node, as [`Program::through`] says.
     #[must_use]
     pub fn through<T: Into<String>>(mut self, prefix: impl IntoIterator<Item = T>) -> Self {
-        self.prefix = prefix.into_iter().map(Into::into).collect();
-        self.run = self.program("run", &[]);
+        self.launcher.through = prefix.into_iter().map(Into::into).collect();
+        self.run = service(&self.launcher, &self.folder);
         self
     }
 
     /// Its name.
     #[must_use]
     pub fn name(&self) -> &str {
-        &self.name
+        &self.launcher.name
     }
 
     /// Where it listens.
     #[must_use]
     pub fn addresses(&self) -> Addresses {
-        self.addresses
+        self.launcher.addresses
     }
 
     /// Changes its peer address, from the next start on.
     pub(crate) fn set_peer_address(&mut self, address: std::net::SocketAddr) {
-        self.addresses.peer.set_port(address.port());
-        self.flags.retain(|flag| !flag.starts_with("--peer-advertise="));
-        self.flags.push(format!("--peer-advertise={address}"));
-        self.run = self.program("run", &[]);
+        self.launcher.addresses.peer.set_port(address.port());
+        let flags = &mut self.launcher.flags;
+        flags.retain(|flag| !flag.starts_with("--peer-advertise="));
+        flags.push(format!("--peer-advertise={address}"));
+        self.run = service(&self.launcher, &self.folder);
     }
 
     /// Runs `node set-addresses` on the stopped node.
     pub(crate) fn set_addresses(&self, others: impl Iterator<Item = String>) -> Result<(), ProcessError> {
-        let arguments = Vec::from_iter(["set-addresses".to_owned()].into_iter().chain(others));
-        self.program("node", &arguments).finish().map(drop)
+        self.administer(&["node", "set-addresses"], others)
     }
 
     /// Its data folder.
     #[must_use]
     pub fn data_dir(&self) -> PathBuf {
-        self.folder.join("data")
+        self.launcher.data_dir.clone()
     }
 
     /// Founds a federation with this node.
@@ -139,7 +132,7 @@ impl FedNode {
     /// # Errors
     /// What the command said.
     pub fn init(&self) -> Result<(), ProcessError> {
-        self.program("init", &[]).finish().map(drop)
+        self.administer(&["init"], [])
     }
 
     /// What lets one further node join over this one, which must run: a join token, or, without certificates, an address.
@@ -147,11 +140,8 @@ impl FedNode {
     /// # Errors
     /// What the command said last, when it gave out none within 20 s, in which the federation may be without a leader.
     pub fn invitation(&self) -> Result<String, ProcessError> {
-        if self.plaintext {
-            return Ok(self.addresses.peer.to_string());
-        }
         // The plans set the clocks of two nodes up to two hours apart.
-        self.token(&["join", "--ttl=1d"])
+        self.launcher.invitation(&["--ttl=1d"], ELECTION)
     }
 
     /// The numbered operator identity of this running node, created on first use. Without TLS there are no identities.
@@ -160,34 +150,15 @@ impl FedNode {
     /// If the token cannot be created or saved.
     pub fn operator(&self, number: usize) -> Result<Bearer, ProcessError> {
         let file = self.folder.join(format!("operator-{number}"));
-        if self.plaintext {
+        if self.launcher.plaintext {
             return Ok(Bearer::default());
         }
         if !file.exists() {
-            let token = self.token(&["create", "--role=operator", "--without-certificate"])?;
+            let create = ["create", "--role=operator", "--without-certificate"];
+            let token = self.launcher.issue_token(&create, ELECTION)?;
             std::fs::write(&file, token).map_err(|e| at(&file, e))?;
         }
         Ok(Bearer::from_file(file))
-    }
-
-    fn token(&self, arguments: &[&str]) -> Result<String, ProcessError> {
-        let what = format!("fed-node token {} of {}", arguments.join(" "), self.name);
-        let asking = Program::new(what, &self.binary, self.folder.join("log"))
-            .args(["--server", &self.addresses.client.to_string(), "--token-file"])
-            .arg(Bearer::file(&self.data_dir()).display().to_string())
-            .arg("token")
-            .args(arguments.iter().copied())
-            .env("FED_CONFIG", "/dev/null")
-            .env("FED_DATA_DIR", self.data_dir().display().to_string())
-            .through(&self.prefix);
-        let deadline = Instant::now() + Duration::from_secs(20);
-        loop {
-            match asking.finish() {
-                Ok(token) => return Ok(token.trim().to_owned()),
-                Err(error) if Instant::now() > deadline => return Err(error),
-                Err(_) => std::thread::sleep(Duration::from_millis(100)),
-            }
-        }
     }
 
     /// Joins the federation of the node that gave out the invitation.
@@ -195,7 +166,7 @@ impl FedNode {
     /// # Errors
     /// What the command said.
     pub fn join(&self, invitation: &str) -> Result<(), ProcessError> {
-        self.program("join", &[invitation.to_owned()]).finish().map(drop)
+        self.administer(&["join"], [invitation.to_owned()])
     }
 
     /// Starts it; [`FedNode::ready`] waits until it answers.
@@ -234,7 +205,7 @@ impl FedNode {
                 Err(error) => seen = if seen == "no answer" { error.to_string() } else { seen },
             }
             if Instant::now() > deadline {
-                let what = format!("{}: {what}; seen was {seen}; log: {}", self.name, self.run.log_tail());
+                let what = format!("{}: {what}; seen was {seen}; log: {}", self.name(), self.run.log_tail());
                 return Err(ProcessError::Late { what, within });
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -249,7 +220,7 @@ impl FedNode {
         let unreachable = |error: tonic::transport::Error| tonic::Status::unavailable(error.to_string());
         let endpoint = self.endpoint().map_err(unreachable)?.timeout(Duration::from_secs(1));
         let channel = endpoint.connect().await.map_err(unreachable)?;
-        let mut client = FederationClient::with_interceptor(channel, Bearer::of(self.addresses.client));
+        let mut client = FederationClient::with_interceptor(channel, Bearer::of(self.launcher.addresses.client));
         client
             .status(pb::StatusRequest {})
             .await
@@ -264,7 +235,7 @@ impl FedNode {
         let channel = self.endpoint()?.connect_lazy();
         Ok(FederationClient::with_interceptor(
             channel,
-            Bearer::of(self.addresses.client),
+            Bearer::of(self.launcher.addresses.client),
         ))
     }
 
@@ -273,8 +244,8 @@ impl FedNode {
     pub fn access(&self) -> Access {
         let authority = self.data_dir().join("security").join("ca.crt");
         Access {
-            address: self.addresses.client,
-            authority: (!self.plaintext).then_some(authority),
+            address: self.launcher.addresses.client,
+            authority: (!self.launcher.plaintext).then_some(authority),
         }
     }
 
@@ -335,23 +306,14 @@ impl FedNode {
         &mut self.run
     }
 
-    fn program(&self, command: &str, arguments: &[String]) -> Program {
-        let at = &self.addresses;
-        let log = self.folder.join("log");
-        let what = format!("fed-node {command} of {}", self.name);
-        Program::new(what, &self.binary, log)
-            .arg(command)
-            .args(arguments)
-            .arg(format!("--data-dir={}", self.data_dir().display()))
-            .arg(format!("--node-name={}", self.name))
-            .arg(format!("--security-plaintext={}", self.plaintext))
-            .arg(format!("--peer-listen={}", at.peer))
-            .arg(format!("--client-listen={}", at.client))
-            .arg(format!("--redirect-listen={}", at.redirect))
-            .arg(format!("--agi-listen={}", at.agi))
-            .arg("--asterisk-enabled=false")
-            .args(&self.flags)
-            .env("FED_CONFIG", "/dev/null")
-            .through(&self.prefix)
+    /// Runs a command that takes the node's configuration.
+    fn administer(&self, command: &[&str], args: impl IntoIterator<Item = String>) -> Result<(), ProcessError> {
+        let what = format!("fed-node {} of {}", command[0], self.name());
+        finish(&what, self.launcher.local(command).args(args)).map(drop)
     }
+}
+
+fn service(launcher: &Launcher, folder: &Path) -> Program {
+    let name = format!("fed-node run of {}", launcher.name);
+    Program::of(name, &launcher.service(), folder.join("log"))
 }

@@ -10,6 +10,8 @@ mod child;
 mod etcd;
 mod fed_node;
 mod federation;
+#[doc(hidden)]
+pub mod launcher;
 mod leash;
 mod ports;
 mod program;

@@ -3,12 +3,12 @@
 use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use rustix::process::Signal;
 
-use super::child::{not_started, tail};
+use super::child::{finish, remove_fed_variables, tail};
 use super::{Process, ProcessError, at};
 
 /// What a process has used up.
@@ -28,7 +28,7 @@ pub struct Program {
     name: String,
     /// The program first; what goes before it (`ip netns exec NAME`) is put in front.
     words: Vec<OsString>,
-    environment: Vec<(String, String)>,
+    environment: Vec<(OsString, OsString)>,
     log: PathBuf,
     child: Option<Process>,
     starts: u32,
@@ -45,6 +45,16 @@ impl Program {
             child: None,
             starts: 0,
         }
+    }
+
+    /// The program, arguments and added variables of `command`.
+    pub(super) fn of(name: String, command: &Command, log: PathBuf) -> Self {
+        let mut program = Self::new(name, command.get_program(), log).args(command.get_args());
+        let added = command
+            .get_envs()
+            .filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned())));
+        program.environment.extend(added);
+        program
     }
 
     /// One more argument.
@@ -64,7 +74,7 @@ impl Program {
     /// A variable of its environment. Those of this process that begin with `FED_` are not passed on.
     #[must_use]
     pub fn env(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
-        self.environment.push((name.into(), value.into()));
+        self.environment.push((name.into().into(), value.into().into()));
         self
     }
 
@@ -106,17 +116,7 @@ impl Program {
     /// # Errors
     /// When it cannot be started or fails; the error holds what it said.
     pub fn finish(&self) -> Result<String, ProcessError> {
-        let mut command = self.command();
-        let output = command.stdin(Stdio::null()).output();
-        let output = output.map_err(|source| not_started(&command, source))?;
-        if !output.status.success() {
-            return Err(ProcessError::Ended {
-                what: self.name.clone(),
-                status: output.status.to_string(),
-                said: String::from_utf8_lossy(&output.stderr).trim().to_owned(),
-            });
-        }
-        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+        finish(&self.name, &mut self.command())
     }
 
     /// The process id while it runs.
@@ -210,12 +210,7 @@ impl Program {
 
     fn command(&self) -> Command {
         let mut command = Command::new(&self.words[0]);
-        command.args(&self.words[1..]);
-        for (name, _) in std::env::vars_os() {
-            if name.to_string_lossy().starts_with("FED_") {
-                command.env_remove(name);
-            }
-        }
+        remove_fed_variables(&mut command).args(&self.words[1..]);
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));
         command
     }

@@ -12,7 +12,7 @@ use rustix::process::Signal;
 /// A running process. Dropping it kills the process.
 #[derive(Debug)]
 pub struct Daemon {
-    process: Process,
+    pub(super) process: Process,
     log: PathBuf,
 }
 

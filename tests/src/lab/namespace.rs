@@ -31,9 +31,14 @@ impl Namespace {
         Ok(self.0.as_ref().context("not a namespace of the lab")?.ip(args)?)
     }
 
+    /// The words before a command that make it run inside.
+    pub(super) fn through(&self) -> Vec<String> {
+        self.0.as_ref().map(network::Namespace::through).unwrap_or_default()
+    }
+
     /// A command that will run inside.
     pub fn command(&self, program: &str) -> Command {
-        let mut words = self.0.as_ref().map(network::Namespace::through).unwrap_or_default();
+        let mut words = self.through();
         words.push(program.to_owned());
         let mut command = Command::new(&words[0]);
         command.args(&words[1..]);

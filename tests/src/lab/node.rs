@@ -2,13 +2,14 @@
 //! the command line. As with the package, root runs the commands, and the service runs as its own account.
 
 use std::fs;
-use std::io::Write as _;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Output};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use fed_chaos::process::Addresses;
+use fed_chaos::process::launcher::{Launcher, output_with};
 
 use super::command::{Following, capture, finish};
 use super::daemon::Daemon;
@@ -27,21 +28,12 @@ pub(super) const PROGRAMS: &str = "bin";
 /// A fed-node beside the Asterisk of its host.
 #[derive(Debug)]
 pub struct FedNode {
-    name: String,
-    binary: PathBuf,
+    launcher: Launcher,
     config: PathBuf,
-    data: PathBuf,
     log: PathBuf,
     namespace: Namespace,
-    /// Its `/etc/hosts`, if servers are reached by name.
-    hosts_file: Option<PathBuf>,
-    client: u16,
-    /// Where it speaks clear text, if it does.
-    clear: Option<IpAddr>,
-    asterisk: Account,
-    /// Flags and variables of every start.
+    /// Flags of every start.
     flags: Vec<String>,
-    environment: Vec<(String, PathBuf)>,
     /// The length of its log when the current case began.
     skipped: usize,
     process: Option<Daemon>,
@@ -57,46 +49,48 @@ impl FedNode {
         });
         fs::create_dir_all(&home)?;
         let config = home.join("fed-node.toml");
-        let [peer, client, redirect, agi] = [PEER_PORT, CLIENT_PORT, REDIRECT_PORT, AGI_PORT].map(|port| port + shift);
         let data = home.join("data");
         for folder in [&data, &home.join("data-realtime")] {
             Account::FED_NODE.create_folder(folder)?;
         }
-        let (sip, asterisk_etc) = (&host.advertised, host.asterisk.etc());
-        // Clear text stays on a loopback.
-        let ip = host.clear.unwrap_or(host.ip);
-        let listen = host.clear.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
-        let asked = host.clear.map_or(listen, |_| IpAddr::V4(Ipv4Addr::LOCALHOST));
+        // Plaintext stays on a loopback.
+        let (any, localhost) = (IpAddr::from(Ipv4Addr::UNSPECIFIED), IpAddr::from(Ipv4Addr::LOCALHOST));
+        let at = |ip, port| SocketAddr::new(ip, port + shift);
+        let addresses = Addresses {
+            peer: at(host.clear.unwrap_or(any), PEER_PORT),
+            client: at(host.clear.unwrap_or(any), CLIENT_PORT),
+            redirect: at(host.clear.map_or(any, |_| localhost), REDIRECT_PORT),
+            agi: at(localhost, AGI_PORT),
+        };
+        let program = host.folder.join(PROGRAMS).join(name).join("fed-node");
+        let mut launcher = Launcher::new(name, &program, data, addresses);
+        launcher.plaintext = host.clear.is_some();
+        launcher.through = host.namespace.through();
+        launcher.service_through = Account::FED_NODE.as_service(host.asterisk.account());
+        let (ip, sip, asterisk_etc) = (host.clear.unwrap_or(host.ip), &host.advertised, host.asterisk.etc());
+        // Servers that are reached by name need the host's own /etc/hosts.
+        if sip.parse::<SocketAddr>().is_err() {
+            let hosts = host.asterisk.hosts_file();
+            let mount = r#"mount --bind "$0" /etc/hosts && exec "$@""#;
+            let words = ["unshare", "--mount", "sh", "-c", mount, &hosts.to_string_lossy()].map(str::to_owned);
+            launcher.through.extend(words);
+        }
+        let (peer, client) = (addresses.peer.port(), addresses.client.port());
         let level = std::env::var("FED_LAB_LOG").unwrap_or_else(|_| "info".to_owned());
-        // Everybody in the lab may ask where somebody is, also those who flood the server with it.
-        fs::write(
-            &config,
-            format!(
-                "data_dir = {data:?}\n\n[node]\nname = \"{name}\"\n\n\
-                 [peer]\nlisten = \"{listen}:{peer}\"\nadvertise = \"{ip}:{peer}\"\n\n\
-                 [client]\nlisten = \"{listen}:{client}\"\nadvertise = \"{ip}:{client}\"\n\n\
-                 [sip]\nadvertise = \"{sip}\"\n\n\
-                 [redirect]\nlisten = \"{asked}:{redirect}\"\nallow = \"0.0.0.0/0,::/0\"\n\n\
-                 [agi]\nlisten = \"127.0.0.1:{agi}\"\n\n\
-                 [metrics]\nopen = true\n\n\
-                 [asterisk]\nconfig_dir = {asterisk_etc:?}\n\n\
-                 [log]\nlevel = {level:?}\n"
-            ),
-        )?;
+        // Every address may query the redirect server, including those that flood it.
+        let more = format!(
+            "peer.advertise = '{ip}:{peer}'\nclient.advertise = '{ip}:{client}'\nsip.advertise = '{sip}'\n\
+             redirect.allow = '0.0.0.0/0,::/0'\nmetrics.open = true\n\
+             asterisk.config_dir = {asterisk_etc:?}\nlog.level = {level:?}\n"
+        );
+        launcher.write_config(&config, &more)?;
         Account::FED_NODE.allow_reading(&config)?;
         let mut node = Self {
-            name: name.to_owned(),
-            binary: host.folder.join(PROGRAMS).join(name).join("fed-node"),
+            launcher,
             config,
-            data,
             log: home.with_extension("log"),
             namespace: host.namespace.clone(),
-            hosts_file: sip.parse::<SocketAddr>().is_err().then(|| host.asterisk.hosts_file()),
-            client,
-            clear: host.clear,
-            asterisk: host.asterisk.account(),
             flags: Vec::new(),
-            environment: Vec::new(),
             skipped: 0,
             process: None,
         };
@@ -109,12 +103,13 @@ impl FedNode {
     /// # Errors
     /// If it can be neither linked nor copied.
     pub fn set_program(&mut self, program: &Path) -> Result<()> {
-        fs::create_dir_all(self.binary.parent().context("no folder")?)?;
-        if self.binary.exists() {
-            fs::remove_file(&self.binary)?;
+        let binary = &self.launcher.binary;
+        fs::create_dir_all(binary.parent().context("no folder")?)?;
+        if binary.exists() {
+            fs::remove_file(binary)?;
         }
-        fs::hard_link(program.canonicalize()?, &self.binary)
-            .or_else(|_| fs::copy(program, &self.binary).map(drop))
+        fs::hard_link(program.canonicalize()?, binary)
+            .or_else(|_| fs::copy(program, binary).map(drop))
             .with_context(|| format!("installing {}", program.display()))
     }
 
@@ -125,17 +120,18 @@ impl FedNode {
 
     /// Preloads a library at every later start.
     pub fn preload(&mut self, library: &Path) {
-        self.environment.push(("LD_PRELOAD".to_owned(), library.to_owned()));
+        let variable = ("LD_PRELOAD".to_owned(), library.display().to_string());
+        self.launcher.environment.push(variable);
     }
 
     /// The port of its client API.
     pub fn client_port(&self) -> u16 {
-        self.client
+        self.launcher.addresses.client.port()
     }
 
     /// Its data folder.
     pub fn data_dir(&self) -> &Path {
-        &self.data
+        &self.launcher.data_dir
     }
 
     /// Starts `fed-node run`; [`FedNode::wait_ready`] waits until it answers.
@@ -144,7 +140,7 @@ impl FedNode {
     /// When it runs already or cannot be started.
     pub fn start(&mut self) -> Result<()> {
         if self.is_running() {
-            bail!("the fed-node of {} runs already", self.name);
+            bail!("{} runs already", self.title());
         }
         self.start_with(&[])
     }
@@ -154,12 +150,9 @@ impl FedNode {
     /// # Errors
     /// When the process ends or does not answer in time.
     pub fn wait_ready(&mut self, patience: Duration) -> Result<()> {
-        // The outer result ends the wait at once if the process has exited.
-        crate::eventually(patience, || match self.process().and_then(Daemon::check) {
-            Ok(()) => self.run(&["status"]).map(|_| Ok(())),
-            ended => Ok(ended),
-        })
-        .with_context(|| format!("the fed-node of {} is not ready", self.name))?
+        let what = format!("{} is not ready: see {}", self.title(), self.log.display());
+        let daemon = self.process.as_mut().with_context(|| what.clone())?;
+        self.launcher.wait_ready(&mut daemon.process, patience).context(what)
     }
 
     /// Runs one command of the command line against this node and gives what it printed.
@@ -175,10 +168,7 @@ impl FedNode {
     /// # Errors
     /// When it gives out none.
     pub fn invitation(&self) -> Result<String> {
-        if let Some(ip) = self.clear {
-            return Ok(format!("{ip}:{PEER_PORT}"));
-        }
-        Ok(self.run(&["token", "join"])?.trim().to_owned())
+        Ok(self.launcher.invitation(&[], Duration::ZERO)?)
     }
 
     /// As [`FedNode::run`], with the command's own exit code and texts, whatever they are.
@@ -205,19 +195,7 @@ impl FedNode {
     /// # Errors
     /// When the command fails; the text holds what it said.
     pub fn run_with_input(&self, args: &[&str], input: &str) -> Result<String> {
-        let mut child = self
-            .command(args)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .context("fed-node")?;
-        child
-            .stdin
-            .take()
-            .context("no standard input")?
-            .write_all(input.as_bytes())?;
-        let output = child.wait_with_output()?;
+        let output = output_with(&mut self.command(args), input.as_bytes()).context("fed-node")?;
         if !output.status.success() {
             bail!("fed-node {args:?}: {}", String::from_utf8_lossy(&output.stderr).trim());
         }
@@ -229,9 +207,8 @@ impl FedNode {
     /// # Errors
     /// When it does not.
     pub fn process(&mut self) -> Result<&mut Daemon> {
-        self.process
-            .as_mut()
-            .with_context(|| format!("the fed-node of {} does not run", self.name))
+        let title = self.title();
+        self.process.as_mut().with_context(|| format!("{title} does not run"))
     }
 
     /// `kill -9`.
@@ -239,10 +216,9 @@ impl FedNode {
     /// # Errors
     /// When it does not run.
     pub fn kill(&mut self) -> Result<()> {
-        self.process
-            .take()
-            .with_context(|| format!("the fed-node of {} does not run", self.name))?
-            .kill()
+        self.process()?;
+        self.process = None;
+        Ok(())
     }
 
     /// Whether its process is there.
@@ -255,13 +231,9 @@ impl FedNode {
     /// # Errors
     /// As [`FedNode::start`].
     pub fn start_with(&mut self, flags: &[&str]) -> Result<()> {
-        let mut command = self.command(&["run"]);
-        command.args(&self.flags).args(flags).envs(self.environment.clone());
-        self.process = Some(Daemon::start(
-            &format!("the fed-node of {}", self.name),
-            &mut command,
-            &self.log,
-        )?);
+        let mut command = self.launcher.service();
+        command.args(&self.flags).args(flags);
+        self.process = Some(Daemon::start(&self.title(), &mut command, &self.log)?);
         Ok(())
     }
 
@@ -295,37 +267,20 @@ impl FedNode {
         format!(
             "ip netns exec {} {} --config {}",
             self.namespace.name(),
-            self.binary.display(),
+            self.launcher.binary.display(),
             self.config.display()
         )
     }
 
+    fn title(&self) -> String {
+        format!("the fed-node of {}", self.launcher.name)
+    }
+
     fn command(&self, args: &[&str]) -> Command {
-        let mut words = Vec::new();
-        if let Some(hosts) = &self.hosts_file {
-            let mount = r#"mount --bind "$0" /etc/hosts && exec "$@""#;
-            words.extend(["unshare", "--mount", "sh", "-c", mount, &hosts.to_string_lossy()].map(str::to_owned));
+        match args {
+            ["run" | "init" | "join" | "asterisk-config", ..] => self.launcher.local(args),
+            _ => self.launcher.client(args),
         }
-        if args.first() == Some(&"run") {
-            words.extend(Account::FED_NODE.as_service(self.asterisk));
-        }
-        words.push(self.binary.to_string_lossy().into_owned());
-        let mut command = self.namespace.command(&words[0]);
-        command.args(&words[1..]);
-        command.arg("--config").arg(&self.config);
-        let own = matches!(args.first(), Some(&"run" | &"init" | &"join" | &"asterisk-config"));
-        if !own {
-            let server = match self.clear {
-                None => format!("127.0.0.1:{}", self.client),
-                Some(ip) => format!("http://{ip}:{}", self.client),
-            };
-            command.args(["--server", &server]);
-        }
-        command.args(args);
-        if own && self.clear.is_some() {
-            command.arg("--security-plaintext=true");
-        }
-        command
     }
 }
 

@@ -8,8 +8,9 @@ mod program;
 mod terminal;
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use fed_chaos::process::launcher::retry;
 pub(crate) use rustix::process::Signal;
 use rustix::process::{Pid, kill_process};
 
@@ -30,18 +31,8 @@ pub(crate) fn signal(pid: u32, signal: Signal) {
 }
 
 /// Waits until `probe` gives something.
-///
-/// The pause grows with the cost of a probe, so that polling a command does not take a core from the nodes.
 pub(crate) fn until<T>(what: &str, mut probe: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        let began = Instant::now();
-        if let Some(found) = probe() {
-            return found;
-        }
-        assert!(Instant::now() < deadline, "not in time: {what}");
-        std::thread::sleep((3 * began.elapsed()).clamp(Duration::from_millis(10), Duration::from_millis(250)));
-    }
+    retry(PATIENCE, || probe().ok_or(())).unwrap_or_else(|()| panic!("not in time: {what}"))
 }
 
 /// A free port for TCP and UDP, reserved for this process.

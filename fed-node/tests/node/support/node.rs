@@ -1,14 +1,17 @@
-//! One node on loopback.
+//! One node on loopback: the options of a [`Launcher`] that tests change, and assertions on its commands.
 
+use std::fs::File;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use fed_chaos::process::Process;
+use fed_chaos::process::launcher::Launcher;
+use fed_chaos::process::{Addresses, Process};
 use serde_json::Value;
 
 use super::program::heard;
-use super::{PATIENCE, Program, Said, Signal, Way, free_port, until, write_private};
+use super::{PATIENCE, Program, Said, Signal, Way, free_port, write_private};
 
 /// A node: its folder, its ports, and its process while it runs.
 pub(crate) struct Node {
@@ -71,89 +74,66 @@ impl Node {
 
     /// What lets one further node join over this one, which runs.
     pub(crate) fn invitation(&self) -> String {
-        if self.plaintext {
-            return self.peer_address();
-        }
-        // Without a leader there is none.
-        until(&format!("{} gives out a join token", self.name), || {
-            let said = self.asks(&["token", "join"]);
-            (said.code == 0).then(|| said.out.trim().to_owned())
-        })
+        self.launcher(&self.program).invitation(&[], PATIENCE).unwrap()
     }
 
     pub(crate) fn peer_address(&self) -> String {
         format!("127.0.0.1:{}", self.peer)
     }
 
+    /// How `program` runs or reaches this node, with its current options.
+    fn launcher(&self, program: &Program) -> Launcher {
+        let [peer, client, redirect, agi] =
+            [self.peer, self.client, self.redirect, self.agi].map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
+        let addresses = Addresses {
+            peer,
+            client,
+            redirect,
+            agi,
+        };
+        let mut launcher = Launcher::new(&self.name, &program.0, self.data_dir(), addresses);
+        launcher.plaintext = self.plaintext;
+        launcher.predates_tls = self.plaintext && !program.is_own();
+        let listen = |server, port| format!("--{server}-listen=127.0.0.1:{port}");
+        launcher.defaults.push(listen("metrics", self.metrics));
+        launcher
+            .defaults
+            .extend(program.is_own().then(|| listen("http", self.http)));
+        launcher.flags.clone_from(&self.flags);
+        launcher.environment.clone_from(&self.environment);
+        launcher.ca.clone_from(&self.ca);
+        launcher
+    }
+
     /// The configuration of this node, as flags.
     pub(crate) fn config(&self) -> Vec<String> {
-        let mut flags = vec![
-            format!("--data-dir={}", self.data_dir().display()),
-            format!("--node-name={}", self.name),
-            format!("--peer-listen=127.0.0.1:{}", self.peer),
-            format!("--client-listen=127.0.0.1:{}", self.client),
-            format!("--redirect-listen=127.0.0.1:{}", self.redirect),
-            format!("--agi-listen=127.0.0.1:{}", self.agi),
-            format!("--metrics-listen=127.0.0.1:{}", self.metrics),
-        ];
-        if self.program.is_own() {
-            flags.push(format!("--http-listen=127.0.0.1:{}", self.http));
-        }
-        if self.plaintext && self.program.is_own() {
-            flags.push("--security-plaintext=true".to_owned());
-        }
-        let key = |flag: &str| flag.split('=').next().unwrap_or_default().to_owned();
-        flags.retain(|flag| !self.flags.iter().any(|own| key(own) == key(flag)));
-        flags.extend(self.flags.iter().cloned());
-        flags
+        self.launcher(&self.program).config()
     }
 
     /// `fed-node COMMAND` with this node's configuration, to its end.
     pub(crate) fn setup(&self, command: &[&str]) -> Said {
-        Said::of(
-            self.program
-                .command()
-                .args(command)
-                .args(self.config())
-                .stdin(Stdio::null())
-                .output()
-                .unwrap(),
-        )
+        let mut setup = self.launcher(&self.program).local(command);
+        Said::of(setup.stdin(Stdio::null()).output().unwrap())
     }
 
     /// The same with something on stdin.
     pub(crate) fn setup_hearing(&self, command: &[&str], stdin: &str) -> Said {
-        let mut setup = self.program.command();
-        setup.args(command).args(self.config());
-        heard(setup, stdin.as_bytes())
+        heard(self.launcher(&self.program).local(command), stdin.as_bytes())
     }
 
     /// `fed-node run` in the background; returns once the client API answers.
     pub(crate) fn run(&mut self) {
         self.spawn();
-        until(&format!("{} answers", self.name), || {
-            if let Err(error) = self.process.as_mut().unwrap().check() {
-                panic!("{error}{}", self.log());
-            }
-            (self.asks(&["status"]).code == 0).then_some(())
-        });
+        let launcher = self.launcher(&self.program);
+        launcher.wait_ready(self.process.as_mut().unwrap(), PATIENCE).unwrap();
     }
 
+    /// Only stderr is kept, so a test of the log fails if the node logs to stdout.
     pub(crate) fn spawn(&mut self) {
         assert!(self.process.is_none());
-        let log = std::fs::OpenOptions::new()
-            .create(true)
-            .append(true)
-            .open(self.dir.join("log"))
-            .unwrap();
-        let mut command = self.program.command();
-        command
-            .arg("run")
-            .args(self.config())
-            .envs(self.environment.iter().cloned())
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(log);
+        let log = File::options().create(true).append(true).open(self.dir.join("log"));
+        let mut command = self.launcher(&self.program).service();
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log.unwrap());
         self.process = Some(Process::spawn(&self.name, &mut command).unwrap());
     }
 
@@ -164,19 +144,8 @@ impl Node {
 
     /// How a program finds this node.
     pub(crate) fn way(&self, program: &Program) -> Way {
-        // Older ones ask in clear text without being told to.
-        let scheme = if self.plaintext && program.is_own() {
-            "http://"
-        } else {
-            ""
-        };
-        Way {
-            program: program.clone(),
-            server: format!("{scheme}127.0.0.1:{}", self.client),
-            data_dir: self.data_dir(),
-            ca: self.ca.clone(),
-            token: None,
-        }
+        let launcher = self.launcher(program);
+        Way { launcher, token: None }
     }
 
     /// The certificate of its authority.
@@ -191,9 +160,7 @@ impl Node {
 
     /// The same with something on stdin.
     pub(crate) fn hears(&self, args: &[&str], stdin: impl AsRef<[u8]>) -> Said {
-        let mut command = self.way(&self.program).command();
-        command.args(args);
-        heard(command, stdin.as_ref())
+        heard(self.launcher(&self.program).client(args), stdin.as_ref())
     }
 
     /// Asks this node with the token in a file instead of its own.

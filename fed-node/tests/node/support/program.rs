@@ -1,9 +1,9 @@
 //! The program, and what it says when it is run to its end.
 
-use std::io::Write;
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 
+use fed_chaos::process::launcher::{Launcher, output_with, unconfigured};
 use serde_json::Value;
 
 use super::terminal::on_a_terminal;
@@ -55,7 +55,7 @@ impl Program {
 
     /// With nothing of this process's environment that could be configuration.
     pub(crate) fn command(&self) -> Command {
-        clean(Command::new(&self.0))
+        unconfigured(Command::new(&self.0))
     }
 }
 
@@ -64,24 +64,9 @@ pub(crate) fn fed_node() -> Command {
     Program::default().command()
 }
 
-fn clean(mut command: Command) -> Command {
-    for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("FED_")) {
-        command.env_remove(name);
-    }
-    command.env("FED_CONFIG", "/dev/null");
-    command
-}
-
 /// Runs a command to its end, with something on stdin.
 pub(super) fn heard(mut command: Command, stdin: &[u8]) -> Said {
-    command
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped());
-    let mut child = command.spawn().unwrap();
-    // A command that does not read its stdin may be gone already.
-    let _ = child.stdin.take().unwrap().write_all(stdin);
-    Said::of(child.wait_with_output().unwrap())
+    Said::of(output_with(&mut command, stdin).unwrap())
 }
 
 /// Runs the program to its end.
@@ -92,10 +77,7 @@ pub(crate) fn says(args: &[&str]) -> Said {
 /// A program, and how it finds a node.
 #[derive(Debug, Clone)]
 pub(crate) struct Way {
-    pub(super) program: Program,
-    pub(super) server: String,
-    pub(super) data_dir: PathBuf,
-    pub(super) ca: Option<PathBuf>,
+    pub(super) launcher: Launcher,
     /// The file of the token that is shown instead of the node's own.
     pub(crate) token: Option<PathBuf>,
 }
@@ -103,17 +85,9 @@ pub(crate) struct Way {
 impl Way {
     /// A command to that node, its words still to be added.
     pub(crate) fn command(&self) -> Command {
-        let mut command = self.program.command();
-        command
-            .env("FED_DATA_DIR", &self.data_dir)
-            .arg(format!("--server={}", self.server));
-        if let Some(ca) = &self.ca {
-            command.arg("--ca").arg(ca);
-        }
-        if let Some(token) = &self.token {
-            command.env("FED_TOKEN_FILE", token);
-        }
-        command
+        let mut launcher = self.launcher.clone();
+        launcher.token.clone_from(&self.token);
+        launcher.client(&[])
     }
 
     pub(crate) fn asks(&self, args: &[&str]) -> Said {
