@@ -16,6 +16,8 @@ use std::fs::OpenOptions;
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
+use std::str::FromStr;
+use std::thread::ScopedJoinHandle;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -68,4 +70,20 @@ pub fn write_private(file: &Path, text: &str) -> io::Result<()> {
 /// The last failure.
 pub fn eventually<T>(patience: Duration, attempt: impl FnMut() -> Result<T>) -> Result<T> {
     retry(patience, attempt).with_context(|| format!("still so after {patience:?}"))
+}
+
+/// Waits for a thread, and passes on its panic.
+pub fn join<T>(thread: ScopedJoinHandle<'_, T>) -> T {
+    thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
+/// A benchmark's parameter from the environment, or `default` if it is unset or empty.
+///
+/// # Errors
+/// If it cannot be parsed.
+pub fn parameter<T: FromStr>(name: &str, default: T) -> Result<T> {
+    match std::env::var(name) {
+        Ok(text) if !text.is_empty() => text.parse().ok().with_context(|| format!("{name}={text} is not valid")),
+        _ => Ok(default),
+    }
 }

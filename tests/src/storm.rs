@@ -256,7 +256,7 @@ impl Storm {
             progress.over.store(true, Ordering::Relaxed);
             let mut steps = Vec::new();
             for thread in busy {
-                steps.extend(thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?);
+                steps.extend(crate::join(thread)?);
             }
             done.map(|()| steps)
         })?;

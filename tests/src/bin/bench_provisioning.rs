@@ -94,7 +94,7 @@ fn change_all(lab: &mut Lab, users: usize, phones: &[Phone]) -> Result<String> {
     );
     write_private(&file, &format!("user,device,numbers,password,mailbox\n{rows}"))?;
     let host = &mut lab.hosts[0];
-    let pids = [host.asterisk.process()?.pid(), host.node_mut()?.process()?.pid()];
+    let pids = host.pids()?;
     let (node, server) = (host.node()?, host.sip());
     let time = |command: &[&str]| {
         let started = Instant::now();
@@ -141,7 +141,7 @@ fn register(lab: &Lab, user: usize) -> Result<()> {
 fn cost(lab: &mut Lab, phones: &[Phone]) -> Result<String> {
     lab.wait_healthy(DEADLINE)?;
     let host = &mut lab.hosts[0];
-    let pids = [host.asterisk.process()?.pid(), host.node_mut()?.process()?.pid()];
+    let pids = host.pids()?;
     let before = when_idle(pids)?;
     for phone in phones {
         phone.register(host.sip())?;

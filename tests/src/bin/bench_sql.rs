@@ -29,7 +29,7 @@ fn main() -> Result<()> {
         return Ok(());
     }
     available().context("the benchmark needs real Asterisks")?;
-    let records = std::env::var("RECORDS").map_or(Ok(1_000_000), |count| count.parse())?;
+    let records = fed_tests::parameter("RECORDS", 1_000_000)?;
     let mut lab = Lab::start_federated(&[Version::V22, Version::V16, Version::V22])?;
     measure(&lab, records).inspect_err(|_| lab.keep_logs())
 }

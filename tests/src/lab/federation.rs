@@ -38,6 +38,14 @@ impl Host {
             .with_context(|| format!("{} has no fed-node", self.name))
     }
 
+    /// The process ids of its Asterisk and its fed-node.
+    ///
+    /// # Errors
+    /// If either does not run.
+    pub fn pids(&mut self) -> Result<[u32; 2]> {
+        Ok([self.asterisk.process()?.pid(), self.node_mut()?.process()?.pid()])
+    }
+
     /// One more fed-node on this host, configured but not started: all its ports are `shift` higher, its Asterisk is the same.
     ///
     /// # Errors
@@ -218,6 +226,30 @@ impl Lab {
         self.hosts[host]
             .node()?
             .run_with_input(&args, &password_of(id))
+            .map(drop)
+    }
+
+    /// Imports users at the first host, each with a device of the same name and the password [`password_of`] it.
+    ///
+    /// # Errors
+    /// If the import fails.
+    pub fn import_users(&self, ids: &[String]) -> Result<()> {
+        self.import_csv(
+            "user,device,password",
+            ids.iter().map(|id| format!("{id},{id},{}", password_of(id))),
+        )
+    }
+
+    /// Runs `user import` at the first host, on a file with this header and these rows.
+    ///
+    /// # Errors
+    /// If the import fails.
+    pub fn import_csv(&self, header: &str, rows: impl Iterator<Item = String>) -> Result<()> {
+        let file = self.folder().join("users.csv");
+        crate::write_private(&file, &rows.fold(format!("{header}\n"), |text, row| text + &row + "\n"))?;
+        self.hosts[0]
+            .node()?
+            .run(&["user", "import", &file.to_string_lossy()])
             .map(drop)
     }
 

@@ -82,7 +82,7 @@ impl Traffic {
             let done = faults(journal);
             over.store(true, Ordering::Relaxed);
             for thread in busy {
-                thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+                crate::join(thread)?;
             }
             done
         })?;

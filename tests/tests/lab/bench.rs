@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use fed_tests::eventually;
-use fed_tests::lab::{Baresip, Lab, password_of};
+use fed_tests::lab::{Baresip, Lab};
 use fed_tests::phone::{Leg, Transport};
 
 use crate::floating::site::{self, FLOATING, IP, THREE};
@@ -143,13 +143,8 @@ fn an_heir_takes_over(lab: &mut Lab) -> Result<()> {
 }
 
 fn an_heir_takes_a_thousand_phones_over(lab: &mut Lab) -> Result<()> {
-    let (file, ids) = (
-        lab.folder().join("users.csv"),
-        Vec::from_iter((0..1_000).map(|n| format!("u{n}"))),
-    );
-    let rows = String::from_iter(ids.iter().map(|id| format!("{id},{id},{}\n", password_of(id))));
-    fed_tests::write_private(&file, &format!("user,device,password\n{rows}"))?;
-    lab.hosts[0].node()?.run(&["user", "import", &file.to_string_lossy()])?;
+    let ids = Vec::from_iter((0..1_000).map(|n| format!("u{n}")));
+    lab.import_users(&ids)?;
     eventually(PROVISIONING, || lab.expect_no_drift(3))?;
     let (far, lines) = (
         site::fixed_phone(lab, "far", 2)?,
@@ -236,10 +231,10 @@ fn phones_return(lab: &mut Lab) -> Result<()> {
 }
 
 fn a_rolling_restart_beside_ten_thousand_users_fails_no_call(lab: &mut Lab) -> Result<()> {
-    let file = lab.folder().join("users.csv");
-    let rows = String::from_iter((10_000..20_000).map(|n| format!("u{n},u{n},password-of-{n}\n")));
-    fed_tests::write_private(&file, &format!("user,device,password\n{rows}"))?;
-    lab.hosts[0].node()?.run(&["user", "import", &file.to_string_lossy()])?;
+    lab.import_csv(
+        "user,device,password",
+        (10_000..20_000).map(|n| format!("u{n},u{n},password-of-{n}")),
+    )?;
     for host in &lab.hosts {
         eventually(PROVISIONING, || {
             sleep(Duration::from_secs(1));

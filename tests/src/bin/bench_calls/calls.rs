@@ -68,6 +68,23 @@ impl Pair {
     }
 }
 
+/// Measures each of `N` ways `calls` times, in turns, after a round that warms up.
+pub(crate) fn in_turns<const N: usize>(
+    calls: usize,
+    measure: impl Fn(usize) -> Result<Duration>,
+) -> Result<[Figures; N]> {
+    let mut figures: [Figures; N] = std::array::from_fn(|_| Figures::default());
+    for turn in 0..=calls {
+        for (way, figures) in figures.iter_mut().enumerate() {
+            let took = measure(way)?;
+            if turn > 0 {
+                figures.add(took);
+            }
+        }
+    }
+    Ok(figures)
+}
+
 pub(crate) fn compare(lab: &mut Lab, calls: usize) -> Result<()> {
     println!("time until the phone rings, INVITE to 180 at the caller, {calls} calls each in turns (ms)\n");
     println!(
@@ -78,16 +95,7 @@ pub(crate) fn compare(lab: &mut Lab, calls: usize) -> Result<()> {
         let (pair, static_caller) = (Pair::register(lab, (from, to))?, baseline::caller(lab, from)?);
         let mut ways = vec![("static Dial", &static_caller, baseline::number(&pair.callee, to))];
         ways.extend(pair.ways().map(|(way, dialled)| (way, &pair.caller, dialled)));
-        let mut figures = vec![Figures::default(); ways.len()];
-        for turn in 0..=calls {
-            for ((_, caller, dialled), figures) in ways.iter().zip(&mut figures) {
-                let took = pair.ring(lab, caller, dialled)?;
-                // The first round warms up.
-                if turn > 0 {
-                    figures.add(took);
-                }
-            }
-        }
+        let mut figures = in_turns::<3>(calls, |way| pair.ring(lab, ways[way].1, &ways[way].2))?;
         let (servers, baseline) = (versions(lab, (from, to)), figures[0].percentile(0.5));
         for ((way, ..), figures) in ways.iter().zip(&mut figures) {
             let (p50, p99) = (figures.percentile(0.5), figures.percentile(0.99));

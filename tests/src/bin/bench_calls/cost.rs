@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use fed_tests::figures::Figures;
 use fed_tests::lab::Lab;
 use fed_tests::load::Fleet;
 
-use crate::calls::Pair;
+use crate::calls::{Pair, in_turns};
 use crate::registers::{DEVICES, KINDS, WORKERS, register_load};
 use crate::{PAIRS, median, versions};
 
@@ -23,16 +22,10 @@ pub(crate) fn compare(secured: &Lab, clear: &Lab, calls: usize, rounds: usize, t
             (clear, Pair::register(clear, servers)?),
         ];
         for (index, (way, _)) in pairs[0].1.ways().iter().enumerate() {
-            let mut figures = [Figures::default(), Figures::default()];
-            for turn in 0..=calls {
-                for ((lab, pair), figures) in pairs.iter().zip(&mut figures) {
-                    let took = pair.ring(lab, &pair.caller, &pair.ways()[index].1)?;
-                    // The first round warms up.
-                    if turn > 0 {
-                        figures.add(took);
-                    }
-                }
-            }
+            let figures = in_turns::<2>(calls, |side| {
+                let (lab, pair) = &pairs[side];
+                pair.ring(lab, &pair.caller, &pair.ways()[index].1)
+            })?;
             let [secured, clear] = figures.map(|mut figures| (figures.percentile(0.5), figures.percentile(0.99)));
             println!(
                 "{:<10} {way:<26} {:>12.2} {:>8.2} {:>12.2} {:>8.2} {:>+10.2}",

@@ -73,8 +73,8 @@ fn used(lab: &mut Lab, from: usize, to: usize) -> Result<[Duration; 2]> {
     let mut used = [Duration::ZERO; 2];
     for (index, host) in lab.hosts.iter_mut().enumerate() {
         if index == from || index == to {
-            used[0] += processor_time(host.asterisk.process()?.pid());
-            used[1] += processor_time(host.node_mut()?.process()?.pid());
+            let [asterisk, node] = host.pids()?.map(processor_time);
+            used = [used[0] + asterisk, used[1] + node];
         }
     }
     Ok(used)

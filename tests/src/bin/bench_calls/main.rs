@@ -14,11 +14,11 @@ mod cpu;
 mod others;
 mod registers;
 
-use std::str::FromStr;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use fed_tests::lab::{Lab, Setup, Version, available};
+use fed_tests::parameter;
 
 /// Two hosts of each version: for calls between them, and so that one of them can run without its fed-node.
 const HOSTS: [Version; 4] = [Version::V22, Version::V22, Version::V16, Version::V16];
@@ -34,9 +34,9 @@ const PAIRS: [(usize, usize); 3] = [(0, 1), (0, 2), (2, 0)];
 
 fn main() -> Result<()> {
     available().context("the comparison needs real Asterisks")?;
-    let calls = number("CALLS", 100)?;
-    let rounds = number("ROUNDS", 30)?;
-    let time = Duration::try_from_secs_f64(number("SECONDS", 0.5)?).context("SECONDS")?;
+    let calls = parameter("CALLS", 100)?;
+    let rounds = parameter("ROUNDS", 30)?;
+    let time = Duration::try_from_secs_f64(parameter("SECONDS", 0.5)?).context("SECONDS")?;
     match std::env::var("TLS").as_deref() {
         Err(_) | Ok("") => {
             let rows = rows()?;
@@ -98,14 +98,4 @@ fn versions(lab: &Lab, (from, to): (usize, usize)) -> String {
 fn median(mut values: Vec<f64>) -> f64 {
     values.sort_by(f64::total_cmp);
     values.get(values.len() / 2).copied().unwrap_or_default()
-}
-
-fn number<N: FromStr>(name: &str, default: N) -> Result<N> {
-    match std::env::var(name) {
-        Ok(value) if !value.is_empty() => value
-            .parse()
-            .ok()
-            .with_context(|| format!("{name}={value} is no such number")),
-        _ => Ok(default),
-    }
 }

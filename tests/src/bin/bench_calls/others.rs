@@ -3,11 +3,10 @@
 use std::thread;
 
 use anyhow::Result;
-use fed_tests::figures::Figures;
 use fed_tests::lab::Lab;
 
 use crate::baseline::{self, OTHER, STEPS};
-use crate::calls::{SOON, TEARDOWN, new_phone};
+use crate::calls::{SOON, TEARDOWN, in_turns, new_phone};
 
 pub(crate) fn compare(lab: &mut Lab, calls: usize) -> Result<()> {
     println!("calls that are not the federation's: {STEPS} steps until ringing, {calls} calls each in turns (ms)\n");
@@ -20,19 +19,13 @@ pub(crate) fn compare(lab: &mut Lab, calls: usize) -> Result<()> {
             &lab.hosts[index],
             [baseline::caller(lab, index)?, new_phone(lab, index, &[])?.0],
         );
-        let mut figures = [Figures::default(), Figures::default()];
-        for turn in 0..=calls {
-            for (caller, figures) in callers.iter().zip(&mut figures) {
-                let mut call = caller.call(host.sip(), OTHER)?;
-                let took = call.wait_ringing(SOON)? - call.invited;
-                call.cancel()?;
-                thread::sleep(TEARDOWN);
-                // The first round warms up.
-                if turn > 0 {
-                    figures.add(took);
-                }
-            }
-        }
+        let figures = in_turns::<2>(calls, |way| {
+            let mut call = callers[way].call(host.sip(), OTHER)?;
+            let took = call.wait_ringing(SOON)? - call.invited;
+            call.cancel()?;
+            thread::sleep(TEARDOWN);
+            Ok(took)
+        })?;
         let [without, after] = figures.map(|mut figures| figures.percentile(0.5));
         let version = host.asterisk.version().number();
         println!("{version:<10} {without:>18.2} {after:>18.2} {:>+10.2}", after - without);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use fed_tests::figures::median_within;
-use fed_tests::lab::{FedNode, Lab, password_of};
+use fed_tests::lab::{FedNode, Lab};
 use fed_tests::load::{Fleet, Kind, Rate};
 use fed_tests::machine::processor_time;
 use fed_tests::phone::Transport;
@@ -115,13 +115,7 @@ pub(crate) fn compare(lab: &mut Lab, kinds: &[(Kind, &str)], rounds: usize, time
 pub(crate) fn register_load(lab: &Lab, devices: usize) -> Result<Vec<String>> {
     fed_tests::load::disable_qualify(lab)?;
     let devices: Vec<String> = (0..devices).map(|n| format!("load{n}")).collect();
-    let file = lab.folder().join("load.csv");
-    let rows: String = devices
-        .iter()
-        .map(|d| format!("{d},{d},{}\n", password_of(d)))
-        .collect();
-    fed_tests::write_private(&file, &format!("user,device,password\n{rows}"))?;
-    lab.hosts[0].node()?.run(&["user", "import", &file.to_string_lossy()])?;
+    lab.import_users(&devices)?;
     for device in &devices {
         lab.registered(device, Transport::Udp, 0)?;
     }

@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use anyhow::{Context, Result};
-use fed_tests::eventually;
-use fed_tests::lab::{Lab, Version, fed_node_binary};
+use fed_tests::lab::{Host, Lab, Version, fed_node_binary};
 use fed_tests::machine::processor_time;
 use fed_tests::phone::{Phone, Transport};
+use fed_tests::{eventually, join};
 use serde_json::{Value, json};
 
-use crate::{DEADLINE, import, join, paced, size, with_lab};
+use crate::{DEADLINE, import, paced, size, with_lab};
 
 /// With `QUALIFY` and the rates below, these few phones send as much as a few hundred would.
 const PHONES: u32 = 48;
@@ -179,10 +179,7 @@ fn compare(sample: &Sample, costs: &str) -> Result<()> {
 fn with_servers<T>(servers: usize, run: impl FnOnce(&Bench<'_>) -> Result<T>) -> Result<T> {
     let rounds = size("ROUNDS", 6)?;
     with_lab(&vec![Version::V22; servers], |lab| {
-        let mut processes = Vec::new();
-        for host in &mut lab.hosts {
-            processes.push([host.asterisk.process()?.pid(), host.node_mut()?.process()?.pid()]);
-        }
+        let processes = lab.hosts.iter_mut().map(Host::pids).collect::<Result<_>>()?;
         lab.hosts[0]
             .node()?
             .run(&["setting", "set", "qualify_frequency", &QUALIFY.to_string()])?;

@@ -6,11 +6,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use fed_tests::eventually;
 use fed_tests::lab::Lab;
 use fed_tests::phone::{Phone, Transport};
+use fed_tests::{eventually, join};
 
-use crate::{DEADLINE, import, join, paced, size};
+use crate::{DEADLINE, import, paced, size};
 
 const DOMAIN: &str = "sip.test";
 /// The phones share this many sockets, each of which takes one call at a time.

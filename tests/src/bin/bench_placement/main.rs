@@ -6,8 +6,9 @@ mod drain;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
-use fed_tests::lab::{Lab, Setup, Version, available, password_of};
+use anyhow::{Context, Result, bail, ensure};
+use fed_tests::lab::{Lab, Setup, Version, available};
+use fed_tests::parameter;
 
 const DEADLINE: Duration = Duration::from_secs(20);
 
@@ -27,24 +28,15 @@ fn with_lab<T>(versions: &[Version], run: impl FnOnce(&mut Lab) -> Result<T>) ->
 
 /// A positive number from the environment.
 fn size(name: &str, default: u32) -> Result<u32> {
-    let text = std::env::var(name).unwrap_or_else(|_| default.to_string());
-    text.parse()
-        .ok()
-        .filter(|size| *size > 0)
-        .with_context(|| format!("{name}={text}: expected a positive number"))
+    let size = parameter(name, default)?;
+    ensure!(size > 0, "{name} must be positive");
+    Ok(size)
 }
 
 /// Adds `count` users, each with a device of the same name.
 fn import(lab: &Lab, count: u32) -> Result<Vec<String>> {
     let users: Vec<String> = (0..count).map(|n| format!("user{n}")).collect();
-    let rows: String = users
-        .iter()
-        .map(|id| format!("{id},{id},{}\n", password_of(id)))
-        .collect();
-    let file = lab.folder().join("users.csv");
-    fed_tests::write_private(&file, &format!("user,device,password\n{rows}"))?;
-    lab.hosts[0].node()?.run(&["user", "import", &file.to_string_lossy()])?;
-    Ok(users)
+    lab.import_users(&users).map(|()| users)
 }
 
 /// Yields 0, 1, 2 and so on, `count` of them in each `period`. A consumer that was delayed catches up.
@@ -58,8 +50,4 @@ fn paced(count: usize, period: Duration) -> impl Iterator<Item = usize> {
                 .saturating_sub(started.elapsed()),
         );
     })
-}
-
-fn join<T>(thread: thread::ScopedJoinHandle<'_, T>) -> T {
-    thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }

@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use fed_tests::lab::available;
+use fed_tests::parameter;
 
 use office::{Kind, Office};
 use table::{Figure, Table};
@@ -98,14 +99,13 @@ fn main() -> Result<()> {
 
 /// A comma-separated variable of the environment.
 fn list<T: FromStr>(name: &str, default: &str) -> Result<Vec<T>> {
-    let text = std::env::var(name).ok().filter(|text| !text.is_empty());
-    let items = text.as_deref().unwrap_or(default).split_terminator(',');
+    let text = parameter(name, default.to_owned())?;
     let parse = |item: &str| {
         item.parse()
             .ok()
             .with_context(|| format!("{name}: {item} is not valid"))
     };
-    items.map(parse).collect()
+    text.split_terminator(',').map(parse).collect()
 }
 
 fn seconds(name: &str, default: &str) -> Result<Duration> {

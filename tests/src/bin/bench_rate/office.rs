@@ -4,10 +4,10 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use anyhow::{Result, ensure};
-use fed_tests::eventually;
 use fed_tests::lab::{Lab, Setup, Version};
 use fed_tests::phone::{Call, Phone, Transport};
 use fed_tests::sipp::load::{self, Caller, Load, Outcome};
+use fed_tests::{eventually, join};
 
 pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
 
@@ -55,11 +55,10 @@ impl Office<'_> {
         };
         let mut processes = Vec::new();
         for host in &mut lab.hosts {
-            let node = host
-                .node_mut()
-                .ok()
-                .map(|node| node.process().map(|process| process.pid()));
-            processes.push(node.transpose()?.into_iter().chain(host.asterisk.pid()).rev().collect());
+            processes.push(match is_federated {
+                true => host.pids()?.to_vec(),
+                false => Vec::from_iter(host.asterisk.pid()),
+            });
         }
         let outcome = set_up(&lab, is_federated).and_then(|(callers, _callees)| {
             let phone = lab.phone_of(&callers[0].device, Transport::Udp)?;
@@ -133,10 +132,6 @@ pub(crate) fn audio_during<T>(call: &Call, during: impl FnOnce() -> T) -> (f64, 
     let result = during();
     let share = (call.rtp().heard() - heard) as f64 / (call.rtp().sent() - sent) as f64;
     (share, result)
-}
-
-pub(crate) fn join<T>(thread: thread::ScopedJoinHandle<'_, T>) -> T {
-    thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
 fn set_up(lab: &Lab, is_federated: bool) -> Result<(Vec<Caller>, Vec<fed_tests::sipp::SippPhone>)> {

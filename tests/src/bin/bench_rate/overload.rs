@@ -4,9 +4,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use fed_tests::eventually;
+use fed_tests::{eventually, join};
 
-use crate::office::{DEADLINE, Office, audio_during, calls, join};
+use crate::office::{DEADLINE, Office, audio_during, calls};
 
 const EXCESS: f64 = 1.5;
 const EMERGENCY_EVERY: Duration = Duration::from_secs(1);

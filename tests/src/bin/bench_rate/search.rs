@@ -4,9 +4,10 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use fed_tests::join;
 use fed_tests::sipp::load::Load;
 
-use crate::office::{Office, audio_during, calls, join};
+use crate::office::{Office, audio_during, calls};
 
 /// Calls with audio begin at this rate, far below any limit.
 const RAMP: f64 = 10.0;

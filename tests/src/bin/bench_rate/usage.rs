@@ -4,10 +4,11 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use anyhow::{Result, ensure};
+use fed_tests::join;
 use fed_tests::machine::{memory_kib, processor_time};
 use fed_tests::sipp::load::{Load, Outcome};
 
-use crate::office::{Office, calls, join};
+use crate::office::{Office, calls};
 
 /// Far below the limit, so that the servers do not compete for the CPU.
 const LIGHT: f64 = 30.0;

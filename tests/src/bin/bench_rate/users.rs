@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use fed_tests::eventually;
 use fed_tests::lab::password_of;
 use fed_tests::phone::Transport;
-use fed_tests::{eventually, write_private};
 
 use crate::office::Office;
 use crate::usage::are_idle;
@@ -17,16 +17,13 @@ pub(crate) fn import(office: &Office<'_>, users: usize) -> Result<()> {
     let (lab, id) = (office.lab, |user| format!("u{user:07}"));
     let row = |user| {
         format!(
-            "{0},{0},{1},{2},{0}\n",
+            "{0},{0},{1},{2},{0}",
             id(user),
             1_000_000 + user,
             password_of(&id(user))
         )
     };
-    let path = lab.folder().join("users.csv");
-    let rows = String::from_iter((1..=users).map(row));
-    write_private(&path, &format!("user,device,numbers,password,mailbox\n{rows}"))?;
-    lab.hosts[0].node()?.run(&["user", "import", &path.to_string_lossy()])?;
+    lab.import_csv("user,device,numbers,password,mailbox", (1..=users).map(row))?;
     let last = lab.phone_of(&id(users), Transport::Udp)?;
     for host in &lab.hosts {
         eventually(PROVISIONING, || last.register(host.sip()))?;

@@ -6,19 +6,17 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use fed_tests::figures::Figures;
-use fed_tests::lab::{CONTEXT, Lab, password_of};
+use fed_tests::lab::{CONTEXT, Lab};
 use fed_tests::phone::{Behaviour, Phone, Subscription, Transport};
-use fed_tests::{eventually, write_private};
+use fed_tests::{eventually, parameter};
 
 const DEADLINE: Duration = Duration::from_secs(30);
 const TARGET_MS: f64 = 100.0;
 
 pub(crate) fn measure(lab: &Lab) -> Result<()> {
-    let count = std::env::var("USERS")
-        .map_or(Ok(500), |users| users.parse::<usize>())
-        .context("USERS")?;
+    let count: usize = parameter("USERS", 500)?;
     let users: Vec<String> = (0..count).map(|index| format!("user{index}")).collect();
     let watchers = prepare(lab, &users)?;
     let home = |index: usize| index % lab.hosts.len();
@@ -72,13 +70,7 @@ pub(crate) fn measure(lab: &Lab) -> Result<()> {
 
 /// Adds the users and the plain hints `9<user>`, and returns a watching phone for each server.
 fn prepare(lab: &Lab, users: &[String]) -> Result<Vec<Phone>> {
-    let rows = users.iter().map(|id| format!("{id},{id},{}\n", password_of(id)));
-    let file = lab.folder().join("users.csv");
-    write_private(
-        &file,
-        &format!("user,device,password\n{}", rows.collect::<Vec<_>>().concat()),
-    )?;
-    lab.hosts[0].node()?.run(&["user", "import", &file.to_string_lossy()])?;
+    lab.import_users(users)?;
     let mut watchers = Vec::new();
     for (at, host) in lab.hosts.iter().enumerate() {
         let file = host.asterisk.etc().join("extensions.conf");

@@ -9,11 +9,7 @@ use fed_tests::lab::{Lab, Version, available};
 fn main() -> Result<()> {
     available().context("the benchmark needs real Asterisks")?;
     let mut lab = Lab::start_federated(&[Version::V22, Version::V16, Version::V22])?;
-    let outcome = measure(&mut lab);
-    if outcome.is_err() {
-        lab.keep_logs();
-    }
-    outcome
+    measure(&mut lab).inspect_err(|_| lab.keep_logs())
 }
 
 fn measure(lab: &mut Lab) -> Result<()> {

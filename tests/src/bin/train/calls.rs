@@ -3,9 +3,9 @@
 use std::thread;
 
 use anyhow::Result;
-use fed_tests::both_hear;
 use fed_tests::lab::{Host, Lab};
 use fed_tests::phone::{Behaviour, Call, Incoming, Phone, Transport};
+use fed_tests::{both_hear, join};
 
 use crate::DEADLINE;
 
@@ -55,9 +55,7 @@ pub(crate) fn busy_hour(lab: &Lab) -> Result<()> {
         let runs = pairs.iter().map(|(host, caller, callee, number)| {
             scope.spawn(move || (0..CALLS).try_for_each(|_| connect(host, caller, callee, number)?.0.hang_up()))
         });
-        Vec::from_iter(runs)
-            .into_iter()
-            .try_for_each(|run| run.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+        Vec::from_iter(runs).into_iter().try_for_each(join)
     })
 }
 

@@ -5,7 +5,6 @@ use fed_chaos::seeded::Seeded;
 use fed_tests::lab::{Lab, password_of};
 use fed_tests::load::disable_qualify;
 use fed_tests::storm::{Storm, User};
-use fed_tests::write_private;
 
 const USERS: usize = 600;
 const CONCURRENT: usize = 4;
@@ -13,12 +12,12 @@ const ROUNDS: usize = 6;
 
 pub(crate) fn run(lab: &Lab) -> Result<()> {
     let names = Vec::from_iter((0..USERS).map(|user| format!("staff{user}")));
-    let row = |(name, number): (&String, u32)| format!("{name},{name},{number},{},{name}\n", password_of(name));
-    let rows = String::from_iter(names.iter().zip(50_000..).map(row));
-    let file = lab.folder().join("users.csv");
-    write_private(&file, &format!("user,device,numbers,password,mailbox\n{rows}"))?;
+    let row = |(name, number): (&String, u32)| format!("{name},{name},{number},{},{name}", password_of(name));
     disable_qualify(lab)?;
-    lab.hosts[0].node()?.run(&["user", "import", &file.to_string_lossy()])?;
+    lab.import_csv(
+        "user,device,numbers,password,mailbox",
+        names.iter().zip(50_000..).map(row),
+    )?;
 
     let servers = lab.hosts.len() as u64;
     let anywhere = |_: &User, random: &mut Seeded| usize::try_from(random.below(servers)).ok();
