@@ -12,10 +12,7 @@ suite("adopted servers", {
     await user.screenshot("adopted");
 
     fed("setting", "set", "emergency_numbers", "911");
-    await user.click("Test now");
-    await user.sees("OK", user.row("h1 → h2"));
     await user.page.reload();
-    await user.sees("OK", user.row("h1 → h2"));
     await user.page.locator(".guide:not([aria-busy])").waitFor({ state: "attached" });
     assert.equal(await steps.count(), 0);
 

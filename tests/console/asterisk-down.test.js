@@ -10,6 +10,7 @@ suite("a server whose Asterisk is down", {
     await user.page.getByRole("link", { name: "What to do" }).click();
     await user.sees("systemctl status asterisk", user.page.getByLabel("What to do"));
     await user.sees("No phone is online here.");
+    await user.sees("Nothing is checked", user.page.getByLabel("Findings"));
     await user.screenshot("asterisk-down");
   },
 });

@@ -21,7 +21,7 @@ suite("the console at the majority", {
     await user.sees(/Down|Unreachable/, user.row("h3"));
     await user.page.getByRole("link", { name: "What to do" }).click();
     await user.sees("No data from h3", user.page.getByLabel("Calls"));
-    await user.sees("Nothing was checked", user.page.getByLabel("Findings"));
+    await user.sees("Nothing is checked", user.page.getByLabel("Findings"));
     await user.screenshot("server-page-down");
     const manual = await user.follow(user.page.getByLabel("What to do").getByRole("link", { name: "replace it" }));
     assert.match(await manual.page.title(), /Replac/);

@@ -5,7 +5,7 @@ import { badge, button, card, empty, h, link, manualLink, update } from "./dom.j
 import { titleOf } from "./navigation.js";
 import { listLink } from "./objects.js";
 
-/** @import {CallCheck, Kind} from "./types.js" */
+/** @import {Kind} from "./types.js" */
 /** @typedef {{to: HTMLElement, task: string, isDone: boolean}} Step */
 
 const DISMISSED_KEY = "fed-first-steps-dismissed";
@@ -105,9 +105,7 @@ async function ownSteps(kinds) {
  * @returns {Promise<Step[]>}
  */
 async function homeSteps() {
-  /** @type {Promise<CallCheck>} */
-  const lastCheck = call("checks/calls");
-  const [{ isChosen }, { members }, check] = await Promise.all([emergencyState(), getStatus(), lastCheck]);
+  const [{ isChosen }, { members }] = await Promise.all([emergencyState(), getStatus()]);
   return [
     {
       to: link(listLink("home"), "Homes"),
@@ -116,15 +114,10 @@ async function homeSteps() {
     },
     {
       to: manualLink("administration/add-a-site.md", "Add a site"),
-      task: "Join your next server",
+      task: "Join your next server, and adopt it if it has extensions",
       isDone: members.length > 1,
     },
     emergencyNumbersStep(isChosen),
-    {
-      to: manualLink("administration/troubleshooting.md", "Test calls"),
-      task: "Check the calls between the servers with Test now, below",
-      isDone: check.calls.length > 0 && !check.problems.some(({ is_failure }) => is_failure),
-    },
   ];
 }
 

@@ -120,7 +120,7 @@ function box({ x, y }, member, server, calls) {
     {
       class: `server ${tone} ${member.role}`,
       transform,
-      href: serverLink(member),
+      href: serverLink(name),
       "aria-label": `Server ${name}: ${label}`,
     },
     svg("title", {}, `${name} ${server?.sip_address ?? ""}`),

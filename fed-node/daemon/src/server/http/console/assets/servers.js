@@ -18,8 +18,8 @@ const MOST_NAMED = 5;
 /** @param {Member} member */
 export const nameOf = ({ id, name }) => name || `node ${id}`;
 
-/** @param {Member} member */
-export const serverLink = (member) => `#/servers/${encodeURIComponent(nameOf(member))}`;
+/** @param {string} name */
+export const serverLink = (name) => `#/servers/${encodeURIComponent(name)}`;
 
 /** @type {(member: Member, status: Status) => string} */
 export const roleOf = ({ id, role }, { leader }) => (id === leader ? "leader" : role);
@@ -44,7 +44,7 @@ export function deadServersBanner({ members, node_name }) {
   const dead = members.filter(isDead);
   const lines = dead
     .slice(0, MOST_NAMED)
-    .map((member) => [sentences[member.state](nameOf(member)), " ", link(serverLink(member), "What to do")]);
+    .map((member) => [sentences[member.state](nameOf(member)), " ", link(serverLink(nameOf(member)), "What to do")]);
   if (dead.length > MOST_NAMED) lines.push([link("#/servers", `${dead.length - MOST_NAMED} more`)]);
   const content = lines.flatMap((line, index) => [index > 0 && "\n", ...line]);
   return dead.length > 0 && notice(h("span", { class: "banner" }, ...content), "bad");

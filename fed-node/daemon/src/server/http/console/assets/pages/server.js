@@ -47,12 +47,11 @@ const code = (text) => h("code", {}, text);
  * @param {Member} member
  * @param {Status} status
  */
-function remedies({ state, asterisk }, { quorum }) {
+function remedies({ state }, { quorum }) {
   /** @type {Child[][]} */
   const steps =
     state === "asterisk_down"
       ? [
-          ["Its fed-node runs, but cannot use Asterisk", asterisk?.trouble && `: ${asterisk.trouble}`, "."],
           ["On that server, check ", code("systemctl status asterisk"), " and start Asterisk if it has stopped."],
           ["If Asterisk runs, ", code("fed-node doctor"), " there names the cause."],
         ]
@@ -96,9 +95,13 @@ async function details(member) {
 
 /** @param {string} name */
 async function problems(name) {
-  const reply = await listFindings([name]);
+  const [reply, { members }] = await Promise.all([listFindings([name]), getStatus()]);
   const [notices, passed] = [findingNotices(reply), reply.findings.filter(({ grade }) => grade === "ok")];
   if (notices.length) return notices;
+  // A node whose Asterisk is down still reports what had worked until then.
+  if (members.some((member) => member.name === name && isDead(member))) {
+    return [empty("Nothing is checked until the server works again.")];
+  }
   if (passed.length) return [empty(`No problem found; ${count(passed.length, "check")} passed.`)];
   return [empty("Nothing was checked. ", capitalize(reply.findings[0]?.seen ?? ""))];
 }

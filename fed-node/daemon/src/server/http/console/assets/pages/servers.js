@@ -17,7 +17,6 @@ function rowOf(member, status, server) {
   const [state, tone] = stateOf(member, server);
   return {
     name: nameOf(member),
-    href: serverLink(member),
     state,
     tone,
     role: capitalize(roleOf(member, status)),
@@ -34,7 +33,7 @@ export function serversPage({ root, signal, query }) {
   const list = listView({
     name: "servers",
     columns: [
-      { label: "Server", sort: "name", cell: ({ href, name }) => link(href, name) },
+      { label: "Server", sort: "name", cell: ({ name }) => link(serverLink(name), name) },
       { label: "State", sort: "state", cell: ({ state, tone }) => badge(state, tone) },
       { label: "Role", sort: "role", cell: ({ role }) => role },
       { label: "Phones", sort: "phones", cell: ({ phones }) => phones },
