@@ -71,7 +71,7 @@ fn write(folder: &Path, name: &str, text: &str) -> std::io::Result<()> {
 const VERBS: &str = "
 ## The verbs of record kinds
 
-Every [record kind](../telephony/profiles.md#record-kinds) has these verbs. Its section below lists only its fields, as
+Every [record kind](record-kinds.md#record-kinds) has these verbs. Its section below lists only its fields, as
 the flags of `add`, and its further verbs and options.
 
 | Command | Effect |

@@ -370,7 +370,9 @@ fn the_first_federation_comes_up_as_its_page_says() {
 
 #[test]
 fn the_commands_of_the_operations_page_work() {
-    assert!(run_page("administration/operations.md") >= 15);
+    assert!(run_page("administration/operations.md") >= 2);
+    assert!(run_page("administration/replace-a-server.md") >= 11);
+    assert!(run_page("getting-started/users-and-devices.md") >= 3);
 }
 
 #[test]
@@ -434,7 +436,7 @@ fn the_commands_of_the_group_room_and_lamp_pages_work() {
     assert!(run_page("telephony/conference-rooms.md") >= 3);
     assert!(run_page("telephony/pickup-and-parking.md") >= 4);
     assert!(run_page("telephony/lamps.md") >= 3);
-    assert!(run_page("telephony/blocklists.md") >= 3);
+    assert!(run_page("telephony/other-services.md") >= 3);
 }
 
 #[test]
@@ -466,7 +468,7 @@ const RUN: &[&str] = &[
     "telephony/conference-rooms.md",
     "telephony/pickup-and-parking.md",
     "telephony/lamps.md",
-    "telephony/blocklists.md",
+    "telephony/other-services.md",
     "telephony/queues.md",
     "telephony/recording.md",
     "telephony/voicemail.md",
@@ -477,7 +479,9 @@ const RUN: &[&str] = &[
     "integration/sql.md",
     "getting-started/installation.md",
     "getting-started/first-federation.md",
+    "getting-started/users-and-devices.md",
     "administration/operations.md",
+    "administration/replace-a-server.md",
     "security/security.md",
     "administration/backups.md",
     "integration/api.md",

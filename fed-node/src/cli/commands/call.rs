@@ -118,7 +118,7 @@ async fn list(client: &Client, of: &str, output: Output) -> Outcome {
     let latest = async |seconds: u32| {
         let sql = format!(
             "SELECT call_id, datetime(started, 'unixepoch') AS started_utc, coalesce(caller_user, caller_number) AS caller, \
-             dialled, call_outcome AS outcome, answered_by, talk_seconds FROM cdr_calls \
+             dialled, call_outcome AS outcome, end_cause, answered_by, talk_seconds FROM cdr_calls \
              WHERE started > unixepoch() - {seconds} AND (?1 IN ('', caller_user, caller_number, dialled, answered_by, trunk) \
              OR dialled IN (SELECT value FROM users, json_each(numbers) WHERE users.id = ?1)) ORDER BY started DESC, call_id DESC LIMIT {LISTED}"
         );

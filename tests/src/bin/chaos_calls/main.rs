@@ -3,7 +3,7 @@
 //! [`model`] and [`expect`] say what users expect, [`plan`] draws and shrinks sequences, [`play`] performs them, and
 //! [`check`], [`records`], [`stream`] and [`stories`] compare.
 //! [`survival`] and [`faults`] add the failures of servers. See
-//! `docs/reference/fault-testing.md`.
+//! `docs/internals/fault-testing.md`.
 
 mod action;
 mod adopted;

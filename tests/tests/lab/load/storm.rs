@@ -184,13 +184,13 @@ fn other_than(without: usize, user: &User, chance: &mut Seeded) -> Option<usize>
 }
 
 /// Whoever goes on waits until the node there knows where she is: of two registrations that reach the map in another order than the phones sent
-/// them, no clock says which was the later (docs/reference/fault-testing.md).
+/// them, no clock says which was the later (docs/internals/fault-testing.md).
 fn known_at(host: usize, user: &User) -> Option<usize> {
     user.known[host].then_some(host)
 }
 
 /// The second wave. Nobody goes to the host that is cut off and nobody leaves it: no clock would say which of two registrations was the later
-/// (docs/reference/fault-testing.md).
+/// (docs/internals/fault-testing.md).
 fn cut_off(lab: &mut Lab, storm: &mut Storm, desks: &Desks, cut: usize) -> Result<Wave> {
     let staying = staying_at(storm, cut);
     let course = |user: &User, chance: &mut Seeded| match user.at()? {
@@ -225,7 +225,7 @@ fn cut_off(lab: &mut Lab, storm: &mut Storm, desks: &Desks, cut: usize) -> Resul
 }
 
 /// Where a user goes while `dead`, the leader's host, loses its fed-node at `killed`, keeping clear of what no clock
-/// orders (docs/reference/fault-testing.md): a tenth come to it once it is dead, who have been elsewhere in peace; a
+/// orders (docs/internals/fault-testing.md): a tenth come to it once it is dead, who have been elsewhere in peace; a
 /// tenth of those there leave it after they have registered there unseen, and do not return; everybody else stays with
 /// it or with the other two.
 fn around_a_kill(dead: usize, killed: Option<Instant>, user: &User, chance: &mut Seeded) -> Option<usize> {
