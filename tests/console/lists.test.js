@@ -200,7 +200,14 @@ suite("lists and files", {
     add("later", "1003");
     await user.page.reload();
     await user.row("later").waitFor();
-    await user.visit("users/later");
+    await user.field("Select this page").check();
+    await user.click("Change selected");
+    await user.field("Field to change").selectOption("Max seconds");
+    await user.fill({ "Max seconds": "60" });
+    await user.submit("Change");
+    assert.equal(JSON.parse(fed("voicemail", "show", "later", "-o", "json")).max_seconds, 60);
+    add("last", "1004");
+    await user.visit("users/last");
     await user.sees("On, with the default options", user.page.getByLabel("Voicemail"));
     await user.visit("users/native");
     await user.sees("Asterisk's own", user.page.getByLabel("Voicemail"));

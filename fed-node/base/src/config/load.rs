@@ -26,7 +26,7 @@ pub const SIMULATED: &str = "FED_SIMULATED";
 /// Whether this process is a node of `fed-node dev`, or was started by one.
 #[must_use]
 pub fn is_simulated() -> bool {
-    std::env::var_os(SIMULATED).is_some()
+    std::env::var_os(SIMULATED).is_some_and(|value| value == "1")
 }
 
 /// Variables of the command line that are no keys.

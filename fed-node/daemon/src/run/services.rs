@@ -22,7 +22,8 @@ pub(super) fn new(
     let transport = Box::new(ClusterTransport(Arc::new(cluster.clone())));
     let services = Services::new(port.clone(), ari, transport, config.data_dir.clone());
     services.disk.set_reserve(config.disk.min_free_mb << 20);
-    match is_simulated() {
+    // A stray variable must not silence a real node, which cannot get plaintext from its environment.
+    match is_simulated() && config.security.plaintext {
         true => services.set_simulated(),
         false => inspect_files(config, &services),
     }

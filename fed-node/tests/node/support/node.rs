@@ -125,7 +125,9 @@ impl Node {
     pub(crate) fn run(&mut self) {
         self.spawn();
         let launcher = self.launcher(&self.program);
-        launcher.wait_ready(self.process.as_mut().unwrap(), PATIENCE).unwrap();
+        if let Err(error) = launcher.wait_ready(self.process.as_mut().unwrap(), PATIENCE) {
+            panic!("{error:#}\n{}", self.log());
+        }
     }
 
     /// Only stderr is kept, so a test of the log fails if the node logs to stdout.

@@ -22,7 +22,8 @@ pub(super) async fn gather(config: Option<&Path>, flags: &ConfigFlags, access: &
     let node = node::look(access, config.as_ref().ok()).await;
     let own = config.as_ref().ok().and_then(host::identity);
     let elsewhere = server::elsewhere(access, node.as_ref().ok(), own, config.as_ref().ok()).await;
-    let elsewhere = elsewhere.or_else(|| config::is_simulated().then(|| "a real Asterisk".to_owned()));
+    let is_simulated = config::is_simulated() && config.as_ref().is_ok_and(|config| config.security.plaintext);
+    let elsewhere = elsewhere.or_else(|| is_simulated.then(|| "a real Asterisk".to_owned()));
     let (mut host, asterisk) = match &config {
         _ if elsewhere.is_some() => (Host::default(), None),
         Ok(config) => tokio::join!(host::look(config), asterisk::look(config)),

@@ -102,10 +102,16 @@ export async function read(path, query, body) {
 export const write = (...writes) => call("batch", { writes });
 
 /**
+ * A mailbox with the default options is listed without being stored.
+ * @param {{stamp: Stamp}} record
+ */
+export const isStored = ({ stamp }) => Number(stamp.modified) > 0;
+
+/**
  * The precondition that a record is still as it was read, or still absent.
  * @param {{stamp: Stamp}} [record]
  */
-export const unchanged = (record) => (record ? { revision: record.stamp.modified } : { absent: true });
+export const unchanged = (record) => (record && isStored(record) ? { revision: record.stamp.modified } : { absent: true });
 
 export async function getStatus() {
   /** @type {Status} */

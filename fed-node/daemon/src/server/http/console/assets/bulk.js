@@ -1,6 +1,6 @@
 // Actions on many users, devices or records at once.
 
-import { ApiError, write } from "./api.js";
+import { ApiError, isStored, write } from "./api.js";
 import { count, h, refresh, update } from "./dom.js";
 import { fieldset, openConfirmation, openForm } from "./form.js";
 import { defaults, deleteOf, fieldLabel, putOf } from "./objects.js";
@@ -52,6 +52,8 @@ const deleteAll = (kind) => (amount, load) => {
     async () => {
       const rows = await load();
       if (rows.length > amount) throw new Error("More rows match now than were selected. Select them again.");
+      const named = rows.find((row) => !isStored(row));
+      if (named) throw new Error(`To turn off the mailbox of ${named.id}, clear that user's mailbox name.`);
       return `Deleted ${await writeAll(rows, (row) => deleteOf(kind.name, row), progress)}.`;
     },
   );

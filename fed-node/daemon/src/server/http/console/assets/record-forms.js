@@ -1,6 +1,6 @@
 // Dialogs for objects of any kind, generated from the fields that the node reports.
 
-import { ApiError, query, spelt, write } from "./api.js";
+import { ApiError, isStored, query, spelt, write } from "./api.js";
 import { actions, button, capitalize, refresh } from "./dom.js";
 import { fieldset, openConfirmation, openForm } from "./form.js";
 import { defaults, deleteOf, findObject, isEditable, listLink, nounOf, objectLink, putOf } from "./objects.js";
@@ -125,8 +125,7 @@ export const recordActions = (kind, record, edit = editRecord) =>
   isEditable(kind) &&
   actions(
     button("Edit", () => edit(kind, record.id)),
-    // A mailbox with the default options is listed without being stored.
-    Number(record.stamp.modified) > 0 &&
+    isStored(record) &&
       button("Delete", () => deleteRecord(kind.name, record), {
         class: "danger",
         "data-revision": record.stamp.modified,
