@@ -147,15 +147,21 @@ impl Bridge {
     pub async fn withdraw(self) -> Result<usize, BridgeFault> {
         let (client, identity) = (self.client.clone(), self.identity.clone());
         self.stop().await;
-        if let Some(Err(error)) = crate::standby::Standby::of(&client).map(|standby| standby.clear()) {
+        Self::withdraw_from(&client, &identity).await
+    }
+
+    /// As [`Bridge::withdraw`], for a node that has started no bridge.
+    #[doc(hidden)]
+    pub async fn withdraw_from(client: &AriClient, identity: &str) -> Result<usize, BridgeFault> {
+        if let Some(Err(error)) = crate::standby::Standby::of(client).map(|standby| standby.clear()) {
             tracing::warn!(%error, "failed to delete the standby configuration: run `fed-node asterisk-config --remove`");
         }
-        let stored = provision::realtime::withdraw(&client).await;
-        let stored = supervisor::classic::withdraw(&client).await.and(stored);
+        let stored = provision::realtime::withdraw(client).await;
+        let stored = supervisor::classic::withdraw(client).await.and(stored);
         if !client.has_ari() {
             return stored;
         }
-        let pushed = withdraw::withdraw_patiently(&client, &identity).await?;
+        let pushed = withdraw::withdraw_patiently(client, identity).await?;
         Ok(pushed + stored?)
     }
 

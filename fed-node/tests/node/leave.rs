@@ -121,6 +121,16 @@ fn a_node_that_was_taken_out_while_it_was_down_says_so_and_ends() {
         log.contains("was removed from the cluster: empty its data folder and join again"),
         "{log}"
     );
+
+    // It remembers, also when no member answers.
+    federation.nodes[..2].iter_mut().for_each(Node::kill);
+    let gone = &mut federation.nodes[2];
+    gone.spawn();
+    assert_eq!(gone.ends(), 3);
+    assert!(gone.log().contains("recorded in"), "{}", gone.log());
+    // A recovery makes it another federation's node.
+    gone.setup(&["recover", "--yes"]).ok();
+    gone.run();
 }
 
 #[test]

@@ -75,6 +75,8 @@ async fn keep(owner: &Owner, client: &AriClient) -> Result<Infallible, BridgeFau
 }
 
 async fn take_out(client: &AriClient) -> Result<usize, AriError> {
+    // An Asterisk that has just started may be loading the standby configuration, which would bring the objects back.
+    crate::standby::wait_until_loaded(client).await?;
     // First, because a stand-in contact survives a restart of Asterisk, and keeps its phone from registering.
     crate::features::withdraw_home(client).await;
     let client = &client.clone().without_realtime();

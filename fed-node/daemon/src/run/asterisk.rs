@@ -74,8 +74,13 @@ pub(super) fn start(
     (bridge, Arc::new(side))
 }
 
+/// How a node identifies itself to its Asterisk.
+pub(super) fn owner(name: NodeName) -> String {
+    format!("{}/{}", name.cluster, name.node)
+}
+
 fn bridge_config(config: &Config, name: NodeName, redirect: &str) -> BridgeConfig {
-    let mut bridge = BridgeConfig::new(redirect, format!("{}/{}", name.cluster, name.node));
+    let mut bridge = BridgeConfig::new(redirect, owner(name));
     bridge.settled_file = Some(datadir::settled(&config.data_dir));
     bridge.rhythm.keep_alive = session::rhythm(Duration::from_millis(config.raft.session_ttl_ms));
     bridge
@@ -405,9 +410,9 @@ pub(super) async fn log(mut status: watch::Receiver<BridgeStatus>) {
 }
 
 /// Has the Asterisk of a node that left forget the federation: its phones would go on registering where nobody hears of it.
-pub(super) async fn withdraw(bridge: Bridge) {
+pub(super) async fn withdraw(withdrawal: impl Future<Output = Result<usize, BridgeFault>>) {
     tracing::info!("removing the federation's users and nodes from this Asterisk");
-    match bridge.withdraw().await {
+    match withdrawal.await {
         Ok(endpoints) => tracing::info!(endpoints, "removed all federation objects from this Asterisk"),
         Err(fault) => tracing::warn!(
             "the federation's users remain in this Asterisk until it or this node is restarted: {}",

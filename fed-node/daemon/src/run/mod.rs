@@ -13,6 +13,7 @@ mod observer;
 mod peer_states;
 mod port;
 mod record;
+mod removal;
 mod replication;
 mod service_manager;
 mod services;
@@ -53,10 +54,21 @@ pub async fn run(config: Config) -> Outcome {
     if fed_node_base::datadir::is_edge(&config.data_dir) {
         return edge::run(&config, [terminate, interrupt, restart]).await;
     }
+    if let Some(name) = removal::recorded(&config.data_dir) {
+        let signalled = async {
+            tokio::select! {
+                _ = terminate.recv() => {}
+                _ = interrupt.recv() => {}
+                _ = restart.recv() => {}
+            }
+        };
+        return Err(removal::finish(&config, name, cleanup_deadline(signalled)).await);
+    }
     if let Some(why) = fed_node_base::datadir::divergence(&config.data_dir) {
         let text = format!("{why}; {}", fed_node_base::datadir::SALVAGE);
         return Err(Failure::new(Exit::Refused, text).coded(Code::FolderOutOfDate));
     }
+    let data_dir = config.data_dir.clone();
     let mut running = Running::start(config).await.map_err(|error| not_started(&error))?;
     let watched = service_manager::serving(&running);
     let ended = tokio::select! {
@@ -74,6 +86,7 @@ pub async fn run(config: Config) -> Outcome {
         Some(Err(failure)) => failure.code != Code::NodeRemoved,
     };
     if !is_member {
+        removal::record(&data_dir, running.cluster().identity().name());
         tokio::select! {
             () = running.withdraw() => {}
             _ = service_manager::tidying() => {}

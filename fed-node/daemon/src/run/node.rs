@@ -342,7 +342,7 @@ impl Running {
     /// For a node that is no member any more: its Asterisk forgets the federation, before [`Running::stop`].
     pub async fn withdraw(&mut self) {
         if let Some(bridge) = self.bridge.take() {
-            asterisk::withdraw(bridge).await;
+            asterisk::withdraw(bridge.withdraw()).await;
         }
     }
 

@@ -21,8 +21,8 @@ pub(super) fn serving(running: &Running) -> Option<JoinHandle<()>> {
     sd_notify::watchdog_enabled().map(|deadline| tokio::spawn(live(cluster, deadline)))
 }
 
-/// Reports an edge node as ready, with the state of its link.
-pub(super) fn edge_status(status: &str) {
+/// Reports a node without a consensus task as ready, with its state.
+pub(super) fn ready(status: &str) {
     tell(&[NotifyState::Ready, NotifyState::Status(status)]);
 }
 

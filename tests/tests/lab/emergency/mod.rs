@@ -2,6 +2,7 @@
 
 mod effects;
 mod features;
+mod removal;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -37,6 +38,9 @@ pub(crate) fn cases() -> Vec<Case> {
         gate(&OFFICE).once(a_dead_server_costs_two_seconds_and_then_none),
         gate(&OFFICE)
             .once(servers_that_restart_without_any_fed_node_carry_emergency_calls)
+            .consuming(),
+        gate(&OFFICE)
+            .once(removal::a_removed_server_carries_emergency_calls_until_it_learns_and_never_registers_again)
             .consuming(),
     ]
 }

@@ -104,7 +104,7 @@ pub(super) async fn run(config: &Config, [mut terminate, mut interrupt, mut rest
     } else {
         port.replica.erase();
         tokio::select! {
-            () = asterisk::withdraw(bridge) => {}
+            () = asterisk::withdraw(bridge.withdraw()) => {}
             () = cleanup_deadline(signalled()) => {}
         }
     }

@@ -82,7 +82,7 @@ impl Uplink {
     /// Returns when the leader reports that this node was removed.
     pub(super) async fn run(mut self) {
         loop {
-            service_manager::edge_status("edge node, not connected to the leader");
+            service_manager::ready("edge node, not connected to the leader");
             let Some(connection) = self.find_leader().await else {
                 return;
             };
@@ -185,7 +185,7 @@ impl Uplink {
                     if port.leader().is_none() {
                         port.link.send_replace(link(true));
                         tracing::info!(%leader, "connected to the leader");
-                        service_manager::edge_status("edge node, connected to the leader");
+                        service_manager::ready("edge node, connected to the leader");
                     }
                 }
                 ToEdge::Response(id, response) => port.pending.complete(id, response),
