@@ -66,6 +66,59 @@ fn an_edge_has_no_other_rights_follows_a_ca_rotation_and_learns_of_its_removal()
 }
 
 #[test]
+fn an_offline_edge_follows_four_ca_rotations_and_needs_only_a_token_after_more() {
+    let (asterisks, federation) = (Asterisks::start(&[SimVersion::V22]), Federation::start(1));
+    let (member, root) = (&federation.nodes[0], tempfile::tempdir().unwrap());
+    let mut edge = Node::new(root.path(), "branch");
+    asterisks.give(0, &mut edge);
+    let first_token = member.invitation();
+    edge.setup(&["join", "--edge", &first_token]).ok();
+    let authority = |node: &Node| fs::read_to_string(node.authority()).unwrap();
+    let rotate = || {
+        let old = authority(member);
+        fs::write(member.data_dir().join("security/new-authority"), "").unwrap();
+        until("the CA is replaced", || {
+            (!authority(member).contains(old.trim())).then_some(())
+        });
+    };
+    let first = authority(&edge);
+    (0..4).for_each(|_| rotate());
+    edge.spawn();
+    wait_for_state(member, "up");
+    edge.terminate();
+    wait_for_state(member, "down");
+    assert_eq!(authority(&edge), authority(member));
+
+    // As if it had missed a fifth, and the replacement of every voter.
+    rotate();
+    fs::write(edge.authority(), &first).unwrap();
+    let file = edge.data_dir().join("edge.json");
+    fs::write(&file, fs::read_to_string(&file).unwrap().replace("[[1,", "[[99,")).unwrap();
+    edge.spawn();
+    until("it names the remedy", || {
+        edge.log().contains("fed-node node trust TOKEN").then_some(())
+    });
+    let (token, other) = (member.invitation(), Federation::start(1));
+    for (token, code, why) in [
+        ("nonsense", 2, "invalid join token"),
+        (&other.nodes[0].invitation(), 3, "another federation"),
+        (&first_token, 5, "does not match the token"),
+    ] {
+        let said = edge.setup(&["node", "trust", token]);
+        assert!(said.code == code && said.err.contains(why), "{said:?}");
+    }
+    assert_eq!(member.setup(&["node", "trust", &token]).code, 2);
+    edge.setup(&["node", "trust", &token, "--dry-run"]).ok();
+    assert_eq!(authority(&edge), first);
+
+    edge.setup_hearing(&["node", "trust", "-"], &format!("{token}\n")).ok();
+    assert_eq!(authority(&edge), authority(member));
+    edge.terminate();
+    edge.spawn();
+    wait_for_state(member, "up");
+}
+
+#[test]
 fn revoking_its_token_disconnects_a_running_edge() {
     let (asterisks, federation) = (Asterisks::start(&[SimVersion::V22]), Federation::start(1));
     let (member, root) = (&federation.nodes[0], tempfile::tempdir().unwrap());

@@ -164,6 +164,7 @@ const WRITERS: &[(&str, &str)] = &[
         "fed-node/daemon/src/backup/file.rs",
         "the budget, through backup/space.rs",
     ),
+    ("fed-node/daemon/src/run/edge/trust.rs", "the list of members"),
     ("fed-node/daemon/src/run/edge/uplink.rs", "the list of members"),
     (
         "fed-node/daemon/src/service/sql/cdr/store.rs",

@@ -187,6 +187,30 @@ impl EdgeIdentity {
         )
     }
 
+    /// Accepts only the member that issued the token, under the CA that it pins.
+    pub fn pinned_connector(&self, token: &JoinToken) -> std::io::Result<Connector> {
+        Connector::tls(Trust::pinned(token.authority, token.node).showing(self.certificate.clone()))
+    }
+
+    /// Where that member's client API may be: at a saved address, or on its host at a saved port. Never empty.
+    pub fn addresses_of(&self, token: &JoinToken) -> Vec<String> {
+        let saved = self
+            .voters
+            .iter()
+            .filter_map(|(_, address)| address.parse::<Address>().ok());
+        let both = saved.flat_map(|address| [token.address.with_port(address.port()), address]);
+        let addresses = std::collections::BTreeSet::from_iter(both.map(|address| address.to_string()));
+        match addresses.is_empty() {
+            true => vec![token.address.to_string()],
+            false => Vec::from_iter(addresses),
+        }
+    }
+
+    /// Saves another CA and other voters.
+    pub fn replace(self, core: &Core) -> Result<(), FileError> {
+        save(&self.data_dir, self.name, core)
+    }
+
     /// Adds the voters that a follower reports, whose view may be old. Returns whether any is new.
     pub fn add_voters(&mut self, mut core: Core) -> bool {
         core.voters.retain(|voter| !self.voters.contains(voter));

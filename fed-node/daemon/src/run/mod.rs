@@ -20,6 +20,8 @@ mod services;
 mod session;
 mod trunk_encryption;
 
+#[doc(hidden)]
+pub use edge::trust::renew as renew_edge_trust;
 pub use error::RunError;
 pub use node::Running;
 pub use port::RaftPort;

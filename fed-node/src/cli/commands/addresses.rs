@@ -1,9 +1,10 @@
-//! `node set-addresses`: tells a stopped node where the others are.
+//! `node set-addresses` and `node trust`: tell a node where the others are, and an edge which CA they have.
 
 use clap::{Args, Subcommand};
 use fed_node_base::address::Address;
 use fed_node_base::config::{Config, ConfigFlags};
 use fed_node_base::datadir::{self, owner};
+use fed_node_base::identity::JoinToken;
 use fed_node_base::identity::edge::EdgeIdentity;
 use fed_node_base::{Exit, Failure, Outcome};
 use serde_json::json;
@@ -16,6 +17,17 @@ use crate::cli::{Intent, print, table};
 pub(crate) enum AddressCommand {
     /// Tell this stopped node where the others are, after all addresses have changed
     SetAddresses(AddressArgs),
+    /// Give this edge node the current CA and voters, after it has missed too many changes
+    Trust(TrustArgs),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct TrustArgs {
+    /// Output of `fed-node token join` at a member, which pins the CA and is not used up; - reads stdin
+    #[arg(value_name = "TOKEN")]
+    join_token: String,
+    #[command(flatten)]
+    flags: ConfigFlags,
 }
 
 #[derive(Debug, Args)]
@@ -31,12 +43,40 @@ pub(in crate::cli) fn extend(root: clap::Command) -> clap::Command {
     table::extend_at(root, &["node"], AddressCommand::augment_subcommands)
 }
 
-pub(in crate::cli) fn select(matches: &clap::ArgMatches) -> Option<AddressArgs> {
-    table::subcommand(matches, "node").map(|AddressCommand::SetAddresses(args)| args)
+pub(in crate::cli) fn select(matches: &clap::ArgMatches) -> Option<AddressCommand> {
+    table::subcommand(matches, "node")
 }
 
-pub(in crate::cli) async fn execute(call: &table::Invocation<'_>, args: AddressArgs) -> Outcome {
-    run(&call.config(&args.flags)?, &args, call.intent)
+pub(in crate::cli) async fn execute(call: &table::Invocation<'_>, command: AddressCommand) -> Outcome {
+    match command {
+        AddressCommand::SetAddresses(args) => run(&call.config(&args.flags)?, &args, call.intent),
+        AddressCommand::Trust(args) => trust(&call.config(&args.flags)?, args.join_token, call.intent).await,
+    }
+}
+
+async fn trust(config: &Config, token: String, intent: Intent) -> Outcome {
+    owner::act_as_owner(&config.data_dir)?;
+    if !datadir::is_edge(&config.data_dir) {
+        let folder = config.data_dir.display();
+        return Err(Failure::usage(format!(
+            "{folder} is not the data folder of an edge node"
+        )));
+    }
+    let token = match token.as_str() {
+        "-" => std::io::read_to_string(std::io::stdin())?,
+        _ => token,
+    };
+    let token: JoinToken = token.parse().map_err(|error| Failure::of(Exit::Usage, &error))?;
+    fed_node_daemon::run::renew_edge_trust(config, &token, intent.dry_run).await?;
+    let text = match intent.dry_run {
+        true => "the token's member was verified; nothing was changed (--dry-run)".to_owned(),
+        false => format!(
+            "saved the current CA and voters; restart fed-node here, and run `fed-node token revoke {}` at a member",
+            token.id
+        ),
+    };
+    let data = json!({"token": token.id.to_string(), "dry_run": intent.dry_run});
+    print(intent.output, &Rendered { text, data })
 }
 
 pub(crate) fn run(config: &Config, args: &AddressArgs, intent: Intent) -> Outcome {

@@ -4,6 +4,7 @@ mod lookups;
 mod port;
 mod questions;
 mod replica;
+pub(super) mod trust;
 mod uplink;
 mod voicemail;
 

@@ -9,7 +9,7 @@ use fed_core::ids::NodeId;
 use fed_node_base::identity::edge::EdgeIdentity;
 use fed_proto::client::EdgeFrame;
 use fed_proto::client::edge_client::EdgeClient;
-use fed_raft::security::Connector;
+use fed_raft::security::{Connector, NotBelieved};
 use futures::StreamExt;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -26,17 +26,18 @@ use crate::service::edge::wire::{self, ToEdge, ToLeader};
 
 /// A complete update holds up the heartbeats on a slow link.
 const SILENCE_WHILE_SYNCING: Duration = Duration::from_secs(20);
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY: Duration = Duration::from_millis(500);
 /// How long one set of candidates is tried.
 const SEARCH: Duration = Duration::from_secs(15);
 const EVICT_EVERY: Duration = Duration::from_secs(3_600);
 const QUEUED: usize = 4_096;
+const RENEW: &str = "run `fed-node node trust TOKEN` here, with the output of `fed-node token join` at a member";
 const LARGEST_UPDATE: usize = 65 << 20;
 
-type Fault = Box<dyn std::error::Error + Send + Sync>;
+pub(super) type Fault = Box<dyn std::error::Error + Send + Sync>;
 
-struct Connection {
+pub(super) struct Connection {
     member: NodeId,
     out: mpsc::Sender<ToLeader>,
     frames: Streaming<EdgeFrame>,
@@ -44,7 +45,12 @@ struct Connection {
 
 impl Connection {
     /// Returns the member's first message too.
-    async fn open(member: NodeId, address: &str, connector: Connector, token: &str) -> Result<(Self, ToEdge), Fault> {
+    pub(super) async fn open(
+        member: NodeId,
+        address: &str,
+        connector: Connector,
+        token: &str,
+    ) -> Result<(Self, ToEdge), Fault> {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
         let channel = fed_node_cluster::transport::connect(endpoint, connector).await?;
         let (out, messages) = mpsc::channel::<ToLeader>(QUEUED);
@@ -124,7 +130,7 @@ impl Uplink {
                     Ok(tls) => {
                         drop(tasks.spawn(dial(member, address, tls, self.identity.token.clone(), results.clone())))
                     }
-                    Err(error) => tracing::error!(%error, "security/ca.crt is unusable: copy it from a member"),
+                    Err(error) => tracing::error!(%error, "security/ca.crt is unusable: {RENEW}"),
                 }
             }
             let deadline = Instant::now() + SEARCH;
@@ -231,8 +237,13 @@ async fn dial(
         .await;
         let attempt = attempt.unwrap_or_else(|_| Err("timed out".into()));
         let (failed, welcomed) = (attempt.is_err(), matches!(attempt, Ok((_, ToEdge::Welcome(_)))));
-        let attempt =
-            attempt.map_err(|error| format!("cannot attach to node {member} at {address}: {}", cause(&error)));
+        let attempt = attempt.map_err(|error| {
+            let why = format!("cannot attach to node {member} at {address}: {}", cause(&error));
+            match NotBelieved::behind(&*error) {
+                Some(_) => format!("{why}; if the CA or the voters were replaced, {RENEW}"),
+                None => why,
+            }
+        });
         if results.send(attempt).await.is_err() || welcomed {
             return;
         }
@@ -243,7 +254,7 @@ async fn dial(
     }
 }
 
-fn cause(error: &Fault) -> String {
+pub(super) fn cause(error: &Fault) -> String {
     let innermost = std::iter::successors(error.source(), |error| error.source()).last();
     match error.downcast_ref::<tonic::Status>() {
         Some(status) => status.message().to_owned(),
