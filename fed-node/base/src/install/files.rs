@@ -62,6 +62,12 @@ pub struct Change {
     pub access: Option<Access>,
 }
 
+impl Change {
+    fn is_changed(&self) -> bool {
+        self.before.as_deref().unwrap_or_default() != self.after
+    }
+}
+
 /// Reads the files of Asterisk's configuration folder and works out what to do.
 ///
 /// # Errors
@@ -395,7 +401,7 @@ pub fn included_paths(folder: &Path, name: &str) -> Result<Vec<PathBuf>, Install
 }
 
 /// Their names and texts.
-fn included(folder: &Path, name: &str) -> Result<Vec<(String, String)>, InstallError> {
+pub(super) fn included(folder: &Path, name: &str) -> Result<Vec<(String, String)>, InstallError> {
     let mut texts = Vec::new();
     for path in included_paths(folder, name)? {
         match std::fs::read(&path) {
@@ -437,9 +443,16 @@ impl Plan {
 
     /// Each file, and whether installing would change it.
     pub fn missing(&self) -> Vec<(String, bool)> {
-        let differs = |file: &Change| file.before.as_deref().unwrap_or_default() != file.after;
         let all = self.files.iter();
-        all.map(|file| (file.stanza.file.to_owned(), differs(file))).collect()
+        all.map(|file| (file.stanza.file.to_owned(), file.is_changed()))
+            .collect()
+    }
+
+    /// The files that would change, and that Asterisk reads only at its start.
+    pub fn needing_restart(&self) -> Vec<&Path> {
+        let changed = self.files.iter().filter(|file| file.is_changed());
+        let unloadable = changed.filter(|file| file.stanza.reload.is_none() && file.stanza.file != freepbx::CHOWN_FILE);
+        unloadable.map(|file| file.path.as_path()).collect()
     }
 
     /// The file's text as it is now.
@@ -458,11 +471,7 @@ impl Plan {
     /// # Errors
     /// When a file cannot be written; nothing has been changed then.
     pub fn stage(self) -> Result<Staged, InstallError> {
-        let changed = self
-            .files
-            .iter()
-            .filter(|file| file.before.as_deref().unwrap_or_default() != file.after);
-        staged::refuse_open(changed)?;
+        staged::refuse_open(self.files.iter().filter(|file| file.is_changed()))?;
         let mut staged = Staged::default();
         for file in self.files {
             let change = staged::prepare(&file)?;

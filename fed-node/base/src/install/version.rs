@@ -40,7 +40,12 @@ pub(super) async fn choose(config: &Config, request: &Request) -> Outcome<Chosen
         },
     };
     let is_known = known.is_some();
-    let mut chosen = decide(known, request.asking)?;
+    let suits = |asking: &Asking| {
+        let version = known.as_ref().map(|(version, _)| Capabilities::of_version(*version));
+        *asking != Asking::default() && version.is_none_or(|version| asking.suits(&version))
+    };
+    let asking = request.asking.or_else(|| super::release::asking(config).filter(suits));
+    let mut chosen = decide(known, asking)?;
     // What was installed when the version was known is not taken away because nobody tells it now.
     chosen.refresh_events |= !is_known && tells_already(&config.asterisk.config_dir);
     chosen.version = chosen.version.or_else(|| implied_version(&config.asterisk.config_dir));

@@ -1,5 +1,7 @@
 //! `asterisk-config`: prints or installs the stanzas that an existing Asterisk needs.
 
+mod refresh;
+
 use std::net::SocketAddr;
 use std::path::Path;
 
@@ -27,6 +29,14 @@ pub(in crate::cli) fn extend(root: clap::Command) -> clap::Command {
                     .conflicts_with("write")
                     .help_heading(None::<&str>)
                     .help("Remove the installed blocks; backs up each changed file"),
+            )
+            .arg(
+                Arg::new("refresh")
+                    .long("refresh")
+                    .action(ArgAction::SetTrue)
+                    .conflicts_with_all(["write", "remove", "provisioning", "standby", "events", "drivers", "ask"])
+                    .help_heading(None::<&str>)
+                    .help("Update the installed blocks to this release and reload them; never restarts Asterisk"),
             )
             .arg(
                 Arg::new("provisioning")
@@ -77,6 +87,10 @@ pub(in crate::cli) async fn execute(call: &table::Invocation<'_>, own: &clap::Ar
     let config = call.config(&table::arguments(own)?)?;
     if own.get_flag("remove") {
         return remove(&config, call.intent);
+    }
+    if own.get_flag("refresh") {
+        let args: AsteriskConfigArgs = table::arguments(own)?;
+        return refresh::run(&config, args.asterisk_version, call.intent).await;
     }
     let choices = fed_node_base::install::options::Request {
         provisioning: own.get_one("provisioning").copied(),
@@ -159,6 +173,12 @@ async fn install(config: &Config, args: &AsteriskConfigArgs, choices: options::R
         }
         created => created.transpose().map(drop).map_err(failed)?,
     }
+    print(output, &write(config, &options, plan)?)
+}
+
+/// Carries out the plan, and prepares the files and folders that its stanzas name.
+fn write(config: &Config, options: &options::Options, plan: Plan) -> Outcome<Report> {
+    let failed = |error| Failure::of(Exit::Failed, &error);
     let ami = plan.read("manager.conf").map(ami_address);
     let staged = plan.stage().map_err(failed)?;
     if let Some(path) = options.keep_password()? {
@@ -199,8 +219,8 @@ async fn install(config: &Config, args: &AsteriskConfigArgs, choices: options::R
             config.asterisk.config_dir.display()
         );
     }
-    warn_of_modules(folder, options.drivers);
-    print(output, &Report(installed))
+    warn_of_modules(&config.asterisk.config_dir, options.drivers);
+    Ok(Report(installed))
 }
 
 /// `asterisk-config --remove`
@@ -306,39 +326,41 @@ struct Report(Vec<Installed>);
 
 impl Show for Report {
     fn text(&self) -> String {
-        let mut lines: Vec<String> = self
-            .0
-            .iter()
-            .map(|file| match (file.changed, &file.backup) {
-                (false, _) => format!("{}: unchanged", file.path),
-                (true, Some(backup)) => format!("{}: written (backup: {backup})", file.path),
-                (true, None) => format!("{}: created", file.path),
-            })
-            .collect();
+        let mut lines = Vec::from_iter(self.0.iter().map(described));
         lines.extend(self.0.iter().filter_map(|file| file.warning.clone()));
         if self.0.iter().any(|file| file.changed && file.restart) {
             lines.push("restart Asterisk for it to take effect".to_owned());
         } else if let modules @ [_, ..] = self.reloads().as_slice() {
-            // Of several -rx Asterisk carries out the last.
-            let commands: Vec<String> = modules
-                .iter()
-                .map(|module| format!("asterisk -rx '{module}'"))
-                .collect();
-            lines.push(format!("apply with: {}", commands.join("; ")));
+            lines.push(format!("apply with: {}", reload_commands(modules)));
         }
         lines.join("\n")
     }
 }
 
+pub(super) fn described(file: &Installed) -> String {
+    match (file.changed, &file.backup) {
+        (false, _) => format!("{}: unchanged", file.path),
+        (true, Some(backup)) => format!("{}: written (backup: {backup})", file.path),
+        (true, None) => format!("{}: created", file.path),
+    }
+}
+
+/// One command for each module, because Asterisk runs only the last of several `-rx`.
+fn reload_commands(modules: &[&str]) -> String {
+    let command = |module| format!("asterisk -rx 'module reload {module}'");
+    Vec::from_iter(modules.iter().map(command)).join("; ")
+}
+
 impl Report {
-    fn reloads(&self) -> Vec<String> {
+    /// The modules that read the changed files.
+    fn reloads(&self) -> Vec<&str> {
         let changed = self.0.iter().filter(|file| file.changed);
-        let mut commands = Vec::new();
-        for command in changed.filter_map(|file| Some(format!("module reload {}", file.reload.as_ref()?))) {
-            if !commands.contains(&command) {
-                commands.push(command);
+        let mut modules = Vec::new();
+        for module in changed.filter_map(|file| file.reload.as_deref()) {
+            if !modules.contains(&module) {
+                modules.push(module);
             }
         }
-        commands
+        modules
     }
 }

@@ -17,6 +17,7 @@ use crate::support::DEADLINE;
 use crate::support::parties::hear_each_other;
 
 const SETUP: &str = "/root/release/fed-node setup";
+const ASTERISK_STARTED: &str = "asterisk -rx 'core show settings' | grep 'Startup time'";
 /// Every file that `setup` may write, and the processes that it may restart. Test calls rewrite the file of queues.
 const STATE: &str = "find /etc/asterisk /etc/fed-node /etc/systemd /usr/local -type f \
     ! -name fed-queues.conf -printf '%p %T@ %m\\n'; systemctl show -p MainPID fed-node asterisk";
@@ -211,6 +212,22 @@ pub(super) fn a_pbx_in_roots_folder_is_set_up_in_one_run_and_gets_its_files_back
     );
     lab.phone("200", &password_of("200"), Transport::Udp)?
         .register(sip(&server))?;
+
+    // An upgrade from the tarball replaces the stanzas of an earlier release, without a restart of Asterisk.
+    let (current, started) = (server.sh(files)?, server.sh(ASTERISK_STARTED)?);
+    server.sh(
+        r"sed -i 's/^; Stanzas, revision.*/[fed-earlier]\nexten => 1,1,NoOp()/' /etc/asterisk/extensions.conf
+        asterisk -rx 'dialplan reload'; asterisk -rx 'dialplan show fed-earlier' | grep NoOp",
+    )?;
+    let (_, said) = attempt(&server, &format!("{SETUP} --yes"))?;
+    ensure!(
+        server.sh(files)? == current && server.sh(ASTERISK_STARTED)? == started,
+        "{said}"
+    );
+    ensure!(
+        !server.sh("asterisk -rx 'dialplan show fed-earlier'")?.contains("NoOp"),
+        "{said}"
+    );
 
     // Its endpoint needs the transports that setup has added.
     server.sh("systemctl stop fed-node; fed-node asterisk-config --remove")?;

@@ -16,26 +16,27 @@ use procfs::process::Process;
 use super::host;
 
 const BOOT: Duration = Duration::from_secs(180);
+const OTHER_RELOAD: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Clone)]
-pub(super) struct Asterisk {
+pub(in super::super) struct Asterisk {
     program: PathBuf,
     /// Its `-C` option.
     options: Vec<String>,
     /// Its console runs with these ids, because any account can start an Asterisk with a configuration of its own.
     ids: (u32, u32),
     pub(super) account: User,
-    pub(super) config_dir: PathBuf,
+    pub(in super::super) config_dir: PathBuf,
     pub(super) module_dir: PathBuf,
-    pub(super) version: Option<AsteriskVersion>,
+    pub(in super::super) version: Option<AsteriskVersion>,
     pub(super) pid: i32,
     /// Without one, it does not load the module that lamps need.
     pub(super) has_entity_id: bool,
 }
 
 impl Asterisk {
-    pub(super) fn find() -> Result<Self, String> {
+    pub(in super::super) fn find() -> Result<Self, String> {
         let processes = procfs::process::all_processes().map_err(|error| error.to_string())?;
         let mut found = Vec::from_iter(processes.flatten().filter_map(|process| Self::of(&process)));
         match (found.pop(), found.is_empty()) {
@@ -113,10 +114,36 @@ impl Asterisk {
     }
 
     pub(super) fn runs(&self, module: &str) -> bool {
-        let listed = self.cli(&format!("module show like {module}")).unwrap_or_default();
-        listed
+        self.is_running(module).unwrap_or(false)
+    }
+
+    fn is_running(&self, module: &str) -> Outcome<bool> {
+        let listed = self.cli(&format!("module show like {module}"))?;
+        Ok(listed
             .lines()
-            .any(|line| line.starts_with(module) && !line.contains("Not Running"))
+            .any(|line| line.starts_with(module) && !line.contains("Not Running")))
+    }
+
+    /// Reloads these modules, which ends no call. One that does not run reads its file when it is loaded.
+    pub(in super::super) fn reload(&self, modules: &[&str]) -> Outcome {
+        for module in modules {
+            if module.ends_with(".so") && !self.is_running(module)? {
+                continue;
+            }
+            let deadline = Instant::now() + OTHER_RELOAD;
+            loop {
+                let said = self.cli(&format!("module reload {module}"))?;
+                // Asterisk drops a reload during another one, as by a node that has just started.
+                if said.contains("in progress") && Instant::now() < deadline {
+                    sleep(POLL);
+                } else if said.contains("reloaded successfully") || said.contains("request queued") {
+                    break;
+                } else {
+                    return Err(Failure::failed(format!("failed to reload {module}: {}", said.trim())));
+                }
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn started(&self) -> Option<SystemTime> {

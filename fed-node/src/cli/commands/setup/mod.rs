@@ -1,7 +1,7 @@
 //! `setup`: from a running Asterisk to a checked member of a federation. It finds what is missing, so a second run
 //! completes an interrupted one, and it leaves the work to `init`, `join`, `asterisk-config`, `check calls` and `doctor`.
 
-mod asterisk;
+pub(super) mod asterisk;
 mod feature_codes;
 mod files;
 pub(super) mod host;

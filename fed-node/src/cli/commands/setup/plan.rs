@@ -12,6 +12,7 @@ use fed_node_base::address::Address;
 use fed_node_base::config::{self, Config, DEFAULT_FILE, asterisk_group};
 use fed_node_base::identity::{JoinToken, connect_back};
 use fed_node_base::install::additions::{Addition, SECOND_SIP_PORT, SIP_PORT};
+use fed_node_base::install::release::{self, Release};
 use fed_node_base::install::{self, Reader, freepbx, modules, realtime};
 use fed_node_base::{Exit, Failure, Outcome, datadir};
 use nix::unistd::{Group, User};
@@ -187,6 +188,9 @@ impl Plan {
             plan.wiring(&config, asterisk, additions).await;
         }
         plan.start(&config);
+        let is_rewritten = plan.steps.iter().any(|step| matches!(step, Step::Stanzas { .. }));
+        let is_outdated = asterisk.is_some() && !is_rewritten && release::of(&config) != Release::This;
+        plan.steps.extend(is_outdated.then_some(Step::Refresh));
         plan.steps.extend(codes.map(Step::FeatureCodes));
         Ok(plan)
     }

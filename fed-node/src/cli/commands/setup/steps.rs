@@ -52,6 +52,8 @@ pub(super) enum Step {
     Start {
         is_active: bool,
     },
+    /// Replaces the stanzas of an earlier release, once this one runs.
+    Refresh,
     /// With the file that notes it as pending. It needs the running node.
     FeatureCodes(PathBuf),
 }
@@ -92,6 +94,10 @@ impl fmt::Display for Step {
             Self::Restart(_) => write!(f, "restart Asterisk once it has no calls"),
             Self::Start { is_active: true } => write!(f, "restart fed-node; established calls continue"),
             Self::Start { .. } => write!(f, "enable and start fed-node"),
+            Self::Refresh => write!(
+                f,
+                "update and reload the marked blocks (fed-node asterisk-config --refresh)"
+            ),
             Self::FeatureCodes(_) => write!(
                 f,
                 "turn on the feature codes, such as *97 for voicemail (fed-node feature-codes add default)"
@@ -183,6 +189,13 @@ impl Step {
             } => install::append(folder, reader, *addition).map_err(|error| Failure::of(Exit::Failed, &error)),
             Self::Stanzas { asterisk, is_restarted } => install_stanzas(program, asterisk, *is_restarted, intent),
             Self::Restart(asterisk) => restart(asterisk, intent),
+            Self::Refresh => {
+                // The previous stanzas keep working.
+                if let Err(failure) = run(program, &["asterisk-config", "--refresh"]) {
+                    talk!("  warning: {}", failure.message);
+                }
+                Ok(())
+            }
             Self::Start { .. } => {
                 for words in [&["daemon-reload"][..], &["enable", ACCOUNT], &["restart", ACCOUNT]] {
                     run("systemctl", words)?;
@@ -224,7 +237,5 @@ fn install_stanzas(program: &Path, asterisk: &Asterisk, is_restarted: bool, inte
         return restart(asterisk, intent);
     }
     let modules = std::collections::BTreeSet::from_iter(changed.iter().filter_map(|file| file["reload"].as_str()));
-    modules
-        .into_iter()
-        .try_for_each(|module| asterisk.cli(&format!("module reload {module}")).map(drop))
+    asterisk.reload(&Vec::from_iter(modules))
 }
