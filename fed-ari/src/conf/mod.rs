@@ -2,6 +2,7 @@
 
 pub(crate) mod block;
 mod comment;
+pub mod disable;
 mod parse;
 
 use std::collections::HashMap;

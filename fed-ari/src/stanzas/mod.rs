@@ -27,6 +27,8 @@ pub use refreshes::{REFRESH_OPTION, Refreshes};
 pub use services::{FILES_WRITTEN_BY_AMI, SERVICE_FILES, SERVICE_MODULES, add_service_stanzas};
 pub use trunks::{OpenLine, OwnTrunk, open_lines, own_trunks};
 
+#[doc(hidden)]
+pub use crate::conf::disable;
 pub use crate::conf::{
     ConfigFile, ConfigObject, StanzaError,
     block::{BEGIN, END, install, installed, remove},

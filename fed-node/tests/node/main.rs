@@ -56,6 +56,7 @@ mod request_limits;
 mod roles;
 mod roster;
 mod sealing;
+mod sections;
 #[path = "../../../tests/skip.rs"]
 mod skip;
 mod sounds;

@@ -146,7 +146,14 @@ fn unchanged_phones_call_each_other_swap_servers_and_return(lab: &mut Lab) -> Re
     leave_message(&lab.hosts[0], &phones[0])?;
 
     follow(lab, &mut nodes, "1. Create")?;
-    disable(&follow(lab, &mut nodes, "2. Import")?)?;
+    follow(lab, &mut nodes, "2. Import")?;
+    for (host, node) in lab.hosts.iter_mut().zip(&mut nodes) {
+        run(
+            host,
+            node,
+            "fed-node user import /etc/asterisk/pjsip.conf --disable-sections",
+        )?;
+    }
     follow(lab, &mut nodes, "3. Cut over")?;
     in_sync(lab, &nodes, &phones, [0, 1])?;
     call_each_other(lab, &phones, [0, 1]).context("without registering again")?;
@@ -221,26 +228,6 @@ fn run(host: &mut Host, node: &mut FedNode, line: &str) -> Result<String> {
         }
     }
     Ok(String::new())
-}
-
-/// Comments out the sections that the imports list.
-fn disable(output: &str) -> Result<()> {
-    let listed = output
-        .lines()
-        .filter_map(|line| line.trim().split_once(": [")?.0.rsplit_once(':'));
-    ensure!(
-        listed.clone().count() == 16,
-        "four sections in each import and dry run: {output}"
-    );
-    for (file, start) in listed {
-        let (start, mut inside, mut text) = (start.parse::<u32>()?, false, String::new());
-        for (number, line) in (1..).zip(fs::read_to_string(file)?.lines()) {
-            inside = number == start || (inside && !line.starts_with('['));
-            text += &format!("{}{line}\n", if inside { ";" } else { "" });
-        }
-        fs::write(file, text)?;
-    }
-    Ok(())
 }
 
 fn register(lab: &Lab, phones: &[Phone; 2], at: [usize; 2]) -> Result<()> {

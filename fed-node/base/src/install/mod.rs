@@ -16,6 +16,7 @@ pub mod options;
 pub mod realtime;
 pub mod release;
 pub mod second_node;
+pub mod sections;
 pub mod sounds;
 mod staged;
 pub mod standby;

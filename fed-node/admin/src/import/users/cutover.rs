@@ -18,6 +18,9 @@ pub struct OldStanza {
     pub section: String,
     #[serde(rename = "type")]
     pub kind: String,
+    /// It only has the name of an imported device, which came from another section or file.
+    #[serde(skip)]
+    pub is_namesake: bool,
 }
 
 /// Searches an Asterisk's configuration folder, as far as it is readable.
@@ -25,11 +28,12 @@ pub(super) fn in_folder(folder: &Path, devices: &[pb::Device]) -> Vec<OldStanza>
     let files = ["pjsip.conf", WIZARD_FILE, "sip.conf", "users.conf"].into_iter();
     files
         .filter_map(|name| install::parsed(folder, name).ok())
-        .flat_map(|file| in_file(&file, devices))
+        .flat_map(|file| in_file(&file, devices, &HashSet::new()))
         .collect()
 }
 
-pub(super) fn in_file(file: &ConfigFile, devices: &[pb::Device]) -> Vec<OldStanza> {
+/// `origins` has `file:line` of each section that a device was read from.
+pub(super) fn in_file(file: &ConfigFile, devices: &[pb::Device], origins: &HashSet<String>) -> Vec<OldStanza> {
     let ids: HashSet<String> = devices.iter().map(|device| device.id.to_ascii_lowercase()).collect();
     let imported = |name: &str| ids.contains(&name.to_ascii_lowercase());
     let (mut replaced, mut still_used) = (HashSet::new(), HashSet::new());
@@ -54,9 +58,12 @@ pub(super) fn in_file(file: &ConfigFile, devices: &[pb::Device]) -> Vec<OldStanz
             "" => imported(object.name()),
             _ => false,
         };
+        let is_origin = |(file, line)| origins.contains(&format!("{file}:{line}"));
+        let is_namesake = old && !["auth", "aor"].contains(&part.0) && !object.locations().any(is_origin);
         stanzas.extend(object.locations().filter(|_| old).map(|(file, line)| OldStanza {
             file: file.to_owned(),
             line,
+            is_namesake,
             section: object.name().to_owned(),
             kind: if kind.is_empty() { "user" } else { &kind }.to_owned(),
         }));
@@ -78,7 +85,7 @@ mod tests {
             id: "610".to_owned(),
             ..pb::Device::default()
         };
-        let old = in_file(&file, &[device]);
+        let old = in_file(&file, &[device], &HashSet::new());
         let old = Vec::from_iter(old.iter().map(|old| (old.section.as_str(), old.kind.as_str())));
         assert_eq!(old, [("610", "user")]);
     }

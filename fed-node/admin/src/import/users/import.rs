@@ -54,6 +54,7 @@ pub struct Import {
 /// Plans the import of a file of any supported format.
 pub async fn plan(client: &Client, path: &Path, options: &Options<'_>) -> Outcome<Import> {
     let mut source = load(path, options)?;
+    let origins = HashSet::from_iter(source.entries.iter().map(|entry| source.files.long(entry.line)));
     let mut renamed = HashMap::new();
     if let Some(id) = options.site {
         let remedy = || {
@@ -180,7 +181,7 @@ pub async fn plan(client: &Client, path: &Path, options: &Options<'_>) -> Outcom
         changed: touched - added,
         profiles: profiles.into_iter().map(|(name, _)| name).collect(),
         disable: match &source.config {
-            Some(file) => cutover::in_file(file, &replaced),
+            Some(file) => cutover::in_file(file, &replaced, &origins),
             None => options
                 .asterisk
                 .map_or_else(Vec::new, |folder| cutover::in_folder(folder, &replaced)),

@@ -1,8 +1,8 @@
 //! `user import` and `user export`.
 
 mod report;
+mod sections;
 
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use clap::{ArgMatches, Args, Command};
@@ -10,7 +10,7 @@ use encoding_rs::Encoding;
 use fed_node_admin::client::Client;
 use fed_node_admin::import::users::{self, ExportFormat, Format};
 pub use fed_node_admin::import::users::{LineError, Roster, check};
-use fed_node_base::config::ConfigFlags;
+use fed_node_base::config::{Config, ConfigFlags};
 use fed_node_base::{Exit, Failure, Outcome, talk};
 use fed_proto::client as pb;
 use indicatif::ProgressBar;
@@ -41,6 +41,12 @@ struct ImportFlags {
     /// With --dry-run, list every field and old section instead of a summary
     #[arg(long)]
     details: bool,
+    /// Comment out the imported sections in Asterisk's files, with backups; its next restart cuts over
+    #[arg(long)]
+    disable_sections: bool,
+    /// Undo --disable-sections, and import nothing
+    #[arg(long, conflicts_with_all = ["disable_sections", "format", "encoding", "update", "site", "details"])]
+    restore_sections: bool,
 }
 
 fn encoding(name: &str) -> Result<&'static Encoding, &'static str> {
@@ -69,13 +75,15 @@ pub(in crate::cli) fn select(matches: &ArgMatches) -> Option<(&str, &ArgMatches)
 }
 
 pub(in crate::cli) async fn execute(call: &Invocation<'_>, (verb, own): (&str, &ArgMatches)) -> Outcome {
-    let client = call.client().await?;
     if verb == "export" {
-        return export_with(&client, &arguments(own)?, call.intent.output).await;
+        return export_with(&call.client().await?, &arguments(own)?, call.intent.output).await;
+    }
+    let (args, flags): (ImportArgs, ImportFlags) = (arguments(own)?, arguments(own)?);
+    if flags.restore_sections {
+        return sections::restore(&args.file, call.intent);
     }
     let config = call.config(&ConfigFlags::default()).ok();
-    let asterisk = config.as_ref().map(|config| config.asterisk.config_dir.as_path());
-    import_with(&client, &arguments(own)?, &arguments(own)?, asterisk, call.intent).await
+    import_with(&call.client().await?, &args, &flags, config.as_ref(), call.intent).await
 }
 
 /// Imports a file of any supported format. What the map already has is not written again. With `--keep-going`, users
@@ -88,12 +96,12 @@ pub async fn import(client: &Client, args: &ImportArgs, intent: Intent) -> Outco
     import_with(client, args, &ImportFlags::default(), None, intent).await
 }
 
-/// As [`import`]. `asterisk` is the configuration folder of this host's Asterisk.
+/// As [`import`]. `config` is that of this host's node.
 async fn import_with(
     client: &Client,
     args: &ImportArgs,
     flags: &ImportFlags,
-    asterisk: Option<&Path>,
+    config: Option<&Config>,
     intent: Intent,
 ) -> Outcome {
     let started = Instant::now();
@@ -103,7 +111,7 @@ async fn import_with(
         update: flags.update,
         site: flags.site.as_deref(),
         keep_going: args.keep_going,
-        asterisk,
+        asterisk: config.map(|config| config.asterisk.config_dir.as_path()),
     };
     let import = users::plan(client, &args.file, &options).await?;
     let (plan, files) = (import.plan, import.files);
@@ -112,10 +120,15 @@ async fn import_with(
     if let Some(exit) = plan.refusal {
         return Err(failure(&files, &plan.problems, exit, "nothing was changed"));
     }
+    let edit = flags
+        .disable_sections
+        .then(|| sections::plan(config, &args.file, &import.disable));
+    let edit = edit.transpose()?;
     let (changes, revision) = match intent.dry_run {
         true => (plan.differences().map(Into::into).collect(), None),
         false => (Vec::new(), super::import::write(client, &plan).await?),
     };
+    edit.filter(|_| !intent.dry_run).map(sections::disable).transpose()?;
     let done = Imported {
         users: import.users,
         devices: import.devices,
@@ -130,6 +143,7 @@ async fn import_with(
         notes: plan.notes.clone(),
         details: flags.details,
         disable: import.disable,
+        disabled: flags.disable_sections,
     };
     print(intent.output, &done)?;
     if let Some(revision) = revision {

@@ -37,6 +37,9 @@ pub(super) struct Imported {
     /// Also printed to stderr.
     pub(super) notes: Vec<String>,
     pub(super) disable: Vec<OldStanza>,
+    /// Those sections are commented out, or with a dry run would be.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) disabled: bool,
     #[serde(skip)]
     pub(super) details: bool,
 }
@@ -45,17 +48,26 @@ impl Show for Imported {
     fn text(&self) -> String {
         let verb = if self.dry_run { "would be " } else { "" };
         let mut lines = change_summary(&self.changes, self.details);
-        if self.dry_run && !self.details && self.disable.len() > FEW_SECTIONS {
-            let count = self.disable.len();
+        let count = self.disable.len();
+        if self.disabled && !self.dry_run && count > 0 {
+            lines.push(format!(
+                "disabled {count} sections; restart Asterisk to cut over. --restore-sections undoes this"
+            ));
+        } else if self.dry_run && !self.details && count > FEW_SECTIONS {
             lines.push(format!(
                 "to cut over, {count} sections must be disabled; --details and the import list them"
             ));
         } else if !self.disable.is_empty() {
-            lines.push(
-                "to cut over, disable these sections and restart Asterisk; until then they stay in effect:".to_owned(),
-            );
+            lines.push(match self.disabled {
+                true => "these sections would be disabled:".to_owned(),
+                false => "to cut over, disable these sections and restart Asterisk; until then they stay in effect:"
+                    .to_owned(),
+            });
             let line = |old: &OldStanza| format!("  {}:{}: [{}] {}", old.file, old.line, old.section, old.kind);
             lines.extend(self.disable.iter().map(line));
+            if !self.disabled && !self.disable.iter().any(|old| old.is_namesake) {
+                lines.push("to have them commented out, repeat this command with --disable-sections".to_owned());
+            }
         }
         if !self.profiles.is_empty() {
             lines.push(format!("profiles {verb}added: {}", self.profiles.join(", ")));
