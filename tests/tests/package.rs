@@ -338,6 +338,9 @@ fn an_upgrade_refreshes_the_stanzas(server: &Server, log: &Path) -> Result<()> {
     );
     let said = shell(server, "fed-node asterisk-config --refresh")?;
     ensure!(said.contains("up to date"), "{said}");
+    let own = r"printf '[own]\ntype=endpoint\n' >>/etc/asterisk/pjsip.conf";
+    let said = shell(server, &format!("{own}; fed-node asterisk-config --refresh"))?;
+    ensure!(said.contains("takes effect at Asterisk's next restart"), "{said}");
     Ok(())
 }
 

@@ -59,7 +59,16 @@ pub(super) async fn run(config: &Config, version: Option<AsteriskVersion>, inten
     if intent.dry_run {
         return unchanged("the stanzas would be refreshed; nothing was changed (--dry-run)");
     }
+    let has_order = |text: &str| {
+        text.lines()
+            .any(|line| line.starts_with("endpoint_identifier_order=header"))
+    };
+    let gains_order = plan.shown().get("pjsip.conf").is_some_and(|block| has_order(block))
+        && !plan.before("pjsip.conf").is_some_and(has_order);
     let report = write(config, &options, plan)?;
+    if gains_order {
+        talk!("the new endpoint_identifier_order takes effect at Asterisk's next restart; calls work until then");
+    }
     for file in report.0.iter().filter(|file| file.changed) {
         talk!("{}", described(file));
         file.warning.iter().for_each(|warning| talk!("{warning}"));
