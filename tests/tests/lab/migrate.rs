@@ -147,13 +147,6 @@ fn unchanged_phones_call_each_other_swap_servers_and_return(lab: &mut Lab) -> Re
 
     follow(lab, &mut nodes, "1. Create")?;
     follow(lab, &mut nodes, "2. Import")?;
-    for (host, node) in lab.hosts.iter_mut().zip(&mut nodes) {
-        run(
-            host,
-            node,
-            "fed-node user import /etc/asterisk/pjsip.conf --disable-sections",
-        )?;
-    }
     follow(lab, &mut nodes, "3. Cut over")?;
     in_sync(lab, &nodes, &phones, [0, 1])?;
     call_each_other(lab, &phones, [0, 1]).context("without registering again")?;
