@@ -52,7 +52,11 @@ pub fn other_setting(config: &Config, options: &StanzaOptions) -> Option<&'stati
     let dialplan = block(config, "extensions.conf")?;
     let ari = block(config, "ari.conf").unwrap_or_default();
     let ari = ConfigFile::parse(&ari, |_| Vec::new());
-    if ari.option(&options.ari_user, "password").as_ref() != Some(&options.ari_password) {
+    let http = block(config, "http.conf").unwrap_or_default();
+    let port = http.lines().find_map(|line| line.strip_prefix("bindport="));
+    if port.is_some_and(|port| port.trim() != options.http.port().to_string()) {
+        Some("asterisk.url")
+    } else if ari.option(&options.ari_user, "password").as_ref() != Some(&options.ari_password) {
         Some("asterisk.username or its password")
     } else if agi_address(&dialplan).is_some_and(|address| address != options.agi) {
         Some("agi.listen")

@@ -76,7 +76,7 @@ fn decide(known: Option<(AsteriskVersion, String)>, wanted: Option<Asking>) -> O
         Asking::FastAgi => "FastAGI",
     };
     let because = match wanted {
-        Some(_) => "selected by --ask",
+        Some(_) => "selected by --ask, now or earlier",
         None => "the fastest method",
     };
     let Some((version, source)) = known else {

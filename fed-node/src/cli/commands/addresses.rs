@@ -18,6 +18,8 @@ pub(crate) enum AddressCommand {
     /// Tell this stopped node where the others are, after all addresses have changed
     SetAddresses(AddressArgs),
     /// Give this edge node the current CA and voters, after it has missed too many changes
+    ///
+    /// If the edge is attached, this interrupts its link for a moment, also with --dry-run.
     Trust(TrustArgs),
 }
 

@@ -41,7 +41,7 @@ struct ImportFlags {
     /// With --dry-run, list every field and old section instead of a summary
     #[arg(long)]
     details: bool,
-    /// Comment out the imported sections in Asterisk's files, with backups; its next restart cuts over
+    /// Comment out the imported sections in Asterisk's files, with backups; its next reload or restart cuts over
     #[arg(long)]
     disable_sections: bool,
     /// Undo --disable-sections, and import nothing

@@ -51,7 +51,7 @@ impl Show for Imported {
         let count = self.disable.len();
         if self.disabled && !self.dry_run && count > 0 {
             lines.push(format!(
-                "disabled {count} sections; restart Asterisk to cut over. --restore-sections undoes this"
+                "disabled {count} sections; restart Asterisk to cut over now, since any reload would too. --restore-sections undoes this"
             ));
         } else if self.dry_run && !self.details && count > FEW_SECTIONS {
             lines.push(format!(

@@ -31,6 +31,12 @@ pub(super) fn plan<'a>(config: Option<&Config>, file: &'a Path, old: &[OldStanza
         let message = refused(failure.message.clone());
         Failure { message, ..failure }
     })?;
+    if file.ends_with("sip.conf") {
+        talk!(
+            "warning: if these phones move to PJSIP, unload chan_sip and give its port to PJSIP before Asterisk's next \
+             reload or restart; otherwise they can neither register nor call"
+        );
+    }
     match old.iter().find(|old| old.is_namesake) {
         None => Ok(edit),
         Some(OldStanza {

@@ -124,26 +124,37 @@ impl Asterisk {
             .any(|line| line.starts_with(module) && !line.contains("Not Running")))
     }
 
-    /// Reloads these modules, which ends no call. One that does not run reads its file when it is loaded.
+    /// Reloads these modules, which ends no call. It tries all, because a second run finds their files unchanged.
     pub(in super::super) fn reload(&self, modules: &[&str]) -> Outcome {
-        for module in modules {
-            if module.ends_with(".so") && !self.is_running(module)? {
-                continue;
-            }
-            let deadline = Instant::now() + OTHER_RELOAD;
-            loop {
-                let said = self.cli(&format!("module reload {module}"))?;
-                // Asterisk drops a reload during another one, as by a node that has just started.
-                if said.contains("in progress") && Instant::now() < deadline {
-                    sleep(POLL);
-                } else if said.contains("reloaded successfully") || said.contains("request queued") {
-                    break;
-                } else {
-                    return Err(Failure::failed(format!("failed to reload {module}: {}", said.trim())));
-                }
-            }
+        let failed = |module: &&str| {
+            let why = self.reload_module(module).err()?.message;
+            Some(format!(
+                "failed to reload {module} ({why}): correct that, and run `asterisk -rx 'module reload {module}'`"
+            ))
+        };
+        match Vec::from_iter(modules.iter().filter_map(failed)).join("; ") {
+            failures if failures.is_empty() => Ok(()),
+            failures => Err(Failure::failed(failures)),
         }
-        Ok(())
+    }
+
+    fn reload_module(&self, module: &str) -> Outcome {
+        // One that does not run reads its file when it is loaded.
+        if module.ends_with(".so") && !self.is_running(module)? {
+            return Ok(());
+        }
+        let deadline = Instant::now() + OTHER_RELOAD;
+        loop {
+            let said = self.cli(&format!("module reload {module}"))?;
+            if said.contains("reloaded successfully") || said.contains("request queued") {
+                return Ok(());
+            }
+            // Asterisk drops a reload during another one, as by a node that has just started.
+            if !said.contains("in progress") || Instant::now() >= deadline {
+                return Err(Failure::failed(said.trim()));
+            }
+            sleep(POLL);
+        }
     }
 
     pub(super) fn started(&self) -> Option<SystemTime> {
