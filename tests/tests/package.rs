@@ -282,8 +282,18 @@ fn an_upgrade_refreshes_the_stanzas(server: &Server, log: &Path) -> Result<()> {
         server,
         "sed -i '/^; END fed-node/i [fed-earlier]' /etc/asterisk/manager.conf /etc/asterisk/pjsip.conf",
     )?;
+    cli("core waitfullybooted")?;
     cli("dialplan reload")?;
-    cli("channel originate Local/s@talk/n application Wait 600")?;
+    let originated = cli("channel originate Local/s@talk/n application Wait 600")?;
+    let call_is_up = || {
+        let channels = cli("core show channels concise")?;
+        ensure!(
+            channels.contains("!talk!s!2!Up!Wait!"),
+            "no call: {originated}{channels}"
+        );
+        Ok(())
+    };
+    eventually(PATIENCE, call_is_up)?;
     let (outdated, is_loaded) = (files()?, || {
         anyhow::Ok(cli("dialplan show fed-earlier")?.contains("NoOp"))
     });
@@ -327,15 +337,13 @@ fn an_upgrade_refreshes_the_stanzas(server: &Server, log: &Path) -> Result<()> {
     }
     shell(server, "fed-node asterisk-config --refresh --dry-run")?;
     ensure!(files()? == outdated && is_loaded()?);
+    call_is_up().context("before the refresh")?;
 
     let said = install(server, "true")?;
     eprintln!("{said}");
     ensure!(files()? == current, "the options have changed: {said}");
     ensure!(!is_loaded()? && !said.contains("the package is upgraded"), "{said}");
-    ensure!(
-        cli("core show channels concise")?.contains("Local/s@talk"),
-        "the call has ended"
-    );
+    call_is_up().context("after the refresh")?;
     let said = shell(server, "fed-node asterisk-config --refresh")?;
     ensure!(said.contains("up to date"), "{said}");
     let own = r"printf '[own]\ntype=endpoint\n' >>/etc/asterisk/pjsip.conf";
