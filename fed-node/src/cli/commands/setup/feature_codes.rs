@@ -35,7 +35,7 @@ fn find(dialplan: &str, features: &str) -> Vec<String> {
         if let Some(context) = line.strip_prefix("[ Context '") {
             is_own = !context.starts_with("fed-");
         }
-        Some(line.strip_prefix("  '")?.split_once('\'')?.0).filter(|_| is_own)
+        is_own.then_some(line.strip_prefix("  '")?.split_once('\'')?.0)
     });
     // Asterisk intercepts `pickupexten` before the dialplan.
     let pickup = features.lines().filter_map(|line| line.strip_prefix("Pickup "));

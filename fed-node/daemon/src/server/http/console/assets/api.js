@@ -111,7 +111,8 @@ export const isStored = ({ stamp }) => Number(stamp.modified) > 0;
  * The precondition that a record is still as it was read, or still absent.
  * @param {{stamp: Stamp}} [record]
  */
-export const unchanged = (record) => (record && isStored(record) ? { revision: record.stamp.modified } : { absent: true });
+export const unchanged = (record) =>
+  record && isStored(record) ? { revision: record.stamp.modified } : { absent: true };
 
 export async function getStatus() {
   /** @type {Status} */
