@@ -74,7 +74,8 @@ impl DevFederation {
     pub(super) async fn open_office(&mut self) -> Outcome {
         self.nodes[0].apply(&office::write(&self.root.0)?).await?;
         self.ready_to_register().await?;
-        for (index, device) in office::ONLINE.map(str::to_owned).into_iter().enumerate() {
+        // Simulated phones follow no drain, so n2, which the manual's examples drain, gets none.
+        for (index, device) in [0, 0, 2].into_iter().zip(office::ONLINE.map(str::to_owned)) {
             let node = self.nodes[index % self.nodes.len()].name.clone();
             self.obey(Line::Register { device, node }).await?;
         }
