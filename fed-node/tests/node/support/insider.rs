@@ -8,6 +8,8 @@ use fed_core::map::FederationMap;
 use fed_raft::{Cluster, Config, MembersChange, MembersError, MembersOrder, OnFailure, ProposeError};
 use tokio::runtime::Runtime;
 
+use super::until;
+
 /// A member of a federation without certificates.
 pub(crate) struct Insider {
     runtime: Runtime,
@@ -24,6 +26,10 @@ impl Insider {
         let runtime = Runtime::new().unwrap();
         runtime.block_on(Cluster::<FederationMap>::join(&config, seed)).unwrap();
         let cluster = runtime.block_on(Cluster::start(config, FederationMap)).unwrap();
+        // Until then it refuses a command with an origin itself, and the leader never sees it.
+        until("its replica has the feature level", || {
+            (cluster.feature_level() > 1).then_some(())
+        });
         Self {
             runtime,
             cluster,
