@@ -44,6 +44,7 @@ const EXAMPLES: &[&str] = &[
     "node show pbx2",
     "node lead pbx2",
     "node set-addresses 192.0.2.2:7401 192.0.2.3:7401",
+    "node trust fed1j.TOKEN",
     "plan leave pbx3",
     "plan lead pbx2",
     "plan replace pbx3 pbx4",

@@ -412,7 +412,8 @@ fn the_commands_of_the_sql_page_work() {
 
 #[test]
 fn the_commands_of_the_profiles_page_work() {
-    assert!(run_page("telephony/profiles.md") >= 3);
+    assert!(run_page("telephony/profiles.md") >= 2);
+    assert!(run_page("reference/record-kinds.md") >= 1);
 }
 
 #[test]
@@ -476,6 +477,7 @@ const RUN: &[&str] = &[
     "telephony/menus.md",
     "telephony/trunks.md",
     "telephony/profiles.md",
+    "reference/record-kinds.md",
     "integration/sql.md",
     "getting-started/installation.md",
     "getting-started/first-federation.md",
