@@ -91,6 +91,24 @@ fn choosing_a_feature_code_loses_no_other_without_a_word() {
         run(node, &format!("feature-codes remove {id} --yes")).ok();
     }
 
+    // A file that does the same under another id takes only the actions and keys that it names.
+    run(node, "feature-codes add default").ok();
+    let own = "feature-codes: {own: {codes: {pull: '*12', voicemail: '*78'}}, more: {codes: {park: '*70'}}}";
+    apply(node, own);
+    assert!(apply(node, own).out.contains("no changes"));
+    assert_eq!(count(), all - 4);
+    assert_eq!(
+        node.json(&["feature-codes", "show", "own"])["codes"]["voicemail"],
+        "*78"
+    );
+    // Codes that somebody has chosen are never taken.
+    run(node, "feature-codes set default --set echo=*19").ok();
+    fails(node, "feature-codes add other", 3, "in use by feature-codes");
+    assert_eq!(count(), all - 4);
+    for id in ["default", "own", "more"] {
+        run(node, &format!("feature-codes remove {id} --yes")).ok();
+    }
+
     let small = "feature-codes: {default: {codes: {pull: '*12'}}}";
     assert!(apply(node, small).err.contains("night-switch"));
     assert_eq!(count(), 1);

@@ -8,7 +8,7 @@ use fed_node_base::{Failure, Outcome};
 use fed_proto::client as pb;
 
 use crate::client::Client;
-use crate::client::records::{self, Fetched};
+use crate::client::records;
 use crate::engine::Change;
 
 const CODES: &str = "codes";
@@ -24,23 +24,6 @@ async fn level(client: &Client) -> Outcome<u32> {
     let nodes = reply.map_err(Failure::of_read)?.into_inner().nodes;
     let levels = nodes.into_iter().filter_map(|node| Some(node.about?.feature_level));
     Ok(levels.max().unwrap_or_default())
-}
-
-/// The set that `setup` has created, if it is unchanged and the only one. `add` replaces it, because scripts for
-/// releases whose `setup` created none go on to add their own.
-pub async fn replaceable(client: &Client, schema: &Schema) -> Outcome<Option<Fetched>> {
-    if schema.name != FeatureCodes::NAME {
-        return Ok(None);
-    }
-    Ok(
-        match <[Fetched; 1]>::try_from(records::list(client, schema, false).await?) {
-            Ok([set]) if set.id == "default" => {
-                let standard = Shape::of(FeatureCodes::NAME).defaults_at(level(client).await?);
-                Some(set).filter(|set| set.body == standard)
-            }
-            _ => None,
-        },
-    )
 }
 
 /// Adds the standard codes to the set of an `add`. Returns a note for each that conflicts with a chosen one.

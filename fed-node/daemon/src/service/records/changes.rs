@@ -14,7 +14,7 @@ use fed_raft::Proposed;
 
 use super::lookup::missing;
 use super::reserved_names;
-use super::{auth_name, blocklists, dry_run, initial, phones, services, trunk_encryption, write};
+use super::{auth_name, blocklists, dry_run, feature_codes, initial, phones, services, trunk_encryption, write};
 use crate::security::{self, SameDigest};
 use crate::service::auth::caller::Caller;
 use crate::service::auth::rules;
@@ -206,11 +206,12 @@ impl ApiService {
             SameDigest::IsSealedAnew
         };
         let cannot_seal = agreed && self.0.vault.sealing_key().is_none();
+        let level = self.0.cluster.feature_level();
+        feature_codes::make_room(&mut commands, &view, level)?;
         let mut together = reserved_names::Together::default();
         let stated = auth_name::Stated::of(&commands);
         let parts = blocklists::DeletedParts::of(&commands);
         let mut checker = services::Checker::new(store, revision, &commands);
-        let level = self.0.cluster.feature_level();
         let mut implied = Vec::new();
         let sealed = commands.into_iter().map(|mut command| {
             initial::check(&command, &view, level)?;

@@ -9,6 +9,7 @@ pub(crate) mod changes;
 mod check_batches;
 pub(crate) mod dry_run;
 pub(crate) mod events;
+mod feature_codes;
 mod initial;
 mod kinds;
 pub(crate) mod lookup;

@@ -34,10 +34,14 @@ pub(in crate::cli) async fn run(client: &Client, args: RecordArgs, intent: Inten
         _ => None,
     };
     let (writes, done) = match verb {
-        Verb::Add(id, edits) => (
-            added(client, schema, &id, &edits, intent).await?,
-            format!("{kind} {id} added"),
-        ),
+        Verb::Add(id, edits) => {
+            let mut body = edited(client, schema, schema.defaults.clone(), &edits).await?;
+            say(&feature_codes::complete(client, schema, &mut body).await?);
+            (
+                writes(client, schema, &id, None, body, &edits, intent).await?,
+                format!("{kind} {id} added"),
+            )
+        }
         Verb::Set(id, edits) => {
             let stored = mailboxes::stored(client, schema, &id).await?;
             let body = stored.as_ref().map_or(&schema.defaults, |stored| &stored.body);
@@ -96,26 +100,6 @@ fn deletion(schema: &Schema, id: &str) -> pb::record_write::What {
         id: id.to_owned(),
         expect: None,
     })
-}
-
-/// The writes of `add`.
-async fn added(
-    client: &Client,
-    schema: &'static Schema,
-    id: &str,
-    edits: &Edits,
-    intent: Intent,
-) -> Outcome<Vec<pb::record_write::What>> {
-    let mut body = edited(client, schema, schema.defaults.clone(), edits).await?;
-    say(&feature_codes::complete(client, schema, &mut body).await?);
-    let mut replaced = feature_codes::replaceable(client, schema).await?;
-    if replaced.is_some() {
-        talk!("this replaces the set `default`, which has only the standard codes");
-    }
-    let renamed = replaced.take_if(|set| set.id != id);
-    let mut all = Vec::from_iter(renamed.map(|set| deletion(schema, &set.id)));
-    all.extend(writes(client, schema, id, replaced, body, edits, intent).await?);
-    Ok(all)
 }
 
 async fn edited(client: &Client, schema: &'static Schema, mut body: Body, edits: &Edits) -> Outcome<Body> {
