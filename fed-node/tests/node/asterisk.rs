@@ -424,6 +424,11 @@ fn the_stanzas_are_installed_once_and_the_password_is_found_by_the_node() {
     );
     let again = node.setup(&["asterisk-config", "--write"]).ok();
     assert_eq!(again.out.matches("unchanged").count(), 12, "{again:?}");
+    node.setup(&["asterisk-config", "--write", "--ask", "stasis"]).ok();
+    let kept = node.setup(&["asterisk-config", "--refresh"]).ok();
+    assert!(kept.err.contains("up to date"), "{kept:?}");
+    node.setup(&["asterisk-config", "--write"]).ok();
+    assert_eq!(std::fs::read_to_string(folder.join("extensions.conf")).unwrap(), text);
     // The password that was made up is found.
     node.run();
 }

@@ -26,6 +26,8 @@ pub struct Request {
     pub write: bool,
     pub version: Option<AsteriskVersion>,
     pub asking: Option<Asking>,
+    /// Without `asking`, selects the default method instead of the installed one.
+    pub resets_asking: bool,
     pub provisioning: Option<Provisioning>,
     pub drivers: Option<Drivers>,
     pub standby: Option<bool>,

@@ -44,7 +44,8 @@ pub(super) async fn choose(config: &Config, request: &Request) -> Outcome<Chosen
         let version = known.as_ref().map(|(version, _)| Capabilities::of_version(*version));
         *asking != Asking::default() && version.is_none_or(|version| asking.suits(&version))
     };
-    let asking = request.asking.or_else(|| super::release::asking(config).filter(suits));
+    let kept = super::release::asking(config).filter(|kept| !request.resets_asking && suits(kept));
+    let asking = request.asking.or(kept);
     let mut chosen = decide(known, asking)?;
     // What was installed when the version was known is not taken away because nobody tells it now.
     chosen.refresh_events |= !is_known && tells_already(&config.asterisk.config_dir);

@@ -82,7 +82,7 @@ pub struct AsteriskConfigArgs {
     /// Target Asterisk version, such as 22 [default: detected]
     #[arg(long, value_name = "VERSION")]
     pub asterisk_version: Option<AsteriskVersion>,
-    /// How the dialplan queries fed-node [default: as installed, or fastagi]
+    /// How the dialplan queries fed-node [default: fastagi]
     #[arg(long, value_enum, hide_default_value = true)]
     pub ask: Option<Ask>,
     /// The configuration.
