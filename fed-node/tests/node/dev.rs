@@ -63,6 +63,7 @@ fn the_office_says_simulated_and_has_no_false_warning() {
         (output.status.success(), said)
     };
     let said = ["where dave", "doctor --all", "status", "trunk list", "check calls"].map(run);
+    let [drained, moved] = ["node drain n1", "where dave"].map(run);
     child.stdin.take().unwrap().write_all(b"quit\n").unwrap();
     assert!(child.wait().unwrap().success());
 
@@ -77,6 +78,7 @@ fn the_office_says_simulated_and_has_no_false_warning() {
             "{said}"
         );
     }
+    assert!(drained.0 && moved.1.contains("n2"), "{}\n{}", drained.1, moved.1);
     assert!(!check.0 && check.1.contains("simulated"), "{}", check.1);
 }
 

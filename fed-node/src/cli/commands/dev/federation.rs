@@ -7,6 +7,7 @@ use std::time::Duration;
 use fed_ari::sim::{CallOutcome, RegisterOutcome, SimVersion};
 use fed_node_admin::client::Client;
 use fed_node_admin::client::bearer::Bearer;
+use fed_node_admin::client::reads::all_nodes;
 use fed_node_base::{Failure, Outcome};
 use fed_proto::client as pb;
 use fed_raft::security::Connector;
@@ -74,10 +75,32 @@ impl DevFederation {
     pub(super) async fn open_office(&mut self) -> Outcome {
         self.nodes[0].apply(&office::write(&self.root.0)?).await?;
         self.ready_to_register().await?;
-        // Simulated phones follow no drain, so n2, which the manual's examples drain, gets none.
-        for (index, device) in [0, 0, 2].into_iter().zip(office::ONLINE.map(str::to_owned)) {
+        for (index, device) in office::ONLINE.map(str::to_owned).into_iter().enumerate() {
             let node = self.nodes[index % self.nodes.len()].name.clone();
             self.obey(Line::Register { device, node }).await?;
+        }
+        Ok(())
+    }
+
+    /// Moves the phones of draining nodes to one that is up, as the federation's DNS name would.
+    pub(super) async fn follow_drains(&self) -> Outcome {
+        let records = all_nodes(&self.client().await?).await?;
+        let in_state = |state: &'static str| {
+            let nodes = records.iter().filter_map(|record| record.node.as_ref());
+            let nodes = nodes.filter(move |node| node.state == state);
+            nodes.filter_map(|found| self.nodes.iter().find(|node| node.name == found.name))
+        };
+        let Some(to) = in_state("up").next() else {
+            return Ok(());
+        };
+        for from in in_state("draining") {
+            for device in office::OFFLINE.iter().chain(&office::ONLINE) {
+                for contact in from.asterisk.registrations(device) {
+                    if to.asterisk.register(device, &to.contact(device)) == RegisterOutcome::Ok {
+                        from.asterisk.unregister(device, &contact);
+                    }
+                }
+            }
         }
         Ok(())
     }

@@ -9,7 +9,9 @@ mod federation;
 mod node;
 mod office;
 
+use std::convert::Infallible;
 use std::io::IsTerminal;
+use std::time::Duration;
 
 use fed_node_base::{Failure, Outcome, talk};
 use tokio::signal::unix::{SignalKind, signal};
@@ -54,6 +56,7 @@ async fn converse(federation: &mut DevFederation) -> Outcome<usize> {
         }
         let line = tokio::select! {
             Some(line) = lines.recv() => line,
+            never = follow_drains(federation) => match never {},
             _ = tokio::signal::ctrl_c() => return Ok(failed),
             _ = terminate.recv() => return Ok(failed),
         };
@@ -71,6 +74,14 @@ async fn converse(federation: &mut DevFederation) -> Outcome<usize> {
         };
         talk!("{why}");
         failed += 1;
+    }
+}
+
+async fn follow_drains(federation: &DevFederation) -> Infallible {
+    loop {
+        // Fails while the console has killed the nodes.
+        let _ = federation.follow_drains().await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }
 
