@@ -127,14 +127,17 @@ pub(super) async fn states(client: &Client, schema: &Schema, output: Output) -> 
     if schema.name != Trunk::NAME || output != Output::Table {
         return None;
     }
-    let sql = "SELECT t.id AS trunk, group_concat(DISTINCT coalesce(h.state, 'failed')) AS state \
+    let sql = "SELECT t.id AS trunk, group_concat(DISTINCT h.state) AS state \
                FROM trunks t LEFT JOIN trunk_health h ON h.trunk = t.id GROUP BY t.id";
     let rows = Rows::query(client, sql, &[]).await;
     let rows = (rows.inspect_err(|error| talk!("the states are unknown: {}", error.message))).ok()?;
-    if let Err(gap) = rows.completeness() {
-        talk!("states: {}", gap.message);
-    }
-    let state = |row: &Value| Some((row["trunk"].as_str()?.to_owned(), row["state"].as_str()?.to_owned()));
+    // No server runs a trunk without a row, unless it is one that did not answer.
+    let gap = rows.completeness().inspect_err(|gap| talk!("states: {}", gap.message));
+    let absent = if gap.is_ok() { "failed" } else { "unknown" };
+    let state = |row: &Value| {
+        let state = row["state"].as_str().unwrap_or(absent);
+        Some((row["trunk"].as_str()?.to_owned(), state.to_owned()))
+    };
     Some(rows.objects().iter().filter_map(state).collect())
 }
 
