@@ -25,6 +25,9 @@ fn find(dialplan: &str, features: &str) -> Vec<String> {
     let overlaps = |extension: &&str| {
         let is_pattern = extension.starts_with('_');
         let keys = extension.trim_start_matches('_').replace('-', "");
+        let class = keys.strip_prefix('[').and_then(|keys| keys.split_once(']'));
+        let starred = class.filter(|(class, _)| is_pattern && class.contains('*'));
+        let keys = starred.map(|(_, rest)| format!("*{rest}")).unwrap_or(keys);
         let keys = keys.split(|key: char| !key.is_ascii_digit() && key != '*').next();
         let keys = keys.unwrap_or_default();
         let is_shared = |code: &String| keys.starts_with(code) || is_pattern && code.starts_with(keys);
@@ -64,10 +67,10 @@ mod tests {
                 "Builtin Feature    Default Current\nPickup             *8      {keys}\nDisconnect Call    *       **\n"
             )
         };
-        let harmless = context("own", "100 _X. _. _X*X! *8 *65 *9 s") + &context("fed-users", "*97 _*.");
+        let harmless = context("own", "100 _X. _. _X*X! _[*]65 _[#1]97 *8 *65 *9 s") + &context("fed-users", "*97 _*.");
         assert_eq!(find(&harmless, &features("*8")), [""; 0]);
         assert_eq!(find(&context("own", "*8 *65 _*60."), &features("*40")), ["*40"]);
-        for extension in ["*97", "*9-7", "_*72.", "*98100", "_**XXX", "_*XX"] {
+        for extension in ["*97", "*9-7", "_*72.", "*98100", "_**XXX", "_*XX", "_[*#]97"] {
             assert_eq!(find(&context("own", extension), ""), [extension]);
         }
     }
