@@ -1,7 +1,9 @@
 //! The Debian package, installed as an administrator installs it: on a fresh server beside an Asterisk, run by its unit's command line as
 //! its own user, told on like any service, upgraded, and purged of all but backups and their keys. And what may not be packaged is not.
 
-#[path = "../skip.rs"]
+mod purge;
+mod refresh;
+#[path = "../../skip.rs"]
 mod skip;
 
 use std::collections::BTreeSet;
@@ -265,122 +267,6 @@ fn install(server: &Server, script: &str) -> Result<String> {
     shell(server, &format!("{script}; dpkg --install /root/fed-node.deb"))
 }
 
-/// Makes the dialplan an earlier release's.
-const OUTDATE: &str =
-    r"sed -i 's/^; Stanzas, revision.*/[fed-earlier]\nexten => 1,1,NoOp()/' /etc/asterisk/extensions.conf";
-
-fn an_upgrade_refreshes_the_stanzas(server: &Server, log: &Path) -> Result<()> {
-    let cli = |line: &str| server.run("/usr/sbin/asterisk", &["-rx", line]);
-    let files = || shell(server, "cd /etc/asterisk; md5sum $(ls *.conf | grep -v ^fed-)");
-    shell(
-        server,
-        r"printf '[talk]\nexten => s,1,Answer()\nsame => n,Wait(600)\n' >>/etc/asterisk/extensions.conf",
-    )?;
-    let current = files()?;
-    shell(server, OUTDATE)?;
-    shell(
-        server,
-        "sed -i '/^; END fed-node/i [fed-earlier]' /etc/asterisk/manager.conf /etc/asterisk/pjsip.conf",
-    )?;
-    cli("core waitfullybooted")?;
-    cli("dialplan reload")?;
-    let originated = cli("channel originate Local/s@talk/n application Wait 600")?;
-    let call_is_up = || {
-        let channels = cli("core show channels concise")?;
-        ensure!(
-            channels.contains("!talk!s!2!Up!Wait!"),
-            "no call: {originated}{channels}"
-        );
-        Ok(())
-    };
-    eventually(PATIENCE, call_is_up)?;
-    let (outdated, is_loaded) = (files()?, || {
-        anyhow::Ok(cli("dialplan show fed-earlier")?.contains("NoOp"))
-    });
-    ensure!(is_loaded()? && outdated != current);
-
-    // None of these obstacles fails the installation or changes a file.
-    let manager = ServiceManager::listen(server)?;
-    let mut service = start_service(server, log)?;
-    manager.hears("READY=1")?;
-    let said = install(server, "true")?;
-    ensure!(said.contains("the previous fed-node still runs"), "{said}");
-    service.stop(Duration::from_secs(10))?;
-    for (file, edit, expected) in [
-        (
-            "sorcery.conf",
-            "/^; END fed-node/i ; earlier",
-            "sorcery.conf only at its start",
-        ),
-        (
-            "ari.conf",
-            "s/^password=/&x/",
-            "another asterisk.username or its password",
-        ),
-        ("extensions.conf", "/^; END fed-node/d", "no matching marker"),
-    ] {
-        let path = format!("/etc/asterisk/{file}");
-        shell(server, &format!("cp {path} /root/saved; sed -i '{edit}' {path}"))?;
-        let (before, said) = (
-            files()?,
-            shell(
-                server,
-                "DPKG_MAINTSCRIPT_PACKAGE=fed-node /var/lib/dpkg/info/fed-node.postinst configure 1",
-            )?,
-        );
-        ensure!(
-            said.contains(expected) && said.contains("the package is upgraded"),
-            "{said}"
-        );
-        ensure!(files()? == before, "{file}: {said}");
-        shell(server, &format!("cp /root/saved {path}"))?;
-    }
-    shell(server, "fed-node asterisk-config --refresh --dry-run")?;
-    ensure!(files()? == outdated && is_loaded()?);
-    call_is_up().context("before the refresh")?;
-
-    let said = install(server, "true")?;
-    eprintln!("{said}");
-    ensure!(files()? == current, "the options have changed: {said}");
-    ensure!(!is_loaded()? && !said.contains("the package is upgraded"), "{said}");
-    call_is_up().context("after the refresh")?;
-    let said = shell(server, "fed-node asterisk-config --refresh")?;
-    ensure!(said.contains("up to date"), "{said}");
-    let own = r"printf '[own]\ntype=endpoint\n' >>/etc/asterisk/pjsip.conf";
-    let said = shell(server, &format!("{own}; fed-node asterisk-config --refresh"))?;
-    ensure!(said.contains("takes effect at Asterisk's next restart"), "{said}");
-    Ok(())
-}
-
-/// One key is where the manual puts it, and one in the data folder.
-const BACK_UP: &str = "umask 027
-    for key in /etc/fed-node/backup.key /var/lib/fed-node/other.key; do
-        echo secret-of-$key >$key; chgrp fed-node $key
-        fed-node backup create /var/backups/fed-node/${key##*/}.fedbackup --key-file $key
-    done
-    sed -i '/^\\[backup]/a key_file = \"/var/lib/fed-node/other.key\"' /etc/fed-node/fed-node.toml";
-
-/// Ends with the package installed again.
-fn backups_open_after_a_purge(server: &Server) -> Result<()> {
-    let said = shell(server, "dpkg --purge fed-node")?;
-    ensure!(said.contains("kept your files in /etc/fed-node"), "{said}");
-    let left = traces(server)?;
-    ensure!(
-        left.iter()
-            .eq(["/etc/fed-node", "/root/fed-node.deb", "/var/backups/fed-node"]),
-        "{left:?}"
-    );
-    let kept = shell(server, "cd /etc/fed-node; stat -c '%n %u:%g %a' *")?;
-    ensure!(kept == "backup.key 0:0 640\nother.key 0:0 600\n", "{kept}");
-    install(server, "true")?;
-    for key in ["backup.key", "other.key"] {
-        let verify =
-            format!("fed-node backup verify /var/backups/fed-node/{key}.fedbackup --key-file /etc/fed-node/{key}");
-        shell(server, &verify)?;
-    }
-    Ok(())
-}
-
 fn installs_runs_and_goes(version: Version) -> Result<()> {
     let folder = Folder::new("install")?;
     let package = package(&folder.0)?;
@@ -510,9 +396,9 @@ fn installs_runs_and_goes(version: Version) -> Result<()> {
     .with_context(spoken)?;
     manager.hears("WATCHDOG=1").with_context(spoken)?;
     service.stop(Duration::from_secs(10))?;
-    an_upgrade_refreshes_the_stanzas(&server, &log)?;
+    refresh::an_upgrade_refreshes_the_stanzas(&server, &log)?;
     asterisk.kill()?;
-    let said = install(&server, OUTDATE)?;
+    let said = install(&server, refresh::OUTDATE)?;
     ensure!(
         said.contains("written, but not loaded") && said.contains("module reload pbx_config.so"),
         "{said}"
@@ -538,13 +424,13 @@ fn installs_runs_and_goes(version: Version) -> Result<()> {
     let mut service = start_service(&server, &log)?;
     manager.hears("READY=1").with_context(spoken)?;
     eventually(PATIENCE, || server.run("fed-node", &["user", "show", "alice"])).with_context(spoken)?;
-    shell(&server, BACK_UP)?;
+    shell(&server, purge::BACK_UP)?;
     service.stop(Duration::from_secs(10))?;
 
     // Removed, it leaves configuration and data.
     server.run("dpkg", &["--remove", "fed-node"])?;
     ensure!(server.file("/var/lib/fed-node/cluster").exists() && !server.file("/usr/bin/fed-node").exists());
-    backups_open_after_a_purge(&server)?;
+    purge::backups_open_after_a_purge(&server)?;
     // Without backups and keys, a purge leaves nothing.
     shell(
         &server,
