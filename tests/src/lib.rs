@@ -1,7 +1,6 @@
 //! Whole-system tests: the lab of real Asterisks, the phones in it, and what demo, tests and benches share.
 
 pub mod figures;
-pub mod flood;
 pub mod lab;
 pub mod load;
 pub mod machine;
@@ -9,8 +8,6 @@ pub mod phone;
 pub mod sampler;
 pub mod sipp;
 pub mod smtp;
-pub mod storm;
-pub mod traffic;
 
 use std::fs::OpenOptions;
 use std::io::{self, Write};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use fed_tests::lab::Lab;
-use fed_tests::load::Fleet;
+use fed_tests::load::fleet::Fleet;
 
 use crate::calls::{Pair, in_turns};
 use crate::registers::{DEVICES, KINDS, WORKERS, register_load};

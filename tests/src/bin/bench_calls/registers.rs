@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use fed_tests::figures::median_within;
 use fed_tests::lab::{FedNode, Lab};
-use fed_tests::load::{Fleet, Kind, Rate};
+use fed_tests::load::fleet::{Fleet, Kind, Rate};
 use fed_tests::machine::processor_time;
 use fed_tests::phone::Transport;
 

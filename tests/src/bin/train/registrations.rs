@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use fed_chaos::seeded::Seeded;
 use fed_tests::lab::{Lab, password_of};
 use fed_tests::load::disable_qualify;
-use fed_tests::storm::{Storm, User};
+use fed_tests::load::storm::{Storm, User};
 
 const USERS: usize = 600;
 const CONCURRENT: usize = 4;

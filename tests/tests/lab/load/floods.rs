@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use fed_tests::eventually;
-use fed_tests::flood::{Flood, Flooded, Kind};
 use fed_tests::lab::Lab;
+use fed_tests::load::flood::{Flood, Flooded, Kind};
 use fed_tests::machine::memory_kib;
 use fed_tests::phone::{Behaviour, Phone, Transport};
 use fed_tests::sampler::metric;

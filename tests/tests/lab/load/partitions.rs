@@ -8,8 +8,8 @@ use anyhow::{Result, ensure};
 use fed_chaos::Verdict;
 use fed_tests::eventually;
 use fed_tests::lab::{Asker, Lab, leader};
+use fed_tests::load::traffic::{Caller, Mover, Place, Traffic};
 use fed_tests::phone::{Phone, Transport};
-use fed_tests::traffic::{Caller, Mover, Place, Traffic};
 
 use crate::runner::{Case, stress};
 use crate::topologies::TRIO;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use fed_tests::lab::{Host, Lab, Located, Setup, Version, password_of};
-use fed_tests::load::{RegisterClient, disable_qualify};
+use fed_tests::load::{Sender, disable_qualify};
 use fed_tests::phone::{Phone, Transport};
 use fed_tests::{both_hear, eventually};
 
@@ -62,7 +62,7 @@ pub(crate) fn cases() -> Vec<Case> {
 /// As after a restore that has only `devices.db`. Asterisk cannot read that until fed-node has opened it.
 fn an_asterisk_that_starts_without_the_wal_files_is_repaired(lab: &mut Lab) -> Result<()> {
     disable_qualify(lab)?;
-    let (names, client) = (import(lab, 3, DEADLINE)?, RegisterClient::open(lab)?);
+    let (names, client) = (import(lab, 3, DEADLINE)?, Sender::open(lab)?);
     let register = |lab: &Lab, instance| {
         for host in [0, 2] {
             let is_accepted = client.register(lab.hosts[host].sip(), &names[host], instance)?;
@@ -89,7 +89,7 @@ fn an_asterisk_that_starts_without_the_wal_files_is_repaired(lab: &mut Lab) -> R
 /// The cut leaves the file listing one endpoint. At h1 Asterisk starts with that, and at h2 fed-node starts first.
 fn a_power_cut_during_tracking_loses_no_registration(lab: &mut Lab) -> Result<()> {
     disable_qualify(lab)?;
-    let (names, client) = (import(lab, 3, DEADLINE)?, RegisterClient::open(lab)?);
+    let (names, client) = (import(lab, 3, DEADLINE)?, Sender::open(lab)?);
     let register = |lab: &Lab, instance| {
         for host in [0, 1] {
             let is_accepted = client.register(lab.hosts[host].sip(), &names[host], instance)?;
@@ -213,7 +213,7 @@ fn phones_move_and_take_calls_before_asterisk_tracks_them(lab: &mut Lab) -> Resu
         Ok(file)
     };
     let locks = lab.hosts.iter().map(lock).collect::<Result<Vec<_>>>()?;
-    let client = RegisterClient::open(lab)?;
+    let client = Sender::open(lab)?;
     let move_all = |host: usize, instance: u32| {
         for name in &names {
             ensure!(
@@ -262,7 +262,7 @@ fn phones_move_and_take_calls_before_asterisk_tracks_them(lab: &mut Lab) -> Resu
 fn a_power_cut_loses_no_registration_and_revives_none(lab: &mut Lab) -> Result<()> {
     disable_qualify(lab)?;
     let names = import(lab, 450, DEADLINE)?;
-    let (desks, client) = (Desks::register(lab)?, RegisterClient::open(lab)?);
+    let (desks, client) = (Desks::register(lab)?, Sender::open(lab)?);
     let register = |lab: &Lab, name: &str, host: usize| {
         ensure!(
             client.register(lab.hosts[host].sip(), name, host as u32)?,

@@ -10,9 +10,9 @@ use anyhow::{Context, Result, ensure};
 use fed_chaos::seeded::Seeded;
 use fed_tests::eventually;
 use fed_tests::lab::{Host, Lab, leader};
+use fed_tests::load::storm::{Progress, Step, Storm, User, Wave};
 use fed_tests::machine::memory_kib;
 use fed_tests::sampler::Sampler;
-use fed_tests::storm::{Progress, Step, Storm, User, Wave};
 use parking_lot::Mutex;
 
 use super::recovery::{self, Desks, import, settled};

@@ -1,7 +1,7 @@
 //! Floods of SIP messages from many ports, at a rate that is kept whatever the other side does.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
@@ -9,8 +9,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
 
+use super::Sender;
 use crate::lab::Namespace;
-use crate::phone::{Message, authorise, token};
+use crate::phone::{Message, token};
 
 /// Messages leave in groups, this often.
 const ROUND: Duration = Duration::from_millis(10);
@@ -55,17 +56,17 @@ impl Flood {
         (ports, per_second): (usize, u32),
         names: &'static [&'static str],
     ) -> Result<Self> {
-        let mut sockets = Vec::new();
+        let mut senders = Vec::new();
         for _ in 0..ports.max(1) {
-            let socket = namespace.enter(move || UdpSocket::bind((ip, 0)))??;
-            socket.set_nonblocking(true)?;
-            sockets.push(socket);
+            let sender = Sender::at(namespace, ip)?;
+            sender.socket.set_nonblocking(true)?;
+            senders.push(sender);
         }
         let stop = Arc::<AtomicBool>::default();
         let stopped = stop.clone();
         let sender = thread::spawn(move || {
             let source = Source {
-                sockets,
+                senders,
                 to,
                 kind,
                 names,
@@ -86,7 +87,7 @@ impl Flood {
 }
 
 struct Source {
-    sockets: Vec<UdpSocket>,
+    senders: Vec<Sender>,
     to: SocketAddr,
     kind: Kind,
     names: &'static [&'static str],
@@ -102,43 +103,46 @@ impl Source {
             let most = u64::from(per_second / 50).max(1);
             for _ in 0..due.saturating_sub(flooded.sent).min(most) {
                 let number = flooded.sent;
-                let socket = &self.sockets[number as usize % self.sockets.len()];
-                let message = self.message(number, socket.local_addr()?);
+                let sender = &self.senders[number as usize % self.senders.len()];
+                let message = self.message(number, sender);
                 // A full buffer here is a lost datagram, as anywhere else on its way.
-                let _ = socket.send_to(&message, self.to);
+                let _ = sender.socket.send_to(&message, self.to);
                 flooded.sent += 1;
             }
-            for socket in &self.sockets {
-                self.hear(socket, &mut flooded.answers)?;
+            for sender in &self.senders {
+                self.hear(sender, &mut flooded.answers)?;
             }
             thread::sleep(ROUND);
         }
         Ok(flooded)
     }
 
-    fn message(&self, number: u64, me: SocketAddr) -> Vec<u8> {
+    fn message(&self, number: u64, sender: &Sender) -> Vec<u8> {
         let known = self.names[number as usize % self.names.len()];
         let name = if number.is_multiple_of(2) {
             known.to_owned()
         } else {
             format!("nobody{number}")
         };
-        let host = self.to.ip();
+        let request = |method| sender.request(method, self.to, (&name, 0), (&token(), 1));
         match (self.kind, number % 3) {
-            (Kind::Registers, _) => request("REGISTER", format!("sip:{host}"), &name, me),
-            (Kind::Anything, 0) => return b"\0\xff garbage sip:\r\n\r\n".to_vec(),
-            (Kind::Anything, 1) => request("OPTIONS", format!("sip:{host}"), &name, me),
-            // As a call from another node names its target, without and with a word that no node gave out.
-            (Kind::Invites, 1) => request("INVITE", format!("sip:{name}~{}@{host}", token()), &name, me),
-            _ => request("INVITE", format!("sip:{name}@{host}"), &name, me),
+            (Kind::Registers, _) => request("REGISTER").to_bytes(),
+            (Kind::Anything, 0) => b"\0\xff garbage sip:\r\n\r\n".to_vec(),
+            (Kind::Anything, 1) => request("OPTIONS").to_bytes(),
+            // The target of a call from another node, with a capability that no node has issued.
+            (Kind::Invites, 1) => {
+                let mut forged = request("INVITE");
+                forged.start = format!("INVITE sip:{name}~{}@{} SIP/2.0", token(), self.to.ip());
+                forged.to_bytes()
+            }
+            _ => request("INVITE").to_bytes(),
         }
-        .to_bytes()
     }
 
     /// Counts the answers, acknowledges what must be, and answers challenges of registrations.
-    fn hear(&self, socket: &UdpSocket, answers: &mut BTreeMap<u16, u64>) -> Result<()> {
+    fn hear(&self, sender: &Sender, answers: &mut BTreeMap<u16, u64>) -> Result<()> {
         let mut buffer = [0u8; 4096];
-        while let Ok((length, _)) = socket.recv_from(&mut buffer) {
+        while let Ok((length, _)) = sender.socket.recv_from(&mut buffer) {
             let Some(answer) = Message::parse(&buffer[..length]) else {
                 continue;
             };
@@ -146,60 +150,23 @@ impl Source {
                 continue;
             };
             *answers.entry(status).or_default() += 1;
-            let me = socket.local_addr()?;
             let reply = match method {
                 "INVITE" if status >= 200 => Some(acknowledgement(&answer, self.to)?),
-                "REGISTER" if status == 401 && sequence == 1 => self.guess(&answer, me)?,
+                "REGISTER" if status == 401 && sequence == 1 => Some(self.guess(&answer, sender)?),
                 _ => None,
             };
             if let Some(reply) = reply {
-                let _ = socket.send_to(&reply.to_bytes(), self.to);
+                let _ = sender.socket.send_to(&reply.to_bytes(), self.to);
             }
         }
         Ok(())
     }
 
-    fn guess(&self, challenge: &Message, me: SocketAddr) -> Result<Option<Message>> {
-        let uri = format!("sip:{}", self.to.ip());
+    fn guess(&self, challenge: &Message, sender: &Sender) -> Result<Message> {
         let who = challenge.uri_in("From").context("no From")?;
         let name = who.trim_start_matches("sip:").split('@').next().unwrap_or_default();
-        let header = challenge.header("WWW-Authenticate").context("no challenge")?;
-        let answer = authorise(header, "REGISTER", &uri, name, "a guess");
-        Ok(answer.map(|answer| {
-            let mut request = request("REGISTER", uri, name, me).with("Authorization", answer);
-            for (name, value) in &mut request.headers {
-                match name.as_str() {
-                    "CSeq" => *value = "2 REGISTER".to_owned(),
-                    "Call-ID" => *value = challenge.call_id().to_owned(),
-                    _ => {}
-                }
-            }
-            request
-        }))
+        sender.authorised(challenge, self.to, (name, 0), "a guess")
     }
-}
-
-fn request(method: &str, uri: String, name: &str, me: SocketAddr) -> Message {
-    let word = token();
-    Message::new(format!("{method} {uri} SIP/2.0"))
-        .with("Via", format!("SIP/2.0/UDP {me};rport;branch=z9hG4bK{word}"))
-        .with("Max-Forwards", "70")
-        .with("From", format!("<sip:{name}@{}>;tag={word}", me.ip()))
-        .with(
-            "To",
-            format!(
-                "<{}>",
-                if method == "REGISTER" {
-                    format!("sip:{name}@{}", me.ip())
-                } else {
-                    uri
-                }
-            ),
-        )
-        .with("Call-ID", word)
-        .with("CSeq", format!("1 {method}"))
-        .with("Contact", format!("<sip:{name}@{me}>"))
-        .with("Expires", "600")
 }
 
 /// Of a refused INVITE: in its own transaction (RFC 3261 section 17.1.1.3).

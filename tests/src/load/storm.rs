@@ -14,9 +14,9 @@ use anyhow::{Context, Error, Result, ensure};
 use fed_chaos::seeded::Seeded;
 use parking_lot::Mutex;
 
+use super::{Accepted, Sender};
 use crate::figures::Figures;
 use crate::lab::{Following, Host, Lab};
-use crate::load::{Accepted, RegisterClient};
 
 /// How long a phone tries to register. No promise of the product: an Asterisk that nobody stopped answers in the end.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -104,7 +104,7 @@ pub struct Storm {
 }
 
 struct Worker {
-    client: RegisterClient,
+    client: Sender,
     chance: Seeded,
     users: Vec<User>,
 }
@@ -198,7 +198,7 @@ impl Storm {
         let mut workers: Vec<Worker> = (0..workers)
             .map(|worker| {
                 Ok(Worker {
-                    client: RegisterClient::open(lab)?,
+                    client: Sender::open(lab)?,
                     chance: Seeded::new(worker as u64 + 1),
                     users: Vec::new(),
                 })
@@ -329,7 +329,7 @@ impl User {
         self.known = (0..hosts).map(known).collect();
     }
 
-    fn register(&mut self, client: &RegisterClient, servers: &[SocketAddr], host: usize) -> Result<Step> {
+    fn register(&mut self, client: &Sender, servers: &[SocketAddr], host: usize) -> Result<Step> {
         let instance = self.registrations.0;
         let accepted = client.register_until_accepted(servers[host], &self.name, instance, PATIENCE)?;
         let contact = client.contact(&self.name, instance);
