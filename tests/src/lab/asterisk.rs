@@ -5,9 +5,10 @@
 //! ever written into the shared one.
 
 use std::fs;
+use std::io::{Read, Write};
 use std::net::IpAddr;
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -217,18 +218,8 @@ impl Asterisk {
             .process
             .as_ref()
             .with_context(|| format!("the Asterisk of {} does not run", self.name))?;
-        command::finish(
-            Command::new("nsenter")
-                .args([
-                    &format!("--target={}", process.pid()),
-                    "--mount",
-                    "--net",
-                    "--",
-                    "chroot",
-                ])
-                .arg(&self.root)
-                .args(["/usr/sbin/asterisk", "-rx", line]),
-        )
+        let socket = format!("/proc/{}/root/run/asterisk/asterisk.ctl", process.pid());
+        console(&socket, line).with_context(|| format!("`{line}` at the Asterisk of {}", self.name))
     }
 
     /// How a person opens its console.
@@ -416,6 +407,18 @@ impl Asterisk {
         }
         bail!("no ARI user in {}", self.etc().display())
     }
+}
+
+/// Does what `asterisk -rx` does, without the cost of starting Asterisk's program.
+fn console(socket: &str, line: &str) -> Result<String> {
+    let mut stream = UnixStream::connect(socket)?;
+    stream.set_read_timeout(Some(Duration::from_secs(60)))?;
+    stream.write_all(format!("cli quit after {line}\0").as_bytes())?;
+    let mut reply = Vec::new();
+    stream.read_to_end(&mut reply)?;
+    let reply = String::from_utf8_lossy(&reply);
+    let (_greeting, output) = reply.split_once('\n').context("the console sent no greeting")?;
+    Ok(output.to_owned())
 }
 
 /// Files of Asterisk's configuration with that word in their name; copies of what was there before are none.
