@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use fed_core::{
     features::home::{Elsewhere, Home, HomeExtension, HomeNumber, is_context, is_number},
     ids::DeviceId,
+    kinds::FeatureCodes,
     map::MapView,
     services::Patterns,
 };
@@ -67,11 +68,14 @@ fn remotes(view: &MapView<'_>) -> Result<Vec<Remote>> {
             home: home.clone(),
         }));
     }
+    // A home's phones keep its own codes, and may not use the federation's.
+    let sets = view.records::<FeatureCodes>()?.into_iter();
+    let codes = BTreeSet::from_iter(sets.flat_map(|(_, set)| set.value.codes.into_values()));
     for name in view
         .record_numbers()?
         .into_iter()
         .map(String::from)
-        .filter(|number| is_number(number))
+        .filter(|number| is_number(number) && !codes.contains(number))
     {
         let home = HomeNumber::of(view, &name)?.map(|of| (of.home, of.number));
         all.push(Remote { name, home });

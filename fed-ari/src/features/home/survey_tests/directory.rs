@@ -3,6 +3,20 @@
 use super::*;
 
 #[test]
+fn the_federations_feature_codes_neither_enter_a_home_nor_clash_there() {
+    use fed_core::command::Expect;
+    use fed_core::kinds::{FeatureCodes, RecordCommand};
+
+    let office = Office::new();
+    let codes = RecordCommand::put("default", &FeatureCodes::default(), Expect::Any).expect("valid");
+    office.apply(codes.into());
+    let listing = listing("101", &format!("[office]\n{PHONES}exten => *97,1,VoiceMailMain()"));
+    let found = survey_with(&office, &listing, ("{}", ""));
+    assert!(!found.conflicts.concat().contains("*97"), "{:?}", found.conflicts);
+    assert_eq!(["*78", "1003"].map(|number| places(&found, number)), ["", "office,1"]);
+}
+
+#[test]
 fn another_servers_number_is_added_only_where_it_changes_no_own_call() {
     let inner = format!("exten => _X.,1,Set(CDR(userfield)=x)\nsame => n,Goto(inner,${{EXTEN}},1)\n[inner]\n{PHONES}");
     for (text, expected, message) in [
