@@ -14,7 +14,7 @@ use fed_core::{
 };
 
 use super::{Key, PEERS, identify, redirect_aor, trunk};
-use crate::{client::ObjectType, trunk_encryption};
+use crate::{client::ObjectType, port::MapPort, trunk_encryption};
 
 /// A part of the map that one change can make differ from Asterisk.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,6 +35,13 @@ impl Scope {
     /// Whether realtime provisioning puts this part into the database.
     pub(crate) fn is_of_user(&self) -> bool {
         matches!(self, Self::User(_) | Self::Device(_))
+    }
+
+    /// [`Scope::All`] if this change can have made the node a home, which alters every endpoint there.
+    pub(crate) fn of_adoption(change: &Change, port: &dyn MapPort) -> Option<Self> {
+        let is_own = matches!(change, Change::NodePut { id } if *id == port.here());
+        let is_home = || Home::of(&port.local().view(), port.here()).is_ok_and(|home| home.is_some());
+        (is_own && is_home()).then_some(Self::All)
     }
 
     /// Every object that this part may own, whether or not it does now. Empty for [`Scope::All`] and [`Scope::User`], whose objects the

@@ -277,7 +277,7 @@ impl Supervisor {
                 {
                     self.registrations.check_later(id);
                 }
-                if let Some(scope) = Scope::of_change(other)
+                if let Some(scope) = Scope::of_adoption(other, &*self.port).or_else(|| Scope::of_change(other))
                     && !(loaded.is_some() && scope.is_of_user())
                 {
                     send(scopes, scope);

@@ -79,10 +79,11 @@ pub(super) async fn run(services: &Arc<Services>, ari: &AriClient) -> Result {
         let was_home = is_home()?;
         let changed = async {
             while is_home()? == was_home {
-                if !follower
-                    .next(None, |change| Follower::is_of(change, &[Home::NAME]))
-                    .await
-                {
+                // A node that joins under the name of a home becomes that home with its own record.
+                let matters = |change: &Change| {
+                    matches!(change, Change::NodePut { .. }) || Follower::is_of(change, &[Home::NAME])
+                };
+                if !follower.next(None, matters).await {
                     return Result::Ok(false);
                 }
             }

@@ -10,7 +10,7 @@ use fed_node_base::{Failure, Outcome};
 use fed_proto::client as pb;
 use fed_proto::client::homes_client::HomesClient;
 use serde_json::json;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::Feature;
 use crate::client::records;
@@ -25,6 +25,8 @@ pub(super) const FEATURE: Feature = Feature::checking(&[Probe {
 }]);
 
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// The mirror follows a reload or a change within this time.
+const SETTLING: Duration = Duration::from_secs(5);
 const LISTED: usize = 20;
 const COLUMNS: [&str; 2] = ["endpoint", "number"];
 
@@ -147,25 +149,40 @@ async fn check(known: &Known) -> Option<Finding> {
     let stored = records::get(client, Schema::of::<Home>(), &node.status.node_name);
     timeout(TIMEOUT / 20, stored).await.ok()?.ok()?;
     let mut homes = HomesClient::new(client.channel());
-    Some(
-        match timeout(TIMEOUT, homes.survey_home(pb::SurveyHomeRequest::default())).await {
-            Ok(Ok(survey)) => judge(survey.get_ref()),
-            Ok(Err(status)) if status.code() == tonic::Code::FailedPrecondition => fail(
-                format!("its mirror is not kept: {}", status.message()),
-                "fed-node adopt --dry-run",
-            ),
-            Ok(Err(status)) => skipped(status.message()),
-            Err(_) => skipped("the node does not answer"),
-        },
-    )
+    let settled = async {
+        let deadline = Instant::now() + SETTLING;
+        loop {
+            let survey = homes.survey_home(pb::SurveyHomeRequest::default()).await?.into_inner();
+            if survey.pending == 0 || Instant::now() >= deadline {
+                return Ok::<_, tonic::Status>(survey);
+            }
+            sleep(SETTLING / 10).await;
+        }
+    };
+    Some(match timeout(TIMEOUT, settled).await {
+        Ok(Ok(survey)) => judge(&survey),
+        Ok(Err(status)) if status.code() == tonic::Code::FailedPrecondition => fail(
+            format!("its mirror is not kept: {}", status.message()),
+            "fed-node adopt --dry-run",
+        ),
+        Ok(Err(status)) => skipped(status.message()),
+        Err(_) => skipped("the node does not answer"),
+    })
 }
 
 fn judge(survey: &pb::SurveyHomeReply) -> Finding {
     let (staying, conflicts): (Vec<_>, Vec<_>) = survey.conflicts.iter().partition(|text| text.contains(DOES_NOT_ROAM));
     let none = "no emergency number is known here, so visitors' calls leave at their homes; name one with --emergency";
-    let open = survey
-        .obstacles
+    let behind = (survey.pending > 0).then(|| {
+        format!(
+            "{} part(s) of this home are not in effect, so calls to or from other servers can fail; see `fed-node logs \
+             --level warn`",
+            survey.pending
+        )
+    });
+    let open = behind
         .iter()
+        .chain(&survey.obstacles)
         .chain(&survey.questions)
         .chain(conflicts)
         .map(String::as_str);
@@ -197,6 +214,15 @@ mod tests {
         let read = answers.add_rows(&Content::Text(text.to_owned()));
         read.map_err(|error| format!("{}: {}", error.line, error.why))?;
         Ok(json!(answers.extensions).to_string())
+    }
+
+    #[test]
+    fn a_mirror_that_stays_behind_is_not_ok() {
+        let mut survey = pb::SurveyHomeReply::default();
+        survey.emergency.push(pb::HomeEmergencyNumber::default());
+        assert_eq!(judge(&survey).grade, crate::doctor::Grade::Ok);
+        survey.pending = 2;
+        assert!(judge(&survey).seen.starts_with("2 part(s)"));
     }
 
     #[test]

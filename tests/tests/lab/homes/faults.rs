@@ -1,11 +1,13 @@
-//! Two sites have no quorum when either fails.
+//! Two sites have no quorum when either fails, and need a backup when both are lost.
+
+use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use fed_tests::eventually;
 use fed_tests::lab::Lab;
 
-use super::site::{Site, join, pbx, reaches, run, visit};
-use crate::support::carrier::{refused, talk};
+use super::site::{Site, dialable, join, pbx, reaches, run, visit};
+use crate::support::carrier::{contains, refused, talk};
 use crate::support::{DEADLINE, isolate, restore};
 
 /// What a site does on its own.
@@ -69,4 +71,44 @@ pub(super) fn each_of_two_sites_works_alone_and_keeps_its_emergency_calls(lab: &
         "an internal call went to the carrier"
     );
     Ok(())
+}
+
+pub(super) fn homes_return_after_a_restore_beside_their_running_asterisks(lab: &mut Lab) -> Result<()> {
+    join(lab)?;
+    lab.add_user(0, "gina", &[])?;
+    let [backup, key] = ["map.fedbackup", "key"].map(|name| lab.folder().join(name));
+    fed_tests::write_private(&key, &"0123456789abcdef".repeat(2))?;
+    let files = format!("{} --key-file {}", backup.display(), key.display());
+    run(&lab.hosts[0], &format!("backup create {files}"))?;
+    for host in &mut lab.hosts {
+        let node = host.node_mut()?;
+        node.kill()?;
+        for entry in fs::read_dir(node.data_dir())? {
+            let path = entry?.path();
+            // Asterisk keeps running, and so keeps its ARI password.
+            if path.is_dir() {
+                fs::remove_dir_all(path)?;
+            } else if !path.to_string_lossy().contains("password") {
+                fs::remove_file(path)?;
+            }
+        }
+    }
+    run(&lab.hosts[0], &format!("backup restore {files} --yes"))?;
+    lab.hosts[0].restart_node()?;
+    // The second home has no node now, so its mirror is removed.
+    eventually(2 * DEADLINE, || {
+        ensure!(run(&lab.hosts[0], "user show 201").is_err(), "201 is still mirrored");
+        Ok(())
+    })?;
+    run(&lab.hosts[1], &format!("join {}", lab.hosts[0].node()?.invitation()?))?;
+    lab.hosts[1].restart_node()?;
+    lab.wait_healthy(2 * DEADLINE)?;
+    eventually(DEADLINE, || run(&lab.hosts[0], "user show 201"))?;
+    eventually(DEADLINE, || lab.expect_no_drift(2))?;
+    dialable(lab, "201")?;
+    let [one, two] = Site::both(lab)?;
+    reaches(&one.first, "201", &two.first, "101")?;
+    reaches(&two.first, "101", &one.first, "201")?;
+    let route = lab.hosts[0].node()?.try_run(&["route", "199", "--from", "101"])?;
+    contains(&String::from_utf8_lossy(&route.stderr), "the dialplan of h1 decides")
 }

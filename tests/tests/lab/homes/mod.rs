@@ -39,6 +39,9 @@ pub(crate) fn cases() -> Vec<Case> {
         gate(&ALONE)
             .once(faults::each_of_two_sites_works_alone_and_keeps_its_emergency_calls)
             .consuming(),
+        full(&ALONE)
+            .once(faults::homes_return_after_a_restore_beside_their_running_asterisks)
+            .consuming(),
         gate(&HOMES)
             .once(mirror::the_mirror_follows_each_reload)
             .owning("pjsip extensions voicemail"),

@@ -11,6 +11,7 @@ use std::{
 
 use fed_core::{
     event::Change,
+    features::home::Home,
     ids::{Revision, UserId},
     kinds::{Class, Kind, Profile, RecordChange},
 };
@@ -151,7 +152,8 @@ impl Task {
     fn observe(&mut self, event: MapEvent, events: &mut Box<dyn MapWatch>) -> bool {
         match event {
             MapEvent::Changes { changes, revision } => {
-                self.dirty.extend(changes.iter().filter_map(scope_of));
+                let concerned = |change| Scope::of_adoption(change, &*self.port).or_else(|| scope_of(change));
+                self.dirty.extend(changes.iter().filter_map(concerned));
                 self.revision = revision;
             }
             MapEvent::Compacted => {
@@ -298,9 +300,8 @@ impl Task {
 /// The users that a change concerns. Records such as groups concern only pushed objects.
 fn scope_of(change: &Change) -> Option<Scope> {
     Scope::of_change(change).filter(|scope| match scope {
-        Scope::All => {
-            RecordChange::of(change).is_none_or(|change| [Profile::NAME, Class::NAME].contains(&change.record.kind))
-        }
+        Scope::All => RecordChange::of(change)
+            .is_none_or(|change| [Profile::NAME, Class::NAME, Home::NAME].contains(&change.record.kind)),
         scope => scope.is_of_user(),
     })
 }
