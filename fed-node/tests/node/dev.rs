@@ -63,7 +63,7 @@ fn the_office_says_simulated_and_has_no_false_warning() {
         (output.status.success(), said)
     };
     let said = ["where dave", "doctor --all", "status", "trunk list", "check calls"].map(run);
-    let [drained, moved] = ["node drain n1", "where dave"].map(run);
+    let [drained, moved, draining] = ["node drain n1", "where dave", "status"].map(run);
     child.stdin.take().unwrap().write_all(b"quit\n").unwrap();
     assert!(child.wait().unwrap().success());
 
@@ -79,6 +79,7 @@ fn the_office_says_simulated_and_has_no_false_warning() {
         );
     }
     assert!(drained.0 && moved.1.contains("n2"), "{}\n{}", drained.1, moved.1);
+    assert!(draining.1.contains("n1 is draining"), "{}", draining.1);
     assert!(!check.0 && check.1.contains("simulated"), "{}", check.1);
 }
 

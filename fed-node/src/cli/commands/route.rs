@@ -2,9 +2,11 @@
 
 use std::fmt::Write;
 
+use fed_core::features::home::HomeExtension;
+use fed_core::kinds::Schema;
 use fed_core::services::ServiceCall;
-use fed_node_admin::client::Client;
-use fed_node_base::{Failure, Outcome};
+use fed_node_admin::client::{Client, records};
+use fed_node_base::{Failure, Outcome, talk};
 use fed_proto::client as pb;
 use serde::Serialize;
 
@@ -60,11 +62,12 @@ pub(super) async fn route(client: &Client, args: RouteArgs, output: Output) -> O
     };
     let request = pb::RouteRequest {
         dialled: args.number.clone(),
-        caller_device,
+        caller_device: caller_device.clone(),
         caller_number,
     };
     let reply = client.api.clone().route(request).await;
     let reply = reply.map_err(Failure::of_read)?.into_inner();
+    note_home(client, &caller_device, &args.number).await;
     let freshness = reply.freshness.unwrap_or_default();
     let cause = reply.cause.unwrap_or_default();
     print(
@@ -83,6 +86,20 @@ pub(super) async fn route(client: &Client, args: RouteArgs, output: Output) -> O
             explain: args.explain,
         },
     )
+}
+
+/// The federation does not see the calls that a home's own dialplan handles.
+async fn note_home(client: &Client, device: &str, number: &str) {
+    if device.is_empty() {
+        return;
+    }
+    let found = records::get(client, Schema::of::<HomeExtension>(), device).await;
+    if let Ok(HomeExtension { home, .. }) = found.and_then(|found| found.typed()) {
+        talk!(
+            "note: the dialplan of {home} decides the calls of {device}. This route applies only if it passes {number} \
+             to the federation; check with `dialplan show {number}@CONTEXT` there"
+        );
+    }
 }
 
 fn stage(stage: pb::Stage) -> StageView {

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use fed_core::ids::NodeId;
+use fed_node_admin::client::reads::all_nodes;
 use fed_node_admin::client::{Client, findings, voicemail};
 use fed_node_base::latency::round_trip_ms;
 use fed_node_base::{Failure, Outcome, time};
@@ -129,6 +130,13 @@ pub(super) async fn status(client: &Client, output: Output) -> Outcome {
     }
     view.banned = fed_node_admin::client::bans::automatic(client).await;
     if view.quorum {
+        let nodes = all_nodes(client).await.unwrap_or_default().into_iter();
+        for node in nodes
+            .filter_map(|record| record.node)
+            .filter(|node| node.state == "draining")
+        {
+            fed_node_base::talk!("note: {0} is draining until `fed-node node undrain {0}`", node.name);
+        }
         match voicemail::VoicemailView::fetch(client).await {
             Ok(copies) => view.voicemail = copies,
             Err(failure) => fed_node_base::talk!("warning: {}", failure.message),

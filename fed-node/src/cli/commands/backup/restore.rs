@@ -63,7 +63,7 @@ impl Show for Restored {
         format!(
             "created federation {} with node {} in {} from {} ({})\n\
              {}\n\
-             start it with `fed-node run`; to add nodes with empty data folders: {}",
+             start it with `fed-node setup`, or `fed-node run` without systemd; to add nodes with empty data folders: {}",
             self.federation,
             self.node,
             self.data_dir,
