@@ -54,17 +54,15 @@ fn files(folder: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// Each byte as a character: what the library searches in is text.
-fn text(bytes: &[u8]) -> String {
-    bytes.iter().copied().map(char::from).collect()
+fn holds(bytes: &[u8], part: impl AsRef<[u8]>) -> bool {
+    memchr::memmem::find(bytes, part.as_ref()).is_some()
 }
 
 /// Fails the test when a canary is in there, or something is not that shows that the search works.
 fn absent(canaries: &[Canary], bytes: &[u8], place: &str, control: &str) {
-    let held = text(bytes);
-    assert!(held.contains(control), "the search works in {place}");
+    assert!(holds(bytes, control), "the search works in {place}");
     for canary in canaries {
-        let found = held.contains(&text(&canary.bytes));
+        let found = holds(bytes, &canary.bytes);
         assert!(!found, "the {} is in {place}", canary.what);
     }
 }
@@ -155,7 +153,7 @@ fn a_password_and_its_digest_are_found_nowhere() {
     }
     said += &scrape(first);
     for canary in &all {
-        assert!(!said.contains(&text(&canary.bytes)), "the {} was said", canary.what);
+        assert!(!holds(said.as_bytes(), &canary.bytes), "the {} was said", canary.what);
     }
     // The administrator's export has them: they were kept, and they open.
     let export = first.asks(&["user", "export"]).ok().out;
@@ -221,13 +219,13 @@ fn a_password_and_its_digest_are_found_nowhere() {
             {
                 continue;
             }
-            let held = text(&std::fs::read(&file).unwrap());
+            let held = std::fs::read(&file).unwrap();
             for (folder, works) in &mut searched {
-                *works |= file.starts_with(folder) && held.contains(CONTROL);
+                *works |= file.starts_with(folder) && holds(&held, CONTROL);
             }
             for canary in &all {
                 assert!(
-                    !held.contains(&text(&canary.bytes)),
+                    !holds(&held, &canary.bytes),
                     "the {} is in {}",
                     canary.what,
                     file.display()

@@ -29,7 +29,8 @@ pub(crate) fn wav(seconds: u32, seed: u8) -> Vec<u8> {
         &bytes.to_le_bytes(),
     ]
     .concat();
-    wav.extend((seed..=250).cycle().take(bytes as usize));
+    let (period, length) = (Vec::from_iter(seed..=250), bytes as usize);
+    wav.extend_from_slice(&period.repeat(length.div_ceil(period.len()))[..length]);
     wav
 }
 
