@@ -4,12 +4,8 @@ use super::*;
 
 #[test]
 fn the_federations_feature_codes_neither_enter_a_home_nor_clash_there() {
-    use fed_core::command::Expect;
-    use fed_core::kinds::{FeatureCodes, RecordCommand};
-
     let office = Office::new();
-    let codes = RecordCommand::put("default", &FeatureCodes::default(), Expect::Any).expect("valid");
-    office.apply(codes.into());
+    office.put("feature-codes", "default", "{}");
     let listing = listing("101", &format!("[office]\n{PHONES}exten => *97,1,VoiceMailMain()"));
     let found = survey_with(&office, &listing, ("{}", ""));
     assert!(!found.conflicts.concat().contains("*97"), "{:?}", found.conflicts);
