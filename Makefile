@@ -10,8 +10,6 @@ RELEASED := 8f4c0ed9010bfa2b6f71fff2e5d98c43ba0a4b5b 8137379f55a51a669bf9f276d0d
 # Builds the programs with the same features as `cargo test`, so that no crate is compiled twice. Cargo enables the
 # features of dev-dependencies only if a test or an example is selected.
 BUILD := cargo build --workspace --locked --example add_user
-# For a variant that one short test runs, optimising these crates costs more time than it saves.
-QUICK := $(foreach crate,admin base daemon,--config profile.dev.package.fed-node-$(crate).opt-level=0)
 NEXTEST := "$$(scripts/tool cargo-nextest)" nextest run --workspace --locked
 LAB := FED_LAB_MUST_MATCH=1 cargo test --workspace --locked --test lab -- $(if $(LABS),--test-threads $(LABS))
 # FED_NODE_BINARY selects the fed-node of every benchmark, lab case and fault plan.
@@ -131,7 +129,7 @@ test-outside: prerequisites ## build the examples as an outside project with fre
 
 # Builds fed-node and this test anew with the feature; whatever else there is has the same features with it and without.
 traces: prerequisites ## test OpenTelemetry traces from an Asterisk event to every node
-	$(ENV); cargo test --workspace $(QUICK) --features fed-node/otel --locked --test node -- traces::
+	$(ENV); cargo test --workspace --features fed-node/otel --locked --test node -- traces::
 
 # A failure prints the input; the same SEED gives the same inputs.
 fuzz: prerequisites ## give damaged input to every decoder (RUNS=100000, SEED=by default the date)
@@ -159,7 +157,7 @@ UNCHECKED := $(foreach crate,openraft fed-raft,--config profile.dev.package.$(cr
 
 chaos-unchecked: prerequisites chaos-prerequisites ## the plans with operator errors, with and without Raft's debug assertions
 	$(MAKE) --no-print-directory chaos-ci PLANS='chaos/plans/17-*.toml'
-	$(ENV); $(BUILD) $(UNCHECKED) $(QUICK) --bin fed-node --bin chaos
+	$(ENV); $(BUILD) $(UNCHECKED) --bin fed-node --bin chaos
 	$(ENV); "$$CARGO_TARGET_DIR/debug/chaos" run --quiet chaos/plans/17-*.toml
 
 chaos-calls: lab-prerequisites ## check generated calls against a model (SEED=1, SEQUENCES=20, PLANS=, OUT=, FLAGS=--help)
