@@ -381,6 +381,34 @@ fn a_second_node_at_the_same_asterisk_is_refused_by_name() {
 }
 
 #[test]
+fn the_ari_password_of_a_node_that_has_just_stopped_can_be_replaced() {
+    let asterisks = Asterisks::start(&[SimVersion::V22]);
+    let root = tempfile::tempdir().unwrap();
+    let [mut old, mut new] = ["old", "new"].map(|name| Node::new(root.path(), name));
+    asterisks.give(0, &mut old);
+    old.setup(&["init"]).ok();
+    old.run();
+    until("the old node serves Asterisk", || {
+        (old.json(&["status"])["asterisk"]["session"].is_number()).then_some(())
+    });
+    let ari = asterisks.all[0].ari_config("fed");
+    let block = format!("[{}]\ntype=user\npassword={}\n", ari.username, ari.password);
+    let (folder, before) = (root.path().join("etc"), fed_ari::stanzas::install("", &block).unwrap());
+    std::fs::create_dir(&folder).unwrap();
+    std::fs::write(folder.join("ari.conf"), &before).unwrap();
+    new.flags = vec![
+        format!("--asterisk-config-dir={}", folder.display()),
+        format!("--asterisk-url={}", asterisks.all[0].url()),
+    ];
+    new.setup(&["init"]).ok();
+
+    old.kill();
+    let said = new.setup(&["asterisk-config", "--write"]).ok();
+    assert!(said.err.contains("waiting to see whether"), "{said:?}");
+    assert_ne!(std::fs::read_to_string(folder.join("ari.conf")).unwrap(), before);
+}
+
+#[test]
 fn a_node_without_an_ari_password_says_how_to_make_one() {
     let root = tempfile::tempdir().unwrap();
     let mut node = Node::new(root.path(), "n1");

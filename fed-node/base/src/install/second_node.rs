@@ -5,14 +5,17 @@ use std::time::Duration;
 use fed_ari::bridge::owner_of;
 use fed_ari::client::AriClient;
 use fed_ari::stanzas::{ConfigFile, StanzaOptions, installed};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::Plan;
 use crate::codes::Code;
 use crate::config::Config;
 use crate::datadir::cluster_dir;
-use crate::{Exit, Failure, Outcome};
+use crate::{Exit, Failure, Outcome, talk};
 
 const TOLD_WITHIN: Duration = Duration::from_secs(2);
+/// The claim of a stopped node lasts ten seconds, as after a restore on the same server.
+const CLAIM_EXPIRES: Duration = Duration::from_secs(11);
 
 /// Refuses where another node serves this Asterisk now, by a user of ARI that would go or get another password.
 ///
@@ -28,18 +31,27 @@ pub async fn refuse(config: &Config, plan: &Plan, options: &StanzaOptions) -> Ou
     let mut ari = config.asterisk.ari();
     (ari.username, ari.password) = (username, password);
     let Ok(client) = AriClient::new(ari) else { return Ok(()) };
-    let Ok(Ok(Some(owner))) = tokio::time::timeout(TOLD_WITHIN, owner_of(&client)).await else {
-        return Ok(());
-    };
     let own = fed_raft::inspect(&cluster_dir(&config.data_dir)).ok().flatten();
-    if own.is_some_and(|own| format!("{}/{}", own.cluster, own.node) == owner) {
-        return Ok(());
+    let own = own.map(|own| format!("{}/{}", own.cluster, own.node));
+    let other = async || {
+        let owner = timeout(TOLD_WITHIN, owner_of(&client)).await.ok()?.ok()?;
+        owner.filter(|owner| Some(owner) != own.as_ref())
+    };
+    let Some(mut owner) = other().await else { return Ok(()) };
+    talk!("waiting to see whether another fed-node ({owner}) still serves this Asterisk");
+    let deadline = Instant::now() + CLAIM_EXPIRES;
+    while Instant::now() < deadline {
+        sleep(Duration::from_millis(500)).await;
+        match other().await {
+            Some(current) => owner = current,
+            None => return Ok(()),
+        }
     }
     let folder = config.asterisk.config_dir.display();
     let text = format!(
         "another fed-node ({owner}) serves the Asterisk of {folder}, and this would replace its ARI password: no \
          file was changed. Use that node's configuration (--config), give this node its own Asterisk, or stop the \
-         other node permanently and retry in ten seconds"
+         other node permanently"
     );
     Err(Failure::new(Exit::Refused, text).coded(Code::SecondFedNode))
 }
