@@ -76,9 +76,20 @@ fn choosing_a_feature_code_loses_no_other_without_a_word() {
     );
     fails(node, "feature-codes add default --set pul=*12", 2, "did you mean pull?");
 
+    // Only the set of `setup` yields.
+    run(node, "feature-codes add default").ok();
+    fails(node, "feature-codes add default", 3, "exists");
+    fails(node, "feature-codes add own", 3, "in use by feature-codes");
+    run(node, "feature-codes remove default --yes").ok();
+    let set_up = || {
+        run(node, "feature-codes add default").ok();
+        let revision = &node.json(&["feature-codes", "show", "default"])["revision"];
+        run(node, &format!("setting set setup_feature_codes {revision}")).ok();
+    };
+
     // A script that adds its set after `setup` has added the standard one.
     for (id, flags) in [("default", ""), ("default", " --set pull=*12"), ("own", "")] {
-        run(node, "feature-codes add default").ok();
+        set_up();
         run(node, &format!("feature-codes add {id}{flags}")).ok();
         let sets = node.json(&["feature-codes", "list"]);
         assert_eq!(sets.as_array().unwrap().len(), 1, "{sets}");
@@ -86,13 +97,14 @@ fn choosing_a_feature_code_loses_no_other_without_a_word() {
         assert_eq!(sets[0]["codes"].as_object().unwrap().len(), all);
         if !flags.is_empty() {
             assert_eq!(sets[0]["codes"]["pull"], "*12");
-            fails(node, "feature-codes add default", 3, "exists");
         }
+        fails(node, &format!("feature-codes add {id}"), 3, "exists");
         run(node, &format!("feature-codes remove {id} --yes")).ok();
     }
 
     // A file that does the same under another id takes only the actions and keys that it names.
-    run(node, "feature-codes add default").ok();
+    set_up();
+    assert!(!run(node, "config export").ok().out.contains("setup_feature_codes"));
     let own = "feature-codes: {own: {codes: {pull: '*12', voicemail: '*78'}}, more: {codes: {park: '*70'}}}";
     apply(node, own);
     assert!(apply(node, own).out.contains("no changes"));

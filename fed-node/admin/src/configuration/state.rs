@@ -8,6 +8,7 @@ use fed_core::kinds::Schema;
 use fed_core::kinds::{Body, DeviceOptions, Iax2Secret, Kind};
 use fed_core::records::setting;
 use fed_node_base::Outcome;
+use fed_node_base::records::settings::SETUP_FEATURE_CODES;
 use fed_node_base::records::shape::{self, DEVICE, SETTING, Shape, USER};
 use fed_proto::client as pb;
 
@@ -78,9 +79,9 @@ impl State {
     }
 }
 
-/// Whether the nodes manage the setting, or never show it.
+/// Whether the nodes or `setup` manage the setting, or it is never shown.
 pub(super) fn is_managed(key: &str) -> bool {
-    key == setting::CAPABILITY_KEY || setting::KEPT_BY_THE_LEADER.contains(&key)
+    [setting::CAPABILITY_KEY, SETUP_FEATURE_CODES].contains(&key) || setting::KEPT_BY_THE_LEADER.contains(&key)
 }
 
 /// Reads no more than the comparison needs, so that a file without secrets needs no admin.

@@ -25,6 +25,9 @@ pub const INITIAL: &[(&str, &str)] = &[
     (setting::TRUNK_MEDIA, trunk_media::AUTO),
 ];
 
+/// The revision at which `setup` added the feature codes `default`.
+pub const SETUP_FEATURE_CODES: &str = "setup_feature_codes";
+
 /// A setting that the federation itself reads.
 pub struct Known {
     /// Its key.
@@ -171,6 +174,12 @@ pub const KNOWN: &[Known] = &[
         key: setting::NEWCOMERS,
         default: "",
         help: "nodes that have joined but not yet started, with their certificate hashes; managed by the nodes",
+        secret: false,
+    },
+    Known {
+        key: SETUP_FEATURE_CODES,
+        default: "",
+        help: "revision of the standard feature codes, which yield to a new set; managed by `setup`",
         secret: false,
     },
     Known {

@@ -85,6 +85,9 @@ pub(super) fn three_servers_need_one_command_each(lab: &mut Lab) -> Result<()> {
     set_up(&first, "")?;
     let codes = first.sh("fed-node feature-codes show default")?;
     ensure!(codes.contains("*97") && codes.contains("*42"), "{codes}");
+    first
+        .sh("fed-node feature-codes add default")
+        .context("a script for a release whose setup added no codes")?;
     ensure!(
         first.sh("fed-node setting get realm")?.trim() == "asterisk",
         "the realm of its phones is lost"

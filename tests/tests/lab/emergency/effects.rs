@@ -38,6 +38,7 @@ pub(super) const EFFECTS: &[(&str, Effect)] = &[
     ("authorities", MANAGED),
     ("newcomers", MANAGED),
     ("capability_key", MANAGED),
+    ("setup_feature_codes", MANAGED),
 
     ("sound", On(&["sound add notice --file {notice}", "! sound set notice --number {sos} {pin}"])),
     ("music", On(&["music add default --sound notice"])),

@@ -7,6 +7,7 @@ use std::mem;
 use fed_core::command::{Command, Expect};
 use fed_core::kinds::{FeatureCodes, Kind, RecordCommand};
 use fed_core::map::MapView;
+use fed_node_base::records::settings::SETUP_FEATURE_CODES;
 use fed_node_base::records::shape::Shape;
 
 use crate::service::ServiceResult;
@@ -15,7 +16,7 @@ use crate::service::error::{damaged, refused};
 /// The id of the set that `setup` adds.
 const DEFAULT: &str = "default";
 
-/// Rewrites a request so that its sets take the place of the standard codes that they conflict with.
+/// Rewrites a request so that its sets take the place of those codes of `setup` that they conflict with.
 pub(super) fn make_room(commands: &mut Vec<Command>, view: &MapView<'_>, level: u32) -> ServiceResult<()> {
     let writes = commands.iter().enumerate().filter_map(|(at, command)| {
         let write = RecordCommand::of(command)?;
@@ -28,12 +29,15 @@ pub(super) fn make_room(commands: &mut Vec<Command>, view: &MapView<'_>, level: 
     let Some(stored) = view.record::<FeatureCodes>(DEFAULT).map_err(|error| damaged(&error))? else {
         return Ok(());
     };
+    let mark = view.setting(SETUP_FEATURE_CODES).map_err(|error| damaged(&error))?;
+    if mark.is_none_or(|mark| mark.value.as_str() != stored.created.0.to_string()) {
+        return Ok(());
+    }
+    let is_untouched = stored.modified == stored.created;
     let (mut rest, unchanged) = (stored.value, Expect::Revision(stored.modified));
-    let standard = Shape::of(FeatureCodes::NAME).defaults_at(level);
-    let standard: FeatureCodes = serde_json::from_value(serde_json::json!(standard)).unwrap_or_default();
 
     if let Some((at, write)) = writes.iter().find(|(_, write)| write.record.id == DEFAULT) {
-        if write.expect == Expect::Absent && !write.change().deleted && rest == standard {
+        if write.expect == Expect::Absent && !write.change().deleted && is_untouched {
             let mut replacement = write.clone();
             replacement.complete_new(level);
             replacement.expect = unchanged;
@@ -42,6 +46,8 @@ pub(super) fn make_room(commands: &mut Vec<Command>, view: &MapView<'_>, level: 
         return Ok(());
     }
 
+    let standard = Shape::of(FeatureCodes::NAME).defaults_at(level);
+    let standard: FeatureCodes = serde_json::from_value(serde_json::json!(standard)).unwrap_or_default();
     let is_standard = (rest.codes.iter()).all(|(action, keys)| standard.codes.get(action) == Some(keys));
     let mut first = None;
     for (at, mut write) in writes.into_iter().filter(|_| is_standard) {

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use fed_node_base::config::DEFAULT_FILE;
 use fed_node_base::install::Reader;
 use fed_node_base::install::additions::Addition;
+use fed_node_base::records::settings::SETUP_FEATURE_CODES;
 use fed_node_base::{Exit, Failure, Outcome, install, talk};
 use nix::unistd::User;
 use serde::{Serialize, Serializer};
@@ -205,12 +206,21 @@ impl Step {
             Self::FeatureCodes(pending) => {
                 // The administrator may have added a set after an interrupted run.
                 if run(program, &["feature-codes", "list", "--output=json"])?.trim() == "[]" {
-                    run(program, &["feature-codes", "add", "default"])?;
+                    add_feature_codes(program)?;
                 }
                 fs::remove_file(pending).map_err(|error| at(pending, &error))
             }
         }
     }
+}
+
+/// Adds the standard set, and marks it as one that yields to the administrator's.
+fn add_feature_codes(program: &Path) -> Outcome {
+    run(program, &["feature-codes", "add", "default"])?;
+    let set = run(program, &["feature-codes", "show", "default", "--output=json"])?;
+    let set: Value = serde_json::from_str(&set).map_err(Failure::failed)?;
+    let revision = set["revision"].to_string();
+    run(program, &["setting", "set", SETUP_FEATURE_CODES, &revision]).map(drop)
 }
 
 fn restart(asterisk: &Asterisk, intent: Intent) -> Outcome {

@@ -22,7 +22,7 @@ import { listView, pageOf } from "../list.js";
 /** @typedef {{key: string, value: string, set: boolean, help: string, stamp?: Stamp}} StoredSetting */
 /** @typedef {StoredSetting & {title: string, choices?: string[]}} Setting */
 
-const MANAGED = ["authorities", "capability_key", "newcomers", "seal_key"];
+const MANAGED = ["authorities", "capability_key", "newcomers", "seal_key", "setup_feature_codes"];
 /** @type {Record<string, string>} */
 const TITLES = {
   cdr_retention_days: "Days to keep call records",
