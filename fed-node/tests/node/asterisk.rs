@@ -1,5 +1,6 @@
 //! Federations of real processes, each beside a simulated Asterisk.
 
+use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 use crate::support::{Federation, Node, client, until};
@@ -396,6 +397,7 @@ fn the_ari_password_of_a_node_that_has_just_stopped_can_be_replaced() {
     let (folder, before) = (root.path().join("etc"), fed_ari::stanzas::install("", &block).unwrap());
     std::fs::create_dir(&folder).unwrap();
     std::fs::write(folder.join("ari.conf"), &before).unwrap();
+    std::fs::set_permissions(folder.join("ari.conf"), PermissionsExt::from_mode(0o640)).unwrap();
     new.flags = vec![
         format!("--asterisk-config-dir={}", folder.display()),
         format!("--asterisk-url={}", asterisks.all[0].url()),

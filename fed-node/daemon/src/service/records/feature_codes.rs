@@ -42,6 +42,11 @@ pub(super) fn make_room(commands: &mut Vec<Command>, view: &MapView<'_>, level: 
             replacement.complete_new(level);
             replacement.expect = unchanged;
             commands[*at] = replacement.into();
+            // An equal set leaves the revision as it is.
+            commands.push(Command::DeleteSetting {
+                key: SETUP_FEATURE_CODES.to_owned(),
+                expect: Expect::Any,
+            });
         }
         return Ok(());
     }
