@@ -210,12 +210,12 @@ fn bad_input_names_the_record_and_the_remedy(lab: &mut Lab) -> Result<()> {
     let status = t.run("status")?;
     contains(&status, "trunk mute at h2: provider mute does not answer")?;
     contains(&status, "trunk homeless: no node")?;
+    contains(&t.far.asterisk.endpoints()?.join(" "), "fed-line-mute")?;
     t.run("trunk remove mute --yes")?;
     eventually(DEADLINE, || {
-        contains(
-            &t.far.asterisk.cli("pjsip show endpoint fed-line-mute")?,
-            "Unable to find",
-        )
+        let endpoints = t.far.asterisk.endpoints()?;
+        ensure!(!endpoints.iter().any(|name| name == "fed-line-mute"), "{endpoints:?}");
+        Ok(())
     })?;
     eventually(DEADLINE, || lab.expect_no_drift(3))
 }
