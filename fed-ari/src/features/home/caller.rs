@@ -17,7 +17,7 @@ pub(super) async fn prepare(cx: &mut Context<'_>) -> Result<Step> {
     if member::returns_to_group(cx).await? {
         return Ok(Step::End(Ending::cause(Cause::Loop.q850())));
     }
-    let found = cx.services.state::<Latest>().0.borrow().clone();
+    let found = Latest::for_call(cx.services).await;
     let [guest, transfers] = cx.read([Source::GUEST, "TRANSFER_CONTEXT"]).await?;
     let name = match node_of_channel(cx.channel_name()) {
         Some(_) => guest,

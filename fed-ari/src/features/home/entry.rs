@@ -136,7 +136,7 @@ pub(super) async fn arrive(cx: &mut Context<'_>) -> Result<Step> {
     let Some(((name, home), (_, number))) = target.filter(|((name, _), (of, _))| name == of) else {
         return Ok(Step::End(Ending::UNKNOWN));
     };
-    let found = cx.services.state::<Latest>().0.borrow().clone();
+    let found = Latest::for_call(cx.services).await;
     let [guest, presented, shared] = cx.read([Source::GUEST, "CALLERID(num)", "FED_SHARED"]).await?;
     let identity = match &cx.user {
         Some(user) if is_vouched_for(&snapshot.view(), cx.channel_name(), &snapshot.view().phones_of(user)?)? => {

@@ -205,10 +205,7 @@ pub(super) async fn arrive(cx: &mut Context<'_>) -> Result<Step> {
                 ));
                 return Ok(Step::Execute("Pickup()".to_owned(), Then::end(Ending::BARRED)));
             }
-            let (edition, place) = (
-                cx.services.state::<Latest>().0.borrow().freepbx,
-                format!("{own},{number}"),
-            );
+            let (edition, place) = (Latest::for_call(cx.services).await.freepbx, format!("{own},{number}"));
             let entered = enter(cx, own, &number, Some(device.clone())).await?;
             return Ok(match edition.filter(|_| matches!(entered, Step::Goto(_))) {
                 Some(edition) => edition

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeSet,
     io,
     path::PathBuf,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
 
@@ -19,7 +19,7 @@ use fed_core::{
 use tokio::{
     sync::{OnceCell, mpsc::UnboundedReceiver, watch},
     task::spawn_blocking,
-    time::{sleep, timeout},
+    time::{sleep, timeout, timeout_at},
 };
 
 use super::{
@@ -55,13 +55,30 @@ const SURVEY_EVERY: Duration = Duration::from_secs(600);
 /// A node whose `leave` is refused is back in the map within this time.
 const REFUSED_LEAVE: Duration = Duration::from_secs(10);
 
+/// Half of the time for which the dialplan waits for an answer.
+const FIRST_SURVEY: Duration = Duration::from_millis(1_500);
+
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 const PER_PROPOSAL: usize = 200;
 
 /// The last survey; empty until there is one.
 #[derive(Default)]
-pub(super) struct Latest(pub(super) watch::Sender<Arc<Found>>);
+pub(super) struct Latest(pub(super) watch::Sender<Arc<Found>>, OnceLock<Instant>);
+
+impl Latest {
+    /// The survey for a call. Without one, the call would show another number and skip FreePBX's steps, so calls wait
+    /// for the first. They share one deadline: a home that cannot be surveyed delays only its first calls.
+    pub(super) async fn for_call(services: &Services) -> Arc<Found> {
+        let Self(found, deadline) = &*services.state();
+        let (mut found, deadline) = (
+            found.subscribe(),
+            *deadline.get_or_init(|| Instant::now() + FIRST_SURVEY),
+        );
+        drop(timeout_at(deadline.into(), found.wait_for(|found| !found.context.is_empty())).await);
+        Arc::clone(&found.borrow())
+    }
+}
 
 pub(super) fn file(ari: &AriClient) -> Result<PathBuf> {
     Ok(ari
@@ -105,7 +122,7 @@ pub(super) async fn run(services: &Arc<Services>, ari: &AriClient) -> Result {
 }
 
 async fn keep(services: &Arc<Services>, ari: &AriClient, ami: &Ami) {
-    let (Latest(found), qualified) = (&*services.state(), OnceCell::new());
+    let (Latest(found, _), qualified) = (&*services.state(), OnceCell::new());
     tokio::join!(
         link::repeat("the mirror of this home", || follow(
             services,

@@ -33,7 +33,7 @@ const POLL: Duration = Duration::from_millis(40);
 /// The dialplan runs behind a Local channel, whose answer [`Screen`] holds back. It passes a hold on, so that a room
 /// which the call reaches later gets no music.
 pub(super) async fn ring(cx: &mut Context<'_>, context: &str, number: &str) -> Result<Step> {
-    if cx.services.state::<Latest>().0.borrow().freepbx.is_some() {
+    if Latest::for_call(cx.services).await.freepbx.is_some() {
         freepbx::block_mailboxes(cx).await?;
     }
     cx.set("_TRANSFER_CONTEXT", NOWHERE).await?;

@@ -81,6 +81,21 @@ async fn a_caller_id_gives_no_right_at_a_home() {
     assert_eq!(unpublished.expect("handled"), Step::End(Ending::UNKNOWN));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_call_just_after_a_restart_waits_for_the_survey() {
+    let office = adopted();
+    let latest = office.services.state::<super::keeper::Latest>();
+    let found = latest.0.send_replace(Default::default());
+    let mut script = Script::of("fed-node-2").with("DIALPLAN_EXISTS(office,101,1)", "1");
+    let surveyed = async {
+        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+        latest.0.send_replace(found);
+    };
+    let (step, ()) = tokio::join!(office.try_call(&mut script, ["fed-home/here", "desk", "bob"]), surveyed);
+    assert_eq!(step.expect("handled"), Step::Goto("office,101,1".to_owned()));
+    assert_eq!(script.get("CALLERID(num)"), "1002");
+}
+
 #[tokio::test]
 async fn a_call_to_a_mirrored_user_goes_to_its_home() {
     let office = adopted();
