@@ -33,18 +33,20 @@ pub async fn refuse(config: &Config, plan: &Plan, options: &StanzaOptions) -> Ou
     let Ok(client) = AriClient::new(ari) else { return Ok(()) };
     let own = fed_raft::inspect(&cluster_dir(&config.data_dir)).ok().flatten();
     let own = own.map(|own| format!("{}/{}", own.cluster, own.node));
+    // The outer `None`: Asterisk did not answer.
     let other = async || {
         let owner = timeout(TOLD_WITHIN, owner_of(&client)).await.ok()?.ok()?;
-        owner.filter(|owner| Some(owner) != own.as_ref())
+        Some(owner.filter(|owner| Some(owner) != own.as_ref()))
     };
-    let Some(mut owner) = other().await else { return Ok(()) };
+    let Some(Some(owner)) = other().await else {
+        return Ok(());
+    };
     talk!("waiting to see whether another fed-node ({owner}) still serves this Asterisk");
     let deadline = Instant::now() + CLAIM_EXPIRES;
     while Instant::now() < deadline {
         sleep(Duration::from_millis(500)).await;
-        match other().await {
-            Some(current) => owner = current,
-            None => return Ok(()),
+        if other().await == Some(None) {
+            return Ok(());
         }
     }
     let folder = config.asterisk.config_dir.display();
