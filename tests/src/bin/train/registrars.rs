@@ -30,14 +30,19 @@ pub(crate) fn run(lab: &mut Lab) -> Result<()> {
             .namespace
             .enter(|| runtime.block_on(FedStore::connect(&access)))??)
     };
-    let registrars = lab.hosts.iter().map(connect).collect::<Result<Vec<_>>>()?;
+    let first = connect(&lab.hosts[0])?;
     for phone in 0..PHONES {
-        runtime.block_on(registrars[0].put(phone, phone))?;
-        runtime.block_on(registrars[0].put_device(phone))?;
+        runtime.block_on(first.put(phone, phone))?;
+        runtime.block_on(first.put_device(phone))?;
     }
-    // A node accepts bindings once it has opened its session.
-    for registrar in &registrars {
+    let mut registrars = Vec::new();
+    for host in &lab.hosts {
+        // A node closes a connection that sends no request within ten seconds, and a client would reconnect outside
+        // the namespace. So each is used at once.
+        let registrar = connect(host)?;
+        // A node accepts bindings once it has opened its session.
         eventually(DEADLINE, || Ok(runtime.block_on(registrar.bind(0))?))?;
+        registrars.push(registrar);
     }
     // A refresh if the phone was last at the same registrar, and otherwise a move.
     let register =
