@@ -88,6 +88,7 @@ async fn a_call_just_after_a_restart_waits_for_the_survey() {
     let found = latest.0.send_replace(Default::default());
     let mut script = Script::of("fed-node-2").with("DIALPLAN_EXISTS(office,101,1)", "1");
     let surveyed = async {
+        // The clock is paused: this ends only once the call is waiting, and before the call's deadline.
         tokio::time::sleep(std::time::Duration::from_millis(200)).await;
         latest.0.send_replace(found);
     };
