@@ -182,6 +182,8 @@ impl From<Status> for Failure {
             | Code::Unauthenticated => Exit::Refused,
             Code::NotFound => Exit::NotFound,
             Code::Unavailable if broke_under_way(&status) => Exit::Unknown,
+            // An HTTP/2 error, such as the GOAWAY of a stopping node. A status that the node sent has no source.
+            Code::Internal if std::error::Error::source(&status).is_some() => Exit::Unknown,
             Code::Unavailable | Code::ResourceExhausted => Exit::Unavailable,
             // The connection broke, or the time was up, after the request had gone out.
             Code::DeadlineExceeded | Code::Cancelled | Code::Unknown => Exit::Unknown,
@@ -277,6 +279,19 @@ mod tests {
         assert_eq!(exit(turned_away), Exit::Unavailable, "the node has not begun with it");
         let nobody = Arc::new(tonic::ConnectError("refused".into()));
         assert_eq!(exit(behind(nobody, "tcp connect error")), Exit::Unavailable);
+    }
+
+    #[test]
+    fn the_goaway_of_a_stopping_node_is_a_lost_connection() {
+        let goaway = || {
+            let mut status = Status::internal("h2 protocol error: http2 error");
+            let cause = std::io::Error::other("connection error received: not a result of an error");
+            status.set_source(std::sync::Arc::new(cause));
+            status
+        };
+        assert_eq!(Failure::from(goaway()).exit, Exit::Unknown);
+        assert_eq!(Failure::of_read(goaway()).exit, Exit::Unavailable);
+        assert_eq!(Failure::from(Status::internal("the node's own")).exit, Exit::Failed);
     }
 
     #[test]

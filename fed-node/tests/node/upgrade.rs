@@ -22,6 +22,9 @@ struct Written {
 const UNAVAILABLE: i32 = 5;
 const UNKNOWN: i32 = 6;
 
+/// Releases up to 0.1.2 exit with 1 instead of 6 when a stopping node sends GOAWAY. Only they use these words.
+const GOAWAY_IN_OLD_CLIENT: &str = "the connection broke: connection error received: not a result of an error";
+
 /// Sets a user's display name to growing numbers, at each node in turn, until told to stop.
 fn write(user: &str, clients: &[Way], stop: &AtomicBool, progress: &AtomicU64) -> (Written, BTreeMap<i32, String>) {
     let (mut written, mut failures) = (Written::default(), BTreeMap::new());
@@ -40,6 +43,7 @@ fn write(user: &str, clients: &[Way], stop: &AtomicBool, progress: &AtomicU64) -
             }
             UNAVAILABLE => {}
             UNKNOWN => written.unknown_since.push(number),
+            1 if said.err.contains(GOAWAY_IN_OLD_CLIENT) => written.unknown_since.push(number),
             other => drop(failures.insert(other, said.err)),
         }
     }
