@@ -61,7 +61,7 @@ pub struct Wiring {
 /// # Errors
 /// When a file cannot be read, or stands against what is needed.
 pub async fn wiring(config: &Config) -> Result<Wiring, String> {
-    let options = options::options(config, &options::Request::default()).await;
+    let options = options::keeping_ask(config, &options::Request::default()).await;
     let options = options.map_err(|failure| failure.to_string())?;
     let plan = options
         .plan(&config.asterisk.config_dir)

@@ -26,8 +26,6 @@ pub struct Request {
     pub write: bool,
     pub version: Option<AsteriskVersion>,
     pub asking: Option<Asking>,
-    /// Without `asking`, selects the default method instead of the installed one.
-    pub resets_asking: bool,
     pub provisioning: Option<Provisioning>,
     pub drivers: Option<Drivers>,
     pub standby: Option<bool>,
@@ -54,6 +52,15 @@ pub struct Options {
 
 /// From the configuration. Without a password, one is made up; it is kept only by [`Options::keep_password`].
 pub async fn options(config: &Config, request: &Request) -> Outcome<Options> {
+    resolve(config, request, None).await
+}
+
+/// As [`options`], but an earlier `--ask` stays in effect if the Asterisk still supports it.
+pub async fn keeping_ask(config: &Config, request: &Request) -> Outcome<Options> {
+    resolve(config, request, super::release::asking(config)).await
+}
+
+async fn resolve(config: &Config, request: &Request, earlier: Option<Asking>) -> Outcome<Options> {
     let asterisk = &config.asterisk;
     let mut new_password = None;
     let password = if asterisk.password.is_empty() {
@@ -72,7 +79,7 @@ pub async fn options(config: &Config, request: &Request) -> Outcome<Options> {
         because: asking_because,
         refresh_events,
         version,
-    } = version::choose(config, request).await?;
+    } = version::choose(config, request, earlier).await?;
     let drivers = match (request.drivers, drivers::read(config)) {
         (Some(drivers), _) => drivers,
         (None, Ok(installed)) => installed.map(|(drivers, _)| drivers).unwrap_or_default(),

@@ -31,7 +31,7 @@ pub(super) struct Chosen {
 ///
 /// # Errors
 /// Where that version is too old for the stanzas, or for the way that was asked for.
-pub(super) async fn choose(config: &Config, request: &Request) -> Outcome<Chosen> {
+pub(super) async fn choose(config: &Config, request: &Request, earlier: Option<Asking>) -> Outcome<Chosen> {
     let known = match request.version {
         Some(version) => Some((version, "from --asterisk-version".to_owned())),
         None => match running(config).await {
@@ -44,8 +44,7 @@ pub(super) async fn choose(config: &Config, request: &Request) -> Outcome<Chosen
         let version = known.as_ref().map(|(version, _)| Capabilities::of_version(*version));
         *asking != Asking::default() && version.is_none_or(|version| asking.suits(&version))
     };
-    let kept = super::release::asking(config).filter(|kept| !request.resets_asking && suits(kept));
-    let asking = request.asking.or(kept);
+    let asking = request.asking.or(earlier.filter(suits));
     let mut chosen = decide(known, asking)?;
     // What was installed when the version was known is not taken away because nobody tells it now.
     chosen.refresh_events |= !is_known && tells_already(&config.asterisk.config_dir);

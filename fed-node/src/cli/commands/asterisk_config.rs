@@ -131,7 +131,6 @@ async fn install(config: &Config, args: &AsteriskConfigArgs, choices: options::R
         write: args.write,
         version: args.asterisk_version,
         asking: args.ask.map(Into::into),
-        resets_asking: true,
         ..choices
     };
     let options = options::options(config, &request).await?;

@@ -11,20 +11,24 @@ use serde::Serialize;
 use super::source::asterisk::{kind, references, sip_user};
 
 /// A section to disable.
-#[derive(Debug, Serialize, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Serialize, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OldStanza {
     pub file: String,
     pub line: u32,
     pub section: String,
     #[serde(rename = "type")]
     pub kind: String,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Found {
+    pub(super) stanza: OldStanza,
     /// It only has the name of an imported device, which came from another section or file.
-    #[serde(skip)]
-    pub is_namesake: bool,
+    pub(super) is_namesake: bool,
 }
 
 /// Searches an Asterisk's configuration folder, as far as it is readable.
-pub(super) fn in_folder(folder: &Path, devices: &[pb::Device]) -> Vec<OldStanza> {
+pub(super) fn in_folder(folder: &Path, devices: &[pb::Device]) -> Vec<Found> {
     let files = ["pjsip.conf", WIZARD_FILE, "sip.conf", "users.conf"].into_iter();
     files
         .filter_map(|name| install::parsed(folder, name).ok())
@@ -33,7 +37,7 @@ pub(super) fn in_folder(folder: &Path, devices: &[pb::Device]) -> Vec<OldStanza>
 }
 
 /// `origins` has `file:line` of each section that a device was read from.
-pub(super) fn in_file(file: &ConfigFile, devices: &[pb::Device], origins: &HashSet<String>) -> Vec<OldStanza> {
+pub(super) fn in_file(file: &ConfigFile, devices: &[pb::Device], origins: &HashSet<String>) -> Vec<Found> {
     let ids: HashSet<String> = devices.iter().map(|device| device.id.to_ascii_lowercase()).collect();
     let imported = |name: &str| ids.contains(&name.to_ascii_lowercase());
     let (mut replaced, mut still_used) = (HashSet::new(), HashSet::new());
@@ -60,12 +64,14 @@ pub(super) fn in_file(file: &ConfigFile, devices: &[pb::Device], origins: &HashS
         };
         let is_origin = |(file, line)| origins.contains(&format!("{file}:{line}"));
         let is_namesake = old && !["auth", "aor"].contains(&part.0) && !object.locations().any(is_origin);
-        stanzas.extend(object.locations().filter(|_| old).map(|(file, line)| OldStanza {
-            file: file.to_owned(),
-            line,
+        stanzas.extend(object.locations().filter(|_| old).map(|(file, line)| Found {
+            stanza: OldStanza {
+                file: file.to_owned(),
+                line,
+                section: object.name().to_owned(),
+                kind: if kind.is_empty() { "user" } else { &kind }.to_owned(),
+            },
             is_namesake,
-            section: object.name().to_owned(),
-            kind: if kind.is_empty() { "user" } else { &kind }.to_owned(),
         }));
     }
     stanzas.sort();
@@ -86,7 +92,7 @@ mod tests {
             ..pb::Device::default()
         };
         let old = in_file(&file, &[device], &HashSet::new());
-        let old = Vec::from_iter(old.iter().map(|old| (old.section.as_str(), old.kind.as_str())));
+        let old = Vec::from_iter(old.iter().map(|old| (&*old.stanza.section, &*old.stanza.kind)));
         assert_eq!(old, [("610", "user")]);
     }
 }

@@ -53,6 +53,11 @@ pub struct Import {
 
 /// Plans the import of a file of any supported format.
 pub async fn plan(client: &Client, path: &Path, options: &Options<'_>) -> Outcome<Import> {
+    Ok(plan_cutover(client, path, options).await?.0)
+}
+
+/// As [`plan`], with the first section to disable that was not imported, but has the name of an imported device.
+pub async fn plan_cutover(client: &Client, path: &Path, options: &Options<'_>) -> Outcome<(Import, Option<OldStanza>)> {
     let mut source = load(path, options)?;
     let origins = HashSet::from_iter(source.entries.iter().map(|entry| source.files.long(entry.line)));
     let mut renamed = HashMap::new();
@@ -173,21 +178,24 @@ pub async fn plan(client: &Client, path: &Path, options: &Options<'_>) -> Outcom
         })
     });
     let replaced = Vec::from_iter(roster.devices.iter().cloned().chain(old_names));
-    Ok(Import {
+    let found = match &source.config {
+        Some(file) => cutover::in_file(file, &replaced, &origins),
+        None => options
+            .asterisk
+            .map_or_else(Vec::new, |folder| cutover::in_folder(folder, &replaced)),
+    };
+    let namesake = found.iter().find(|old| old.is_namesake).map(|old| old.stanza.clone());
+    let import = Import {
         plan,
         users: roster.users.len(),
         devices: roster.devices.len(),
         added,
         changed: touched - added,
         profiles: profiles.into_iter().map(|(name, _)| name).collect(),
-        disable: match &source.config {
-            Some(file) => cutover::in_file(file, &replaced, &origins),
-            None => options
-                .asterisk
-                .map_or_else(Vec::new, |folder| cutover::in_folder(folder, &replaced)),
-        },
+        disable: found.into_iter().map(|old| old.stanza).collect(),
         files: source.files,
-    })
+    };
+    Ok((import, namesake))
 }
 
 fn load(path: &Path, options: &Options<'_>) -> Outcome<Source> {

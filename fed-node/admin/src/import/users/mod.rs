@@ -18,6 +18,6 @@ mod standalone;
 pub use check::{LineError, Roster, check};
 pub use cutover::OldStanza;
 pub use export::{ExportFormat, Exported, export};
-pub use import::{Import, Options, plan};
+pub use import::{Import, Options, plan, plan_cutover};
 pub(crate) use lookup::service_numbers;
 pub use source::{Files, Format};

@@ -33,7 +33,7 @@ pub(super) async fn run(config: &Config, version: Option<AsteriskVersion>, inten
         version: version.or_else(|| asterisk.as_ref().ok()?.version),
         ..Default::default()
     };
-    let options = options::options(config, &request).await?;
+    let options = options::keeping_ask(config, &request).await?;
     if let Some(setting) = release::other_setting(config, &options.stanzas) {
         return Err(postponed(&format!(
             "they were written with another {setting}. Run `fed-node asterisk-config --write` with the settings that \

@@ -113,7 +113,7 @@ async fn import_with(
         keep_going: args.keep_going,
         asterisk: config.map(|config| config.asterisk.config_dir.as_path()),
     };
-    let import = users::plan(client, &args.file, &options).await?;
+    let (import, namesake) = users::plan_cutover(client, &args.file, &options).await?;
     let (plan, files) = (import.plan, import.files);
     save_errors(args.errors.as_deref(), &files, &plan.problems)?;
     say(&plan.notes);
@@ -122,7 +122,7 @@ async fn import_with(
     }
     let edit = flags
         .disable_sections
-        .then(|| sections::plan(config, &args.file, &import.disable));
+        .then(|| sections::plan(config, &args.file, &import.disable, namesake.as_ref()));
     let edit = edit.transpose()?;
     let (changes, revision) = match intent.dry_run {
         true => (plan.differences().map(Into::into).collect(), None),
@@ -144,6 +144,7 @@ async fn import_with(
         details: flags.details,
         disable: import.disable,
         disabled: flags.disable_sections,
+        has_namesake: namesake.is_some(),
     };
     print(intent.output, &done)?;
     if let Some(revision) = revision {

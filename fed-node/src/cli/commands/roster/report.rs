@@ -40,6 +40,9 @@ pub(super) struct Imported {
     /// Those sections are commented out, or with a dry run would be.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) disabled: bool,
+    /// One of them was not imported, so `--disable-sections` would be refused.
+    #[serde(skip)]
+    pub(super) has_namesake: bool,
     #[serde(skip)]
     pub(super) details: bool,
 }
@@ -65,7 +68,7 @@ impl Show for Imported {
             });
             let line = |old: &OldStanza| format!("  {}:{}: [{}] {}", old.file, old.line, old.section, old.kind);
             lines.extend(self.disable.iter().map(line));
-            if !self.disabled && !self.disable.iter().any(|old| old.is_namesake) {
+            if !self.disabled && !self.has_namesake {
                 lines.push("to have them commented out, repeat this command with --disable-sections".to_owned());
             }
         }

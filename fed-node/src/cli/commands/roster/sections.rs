@@ -14,7 +14,12 @@ use crate::cli::output::Rendered;
 use crate::cli::{Intent, print};
 
 /// Checks that the sections can be disabled, before anything is imported.
-pub(super) fn plan<'a>(config: Option<&Config>, file: &'a Path, old: &[OldStanza]) -> Outcome<Edit<'a>> {
+pub(super) fn plan<'a>(
+    config: Option<&Config>,
+    file: &'a Path,
+    old: &[OldStanza],
+    namesake: Option<&OldStanza>,
+) -> Outcome<Edit<'a>> {
     let refused =
         |why: String| format!("{why}; nothing was changed. Without --disable-sections, the import lists them");
     let config = config.ok_or_else(|| Failure::usage("--disable-sections needs this server's fed-node.toml"))?;
@@ -37,7 +42,7 @@ pub(super) fn plan<'a>(config: Option<&Config>, file: &'a Path, old: &[OldStanza
              reload or restart; otherwise they can neither register nor call"
         );
     }
-    match old.iter().find(|old| old.is_namesake) {
+    match namesake {
         None => Ok(edit),
         Some(OldStanza {
             file, line, section, ..
